@@ -25,6 +25,6 @@ int main(int argc, char **argv)
     struct myco_err err = {0};
     setlocale(LC_CTYPE, ""); /* the line editor counts characters, not bytes */
     reserve_closed_streams();
-    if (myco_descriptors_prepare(&err)) return myco_complain(&err);
+    if (myco_descriptors_prepare(&err)) return myco_perror(&err);
     return myco_bridge_run("pulse/main.lua", argc - 1, argv + 1, modules);
 }

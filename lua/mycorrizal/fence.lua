@@ -35,7 +35,7 @@ function M.of(options)
     if not parsed then error(message, 3) end
     fence = parsed
   end
-  if type(fence.duty) == "table" then fence = fence.duty end
+  if type(fence.state) == "table" then fence = fence.state end
   local name, epoch = fence.fence or fence.name, fence.epoch
   if type(name) ~= "string" or math.type(epoch) ~= "integer" then
     error("the option `fence` must be a leadership (duty) object, a lock object, a table with `name` and `epoch`, or a "

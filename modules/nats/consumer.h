@@ -267,7 +267,7 @@ bool nats_feed_reached(const struct nats_feed *feed, uint64_t *offset);
 /* ── consumer_ack.c ── */
 
 struct nats_ack {
-    struct myco_settlement settlement;
+    struct myco_acknowledgement settlement;
     uint64_t attempt, sequence; /* Of the delivery. */
     bool is_cumulative;         /* It acknowledges all earlier messages too. */
     struct myco_slice reply;    /* If not empty, it gets a confirmation after the commit. */

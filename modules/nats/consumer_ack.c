@@ -12,7 +12,7 @@ struct nats_acks {
     bool is_cumulative;
     struct myco_buf replies; /* The subjects that get a confirmation, as slices. */
     size_t count;
-    struct myco_settlement items[BATCH_MAX];
+    struct myco_acknowledgement items[BATCH_MAX];
 };
 
 static struct nats_client *client_of(const struct nats_acks *acks)

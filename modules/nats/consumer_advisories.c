@@ -25,7 +25,7 @@ static struct myco_buf begin_event(
 void nats_advise_rejection(
     const struct nats_consumer *consumer, const struct nats_ack *ack, struct myco_slice reason)
 {
-    bool is_nak = ack->settlement.verdict == MYCO_VERDICT_NACK;
+    bool is_nak = ack->settlement.verdict == MYCO_ACK_NEGATIVE;
     if (consumer->config.ack_policy == NATS_ACK_NONE) return;
     struct myco_buf json =
         begin_event(consumer, ack, is_nak ? "advisory.v1.nak" : "advisory.v1.terminated");

@@ -66,7 +66,7 @@ static void release_page(struct nats_feed *feed)
 {
     struct nats_entry entry;
     for (; feed->member && read_entry(feed, &entry); feed->position = feed->next_position) {
-        struct nats_ack unused = {.settlement = {entry.offset, MYCO_VERDICT_PUT_BACK, 0}};
+        struct nats_ack unused = {.settlement = {entry.offset, MYCO_ACK_REQUEUE, 0}};
         nats_acks_add(feed->consumer, NULL, &unused);
     }
     myco_buf_free(&feed->page);
@@ -178,7 +178,7 @@ static void count_after(struct nats_feed *feed, uint64_t offset)
         begin_call(feed, calls_of(feed)->count(consumer->stream, &query, on_counted, feed));
 }
 
-static void add_kept(struct nats_feed *feed, const struct myco_kept *kept)
+static void add_kept(struct nats_feed *feed, const struct myco_stream_record *kept)
 {
     struct myco_buf *headers = &feed->consumer->server->block;
     struct nats_entry entry = {
@@ -194,7 +194,7 @@ static void add_kept(struct nats_feed *feed, const struct myco_kept *kept)
     nats_feed_add(feed, &entry);
 }
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct nats_feed *feed = data;
     if (!end_call(feed, page->status, page->message)) return;

@@ -96,7 +96,7 @@ static int read_delay(struct myco_slice json, unsigned *delay_ms, struct myco_er
 
 static int acknowledge(struct request *request, struct myco_err *err)
 {
-    struct nats_ack ack = {.settlement.verdict = MYCO_VERDICT_ACK};
+    struct nats_ack ack = {.settlement.verdict = MYCO_ACK_POSITIVE};
     if (!nats_read_number(take_token(&request->tokens), &ack.attempt) ||
         !nats_read_number(take_token(&request->tokens), &ack.settlement.offset) ||
         !nats_read_number(take_token(&request->tokens), &ack.sequence) || !ack.settlement.offset)
@@ -108,11 +108,11 @@ static int acknowledge(struct request *request, struct myco_err *err)
         ack.is_cumulative = request->consumer->config.ack_policy == NATS_ACK_ALL;
         nats_sample_ack(request->consumer, &ack);
     } else if (take_verb(request, "+WPI")) {
-        ack.settlement.verdict = MYCO_VERDICT_WORKING;
+        ack.settlement.verdict = MYCO_ACK_EXTEND;
     } else if (take_verb(request, "+TERM")) {
         nats_advise_rejection(request->consumer, &ack, request->data);
     } else if (take_verb(request, "-NAK")) {
-        ack.settlement.verdict = MYCO_VERDICT_NACK;
+        ack.settlement.verdict = MYCO_ACK_NEGATIVE;
         if (read_delay(request->data, &ack.settlement.after_ms, err)) return MYCO_EINVAL;
         nats_advise_rejection(request->consumer, &ack, myco_bytes(NULL, 0));
     } else {

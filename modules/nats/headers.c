@@ -86,10 +86,10 @@ bool nats_requires_newer_api(struct myco_slice headers)
            (!nats_read_number(value, &level) || level > NATS_API_LEVEL);
 }
 
-const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1])
+const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_KEY_SIZE_MAX + 1])
 {
     uint8_t digest[MYCO_SHA1_SIZE];
-    if (value.size <= MYCO_STREAM_TEXT_MAX && !memchr(value.data, 0, value.size)) {
+    if (value.size <= MYCO_STREAM_KEY_SIZE_MAX && !memchr(value.data, 0, value.size)) {
         id[value.size] = 0;
         return memcpy(id, value.data, value.size);
     }

@@ -169,7 +169,7 @@ static void on_kept(const struct myco_result *result, void *data)
 /* ── What its headers ask for ── */
 
 struct conditions {
-    char id[MYCO_STREAM_TEXT_MAX + 1], last_id[MYCO_STREAM_TEXT_MAX + 1];
+    char id[MYCO_STREAM_KEY_SIZE_MAX + 1], last_id[MYCO_STREAM_KEY_SIZE_MAX + 1];
     char *subject; /* A separate buffer, which is too large to clear for every message. */
     struct myco_stream_publish_options options;
 };

@@ -150,7 +150,7 @@ static void on_put(const struct myco_result *result, void *data)
 }
 
 static void write_value_headers(
-    struct myco_buf *out, const struct asked *asked, const struct myco_kept *value)
+    struct myco_buf *out, const struct asked *asked, const struct myco_stream_record *value)
 {
     int size = (int)asked->bucket.size;
     const char *bucket = asked->bucket.data;
@@ -166,7 +166,7 @@ static void write_value_headers(
     nats_end_headers(out, value->time_ms);
 }
 
-static void on_selected(const struct myco_kept_page *page, void *data)
+static void on_selected(const struct myco_stream_page *page, void *data)
 {
     struct asked *asked = data;
     struct nats_client *client = client_of(asked);
@@ -188,9 +188,9 @@ static void on_selected(const struct myco_kept_page *page, void *data)
 /* A septum does not store the time of a write: see NO_TIME in wire.lua. */
 static void on_got(const struct myco_result *result, void *data)
 {
-    struct myco_kept value = {
+    struct myco_stream_record value = {
         .position.offset = result->version, .msg.data = result->value, .time_ms = 1};
-    struct myco_kept_page page = {.status = result->status == MYCO_ENOTFOUND ? 0 : result->status,
+    struct myco_stream_page page = {.status = result->status == MYCO_ENOTFOUND ? 0 : result->status,
         .items = &value,
         .count = !result->status};
     on_selected(&page, data);

@@ -546,7 +546,7 @@ static int requires_newer_api(lua_State *L)
 /* message_id(value of Nats-Msg-Id) */
 static int message_id(lua_State *L)
 {
-    char id[MYCO_STREAM_TEXT_MAX + 1];
+    char id[MYCO_STREAM_KEY_SIZE_MAX + 1];
     lua_pushstring(L, nats_message_id(check_slice(L, 1), id));
     return 1;
 }

@@ -273,7 +273,7 @@ bool nats_header(struct myco_slice headers, const char *name, struct myco_slice 
 bool nats_requires_newer_api(struct myco_slice headers);
 /* The ID by which a stream knows a Nats-Msg-Id: the value itself, or a digest if it is too long or
  * has a zero byte. */
-const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_TEXT_MAX + 1]);
+const char *nats_message_id(struct myco_slice value, char id[MYCO_STREAM_KEY_SIZE_MAX + 1]);
 /* From ours; nothing when there are none. */
 void nats_write_headers(struct myco_buf *to, const struct myco_msg *msg);
 /* Writes the header Nats-Time-Stamp, and the empty line that ends the headers. */

@@ -19,10 +19,10 @@ void redis_door_add(struct redis_server *server, uint64_t node, const char *addr
     if (node < server->first_door) server->first_door = node;
 }
 
-struct myco_redis_place redis_place_of(const struct redis_server *server, unsigned database)
+struct myco_redis_placement redis_place_of(const struct redis_server *server, unsigned database)
 {
     struct myco_septum *septum = server->databases[database].septum;
-    return septum ? server->calls->place(septum) : (struct myco_redis_place){0};
+    return septum ? server->calls->place(septum) : (struct myco_redis_placement){0};
 }
 
 /* The address of the other node that leads it; NULL: this one does, or nobody with a door. */

@@ -56,10 +56,10 @@ static void ask_now(struct redis_connection *connection, struct myco_septum *sep
     if (connection->tracking.mode)
         redis_tracking_note(
             connection, connection->asked_database, commands, flags & MYCO_REDIS_ATOMIC);
-    if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_MUTE;
+    if (!redis_rights_of(connection)->tells) flags |= MYCO_REDIS_NO_PUBLISH;
     if (!redis_rights_of(connection)->listens) flags |= MYCO_REDIS_NO_PUBSUB;
     if (connection->no_touch) flags |= MYCO_REDIS_NO_TOUCH;
-    if (!connection->queue.local_count) flags |= MYCO_REDIS_PIECES;
+    if (!connection->queue.local_count) flags |= MYCO_REDIS_CHUNKED;
     flags |= MYCO_REDIS_DATABASE(server->options.is_cluster ? 0 : connection->asked_database);
     if (server->options.is_cluster) flags |= REDIS_SHARDS(server->options.database_count);
     if (connection->version == 3) flags |= MYCO_REDIS_VERSION_3;

@@ -54,7 +54,7 @@ static void on_replies(const struct myco_result *result, void *data)
 static void send_one(struct redis_server *server, struct redis_bundle *bundle)
 {
     struct myco_buf commands = {0};
-    unsigned flags = bundle->flags | (server->closing ? 0 : MYCO_REDIS_PROMPT);
+    unsigned flags = bundle->flags | (server->closing ? 0 : MYCO_REDIS_INLINE);
     redis_buffer_take(server, &commands);
     int rc = myco_buf_reserve(&commands, bundle->size) ? 0 : MYCO_ENOMEM;
     for (unsigned i = 0; i < bundle->count; i++) {

@@ -494,7 +494,7 @@ void redis_walk_go_on(struct redis_connection *connection);
 
 void redis_doors_clear(struct redis_server *server);
 void redis_door_add(struct redis_server *server, uint64_t node, const char *address);
-struct myco_redis_place redis_place_of(const struct redis_server *server, unsigned database);
+struct myco_redis_placement redis_place_of(const struct redis_server *server, unsigned database);
 /* The node at whose door the keys of a shard are counted, listed and flushed: always one. */
 uint64_t redis_owner_of(const struct redis_server *server, unsigned shard);
 bool redis_is_own(const struct redis_server *server, unsigned database); /* no cluster: each is */

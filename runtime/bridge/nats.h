@@ -27,17 +27,17 @@ struct myco_nats_calls {
     int (*get)(struct myco_septum *septum, struct myco_slice key, unsigned timeout_ms,
         myco_result_cb cb, void *data);
     int (*select)(struct myco_stream *stream, const struct myco_stream_query *query,
-        myco_kept_cb cb, void *data);
+        myco_stream_page_cb cb, void *data);
     int (*count)(struct myco_stream *stream, const struct myco_stream_query *query,
         myco_result_cb cb, void *data);
     int (*read)(struct myco_stream *stream, uint32_t partition, enum myco_from from, uint64_t at,
-        unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data);
-    int (*fetch)(struct myco_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb,
-        void *data);
+        unsigned count, unsigned wait_ms, myco_stream_page_cb cb, void *data);
+    int (*fetch)(struct myco_consumer *consumer, unsigned count, unsigned wait_ms,
+        myco_stream_page_cb cb, void *data);
     int (*ack)(struct myco_consumer *consumer, const struct myco_position *position);
     int (*settle)(struct myco_stream *stream, const char *group, uint32_t partition,
-        const struct myco_settlement *items, size_t count, unsigned timeout_ms, myco_result_cb cb,
-        void *data);
+        const struct myco_acknowledgement *items, size_t count, unsigned timeout_ms,
+        myco_result_cb cb, void *data);
     int (*settle_through)(struct myco_stream *stream, const char *group,
         const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
     uint64_t (*access_version)(struct myco *node);

@@ -87,10 +87,10 @@ static int run(struct program *program)
     uv_loop_t loop;
     program->status = 1;
     myco_sigpipe_ignore();
-    if (myco_lua_override(NULL, lua_path, &err)) return myco_complain(&err);
+    if (myco_lua_override(NULL, lua_path, &err)) return myco_perror(&err);
     if (uv_loop_init(&loop))
-        return myco_complain(&(struct myco_err){MYCO_ENOMEM, "cannot create an event loop"});
-    if (myco__state_open(&program->state, &loop, lua_path, NULL, &err)) return myco_complain(&err);
+        return myco_perror(&(struct myco_err){MYCO_ENOMEM, "cannot create an event loop"});
+    if (myco__state_open(&program->state, &loop, lua_path, NULL, &err)) return myco_perror(&err);
     if (myco__state_enter(&program->state, work_start, program, NULL) == 0) run_loop(program);
     myco__state_end(&program->state);
     fflush(stdout);

@@ -28,7 +28,7 @@ struct myco_redis_calls {
         struct myco_sub **sub, struct myco_err *err);
     void (*unsubscribe)(struct myco_sub *sub, void (*done)(void *data), void *data);
     int (*flush)(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data);
-    struct myco_redis_place (*place)(struct myco_septum *septum);
+    struct myco_redis_placement (*place)(struct myco_septum *septum);
     uint64_t (*id)(const struct myco *node);
     size_t (*peek)(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
         struct myco_slice *values);

@@ -31,7 +31,7 @@ struct myco__runner {
 static void let_go(struct myco__runner *runner)
 {
     if (__atomic_sub_fetch(&runner->holds, 1, __ATOMIC_ACQ_REL) > 0) return;
-    myco_let_go(runner->options.node);
+    myco_unref(runner->options.node);
     myco_free((char *)(uintptr_t)runner->options.lua_path);
     myco_free((char *)(uintptr_t)runner->options.path);
     myco_free((char *)(uintptr_t)runner->options.cpath);
@@ -201,7 +201,7 @@ int myco__runner_open(
     runner->options.path = myco_strdup(options->path);
     runner->options.cpath = myco_strdup(options->cpath);
     runner->options.script = myco_strdup(options->script);
-    myco_keep(options->node);
+    myco_ref(options->node);
     pthread_mutex_init(&runner->mutex, NULL);
     pthread_cond_init(&runner->changed, NULL);
     int rc = myco_thread_start(&runner->thread, run, runner);

@@ -120,7 +120,7 @@ static int run(
     int status = myco_command_read(command, &dir, argc, argv, &given, err);
     if (status == 0) status = myco_choose_tls_directory(&dir, "ca.key", err);
     if (status == 0 && (myco_secret_open_ca(dir, "ca.key", &ca, err) || step(dir, ca, err)))
-        status = myco_complain(err);
+        status = myco_perror(err);
     myco_ca_close(ca);
     myco_options_release(ca_table, &dir);
     return status;

@@ -169,5 +169,5 @@ int myco_completion(const char *shell)
     int rc = myco_lua_file_read("", name, &script, path, &err);
     if (rc == 0) fwrite(script.data, 1, script.size, stdout);
     myco_buf_free(&script);
-    return rc ? myco_complain(&err) : MYCO_EXIT_OK;
+    return rc ? myco_perror(&err) : MYCO_EXIT_OK;
 }

@@ -150,7 +150,7 @@ static int init_command(int argc, char **argv, struct myco_err *err)
         snprintf(dir, sizeof dir, "%s.tls", name);
         const char *where = options.dir ? options.dir : dir;
         if (make_all(&made, name, err) || write_all(&made, where, err))
-            status = myco_complain(err);
+            status = myco_perror(err);
         else
             say_next(where, name);
     }
@@ -210,9 +210,9 @@ static int token_command(int argc, char **argv, struct myco_err *err)
     char text[MYCO_TICKET_MAX];
     int status = myco_command_read(&myco_token_command, &options, argc, argv, &given, err);
     if (status == 0 && make_token(&options, text, err))
-        status = myco_complain(err);
+        status = myco_perror(err);
     else if (status == 0)
-        status = myco_keygen_print(text, err) ? myco_complain(err) : MYCO_EXIT_OK;
+        status = myco_keygen_print(text, err) ? myco_perror(err) : MYCO_EXIT_OK;
     myco_seal_wipe(text, sizeof text);
     myco_options_release(token_table, &options);
     return status;

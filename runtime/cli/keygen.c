@@ -34,7 +34,7 @@ static int keygen_command(int argc, char **argv, struct myco_err *err)
     if (rc) return rc;
     myco_seal_key_random(&key);
     myco_seal_key_text(&key, text);
-    int status = myco_keygen_print(text, err) ? myco_complain(err) : MYCO_EXIT_OK;
+    int status = myco_keygen_print(text, err) ? myco_perror(err) : MYCO_EXIT_OK;
     myco_seal_wipe(&key, sizeof key);
     myco_seal_wipe(text, sizeof text);
     return status;

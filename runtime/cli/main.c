@@ -110,7 +110,7 @@ static int help(int count, char **words)
 int main(int argc, char **argv)
 {
     struct myco_err err;
-    if (myco_reaper_start(&err) || myco_descriptors_prepare(&err)) return myco_complain(&err);
+    if (myco_reaper_start(&err) || myco_descriptors_prepare(&err)) return myco_perror(&err);
     if (argc < 2) return print_usage(stderr);
     const char *first = argv[1];
     if (myco_command_is_help(first)) return print_usage(stdout);

@@ -222,7 +222,7 @@ static int renew_command(int argc, char **argv, struct myco_err *err)
     struct myco_option_set given = {{0}};
     int status = myco_command_read(&myco_renew_command, &options, argc, argv, &given, err);
     if (status == 0) status = check_usage(&options, err);
-    if (status == 0 && renew(&options, err)) status = myco_complain(err);
+    if (status == 0 && renew(&options, err)) status = myco_perror(err);
     myco_options_release(renew_table, &options);
     return status;
 }

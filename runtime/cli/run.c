@@ -243,9 +243,9 @@ static void say_ready(const struct myco *node, const char *cluster)
     json_member(&line, "name", myco_name(node));
     myco_buf_printf(&line, ",\"id\":\"%016" PRIx64 "\"", myco_id(node));
     json_member(&line, "cluster", cluster);
-    json_member(&line, "listen", myco_listen(node));
-    json_member(&line, "admin", myco_admin(node));
-    json_member(&line, "socket", myco_socket(node));
+    json_member(&line, "listen", myco_listen_address(node));
+    json_member(&line, "admin", myco_admin_address(node));
+    json_member(&line, "socket", myco_socket_path(node));
     myco_buf_printf(&line, ",\"pid\":%ld}\n", (long)getpid());
     fwrite(line.data, 1, line.size, stdout);
     fflush(stdout);
@@ -261,13 +261,13 @@ static int live(struct myco *node, struct program *program)
         if (signal_came(0)) return MYCO_EXIT_OK;
         if (hangup_came()) reload(node, program);
     }
-    if (result < 0) return myco_complain(&err);
+    if (result < 0) return myco_perror(&err);
     say_ready(node, program->options.node.cluster);
     myco_notify("READY=1\nSTATUS=Serves");
     while (!signal_came(LOOK_MS)) {
         if (hangup_came()) reload(node, program);
         result = myco_wait_ready(node, 1, &err);
-        if (result < 0 && result != MYCO_ETIMEDOUT) return myco_complain(&err); /* it failed */
+        if (result < 0 && result != MYCO_ETIMEDOUT) return myco_perror(&err); /* it failed */
         myco_libraries_settle();
     }
     return MYCO_EXIT_OK;
@@ -294,18 +294,18 @@ static int run(struct program *program, struct myco_log *log)
 
     struct myco_err err = {0};
     struct myco *node;
-    if (listen_to_signals(&err) < 0) return myco_complain(&err);
-    if (myco_init_tls(options, &err) < 0) return myco_complain(&err);
-    if (node_open_alone(&node, &options->node, &err) < 0) return myco_complain(&err);
-    int status = myco_told_expose(node, options, &err) ? myco_complain(&err) : MYCO_EXIT_OK;
+    if (listen_to_signals(&err) < 0) return myco_perror(&err);
+    if (myco_init_tls(options, &err) < 0) return myco_perror(&err);
+    if (node_open_alone(&node, &options->node, &err) < 0) return myco_perror(&err);
+    int status = myco_told_expose(node, options, &err) ? myco_perror(&err) : MYCO_EXIT_OK;
     if (status == MYCO_EXIT_OK) status = live(node, program);
     take_signals(on_second_signal); /* while the node leaves, it ends the process at once */
     myco_notify("STOPPING=1\n"
                 "STATUS=Leaving the cluster");
-    myco_keep(node);
+    myco_ref(node);
     node_close_watched(node, exit_on_hung_disk);
-    if (status == MYCO_EXIT_OK && myco_close_status(node, &err)) status = myco_complain(&err);
-    myco_let_go(node);
+    if (status == MYCO_EXIT_OK && myco_close_status(node, &err)) status = myco_perror(&err);
+    myco_unref(node);
     return status;
 }
 
@@ -316,14 +316,14 @@ static int load_and_run(int argc, char **argv, bool is_daemon, struct myco_err *
     struct myco_log log = {0};
     struct myco_buf declarations = {0};
     bool in_file = false;
-    if (listen_to_hangups(err) < 0) return myco_complain(err);
+    if (listen_to_hangups(err) < 0) return myco_perror(err);
     myco_run_options_init(options);
     int status = load(options, &declarations, argc, argv, &in_file, err);
     if (in_file) {
         fprintf(stderr, "%s\n", err->message);
         status = MYCO_EXIT_USAGE;
     }
-    if (status == MYCO_ENOMEM) status = myco_complain(err);
+    if (status == MYCO_ENOMEM) status = myco_perror(err);
     if (status == 0 && is_daemon && !options->control)
         status = myco_err(
             err, MYCO_EINVAL, "the required option --control https://HOST[:PORT] is missing");

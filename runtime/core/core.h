@@ -275,10 +275,10 @@ void myco_core_timed_list(struct myco_core *core, const struct myco_timed_ask *a
 
 struct myco_campaign;
 struct myco_campaign *myco_core_campaign(
-    struct myco_core *core, const char *name, myco_duty_cb cb, void *data);
+    struct myco_core *core, const char *name, myco_election_cb cb, void *data);
 /* options: NULL, or checked by myco_campaign_with(). */
 struct myco_campaign *myco_core_campaign_with(struct myco_core *core, const char *name,
-    const struct myco_campaign_options *options, myco_duty_cb cb, void *data);
+    const struct myco_campaign_options *options, myco_election_cb cb, void *data);
 void myco_core_resign(struct myco_campaign *campaign); /* no callback after it */
 void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *body,
     unsigned timeout_ms, myco_result_cb cb, void *data); /* value → version */
@@ -323,7 +323,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *septum, const uin
 
 /* Where pulse reaches this node; told to all. "": nowhere. */
 void myco_core_set_admin(struct myco_core *core, const char *admin);
-/* See myco_follow(). NULL: too many. */
+/* See myco_watch_events(). NULL: too many. */
 struct chronicle_follower *myco_core_follow(
     struct myco_core *core, uint64_t from, myco_event_cb cb, void *data);
 

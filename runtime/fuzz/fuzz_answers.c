@@ -25,7 +25,7 @@ static void check_same(struct myco_slice bytes, const struct myco_buf *again)
     MYCO_ASSERT(!bytes.size || memcmp(again->data, bytes.data, bytes.size) == 0);
 }
 
-static void write_kept(const struct myco_kept *kept, struct myco_buf *out)
+static void write_kept(const struct myco_stream_record *kept, struct myco_buf *out)
 {
     struct myco_buf bytes = {0};
     struct myco_entry entry = {.time_ms = kept->time_ms,
@@ -45,7 +45,7 @@ static void write_kept(const struct myco_kept *kept, struct myco_buf *out)
 static void try_kept(struct myco_slice bytes, struct myco_buf *again)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
-    struct myco_kept kept;
+    struct myco_stream_record kept;
     while (myco_read_left(&in)) {
         if (!core_kept_read(&in, 3, &kept)) return;
         check_within(kept.msg.data, bytes);
@@ -84,7 +84,7 @@ static void try_job(struct myco_slice bytes, struct myco_buf *again)
 {
     struct myco_job job;
     (void)again;
-    if (!myco_job_read(bytes, &job)) return;
+    if (!myco_job_decode(bytes, &job)) return;
     check_within(job.id, bytes);
     check_within(job.data, bytes);
     check_within(job.note, bytes);
@@ -117,7 +117,7 @@ static void write_job(struct myco_buf *out)
 size_t myco_fuzz_sample(unsigned kind, uint8_t *bytes, size_t size)
 {
     struct myco_buf out = {0};
-    struct myco_kept kept = {.position = {3, 7},
+    struct myco_stream_record kept = {.position = {3, 7},
         .attempt = 1,
         .key = myco_str("k"),
         .id = myco_str("m1"),

@@ -182,7 +182,7 @@ static void on_kept(const struct myco_result *result, void *data)
     world->offset = result->version;
 }
 
-static void on_found(const struct myco_kept_page *page, void *data)
+static void on_found(const struct myco_stream_page *page, void *data)
 {
     struct world *world = data;
     if (page->status == MYCO_ECLOSED) return;

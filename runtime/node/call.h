@@ -9,7 +9,7 @@
 #include "base/err.h"
 #include "node/node.h"
 
-/* A call without a struct myco_err ends at once: myco_why() has the sentence. Returns the code. */
+/* A call without a struct myco_err ends at once: myco_last_error() has the sentence. Returns the code. */
 #define node_refuse(code, ...) myco_err(myco_err_said(), (code), __VA_ARGS__)
 /* NODE_GIVEN(options, myco_publish_options, given, err): see myco_given(). A struct that has grown
  * says myco_given() itself, with the size that it had first. */

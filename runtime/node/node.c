@@ -69,12 +69,12 @@ static void let_go(struct myco *node)
     myco_free(node);
 }
 
-void myco_keep(struct myco *node)
+void myco_ref(struct myco *node)
 {
     __atomic_add_fetch(&node->holds, 1, __ATOMIC_RELAXED);
 }
 
-void myco_let_go(struct myco *node)
+void myco_unref(struct myco *node)
 {
     if (node) let_go(node);
 }

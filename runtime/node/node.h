@@ -135,7 +135,7 @@ struct myco {
     bool stopping;          /* it is to close once its workflows have stopped */
     bool closing, closed;   /* closing: atomic */
     bool left;              /* atomic; its core is gone, nothing is taken any more */
-    unsigned holds;         /* atomic; of who opened it, and of myco_keep() */
+    unsigned holds;         /* atomic; of who opened it, and of myco_ref() */
     uint64_t wait_ns;       /* atomic; how long calls of late waited, with spin_us */
     size_t posted_bytes;    /* atomic; of messages that are not published yet */
 

@@ -107,7 +107,7 @@ struct sim_loss *sim_loss_prepare(struct sim_world *world)
         if (ended.status)
             sim_violated(world, "r%u can't be put: %s", key, myco_errname(ended.status));
     }
-    if (!world->violation[0] && accept(world, MYCO_LOSS_AWAY) != 0)
+    if (!world->violation[0] && accept(world, MYCO_LOSS_UNREACHABLE) != 0)
         sim_violated(world, "to accept that nothing is lost fails");
     return loss;
 }

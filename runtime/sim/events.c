@@ -175,7 +175,7 @@ bool sim_events_heard(struct sim_world *world)
 
 /* ── campaigns ── */
 
-static void on_duty(const struct myco_duty *duty, void *data)
+static void on_duty(const struct myco_election_state *duty, void *data)
 {
     struct candidate *candidate = data;
     struct sim_world *world = candidate->node->world;

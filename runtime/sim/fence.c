@@ -236,7 +236,7 @@ static void pause_and_use(struct sim_fence *fence, const struct writer *writer)
     myco_sim_at(fence->world->sim, pause_ms * MYCO_SIM_MS, use, asked);
 }
 
-static void on_duty(const struct myco_duty *duty, void *data)
+static void on_duty(const struct myco_election_state *duty, void *data)
 {
     struct writer *writer = data;
     if (duty->held) writer->epoch = duty->epoch;

@@ -120,14 +120,14 @@ static void on_taken(const struct myco_result *result, void *data)
     struct myco_core *core = work->node->core;
     struct myco_job job;
     uint32_t position;
-    bool is_job = core && result->status == 0 && myco_job_read(result->value, &job);
+    bool is_job = core && result->status == 0 && myco_job_decode(result->value, &job);
     struct sim_transaction *transaction =
         is_job ? sim_outbox_find(work->outbox, job.data, &position) : NULL;
     if (!transaction) {
         on_done(result, work);
         return;
     }
-    char id[MYCO_LATER_ID_MAX + 1];
+    char id[MYCO_SCHEDULE_ID_MAX + 1];
     /* A job that a leaving node returns to its queue has a first attempt again, as does one whose
      * completion a restore has undone. */
     if (job.attempts == 1 && transaction->worked_in == core->state->incarnation &&
@@ -137,14 +137,16 @@ static void on_taken(const struct myco_result *result, void *data)
     if (job.attempts == 1) transaction->worked_in = core->state->incarnation;
     transaction->was_worked = true;
     snprintf(id, sizeof id, "%.*s", (int)job.id.size, (const char *)job.id.data);
-    struct myco_later done = {
-        .verb = MYCO_LATER_DONE, .queue = queues[SIM_QUEUE_WORKED], .id = id, .fence = job.fence};
+    struct myco_schedule done = {.verb = MYCO_SCHEDULE_DONE,
+        .queue = queues[SIM_QUEUE_WORKED],
+        .id = id,
+        .fence = job.fence};
     myco_core_later(core, &done, on_done, work);
 }
 
 static void take_job(struct sim_outbox *outbox, struct sim_node *node)
 {
-    struct myco_later take = {.verb = MYCO_LATER_TAKE, .queue = queues[SIM_QUEUE_WORKED]};
+    struct myco_schedule take = {.verb = MYCO_SCHEDULE_TAKE, .queue = queues[SIM_QUEUE_WORKED]};
     struct work work = {outbox, node};
     outbox->in_flight++;
     myco_core_later(node->core, &take, on_taken, myco_memdup(&work, sizeof work));

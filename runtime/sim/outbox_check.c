@@ -134,7 +134,7 @@ static void find_jobs(struct sim_world *world)
 
 /* ── Messages ── */
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct sim_outbox_reader *reader = data;
     struct sim_outbox *outbox = MYCO_CONTAINER(reader, struct sim_outbox, reader);

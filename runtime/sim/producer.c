@@ -93,7 +93,7 @@ static void send(struct sim_producer *producer, uint64_t after, uint64_t upto)
 
 /* ── reading ── */
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct reader *reader = data;
     struct sim_producer *producer = reader->producer;

@@ -233,7 +233,7 @@ static int find_policies(struct command *command)
     struct myco_err err = {0};
     command->options.lua_path = NULL;
     if (command->no_lua) return 0;
-    if (myco_lua_override(NULL, command->lua_path, &err)) return myco_complain(&err);
+    if (myco_lua_override(NULL, command->lua_path, &err)) return myco_perror(&err);
     command->options.lua_path = command->lua_path;
     return 0;
 }
@@ -268,7 +268,7 @@ static int run_file(const struct command *defaults, struct tally *tally, struct 
     int rc = 0;
     if (!file) {
         myco_err(err, MYCO_ENOTFOUND, "cannot open %s", defaults->file);
-        return myco_complain(err);
+        return myco_perror(err);
     }
     while (rc == 0 && fgets(line, sizeof line, file)) {
         struct command command = *defaults;

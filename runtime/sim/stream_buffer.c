@@ -97,7 +97,7 @@ static void append(struct sim_buffer *buffer, struct myco_core *core)
 
 /* ── reading ── */
 
-static void take(struct sim_buffer *buffer, const struct myco_kept *kept)
+static void take(struct sim_buffer *buffer, const struct myco_stream_record *kept)
 {
     struct datum datum = {0}, last = buffer->last;
     if (kept->msg.data.size == DATA_SIZE) memcpy(&datum, kept->msg.data.data, sizeof datum);
@@ -145,7 +145,7 @@ static struct myco_core *any_core(struct sim_buffer *buffer)
     return NULL;
 }
 
-static void came(const struct myco_kept_page *page, void *data)
+static void came(const struct myco_stream_page *page, void *data)
 {
     struct sim_buffer *buffer = data;
     uint64_t before = buffer->at;

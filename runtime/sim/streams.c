@@ -181,7 +181,7 @@ static void check_order(struct sim_streams *streams, uint64_t number, uint64_t o
     if (offset > *highest) *highest = offset;
 }
 
-static void eat(const struct myco_kept *kept, void *data)
+static void eat(const struct myco_stream_record *kept, void *data)
 {
     struct member *member = data;
     struct sim_streams *streams = member->eater->node->world->streams;

@@ -81,7 +81,7 @@ int myco_bus_subscribe(struct myco_bus *bus, struct myco_slice pattern, struct m
 int myco_bus_subscribe_with(struct myco_bus *bus, struct myco_slice pattern,
     const struct myco_sub_options *options, myco_msg_cb cb, void *data, struct myco_bus_sub **sub,
     struct myco_err *err);
-/* Of a subscription with a window, see myco_handled(). May be called from a callback. */
+/* Of a subscription with a window, see myco_sub_ack(). May be called from a callback. */
 void myco_bus_handled(struct myco_bus *bus, struct myco_bus_sub *sub, unsigned count);
 /* The policy slow_subscriber is another one: subscribers are judged anew. */
 void myco_bus_policy_changed(struct myco_bus *bus);

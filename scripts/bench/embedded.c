@@ -247,7 +247,7 @@ static void load(struct dataset *dataset)
             .key = myco_str(key),
             .value = myco_bytes(value, sizeof value)};
         if (i % LOAD_BATCH == LOAD_BATCH - 1)
-            check(myco_many(dataset->septum, puts, LOAD_BATCH, NULL, NULL, &err), &err);
+            check(myco_change_many(dataset->septum, puts, LOAD_BATCH, NULL, NULL, &err), &err);
     }
     if (dataset == &ordered) load_valkey(CACHE_PORT, true);
 }

@@ -59,7 +59,7 @@ static void load(struct view view)
             .key = myco_str(keys[i]),
             .value = myco_bytes(value, sizeof value)};
     }
-    check(myco_many(view.septum, puts, KEYS, NULL, NULL, &err));
+    check(myco_change_many(view.septum, puts, KEYS, NULL, NULL, &err));
 }
 
 /* ── The event loop ── */
@@ -68,7 +68,7 @@ static void find_primary(const struct myco_result *result, void *data)
 {
     struct view *view = data;
     (void)result;
-    view->primary = myco_redis_place(view->septum).primary;
+    view->primary = myco_redis_placement(view->septum).primary;
     sem_post(&loop_is_done);
 }
 
@@ -142,7 +142,7 @@ int main(int argc, char **argv)
     while (scanf("%15s %15s", name, operation) == 2) {
         bool is_local = strcmp(name, "local") == 0;
         if (!is_local && !second) {
-            second = open_node(argv[1], "n2", myco_listen(first));
+            second = open_node(argv[1], "n2", myco_listen_address(first));
             load(open_septum(first, "replica"));
             load(open_septum(first, "remote"));
         }

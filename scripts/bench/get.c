@@ -50,7 +50,7 @@ static bool is_far(struct myco_septum *septum, struct myco_slice key)
     struct myco_err err = {0};
     if (myco_get(septum, key, &value, &err)) fail(err.message);
     myco_value_release(&value);
-    if (myco_get_now(septum, key, &value)) return true;
+    if (myco_try_get(septum, key, &value)) return true;
     myco_value_release(&value);
     return false;
 }
@@ -134,7 +134,7 @@ static void bench_near(struct myco *node, int rounds)
         for (uint32_t i = 0; i < FAR_MAX; i++) {
             if (myco_get(septum, ask.far[i], &value, &err)) fail(err.message);
             myco_value_release(&value);
-            if (myco_get_now(septum, ask.far[i], &value)) continue;
+            if (myco_try_get(septum, ask.far[i], &value)) continue;
             myco_value_release(&value);
             known++;
         }
@@ -183,8 +183,8 @@ int main(int argc, char **argv)
     if (rounds < 1 || rounds > ROUNDS_MAX || count < 100) fail("[ROUNDS 1…99 [GETS ≥ 100]]");
     ask.samples = calloc(count, sizeof *ask.samples);
     struct myco *here = node_open("here", 3, NULL);
-    struct myco *there = node_open("there", 3, myco_listen(here));
-    struct myco *hasty = node_open_hasty("hasty", 3, myco_listen(here), SPIN_US);
+    struct myco *there = node_open("there", 3, myco_listen_address(here));
+    struct myco *hasty = node_open_hasty("hasty", 3, myco_listen_address(here), SPIN_US);
     node_ready(here);
     node_ready(there);
     node_ready(hasty);

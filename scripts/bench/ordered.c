@@ -52,7 +52,7 @@ static double put(struct cache *cache, uint32_t count, bool is_new, bool is_batc
                 .value = myco_bytes(value, sizeof value)};
         }
         double start_ns = process_ns();
-        if (is_batched) check(myco_many(cache->septum, puts, BATCH, NULL, NULL, &err));
+        if (is_batched) check(myco_change_many(cache->septum, puts, BATCH, NULL, NULL, &err));
         for (unsigned i = 0; !is_batched && i < BATCH; i++)
             check(myco_put(cache->septum, puts[i].key, puts[i].value, NULL, NULL, &err));
         total_ns += process_ns() - start_ns;

@@ -323,11 +323,11 @@ int main(int argc, char **argv)
     options.log_level = getenv("BENCH_DEBUG") ? 1 : 2;
     keys = strtoull(argv[7], NULL, 10);
     uint64_t began = now_ns();
-    if (myco_open(&node, &options, &err)) return myco_complain(&err);
-    if (myco_wait_ready(node, 0, &err)) return myco_complain(&err);
-    if (myco_septum(node, "rolling", argv[6], &septum, &err)) return myco_complain(&err);
+    if (myco_open(&node, &options, &err)) return myco_perror(&err);
+    if (myco_wait_ready(node, 0, &err)) return myco_perror(&err);
+    if (myco_septum(node, "rolling", argv[6], &septum, &err)) return myco_perror(&err);
     printf("{\"ready_ms\":%" PRIu64 ",\"socket\":\"%s\"}\n", (now_ns() - began) / 1000000,
-        myco_socket(node));
+        myco_socket_path(node));
     fflush(stdout);
     char line[256];
     while (fgets(line, sizeof line, stdin) && obey(line)) {

@@ -35,7 +35,7 @@ static void open_nodes(void)
     for (unsigned i = 0; i < 3; i++) {
         char name[8];
         snprintf(name, sizeof name, "slow%u", i);
-        nodes[i] = node_open(name, 3, i ? myco_listen(nodes[0]) : NULL);
+        nodes[i] = node_open(name, 3, i ? myco_listen_address(nodes[0]) : NULL);
     }
     for (unsigned i = 0; i < 3; i++) node_ready(nodes[i]);
 }
@@ -71,7 +71,7 @@ static void on_third(const struct myco_msg *msg, void *data)
     (void)msg, (void)data;
     struct myco_sub *sub = __atomic_load_n(&third.sub, __ATOMIC_ACQUIRE);
     if (third.quick && sub)
-        myco_handled(sub, 1);
+        myco_sub_ack(sub, 1);
     else
         __atomic_fetch_add(&third.pending, 1, __ATOMIC_RELAXED);
 }
@@ -81,7 +81,7 @@ static void *dawdle(void *data)
 {
     while (!__atomic_load_n(&third.over, __ATOMIC_ACQUIRE)) {
         unsigned count = __atomic_exchange_n(&third.pending, 0, __ATOMIC_RELAXED);
-        if (count) myco_handled(__atomic_load_n(&third.sub, __ATOMIC_ACQUIRE), count);
+        if (count) myco_sub_ack(__atomic_load_n(&third.sub, __ATOMIC_ACQUIRE), count);
         usleep(5000);
     }
     return data;

@@ -270,8 +270,8 @@ int main(int argc, char **argv)
     if (!rounds || rounds > ROUNDS_MAX || seconds <= 0)
         fail("ROUNDS from 1 to 99, SECONDS above 0");
     nodes[0] = node_open("writes-0", NODES, NULL);
-    nodes[1] = node_open("writes-1", NODES, myco_listen(nodes[0]));
-    nodes[2] = node_open("writes-2", NODES, myco_listen(nodes[0]));
+    nodes[1] = node_open("writes-1", NODES, myco_listen_address(nodes[0]));
+    nodes[2] = node_open("writes-2", NODES, myco_listen_address(nodes[0]));
     for (unsigned i = 0; i < NODES; i++) node_ready(nodes[i]);
     for (unsigned i = 0; i < NODES; i++)
         if (myco_septum(nodes[i], "writes", "kind=durable replicas=2", &septa[i], &err))

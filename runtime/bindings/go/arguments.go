@@ -29,7 +29,7 @@ func reject(format string, args ...any) { panic(invalidArgument{errorf(ErrInvali
 
 func invoke(data unsafe.Pointer, call cCall) (err error) {
 	a := arguments{data: data}
-	runtime.LockOSThread() // myco_why() returns the last error of the thread.
+	runtime.LockOSThread() // myco_last_error() returns the last error of the thread.
 	defer func() {
 		runtime.UnlockOSThread()
 		a.pinner.Unpin()
@@ -47,7 +47,7 @@ func invoke(data unsafe.Pointer, call cCall) (err error) {
 	case a.detail != nil:
 		return statusError(status, C.GoString(&a.detail.message[0]))
 	default:
-		return statusError(status, C.GoString(C.myco_why(status)))
+		return statusError(status, C.GoString(&C.myco_last_error(status).message[0]))
 	}
 }
 

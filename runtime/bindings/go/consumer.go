@@ -130,11 +130,11 @@ func (d *Delivery) Ack() error {
 // Nack reports that processing failed. The record is delivered again after the group's backoff.
 func (d *Delivery) Nack(reason string) error {
 	return d.consumer.handle.enter(nil, func(a *arguments) C.int {
-		return C.myco_nack(d.consumer.c, d.position(), C.MYCO_AGAIN_LATER, a.note(reason))
+		return C.myco_nack(d.consumer.c, d.position(), C.MYCO_NACK_BACKOFF, a.note(reason))
 	})
 }
 
 // InProgress restarts the record's acknowledgement timeout.
 func (d *Delivery) InProgress() error {
-	return d.consumer.handle.enter(nil, func(*arguments) C.int { return C.myco_working(d.consumer.c, d.position()) })
+	return d.consumer.handle.enter(nil, func(*arguments) C.int { return C.myco_extend_ack(d.consumer.c, d.position()) })
 }

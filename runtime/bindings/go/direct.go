@@ -62,7 +62,7 @@ static struct mygo_outcome mygo_begin(
 	struct myco_changed changed = {0};
 	struct myco_err err;
 	int status = request.is_local
-		? myco_get_now(septum, change.key, &changed.value)
+		? myco_try_get(septum, change.key, &changed.value)
 		: myco_change_begin(septum, &change, request.timeout_ms, &pending, &changed, &err);
 	if (request.is_local && status && status != MYCO_ENOTFOUND) status = MYCO_EUNAVAILABLE;
 	return mygo_outcome(status, request.kind, pending, &changed, &err);

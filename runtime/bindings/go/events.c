@@ -251,12 +251,12 @@ void mygo_on_gap(uint64_t missed, bool ended, void *data)
     end(begin(data, ended ? MYCO_ECLOSED : MYCO_ECOMPACTED, message));
 }
 
-void mygo_on_records(const struct myco_kept_page *page, void *data)
+void mygo_on_records(const struct myco_stream_page *page, void *data)
 {
     struct mygo_queue *queue = begin(data, page->status, page->message);
     add_number(queue, page->next);
     for (size_t i = 0; i < page->count; i++) {
-        const struct myco_kept *record = &page->items[i];
+        const struct myco_stream_record *record = &page->items[i];
         add_number(queue, record->position.partition);
         add_number(queue, record->position.offset);
         add_bytes(queue, record->msg.subject);
@@ -272,7 +272,7 @@ void mygo_on_records(const struct myco_kept_page *page, void *data)
 
 /* ── Elections, locks and the log ── */
 
-void mygo_on_campaign(const struct myco_duty *duty, void *data)
+void mygo_on_campaign(const struct myco_election_state *duty, void *data)
 {
     struct myco_lock_state state = {.held = duty->held, .fence = {duty->name, duty->epoch}};
     mygo_on_lock(&state, data);

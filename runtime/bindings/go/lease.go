@@ -154,7 +154,7 @@ func (n *Node) Campaign(ctx context.Context, election string, o *CampaignOptions
 			priority: C.int(o.Priority),
 			labels:   a.list("Labels", o.Labels, ","),
 		}
-		return C.myco_campaign_with(n.c, a.string(election), &options, C.myco_duty_cb(C.mygo_on_campaign), a.data,
+		return C.myco_campaign_with(n.c, a.string(election), &options, C.myco_election_cb(C.mygo_on_campaign), a.data,
 			&candidacy, a.err())
 	}, func() { C.myco_resign(candidacy, nil, nil) }, nil)
 }

@@ -115,7 +115,7 @@ type subscriber struct {
 func (s *subscriber) fetch(ctx context.Context) ([]Message, error) {
 	if s.unconfirmed >= messageWindow/2 {
 		err := s.handle.enter(nil, func(*arguments) C.int {
-			C.myco_handled(s.c, s.unconfirmed)
+			C.myco_sub_ack(s.c, s.unconfirmed)
 			return 0
 		})
 		if err != nil {

@@ -86,7 +86,7 @@ func Open(o Options) (*Node, error) {
 		n.log.close()
 		return nil, err
 	}
-	n.c, n.name, n.addr = node, C.GoString(C.myco_name(node)), C.GoString(C.myco_listen(node))
+	n.c, n.name, n.addr = node, C.GoString(C.myco_name(node)), C.GoString(C.myco_listen_address(node))
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.processors = int32(runtime.GOMAXPROCS(0))
 	n.closeOnce = sync.OnceValue(n.shutDown)
@@ -131,7 +131,7 @@ func (n *Node) Addr() string { return n.addr }
 // as long as the context allows.
 func (n *Node) WaitReady(ctx context.Context) error {
 	return errorOf(n.read(ctx, func(a *arguments) C.int {
-		return C.myco_ready_async(n.c, a.timeout(ctx), onResult, a.data)
+		return C.myco_wait_ready_async(n.c, a.timeout(ctx), onResult, a.data)
 	}))
 }
 
@@ -150,10 +150,10 @@ func (n *Node) shutDown() error {
 	n.cancel(errNodeClosed) // Under the lock, so that an ending lease cannot pass to a local waiter.
 	n.mu.Unlock()
 
-	C.myco_keep(n.c)
+	C.myco_ref(n.c)
 	C.myco_close(n.c)
 	err := invoke(nil, func(a *arguments) C.int { return C.myco_close_status(n.c, a.err()) })
-	C.myco_let_go(n.c)
+	C.myco_unref(n.c)
 	n.events.close()
 	n.log.close()
 	return err

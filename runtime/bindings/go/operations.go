@@ -186,7 +186,7 @@ func (b *Bucket) applyAll(ctx context.Context, ops []Op, atomic bool, outbox ...
 		if atomic {
 			return C.myco_commit_outbox_async(b.c, &changes[0], count, a.outbox(outbox), C.size_t(len(outbox)), options, done, a.data)
 		}
-		return C.myco_many_async(b.c, &changes[0], count, options, done, a.data)
+		return C.myco_change_many_async(b.c, &changes[0], count, options, done, a.data)
 	})
 	if err != nil {
 		return nil, err

@@ -28,8 +28,8 @@ type JobOptions struct {
 	Token       FencingToken
 }
 
-func (q *Queue) describeJob(a *arguments, verb uint32, data []byte, o *JobOptions) C.struct_myco_later {
-	job := C.struct_myco_later{
+func (q *Queue) describeJob(a *arguments, verb uint32, data []byte, o *JobOptions) C.struct_myco_schedule {
+	job := C.struct_myco_schedule{
 		verb:           verb,
 		queue:          a.string(q.name),
 		data:           a.bytes(data),
@@ -48,18 +48,18 @@ func (q *Queue) describeJob(a *arguments, verb uint32, data []byte, o *JobOption
 	return job
 }
 
-func (q *Queue) send(ctx context.Context, describe func(*arguments) C.struct_myco_later) (*event, error) {
+func (q *Queue) send(ctx context.Context, describe func(*arguments) C.struct_myco_schedule) (*event, error) {
 	return q.node.write(ctx, func(a *arguments) C.int {
 		request := describe(a)
-		request.size, request.timeout_ms = C.sizeof_struct_myco_later, a.timeout(ctx)
-		return C.myco_later_async(q.node.c, &request, onResult, a.data)
+		request.size, request.timeout_ms = C.sizeof_struct_myco_schedule, a.timeout(ctx)
+		return C.myco_schedule_async(q.node.c, &request, onResult, a.data)
 	})
 }
 
 // Push adds a job, and returns its ID once the job is durable.
 func (q *Queue) Push(ctx context.Context, data []byte, o *JobOptions) (id string, err error) {
-	r, err := result(q.send(ctx, func(a *arguments) C.struct_myco_later {
-		return q.describeJob(a, C.MYCO_LATER_PUSH, data, orZero(o))
+	r, err := result(q.send(ctx, func(a *arguments) C.struct_myco_schedule {
+		return q.describeJob(a, C.MYCO_SCHEDULE_PUSH, data, orZero(o))
 	}))
 	return string(r.Value), err
 }
@@ -67,8 +67,8 @@ func (q *Queue) Push(ctx context.Context, data []byte, o *JobOptions) (id string
 // Cancel deletes a job. It fails with [ErrNotFound] if the job has finished. If the job is running,
 // the context of its handler ends.
 func (q *Queue) Cancel(ctx context.Context, id string) error {
-	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
-		return C.struct_myco_later{verb: C.MYCO_LATER_CANCEL, queue: a.string(q.name), id: a.string(id)}
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_schedule {
+		return C.struct_myco_schedule{verb: C.MYCO_SCHEDULE_CANCEL, queue: a.string(q.name), id: a.string(id)}
 	}))
 }
 
@@ -79,8 +79,8 @@ func (q *Queue) Schedule(ctx context.Context, name, cron string, data []byte, o 
 	if o = orZero(o); o.ID != "" || o.Delay != 0 {
 		return errorf(ErrInvalid, "schedule %q: the options ID and Delay apply only to Push", name)
 	}
-	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
-		schedule := q.describeJob(a, C.MYCO_LATER_CRON, data, o)
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_schedule {
+		schedule := q.describeJob(a, C.MYCO_SCHEDULE_CRON, data, o)
 		schedule.id, schedule.line = a.string(name), a.string(cron)
 		return schedule
 	}))
@@ -88,7 +88,7 @@ func (q *Queue) Schedule(ctx context.Context, name, cron string, data []byte, o 
 
 // Unschedule deletes a schedule.
 func (q *Queue) Unschedule(ctx context.Context, name string) error {
-	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_later {
-		return C.struct_myco_later{verb: C.MYCO_LATER_CANCEL, schedule: true, id: a.string(name)}
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_schedule {
+		return C.struct_myco_schedule{verb: C.MYCO_SCHEDULE_CANCEL, schedule: true, id: a.string(name)}
 	}))
 }

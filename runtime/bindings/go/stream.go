@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-var onRecords = C.myco_kept_cb(C.mygo_on_records)
+var onRecords = C.myco_stream_page_cb(C.mygo_on_records)
 
 // A Stream is a durable, partitioned log of records.
 type Stream struct {
@@ -163,7 +163,7 @@ func (s *Stream) readPage(ctx context.Context, partition int, start Start) (reco
 // checkGap returns ErrMissed if the partition was trimmed into a range of absent offsets.
 func (s *Stream) checkGap(ctx context.Context, partition int, first, last uint64) error {
 	look, err := result(s.node.read(ctx, func(a *arguments) C.int {
-		return C.myco_stream_look_async(s.c, a.timeout(ctx), onResult, a.data)
+		return C.myco_stream_info_async(s.c, a.timeout(ctx), onResult, a.data)
 	}))
 	if err != nil {
 		return err

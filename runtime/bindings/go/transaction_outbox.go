@@ -65,7 +65,7 @@ func (tx *Tx) Push(queue string, data []byte, options *JobOptions) {
 		if o.Token != (FencingToken{}) {
 			reject("a job in a transaction cannot have a Token: use Bucket.Fenced")
 		}
-		job := tx.bucket.node.Queue(queue).describeJob(a, C.MYCO_LATER_PUSH, data, &o)
+		job := tx.bucket.node.Queue(queue).describeJob(a, C.MYCO_SCHEDULE_PUSH, data, &o)
 		return C.struct_myco_outbox_item{
 			queue:          job.queue,
 			data:           job.data,

@@ -43,7 +43,8 @@ static int access_change(lua_State *L)
         .secret = myco__check_slice(L, 4),
         .version = (uint64_t)luaL_checkinteger(L, 5)};
     struct myco__call *call = myco__call_new(L, 6);
-    return myco__started(L, myco_access_async(node, &change, myco__give_version, call), call);
+    return myco__started(
+        L, myco_access_update_async(node, &change, myco__give_version, call), call);
 }
 
 /* access_version(node): rises with each change. */

@@ -36,7 +36,7 @@ int myco__started(lua_State *L, int status, struct myco__call *call)
 {
     if (status) {
         if (call) myco__call_drop(call);
-        return myco__push_failure(L, status, myco_why(status));
+        return myco__push_failure(L, status, myco_last_error(status)->message);
     }
     lua_pushboolean(L, 1);
     return 1;
@@ -107,7 +107,7 @@ struct myco__held *myco__hold(lua_State *L, struct myco *node, struct myco__call
     *owner = held;
     held->owner = owner;
     held->node = node;
-    myco_keep(node);
+    myco_ref(node);
     held->call = call;
     held->release = release;
     myco_list_append(&myco__state_of(L)->held, &held->link);
@@ -118,7 +118,7 @@ static void forget(struct myco__held *held)
 {
     if (held->owner) *held->owner = NULL;
     myco_list_remove(&held->link);
-    myco_let_go(held->node);
+    myco_unref(held->node);
     myco_free(held);
 }
 

@@ -29,20 +29,20 @@ static void on_event(const struct myco_event *event, void *data)
 
 static void unfollow(struct myco__held *held)
 {
-    myco_unfollow(held->handle, NULL, NULL); /* on the loop: no event comes after it */
+    myco_unwatch_events(held->handle, NULL, NULL); /* on the loop: no event comes after it */
     myco__call_drop(held->call);
 }
 
-/* follow(node, from, function(event)): a follower, for release(). from: see myco_follow(); -1
+/* follow(node, from, function(event)): a follower, for release(). from: see myco_watch_events(); -1
  * begins with the next event. */
 static int follow(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_follower *follower;
+    struct myco_event_watch *follower;
     struct myco *node = myco__check_node(L, 1);
     lua_Integer from = luaL_checkinteger(L, 2);
     struct myco__held *held = myco__hold(L, node, myco__call_new(L, 3), unfollow);
-    if (myco_follow(
+    if (myco_watch_events(
             node, from < 0 ? UINT64_MAX : (uint64_t)from, on_event, held->call, &follower, &err))
         return myco__hold_failed(L, held, &err);
     held->handle = follower;
@@ -54,7 +54,8 @@ static int lead_transfer(lua_State *L)
 {
     struct myco_err err = {0};
     struct myco *node = myco__check_node(L, 1);
-    if (myco_lead_transfer(node, myco__opt_text(L, 2, NULL), &err)) return myco__push_err(L, &err);
+    if (myco_transfer_raft_leader(node, myco__opt_text(L, 2, NULL), &err))
+        return myco__push_err(L, &err);
     lua_pushboolean(L, 1);
     return 1;
 }
@@ -64,7 +65,7 @@ static int keys_change(lua_State *L)
 {
     struct myco_err err = {0};
     struct myco *node = myco__check_node(L, 1);
-    if (myco_keys_change(node, myco__check_text(L, 2), myco__check_text(L, 3), &err))
+    if (myco_gossip_keys_change(node, myco__check_text(L, 2), myco__check_text(L, 3), &err))
         return myco__push_err(L, &err);
     lua_pushboolean(L, 1);
     return 1;

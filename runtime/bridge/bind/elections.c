@@ -8,7 +8,7 @@
 
 static int push_duty(lua_State *L, const void *payload)
 {
-    const struct myco_duty *duty = payload;
+    const struct myco_election_state *duty = payload;
     lua_createtable(L, 0, 4);
     lua_pushstring(L, duty->name);
     lua_setfield(L, -2, "name");
@@ -21,7 +21,7 @@ static int push_duty(lua_State *L, const void *payload)
     return 1;
 }
 
-static void on_duty(const struct myco_duty *duty, void *data)
+static void on_duty(const struct myco_election_state *duty, void *data)
 {
     myco__call_deliver(data, push_duty, duty);
 }
@@ -117,7 +117,8 @@ static int nodosum_hand_over(lua_State *L)
     const char *name = myco__check_text(L, 2), *to = myco__check_text(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
     struct myco__call *call = myco__call_new(L, 5);
-    return myco__started(L, myco_transfer_async(node, name, to, timeout_ms, on_done, call), call);
+    return myco__started(
+        L, myco_transfer_leader_async(node, name, to, timeout_ms, on_done, call), call);
 }
 
 /* ── Locks ── */
@@ -279,7 +280,7 @@ static int nodosum_remove(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 4);
     struct myco__call *call = myco__call_new(L, 5);
     return myco__started(
-        L, myco_remove_async(node, member, flags, timeout_ms, on_done, call), call);
+        L, myco_remove_member_async(node, member, flags, timeout_ms, on_done, call), call);
 }
 
 static int push_member_id(lua_State *L, const void *payload)

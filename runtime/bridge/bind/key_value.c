@@ -165,7 +165,7 @@ static int mycel_get_now(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice key = myco__check_slice(L, 2);
     struct myco_value *value = myco__new_value(L);
-    int status = myco_get_now(septum, key, value);
+    int status = myco_try_get(septum, key, value);
     lua_pushboolean(L, status == 0 || status == MYCO_ENOTFOUND);
     if (status) return 1;
     lua_pushlstring(L, value->data, value->size);

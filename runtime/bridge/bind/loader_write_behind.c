@@ -113,7 +113,7 @@ static int loaded(lua_State *L)
 {
     struct myco_load *load = check_owed(L, 2);
     struct myco_slice value = myco__check_slice(L, 3);
-    if (open_node(L)) myco_loaded(load, value, 0);
+    if (open_node(L)) myco_load_complete(load, value, 0);
     return 0;
 }
 
@@ -145,12 +145,12 @@ static int push_batch(lua_State *L, const void *payload)
 
 static void on_batch(struct myco_batch *batch, void *data)
 {
-    if (!hand_over(data, push_batch, batch)) myco_written(batch, MYCO_ELUA, NULL);
+    if (!hand_over(data, push_batch, batch)) myco_batch_complete(batch, MYCO_ELUA, NULL);
 }
 
 static void close_behind(struct myco__held *held)
 {
-    myco_behind_close(held->handle, NULL, NULL);
+    myco_write_behind_close(held->handle, NULL, NULL);
     myco__call_drop(held->call);
 }
 
@@ -159,11 +159,11 @@ static void close_behind(struct myco__held *held)
 static int write_behind(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_behind *behind;
+    struct myco_write_behind_writer *behind;
     struct myco *node = myco__check_node(L, 1);
     struct myco_septum *septum = myco__check_septum(L, 2);
     const char *name = myco__check_text(L, 3);
-    struct myco_behind_options options = {.size = sizeof options,
+    struct myco_write_behind_options options = {.size = sizeof options,
         .prefix = myco__check_slice(L, 4),
         .count_max = (unsigned)luaL_checkinteger(L, 5),
         .wait_ms = myco__optional_ms(L, 6)};
@@ -180,7 +180,7 @@ static int written(lua_State *L)
 {
     struct myco_batch *batch = check_owed(L, 2);
     const char *reason = myco__opt_message(L, 3, NULL);
-    if (open_node(L)) myco_written(batch, reason ? MYCO_ELUA : 0, reason);
+    if (open_node(L)) myco_batch_complete(batch, reason ? MYCO_ELUA : 0, reason);
     return 0;
 }
 
@@ -215,7 +215,7 @@ static int behind_remove(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     const char *name = myco__check_text(L, 2);
     struct myco__call *call = myco__call_new(L, 3);
-    return myco__started(L, myco_behind_remove_async(septum, name, on_dropped, call), call);
+    return myco__started(L, myco_write_behind_remove_async(septum, name, on_dropped, call), call);
 }
 
 /* behind_flush(septum, callback): true once the writers have finished. */

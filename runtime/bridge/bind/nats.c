@@ -5,12 +5,12 @@
 #include "mycorrizal_relay.h"
 #include "mycorrizal_uv.h"
 
-static const struct myco_nats_calls calls = {sizeof calls, myco_publish_now, myco_publish_async,
-    myco_subscribe_with, myco_unsubscribe, myco_strerror, myco_errname, myco_stream_keeper,
-    myco_stream_relay_settings, myco_publish_kept_with, myco_put_async, myco_get_async,
+static const struct myco_nats_calls calls = {sizeof calls, myco_try_publish, myco_publish_async,
+    myco_subscribe_with, myco_unsubscribe, myco_strerror, myco_errname, myco_stream_for_subject,
+    myco_stream_relay_settings, myco_stream_relay_publish_with, myco_put_async, myco_get_async,
     myco_stream_select_async, myco_stream_count_async, myco_stream_read_async, myco_fetch_async,
-    myco_ack, myco_stream_settle_many_async, myco_stream_settle_through_async, myco_access_version,
-    myco_stream_relay_batch, myco_stream_purge_async, myco_get_now, myco_value_release};
+    myco_ack, myco_stream_ack_many_async, myco_stream_ack_through_async, myco_access_version,
+    myco_stream_relay_batch, myco_stream_purge_async, myco_try_get, myco_value_release};
 
 /* nats_calls(node): struct myco_nats_calls *, struct myco *, and the loop on which they may be called */
 static int nats_calls(lua_State *L)
@@ -26,7 +26,7 @@ static int nats_calls(lua_State *L)
 /* stream_keeper(node, subject): the name of the stream that stores the subject, or nil. */
 static int stream_keeper(lua_State *L)
 {
-    lua_pushstring(L, myco_stream_keeper(myco__check_node(L, 1), myco__check_slice(L, 2)));
+    lua_pushstring(L, myco_stream_for_subject(myco__check_node(L, 1), myco__check_slice(L, 2)));
     return 1;
 }
 

@@ -31,7 +31,7 @@ void myco__push_node(lua_State *L, struct myco *node)
     struct myco__lua_node *holder = new_node(L);
     if (myco_loop(node) != state->loop && myco__mailbox_open(state, &err))
         luaL_error(L, "%s", err.message);
-    myco_keep(node);
+    myco_ref(node);
     holder->node = node;
 }
 
@@ -40,7 +40,7 @@ int myco__node_gc(lua_State *L)
 {
     struct myco__lua_node *holder = lua_touserdata(L, 1);
     if (!myco_list_empty(&holder->link)) return 0;
-    myco_let_go(holder->node);
+    myco_unref(holder->node);
     holder->node = NULL;
     return 0;
 }
@@ -171,7 +171,7 @@ static int node_open(lua_State *L)
         holder->node = NULL;
         return myco__push_err(L, &err);
     }
-    myco_keep(holder->node);
+    myco_ref(holder->node);
     myco_list_append(&state->nodes, &holder->link);
     lua_pushvalue(L, node); /* stays while it is open: the log writes into it */
     lua_rawsetp(L, LUA_REGISTRYINDEX, holder);
@@ -214,7 +214,7 @@ static void on_closed(void *data)
     struct closing *closing = data;
     struct myco_err err = {0};
     int rc = myco_close_status(closing->node, &err);
-    myco_let_go(closing->node);
+    myco_unref(closing->node);
     myco_list_remove(&closing->holder->link);
     myco__state_enter(closing->state, work_forget, closing->holder, NULL);
     if (closing->call) myco__call_finish(closing->call, rc ? push_close_error : push_true, &err);
@@ -312,13 +312,13 @@ static int node_about(lua_State *L) /* about(node): name, id (hex), listen, admi
     lua_setfield(L, -2, "name");
     lua_pushstring(L, id);
     lua_setfield(L, -2, "id");
-    lua_pushstring(L, myco_listen(node));
+    lua_pushstring(L, myco_listen_address(node));
     lua_setfield(L, -2, "listen");
-    lua_pushstring(L, myco_admin(node));
+    lua_pushstring(L, myco_admin_address(node));
     lua_setfield(L, -2, "admin");
-    lua_pushstring(L, myco_data(node));
+    lua_pushstring(L, myco_data_directory(node));
     lua_setfield(L, -2, "data");
-    lua_pushstring(L, myco_socket(node));
+    lua_pushstring(L, myco_socket_path(node));
     lua_setfield(L, -2, "socket");
     return 1;
 }

@@ -117,7 +117,7 @@ static int cytoplasm_handled(lua_State *L)
 {
     struct myco__held *held = myco__check_held(L, 1);
     if (held)
-        myco_handled(((struct listening *)held->handle)->sub, (unsigned)luaL_checkinteger(L, 2));
+        myco_sub_ack(((struct listening *)held->handle)->sub, (unsigned)luaL_checkinteger(L, 2));
     return 0;
 }
 

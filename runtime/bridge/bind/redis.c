@@ -6,8 +6,8 @@
 #include "mycorrizal_uv.h"
 
 static const struct myco_redis_calls calls = {sizeof calls, myco_redis, myco_strerror, myco_errname,
-    myco_watch_keys, myco_unwatch, myco_publish_now, myco_publish_async, myco_subscribe_with,
-    myco_unsubscribe, myco_flush_async, myco_redis_place, myco_id, myco_redis_peek,
+    myco_watch_keys, myco_unwatch, myco_try_publish, myco_publish_async, myco_subscribe_with,
+    myco_unsubscribe, myco_flush_async, myco_redis_placement, myco_id, myco_redis_peek,
     myco_septum_deleted, myco_redis_receivers, myco_redis_pubsub, myco_redis_swapped};
 
 /* redis_calls(node): struct myco_redis_calls *, the loop on which they may be called, struct myco * */
@@ -89,11 +89,11 @@ static int redis_swapped(lua_State *L)
 }
 
 /* redis_read_large(septum, request, fetches, timeout_ms, callback): like redis_run() for reads, with
- * MYCO_REDIS_PIECES or MYCO_REDIS_FETCH. The reads do not count as accesses. */
+ * MYCO_REDIS_CHUNKED or MYCO_REDIS_FETCH. The reads do not count as accesses. */
 static int redis_read_large(lua_State *L)
 {
     unsigned flags = MYCO_REDIS_READS | MYCO_REDIS_NO_TOUCH |
-                     (lua_toboolean(L, 3) ? MYCO_REDIS_FETCH : MYCO_REDIS_PIECES);
+                     (lua_toboolean(L, 3) ? MYCO_REDIS_FETCH : MYCO_REDIS_CHUNKED);
     return run_commands(L, flags, 4);
 }
 

@@ -65,14 +65,14 @@ static bool flag_of(lua_State *L, const char *name)
 #define MS_MAX 1e15
 #define MS_32  4e9
 
-/* later(node, {verb =, …}, callback): the fields of struct myco_later, by their names; `shown` has
+/* later(node, {verb =, …}, callback): the fields of struct myco_schedule, by their names; `shown` has
  * its epoch beside it. */
 static int later_ask(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     luaL_checktype(L, 2, LUA_TTABLE);
-    struct myco_later later = {.size = sizeof later,
-        .verb = (enum myco_later_verb)(MYCO_LATER_PUBLISH + choice_of(L, "verb", verbs)),
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = (enum myco_schedule_operation)(MYCO_SCHEDULE_PUBLISH + choice_of(L, "verb", verbs)),
         .missed = (enum myco_missed)choice_of(L, "missed", missed),
         .schedule = flag_of(L, "schedule"),
         .final = flag_of(L, "final"),
@@ -98,14 +98,14 @@ static int later_ask(lua_State *L)
     lua_getfield(L, 2, "data");
     if (!lua_isnil(L, -1)) later.data = myco__check_slice(L, lua_gettop(L));
     struct myco__call *call = myco__call_new(L, 3);
-    return myco__started(L, myco_later_async(node, &later, on_answer, call), call);
+    return myco__started(L, myco_schedule_async(node, &later, on_answer, call), call);
 }
 
 /* job(bytes): what "take" answered, as a table. */
 static int later_job(lua_State *L)
 {
     struct myco_job job;
-    if (!myco_job_read(myco__check_slice(L, 1), &job))
+    if (!myco_job_decode(myco__check_slice(L, 1), &job))
         return luaL_argerror(L, 1, "cannot decode the job: the data is not a valid job");
     lua_createtable(L, 0, 8);
     lua_pushlstring(L, job.id.data, job.id.size);

@@ -136,7 +136,7 @@ static int stream_publish_many(lua_State *L)
 }
 
 /* { number, subject, data, key or nil, headers or nil } at the top: pops it. */
-static void check_numbered(lua_State *L, int keep, struct myco_stream_numbered *message)
+static void check_numbered(lua_State *L, int keep, struct myco_stream_sequenced_message *message)
 {
     int item = lua_gettop(L);
     luaL_checktype(L, item, LUA_TTABLE);
@@ -164,10 +164,11 @@ static int stream_carry(lua_State *L)
     luaL_checktype(L, 5, LUA_TTABLE);
     size_t count = lua_rawlen(L, 5);
     unsigned timeout_ms = myco__optional_ms(L, 6);
-    if (count > MYCO_STREAM_NUMBERED_MAX)
+    if (count > MYCO_STREAM_SEQUENCED_MAX)
         return myco__push_failure(
-            L, MYCO_EINVAL, "stream:carry() accepts at most 1,023 messages per call");
-    struct myco_stream_numbered *messages = lua_newuserdatauv(L, (count + 1) * sizeof *messages, 0);
+            L, MYCO_EINVAL, "stream:publish_sequenced() accepts at most 1,023 messages per call");
+    struct myco_stream_sequenced_message *messages =
+        lua_newuserdatauv(L, (count + 1) * sizeof *messages, 0);
     memset(messages, 0, (count + 1) * sizeof *messages);
     lua_newtable(L);
     int keep = lua_gettop(L);
@@ -177,7 +178,7 @@ static int stream_carry(lua_State *L)
     }
     struct myco__call *call = myco__call_new(L, 7);
     return myco__started(L,
-        myco_stream_carry_async(
+        myco_stream_publish_sequenced_async(
             stream, producer, after, upto, messages, count, timeout_ms, on_published, call),
         call);
 }
@@ -189,8 +190,9 @@ static int stream_marks(lua_State *L)
     const char *producer = myco__check_text(L, 2);
     unsigned timeout_ms = myco__optional_ms(L, 3);
     struct myco__call *call = myco__call_new(L, 4);
-    return myco__started(
-        L, myco_stream_marks_async(stream, producer, timeout_ms, myco__give_bytes, call), call);
+    return myco__started(L,
+        myco_stream_producer_info_async(stream, producer, timeout_ms, myco__give_bytes, call),
+        call);
 }
 
 /* ── messages ── */
@@ -210,7 +212,7 @@ static void set_number(lua_State *L, const char *name, uint64_t number)
 
 static int push_kept(lua_State *L, const void *payload)
 {
-    const struct myco_kept *kept = payload;
+    const struct myco_stream_record *kept = payload;
     lua_createtable(L, 0, 10);
     set_text(L, "subject", kept->msg.subject);
     set_text(L, "key", kept->key);
@@ -231,7 +233,7 @@ static int push_kept(lua_State *L, const void *payload)
 
 static int push_page(lua_State *L, const void *payload)
 {
-    const struct myco_kept_page *page = payload;
+    const struct myco_stream_page *page = payload;
     if (page->status) return myco__push_failure(L, page->status, page->message);
     lua_createtable(L, (int)page->count, 1);
     for (size_t i = 0; i < page->count; i++) {
@@ -242,7 +244,7 @@ static int push_page(lua_State *L, const void *payload)
     return 1;
 }
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     myco__call_finish(data, push_page, page);
 }
@@ -273,7 +275,7 @@ static int stream_look(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 2);
     struct myco__call *call = myco__call_new(L, 3);
     return myco__started(
-        L, myco_stream_look_async(stream, timeout_ms, myco__give_bytes, call), call);
+        L, myco_stream_info_async(stream, timeout_ms, myco__give_bytes, call), call);
 }
 
 static int push_ready(lua_State *L, const void *payload)
@@ -298,7 +300,7 @@ static int stream_drop(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 4);
     struct myco__call *call = myco__call_new(L, 5);
     return myco__started(
-        L, myco_stream_drop_async(stream, &position, timeout_ms, on_ready, call), call);
+        L, myco_stream_delete_message_async(stream, &position, timeout_ms, on_ready, call), call);
 }
 
 /* stream_unmark(stream, producer, timeout_ms, callback) */
@@ -309,7 +311,7 @@ static int stream_unmark(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 3);
     struct myco__call *call = myco__call_new(L, 4);
     return myco__started(
-        L, myco_stream_unmark_async(stream, producer, timeout_ms, on_ready, call), call);
+        L, myco_stream_delete_producer_async(stream, producer, timeout_ms, on_ready, call), call);
 }
 
 /* stream_trim(stream, partition, offset, timeout_ms, callback): where it begins then. */
@@ -333,8 +335,9 @@ static int stream_reached(lua_State *L)
         (uint32_t)luaL_checkinteger(L, 3), (uint64_t)luaL_checkinteger(L, 4)};
     unsigned timeout_ms = myco__optional_ms(L, 5);
     struct myco__call *call = myco__call_new(L, 6);
-    return myco__started(
-        L, myco_stream_reached_async(stream, reader, &position, timeout_ms, on_ready, call), call);
+    return myco__started(L,
+        myco_stream_commit_offset_async(stream, reader, &position, timeout_ms, on_ready, call),
+        call);
 }
 
 /* stream_forget(stream, reader, partition, timeout_ms, callback) */
@@ -345,8 +348,9 @@ static int stream_forget(lua_State *L)
     uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
     struct myco__call *call = myco__call_new(L, 5);
-    return myco__started(
-        L, myco_stream_forget_async(stream, reader, partition, timeout_ms, on_ready, call), call);
+    return myco__started(L,
+        myco_stream_delete_group_async(stream, reader, partition, timeout_ms, on_ready, call),
+        call);
 }
 
 /* stream_forget_owned(stream, group, partition, owner, timeout_ms, callback) */
@@ -359,16 +363,17 @@ static int stream_forget_owned(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 5);
     struct myco__call *call = myco__call_new(L, 6);
     return myco__started(L,
-        myco_stream_forget_owned_async(stream, group, partition, owner, timeout_ms, on_ready, call),
+        myco_stream_delete_group_if_async(
+            stream, group, partition, owner, timeout_ms, on_ready, call),
         call);
 }
 
-/* In the order of enum myco_verdict. */
+/* In the order of enum myco_ack_kind. */
 static const char *const verdicts[] = {"ack", "nack", "extend", "requeue", NULL};
 
 static unsigned optional_after(lua_State *L, int index)
 {
-    return lua_isnoneornil(L, index) ? MYCO_AGAIN_LATER : (unsigned)luaL_checkinteger(L, index);
+    return lua_isnoneornil(L, index) ? MYCO_NACK_BACKOFF : (unsigned)luaL_checkinteger(L, index);
 }
 
 /* stream_settle(stream, group, partition, offset, verdict, after_ms or nil, timeout_ms, callback) */
@@ -378,11 +383,11 @@ static int stream_settle(lua_State *L)
     const char *group = myco__check_text(L, 2);
     struct myco_position position = {
         (uint32_t)luaL_checkinteger(L, 3), (uint64_t)luaL_checkinteger(L, 4)};
-    enum myco_verdict verdict = (enum myco_verdict)myco__check_option(L, 5, NULL, verdicts);
+    enum myco_ack_kind verdict = (enum myco_ack_kind)myco__check_option(L, 5, NULL, verdicts);
     unsigned after_ms = optional_after(L, 6), timeout_ms = myco__optional_ms(L, 7);
     struct myco__call *call = myco__call_new(L, 8);
     return myco__started(L,
-        myco_stream_settle_async(
+        myco_stream_ack_async(
             stream, group, &position, verdict, after_ms, timeout_ms, on_ready, call),
         call);
 }
@@ -409,7 +414,7 @@ static int stream_look_group(lua_State *L)
     unsigned timeout_ms = myco__optional_ms(L, 4);
     struct myco__call *call = myco__call_new(L, 5);
     return myco__started(L,
-        myco_stream_look_group_async(stream, group, partition, timeout_ms, myco__give_bytes, call),
+        myco_stream_group_info_async(stream, group, partition, timeout_ms, myco__give_bytes, call),
         call);
 }
 
@@ -484,7 +489,7 @@ static int stream_pointer(lua_State *L)
 
 /* ── consumers ── */
 
-static void on_kept(const struct myco_kept *kept, void *data)
+static void on_kept(const struct myco_stream_record *kept, void *data)
 {
     myco__call_deliver(data, push_kept, kept);
 }
@@ -591,8 +596,8 @@ static int consumer_settle(lua_State *L)
     int rc = verdict == 0 ? myco_ack(held->handle, &position)
              : verdict == 1
                  ? myco_nack(held->handle, &position, after_ms, myco__opt_message(L, 6, ""))
-             : verdict == 2 ? myco_working(held->handle, &position)
-                            : myco_put_back(held->handle, &position);
+             : verdict == 2 ? myco_extend_ack(held->handle, &position)
+                            : myco_requeue(held->handle, &position);
     if (rc) return myco__push_failure(L, rc, myco_strerror(rc));
     lua_pushboolean(L, 1);
     return 1;

@@ -361,7 +361,7 @@ static const char *text_field(lua_State *L, const char *field, bool may_miss)
     return text;
 }
 
-/* A stream as myco_stream() and myco_stream_subjects_async() take it. */
+/* A stream as myco_stream() and myco_stream_set_subjects_async() take it. */
 static void check_topic(lua_State *L, int number)
 {
     struct myco_septum_options options;

@@ -51,7 +51,7 @@ struct core_backlog_events {
 };
 
 struct core_backlog_reader *core_backlog_reader_new(struct myco_core *core, uint64_t septum,
-    uint64_t writer, const struct myco_behind_options *options,
+    uint64_t writer, const struct myco_write_behind_options *options,
     const struct core_backlog_events *events);
 void core_backlog_reader_written(struct core_backlog_reader *reader);
 /* Reads without delay each shard that may have unwritten changes from before `since_ms`. Returns

@@ -213,7 +213,7 @@ static void check(void *data)
 }
 
 struct core_backlog_reader *core_backlog_reader_new(struct myco_core *core, uint64_t septum_id,
-    uint64_t id, const struct myco_behind_options *options,
+    uint64_t id, const struct myco_write_behind_options *options,
     const struct core_backlog_events *events)
 {
     const struct myco_septum_record *septum = myco_state_septum_current(core->state, septum_id);

@@ -41,7 +41,7 @@ struct core_behind {
     struct myco_core *core;
     uint64_t septum;
     char election[MYCO_STATE_NAME_MAX + 1];
-    struct myco_behind_options options; /* prefix: of `prefix` */
+    struct myco_write_behind_options options; /* prefix: of `prefix` */
     struct myco_buf prefix;
     myco_batch_cb cb;
     void *data;
@@ -201,7 +201,7 @@ static void begin_again(struct duty *duty, const char *why)
  * soon. */
 static bool wait_for_more(struct duty *duty)
 {
-    const struct myco_behind_options *options = &duty->behind->options;
+    const struct myco_write_behind_options *options = &duty->behind->options;
     bool enough =
         duty->broken || duty->queue.count >= options->count_max || duty->queue.bytes >= BYTES_MAX;
     if (enough)
@@ -514,7 +514,7 @@ static void on_timer(void *data)
     }
 }
 
-static void on_duty(const struct myco_duty *said, void *data)
+static void on_duty(const struct myco_election_state *said, void *data)
 {
     struct core_behind *behind = data;
     if (behind->duty && (!said->held || said->epoch != behind->duty->epoch)) end_duty(behind->duty);
@@ -532,7 +532,7 @@ static void on_duty(const struct myco_duty *said, void *data)
 /* ── for the host ── */
 
 int core_behind_check(const char *septum, const char *name,
-    const struct myco_behind_options *options, struct myco_err *err)
+    const struct myco_write_behind_options *options, struct myco_err *err)
 {
     size_t size = strlen(ELECTION) + strlen(septum) + 1 + strlen(name);
     if (size > MYCO_STATE_NAME_MAX || !*name || !myco__state_name_ok(name))
@@ -585,7 +585,7 @@ int core_behind_check_prefix(struct myco_core *core, uint64_t septum_id, const c
 }
 
 struct core_behind *core_behind_new(struct myco_core *core, uint64_t septum_id, const char *septum,
-    const char *name, const struct myco_behind_options *options, myco_batch_cb cb, void *data)
+    const char *name, const struct myco_write_behind_options *options, myco_batch_cb cb, void *data)
 {
     struct core_behind *behind = myco_alloc(sizeof *behind);
     behind->core = core;

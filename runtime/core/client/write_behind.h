@@ -11,7 +11,7 @@ void core_behinds_stop(struct myco_core *core);  /* before its watches and opera
 void core_behinds_close(struct myco_core *core); /* after its elections ended */
 
 int core_behind_check(const char *septum, const char *name,
-    const struct myco_behind_options *options, struct myco_err *err);
+    const struct myco_write_behind_options *options, struct myco_err *err);
 /* Fails with ECONFLICT if this node knows of an open writer of that name, and neither prefix starts
  * with the other. Registering would then take all keys away from the open writer. */
 int core_behind_check_prefix(struct myco_core *core, uint64_t septum_id, const char *septum,
@@ -19,7 +19,8 @@ int core_behind_check_prefix(struct myco_core *core, uint64_t septum_id, const c
 /* Checked by those; copied. cb gets batches on the loop, each to be given back by
  * core_batch_answer(), on a later turn. */
 struct core_behind *core_behind_new(struct myco_core *core, uint64_t septum_id, const char *septum,
-    const char *name, const struct myco_behind_options *options, myco_batch_cb cb, void *data);
+    const char *name, const struct myco_write_behind_options *options, myco_batch_cb cb,
+    void *data);
 void core_behind_free(struct core_behind *behind);
 
 /* Whether this node has an open writer of the septum. */

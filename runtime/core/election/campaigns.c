@@ -19,7 +19,7 @@ struct myco_campaign {
     bool rests;    /* it was lost: it does not stand until `cooldown` */
     bool stripped; /* stands without what it asks for: a member is of an older version */
     struct myco_timer cooldown;
-    myco_duty_cb cb;
+    myco_election_cb cb;
     void *data;
     bool told, held; /* what was said last */
     uint64_t epoch, leader_id;
@@ -97,7 +97,7 @@ static void tell(struct myco_campaign *campaign)
     campaign->epoch = epoch;
     campaign->leader_id = leader;
     if (silent || !campaign->cb) return;
-    struct myco_duty duty = {campaign->name, held, epoch, name_of(core, leader)};
+    struct myco_election_state duty = {campaign->name, held, epoch, name_of(core, leader)};
     campaign->cb(&duty, campaign->data);
 }
 
@@ -342,13 +342,13 @@ static void tell_later(void *data)
 }
 
 struct myco_campaign *myco_core_campaign(
-    struct myco_core *core, const char *name, myco_duty_cb cb, void *data)
+    struct myco_core *core, const char *name, myco_election_cb cb, void *data)
 {
     return myco_core_campaign_with(core, name, NULL, cb, data);
 }
 
 struct myco_campaign *myco_core_campaign_with(struct myco_core *core, const char *name,
-    const struct myco_campaign_options *options, myco_duty_cb cb, void *data)
+    const struct myco_campaign_options *options, myco_election_cb cb, void *data)
 {
     struct myco_campaign *campaign = myco_alloc(sizeof *campaign);
     bool first = !campaigned(core, name);

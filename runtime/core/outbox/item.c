@@ -31,7 +31,7 @@ static bool is_valid_message(const struct core_outbox_item *item)
 static bool is_valid_record(const struct core_outbox_item *item)
 {
     struct myco_timed timed;
-    if (item->id.size > MYCO_LATER_ID_MAX || !myco_timed_read(item->data, &timed)) return false;
+    if (item->id.size > MYCO_SCHEDULE_ID_MAX || !myco_timed_read(item->data, &timed)) return false;
     if (item->kind == CORE_OUTBOX_DELAYED)
         return timed.kind == MYCO_TIMED_DELAYED && !item->name.size;
     return item->kind == CORE_OUTBOX_JOB && timed.kind == MYCO_TIMED_JOB &&
@@ -81,7 +81,7 @@ static int write_record(
     const struct myco_outbox_item *given, struct myco_buf *out, struct myco_err *err)
 {
     struct myco_buf record = {0};
-    struct myco_later later = {.verb = given->queue ? MYCO_LATER_PUSH : MYCO_LATER_PUBLISH,
+    struct myco_schedule later = {.verb = given->queue ? MYCO_SCHEDULE_PUSH : MYCO_SCHEDULE_PUBLISH,
         .queue = given->queue,
         .subject = given->subject,
         .id = given->id,

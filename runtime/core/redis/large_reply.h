@@ -1,5 +1,5 @@
 /* Replies that are too large for one message. The primary keeps them, and the client's node fetches
- * them in pieces (MYCO_REDIS_PIECES in mycorrizal_redis.h). */
+ * them in pieces (MYCO_REDIS_CHUNKED in mycorrizal_redis.h). */
 #ifndef MYCO_CORE_REDIS_LARGE_REPLY_H
 #define MYCO_CORE_REDIS_LARGE_REPLY_H
 

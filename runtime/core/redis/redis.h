@@ -35,7 +35,7 @@ bool core_redis_has_name(const struct myco_core *core, uint64_t septum, uint64_t
 
 size_t core_redis_peek(struct myco_core *core, uint64_t septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
-struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t septum);
+struct myco_redis_placement core_redis_place(struct myco_core *core, uint64_t septum);
 
 /* Publishes what a run has told, now that it is committed. */
 void core_redis_tell(struct myco_core *core, struct myco_slice told);

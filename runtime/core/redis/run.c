@@ -243,11 +243,11 @@ void redis_run_begin(struct redis_run *run, struct myco_core *core, struct core_
         .atomic = flags & MYCO_REDIS_ATOMIC,
         .work_max = INLINE_WORK,
         .report = flags & REDIS_WANTS_REPORT ? REDIS_REPORT_PRESENT : 0,
-        .in_pieces = flags & MYCO_REDIS_PIECES,
+        .in_pieces = flags & MYCO_REDIS_CHUNKED,
         .no_touch = flags & MYCO_REDIS_NO_TOUCH,
         .hides_subscribers = flags & MYCO_REDIS_NO_PUBSUB,
         .shard_count = REDIS_SHARDS_OF(flags),
-        .is_mute = flags & MYCO_REDIS_MUTE};
+        .is_mute = flags & MYCO_REDIS_NO_PUBLISH};
     myco_buf_reserve(&run->reply, REPLY_ROOM);
     run->has_events = run->writes && core_redis_has_events(core, septum);
 }

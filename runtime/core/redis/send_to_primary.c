@@ -46,8 +46,8 @@ bool core_redis_has_name(const struct myco_core *core, uint64_t septum, uint64_t
 void myco_core_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    bool reads = flags & MYCO_REDIS_READS, prompt = flags & MYCO_REDIS_PROMPT;
-    flags &= ~MYCO_REDIS_PROMPT;
+    bool reads = flags & MYCO_REDIS_READS, prompt = flags & MYCO_REDIS_INLINE;
+    flags &= ~MYCO_REDIS_INLINE;
     if (reads && read_here(core, septum, commands, flags, cb, data)) return;
     struct core_op *op = core_op_new(core, MYCO_REQUEST_REDIS, septum, timeout_ms, cb, data);
     op->writes = !reads;
@@ -84,13 +84,13 @@ size_t core_redis_peek(struct myco_core *core, uint64_t id, const struct myco_sl
     return count;
 }
 
-struct myco_redis_place core_redis_place(struct myco_core *core, uint64_t id)
+struct myco_redis_placement core_redis_place(struct myco_core *core, uint64_t id)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, id);
-    if (!septum) return (struct myco_redis_place){0};
+    if (!septum) return (struct myco_redis_placement){0};
     const struct myco_set *set = &septum->hyphae[0].set;
     bool is_there = set->primary == core->identity.id || core_is_up(core, set->primary);
     bool waits = septum->options.level != MYCO_LEVEL_MEMORY && set->in_sync_count;
-    return (struct myco_redis_place){
+    return (struct myco_redis_placement){
         is_there ? set->primary : 0, waits ? set->in_sync_count - 1 : 0};
 }

@@ -17,7 +17,7 @@ struct attempt {
     unsigned timeout_ms;
     unsigned results; /* DONE, FAIL and RELEASE operations in flight. */
     bool returned;    /* The stopping node has tried to return it. */
-    char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_LATER_ID_MAX + 1];
+    char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_SCHEDULE_ID_MAX + 1];
 };
 
 struct core_attempts {
@@ -30,7 +30,7 @@ struct core_attempts {
 
 struct operation {
     struct myco_core *core;
-    enum myco_later_verb verb;
+    enum myco_schedule_operation verb;
     uint64_t job, fence;
     myco_result_cb cb;
     void *data;
@@ -68,7 +68,7 @@ static void record_taken(struct myco_core *core, struct myco_slice answer)
     struct myco_slice key = myco_read_slice(&in), queue = myco_timed_queue(key);
     struct myco_job job;
     uint64_t now_ms = myco_now_ms(core->env);
-    if (!myco_job_read(answer, &job)) return;
+    if (!myco_job_decode(answer, &job)) return;
     if (attempts->open.count >= attempts->sweep_at) drop_expired(attempts, now_ms);
     struct attempt *attempt = myco_alloc(sizeof *attempt);
     attempt->fence = job.fence;
@@ -83,7 +83,7 @@ static void record_taken(struct myco_core *core, struct myco_slice answer)
 static void record_reported(const struct operation *operation, int status)
 {
     struct attempt *attempt = attempt_of(operation);
-    bool is_result = operation->verb != MYCO_LATER_PROGRESS;
+    bool is_result = operation->verb != MYCO_SCHEDULE_PROGRESS;
     if (!attempt) return;
     if (status == MYCO_EFENCED || status == MYCO_ENOTFOUND || (is_result && status == 0)) {
         myco_map_del(&operation->core->later->attempts->open, operation->job);
@@ -99,7 +99,7 @@ static void on_result(const struct myco_result *result, void *data)
 {
     struct operation *operation = data;
     struct core_attempts *attempts = operation->core->later->attempts;
-    if (operation->verb != MYCO_LATER_TAKE)
+    if (operation->verb != MYCO_SCHEDULE_TAKE)
         record_reported(operation, result->status);
     else if (result->status == 0)
         record_taken(operation->core, result->value);
@@ -109,7 +109,7 @@ static void on_result(const struct myco_result *result, void *data)
     myco_free(operation);
 }
 
-void core_attempts_track(struct myco_core *core, const struct myco_later *later, const char *key,
+void core_attempts_track(struct myco_core *core, const struct myco_schedule *later, const char *key,
     myco_result_cb *cb, void **data)
 {
     struct operation *operation = myco_alloc(sizeof *operation);
@@ -120,7 +120,7 @@ void core_attempts_track(struct myco_core *core, const struct myco_later *later,
         .cb = *cb,
         .data = *data};
     struct attempt *attempt = attempt_of(operation);
-    if (attempt && later->verb != MYCO_LATER_PROGRESS) attempt->results++;
+    if (attempt && later->verb != MYCO_SCHEDULE_PROGRESS) attempt->results++;
     core->later->attempts->in_flight++;
     *cb = on_result;
     *data = operation;
@@ -151,8 +151,8 @@ static void on_returned(const struct myco_result *result, void *data)
 static void return_attempt(struct myco_core *core, struct attempt *attempt)
 {
     bool can_release = myco_state_feature(core->state, MYCO_FEATURE_JOB_CONTROL);
-    struct myco_later later = {.size = sizeof later,
-        .verb = can_release ? MYCO_LATER_RELEASE : MYCO_LATER_FAIL,
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = can_release ? MYCO_SCHEDULE_RELEASE : MYCO_SCHEDULE_FAIL,
         .queue = attempt->queue,
         .id = attempt->id,
         .fence = attempt->fence,

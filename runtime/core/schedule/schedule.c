@@ -12,10 +12,10 @@
 #define JOB_TIMEOUT_MS 60000
 #define BACKOFF_MS     1000
 /* The ID of a scheduled job is NAME@INSTANT, and the instant has up to 15 digits. */
-#define JOB_SCHEDULE_NAME_MAX (MYCO_LATER_ID_MAX - 16)
+#define JOB_SCHEDULE_NAME_MAX (MYCO_SCHEDULE_ID_MAX - 16)
 
 struct asked {
-    char id[MYCO_LATER_ID_MAX + 1];
+    char id[MYCO_SCHEDULE_ID_MAX + 1];
     myco_result_cb cb;
     void *data;
 };
@@ -27,9 +27,9 @@ static int check_id(const char *id, struct myco_err *err)
     size_t size = strlen(id);
     for (size_t i = 0; i < size; i++)
         if ((unsigned char)id[i] <= ' ' || id[i] == 0x7f) size = 0;
-    if (size && size <= MYCO_LATER_ID_MAX) return 0;
+    if (size && size <= MYCO_SCHEDULE_ID_MAX) return 0;
     return myco_err(err, MYCO_EINVAL, "the ID '%.80s' must be 1 to %d characters without spaces",
-        id, MYCO_LATER_ID_MAX);
+        id, MYCO_SCHEDULE_ID_MAX);
 }
 
 static int check_queue(const char *queue, struct myco_err *err)
@@ -43,33 +43,34 @@ static int check_queue(const char *queue, struct myco_err *err)
         MYCO_STATE_NAME_MAX);
 }
 
-static bool is_of_worker(enum myco_later_verb verb)
+static bool is_of_worker(enum myco_schedule_operation verb)
 {
-    return (verb >= MYCO_LATER_TAKE && verb <= MYCO_LATER_FAIL) || verb == MYCO_LATER_RELEASE;
+    return (verb >= MYCO_SCHEDULE_TAKE && verb <= MYCO_SCHEDULE_FAIL) ||
+           verb == MYCO_SCHEDULE_RELEASE;
 }
 
-static bool is_job_schedule(const struct myco_later *later)
+static bool is_job_schedule(const struct myco_schedule *later)
 {
-    return later->verb == MYCO_LATER_CRON && later->queue;
+    return later->verb == MYCO_SCHEDULE_CRON && later->queue;
 }
 
-static bool needs_queue(enum myco_later_verb verb)
+static bool needs_queue(enum myco_schedule_operation verb)
 {
-    return verb == MYCO_LATER_PUSH || is_of_worker(verb);
+    return verb == MYCO_SCHEDULE_PUSH || is_of_worker(verb);
 }
 
-static bool needs_id(const struct myco_later *later)
+static bool needs_id(const struct myco_schedule *later)
 {
-    return later->verb == MYCO_LATER_CRON ||
-           (later->verb >= MYCO_LATER_CANCEL && later->verb <= MYCO_LATER_NOW) ||
-           (is_of_worker(later->verb) && later->verb != MYCO_LATER_TAKE);
+    return later->verb == MYCO_SCHEDULE_CRON ||
+           (later->verb >= MYCO_SCHEDULE_CANCEL && later->verb <= MYCO_SCHEDULE_RUN_NOW) ||
+           (is_of_worker(later->verb) && later->verb != MYCO_SCHEDULE_TAKE);
 }
 
-int core_later_check(const struct myco_later *later, struct myco_err *err)
+int core_later_check(const struct myco_schedule *later, struct myco_err *err)
 {
-    bool says =
-        later->verb == MYCO_LATER_PUBLISH || (later->verb == MYCO_LATER_CRON && !later->queue);
-    if (later->verb < MYCO_LATER_PUBLISH || later->verb > MYCO_LATER_LAST)
+    bool says = later->verb == MYCO_SCHEDULE_PUBLISH ||
+                (later->verb == MYCO_SCHEDULE_CRON && !later->queue);
+    if (later->verb < MYCO_SCHEDULE_PUBLISH || later->verb > MYCO_SCHEDULE_LAST)
         return myco_err(err, MYCO_EINVAL,
             "unknown operation code (verb) %d for a delayed message, schedule or job",
             (int)later->verb);
@@ -87,7 +88,7 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
             "the name of a schedule that pushes jobs must be at most %d bytes long",
             JOB_SCHEDULE_NAME_MAX);
     if (says && myco_subject_check_short(myco_str(later->subject), err)) return MYCO_EINVAL;
-    if (later->verb == MYCO_LATER_CRON && !later->line)
+    if (later->verb == MYCO_SCHEDULE_CRON && !later->line)
         return myco_err(
             err, MYCO_EINVAL, "a schedule requires a cron expression, such as \"0 3 * * *\"");
     if (later->missed < MYCO_MISSED_ONCE || later->missed > MYCO_MISSED_ALL)
@@ -95,22 +96,22 @@ int core_later_check(const struct myco_later *later, struct myco_err *err)
             "invalid value %d for the option 'missed', which sets how a schedule handles missed "
             "runs",
             (int)later->missed);
-    if (later->shown.name && later->verb > MYCO_LATER_PUSH)
+    if (later->shown.name && later->verb > MYCO_SCHEDULE_PUSH)
         return myco_err(err, MYCO_EINVAL,
             "a fencing token is allowed only when adding a delayed message, schedule or job");
-    if (later->data.size > MYCO_LATER_DATA_MAX)
+    if (later->data.size > MYCO_SCHEDULE_DATA_MAX)
         return myco_err(err, MYCO_ETOOBIG,
             "the data of a delayed message or job is %zu bytes; the limit is %d", later->data.size,
-            MYCO_LATER_DATA_MAX);
+            MYCO_SCHEDULE_DATA_MAX);
     return 0;
 }
 
 /* ── keys ── */
 
-static void write_key(const struct myco_later *later, const char *id, char *key, size_t size)
+static void write_key(const struct myco_schedule *later, const char *id, char *key, size_t size)
 {
-    bool schedule = later->verb == MYCO_LATER_CRON || later->verb == MYCO_LATER_PAUSE ||
-                    later->verb == MYCO_LATER_RESUME || later->schedule;
+    bool schedule = later->verb == MYCO_SCHEDULE_CRON || later->verb == MYCO_SCHEDULE_PAUSE ||
+                    later->verb == MYCO_SCHEDULE_RESUME || later->schedule;
     if (later->queue && !is_job_schedule(later))
         snprintf(key, size, "j/%s/%s", later->queue, id);
     else
@@ -119,11 +120,11 @@ static void write_key(const struct myco_later *later, const char *id, char *key,
 
 /* ── asking ── */
 
-void core_later_write_record(const struct myco_later *later, struct myco_buf *out)
+void core_later_write_record(const struct myco_schedule *later, struct myco_buf *out)
 {
-    struct myco_timed timed = {.kind = later->verb == MYCO_LATER_PUSH   ? MYCO_TIMED_JOB
-                                       : later->verb == MYCO_LATER_CRON ? MYCO_TIMED_CRON
-                                                                        : MYCO_TIMED_DELAYED,
+    struct myco_timed timed = {.kind = later->verb == MYCO_SCHEDULE_PUSH   ? MYCO_TIMED_JOB
+                                       : later->verb == MYCO_SCHEDULE_CRON ? MYCO_TIMED_CRON
+                                                                           : MYCO_TIMED_DELAYED,
         .due_ms = later->at_ms ? later->at_ms : later->delay_ms,
         .data = later->data,
         .subject = myco_str(later->subject),
@@ -155,7 +156,7 @@ static void answered(const struct myco_result *result, void *data)
 
 struct cancellation {
     struct myco_core *core;
-    char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_LATER_ID_MAX + 1];
+    char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_SCHEDULE_ID_MAX + 1];
     myco_result_cb cb;
     void *data;
 };
@@ -170,7 +171,7 @@ static void on_cancelled(const struct myco_result *result, void *data)
 }
 
 static void announce_cancellation(
-    struct myco_core *core, const struct myco_later *later, myco_result_cb *cb, void **data)
+    struct myco_core *core, const struct myco_schedule *later, myco_result_cb *cb, void **data)
 {
     struct cancellation *cancellation = myco_alloc(sizeof *cancellation);
     *cancellation = (struct cancellation){.core = core, .cb = *cb, .data = *data};
@@ -181,11 +182,11 @@ static void announce_cancellation(
 }
 
 static void ask_list(
-    struct myco_core *core, const struct myco_later *later, myco_result_cb cb, void *data)
+    struct myco_core *core, const struct myco_schedule *later, myco_result_cb cb, void *data)
 {
     char prefix[MYCO_TIMED_KEY_MAX + 1];
     struct myco_timed_ask ask = {
-        .verb = later->verb == MYCO_LATER_LIST ? MYCO_TIMED_LIST : MYCO_TIMED_QUEUES,
+        .verb = later->verb == MYCO_SCHEDULE_LIST ? MYCO_TIMED_LIST : MYCO_TIMED_QUEUES,
         .limit = later->limit,
         .states = (uint8_t)(later->states & 7)};
     write_key(later, later->id ? later->id : "", prefix, sizeof prefix);
@@ -195,27 +196,27 @@ static void ask_list(
 }
 
 void myco_core_later(
-    struct myco_core *core, const struct myco_later *later, myco_result_cb cb, void *data)
+    struct myco_core *core, const struct myco_schedule *later, myco_result_cb cb, void *data)
 {
-    static const enum myco_timed_verb verbs[] = {[MYCO_LATER_PUBLISH] = MYCO_TIMED_ADD,
-        [MYCO_LATER_CRON] = MYCO_TIMED_ADD,
-        [MYCO_LATER_PUSH] = MYCO_TIMED_ADD,
-        [MYCO_LATER_CANCEL] = MYCO_TIMED_REMOVE,
-        [MYCO_LATER_PAUSE] = MYCO_TIMED_PAUSE,
-        [MYCO_LATER_RESUME] = MYCO_TIMED_RESUME,
-        [MYCO_LATER_NOW] = MYCO_TIMED_NOW,
-        [MYCO_LATER_TAKE] = MYCO_TIMED_TAKE,
-        [MYCO_LATER_PROGRESS] = MYCO_TIMED_TOUCH,
-        [MYCO_LATER_DONE] = MYCO_TIMED_DONE,
-        [MYCO_LATER_FAIL] = MYCO_TIMED_FAIL,
-        [MYCO_LATER_RELEASE] = MYCO_TIMED_RELEASE};
-    char id[MYCO_LATER_ID_MAX + 1], key[MYCO_TIMED_KEY_MAX + 1];
+    static const enum myco_timed_verb verbs[] = {[MYCO_SCHEDULE_PUBLISH] = MYCO_TIMED_ADD,
+        [MYCO_SCHEDULE_CRON] = MYCO_TIMED_ADD,
+        [MYCO_SCHEDULE_PUSH] = MYCO_TIMED_ADD,
+        [MYCO_SCHEDULE_CANCEL] = MYCO_TIMED_REMOVE,
+        [MYCO_SCHEDULE_PAUSE] = MYCO_TIMED_PAUSE,
+        [MYCO_SCHEDULE_RESUME] = MYCO_TIMED_RESUME,
+        [MYCO_SCHEDULE_RUN_NOW] = MYCO_TIMED_NOW,
+        [MYCO_SCHEDULE_TAKE] = MYCO_TIMED_TAKE,
+        [MYCO_SCHEDULE_PROGRESS] = MYCO_TIMED_TOUCH,
+        [MYCO_SCHEDULE_DONE] = MYCO_TIMED_DONE,
+        [MYCO_SCHEDULE_FAIL] = MYCO_TIMED_FAIL,
+        [MYCO_SCHEDULE_RELEASE] = MYCO_TIMED_RELEASE};
+    char id[MYCO_SCHEDULE_ID_MAX + 1], key[MYCO_TIMED_KEY_MAX + 1];
     struct myco_buf record = {0};
-    if (later->verb == MYCO_LATER_LIST || later->verb == MYCO_LATER_QUEUES) {
+    if (later->verb == MYCO_SCHEDULE_LIST || later->verb == MYCO_SCHEDULE_QUEUES) {
         ask_list(core, later, cb, data);
         return;
     }
-    if (later->id || later->verb == MYCO_LATER_TAKE)
+    if (later->id || later->verb == MYCO_SCHEDULE_TAKE)
         snprintf(id, sizeof id, "%s", later->id ? later->id : "");
     else
         snprintf(id, sizeof id, "%016llx", (unsigned long long)myco_random_u64(core->env));
@@ -239,14 +240,14 @@ void myco_core_later(
         ask.record = myco_buf_as_slice(&record);
     }
     if (is_of_worker(later->verb)) core_attempts_track(core, later, key, &cb, &data);
-    if (later->verb == MYCO_LATER_CANCEL && later->queue)
+    if (later->verb == MYCO_SCHEDULE_CANCEL && later->queue)
         announce_cancellation(core, later, &cb, &data);
     struct myco_slice route = myco_str(later->queue && !is_job_schedule(later) ? later->queue : id);
     myco_core_timed(core, route, &ask, later->timeout_ms, &later->shown, cb, data);
     myco_buf_free(&record);
 }
 
-bool myco_job_read(struct myco_slice answer, struct myco_job *job)
+bool myco_job_decode(struct myco_slice answer, struct myco_job *job)
 {
     struct myco_reader in = myco_reader(answer.data, answer.size);
     struct myco_slice key = myco_read_slice(&in), record = myco_read_slice(&in);

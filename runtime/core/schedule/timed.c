@@ -454,8 +454,8 @@ static void push_job(struct firing *firing, const struct myco_timed *schedule, c
     char queue[MYCO_STATE_NAME_MAX + 1];
     struct myco_slice name = core_timed_schedule_queue(schedule);
     snprintf(queue, sizeof queue, "%.*s", (int)name.size, name.size ? (const char *)name.data : "");
-    struct myco_later push = {.size = sizeof push,
-        .verb = MYCO_LATER_PUSH,
+    struct myco_schedule push = {.size = sizeof push,
+        .verb = MYCO_SCHEDULE_PUSH,
         .queue = queue,
         .id = id + strlen("c/"),
         .data = schedule->data,

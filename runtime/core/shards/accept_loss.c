@@ -443,7 +443,7 @@ static int objection(const struct core_loss *loss, const struct myco_septum_reco
         }
         /* At level object, a member that returns has no acknowledged write that the backup lacks. */
         bool backup_is_complete = septum->options.object && lost->persisted_epoch;
-        if (!lost->certain && !backup_is_complete && !(loss->flags & MYCO_LOSS_AWAY)) {
+        if (!lost->certain && !backup_is_complete && !(loss->flags & MYCO_LOSS_UNREACHABLE)) {
             snprintf(message, size,
                 "the last in-sync replicas of shard %u of %s are offline and may return with their "
                 "data: start them, or confirm with --yes that they are lost",
@@ -503,7 +503,7 @@ static void judge(struct core_loss *loss)
         return;
     }
     for (uint32_t i = 0; i < loss->lost_count; i++) judge_one(loss, septum, &loss->lost[i]);
-    bool only_looks = loss->flags & MYCO_LOSS_LOOK;
+    bool only_looks = loss->flags & MYCO_LOSS_DRY_RUN;
     int status = only_looks ? 0 : objection(loss, septum, message, sizeof message);
     bool goes = status == 0 && !only_looks && loss->lost_count > 0;
     write_report(loss, septum, goes);

@@ -186,7 +186,7 @@ static void hand_over(struct core_consumer_part *part, struct myco_slice page)
         return;
     }
     struct myco_reader in = myco_reader(page.data, page.size);
-    struct myco_kept kept;
+    struct myco_stream_record kept;
     while (myco_read_left(&in) && !consumer->closed && core_kept_read(&in, part->index, &kept)) {
         hold(consumer, &kept.position);
         core_subject_truncate(consumer->core, &kept.msg.subject);

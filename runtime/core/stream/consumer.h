@@ -20,7 +20,7 @@ struct core_consumer_part {
 
 /* What a consumer without a callback is asked for; one at a time. */
 struct core_pull {
-    myco_kept_cb cb; /* NULL: nothing */
+    myco_stream_page_cb cb; /* NULL: nothing */
     void *data;
     uint32_t wanted, got;
     uint64_t missed; /* Messages lost to retention, which the next page reports. */

@@ -16,14 +16,14 @@
 
 /* ── the end ── */
 
-static void give_back(struct core_consumer *consumer, const struct myco_kept *kept)
+static void give_back(struct core_consumer *consumer, const struct myco_stream_record *kept)
 {
     core_consumer_settle(consumer, &kept->position, CORE_SETTLE_RETURN, 0, NULL);
 }
 
 /* In the order in which partitions answered. */
 static size_t read_all(struct core_consumer *consumer, struct myco_slice pages,
-    struct myco_kept *items, uint32_t wanted)
+    struct myco_stream_record *items, uint32_t wanted)
 {
     struct myco_reader in = myco_reader(pages.data, pages.size);
     size_t count = 0;
@@ -31,7 +31,7 @@ static size_t read_all(struct core_consumer *consumer, struct myco_slice pages,
         uint32_t partition = myco_read_u32(&in);
         struct myco_slice page = myco_read_slice(&in);
         struct myco_reader messages = myco_reader(page.data, page.size);
-        struct myco_kept kept;
+        struct myco_stream_record kept;
         while (myco_read_left(&messages) && core_kept_read(&messages, partition, &kept)) {
             core_subject_truncate(consumer->core, &kept.msg.subject);
             if (count == wanted)
@@ -47,9 +47,9 @@ static void finish(struct core_consumer *consumer, int status, const char *messa
 {
     struct core_pull *pull = &consumer->pull;
     struct myco_buf pages = {0};
-    myco_kept_cb cb = pull->cb;
-    struct myco_kept *items = myco_alloc((pull->wanted + 1) * sizeof *items);
-    struct myco_kept_page page = {.status = status, .message = message, .items = items};
+    myco_stream_page_cb cb = pull->cb;
+    struct myco_stream_record *items = myco_alloc((pull->wanted + 1) * sizeof *items);
+    struct myco_stream_page page = {.status = status, .message = message, .items = items};
     myco_buf_move(&pages, &pull->pages);
     pull->cb = NULL;
     myco_timer_stop(&pull->timer);
@@ -173,7 +173,7 @@ void core_pull_came(struct core_consumer_part *part, struct myco_slice page)
     struct core_consumer *consumer = part->consumer;
     struct core_pull *pull = &consumer->pull;
     struct myco_reader in = myco_reader(page.data, page.size);
-    struct myco_kept kept;
+    struct myco_stream_record kept;
     uint32_t count = 0;
     if (part->counts_missed) {
         pull->missed += myco_read_u64(&in);
@@ -191,11 +191,11 @@ void core_pull_came(struct core_consumer_part *part, struct myco_slice page)
 
 /* ── for the host ── */
 
-void core_consumer_fetch(
-    struct core_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
+void core_consumer_fetch(struct core_consumer *consumer, unsigned count, unsigned wait_ms,
+    myco_stream_page_cb cb, void *data)
 {
     struct core_pull *pull = &consumer->pull;
-    struct myco_kept_page refused = {.message = ""};
+    struct myco_stream_page refused = {.message = ""};
     if (consumer->cb) {
         refused.status = MYCO_EINVAL;
         refused.message =

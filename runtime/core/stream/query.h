@@ -24,7 +24,7 @@ int core_query_purge(
 /* ── query_client.c ── The results are those of the public functions. Arguments are copied. */
 
 void core_stream_select(struct myco_core *core, uint64_t septum,
-    const struct myco_stream_query *query, myco_kept_cb cb, void *data);
+    const struct myco_stream_query *query, myco_stream_page_cb cb, void *data);
 /* COUNT, SUBJECTS or PURGE. */
 void core_stream_query(struct myco_core *core, uint64_t septum, enum core_verb verb,
     const struct myco_stream_query *query, myco_result_cb cb, void *data);

@@ -19,7 +19,7 @@ static struct myco_buf encode(enum core_verb verb, const struct myco_stream_quer
 }
 
 void core_stream_select(struct myco_core *core, uint64_t septum,
-    const struct myco_stream_query *query, myco_kept_cb cb, void *data)
+    const struct myco_stream_query *query, myco_stream_page_cb cb, void *data)
 {
     struct myco_buf request = encode(CORE_VERB_SELECT, query);
     unsigned timeout_ms = query->timeout_ms ? query->timeout_ms : core->options.timeout_ms;

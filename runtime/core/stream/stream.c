@@ -150,7 +150,7 @@ void core_stream_append_batch(struct myco_core *core, uint64_t septum,
 
 /* ── read ── */
 
-bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept *kept)
+bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_stream_record *kept)
 {
     struct myco_entry entry;
     kept->position = (struct myco_position){partition, myco_read_u64(in)};
@@ -170,7 +170,7 @@ bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept
 struct reading {
     struct myco_core *core;
     uint32_t partition;
-    myco_kept_cb cb;
+    myco_stream_page_cb cb;
     void *data;
 };
 
@@ -178,10 +178,10 @@ static void on_read(const struct myco_result *result, void *data)
 {
     struct reading *reading = data;
     struct myco_reader in = myco_reader(result->value.data, result->value.size);
-    struct myco_kept_page page = {.status = result->status, .message = result->message};
+    struct myco_stream_page page = {.status = result->status, .message = result->message};
     size_t capacity = result->value.size / KEPT_SIZE_MIN + 1;
     if (capacity > CORE_FETCH_COUNT_MAX) capacity = CORE_FETCH_COUNT_MAX;
-    struct myco_kept *items = myco_alloc(capacity * sizeof *items);
+    struct myco_stream_record *items = myco_alloc(capacity * sizeof *items);
     if (!page.status) page.next = myco_read_u64(&in);
     while (!page.status && myco_read_left(&in)) {
         bool good =
@@ -198,7 +198,7 @@ static void on_read(const struct myco_result *result, void *data)
 }
 
 void core_stream_ask_page(struct myco_core *core, uint64_t septum, uint32_t partition,
-    struct myco_buf *asked, unsigned timeout_ms, myco_kept_cb cb, void *data)
+    struct myco_buf *asked, unsigned timeout_ms, myco_stream_page_cb cb, void *data)
 {
     struct reading *reading = myco_alloc(sizeof *reading);
     *reading = (struct reading){core, partition, cb, data};
@@ -206,7 +206,8 @@ void core_stream_ask_page(struct myco_core *core, uint64_t septum, uint32_t part
 }
 
 void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partition,
-    enum myco_from from, uint64_t at, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data)
+    enum myco_from from, uint64_t at, unsigned count, unsigned wait_ms, myco_stream_page_cb cb,
+    void *data)
 {
     struct myco_buf asked = {0};
     myco_buf_u8(&asked, CORE_VERB_READ);

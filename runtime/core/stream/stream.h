@@ -428,7 +428,7 @@ struct core_op *core_stream_ask(struct myco_core *core, uint64_t septum, uint32_
     struct myco_buf *asked, unsigned timeout_ms, myco_result_cb cb, void *data);
 /* The same for a request whose reply is a page. */
 void core_stream_ask_page(struct myco_core *core, uint64_t septum, uint32_t partition,
-    struct myco_buf *asked, unsigned timeout_ms, myco_kept_cb cb, void *data);
+    struct myco_buf *asked, unsigned timeout_ms, myco_stream_page_cb cb, void *data);
 void core_stream_drop(struct myco_core *core, uint64_t septum, const struct myco_position *position,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco_position *to,
@@ -438,7 +438,7 @@ void core_stream_reach(struct myco_core *core, uint64_t septum, const char *read
 void core_stream_forget(struct myco_core *core, uint64_t septum, const char *reader,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partition,
-    enum myco_from from, uint64_t at, unsigned count, unsigned wait_ms, myco_kept_cb cb,
+    enum myco_from from, uint64_t at, unsigned count, unsigned wait_ms, myco_stream_page_cb cb,
     void *data);
 
 /* ── core/stream/producer_sequences.c ── */
@@ -448,12 +448,12 @@ struct core_numbered {
     struct myco_slice data; /* each message as in CORE_VERB_APPEND_NUMBERED */
     unsigned timeout_ms;
 };
-/* To all partitions, each its own. Everything is copied; the result: myco_stream_carry_async(). */
+/* To all partitions, each its own. Everything is copied; the result: myco_stream_publish_sequenced_async(). */
 void core_stream_carry(struct myco_core *core, uint64_t septum, const struct core_numbered *carried,
     myco_result_cb cb, void *data);
 
 /* u64 offset, u32 attempt, slice entry; lends. */
-bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_kept *kept);
+bool core_kept_read(struct myco_reader *in, uint32_t partition, struct myco_stream_record *kept);
 
 /* ── core/stream/open.c ── */
 /* Like myco_core_stream(), with the option `subjects` apart from `spec`. It may be NULL. */
@@ -474,8 +474,8 @@ struct core_consumer *core_consume(struct myco_core *core, uint64_t septum, cons
 void core_consumer_settle(struct core_consumer *consumer, const struct myco_position *position,
     enum core_verdict verdict, uint32_t after_ms, const char *reason);
 /* Of one without a callback: core/stream/fetch.c. */
-void core_consumer_fetch(
-    struct core_consumer *consumer, unsigned count, unsigned wait_ms, myco_kept_cb cb, void *data);
+void core_consumer_fetch(struct core_consumer *consumer, unsigned count, unsigned wait_ms,
+    myco_stream_page_cb cb, void *data);
 void core_consumer_close(struct core_consumer *consumer); /* also from its callback */
 void core_consumers_close(struct myco_core *core);
 

@@ -95,7 +95,7 @@ int node_waiter_wait(struct node_waiter *waiter, int rc, const char *what)
         if (!spin(waiter)) uv_sem_wait(&waiter->done);
         rc = waiter->result.status;
     } else {
-        myco_err(waiter->err, rc, "%s: %s", what, myco_why(rc));
+        myco_err(waiter->err, rc, "%s: %s", what, myco_last_error(rc)->message);
     }
     node_waiter_free(waiter);
     return rc;

@@ -177,7 +177,7 @@ static void begin_ready(struct myco *node, struct node_ask *ask)
         node->core, MYCO_CONTAINER(ask, struct timed, ask)->timeout_ms, ask->cb, ask->data);
 }
 
-int myco_ready_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
+int myco_wait_ready_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct timed *asked = myco_alloc(sizeof *asked);
     *asked = (struct timed){{.begin = begin_ready, .cb = cb, .data = data}, timeout_ms};
@@ -203,22 +203,22 @@ uint64_t myco_id(const struct myco *node)
     return node->identity.id;
 }
 
-const char *myco_listen(const struct myco *node)
+const char *myco_listen_address(const struct myco *node)
 {
     return node->listen_text;
 }
 
-const char *myco_admin(const struct myco *node)
+const char *myco_admin_address(const struct myco *node)
 {
     return node->admin_text;
 }
 
-const char *myco_data(const struct myco *node)
+const char *myco_data_directory(const struct myco *node)
 {
     return node->folder;
 }
 
-const char *myco_socket(const struct myco *node)
+const char *myco_socket_path(const struct myco *node)
 {
     return node->socket_path;
 }

@@ -47,7 +47,7 @@ struct attempt {
     void *on_end_data;
     bool reporting, outdated, finished;
     unsigned percent;
-    char queue[QUEUE_SIZE], id[MYCO_LATER_ID_MAX + 1], note[TEXT_SIZE];
+    char queue[QUEUE_SIZE], id[MYCO_SCHEDULE_ID_MAX + 1], note[TEXT_SIZE];
     char bytes[];
 };
 
@@ -58,9 +58,10 @@ static struct attempt *attempt_of(const struct myco_job *job)
     return MYCO_CONTAINER((uintptr_t)job, struct attempt, job);
 }
 
-static struct myco_later operation_on(const struct attempt *attempt, enum myco_later_verb verb)
+static struct myco_schedule operation_on(
+    const struct attempt *attempt, enum myco_schedule_operation verb)
 {
-    return (struct myco_later){.size = sizeof(struct myco_later),
+    return (struct myco_schedule){.size = sizeof(struct myco_schedule),
         .verb = verb,
         .queue = attempt->queue,
         .id = attempt->id,
@@ -107,12 +108,12 @@ static void report(void *data)
     struct attempt *attempt = data;
     attempt->outdated = attempt->reporting;
     if (attempt->reporting || myco_list_empty(&attempt->link)) return;
-    struct myco_later progress = operation_on(attempt, MYCO_LATER_PROGRESS);
+    struct myco_schedule progress = operation_on(attempt, MYCO_SCHEDULE_PROGRESS);
     progress.progress = attempt->percent;
     progress.text = *attempt->note ? attempt->note : NULL;
     progress.timeout_ms = attempt->job.timeout_ms / RENEWALS_PER_TIMEOUT + 1;
     attempt->reporting =
-        myco_later_async(attempt->handle.node, &progress, on_reported, attempt) == 0;
+        myco_schedule_async(attempt->handle.node, &progress, on_reported, attempt) == 0;
 }
 
 static struct attempt *start_attempt(const struct myco_worker *worker, struct myco_slice taken)
@@ -120,7 +121,7 @@ static struct attempt *start_attempt(const struct myco_worker *worker, struct my
     struct myco *node = worker->handle.node;
     struct attempt *attempt = myco_alloc(sizeof *attempt + taken.size);
     char *bytes = attempt->bytes;
-    if (!myco_job_read(node_copy(&bytes, taken), &attempt->job)) {
+    if (!myco_job_decode(node_copy(&bytes, taken), &attempt->job)) {
         myco_free(attempt);
         return NULL;
     }
@@ -200,11 +201,11 @@ static void begin_finish(struct myco *node, struct node_ask *ask)
 {
     const struct finish *finish = MYCO_CONTAINER(ask, struct finish, ask);
     struct attempt *attempt = finish->attempt;
-    static const enum myco_later_verb verbs[] = {[MYCO_JOB_DONE] = MYCO_LATER_DONE,
-        [MYCO_JOB_RETRY] = MYCO_LATER_FAIL,
-        [MYCO_JOB_FAIL] = MYCO_LATER_FAIL,
-        [MYCO_JOB_RELEASE] = MYCO_LATER_RELEASE};
-    struct myco_later outcome = operation_on(attempt, verbs[finish->outcome]);
+    static const enum myco_schedule_operation verbs[] = {[MYCO_JOB_DONE] = MYCO_SCHEDULE_DONE,
+        [MYCO_JOB_RETRY] = MYCO_SCHEDULE_FAIL,
+        [MYCO_JOB_FAIL] = MYCO_SCHEDULE_FAIL,
+        [MYCO_JOB_RELEASE] = MYCO_SCHEDULE_RELEASE};
+    struct myco_schedule outcome = operation_on(attempt, verbs[finish->outcome]);
     outcome.text = finish->reason;
     outcome.final = finish->outcome == MYCO_JOB_FAIL;
     end_attempt(attempt, 0);
@@ -312,13 +313,14 @@ static void take(void *data)
 {
     struct request *request = data;
     struct myco_worker *worker = request->worker;
-    struct myco_later next = {.size = sizeof next, .verb = MYCO_LATER_TAKE, .queue = worker->queue};
+    struct myco_schedule next = {
+        .size = sizeof next, .verb = MYCO_SCHEDULE_TAKE, .queue = worker->queue};
     myco_timer_stop(&request->timer);
     myco_list_remove(&request->link);
     request->announced = worker->announced;
     if (!worker->announcements)
         complete(request, NULL, MYCO_ECLOSED, "cannot take a job: the worker has stopped");
-    else if (myco_later_async(worker->handle.node, &next, on_taken, request))
+    else if (myco_schedule_async(worker->handle.node, &next, on_taken, request))
         complete(request, NULL, MYCO_ECLOSED, "the node is closing");
 }
 
@@ -391,7 +393,7 @@ static void on_thread_cancelled(void *data)
     if (node_waiter_wait(&waiting->waiter, 0, NULL) == 0)
         myco_job_finish_async(*waiting->job, MYCO_JOB_RELEASE, NULL, NULL, NULL);
     *waiting->job = NULL;
-    myco_let_go(node);
+    myco_unref(node);
 }
 
 int myco_worker_next(
@@ -403,11 +405,11 @@ int myco_worker_next(
     if (rc) return rc;
     struct job_waiter waiting = {.request = myco_alloc(sizeof(struct request)), .job = job};
     node_waiter_init(&waiting.waiter, node, err, NULL);
-    myco_keep(node); /* Another thread may close the node while this one is being cancelled. */
+    myco_ref(node); /* Another thread may close the node while this one is being cancelled. */
     rc = post_request(waiting.request, worker, wait_ms, on_job, &waiting);
     rc = rc ? node_waiter_wait(&waiting.waiter, rc, "cannot take a job from the queue")
             : node_waiter_wait_cancellable(&waiting.waiter, on_thread_cancelled, &waiting);
-    myco_let_go(node);
+    myco_unref(node);
     return rc;
 }
 
@@ -446,7 +448,8 @@ int myco_worker_open(
     struct myco *node, const char *queue, struct myco_worker **worker_out, struct myco_err *err)
 {
     NODE_REQUIRE(queue, err);
-    int rc = core_later_check(&(struct myco_later){.verb = MYCO_LATER_TAKE, .queue = queue}, err);
+    int rc =
+        core_later_check(&(struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = queue}, err);
     if (rc) return rc;
     struct myco_worker *worker = myco_alloc(sizeof *worker);
     worker->references = 1;

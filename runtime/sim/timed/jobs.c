@@ -76,8 +76,8 @@ static void end(void *data)
         return;
     }
     snprintf(id, sizeof id, "%u", work->job->number);
-    struct myco_later later = {.size = sizeof later,
-        .verb = MYCO_LATER_DONE,
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = MYCO_SCHEDULE_DONE,
         .queue = "work",
         .id = id,
         .fence = work->fence,
@@ -92,7 +92,7 @@ static void taken(const struct myco_result *result, void *data)
     struct myco_job job;
     char id[16] = "";
     unsigned number = 0;
-    if (result->status || !myco_job_read(result->value, &job)) {
+    if (result->status || !myco_job_decode(result->value, &job)) {
         over(work);
         return;
     }
@@ -123,8 +123,8 @@ static void poll(void *data)
         struct work *work = myco_alloc(sizeof *work);
         *work = (struct work){.jobs = jobs, .host = i, .life = node->starts};
         myco_list_append(&jobs->works, &work->link);
-        struct myco_later later = {
-            .size = sizeof later, .verb = MYCO_LATER_TAKE, .queue = "work", .timeout_ms = 5000};
+        struct myco_schedule later = {
+            .size = sizeof later, .verb = MYCO_SCHEDULE_TAKE, .queue = "work", .timeout_ms = 5000};
         myco_core_later(node->core, &later, taken, work);
     }
     myco_sim_at(world->sim, POLL_MS * MYCO_SIM_MS, poll, jobs);
@@ -155,8 +155,8 @@ static void push(void *data)
     *job = (struct job){.jobs = jobs, .number = jobs->count++};
     char id[16];
     snprintf(id, sizeof id, "%u", job->number);
-    struct myco_later later = {.size = sizeof later,
-        .verb = MYCO_LATER_PUSH,
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = MYCO_SCHEDULE_PUSH,
         .queue = "work",
         .id = id,
         .retries = 1000,

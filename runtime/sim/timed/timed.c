@@ -160,8 +160,8 @@ static void kept(const struct myco_result *result, void *data)
     if (result->status || myco_sim_random_below(myco_sim_random(timed->world->sim), 4)) return;
     char id[32];
     snprintf(id, sizeof id, "%.*s", (int)result->value.size, (const char *)result->value.data);
-    struct myco_later later = {
-        .size = sizeof later, .verb = MYCO_LATER_CANCEL, .id = id, .timeout_ms = 10000};
+    struct myco_schedule later = {
+        .size = sizeof later, .verb = MYCO_SCHEDULE_CANCEL, .id = id, .timeout_ms = 10000};
     timed->round.asked++;
     myco_core_later(some_node(timed->world)->core, &later, taken_back, message);
 }
@@ -172,8 +172,8 @@ static void keep_messages(struct sim_timed *timed)
     for (unsigned i = 0; i < MESSAGES; i++) {
         char id[32];
         snprintf(id, sizeof id, "m%u.%u", timed->number, i);
-        struct myco_later later = {.size = sizeof later,
-            .verb = MYCO_LATER_PUBLISH,
+        struct myco_schedule later = {.size = sizeof later,
+            .verb = MYCO_SCHEDULE_PUBLISH,
             .id = id,
             .subject = "timed.message",
             .delay_ms = myco_sim_random_between(random, 1, AHEAD_MS + AROUND_MS),
@@ -331,8 +331,8 @@ static bool is_declared(void *data)
 static void run(struct sim_timed *timed)
 {
     struct sim_world *world = timed->world;
-    struct myco_later later = {.size = sizeof later,
-        .verb = MYCO_LATER_CRON,
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = MYCO_SCHEDULE_CRON,
         .id = "every",
         .line = "* * * * *",
         .subject = "timed.cron",

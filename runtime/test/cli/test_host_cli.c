@@ -70,12 +70,12 @@ int myco_close_status(struct myco *node, struct myco_err *err)
     return 0;
 }
 
-void myco_keep(struct myco *node)
+void myco_ref(struct myco *node)
 {
     (void)node;
 }
 
-void myco_let_go(struct myco *node)
+void myco_unref(struct myco *node)
 {
     (void)node;
 }
@@ -96,17 +96,17 @@ uint64_t myco_id(const struct myco *node)
     (void)node;
     return 0xabc;
 }
-const char *myco_listen(const struct myco *node)
+const char *myco_listen_address(const struct myco *node)
 {
     (void)node;
     return "127.0.0.1:4711";
 }
-const char *myco_admin(const struct myco *node)
+const char *myco_admin_address(const struct myco *node)
 {
     (void)node;
     return "";
 }
-const char *myco_socket(const struct myco *node)
+const char *myco_socket_path(const struct myco *node)
 {
     (void)node;
     return "/x/pulse";

@@ -27,11 +27,11 @@ static int serve(struct myco *node, struct myco_err *err)
 {
     struct myco_septum *carts;
     struct myco_value value;
-    if (myco_wait_ready(node, 10000, err)) return myco_complain(err);
-    if (myco_septum(node, "carts", "kind=durable", &carts, err)) return myco_complain(err);
+    if (myco_wait_ready(node, 10000, err)) return myco_perror(err);
+    if (myco_septum(node, "carts", "kind=durable", &carts, err)) return myco_perror(err);
     if (myco_put(carts, myco_str("u:7"), myco_str("three apples"), NULL, NULL, err))
-        return myco_complain(err);
-    if (myco_get(carts, myco_str("u:7"), &value, err)) return myco_complain(err);
+        return myco_perror(err);
+    if (myco_get(carts, myco_str("u:7"), &value, err)) return myco_perror(err);
     printf("%.*s\n", (int)value.size, (const char *)value.data);
     myco_value_release(&value);
     return 0;
@@ -47,7 +47,7 @@ int main(int argc, char **argv)
     if (argc < 2) return 0;
     options.name = "consumer";
     options.data = argv[1];
-    if (myco_open(&node, &options, &err)) return myco_complain(&err);
+    if (myco_open(&node, &options, &err)) return myco_perror(&err);
     int status = serve(node, &err);
     myco_close(node);
     return status;

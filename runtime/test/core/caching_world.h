@@ -233,7 +233,7 @@ static void start_loader(unsigned host)
 
 static void start_writer(unsigned host)
 {
-    struct myco_behind_options options = {.wait_ms = 100, .count_max = 5};
+    struct myco_write_behind_options options = {.wait_ms = 100, .count_max = 5};
     world.writers[host] = core_behind_new(
         core_of(host), world.septum, "rows", "db", &options, on_batch, (void *)(uintptr_t)host);
 }

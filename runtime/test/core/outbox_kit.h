@@ -103,7 +103,7 @@ static inline void open_full_stream(const char *name)
     must_succeed();
 }
 
-static inline void on_page(const struct myco_kept_page *page, void *data)
+static inline void on_page(const struct myco_stream_page *page, void *data)
 {
     struct backup_reply *reply = data;
     *reply = (struct backup_reply){.done = true, .status = page->status};
@@ -184,21 +184,21 @@ static inline const char *work(const char *queue)
 {
     static char text[64];
     for (size_t count = 0;; count++) {
-        struct myco_later take = {.verb = MYCO_LATER_TAKE, .queue = queue};
+        struct myco_schedule take = {.verb = MYCO_SCHEDULE_TAKE, .queue = queue};
         struct myco_job job;
-        char id[MYCO_LATER_ID_MAX + 1];
+        char id[MYCO_SCHEDULE_ID_MAX + 1];
         text[count] = 0;
         myco_core_later(core(), &take, backup_kit_on_reply, next_reply());
         if (backup_kit_wait(&last)) return text;
         struct myco_reader in = myco_reader(last.value, sizeof last.value);
         myco_read_slice(&in);
         myco_read_slice(&in);
-        if (!myco_job_read(myco_bytes(last.value, sizeof last.value - myco_read_left(&in)), &job))
+        if (!myco_job_decode(myco_bytes(last.value, sizeof last.value - myco_read_left(&in)), &job))
             bail_out("a job is malformed");
         text[count] = *(const char *)job.data.data;
         snprintf(id, sizeof id, "%.*s", (int)job.id.size, (const char *)job.id.data);
-        struct myco_later done = {
-            .verb = MYCO_LATER_DONE, .queue = queue, .id = id, .fence = job.fence};
+        struct myco_schedule done = {
+            .verb = MYCO_SCHEDULE_DONE, .queue = queue, .id = id, .fence = job.fence};
         myco_core_later(core(), &done, backup_kit_on_reply, next_reply());
         must_succeed();
     }

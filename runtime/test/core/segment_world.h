@@ -297,10 +297,10 @@ static inline uint64_t model_next(uint64_t offset, const char *filter)
     return 0;
 }
 
-static inline void on_page(const struct myco_kept_page *page, void *filter)
+static inline void on_page(const struct myco_stream_page *page, void *filter)
 {
     for (size_t i = 0; i < page->count; i++) {
-        const struct myco_kept *item = &page->items[i];
+        const struct myco_stream_record *item = &page->items[i];
         uint64_t at = item->position.offset;
         struct myco_slice payload = payload_of(at, world.sizes[at]);
         world.wrong += at != model_next(world.next_read, filter) ||

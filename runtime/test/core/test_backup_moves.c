@@ -62,7 +62,7 @@ static const char *stream_apart_from(const char *other, char name[16], char pref
     return NULL;
 }
 
-static void later(struct myco_later request)
+static void later(struct myco_schedule request)
 {
     struct backup_reply reply = {0};
     request.size = sizeof request;
@@ -78,7 +78,7 @@ static void append(const char *stream, struct myco_slice headers)
     must(&reply);
 }
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     *(struct backup_reply *)data =
         (struct backup_reply){.done = true, .status = page->status, .version = page->count};
@@ -127,7 +127,8 @@ static unsigned delay_messages(char stream[16])
     core_stream_bind(core(), septum(stream)->id, "due", 0, backup_kit_on_reply, &reply);
     must(&reply);
     for (unsigned i = 0; i < MESSAGES; i++)
-        later((struct myco_later){.verb = MYCO_LATER_PUBLISH, .subject = "due", .delay_ms = 5000});
+        later((struct myco_schedule){
+            .verb = MYCO_SCHEDULE_PUBLISH, .subject = "due", .delay_ms = 5000});
     back_up();
     unsigned host = primary_host(stream, 0);
     cut_off(host, true);
@@ -178,7 +179,7 @@ static const char *name_in_shard(uint32_t shard, char name[16], char prefix)
 static void schedule_between(uint32_t source, uint32_t target)
 {
     char id[16], queue[16];
-    later((struct myco_later){.verb = MYCO_LATER_CRON,
+    later((struct myco_schedule){.verb = MYCO_SCHEDULE_CRON,
         .id = name_in_shard(source, id, 'c'),
         .queue = name_in_shard(target, queue, 'q'),
         .line = "* * * * *"});
@@ -214,7 +215,7 @@ static void test_schedules(void)
 
 /* ── Dead letters ── */
 
-static void ignore(const struct myco_kept *message, void *data)
+static void ignore(const struct myco_stream_record *message, void *data)
 {
     (void)message, (void)data;
 }

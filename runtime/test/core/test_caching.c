@@ -265,7 +265,8 @@ static void test_close(bool database_down)
     start_world(13, "kind=cache hyphae=4", 0);
     for (unsigned host = 0; host < CORE_TRIO; host++)
         world.writers[host] = core_behind_new(core_of(host), world.septum, "rows", "db",
-            &(struct myco_behind_options){.wait_ms = 3600000}, on_batch, (void *)(uintptr_t)host);
+            &(struct myco_write_behind_options){.wait_ms = 3600000}, on_batch,
+            (void *)(uintptr_t)host);
     run(3000);
     world.database_down = database_down;
     for (unsigned i = 0; i < KEYS; i++) change(0, i % 5 ? PUT : DEL, &world.keys[i]);

@@ -7,7 +7,7 @@
 
 static struct core_trio trio;
 
-static void on_duty(const struct myco_duty *duty, void *is_held)
+static void on_duty(const struct myco_election_state *duty, void *is_held)
 {
     *(bool *)is_held = duty->held;
 }

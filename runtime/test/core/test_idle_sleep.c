@@ -294,8 +294,8 @@ static void test_later(void)
         bail_out("no subscription");
     for (uint64_t delay_ms = 8000; delay_ms < 9000; delay_ms += 250) {
         struct said said = {0};
-        struct myco_later later = {.size = sizeof later,
-            .verb = MYCO_LATER_PUBLISH,
+        struct myco_schedule later = {.size = sizeof later,
+            .verb = MYCO_SCHEDULE_PUBLISH,
             .subject = "due",
             .delay_ms = delay_ms};
         myco_core_later(node(0), &later, on_said, &said);

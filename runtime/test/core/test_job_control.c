@@ -14,14 +14,14 @@ struct answer {
     int status;
     uint64_t count;
     struct myco_job job; /* Without its slices. */
-    char id[MYCO_LATER_ID_MAX + 1];
+    char id[MYCO_SCHEDULE_ID_MAX + 1];
 };
 
 static void on_answer(const struct myco_result *result, void *data)
 {
     struct answer *answer = data;
     *answer = (struct answer){.done = true, .status = result->status, .count = result->count};
-    if (!result->status && myco_job_read(result->value, &answer->job))
+    if (!result->status && myco_job_decode(result->value, &answer->job))
         memcpy(answer->id, answer->job.id.data, answer->job.id.size);
 }
 
@@ -40,7 +40,7 @@ static void await(bool (*met)(void *data), void *data, const char *what)
     if (!myco_sim_run_until(trio.sim, met, data, LIMIT_MS)) bail_out("timed out: %s", what);
 }
 
-static struct answer ask(unsigned host, struct myco_later later)
+static struct answer ask(unsigned host, struct myco_schedule later)
 {
     struct answer answer = {0};
     later.size = sizeof later;
@@ -51,14 +51,14 @@ static struct answer ask(unsigned host, struct myco_later later)
 
 static int push(const char *queue)
 {
-    return ask(0, (struct myco_later){.verb = MYCO_LATER_PUSH, .queue = queue, .retries = -1})
+    return ask(0, (struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .queue = queue, .retries = -1})
         .status;
 }
 
 static struct answer take(unsigned host, const char *queue)
 {
     myco_sim_run(trio.sim, 100);
-    return ask(host, (struct myco_later){.verb = MYCO_LATER_TAKE, .queue = queue});
+    return ask(host, (struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = queue});
 }
 
 static void start_cluster(const char *spec)
@@ -79,14 +79,14 @@ static void test_clean_stop(void)
     start_cluster(CORE_TIMED_SPEC);
     if (push("open") || push("finished") || push("untouched")) bail_out("cannot push");
     struct answer first = take(2, "open"), finished = take(2, "finished");
-    struct myco_later done = {.size = sizeof done,
-        .verb = MYCO_LATER_DONE,
+    struct myco_schedule done = {.size = sizeof done,
+        .verb = MYCO_SCHEDULE_DONE,
         .queue = "finished",
         .id = finished.id,
         .fence = finished.job.fence};
     myco_core_later(trio.nodes[2].core, &done, on_answer, &reported);
     myco_core_leave(trio.nodes[2].core, 10000, set, &left);
-    is_int(ask(2, (struct myco_later){.verb = MYCO_LATER_TAKE, .queue = "untouched"}).status,
+    is_int(ask(2, (struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = "untouched"}).status,
         MYCO_ECLOSED, "a stopping node takes no job");
     await(is_set, &left, "the stop");
     myco_sim_crash(trio.sim, 2, MYCO_SIM_KILL);
@@ -109,7 +109,7 @@ static void on_message(const struct myco_msg *msg, void *data)
 
 static void store_message(const char *subject, const char *data, uint64_t delay_ms)
 {
-    struct myco_later later = {.verb = MYCO_LATER_PUBLISH,
+    struct myco_schedule later = {.verb = MYCO_SCHEDULE_PUBLISH,
         .id = data,
         .subject = subject,
         .data = myco_str(data),
@@ -120,7 +120,7 @@ static void store_message(const char *subject, const char *data, uint64_t delay_
 static void test_overdue(void)
 {
     struct myco_bus_sub *sub;
-    struct myco_later cron = {.verb = MYCO_LATER_CRON,
+    struct myco_schedule cron = {.verb = MYCO_SCHEDULE_CRON,
         .id = "minutely",
         .line = "* * * * *",
         .subject = "wanted",
@@ -139,7 +139,7 @@ static void test_overdue(void)
         NULL, &sub, NULL);
     myco_sim_run(trio.sim, 2000);
     is_str(heard, "c12", "a late subscriber gets the missed run and the messages, in due order");
-    struct myco_later list = {.verb = MYCO_LATER_LIST};
+    struct myco_schedule list = {.verb = MYCO_SCHEDULE_LIST};
     is_int(ask(0, list).count, 1, "a message without a subscriber waits");
     myco_sim_run(trio.sim, 30000);
     is_int(ask(0, list).count, 0, "but not indefinitely");
@@ -148,7 +148,7 @@ static void test_overdue(void)
 
 static void test_job_schedule(void)
 {
-    struct myco_later cron = {.verb = MYCO_LATER_CRON,
+    struct myco_schedule cron = {.verb = MYCO_SCHEDULE_CRON,
         .id = "report",
         .line = "* * * * *",
         .queue = "reports",
@@ -161,7 +161,7 @@ static void test_job_schedule(void)
     cron.priority = 5;
     is_int(ask(1, cron).count, 1, "other job options replace it");
     myco_sim_run(trio.sim, 3 * MINUTE_MS);
-    struct myco_later list = {.verb = MYCO_LATER_LIST, .queue = "reports"};
+    struct myco_schedule list = {.verb = MYCO_SCHEDULE_LIST, .queue = "reports"};
     is_int(ask(0, list).count, 3, "it pushes one job per scheduled time");
     struct answer job = take(1, "reports");
     ok(strncmp(job.id, "report@", 7) == 0, "the job's ID names the schedule");
@@ -179,8 +179,10 @@ static int fill(const char *queue)
 
 static void test_full_queue(void)
 {
-    struct myco_later delayed = {.verb = MYCO_LATER_PUBLISH, .subject = "a", .delay_ms = MINUTE_MS};
-    struct myco_later cron = {.verb = MYCO_LATER_CRON, .id = "c", .line = "@daily", .subject = "a"};
+    struct myco_schedule delayed = {
+        .verb = MYCO_SCHEDULE_PUBLISH, .subject = "a", .delay_ms = MINUTE_MS};
+    struct myco_schedule cron = {
+        .verb = MYCO_SCHEDULE_CRON, .id = "c", .line = "@daily", .subject = "a"};
     start_cluster("kind=durable hyphae=1 entries=10");
     is_int(fill("first"), SHARE, "one queue can hold the shard's whole share");
     is_int(fill("second"), SHARE / 2, "a second one gets half of the reserve");

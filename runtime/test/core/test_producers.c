@@ -68,7 +68,7 @@ static struct said carry(unsigned host, uint64_t after, uint64_t first, uint64_t
     return said;
 }
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct said *said = data;
     said->done = true;

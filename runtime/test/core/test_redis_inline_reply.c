@@ -57,11 +57,11 @@ int main(void)
     core_trio_start(&trio, 7);
     if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
     unsigned primary = begin("alone", "kind=cache types=yes hyphae=1 replicas=0");
-    ok(set(primary, MYCO_REDIS_PROMPT), "in the call, where nothing else is needed");
+    ok(set(primary, MYCO_REDIS_INLINE), "in the call, where nothing else is needed");
     ok(!set(primary, 0), "but only for who asks for that");
-    ok(!set(primary + 1, MYCO_REDIS_PROMPT), "another node asks the primary");
+    ok(!set(primary + 1, MYCO_REDIS_INLINE), "another node asks the primary");
     primary = begin("copied", "kind=durable types=yes hyphae=1 replicas=2");
-    ok(!set(primary, MYCO_REDIS_PROMPT), "what is durable waits for disks and copies");
+    ok(!set(primary, MYCO_REDIS_INLINE), "what is durable waits for disks and copies");
     myco_sim_free(trio.sim);
     return plan_done();
 }

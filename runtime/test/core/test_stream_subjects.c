@@ -79,7 +79,7 @@ static void ignore(const struct myco_result *result, void *data)
     (void)result, (void)data;
 }
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     for (size_t i = 0; i < page->count; i++)
         world.page[world.page_size++] = page->items[i].position.offset;

@@ -25,7 +25,7 @@ static void on_result(const struct myco_result *result, void *data)
     world.pending--;
 }
 
-static void on_page(const struct myco_kept_page *page, void *consumer)
+static void on_page(const struct myco_stream_page *page, void *consumer)
 {
     world.received += (unsigned)page->count;
     if (!consumer || page->status) return;

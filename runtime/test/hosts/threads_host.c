@@ -157,10 +157,10 @@ static void *next_job_while_cancelled(void *worker)
 
 static void test_cancel_worker(void)
 {
-    struct myco_later push = MYCO_LATER_INIT;
+    struct myco_schedule push = MYCO_SCHEDULE_INIT;
     struct myco_worker *worker;
     const struct myco_job *job;
-    push.verb = MYCO_LATER_PUSH;
+    push.verb = MYCO_SCHEDULE_PUSH;
     push.queue = "mail";
     if (myco_worker_open(nodes[0], "mail", &worker, &err)) bail_out("%s", err.message);
     pthread_t thread = start(next_job, worker);
@@ -169,7 +169,7 @@ static void test_cancel_worker(void)
     pthread_cancel(thread);
     ok(join(thread) == PTHREAD_CANCELED, "myco_worker_next() is a cancellation point");
 
-    if (myco_later(nodes[0], &push, NULL, &err)) bail_out("%s", err.message);
+    if (myco_schedule(nodes[0], &push, NULL, &err)) bail_out("%s", err.message);
     ok(join(start(next_job_while_cancelled, worker)) == PTHREAD_CANCELED, "also if a job is ready");
     if (myco_worker_next(worker, KIT_WAIT_MS, &job, &err)) bail_out("%s", err.message);
     is_int(job->attempts, 1, "that job goes to the next caller, without using up an attempt");

@@ -107,7 +107,7 @@ static inline struct myco *kit_member(struct myco *nodes[], unsigned i)
     char path[160];
     kit_options(&options, kit_names[i], path);
     options.expect = KIT_NODES;
-    if (i > 0) options.join = myco_listen(nodes[0]);
+    if (i > 0) options.join = myco_listen_address(nodes[0]);
     return nodes[i] = kit_open(&options);
 }
 

@@ -486,10 +486,11 @@ static inline int node_main(char **argv)
     options.admin = "127.0.0.1:0";
     options.log = node_log;
     setvbuf(stdout, NULL, _IOLBF, 0);
-    if (myco_open(&node, &options, &err)) return myco_complain(&err);
-    printf("open %s %s %s\n", myco_listen(node), myco_admin(node), myco_socket(node));
-    if (myco_wait_ready(node, 0, &err)) return myco_complain(&err);
-    printf("ready %s %016" PRIx64 "\n", myco_listen(node), myco_id(node));
+    if (myco_open(&node, &options, &err)) return myco_perror(&err);
+    printf("open %s %s %s\n", myco_listen_address(node), myco_admin_address(node),
+        myco_socket_path(node));
+    if (myco_wait_ready(node, 0, &err)) return myco_perror(&err);
+    printf("ready %s %016" PRIx64 "\n", myco_listen_address(node), myco_id(node));
     while (fgets(line, sizeof line, stdin) && node_obey(node, line)) {
     }
     myco_close(node);

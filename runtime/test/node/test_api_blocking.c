@@ -61,7 +61,7 @@ static void test_stream_read(void)
 {
     static const struct myco_stream_message messages[] = {{"a", {"one", 3}}, {"b", {"two", 3}}};
     struct myco_stream *stream;
-    struct myco_kept_page first, second, end;
+    struct myco_stream_page first, second, end;
     if (myco_stream(node, "log", "", &stream, &err) ||
         myco_stream_publish_many(stream, messages, 2, NULL, NULL, &err) ||
         myco_stream_read(stream, 0, MYCO_FROM_START, 0, 1, 0, &first, &err) ||
@@ -71,25 +71,25 @@ static void test_stream_read(void)
     ok(first.count == 1 && is(first.items->msg.data, "one"), "a page outlives later reads");
     ok(second.count == 1 && is(second.items->msg.subject, "b"), "reading continues at `next`");
     ok(end.count == 0 && end.next == 3, "at the end, the page is empty");
-    myco_kept_page_release(&first);
+    myco_stream_page_release(&first);
     is_int(myco_stream_read(stream, 9999, MYCO_FROM_START, 0, 1, 0, &first, &err), MYCO_EINVAL,
         "a partition that does not exist is refused");
-    myco_kept_page_release(&second);
-    myco_kept_page_release(&end);
+    myco_stream_page_release(&second);
+    myco_stream_page_release(&end);
 }
 
 /* ── The worker ── */
 
-static int on_job_queue(enum myco_later_verb verb, const char *id, unsigned timeout_ms)
+static int on_job_queue(enum myco_schedule_operation verb, const char *id, unsigned timeout_ms)
 {
-    struct myco_later later = MYCO_LATER_INIT;
+    struct myco_schedule later = MYCO_SCHEDULE_INIT;
     later.verb = verb;
     later.queue = "mail";
     later.id = id;
     later.data = myco_str("payload");
     later.backoff_ms = 1;
     later.job_timeout_ms = timeout_ms;
-    return myco_later(node, &later, NULL, &err);
+    return myco_schedule(node, &later, NULL, &err);
 }
 
 static const struct myco_job *next_job(struct myco_worker *worker)
@@ -102,18 +102,18 @@ static const struct myco_job *next_job(struct myco_worker *worker)
 static const struct myco_job *push_and_take(
     struct myco_worker *worker, const char *id, unsigned timeout_ms)
 {
-    if (on_job_queue(MYCO_LATER_PUSH, id, timeout_ms)) bail_out("%s", err.message);
+    if (on_job_queue(MYCO_SCHEDULE_PUSH, id, timeout_ms)) bail_out("%s", err.message);
     return next_job(worker);
 }
 
 /* Returns a number from the listing of the queue's only job in one of `states`, or UINT64_MAX. */
 static uint64_t listed(unsigned states, const char *field)
 {
-    struct myco_later list = {
-        .size = sizeof list, .verb = MYCO_LATER_LIST, .queue = "mail", .states = states};
+    struct myco_schedule list = {
+        .size = sizeof list, .verb = MYCO_SCHEDULE_LIST, .queue = "mail", .states = states};
     struct kit_document document;
     size_t at = 0;
-    if (myco_later(node, &list, &document.value, &err)) bail_out("%s", err.message);
+    if (myco_schedule(node, &list, &document.value, &err)) bail_out("%s", err.message);
     msgpack_unpacked_init(&document.unpacked);
     msgpack_unpack_next(&document.unpacked, document.value.data, document.value.size, &at);
     const msgpack_object_array *jobs = &document.unpacked.data.via.array;
@@ -151,7 +151,7 @@ static void test_outcomes(struct myco_worker *worker)
     is_int(myco_job_finish(job, (enum myco_job_outcome)9, NULL, NULL), MYCO_EINVAL,
         "an unknown outcome is rejected");
     is_int(myco_job_finish(job, MYCO_JOB_DONE, NULL, &err), 0, "it completes the job");
-    is_int(on_job_queue(MYCO_LATER_CANCEL, "first", 0), MYCO_ENOTFOUND, "the job is gone");
+    is_int(on_job_queue(MYCO_SCHEDULE_CANCEL, "first", 0), MYCO_ENOTFOUND, "the job is gone");
 
     is_int(myco_job_finish(push_and_take(worker, "returned", 0), MYCO_JOB_RELEASE, NULL, &err), 0,
         "a job is released");
@@ -166,7 +166,7 @@ static void test_outcomes(struct myco_worker *worker)
     job = push_and_take(worker, "slow", 4000);
     uint64_t due_ms = listed(2, "due_ms");
     ok(kit_poll(is_renewed, &due_ms, KIT_WAIT_MS), "an attempt is renewed without a call");
-    is_int(on_job_queue(MYCO_LATER_CANCEL, "slow", 0), 0, "a running job is cancelled");
+    is_int(on_job_queue(MYCO_SCHEDULE_CANCEL, "slow", 0), 0, "a running job is cancelled");
     ok(kit_poll(knows_of_cancellation, (void *)(uintptr_t)job, KIT_WAIT_MS),
         "its worker learns of that");
     is_int(
@@ -184,7 +184,8 @@ static void test_watch(struct myco_worker *worker)
     is_int(kit_result_wait(&finished), 0, "which runs when the job is finished");
 
     job = push_and_take(worker, "unwanted", 0);
-    if (myco_job_watch(job, kit_done, &cancelled) || on_job_queue(MYCO_LATER_CANCEL, "unwanted", 0))
+    if (myco_job_watch(job, kit_done, &cancelled) ||
+        on_job_queue(MYCO_SCHEDULE_CANCEL, "unwanted", 0))
         bail_out("cannot cancel a watched job");
     is_int(kit_result_wait(&cancelled), MYCO_ENOTFOUND, "or when it is cancelled");
     if (myco_job_watch(job, kit_done, &late)) bail_out("cannot watch a job");
@@ -222,7 +223,7 @@ static void test_worker(void)
     test_watch(worker);
 
     wait_in_background(worker, &woken);
-    if (on_job_queue(MYCO_LATER_PUSH, "late", 0)) bail_out("%s", err.message);
+    if (on_job_queue(MYCO_SCHEDULE_PUSH, "late", 0)) bail_out("%s", err.message);
     is_int(kit_result_wait(&woken), 0, "a waiting worker receives a new job");
 
     const struct myco_job *unfinished = push_and_take(worker, "unfinished", 0);
@@ -236,13 +237,13 @@ static void test_worker(void)
     unfinished = push_and_take(other, "interrupted", 0);
     if (myco_job_watch(unfinished, kit_done, &watched)) bail_out("cannot watch a job");
     wait_in_background(other, &closed);
-    myco_keep(node);
+    myco_ref(node);
     myco_close(node);
     is_int(kit_result_wait(&closed), MYCO_ECLOSED, "closing the node ends a waiting call");
     is_int(kit_result_wait(&watched), MYCO_ECLOSED, "and the watch of a job");
     is_int(myco_job_finish(unfinished, MYCO_JOB_DONE, NULL, &err), MYCO_ECLOSED,
         "a job cannot be finished afterwards");
-    myco_let_go(node);
+    myco_unref(node);
 }
 
 static void test_restart(void)

@@ -327,7 +327,7 @@ static void test_replica_reads(struct myco *nodes[])
         local = 0;
         for (unsigned i = 0; i < KEYS; i++) {
             number_at(septa[1], key_of(i, key));
-            if (myco_get_now(septa[1], myco_str(key), &value)) continue;
+            if (myco_try_get(septa[1], myco_str(key), &value)) continue;
             myco_value_release(&value);
             local++;
         }
@@ -368,7 +368,7 @@ static void test_interruptible(struct myco *nodes[])
     struct kit_hold hold;
     unsigned at = 0;
     for (unsigned n = 0; n < KIT_NODES; n++) septa[n] = kit_septum(nodes[n], "single", "hyphae=1");
-    for (add(septa[0], change.key, 1); myco_get_now(septa[at], change.key, &value);)
+    for (add(septa[0], change.key, 1); myco_try_get(septa[at], change.key, &value);)
         number_at(septa[at = (at + 1) % KIT_NODES], change.key);
     myco_value_release(&value);
     struct myco_septum *caller = septa[(at + 1) % KIT_NODES];

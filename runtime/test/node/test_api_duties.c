@@ -21,7 +21,7 @@ static struct stage {
     int by;          /* found: that holder */
 } stage;
 
-static void on_duty(const struct myco_duty *duty, void *data)
+static void on_duty(const struct myco_election_state *duty, void *data)
 {
     struct candidate *candidate = data;
     kit_lock();

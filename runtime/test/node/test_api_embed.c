@@ -113,7 +113,7 @@ static void try_all(struct myco *node, struct myco_septum *septum)
     want("put", myco_put(septum, key, key, NULL, NULL, &err), MYCO_EFORKED);
     if (!strstr(err.message, "node parent runs in the process that opened it")) failures++;
     want("get", myco_get(septum, key, &value, &err), MYCO_EFORKED);
-    want("get_now", myco_get_now(septum, key, &value), MYCO_EFORKED);
+    want("get_now", myco_try_get(septum, key, &value), MYCO_EFORKED);
     want("publish", myco_publish(node, "a", key, NULL, &err), MYCO_EFORKED);
     want("publish_async", myco_publish_async(node, "a", key, NULL, NULL, NULL), MYCO_EFORKED);
     want("subscribe", myco_subscribe(node, "a", NULL, nobody, NULL, &sub, &err), MYCO_EFORKED);
@@ -173,8 +173,8 @@ static void test_helper(void)
     options.admin = "127.0.0.1:0";
     if (pipe(ends) || myco_open(&node, &options, &err)) bail_out("open: %s", err.message);
     myco_wait_ready(node, KIT_WAIT_MS, &err);
-    snprintf(listen, sizeof listen, "%s", myco_listen(node));
-    snprintf(admin, sizeof admin, "%s", myco_admin(node));
+    snprintf(listen, sizeof listen, "%s", myco_listen_address(node));
+    snprintf(admin, sizeof admin, "%s", myco_admin_address(node));
     fflush(stdout);
     pid_t helper = fork();
     if (helper == 0) {

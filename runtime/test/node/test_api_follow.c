@@ -149,9 +149,10 @@ static void test_leaving(void)
 
 int main(void)
 {
-    struct myco_follower *follower, *forgotten;
+    struct myco_event_watch *follower, *forgotten;
     kit_member(nodes, 0);
-    if (myco_follow(nodes[0], 0, on_event, NULL, &follower, &err)) bail_out("%s", err.message);
+    if (myco_watch_events(nodes[0], 0, on_event, NULL, &follower, &err))
+        bail_out("%s", err.message);
     kit_member(nodes, 1);
     kit_member(nodes, 2);
     for (unsigned i = 0; i < KIT_NODES; i++) kit_ready(nodes[i]);
@@ -168,13 +169,14 @@ int main(void)
     for (unsigned i = 0; i < seen.count; i++) ordered &= seen.numbers[i] == i + 1;
     kit_unlock();
     ok(ordered, "numbers go from 1 up, none is left out");
-    myco_unfollow(follower, NULL, NULL);
+    myco_unwatch_events(follower, NULL, NULL);
     kit_lock();
     unsigned count = seen.count;
     kit_unlock();
     kit_septum(nodes[0], "more", "kind=cache hyphae=1");
     is_int(seen.count, count, "who ended it hears nothing more");
-    if (myco_follow(nodes[0], 0, on_event, NULL, &forgotten, &err)) bail_out("%s", err.message);
+    if (myco_watch_events(nodes[0], 0, on_event, NULL, &forgotten, &err))
+        bail_out("%s", err.message);
     myco_close(nodes[1]);
     myco_close(nodes[0]);
     return plan_done();

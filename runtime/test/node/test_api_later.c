@@ -36,19 +36,19 @@ static void test_delayed(struct myco *node)
     char subject[] = "later.a";
     if (myco_subscribe(node, "later.*", NULL, on_msg, &ear, &sub, &err))
         bail_out("%s", err.message);
-    struct myco_later later = {.size = sizeof later,
-        .verb = MYCO_LATER_PUBLISH,
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = MYCO_SCHEDULE_PUBLISH,
         .subject = subject,
         .data = myco_str("hello"),
         .delay_ms = 30};
-    is_int(myco_later(node, &later, &id, &err), 0, "a message is kept");
+    is_int(myco_schedule(node, &later, &id, &err), 0, "a message is kept");
     ok(id.size == 16, "under an id that was made for it");
     memset(subject, 'x', sizeof subject - 1);
     if (!kit_wait(heard, &ear, KIT_WAIT_MS)) bail_out("nothing is heard");
     is_str(ear.data, "hello", "then it is published");
     ok(strncmp(ear.id, "d/", 2) == 0 && strncmp(ear.id + 2, id.data, 16) == 0, "with this id");
-    later.verb = MYCO_LATER_CANCEL, later.id = id.data;
-    is_int(myco_later(node, &later, NULL, &err), MYCO_ENOTFOUND, "and can't be taken back");
+    later.verb = MYCO_SCHEDULE_CANCEL, later.id = id.data;
+    is_int(myco_schedule(node, &later, NULL, &err), MYCO_ENOTFOUND, "and can't be taken back");
     myco_value_release(&id);
     myco_unsubscribe(sub, NULL, NULL);
 }
@@ -58,15 +58,18 @@ static int work_once(struct myco *node, const char *queue, struct myco_err *why)
 {
     struct myco_value answer;
     struct myco_job job;
-    struct myco_later take = {.size = sizeof take, .verb = MYCO_LATER_TAKE, .queue = queue};
-    int rc = myco_later(node, &take, &answer, why); /* MYCO_ENOTFOUND: nothing to do */
+    struct myco_schedule take = {.size = sizeof take, .verb = MYCO_SCHEDULE_TAKE, .queue = queue};
+    int rc = myco_schedule(node, &take, &answer, why); /* MYCO_ENOTFOUND: nothing to do */
     if (rc) return rc;
-    if (!myco_job_read(myco_bytes(answer.data, answer.size), &job)) return MYCO_EPROTO;
-    char id[MYCO_LATER_ID_MAX + 1];
+    if (!myco_job_decode(myco_bytes(answer.data, answer.size), &job)) return MYCO_EPROTO;
+    char id[MYCO_SCHEDULE_ID_MAX + 1];
     snprintf(id, sizeof id, "%.*s", (int)job.id.size, (const char *)job.id.data);
-    struct myco_later done = {
-        .size = sizeof done, .verb = MYCO_LATER_DONE, .queue = queue, .id = id, .fence = job.fence};
-    rc = myco_later(node, &done, NULL, why);
+    struct myco_schedule done = {.size = sizeof done,
+        .verb = MYCO_SCHEDULE_DONE,
+        .queue = queue,
+        .id = id,
+        .fence = job.fence};
+    rc = myco_schedule(node, &done, NULL, why);
     myco_value_release(&answer);
     return rc;
 }
@@ -75,60 +78,64 @@ static void test_job(struct myco *node)
 {
     struct myco_value answer;
     struct myco_job job;
-    struct myco_later push = {.size = sizeof push,
-        .verb = MYCO_LATER_PUSH,
+    struct myco_schedule push = {.size = sizeof push,
+        .verb = MYCO_SCHEDULE_PUSH,
         .queue = "resize",
         .id = "img/7",
         .data = myco_str("7"),
         .priority = 3};
-    struct myco_later take = {.size = sizeof take, .verb = MYCO_LATER_TAKE, .queue = "resize"};
-    is_int(myco_later(node, &push, NULL, &err), 0, "a job is pushed");
+    struct myco_schedule take = {
+        .size = sizeof take, .verb = MYCO_SCHEDULE_TAKE, .queue = "resize"};
+    is_int(myco_schedule(node, &push, NULL, &err), 0, "a job is pushed");
     int rc;
-    while ((rc = myco_later(node, &take, &answer, &err)) == MYCO_ENOTFOUND) usleep(1000);
+    while ((rc = myco_schedule(node, &take, &answer, &err)) == MYCO_ENOTFOUND) usleep(1000);
     is_int(rc, 0, "and taken");
-    if (!myco_job_read(myco_bytes(answer.data, answer.size), &job)) bail_out("no job");
+    if (!myco_job_decode(myco_bytes(answer.data, answer.size), &job)) bail_out("no job");
     ok(job.id.size == 5 && memcmp(job.id.data, "img/7", 5) == 0 && job.attempts == 1 &&
             job.priority == 3 && job.data.size == 1,
         "as it was pushed");
     struct myco_value none;
-    is_int(myco_later(node, &take, &none, &err), MYCO_ENOTFOUND, "no second worker gets it");
-    struct myco_later done = {.size = sizeof done,
-        .verb = MYCO_LATER_DONE,
+    is_int(myco_schedule(node, &take, &none, &err), MYCO_ENOTFOUND, "no second worker gets it");
+    struct myco_schedule done = {.size = sizeof done,
+        .verb = MYCO_SCHEDULE_DONE,
         .queue = "resize",
         .id = "img/7",
         .fence = job.fence - 1};
-    is_int(myco_later(node, &done, NULL, &err), MYCO_EFENCED, "an older attempt is refused");
+    is_int(myco_schedule(node, &done, NULL, &err), MYCO_EFENCED, "an older attempt is refused");
     ok(strstr(err.message, "another attempt is in progress") != NULL, "and told why");
     done.fence = job.fence;
-    is_int(myco_later(node, &done, NULL, &err), 0, "this one is done");
+    is_int(myco_schedule(node, &done, NULL, &err), 0, "this one is done");
     myco_value_release(&answer);
-    myco_later(node, &push, NULL, &err);
+    myco_schedule(node, &push, NULL, &err);
     while ((rc = work_once(node, "resize", &err)) == MYCO_ENOTFOUND) usleep(1000);
     is_int(rc, 0, "the same id may be pushed again");
 }
 
 static void test_fence(struct myco *node)
 {
-    struct myco_later later = {
-        .size = sizeof later, .verb = MYCO_LATER_PUSH, .queue = "nightly", .shown = {"planner", 7}};
-    is_int(myco_later(node, &later, NULL, &err), 0, "a job is pushed with an epoch");
+    struct myco_schedule later = {.size = sizeof later,
+        .verb = MYCO_SCHEDULE_PUSH,
+        .queue = "nightly",
+        .shown = {"planner", 7}};
+    is_int(myco_schedule(node, &later, NULL, &err), 0, "a job is pushed with an epoch");
     later.shown.epoch = 6;
-    is_int(myco_later(node, &later, NULL, &err), MYCO_EFENCED, "an older one pushes none");
+    is_int(myco_schedule(node, &later, NULL, &err), MYCO_EFENCED, "an older one pushes none");
     ok(strstr(err.message, "epoch 6 of 'planner' has ended") != NULL, "and is told why");
-    later.verb = MYCO_LATER_TAKE;
-    is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "who takes one shows none");
+    later.verb = MYCO_SCHEDULE_TAKE;
+    is_int(myco_schedule(node, &later, NULL, &err), MYCO_EINVAL, "who takes one shows none");
 }
 
 static void test_refused(struct myco *node)
 {
-    struct myco_later later = {
-        .size = sizeof later, .verb = MYCO_LATER_PUSH, .data = myco_str("7")};
-    is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "a job without a queue is refused");
+    struct myco_schedule later = {
+        .size = sizeof later, .verb = MYCO_SCHEDULE_PUSH, .data = myco_str("7")};
+    is_int(
+        myco_schedule(node, &later, NULL, &err), MYCO_EINVAL, "a job without a queue is refused");
     is_str(err.message, "a job requires a queue name", "with the reason");
     later.queue = "a.b";
-    is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "so is a name that is none");
+    is_int(myco_schedule(node, &later, NULL, &err), MYCO_EINVAL, "so is a name that is none");
     later.size = 8;
-    is_int(myco_later(node, &later, NULL, &err), MYCO_EINVAL, "and what another version asks");
+    is_int(myco_schedule(node, &later, NULL, &err), MYCO_EINVAL, "and what another version asks");
 }
 
 int main(void)

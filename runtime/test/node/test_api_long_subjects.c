@@ -19,7 +19,7 @@ static void on_message(const struct myco_msg *msg, void *data)
     kit_unlock();
 }
 
-static void on_stored(const struct myco_kept *kept, void *data)
+static void on_stored(const struct myco_stream_record *kept, void *data)
 {
     on_message(&kept->msg, data);
 }
@@ -72,17 +72,17 @@ static void test_fences(void)
         "another with the same beginning is not");
 }
 
-static void check_page(struct myco_kept_page *page, size_t size)
+static void check_page(struct myco_stream_page *page, size_t size)
 {
     ok(page->count == 1 && page->items[0].msg.subject.size == size &&
-            page->items[0].key.size <= MYCO_STREAM_TEXT_MAX,
+            page->items[0].key.size <= MYCO_STREAM_KEY_SIZE_MAX,
         "the page has a subject of %zu bytes", size);
-    myco_kept_page_release(page);
+    myco_stream_page_release(page);
 }
 
 static void test_readers(struct myco_stream *stream, size_t size, struct received *received)
 {
-    struct myco_kept_page page;
+    struct myco_stream_page page;
     struct myco_consumer *consumer;
     must(myco_stream_read(stream, 0, MYCO_FROM_START, 0, 1, KIT_WAIT_MS, &page, &err));
     check_page(&page, size);
@@ -117,7 +117,7 @@ int main(void)
     options.long_subjects = 1;
     kit_ready(wide = kit_open(&options));
     kit_options(&options, "narrow", path);
-    options.join = myco_listen(wide);
+    options.join = myco_listen_address(wide);
     kit_ready(narrow = kit_open(&options));
     test_streams();
     test_subscribers();

@@ -338,10 +338,13 @@ static void test_why(struct myco *node)
     struct myco_septum *septum = kit_septum(node, "carts", NULL);
     struct kit_result never = {0};
     int rc = myco_put_async(septum, myco_str(""), myco_str("v"), NULL, kit_done, &never);
-    is_str(myco_why(rc), "the key is empty", "a call that returns a code has a sentence, too");
+    is_str(myco_last_error(rc)->message, "the key is empty",
+        "a call that returns a code has a sentence, too");
     rc = myco_publish_async(node, "a..b", myco_str(""), NULL, kit_done, &never);
-    ok(rc == MYCO_EINVAL && strstr(myco_why(rc), "empty token") != NULL, "%s", myco_why(rc));
-    is_str(myco_why(MYCO_ENOMEM), myco_strerror(MYCO_ENOMEM), "of another code, what it means");
+    ok(rc == MYCO_EINVAL && strstr(myco_last_error(rc)->message, "empty token") != NULL, "%s",
+        myco_last_error(rc)->message);
+    is_str(myco_last_error(MYCO_ENOMEM)->message, myco_strerror(MYCO_ENOMEM),
+        "of another code, what it means");
 }
 
 int main(void)

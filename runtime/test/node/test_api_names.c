@@ -41,7 +41,7 @@ int main(void)
     struct myco *seed = kit_single("seed"), *later;
     struct myco_options options;
     char path[160], name[64];
-    snprintf(name, sizeof name, "seed.test%s", strrchr(myco_listen(seed), ':'));
+    snprintf(name, sizeof name, "seed.test%s", strrchr(myco_listen_address(seed), ':'));
     kit_options(&options, "later", path);
     options.no_lua = 1;
     options.join = name;

@@ -45,7 +45,7 @@ static unsigned known_here(struct myco_septum *septum, unsigned least)
     unsigned here = 0;
     for (unsigned key = 0; key < KEYS; key++) {
         struct myco_value value;
-        if (myco_get_now(septum, myco_str(name_of(key)), &value) == 0)
+        if (myco_try_get(septum, myco_str(name_of(key)), &value) == 0)
             here += count_of(&value) >= least;
     }
     return here;

@@ -227,10 +227,11 @@ static void test_words(void)
     struct myco *node = kit_open(&options);
     kit_ready(node);
     is_str(myco_name(node), "words", "name");
-    ok(strncmp(myco_listen(node), "127.0.0.1:", 10) == 0 && atoi(myco_listen(node) + 10) > 0,
-        "a port was picked: %s", myco_listen(node));
-    is_str(myco_admin(node), "", "no TCP address for pulse, unless it is asked for");
-    ok(access(myco_socket(node), F_OK) == 0, "but a socket: %s", myco_socket(node));
+    ok(strncmp(myco_listen_address(node), "127.0.0.1:", 10) == 0 &&
+            atoi(myco_listen_address(node) + 10) > 0,
+        "a port was picked: %s", myco_listen_address(node));
+    is_str(myco_admin_address(node), "", "no TCP address for pulse, unless it is asked for");
+    ok(access(myco_socket_path(node), F_OK) == 0, "but a socket: %s", myco_socket_path(node));
     ok(myco_id(node) != 0 && myco_ready(node), "id, ready");
     uint64_t id = myco_id(node);
     myco_close(node);
@@ -342,7 +343,7 @@ static void test_comes_back(void)
     kit_ready(nodes[0]);
     for (int i = 1; i < 3; i++) {
         kit_options(&options, i == 1 ? "second" : "third", path);
-        options.join = myco_listen(nodes[0]);
+        options.join = myco_listen_address(nodes[0]);
         nodes[i] = kit_open(&options);
         kit_ready(nodes[i]);
     }
@@ -381,7 +382,7 @@ static void test_stop_all(void)
     for (int i = 0; i < KIT_NODES; i++) {
         kit_options(&options, (const char *[]){"stop-1", "stop-2", "stop-3"}[i], path);
         options.expect = KIT_NODES;
-        options.join = i ? myco_listen(nodes[0]) : NULL;
+        options.join = i ? myco_listen_address(nodes[0]) : NULL;
         options.log = hear_leader;
         options.log_level = 2;
         options.log_data = &changes;
@@ -442,7 +443,8 @@ static void test_two_clusters(void)
         options.expect = 2;
         options.join = seeds;
         nodes[i] = kit_open(&options);
-        snprintf(seeds + strlen(seeds), sizeof seeds - strlen(seeds), "%s,", myco_listen(nodes[i]));
+        snprintf(seeds + strlen(seeds), sizeof seeds - strlen(seeds), "%s,",
+            myco_listen_address(nodes[i]));
     }
     unsigned strangers = 0;
     for (int i = 0; i < 4; i++) kit_ready(nodes[i]);

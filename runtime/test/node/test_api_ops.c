@@ -189,14 +189,15 @@ static void test_many(struct myco *node, struct myco *other)
         {.kind = MYCO_CHANGE_INCR, .key = myco_str("n"), .delta = 4},
     };
     struct myco_changed done[6];
-    is_int(myco_many(there, mixed, 6, NULL, done, &err), MYCO_ECONFLICT, "says the first failure");
+    is_int(myco_change_many(there, mixed, 6, NULL, done, &err), MYCO_ECONFLICT,
+        "says the first failure");
     ok(done[0].status == 0 && done[0].count == 3 && done[5].status == 0 && done[5].count == 7,
         "those of one key in their order");
     ok(done[1].status == MYCO_ECONFLICT && done[2].status == 0 && done[4].status == MYCO_ENOTFOUND,
         "each has its own result");
     is_int((long long)done[3].count, 3, "'00002' is a number");
     for (int i = 0; i < 6; i++) myco_value_release(&done[i].value);
-    is_int(myco_many(there, mixed, 0, NULL, done, &err), MYCO_EINVAL, "%s", err.message);
+    is_int(myco_change_many(there, mixed, 0, NULL, done, &err), MYCO_EINVAL, "%s", err.message);
     free(text), free(keys), free(values), free(got);
 }
 
@@ -301,10 +302,10 @@ static void test_processors(struct myco *node, struct myco_septum *septum)
         {.kind = MYCO_CHANGE_PROCESS, .key = key, .value = myco_str("!"), .processor = "add"},
         {.kind = MYCO_CHANGE_GET, .key = key},
     };
-    is_int(myco_many(septum, both, 1, NULL, NULL, &err), 0, "among many: %s", err.message);
+    is_int(myco_change_many(septum, both, 1, NULL, NULL, &err), 0, "among many: %s", err.message);
     ok(holds(septum, "p", "tea,milk!"), "likewise");
     both[1].processor = "add";
-    is_int(myco_many(septum, both, 2, NULL, NULL, &err), MYCO_EINVAL, "%s", err.message);
+    is_int(myco_change_many(septum, both, 2, NULL, NULL, &err), MYCO_EINVAL, "%s", err.message);
 }
 
 #define THREADS 6

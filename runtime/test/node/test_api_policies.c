@@ -57,7 +57,7 @@ static void test_members(void)
         const msgpack_object *member = &members->via.array.ptr[i];
         alive += kit_field_is(member, "state", "alive");
         self += kit_field(member, "self")->via.boolean && kit_field_is(member, "name", "bert") &&
-                kit_field_is(member, "addr", myco_listen(nodes[1]));
+                kit_field_is(member, "addr", myco_listen_address(nodes[1]));
     }
     ok(members->via.array.size == 3 && alive == 3 && self == 1, "three are alive, one is itself");
     kit_document_free(&document);

@@ -16,7 +16,7 @@ static void put(struct myco_septum *septum, const char *key, const char *value, 
 static bool reads_now(struct myco_septum *septum, const char *key, const char *expected)
 {
     struct myco_value value;
-    if (myco_get_now(septum, myco_str(key), &value)) return false;
+    if (myco_try_get(septum, myco_str(key), &value)) return false;
     bool same = value.size == strlen(expected) && strcmp(value.data, expected) == 0;
     myco_value_release(&value);
     return same;
@@ -51,20 +51,20 @@ static void test_now(struct myco *node, struct myco_septum *septum)
     struct myco_value value;
     struct asked asked = {.septum = septum};
     put(septum, "a", "1", 0);
-    is_int(myco_get_now(septum, myco_str("a"), &value), MYCO_EUNAVAILABLE,
+    is_int(myco_try_get(septum, myco_str("a"), &value), MYCO_EUNAVAILABLE,
         "before the first get the loop has to be asked");
     if (myco_get(septum, myco_str("a"), &value, &err)) bail_out("%s", err.message);
     myco_value_release(&value);
     ok(reads_now(septum, "a", "1"), "after it this thread reads by itself");
-    is_int(myco_get_now(septum, myco_str("none"), &value), MYCO_ENOTFOUND, "what is absent, too");
-    is_int(myco_get_now(septum, myco_str(""), &value), MYCO_EINVAL, "an empty key is refused");
+    is_int(myco_try_get(septum, myco_str("none"), &value), MYCO_ENOTFOUND, "what is absent, too");
+    is_int(myco_try_get(septum, myco_str(""), &value), MYCO_EINVAL, "an empty key is refused");
     put(septum, "a", "1", 0);
     if (myco_get_async(septum, myco_str("a"), 0, ask_inside, &asked)) bail_out("get");
     kit_result_wait(&asked.result);
     ok(asked.now, "in a callback, too");
     uint64_t hits = use_of(node, "hits"), misses = use_of(node, "misses");
     for (int i = 0; i < 100; i++) reads_now(septum, "a", "1");
-    myco_get_now(septum, myco_str("none"), &value);
+    myco_try_get(septum, myco_str("none"), &value);
     is_int(use_of(node, "hits") - hits, 100, "each counts as a hit");
     is_int(use_of(node, "misses") - misses, 1, "or as a miss");
 }
@@ -72,7 +72,7 @@ static void test_now(struct myco *node, struct myco_septum *septum)
 static bool reads_no_more(void *septum)
 {
     struct myco_value value = {0};
-    int rc = myco_get_now(septum, myco_str("a"), &value);
+    int rc = myco_try_get(septum, myco_str("a"), &value);
     myco_value_release(&value);
     return rc == MYCO_EUNAVAILABLE;
 }
@@ -91,7 +91,7 @@ static void test_lease(struct myco_septum *septum)
 static bool is_gone(void *septum)
 {
     struct myco_value value = {0};
-    int rc = myco_get_now(septum, myco_str("brief"), &value);
+    int rc = myco_try_get(septum, myco_str("brief"), &value);
     if (rc == 0 && value.expires_in_ms > 200) bail_out("it lives for too long");
     myco_value_release(&value);
     return rc == MYCO_ENOTFOUND;
@@ -200,7 +200,7 @@ static void read_once(struct myco_septum *septum, unsigned key)
     struct myco_err local;
     snprintf(name, sizeof name, "key-%u", key);
     unsigned least = __atomic_load_n(&world.known[key], __ATOMIC_SEQ_CST);
-    int rc = myco_get_now(septum, myco_str(name), &value);
+    int rc = myco_try_get(septum, myco_str(name), &value);
     if (rc == 0 || rc == MYCO_ENOTFOUND) tally(&world.here);
     if (rc == MYCO_EUNAVAILABLE) rc = myco_get(septum, myco_str(name), &value, &local);
     unsigned count = rc == 0 ? (unsigned)atoi(value.data) : 0;
@@ -309,7 +309,7 @@ static void test_far(struct myco *nodes[])
     struct myco_value value;
     char path[160], key[16];
     kit_options(&options, "hasty", path);
-    options.join = myco_listen(nodes[0]);
+    options.join = myco_listen_address(nodes[0]);
     options.spin_us = 50;
     struct myco *hasty = kit_open(&options);
     kit_ready(hasty);

@@ -11,7 +11,7 @@ struct ended {
     int status;
 };
 
-static void on_page(const struct myco_kept_page *page, void *data)
+static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct ended *ended = data;
     kit_lock();
@@ -25,7 +25,7 @@ static bool has_ended(void *data)
     return ((struct ended *)data)->calls > 0;
 }
 
-static void ignore(const struct myco_kept *kept, void *data)
+static void ignore(const struct myco_stream_record *kept, void *data)
 {
     (void)kept, (void)data;
 }
@@ -45,7 +45,7 @@ static struct myco_consumer *consume(struct myco_stream *stream, myco_consume_cb
 
 static void test_fetch(struct myco_stream *stream)
 {
-    struct myco_kept_page page;
+    struct myco_stream_page page;
     struct myco_consumer *consumer = consume(stream, NULL);
     is_int(myco_fetch(consumer, 10, 0, &page, &err), 0, "what is there is given at once");
     is_int(page.count, 3, "all of it");
@@ -55,15 +55,15 @@ static void test_fetch(struct myco_stream *stream)
     myco_ack(consumer, &page.items[0].position);
     myco_ack(consumer, &page.items[2].position);
     myco_nack(consumer, &page.items[1].position, 0, "out of tea");
-    myco_kept_page_release(&page);
+    myco_stream_page_release(&page);
     is_int(myco_fetch(consumer, 10, KIT_WAIT_MS, &page, &err), 0, "one comes again");
     ok(page.count == 1 && page.items[0].position.offset == 2 && page.items[0].attempt == 2,
         "that which failed");
     myco_ack(consumer, &page.items[0].position);
-    myco_kept_page_release(&page);
+    myco_stream_page_release(&page);
     is_int(myco_fetch(consumer, 10, 1, &page, &err), 0, "then there is nothing");
     is_int(page.count, 0, "which is no error");
-    myco_kept_page_release(&page);
+    myco_stream_page_release(&page);
 
     struct ended ended = {0};
     myco_fetch_async(consumer, 1, KIT_WAIT_MS, on_page, &ended);

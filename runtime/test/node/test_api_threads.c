@@ -131,7 +131,7 @@ static void on_silence(const struct myco_msg *msg, void *data)
     (void)msg, (void)data;
 }
 
-static void on_duty(const struct myco_duty *duty, void *data)
+static void on_duty(const struct myco_election_state *duty, void *data)
 {
     (void)duty, (void)data;
 }
@@ -281,7 +281,7 @@ static bool all_said(void *sub)
     bool all = talk.heard == THREADS * SAID;
     talk.pending = 0;
     kit_unlock();
-    if (handled) myco_handled(sub, handled);
+    if (handled) myco_sub_ack(sub, handled);
     return all;
 }
 

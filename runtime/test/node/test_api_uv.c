@@ -94,13 +94,13 @@ static void test_ready(void)
 {
     struct kit_result late = {0}, ready = {0}, again = {0};
     returned = early = false;
-    int rc = myco_ready_async(nodes[0], 1, on_result, &late);
-    rc |= myco_ready_async(nodes[1], 0, on_result, &ready);
+    int rc = myco_wait_ready_async(nodes[0], 1, on_result, &late);
+    rc |= myco_wait_ready_async(nodes[1], 0, on_result, &ready);
     returned = true;
     is_int(rc, 0, "both are asked");
     ok(run_until(kit_called, &late) && late.status == MYCO_ETIMEDOUT, "%s", late.message);
     ok(run_until(kit_called, &ready) && ready.status == 0 && myco_ready(nodes[1]), "it is ready");
-    myco_ready_async(nodes[1], 1, on_result, &again);
+    myco_wait_ready_async(nodes[1], 1, on_result, &again);
     ok(run_until(kit_called, &again) && again.status == 0, "and stays so");
     ok(!early, "nothing was called back inside of a call");
 }
@@ -234,7 +234,7 @@ static void ask_too_late(void)
         {.kind = MYCO_CHANGE_DEL, .key = myco_str("l")}};
     myco_get_async(opened, myco_str("k"), 0, kit_done, &late[0]);
     myco_scan_async(opened, myco_str(""), myco_str(""), 10, true, 0, on_page, &late[1]);
-    myco_many_async(opened, changes, 2, NULL, on_results, &late[2]);
+    myco_change_many_async(opened, changes, 2, NULL, on_results, &late[2]);
     myco_login_async(nodes[0], myco_str("who:secret"), kit_done, &late[3]);
     myco_publish_async(nodes[0], "a.b", myco_str("x"), NULL, kit_done, &sent);
 }
@@ -280,7 +280,7 @@ static void test_failed_open(void)
     struct myco *none = NULL;
     char path[160];
     kit_options(&options, "failed", path);
-    options.listen = myco_listen(nodes[0]);
+    options.listen = myco_listen_address(nodes[0]);
     is_int(myco_open_uv(&none, &loop, &options, &err), MYCO_EADDRINUSE, "%s", err.message);
     options.listen = NULL; /* what failed closes as the loop turns: it has its folder yet */
     options.data = kit_path("failed-2", path);
@@ -288,7 +288,7 @@ static void test_failed_open(void)
     is_int(myco_open_uv(&none, &loop, &options, &err), MYCO_EINVAL, "%s", err.message);
     options.store = NULL;
     options.data = kit_path("failed-3", path);
-    options.admin = myco_listen(nodes[0]);
+    options.admin = myco_listen_address(nodes[0]);
     is_int(myco_open_uv(&none, &loop, &options, &err), MYCO_EADDRINUSE, "%s", err.message);
     options.name = "a b";
     is_int(myco_open_uv(&none, &loop, &options, NULL), MYCO_EINVAL, "without a place for why");
@@ -304,7 +304,7 @@ static void on_message(const struct myco_msg *msg, void *data)
 static void *publish_elsewhere(void *data)
 {
     struct myco_msg msg = {.subject = myco_str("now.here")};
-    *(int *)data = myco_publish_now(nodes[0], &msg, NULL, NULL);
+    *(int *)data = myco_try_publish(nodes[0], &msg, NULL, NULL);
     return NULL;
 }
 
@@ -320,11 +320,11 @@ static void test_now(void)
     size_t receivers = 7;
     pthread_t thread;
     int result = 0;
-    is_int(myco_publish_now(nodes[0], &msg, &receivers, &err), 0, "nobody subscribes");
+    is_int(myco_try_publish(nodes[0], &msg, &receivers, &err), 0, "nobody subscribes");
     is_int((int)receivers, 0, "and that is told");
     if (myco_subscribe(nodes[0], "now.*", NULL, on_message, &heard, &sub, &err))
         bail_out("subscribe: %s", err.message);
-    is_int(myco_publish_now(nodes[0], &msg, &receivers, &err), 0, "somebody does");
+    is_int(myco_try_publish(nodes[0], &msg, &receivers, &err), 0, "somebody does");
     ok(receivers == 1 && heard == 1, "and has heard it when the call returns");
     myco_unsubscribe(sub, NULL, NULL);
     pthread_create(&thread, NULL, publish_elsewhere, &result);
@@ -343,7 +343,7 @@ int main(void)
     for (int i = 0; i < 2; i++) {
         kit_options(&options, kit_names[i], path);
         options.expect = 2;
-        options.join = i ? myco_listen(nodes[0]) : NULL;
+        options.join = i ? myco_listen_address(nodes[0]) : NULL;
         if (myco_open_uv(&nodes[i], &loop, &options, &err)) bail_out("open: %s", err.message);
     }
     ok(!myco_ready(nodes[0]) && ticks == 0, "nothing runs before the loop does");

@@ -13,7 +13,7 @@ int main(int argc, char **argv)
     options.store = argc > 2 ? argv[2] : NULL;
     options.memory_max = argc > 3 ? strtoull(argv[3], NULL, 10) : 0;
     if (myco_open(&node, &options, &err) || myco_wait_ready(node, 30000, &err))
-        return myco_complain(&err);
+        return myco_perror(&err);
     puts("ready");
     fflush(stdout);
     while (getchar() != EOF) continue;

@@ -20,7 +20,7 @@ type reports struct {
 func today() string { return time.Now().UTC().Format(time.DateOnly) }
 
 func startReports(ctx context.Context, a *app, billing *billing) error {
-	byDate, err := declare(ctx, a.node.Bucket, "reports", "kind=durable replicas=2 hyphae=1")
+	byDate, err := declare(ctx, a.node.Bucket, "reports", "kind=durable replicas=2 shards=1")
 	if err != nil {
 		return err
 	}

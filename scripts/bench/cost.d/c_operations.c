@@ -289,7 +289,7 @@ static int open_channel(void)
     X(myco_change, myco_change(septum, &swap, NULL, &changed, &err))                               \
     X(myco_change_many, myco_change_many(septum, &swap, 1, NULL, &changed, &err))                  \
     X(myco_commit, myco_commit(septum, &swap, 1, NULL, &changed, &err))                            \
-    X(myco_commit_outbox, myco_commit_outbox(septum, &swap, 1, &job, 1, NULL, &changed, &err))     \
+    X(myco_commit_outbox, myco_commit_outbox(septum, &swap, 1, &mail, 1, NULL, &changed, &err))    \
     X(myco_outbox_discard, myco_outbox_discard(septum, "orders", NULL, &count, &err))              \
     X(myco_count, myco_count(septum, &count, &err))                                                \
     X(myco_count_async, await(myco_count_async(septum, 0, on_result, NULL)))                       \
@@ -334,7 +334,7 @@ static int run_step(const char *name)
 {
     const struct myco_change swap = {.kind = MYCO_CHANGE_SWAP, .key = key, .value = text};
     const struct myco_stream_message message = {.subject = "orders.1", .data = text};
-    const struct myco_outbox_item job = {.queue = "mail", .data = text};
+    const struct myco_outbox_item mail = {.queue = "mail", .data = text};
 #define X(step, expression)                                                                        \
     if (strcmp(name, #step) == 0) return expression;
     STEPS(X)

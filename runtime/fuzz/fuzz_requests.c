@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "core/client/batch.h"
+#include "core/outbox/lanes.h"
 #include "core/schedule/timed.h"
 #include "core/serve/key_update.h"
 #include "core/serve/scan.h"
@@ -278,6 +279,8 @@ static void stream_value(struct myco_buf *out, enum core_verb verb)
 
 #define VERBS  7u
 #define OTHERS 9u
+#define OUTBOX 4u
+#define KINDS  (VERBS + OTHERS + OUTBOX)
 
 static void timed_value(struct myco_buf *out)
 {
@@ -303,6 +306,34 @@ static void changes_value(struct myco_buf *out, bool many)
         core_change_write(&change, out);
 }
 
+static void sample_outbox(struct myco_buf *out, unsigned n)
+{
+    enum { TO_STREAM, COMMIT, TO_QUEUE, DISCARD };
+    const struct myco_outbox_item job = {.queue = "q", .data = myco_str("data")},
+                                  message = {.subject = "a.b", .id = "id", .data = job.data};
+    struct myco_buf value = {0};
+    struct myco_err err = {0};
+    if (n == DISCARD) {
+        myco_buf_u8(&value, CORE_OUTBOX_DISCARD), myco_buf_u8(&value, CORE_OUTBOX_JOB);
+        myco_buf_str(&value, "q");
+    } else if (n == COMMIT) {
+        changes_value(&value, true);
+        core_outbox_list_write(&job, 1, false, &value, &err);
+        myco_buf_u64(&value, 0);
+    } else {
+        struct myco_buf list = {0};
+        core_outbox_list_write(n == TO_STREAM ? &message : &job, 1, false, &list, &err);
+        myco_buf_u8(&value, CORE_OUTBOX_DELIVER), myco_buf_u64(&value, 99), myco_buf_u8(&value, 0);
+        myco_buf_bytes(&value, "the producer", CORE_OUTBOX_PRODUCER_SIZE);
+        myco_buf_u64(&value, 0), myco_buf_u32(&value, 1), myco_buf_u64(&value, 5);
+        myco_buf_bytes(&value, list.data + 4, list.size - 4); /* The item without the count. */
+        myco_buf_free(&list);
+    }
+    put_request(out, n == COMMIT ? MYCO_REQUEST_COMMIT : MYCO_REQUEST_OUTBOX, n == DISCARD ? 1 : n,
+        "key", &value);
+    myco_buf_free(&value);
+}
+
 static void sample(struct myco_buf *out, unsigned n)
 {
     static const enum myco_request kinds[OTHERS] = {MYCO_REQUEST_PUT, MYCO_REQUEST_GET,
@@ -312,6 +343,8 @@ static void sample(struct myco_buf *out, unsigned n)
     if (n < VERBS) {
         stream_value(&value, (enum core_verb)(CORE_VERB_APPEND + n));
         put_request(out, MYCO_REQUEST_STREAM, 0, "key", &value);
+    } else if (n >= VERBS + OTHERS) {
+        sample_outbox(out, n - VERBS - OTHERS);
     } else {
         enum myco_request kind = kinds[n - VERBS];
         if (kind == MYCO_REQUEST_TIMED) timed_value(&value);
@@ -330,9 +363,9 @@ static void sample(struct myco_buf *out, unsigned n)
 size_t myco_fuzz_sample(unsigned index, uint8_t *bytes, size_t size)
 {
     struct myco_buf out = {0};
-    if (index > VERBS + OTHERS) return 0;
-    for (unsigned i = 0; i < VERBS + OTHERS; i++)
-        if (index == VERBS + OTHERS || i == index) sample(&out, i);
+    if (index > KINDS) return 0;
+    for (unsigned i = 0; i < KINDS; i++)
+        if (index == KINDS || i == index) sample(&out, i);
     size_t written = out.size <= size ? out.size : 0;
     memcpy(bytes, out.data, written);
     myco_buf_free(&out);

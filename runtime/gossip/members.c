@@ -211,7 +211,7 @@ static void adopt(struct myco_swim *swim, struct myco__member *member,
     if (record->full && (record->state == MYCO_MEMBER_ALIVE || renewed)) {
         former = take_details(member, record);
     }
-    if (renewed) member->by_mesh = member->displaced = 0;
+    if (renewed) member->by_mesh = member->refused = 0;
     take_state(swim, member, record);
     if (news) {
         myco__queue_add(swim, member);

@@ -52,7 +52,7 @@ struct myco__member {
     uint8_t transmits;
     uint8_t by_mesh; /* probes in a row that only the connection answered */
     bool warned;     /* that UDP does not reach it */
-    bool displaced;  /* was held dead for that once, in this generation */
+    bool refused;    /* It was declared dead for a refused dial once, in this generation. */
 };
 
 /* What a message says about a member. A short one (`full` false) has no address, name or meta. */

@@ -426,6 +426,8 @@ void myco_swim_refused(struct myco_swim *swim, uint64_t id, uint64_t generation)
     struct myco__member *member = myco__member_get(swim, id);
     if (!member || member->pub.generation != generation || !myco__member_live(member)) return;
     if (swim->self.pub.state == MYCO_MEMBER_LEFT) return;
+    if (member->refused) return; /* It refuted that: a firewall refuses, or the address is wrong. */
+    member->refused = true;
     myco__members_set(swim, member, MYCO_MEMBER_DEAD);
     myco__tell_all(swim, member);
     myco__swim_schedule(swim);
@@ -474,9 +476,7 @@ void myco_swim_connected(struct myco_swim *swim, uint64_t id, uint64_t generatio
 void myco_swim_displaced(struct myco_swim *swim, uint64_t id)
 {
     struct myco__member *member = myco__member_get(swim, id);
-    if (!member || member->displaced) return; /* it refuted that: the address is not really its */
-    member->displaced = true;
-    myco_swim_refused(swim, id, member->pub.generation);
+    if (member) myco_swim_refused(swim, id, member->pub.generation);
 }
 
 void myco_swim_announce(struct myco_swim *swim)

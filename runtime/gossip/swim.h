@@ -106,7 +106,7 @@ void myco_swim_drop(struct myco_swim *swim, uint64_t id);
 void myco_swim_set_meta(struct myco_swim *swim, struct myco_slice meta); /* and tells everybody */
 /* What the connections know: its port refuses — no process listens there (dead at once, told to
  * all); or its connection broke (probed at once). For a generation that is not the current one:
- * ignored. */
+ * ignored. Once a generation has refuted such a death, its refusals are ignored. */
 void myco_swim_refused(struct myco_swim *swim, uint64_t id, uint64_t generation);
 void myco_swim_hint(struct myco_swim *swim, uint64_t id);
 /* A message of its own came by its connection, as many do each second: among few, it is probed only
@@ -118,7 +118,7 @@ void myco_swim_tick(struct myco_swim *swim, uint64_t watcher);
 /* A connection to it stands: the process of that generation lives. A suspect is told at once, so
  * that it refutes; a newer process than the known one is asked who it is now. */
 void myco_swim_connected(struct myco_swim *swim, uint64_t id, uint64_t generation);
-/* Another node answered at the address of `id`: it is dead at once, told to all. */
+/* Another node answered at the address of `id`. This counts as a refusal. */
 void myco_swim_displaced(struct myco_swim *swim, uint64_t id);
 /* Sends this node's metadata to the other members now, instead of with the next gossip rounds. */
 void myco_swim_announce(struct myco_swim *swim);

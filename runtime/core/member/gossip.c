@@ -28,9 +28,8 @@ void core_gossip_down(struct myco_core *core, uint64_t peer, enum myco_down_reas
         core->member->refused = 0;
     } else if (reason == MYCO_DOWN_DISPLACED) {
         myco_swim_displaced(core->swim, peer);
-    } else if (reason != MYCO_DOWN_CLOSED) {
-        myco_swim_hint(core->swim, peer);
     }
+    if (reason != MYCO_DOWN_CLOSED) myco_swim_hint(core->swim, peer); /* if it still lives */
 }
 
 /* ── what it says of itself, and hears of others ── */

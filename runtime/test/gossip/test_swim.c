@@ -168,6 +168,8 @@ static void test_refused(void)
     myco_swim_refused(world->nodes[2].swim, world->nodes[8].id, world->nodes[8].generation);
     ms = world_converge(world, 3000);
     ok(ms <= 3000, "who is refused by mistake refutes (%llu ms)", (unsigned long long)ms);
+    myco_swim_refused(world->nodes[2].swim, world->nodes[8].id, world->nodes[8].generation);
+    is_int(world_view(world, 2, 8)->state, MYCO_MEMBER_ALIVE, "and survives further refusals");
     world_free(world);
 }
 

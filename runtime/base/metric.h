@@ -301,7 +301,9 @@
     X(POLICY_FAILED, "mycorrizal_policy_failed_total", COUNTER,                                    \
         "policies that failed at run time and were rolled back")                                   \
     X(PEERS_OVER_HUBS, "mycorrizal_peers_over_hubs", GAUGE,                                        \
-        "peers reached through hub nodes instead of a direct connection")                          \
+        "peers reached through other nodes instead of a direct connection")                        \
+    X(LINKS_BROKEN, "mycorrizal_links_broken", GAUGE,                                              \
+        "live peers to which this node cannot keep a direct connection")                           \
     X(RELAYED_MESSAGES, "mycorrizal_relayed_messages_total", COUNTER,                              \
         "messages relayed for other nodes")                                                        \
     X(RELAYED_BYTES, "mycorrizal_relayed_bytes_total", COUNTER, "bytes relayed for other nodes")   \

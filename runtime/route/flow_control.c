@@ -30,7 +30,8 @@ struct myco__peer *myco__flow_hop(const struct myco_route *route, const struct m
     if (via == peer || !myco__relays(route, via)) via = NULL;
     if (via && session->state == MYCO__SESSION_OPEN && !myco_list_empty(&session->unacked))
         return via;
-    struct myco__peer *hop = myco__next_hop(route, peer->id, 0);
+    struct myco__peer *hop = myco__detour_hop(route, peer);
+    if (!hop) hop = myco__next_hop(route, peer->id, 0);
     return hop ? hop : via;
 }
 

@@ -100,7 +100,10 @@ struct myco__peer *myco__next_hop(const struct myco_route *route, uint64_t to, u
 struct myco__peer *myco__onward_hop(const struct myco_route *route, uint64_t to, uint64_t prev)
 {
     const struct myco_route_place *theirs = myco__place(route, to);
-    struct myco__peer *hop = myco__next_hop(route, to, prev);
+    const struct myco__peer *peer = myco__route_peer(route, to);
+    struct myco__peer *hop = peer ? myco__detour_hop(route, peer) : NULL;
+    if (hop && hop->id != prev && myco__session_state(peer) == MYCO__SESSION_OPEN) return hop;
+    hop = myco__next_hop(route, to, prev);
     if (!hop || hop->id != to || !(route->mesh || hop->invited)) return hop;
     if (!theirs || prev == theirs->hub || prev == theirs->standby || stars_want(route, to))
         return hop;
@@ -127,14 +130,16 @@ static void keep(struct myco_route *route, struct myco__peer *peer)
 {
     peer->invited = false;
     myco_list_remove(&peer->dropping);
-    if (peer->linked) return;
+    if (peer->linked || (peer->redial_ms && route->mesh)) return;
     peer->linked = true;
     route->below->ops->link(route->below, peer->id, &peer->addr);
 }
 
 void myco__consider(struct myco_route *route, struct myco__peer *peer)
 {
-    if (myco_route_wants(route, peer->id)) {
+    bool wanted = myco_route_wants(route, peer->id);
+    if (!wanted) myco__detour_clear(route, peer);
+    if (wanted) {
         keep(route, peer);
     } else if (peer->linked && !peer->invited && myco_list_empty(&peer->dropping)) {
         peer->drop_at_ms = myco_now_ms(route->env) + DROP_MS;

@@ -186,6 +186,7 @@ static void op_unlink(struct myco_transport *transport, uint64_t id)
     peer->linked = false;
     myco__link_down(route, peer);
     myco__move_stop(peer);
+    myco__detour_clear(route, peer);
     peer->gone = true;
     myco__session_close(route, peer);
     remember(route, peer);
@@ -238,6 +239,7 @@ static void on_up(uint64_t id, uint64_t generation, uint64_t features, void *dat
     if (!peer || peer->up) return;
     bool all_reached = myco__has_way(route);
     myco__link_up(route, peer);
+    myco__detour_link_up(route, peer);
     bool same = generation == peer->generation;
     if (generation > peer->generation) peer->past = false;
     peer->generation = generation;
@@ -271,6 +273,7 @@ static void on_down(uint64_t id, bool was_up, enum myco_down_reason reason, void
     bool guess = peer->presumed && peer->features;
     if (!peer->gone && !kept && (stood || guess || !myco__session_reaches(peer)))
         myco__tell_down(route, peer, stood, reason);
+    if (!peer->gone) myco__detour_link_down(route, peer, stood, reason);
     if (!peer->gone) myco__consider(route, peer);
 }
 
@@ -329,6 +332,7 @@ struct myco_route *myco_route_new(
     myco_list_init(&route->moving);
     myco_list_init(&route->fresh);
     myco_timer_init(&route->tick, route->env, tick, route);
+    myco_timer_init(&route->review, route->env, myco__detour_review, route);
     return route;
 }
 
@@ -336,6 +340,7 @@ void myco_route_free(struct myco_route *route)
 {
     if (!route) return;
     myco_timer_stop(&route->tick);
+    myco_timer_stop(&route->review);
     myco_defer_cancel(&route->look);
     dig(route);
     MYCO_MAP_EACH (struct myco__peer, peer, &route->peers) {
@@ -457,6 +462,7 @@ bool myco_route_next(const struct myco_route *route, uint32_t *cursor, struct my
         .direct = peer->up,
         .linked = peer->linked,
         .invited = peer->invited,
+        .broken = peer->broken,
         .place = place ? *place : (struct myco_route_place){0}};
     return true;
 }

@@ -10,7 +10,8 @@
  *                                    └─ session with D, RELAY ──→ hub ──→ hub of D ──→ D
  *
  * Until myco_route_set() was called, and after it was called with no places, the topology is the
- * full mesh: everybody is linked with everybody, and nothing is relayed. */
+ * full mesh: everybody is linked with everybody. In any topology, a pair whose connection is broken
+ * uses a session through whichever neighbour can relay it (detour.c). */
 #ifndef MYCO_ROUTE_ROUTE_H
 #define MYCO_ROUTE_ROUTE_H
 
@@ -51,6 +52,8 @@ void myco_route_reply(
 struct myco_transport *myco_route_transport(struct myco_route *route); /* lives until free */
 /* That node will not come back in a life that was known here. */
 void myco_route_forget(struct myco_route *route, uint64_t peer);
+/* A slow peer relays around a broken link only if no other neighbour can. */
+void myco_route_set_slow(struct myco_route *route, uint64_t peer, bool slow);
 
 /* ── The topology, compiled ─────────────────────────────────────────────────────────────────── */
 
@@ -113,6 +116,7 @@ struct myco_route_view {
     uint64_t id, via;     /* via: the neighbour that passes messages on; 0: direct, or no path */
     bool up, direct;      /* can be reached; over a connection of its own */
     bool linked, invited; /* a connection is kept; because the peer wants it, not we */
+    bool broken;          /* The topology wants a connection, but the network does not allow one. */
     struct myco_route_place place; /* zero: has none */
 };
 /* Peers in the order in which they were linked. *cursor starts at 0; false ends. */

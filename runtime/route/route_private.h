@@ -2,6 +2,7 @@
  *
  *   route.c     the public face: birth, the transport's calls, what comes from below
  *   links.c     the topology: which connections are kept, and the next hop to a node
+ *   detour.c    sessions that replace broken connections
  *   session.c   sessions with those who are reached over hubs: opening, breaking, their clock
  *   path_switch.c      from a connection to a session and back, without a loss
  *   flow_control.c      what goes through a session: sending, receiving, acknowledging
@@ -38,6 +39,7 @@ struct myco__session {
     uint64_t waiting_units[MYCO_LANE_COUNT];  /* … which counts like what is under way */
     bool met;      /* by a connection, whose other end has the same one */
     bool settling; /* its way changes: what is sent waits until nothing is under way */
+    bool reroutes; /* Its relay has become slow, so it is about to be reopened. */
     struct myco__peer *peer;
 };
 
@@ -70,6 +72,10 @@ struct myco__peer {
     uint64_t generation; /* that life; 0: not known */
     uint64_t features;   /* of the link that stands */
     uint64_t floor;      /* the highest number of the peer's that was seen */
+    bool broken, rejected, slow; /* These and the next three belong to detour.c. */
+    uint32_t hold_ms;
+    uint64_t healed_ms; /* When a broken link last came up; 0: never. */
+    uint64_t redial_ms; /* Until then it is not dialled while its detour is open; 0: no hold. */
     uint64_t drop_at_ms;
     enum myco__move move;
     uint64_t move_until_ms;
@@ -93,6 +99,7 @@ struct myco_route {
     uint64_t numbers;       /* of sessions, given so far */
     struct myco_map links;  /* of `peers`, those whose connection stands */
     uint32_t session_count;
+    int broken_count;
 
     bool mesh, decided;     /* decided: by myco_route_set() */
     struct myco_map places; /* id → struct myco_route_place, in `place_store` */
@@ -103,7 +110,7 @@ struct myco_route {
     bool own_direct;
 
     struct myco_list opening, unacked, owing, dropping, moving;
-    struct myco_timer tick;
+    struct myco_timer tick, review;
     struct myco_deferred look;
     bool looking, look_at_all, look_at_hops;
 
@@ -140,6 +147,19 @@ void myco__drop_due(struct myco_route *route, uint64_t now_ms);
 bool myco__may_drop(const struct myco_route *route, const struct myco__peer *peer);
 /* The connection ends, and the core is told. */
 void myco__drop(struct myco_route *route, struct myco__peer *peer);
+
+/* detour.c */
+void myco__detour_link_up(struct myco_route *route, struct myco__peer *peer);
+void myco__detour_link_down(struct myco_route *route, struct myco__peer *peer, bool stood,
+    enum myco_down_reason reason); /* peer->gone may be true after it */
+void myco__detour_clear(struct myco_route *route, struct myco__peer *peer); /* No link is wanted. */
+/* Stops dialling a link that flaps, if its session is open. */
+void myco__detour_hold(struct myco_route *route, struct myco__peer *peer);
+/* Points the session at the next neighbour. Returns false if this begins a new round. */
+bool myco__detour_advance(struct myco_route *route, struct myco__peer *peer);
+/* The neighbour that relays to this peer in a mesh, or NULL. Elsewhere, hubs are preferred. */
+struct myco__peer *myco__detour_hop(const struct myco_route *route, const struct myco__peer *peer);
+void myco__detour_review(void *route); /* The callback of route->review. */
 
 /* session.c */
 enum myco__session_state myco__session_state(const struct myco__peer *peer);

@@ -101,7 +101,7 @@ void myco__session_say_open(struct myco_route *route, struct myco__peer *peer)
 void myco__session_start(struct myco_route *route, struct myco__peer *peer, uint64_t delay_ms)
 {
     struct myco__session *session = myco__session_of(peer);
-    if (route->options.self > peer->id && delay_ms < WAIT_MS) delay_ms = WAIT_MS;
+    if (route->options.self > peer->id && !peer->broken && delay_ms < WAIT_MS) delay_ms = WAIT_MS;
     peer->past = peer->ever = true;
     session->state = MYCO__SESSION_OPENING;
     session->mine = myco__session_number(route);
@@ -184,6 +184,7 @@ static void established(
     peer->generation = open->generation;
     myco_list_remove(&session->opening);
     open_now(peer, open->mine);
+    myco__detour_hold(route, peer);
     if (open->theirs == 0) myco__session_say_open(route, peer);
     if (presumed) {
         myco_list_remove(&session->unacked);
@@ -225,7 +226,13 @@ void myco__session_consider(struct myco_route *route, struct myco__peer *peer)
     bool is_known = known(route, peer->id, &generation, &features);
     if (is_known) begin_life(route, peer, generation);
     if (peer->gone || peer->up || peer->presumed) return;
-    if (route->mesh || myco__session_state(peer) != MYCO__SESSION_CLOSED) return;
+    if (myco__session_state(peer) != MYCO__SESSION_CLOSED) return;
+    if (peer->broken && (route->mesh || !myco__flow_hop(route, peer))) {
+        if (route->options.features & route->options.relay_feature)
+            myco__session_start(route, peer, 0);
+        return;
+    }
+    if (route->mesh) return;
     if (!is_known || peer->past || generation != peer->generation) {
         myco__session_start(route, peer, 0);
     } else if (myco__flow_hop(route, peer)) {
@@ -302,6 +309,7 @@ void myco__session_on_open(
     }
     /* gossip has not told us of it; linked by now, and it will notice; an earlier word */
     if (!peer || peer->up || open.mine < peer->floor || open.generation < peer->generation) return;
+    if (peer->rejected && route->mesh) return;
     begin_life(route, peer, open.generation);
     if (peer->gone || peer->up) return;
     struct myco__session *session = myco__session_of(peer);
@@ -313,6 +321,7 @@ void myco__session_on_open(
     if (session->state == MYCO__SESSION_OPEN) renew(route, peer);
     if (session->state == MYCO__SESSION_CLOSED) myco__session_start(route, peer, 0);
     if (peer->gone || session->state != MYCO__SESSION_OPENING) return;
+    session->via = prev;
     if (open.theirs == 0 || open.theirs == session->mine)
         established(route, peer, &open);
     else
@@ -326,8 +335,9 @@ static void say_again(struct myco_route *route, struct myco__peer *peer, uint64_
     struct myco__session *session = peer->session;
     session->open_at_ms = now_ms + session->backoff_ms / 2 +
                           myco_random_below(route->env, session->backoff_ms / 2 + 1);
-    session->backoff_ms =
-        session->backoff_ms * 2 < BACKOFF_MS_MAX ? session->backoff_ms * 2 : BACKOFF_MS_MAX;
+    if (!peer->broken || !myco__detour_advance(route, peer))
+        session->backoff_ms =
+            session->backoff_ms * 2 < BACKOFF_MS_MAX ? session->backoff_ms * 2 : BACKOFF_MS_MAX;
     myco__session_say_open(route, peer);
 }
 

@@ -13,7 +13,8 @@ return {
   {
     name = "topology", summary = "Shows how this node is connected to each of the other nodes.",
     doc = "The column PATH is 'direct' for a direct connection, 'hubs' if another node (shown in the column VIA) "
-      .. "relays the traffic, or 'none' if the node is unreachable. To see the traffic counters, run `pulse metrics`.",
+      .. "relays the traffic because of the topology or a broken link, or 'none' if the node is unreachable. To see "
+      .. "the traffic counters, run `pulse metrics`.",
     args = {}, flags = { json = { false, "Print JSON." } }, run = show,
   },
 }

@@ -27,7 +27,8 @@ static void members_changed(struct myco_core *core)
 static void member_changed(
     struct myco_core *core, const struct myco_member *now, const struct myco_member *was)
 {
-    (void)now, (void)was;
+    (void)was;
+    myco_route_set_slow(core->route, now->id, core_member_slow(core, now->id));
     members_changed(core);
 }
 

@@ -1,7 +1,8 @@
 /* The overlay over simulated hosts. Catches: a message lost without a word to either side, out of
  * order, twice or of a session that is over; a hub's death that leaves others apart; a lane without
  * a bound; a large message that holds up small ones; a message for many that crosses a connection
- * twice; one that goes round for ever; words between nodes that have nothing to say. */
+ * twice; one that goes round for ever; words between nodes that have nothing to say; a broken
+ * link that separates two nodes. */
 #include "route_world.h"
 #include "wire/message.h"
 
@@ -443,6 +444,139 @@ static void test_chaos(uint64_t seed, bool with_gossip)
     world_close(&world);
 }
 
+/* ── Broken links ── */
+
+static void mesh_start(struct world *world, uint64_t seed, unsigned count)
+{
+    world_open(world, seed);
+    world->mesh = true;
+    world->count = count;
+    world_start(world);
+    myco_sim_run_until(world->sim, all_up, world, 5000);
+    myco_sim_run(world->sim, 1000);
+}
+
+static struct myco_route_view view_of(const struct world *world, unsigned from, unsigned to)
+{
+    struct myco_route_view view = {0};
+    uint32_t cursor = 0;
+    while (myco_route_next(world->hosts[from].route, &cursor, &view) && view.id != id_of(to)) {
+    }
+    return view;
+}
+
+static uint64_t links_broken(const struct world *world, unsigned host)
+{
+    return myco_sim_env(world->sim, host)->metrics->values[MYCO_METRIC_LINKS_BROKEN];
+}
+
+static void talk(struct world *world, unsigned ms)
+{
+    for (unsigned i = 0; i < ms / 100; i++) {
+        all_to_all(world);
+        myco_sim_run(world->sim, 100);
+    }
+}
+
+static bool all_delivered(struct world *world)
+{
+    talk(world, 100);
+    myco_sim_run(world->sim, 300);
+    return all_up(world) && nothing_lost(world) && !world->wrong;
+}
+
+static void test_broken_link(bool one_way)
+{
+    struct world world;
+    mesh_start(&world, 31, 3);
+    ok(all_delivered(&world) && relayed(&world) == 0, "a healthy mesh relays nothing");
+    myco_sim_cut(world.sim, 0, 1);
+    if (!one_way) myco_sim_cut(world.sim, 1, 0);
+    talk(&world, 1300);
+    ok(all_delivered(&world), "a broken link is bypassed as soon as its connection times out");
+    talk(&world, 1000);
+    struct myco_route_view view = view_of(&world, 0, 1);
+    ok(view.broken && view.via == id_of(2), "the third node relays");
+    ok(links_broken(&world, 0) == 1 && links_broken(&world, 2) == 0, "its ends count the link");
+    unsigned downs = world.downs;
+    myco_sim_mend_all(world.sim);
+    talk(&world, 3000);
+    ok(view_of(&world, 0, 1).direct && links_broken(&world, 0) == 0, "a healed link is used again");
+    ok(all_delivered(&world) && world.downs == downs, "and the change loses nothing");
+    world_close(&world);
+}
+
+static void test_relay_dies(enum myco_sim_crash how)
+{
+    struct world world;
+    mesh_start(&world, 32, 4);
+    myco_sim_cut_both(world.sim, 0, 1);
+    talk(&world, 2000);
+    uint64_t relay = view_of(&world, 0, 1).via;
+    myco_sim_crash(world.sim, relay ? index_of(relay) : 2, how);
+    talk(&world, 2000);
+    ok(all_delivered(&world), "another neighbour replaces a relay that dies");
+    world_close(&world);
+}
+
+static void test_chain(void)
+{
+    struct world world;
+    mesh_start(&world, 33, 5);
+    for (unsigned a = 0; a < 5; a++)
+        for (unsigned b = a + 2; b < 5; b++) myco_sim_cut_both(world.sim, a, b);
+    talk(&world, 4000);
+    ok(all_delivered(&world), "a detour may pass through other detours");
+    world_close(&world);
+}
+
+static void test_flapping_link(void)
+{
+    struct world world;
+    mesh_start(&world, 34, 3);
+    for (int i = 0; i < 20; i++) {
+        myco_sim_cut_both(world.sim, 0, 1);
+        talk(&world, 3000);
+        myco_sim_mend_all(world.sim);
+        talk(&world, 3000);
+    }
+    ok(world.downs <= 2 * 5, "a link that breaks 20 times interrupts rarely (%u)", world.downs / 2);
+    ok(!view_of(&world, 0, 1).direct && all_delivered(&world), "because it is not dialled");
+    myco_sim_crash(world.sim, 2, MYCO_SIM_KILL);
+    talk(&world, 2500);
+    ok(view_of(&world, 0, 1).direct && all_delivered(&world), "unless there is no other way");
+    world_close(&world);
+}
+
+static void test_slow_relay(void)
+{
+    struct world world;
+    mesh_start(&world, 35, 4);
+    myco_sim_cut_both(world.sim, 0, 1);
+    talk(&world, 2000);
+    uint64_t slow = view_of(&world, 0, 1).via;
+    for (unsigned i = 0; i < 2; i++) myco_route_set_slow(world.hosts[i].route, slow, true);
+    talk(&world, 500);
+    ok(all_delivered(&world) && view_of(&world, 0, 1).via != slow, "a slow relay is replaced");
+    myco_sim_crash(world.sim, slow == id_of(2) ? 3 : 2, MYCO_SIM_KILL);
+    talk(&world, 2000);
+    ok(all_delivered(&world) && view_of(&world, 0, 1).via == slow, "unless it is the only one");
+    world_close(&world);
+}
+
+static void test_rejected_peer(void)
+{
+    struct world world;
+    mesh_start(&world, 36, 3);
+    myco_sim_cut_both(world.sim, 0, 1);
+    talk(&world, 2000);
+    struct myco_transport_events below = myco_route_events(world.hosts[0].route);
+    below.on_down(id_of(1), false, MYCO_DOWN_FOREIGN, below.data);
+    talk(&world, 5000);
+    ok(!world.hosts[0].pairs[1].up && !world.wrong, "a rejected peer gets no detour");
+    world_close(&world);
+}
+
 int main(int argc, char **argv)
 {
     if (argc == 3) { /* seeds from … up to … */
@@ -466,6 +600,14 @@ int main(int argc, char **argv)
     test_change(false);
     test_change(true);
     test_far();
+    test_broken_link(false);
+    test_broken_link(true);
+    test_relay_dies(MYCO_SIM_KILL);
+    test_relay_dies(MYCO_SIM_POWER);
+    test_chain();
+    test_flapping_link();
+    test_slow_relay();
+    test_rejected_peer();
     for (uint64_t seed = 1; seed <= 6; seed++) test_chaos(seed, false);
     for (uint64_t seed = 11; seed <= 22; seed++) test_chaos(seed, true);
     return plan_done();

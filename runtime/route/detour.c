@@ -1,0 +1,165 @@
+/* Detours: a session takes the place of a connection that the topology wants, but that is broken.
+ *
+ *     A ──╳── B      A link is broken once its connection has timed out or a dial has failed. Both
+ *      ╲     ╱       ends then send OPEN through one neighbour after another, and the session uses
+ *         C          the neighbour through which the other end was heard. If that neighbour has a
+ *                    detour to the destination itself, it relays through that.
+ *
+ * So no node has to know which links work elsewhere, and a healthy cluster sends nothing for this.
+ * The transport below keeps dialling, and a new connection takes over without a loss (path_switch.c).
+ *
+ * Each break stops the pair's traffic until it is noticed. A link that breaks again soon after it
+ * healed is therefore not dialled for a while, unless this node fails to open some detour.
+ *
+ * A peer that was rejected, for example for its certificate, gets no detour. */
+#include "base/hash.h"
+#include "route/route_private.h"
+
+#define STABLE_MS     60000 /* A link that breaks sooner after it healed is flapping. */
+#define HOLD_MS       15000 /* It is then not dialled for this long, doubled for each relapse. */
+#define HOLD_MS_MAX   240000
+#define STRUGGLING_MS 800 /* The backoff of a session after three rounds through the neighbours. */
+
+static void set_broken(struct myco_route *route, struct myco__peer *peer, bool broken)
+{
+    if (peer->broken == broken) return;
+    peer->broken = broken;
+    route->broken_count += broken ? 1 : -1;
+    MYCO_METRIC_SET(route->env->metrics, LINKS_BROKEN, route->broken_count);
+}
+
+void myco__detour_clear(struct myco_route *route, struct myco__peer *peer)
+{
+    set_broken(route, peer, false);
+    peer->redial_ms = 0;
+}
+
+/* ── Links that flap ────────────────────────────────────────────────────────────────────────── */
+
+static void plan_hold(struct myco__peer *peer, uint64_t now_ms)
+{
+    if (!peer->healed_ms || now_ms >= peer->healed_ms + STABLE_MS) {
+        peer->hold_ms = 0;
+        return;
+    }
+    if (peer->hold_ms < HOLD_MS_MAX) peer->hold_ms = peer->hold_ms ? 2 * peer->hold_ms : HOLD_MS;
+    peer->redial_ms = now_ms + peer->hold_ms;
+}
+
+void myco__detour_hold(struct myco_route *route, struct myco__peer *peer)
+{
+    if (!peer->redial_ms || !peer->linked || myco__session_state(peer) != MYCO__SESSION_OPEN)
+        return;
+    peer->linked = peer->invited = false;
+    route->below->ops->unlink(route->below, peer->id);
+    myco_timer_start(&route->review, 0, 0);
+}
+
+/* Ends the holds that last no longer than until_ms. Returns the end of the next one, or 0. */
+static uint64_t end_holds(struct myco_route *route, uint64_t until_ms)
+{
+    uint64_t next_ms = 0;
+    MYCO_MAP_EACH (struct myco__peer, peer, &route->peers) {
+        if (!peer->redial_ms) continue;
+        if (peer->redial_ms <= until_ms) {
+            peer->redial_ms = 0;
+            myco__look_soon(route);
+        } else if (!next_ms || peer->redial_ms < next_ms) {
+            next_ms = peer->redial_ms;
+        }
+    }
+    return next_ms;
+}
+
+/* ── What comes from below ──────────────────────────────────────────────────────────────────── */
+
+void myco__detour_link_up(struct myco_route *route, struct myco__peer *peer)
+{
+    if (peer->broken) peer->healed_ms = myco_now_ms(route->env);
+    peer->rejected = false;
+    myco__detour_clear(route, peer);
+}
+
+/* After a reset, the next dial shows whether the link is broken. */
+void myco__detour_link_down(
+    struct myco_route *route, struct myco__peer *peer, bool stood, enum myco_down_reason reason)
+{
+    bool fails = reason == MYCO_DOWN_TIMEOUT ||
+                 (!stood && (reason == MYCO_DOWN_RESET || reason == MYCO_DOWN_REFUSED));
+    if (reason == MYCO_DOWN_FOREIGN) {
+        peer->rejected = true;
+        myco__detour_clear(route, peer);
+        if (route->mesh) myco__session_down(route, peer, reason);
+    }
+    if (!fails || peer->broken || peer->rejected || peer->up || !peer->linked) return;
+    set_broken(route, peer, true);
+    if (route->mesh) plan_hold(peer, myco_now_ms(route->env));
+    myco__detour_hold(route, peer);
+    myco__look_at(route, peer);
+}
+
+/* ── Choosing a relay ───────────────────────────────────────────────────────────────────────── */
+
+/* Spreads the detours over the neighbours, in an order that is the same at both ends. Never 0. */
+static uint64_t rank_of(const struct myco_route *route, const struct myco__peer *peer, uint64_t hop)
+{
+    return myco_hash_mix(route->options.self ^ peer->id, hop) | 1;
+}
+
+/* The neighbour with the lowest rank above `after`, or 0. */
+static uint64_t next_relay(
+    const struct myco_route *route, const struct myco__peer *peer, uint64_t after, bool slow_too)
+{
+    uint64_t best = 0, best_rank = UINT64_MAX;
+    MYCO_MAP_EACH (struct myco__peer, hop, &route->links) {
+        uint64_t rank = rank_of(route, peer, hop->id);
+        if (rank <= after || rank > best_rank || (hop->slow && !slow_too)) continue;
+        if (!myco__relays(route, hop)) continue;
+        best = hop->id;
+        best_rank = rank;
+    }
+    return best;
+}
+
+bool myco__detour_advance(struct myco_route *route, struct myco__peer *peer)
+{
+    struct myco__session *session = peer->session;
+    bool struggles = session->backoff_ms >= STRUGGLING_MS;
+    bool slow_too = struggles || !next_relay(route, peer, 0, false);
+    uint64_t last = session->via ? rank_of(route, peer, session->via) : 0;
+    uint64_t next = next_relay(route, peer, last, slow_too);
+    if (struggles) end_holds(route, UINT64_MAX);
+    session->via = next ? next : next_relay(route, peer, 0, slow_too);
+    return next != 0;
+}
+
+struct myco__peer *myco__detour_hop(const struct myco_route *route, const struct myco__peer *peer)
+{
+    if (!route->mesh || !peer->broken || !peer->session) return NULL;
+    struct myco__peer *via = myco__route_peer(route, peer->session->via);
+    return myco__relays(route, via) ? via : NULL;
+}
+
+void myco_route_set_slow(struct myco_route *route, uint64_t id, bool slow)
+{
+    struct myco__peer *hop = myco__route_peer(route, id);
+    if (!hop || hop->slow == slow) return;
+    hop->slow = slow;
+    if (!slow || !route->broken_count) return;
+    MYCO_MAP_EACH (struct myco__peer, peer, &route->peers)
+        if (myco__detour_hop(route, peer) == hop && next_relay(route, peer, 0, false))
+            peer->session->reroutes = true;
+    myco_timer_start(&route->review, 0, 0);
+}
+
+void myco__detour_review(void *data)
+{
+    struct myco_route *route = data;
+    uint64_t now_ms = myco_now_ms(route->env), next_ms = end_holds(route, now_ms);
+    if (next_ms) myco_timer_start(&route->review, next_ms - now_ms, 0);
+    MYCO_MAP_EACH (struct myco__peer, peer, &route->peers) {
+        if (!peer->broken || !peer->session || !peer->session->reroutes) continue;
+        peer->session->via = next_relay(route, peer, 0, false);
+        myco__session_reset(route, peer, MYCO_DOWN_RESET, 0);
+    }
+}

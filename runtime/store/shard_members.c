@@ -158,8 +158,17 @@ static void propose(
     hypha->effects.propose(what, member->node, member->generation, hypha->effects.data);
 }
 
+/* Then removing a member would commit nothing, and might leave the only copy on a disk that hangs. */
+static bool waits_for_own_disk(const struct myco_hypha *hypha)
+{
+    const struct myco__log *log = &hypha->log;
+    return hypha->options.level == MYCO_LEVEL_DISK && log->durable < log->last &&
+           (log->durable <= log->commit || log->durable < hypha->noop);
+}
+
 static bool propose_shrink(struct myco_hypha *hypha, uint64_t now_ms)
 {
+    if (waits_for_own_disk(hypha)) return false;
     for (size_t i = 0; i < hypha->member_count; i++) {
         struct myco__member *member = hypha->members[i];
         bool is_behind = member->lacks_files || lags(member, now_ms, myco__hypha_lag_ms(hypha));

@@ -116,7 +116,7 @@ static bool wants_feeder(const struct myco_rlog *log)
     if (log->failed != 0 || !myco__tail_enabled(log)) return false;
     if (!myco__tail_grouped(log)) return !myco_rlog_empty(log) || log->tail.hint != 0;
     /* The leader stops sending entries to a follower that cannot store them. */
-    bool starved = log->env->disk_hung && !myco_rlog_is_leader(log);
+    bool starved = (log->env->disk_hung || log->store.full) && !myco_rlog_is_leader(log);
     if (myco__tail_heard(log)) return starved || log->config_seen < log->applied;
     uint64_t quiet = log->heard_ms > log->tail.started_ms ? log->heard_ms : log->tail.started_ms;
     return myco__rlog_now_ms(log) >= quiet + HEARD_MS;

@@ -18,11 +18,11 @@ local function ask(client, request)
   return task.deadline(ASK_LIMIT, function() return client:request(request) end)
 end
 
--- A primary that moves as planned is unavailable for milliseconds, so an unavailable shard is checked twice.
+-- A primary that moves as planned is unavailable for milliseconds, and a dial may fail once, so both are checked twice.
 local function health_of(client)
   local request <const> = { op = "inspect", topic = "health" }
   local reply, message, code = ask(client, request)
-  if reply and reply.document.unavailable[1] then
+  if reply and (reply.document.unavailable[1] or (reply.document.broken_links or {})[1]) then
     task.sleep(CONFIRM_AFTER)
     reply, message, code = ask(client, request)
   end

@@ -69,13 +69,14 @@ return {
       spec/end_to_end/later_spec.lua spec/end_to_end/reload_spec.lua spec/end_to_end/rights_spec.lua
       spec/end_to_end/scale_in_spec.lua spec/end_to_end/security_spec.lua spec/end_to_end/star_topology_spec.lua
       spec/end_to_end/steady_spec.lua spec/end_to_end/topology_spec.lua spec/end_to_end/upgrade_spec.lua
-      spec/end_to_end/voters_spec.lua spec/lua_api/discovery_spec.lua spec/modules/script_spec.lua]],
+      spec/end_to_end/voters_spec.lua spec/lua_api/discovery_spec.lua spec/modules/script_spec.lua
+      spec/end_to_end/broken_link_spec.lua]],
   },
   {
     name = "pulse", minutes = 4, about = "The command-line client, and the faults that pulse doctor must find",
     covers = "pulse/ lua/mycorrizal/command/ lua/mycorrizal/admin/",
     tests = [[
-      spec/doctor/backup_spec.lua spec/doctor/keys_spec.lua spec/doctor/leave_spec.lua
+      spec/doctor/backup_spec.lua spec/doctor/keys_spec.lua spec/doctor/leave_spec.lua spec/doctor/links_spec.lua
       spec/doctor/manifests_spec.lua spec/doctor/nodes_spec.lua spec/doctor/restart_spec.lua
       spec/doctor/shards_spec.lua spec/doctor/timing_spec.lua spec/pulse/cluster_spec.lua
       spec/pulse/command_spec.lua spec/pulse/completion_spec.lua spec/pulse/keys_spec.lua spec/pulse/large_spec.lua

@@ -1,4 +1,5 @@
--- Rules of `pulse doctor` for membership: dead, unresponsive, draining and outdated nodes, and stranded data.
+-- Rules of `pulse doctor` for membership: dead, unresponsive, draining and outdated nodes, broken links, and
+-- stranded data.
 
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
@@ -61,6 +62,25 @@ function M.node.node_dead(report, node, facts)
       "start the node again. If it is permanently lost, run: pulse remove " .. node.member.name)
   elseif state == "suspect" then
     report("warning", "the node does not answer pings", "check the node's machine and its network connection")
+  end
+end
+
+-- Both ends report a link, so each pair is listed once. A peer that is not alive has its own finding.
+function M.cluster.link_broken(report, facts)
+  local seen = {}
+  for _, node in ipairs(facts.nodes) do
+    for _, link in ipairs(node.health and node.health.broken_links or {}) do
+      local ends = { node.member.name, link.peer }
+      table.sort(ends)
+      local pair = table.concat(ends, " and ")
+      if facts.living[link.peer] and not seen[pair] then
+        seen[pair] = true
+        local relay = link.via ~= "" and link.via or nil
+        report(relay and "warning" or "problem",
+          ("%s cannot connect to each other; %s relays their traffic"):format(pair, relay or "no node"),
+          ("check the network and the firewalls between %s, for TCP and UDP in both directions"):format(pair))
+      end
+    end
   end
 end
 

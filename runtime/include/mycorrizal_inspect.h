@@ -48,7 +48,7 @@ extern "C" {
  *   whole shard is being copied to another node. Each transfer has the fields `to` (the receiving
  *   node), `sent` (bytes so far) and `size` (estimated total bytes, or 0 while the transfer is
  *   queued). To get only the shards of one septum, request `shards/NAME`.
- * - `health`: a map that describes this node's current problems, in four arrays. The array
+ * - `health`: a map that describes this node's current problems, in several arrays. The array
  *   `unavailable` describes the shards that this node cannot use now. Each entry has the fields
  *   `septum`, `reason` and `shards` (how many of the septum's shards are unavailable for that
  *   reason). `reason` is no_primary, primary_unreachable, loading, not_serving or too_few_in_sync.
@@ -65,6 +65,8 @@ extern "C" {
  *   Each entry has the source `septum`, the `kind` and name of the `target`, the number of `items`,
  *   the `age_ms` of the oldest one, and the last delivery `error`. `full` is true if the backlog
  *   refuses transactions, and `deleted` is true if the target is a stream that no longer exists.
+ *   The array `broken_links` names each `peer` that this node cannot connect to, and in `via` the
+ *   node that relays their traffic, or "" if none does.
  * - `policies`: an array of the last 16 versions of each kind of policy, each with its `kind`,
  *   `name`, `version`, `author`, `time_ms`, `reason` and Lua `source`. An entry without `source` is
  *   the built-in policy. The active version is listed last, and its field `current` is true. If a

@@ -7,6 +7,8 @@ local HOST <const> = "127.0.0.1"
 
 ---@class spec.slow_network
 ---@field round_trip_ms integer may be changed at any time
+---@field blocked table<integer, true> the ports of the relays that reset TCP connections
+---@field clients table<userdata, integer> the port of each connection that a relay has accepted
 ---@field handles table<userdata, true>
 local Network <const> = {}
 Network.__index = Network
@@ -50,8 +52,11 @@ function Network:relay_tcp(port, target_port)
   local listener = self:own(uv.new_tcp())
   assert(listener:bind(HOST, port))
   assert(listener:listen(64, function()
-    local client, server = self:own(uv.new_tcp()), self:own(uv.new_tcp())
+    local client = self:own(uv.new_tcp())
     assert(listener:accept(client))
+    if self.blocked[port] then return self:release(client) end
+    self.clients[client] = port
+    local server = self:own(uv.new_tcp())
     server:connect(HOST, target_port, function(failure)
       if failure then
         self:release(client)
@@ -92,10 +97,20 @@ function Network:relay(listen)
   return HOST .. ":" .. port
 end
 
+--- Ends the TCP connections to a node, and accepts no new ones until `blocked` is cleared. The node can still dial.
+---@param address string as returned by relay()
+function Network:block(address)
+  local port = assert(tonumber(address:match "%d+$"))
+  self.blocked[port] = true
+  for client, accepted_at in pairs(self.clients) do
+    if accepted_at == port then self:release(client) end
+  end
+end
+
 function Network:close()
   for handle in pairs(self.handles) do self:release(handle) end
 end
 
 --- Returns a network without relays and without delay.
 ---@return spec.slow_network
-return function() return setmetatable({ round_trip_ms = 0, handles = {} }, Network) end
+return function() return setmetatable({ round_trip_ms = 0, blocked = {}, clients = {}, handles = {} }, Network) end

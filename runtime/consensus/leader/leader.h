@@ -12,6 +12,13 @@
 #include "consensus/state/state.h"
 #include "gossip/swim.h"
 
+/* Whether a live member can take replicas that it does not hold yet. */
+enum myco_fitness {
+    MYCO_FIT,
+    MYCO_CROWDED, /* It can finish the transfers that it has begun, but should get no others. */
+    MYCO_UNFIT
+};
+
 struct myco_council;
 struct msgpack_unpacked;
 struct myco_council_options {
@@ -38,6 +45,7 @@ struct myco_council_options {
                          wanted for so long; 0: 5,000 */
     /* What a peer announced in the handshake, in that generation; 0: not known. NULL: never. */
     uint64_t (*peer_features)(uint64_t node, uint64_t generation, void *data);
+    enum myco_fitness (*fitness)(uint64_t node, void *data); /* NULL: all are fit. */
     void *data;
 };
 
@@ -128,9 +136,11 @@ struct myco_council {
     struct myco_council_load load;
     struct myco_capacity capacity; /* Maintained on every node. */
     struct myco_council_overflow overflow;
-    bool lacks_space;     /* In the last pass, a replica did not fit where the policy wanted it. */
-    uint64_t shard_scans; /* Passes over all shards since the node started. */
-    struct myco_map held; /* (node, generation) → struct myco_council_held */
+    uint64_t fitness_hash; /* Of the members that are not fit, and the replicas that await them. */
+    size_t fit_count;      /* Members that may store shards, and are fit. */
+    bool lacks_space;      /* In the last pass, a replica did not fit where the policy wanted it. */
+    uint64_t shard_scans;  /* Passes over all shards since the node started. */
+    struct myco_map held;  /* (node, generation) → struct myco_council_held */
     uint64_t seen_elections, seen_locks, elections_view;
     uint32_t free_elections;
     uint64_t judged_changes;
@@ -186,6 +196,11 @@ void myco__council_visitors(struct myco_council *council);
 void myco__council_exclude_draining(struct myco_council *council); /* in this round */
 void myco__council_joined(struct myco_council *council, const struct myco_command_head *join);
 void myco__council_successors_free(struct myco_council *council);
+/* leader/fitness.c */
+bool myco__council_fitness_changed(struct myco_council *council); /* since the last call */
+/* Whether `id` should be passed over for a shard that needs `wanted` targets and has `chosen`. */
+bool myco__council_avoids(const struct myco_council *council, const struct myco_hypha_record *hypha,
+    uint64_t id, const uint64_t *chosen, uint8_t count, uint8_t wanted);
 /* leader/placement.c */
 void myco__council_forget_pass(struct myco_council *council);
 /* Takes. */

@@ -262,6 +262,9 @@ static bool contains(const uint64_t *ids, uint8_t count, uint64_t id)
 static bool has_space(const struct fitting *fitting, uint64_t id)
 {
     const struct myco_hypha_record *hypha = fitting->hypha;
+    if (myco__council_avoids(
+            fitting->council, hypha, id, fitting->targets, fitting->count, fitting->wanted))
+        return false;
     if (myco_set_has(&hypha->set, id, 0) || !hypha->set.in_sync_count) return true;
     return contains(hypha->targets, hypha->target_count, id)
                ? myco_ledger_confirm(fitting->ledger, id, fitting->size)
@@ -349,7 +352,7 @@ static uint8_t fit_targets(struct myco_council *council, struct myco_ledger *led
     council->lacks_space = true;
     if (fitting.count < fitting.wanted) note_overflow(&fitting, h);
     keep_holders(&fitting);
-    bool is_same = fitting.count == hypha->target_count;
+    bool is_same = fitting.count == hypha->target_count && hypha->set.primary;
     for (uint8_t i = 0; i < fitting.count; i++)
         is_same &= contains(hypha->targets, hypha->target_count, targets[i] = fitting.targets[i]);
     return is_same ? 0 : fitting.count; /* A different order alone would move the primary. */
@@ -540,6 +543,7 @@ static void advance_pass(struct myco_council *council, uint32_t septa_placed, ui
 static void follow_capacity(struct myco_council *council)
 {
     struct myco_ledger ledger = {.council = council};
+    if (myco__council_fitness_changed(council)) place_again_in(council, CAPACITY_MS);
     if (!council->capacity.changed) return;
     council->capacity.changed = false;
     if (council->lacks_space || myco_ledger_overdrawn(&ledger))

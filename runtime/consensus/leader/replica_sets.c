@@ -13,20 +13,27 @@ static bool may_succeed(
            myco__council_lives(council, node);
 }
 
+static bool is_unfit(const struct myco_council *council, uint64_t node)
+{
+    const struct myco_council_options *options = &council->options;
+    return options->fitness && options->fitness(node, options->data) == MYCO_UNFIT;
+}
+
 /* The first of the targets that is in sync and lives; else any such member. One that is suspected
  * is not taken: the old primary leaves the set, and with a successor that is dead, too, the last
  * copy would. */
 static uint64_t successor(const struct myco_council *council, const struct myco_hypha_record *hypha)
 {
-    uint64_t unverified = 0; /* It would have to compare its copy before it serves. */
+    uint64_t fallback = 0; /* It is unfit, or would have to compare its copy before it serves. */
     for (uint8_t i = 0; i < hypha->target_count + hypha->set.in_sync_count; i++) {
         uint64_t node = i < hypha->target_count ? hypha->targets[i]
                                                 : hypha->set.in_sync[i - hypha->target_count].node;
         if (!may_succeed(council, hypha, node)) continue;
-        if (!myco_state_unverified(council->options.state, node)) return node;
-        if (!unverified) unverified = node;
+        if (!myco_state_unverified(council->options.state, node) && !is_unfit(council, node))
+            return node;
+        if (!fallback) fallback = node;
     }
-    return unverified;
+    return fallback;
 }
 
 static uint64_t generation_in(const struct myco_set *set, uint64_t node)
@@ -143,8 +150,9 @@ static enum verdict judge(const struct myco_council *council,
             return FORGET;
         }
         if (!next) return KEEP;
-        bool keeps_primary =
-            septum->options.kind == MYCO_SEPTUM_DURABLE && may_have_restarted(council, set, next);
+        /* An unfit successor may have to hand the shard back. */
+        bool keeps_primary = septum->options.kind == MYCO_SEPTUM_DURABLE &&
+                             (is_unfit(council, next) || may_have_restarted(council, set, next));
         myco_command_set(body, keeps_primary ? MYCO_SET_PRIMARY : MYCO_SET_REPLACE, septum->id,
             index, set->epoch, set->version, next, 0);
         say(council, "a shard's primary is unavailable; promoting a replica", septum, index, next);

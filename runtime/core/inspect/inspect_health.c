@@ -1,9 +1,11 @@
 /* The topic `health`: which shards this node cannot use, which operations failed recently, which
- * write-behind writers and outboxes have a backlog, and what hinders new replicas. */
+ * write-behind writers and outboxes have a backlog, what hinders new replicas, and which links are
+ * broken. */
 #include "core/client/client_internal.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect.h"
 #include "core/member/idle_sleep.h"
+#include "core/member/member.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/backlog.h"
 #include "core/shards/replicas.h"
@@ -136,7 +138,9 @@ static void pack_backlogs(struct myco_core *core, msgpack_packer *pack)
 
 void inspect_health(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_map(pack, 5);
+    msgpack_pack_map(pack, 6);
+    myco_pack_str(pack, "broken_links");
+    core_pack_broken_links(core, pack);
     myco_pack_str(pack, "outbox");
     core_outbox_pack(core, pack);
     myco_pack_str(pack, "replication");

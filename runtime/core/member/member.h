@@ -132,6 +132,13 @@ void core_ready_close(struct myco_core *core);
 bool core_septum_whole(
     struct myco_core *core, const struct myco_septum_record *septum, uint32_t *missing);
 
+/* ── peer_health.c ── */
+
+/* Whether this node lacks a route that it needs in order to serve. If so, writes the reason. */
+bool core_cut_off(struct myco_core *core, char *why, size_t size);
+enum myco_fitness core_member_fitness(uint64_t node, void *core);
+void core_pack_broken_links(struct myco_core *core, struct msgpack_packer *pack);
+
 /* ── missing_voters.c ── */
 
 /* NULL: not known from before. */

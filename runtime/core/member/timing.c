@@ -7,6 +7,7 @@
 #include "core/inspect/inspect_internal.h"
 #include "core/member/idle_sleep.h"
 #include "core/member/latency.h"
+#include "core/member/member.h"
 
 #define LOSS_RECENT_MS 600000
 #define UNLEASED_MS    1000 /* A shorter gap between two leases only delays requests. */
@@ -105,7 +106,7 @@ static void pack_obstacle(struct myco_core *core, msgpack_packer *pack)
     char why[128];
     uint64_t since_ms = core->latency->unleased_ms;
     bool unleased = since_ms && myco_now_ms(core->env) >= since_ms + UNLEASED_MS;
-    if (find_obstacle(core, unleased, why, sizeof why))
+    if (find_obstacle(core, unleased, why, sizeof why) || core_cut_off(core, why, sizeof why))
         myco_pack_str(pack, why);
     else
         msgpack_pack_nil(pack);

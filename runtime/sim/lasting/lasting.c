@@ -3,7 +3,8 @@
  * The phase creates its own septa and injects the faults of faults.h. A shard is judged if a node of
  * the majority has a verified in-sync copy at that moment. Then, each within a deadline:
  *
- *   1. Every node of the majority can write to every judged shard.
+ *   1. Every node of the majority can write to every judged shard. Those nodes pass their health
+ *      checks, and isolated nodes fail theirs.
  *   2. Each judged shard has as many replicas as its septum and the majority allow, and none is moving.
  *   3. A resharding and a drain finish, and 1 and 2 hold again.
  *
@@ -218,6 +219,22 @@ static bool all_serve(struct sim_lasting *lasting)
     return true;
 }
 
+static bool all_report_health(struct sim_lasting *lasting)
+{
+    const struct sim_faults *faults = &lasting->faults;
+    for (unsigned i = 0; i < lasting->world->options.nodes; i++) {
+        struct myco_core *core = lasting->world->nodes[i].core;
+        char why[128] = "it knows no leader";
+        if (!core || myco_sim_paused(lasting->world->sim, i)) continue;
+        bool healthy = myco_commands_leader(core->commands) && !core_cut_off(core, why, sizeof why);
+        if (!healthy && faults->majority & sim_host_bit(i))
+            return UNMET(lasting, "n%u fails its health check, because %s", i + 1, why);
+        if (healthy && faults->isolated & sim_host_bit(i))
+            return UNMET(lasting, "n%u is isolated, but passes its health check", i + 1);
+    }
+    return true;
+}
+
 static uint64_t drained_hosts(const struct sim_lasting *lasting)
 {
     return lasting->drained == MYCO_SIM_NONE ? 0 : sim_host_bit(lasting->drained);
@@ -254,7 +271,7 @@ static bool all_settled(struct sim_lasting *lasting)
 static bool await_service(struct sim_lasting *lasting)
 {
     lasting->round_ms = now_ms(lasting);
-    return await(lasting, all_serve);
+    return await(lasting, all_serve) && await(lasting, all_report_health);
 }
 
 /* ── The operator ── Each condition repeats its command until the state shows the effect. */
@@ -381,13 +398,22 @@ static bool is_whole(struct sim_lasting *lasting)
     return is_quiet(lasting);
 }
 
+static bool is_target(const struct myco_hypha_record *record, uint64_t node)
+{
+    for (uint8_t i = 0; i < record->target_count; i++)
+        if (record->targets[i] == node) return true;
+    return false;
+}
+
+/* A copy that is about to be replaced does not count: its move may end before a fault is noticed. */
 static bool has_data(struct sim_lasting *lasting, const struct shard *shard)
 {
     const struct myco_core *core = observer(lasting);
+    const struct myco_hypha_record *record = record_of(core, shard);
     for (unsigned i = 0; i < lasting->world->options.nodes; i++) {
         const struct myco_identity *node = &lasting->world->nodes[i].identity;
-        if (lasting->faults.majority & sim_host_bit(i) &&
-            myco_set_has(&record_of(core, shard)->set, node->id, node->generation) &&
+        if (lasting->faults.majority & sim_host_bit(i) && is_target(record, node->id) &&
+            myco_set_has(&record->set, node->id, node->generation) &&
             !myco_state_unverified(core->state, node->id))
             return true;
     }

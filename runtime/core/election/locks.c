@@ -320,6 +320,8 @@ void core_lock_release(
 /* Closing, also in the middle of a leave: the handles go with the core. */
 void core_locks_close(struct myco_core *core)
 {
+    MYCO_MAP_EACH (struct myco_core_lock, lock, &core->duty->locks)
+        lock->leaving = true; /* Commands can no longer be sent, and the lock is freed here. */
     core_locks_lease(core);
     MYCO_MAP_EACH (struct myco_core_lock, lock, &core->duty->locks) {
         if (lock->stage != ENDED) lock->status = MYCO_ECLOSED;
@@ -327,7 +329,6 @@ void core_locks_close(struct myco_core *core)
             myco_text_copy(lock->message, sizeof lock->message, "the node is closing");
         lock->stage = ENDED;
         lock->asked = lock->entered = false;
-        lock->leaving = true; /* no command goes any more, and it is freed here */
         myco_defer_cancel(&lock->later);
         tell(lock);
         report_release(lock, MYCO_ECLOSED, "the node closed before it had released the lock");

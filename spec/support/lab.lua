@@ -26,9 +26,10 @@ local function run(folder, words)
 end
 
 --- Why no lab can be made here; nil: one can.
+---@param need "quota"? what the lab must support in addition
 ---@return string?
-function M.why_not()
-  local status, out = run("/nowhere", { "check" })
+function M.why_not(need)
+  local status, out = run("/nowhere", { "check", need })
   if status ~= 0 then return (out:gsub("\n$", "")) end
   if not uv.fs_stat("/dev/net/tun") then return "there is no /dev/net/tun, so links can't be slowed" end
 end

@@ -70,7 +70,7 @@ return {
       spec/end_to_end/scale_in_spec.lua spec/end_to_end/security_spec.lua spec/end_to_end/star_topology_spec.lua
       spec/end_to_end/steady_spec.lua spec/end_to_end/topology_spec.lua spec/end_to_end/upgrade_spec.lua
       spec/end_to_end/voters_spec.lua spec/lua_api/discovery_spec.lua spec/modules/script_spec.lua
-      spec/end_to_end/broken_link_spec.lua]],
+      spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua]],
   },
   {
     name = "pulse", minutes = 4, about = "The command-line client, and the faults that pulse doctor must find",

@@ -1,4 +1,4 @@
--- Rules of `pulse doctor` for slow and hung disks, long round trips and lost leases.
+-- Rules of `pulse doctor` for slow and hung disks, long round trips, lost leases and stalled control loops.
 
 local text <const> = require "mycorrizal.text"
 
@@ -8,6 +8,24 @@ local M <const> = { node = {}, cluster = {} }
 local HUNG_MS <const> = 3000
 local SLOW_FSYNC_US <const> = 250000
 local LEASE_MAX_MS <const> = 60000
+local ROUND_TRIPS_PER_LEASE <const> = 7
+
+local LOOP_ADVICE <const> = {
+  placement = "check that the placement policy allows enough nodes, and gives the same result when it is evaluated "
+    .. "again: pulse policy status",
+  handover = "check the CPU, the disk and the network of the shard's nodes: pulse events --all --kind hyphae,node,disk",
+  moves = "check the network, the disk and the memory of the nodes that receive replicas: pulse hyphae",
+  in_sync = "check the disk and the network of that node, which keeps falling behind, or drain it",
+  resharding = "resolve the other findings, or write less until the resharding has finished. To give up, run: pulse "
+    .. "septum reshard SEPTUM --cancel",
+  drain = "add a node that the placement policy allows and that has space for the shards, or undo the drain",
+  voters = "compare `pulse voters` with the voters policy, and check the nodes that should become voters",
+  elections = "check that the election policy keeps a leader that it has chosen, and that the preferred candidate "
+    .. "stays up: pulse events --all --kind election",
+  raft_leader = "check the CPU and the disks of the voters: pulse events --all --kind leader,node,disk",
+  topology = "find the node that keeps leaving and joining: pulse events --all --kind member",
+  lease = "the load or the latency keeps changing. Keep the longer lease with: pulse lease set DURATION",
+}
 
 ---@param node pulse.examined
 ---@return table? timing nil if the node did not respond, or runs an older version
@@ -49,18 +67,28 @@ function M.node.lease_lost(report, node)
     lost == 1 and "once" or lost .. " times", timing and "recently" or "since it started"), advice)
 end
 
--- A wide-area cluster is healthy once its operator has accepted the longer lease.
+function M.node.control_loop_stalled(report, node)
+  for _, stall in ipairs(node.health and node.health.stalled_loops or {}) do
+    report("warning", stall.message, LOOP_ADVICE[stall.loop] or "see pulse events --all")
+  end
+end
+
+-- A wide-area cluster is healthy once its operator has accepted the longer lease. While a node pauses, round trips say
+-- nothing about the network.
 function M.cluster.network_slow(report, facts)
   local slowest
   for _, node in ipairs(facts.nodes) do
     local timing = timing_of(node)
+    if timing and (timing.pause_ms or 0) > 0 then return end
     for _, peer in ipairs(timing and timing.lease_ms > timing.lease_minimum_ms and timing.peers or {}) do
       if not slowest or peer.round_trip_us > slowest.peer.round_trip_us then
         slowest = { name = node.member.name, peer = peer, timing = timing }
       end
     end
   end
-  if not slowest then return end
+  if not slowest or ROUND_TRIPS_PER_LEASE * slowest.peer.round_trip_us < 1000 * slowest.timing.lease_minimum_ms then
+    return
+  end
   report("warning", ("network latency has raised the lease from %d ms to %d ms, which slows down failover. The longest "
     .. "round trip is now %d ms, between %s and %s"):format(slowest.timing.lease_minimum_ms, slowest.timing.lease_ms,
     slowest.peer.round_trip_us // 1000, slowest.name, slowest.peer.name),

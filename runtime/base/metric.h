@@ -109,6 +109,10 @@
     X(SLOW, "mycorrizal_slow", GAUGE,                                                              \
         "1 while this node avoids leader roles because its event loop is running late, otherwise " \
         "0")                                                                                       \
+    X(PAUSE, "mycorrizal_pause_ms", GAUGE,                                                         \
+        "length of this node's recurring event-loop pauses, by which timeouts are extended")       \
+    X(CONTROL_LOOPS_STALLED, "mycorrizal_control_loops_stalled", GAUGE,                            \
+        "control loops on this node, such as placement or resharding, that make no progress")      \
     X(KEYS, "mycorrizal_keys", GAUGE, "keys for which this node is the primary")                   \
     X(DATA_BYTES, "mycorrizal_data_bytes", GAUGE,                                                  \
         "bytes of keys and values in all primaries and replicas on this node")                     \

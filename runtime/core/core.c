@@ -286,6 +286,7 @@ static void start_council(struct myco_core *core)
         .lease_rtt_ms = &core->latency->lease_rtt_ms,
         .opening_ms = (unsigned)(myco_now_ms(core->env) - core->started_ms),
         .inherited_leases_end_ms = core->started_ms + MYCO_READ_LEASE_MS * 103 / 100,
+        .progress = &core->member->loops.progress,
         .peer_features = core_peer_features,
         .fitness = core_member_fitness,
         .data = core};

@@ -2,10 +2,15 @@
  * then stands still for as long at most, again and again (--starved). Nobody who is up may be
  * declared dead for that: a suspicion is to be refuted in time. No other node loses its lease, also
  * when the starved one led the consensus group; nor does it itself, as long as it never stands
- * still for more than a third of the lease. */
+ * still for more than a third of the lease.
+ *
+ * With --starve-all, every host pauses independently. Once the timeouts have had time to adapt, no
+ * node may be declared dead or lose its lease, and no write with the default timeout may fail. */
 #include "sim/world.h"
 
 #define RUN_MS_MIN 5 /* between two stops; up to as long as a stop may take */
+#define ADAPT_MS   10000
+#define WRITE_MS   100 /* between two writes of a node */
 
 static bool all_is_quiet(const struct sim_world *world)
 {
@@ -36,21 +41,53 @@ static void check(void *data)
 {
     struct sim_world *world = data;
     if (!world->starving || world->violation[0]) return;
-    uint32_t lease_ms = world->nodes[0].core ? world->nodes[0].core->state->lease_ms : 0;
     for (unsigned i = 0; i < world->options.nodes; i++) {
         if (!world->nodes[i].core) continue;
         check_living(world, i);
-        if ((i != world->starved || world->options.starved_ms * 3 <= lease_ms) &&
-            leases_lost(world, i) > world->nodes[i].leases_lost)
-            sim_violated(world, "n%u lost a lease of %u ms while n%u was late by %u ms at most",
-                i + 1, lease_ms, world->starved + 1, world->options.starved_ms);
+        const struct myco_state *state = world->nodes[i].core->state;
+        bool may_lose = !world->options.starve_all && i == world->starved &&
+                        world->options.starved_ms * 3 > state->lease.minimum_ms;
+        if (!may_lose && leases_lost(world, i) > world->nodes[i].leases_lost)
+            sim_violated(world, "n%u lost a lease of %u ms, although no pause exceeded %u ms",
+                i + 1, state->lease_ms, world->options.starved_ms);
     }
     myco_sim_at(world->sim, 10 * MYCO_SIM_MS, check, world);
 }
 
-static void stop_for_a_while(void *data)
+static void on_written(const struct myco_result *result, void *data)
+{
+    struct sim_node *node = data;
+    if (node->world->starving && result->status)
+        sim_violated(node->world, "a write on n%u failed after the timeouts had adapted: %s",
+            node->host + 1, result->message);
+}
+
+static void write_key(void *data)
+{
+    struct sim_node *node = data;
+    struct sim_world *world = node->world;
+    if (!world->starving || world->violation[0]) return;
+    myco_sim_at(world->sim, WRITE_MS * MYCO_SIM_MS, write_key, node);
+    if (myco_sim_paused(world->sim, node->host)) return;
+    uint64_t septum = myco_state_septum_named(node->core->state, "registers")->origin;
+    myco_core_put(node->core, septum, myco_str(node->core->name), myco_bytes(&septum, 8), NULL,
+        on_written, node);
+}
+
+static void begin_checks(void *data)
 {
     struct sim_world *world = data;
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        world->nodes[i].leases_lost = leases_lost(world, i);
+        if (world->options.starve_all) write_key(&world->nodes[i]);
+    }
+    check(world);
+}
+
+static void stop_for_a_while(void *data)
+{
+    struct sim_node *node = data;
+    struct sim_world *world = node->world;
     if (!world->starving || world->violation[0]) return;
     struct myco_sim_random *random = myco_sim_random(world->sim);
     uint64_t most = world->options.starved_ms, stop = 1 + myco_sim_random_below(random, most);
@@ -59,8 +96,8 @@ static void stop_for_a_while(void *data)
         stop = most;
         run = RUN_MS_MIN;
     }
-    myco_sim_pause(world->sim, world->starved, stop);
-    myco_sim_at(world->sim, (stop + run) * MYCO_SIM_MS, stop_for_a_while, world);
+    myco_sim_pause(world->sim, node->host, stop);
+    myco_sim_at(world->sim, (stop + run) * MYCO_SIM_MS, stop_for_a_while, node);
 }
 
 void sim_starved_start(struct sim_world *world)
@@ -68,11 +105,15 @@ void sim_starved_start(struct sim_world *world)
     if (!world->options.starved_ms || !all_is_quiet(world)) return;
     world->starving = true;
     world->starved = (unsigned)(world->options.seed % world->options.nodes);
-    for (unsigned i = 0; i < world->options.nodes; i++)
-        world->nodes[i].leases_lost = leases_lost(world, i);
-    myco_sim_note(world->sim, world->starved, "is starved from here on");
-    myco_sim_at(world->sim, 0, stop_for_a_while, world);
-    myco_sim_at(world->sim, 0, check, world);
+    bool all = world->options.starve_all;
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        if (!all && i != world->starved) continue;
+        uint64_t phase_ms =
+            all ? myco_sim_random_below(myco_sim_random(world->sim), world->options.starved_ms) : 0;
+        myco_sim_note(world->sim, i, "is starved from here on");
+        myco_sim_at(world->sim, phase_ms * MYCO_SIM_MS, stop_for_a_while, &world->nodes[i]);
+    }
+    myco_sim_at(world->sim, all ? ADAPT_MS * MYCO_SIM_MS : 0, begin_checks, world);
 }
 
 void sim_starved_stop(struct sim_world *world)

@@ -212,7 +212,8 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     sim.on_start = node_start;
     sim.on_crash = node_crash;
     sim.data = world;
-    if (options->lasting) sim.silence_ms = 3000; /* As in net/, because outages are measured. */
+    /* As in net/, because these modes judge how long requests are interrupted. */
+    if (options->lasting || options->starve_all) sim.silence_ms = 3000;
     if (options->trace) sim.trace_count = 1000000;
     sim.log_level = options->trace ? MYCO_LOG_DEBUG : MYCO_LOG_INFO;
     world->sim = myco_sim_new(&sim);

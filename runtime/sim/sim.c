@@ -61,6 +61,9 @@ const struct myco_option myco_sim_options[] = {
     {"starved", MYCO_OPTION_U64, RUN(starved_ms), .hint = "MS", .min = 1, .max = 10000,
         .doc = "inject no faults, but repeatedly stall one node for up to MS; check that it is not "
                "declared dead, and that no lease is lost if MS is at most a third of the lease"},
+    {"starve_all", MYCO_OPTION_BOOL, RUN(starve_all),
+        .doc = "with --starved, stall every node; check that no lease is lost and no request fails "
+               "once the timeouts have adapted"},
     {"no_store", MYCO_OPTION_BOOL, COMMAND(no_store), .doc = "run without an object store"},
     {"no_restore", MYCO_OPTION_BOOL, COMMAND(no_restore),
         .doc = "skip the final loss of all nodes and the restore from the object store"},
@@ -147,6 +150,8 @@ static int check(const struct command *command, struct myco_err *err)
         wrong = "--fsync and --rtt need --failover";
     else if ((options->latency || options->lasting) && options->nodes < 3)
         wrong = "--latency and --lasting need three nodes or more";
+    else if (options->starve_all && !options->starved_ms)
+        wrong = "--starve-all needs --starved";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
         wrong = "more than 64 nodes require --scale";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;

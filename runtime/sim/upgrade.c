@@ -10,7 +10,8 @@
 
 void sim_upgrade_init(struct sim_world *world)
 {
-    if (world->options.fsync_ms || world->options.rtt_ms) return; /* Older nodes do not adapt. */
+    if (world->options.fsync_ms || world->options.rtt_ms || world->options.starve_all)
+        return; /* Older nodes do not adapt. */
     for (unsigned i = 0; i < world->options.nodes; i++)
         world->nodes[i].older = world->options.seed % 3 == 1 && !world->options.policy_count;
 }

@@ -82,6 +82,7 @@ struct sim_options {
     unsigned nodes, seconds, kills;
     unsigned lease_ms;   /* 0: the default */
     unsigned starved_ms; /* one host stands still for so long at a time, and nothing else fails */
+    bool starve_all;     /* Every host does. */
     unsigned fsync_ms, rtt_ms; /* from the start; 0: fast */
     bool latency;              /* the scenarios of latency.c come before the other faults */
     bool faults, disk_faults, all_faults, restore, trace, store, quiet, object, timed, moves;

@@ -178,6 +178,8 @@ struct myco_hypha_effects {
     bool (*lacks_files)(void *data);
     /* Whether a member may lack the feature `large_data`, and must be sent an image. May be NULL. */
     bool (*has_old_members)(void *data);
+    /* Whether a member that has caught up may enter the in-sync set now. May be NULL. */
+    bool (*may_rejoin)(uint64_t node, uint64_t generation, void *data);
     /* A copy starts again, or has begun to throttle writes. May be NULL. */
     void (*copy_lags)(const struct myco_copying *copy, void *data);
     /* Primary: for how many nanoseconds `node` may hold a read lease from now on, or 0. No other

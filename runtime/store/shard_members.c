@@ -199,6 +199,12 @@ static bool propose_expand(struct myco_hypha *hypha)
     return false;
 }
 
+static bool may_rejoin(const struct myco_hypha *hypha, const struct myco__member *member)
+{
+    return hypha->effects.may_rejoin == NULL ||
+           hypha->effects.may_rejoin(member->node, member->generation, hypha->effects.data);
+}
+
 /* Whether a joining member is counted. Not one that is proposed: that is for consensus to say. */
 void myco__hypha_members_tick(
     struct myco_hypha *hypha, struct myco__member *member, uint64_t now_ms)
@@ -207,7 +213,8 @@ void myco__hypha_members_tick(
     bool streams = member->stage == MYCO__STAGE_STREAM && !member->start_owed;
     if (!streams || member->lacks_files || lags(member, now_ms, myco__hypha_lag_ms(hypha) / 3))
         member->counted = false;
-    else if (member->sent == hypha->log.last || member->pace.throttled)
+    else if ((member->sent == hypha->log.last || member->pace.throttled) &&
+             may_rejoin(hypha, member))
         member->counted = true;
 }
 

@@ -1,4 +1,4 @@
--- Rows of doctor's fault matrix: hung and slow disks, long round trips, and a lease that is too short.
+-- Rows of doctor's fault matrix: hung and slow disks, long round trips, a short lease, and a stalled control loop.
 
 local helper = require "spec.support.helper"
 local matrix = require "spec.support.fault_matrix"
@@ -12,6 +12,20 @@ local WRAPPER <const> = [[
 #!/bin/sh
 export LD_PRELOAD=%s SLOW_SYNC_FILE=%s ASAN_OPTIONS="$ASAN_OPTIONS:verify_asan_link_order=0"
 exec %s/bin/mycorrizal "$@"
+]]
+
+local RESTLESS_POLICY <const> = [[
+return {
+  kind = "election",
+  doc = "Always prefers a candidate that is not the leader.",
+  elect = function(world)
+    for _, candidate in ipairs(world.candidates) do
+      if candidate.id ~= world.holder then return candidate.id end
+    end
+    return world.holder
+  end,
+  examples = { { given = { name = "e", candidates = {}, leaderships = {} }, expect = function() end } },
+}
 ]]
 
 local function run(...)
@@ -119,6 +133,19 @@ local FAULTS = {
     end,
     code = "lease_lost", metric = { name = "mycorrizal_lease_lost_total", node = "c" },
     repair = set_lease_as_advised, verify = serves_all_keys,
+  },
+  {
+    name = "an election policy that never settles",
+    prepare = function(cluster)
+      create_septum(cluster)
+      pulse(cluster, "a", "transfer", "nodosum", "a") -- The leader runs the loop, and has the metric.
+    end,
+    inject = function(cluster)
+      pulse(cluster, "a", "policy", "apply", helper.write(cluster.folder .. "/restless.lua", RESTLESS_POLICY))
+    end,
+    code = "control_loop_stalled", finding = "^the control loop elections has repeated one action for %a+ %d+ times",
+    metric = { name = "mycorrizal_control_loops_stalled" },
+    repair = function(cluster) pulse(cluster, "a", "policy", "rollback", "election") end, verify = serves_all_keys,
   },
 }
 

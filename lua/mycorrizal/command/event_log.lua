@@ -8,7 +8,7 @@ local KINDS <const> = {
   "election.gained", "election.moved", "election.lost", "leader.changed",
   "voter.added", "voter.changed", "voter.removed", "quorum.lost", "quorum.regained",
   "snapshot.taken", "snapshot.installed", "lease.lost", "lease.regained",
-  "lease.changed", "disk.hung", "disk.recovered",
+  "lease.changed", "disk.hung", "disk.recovered", "control.stalled", "control.resumed",
   "node.slow", "node.recovered", "node.rejoined", "hyphae.moved", "hyphae.loss_accepted", "septum.created",
   "septum.deleted", "septum.differs", "septum.renamed",
   "policy.applied", "policy.rolled_back", "policy.failed", "feature.activated", "store.away", "store.back",

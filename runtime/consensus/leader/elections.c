@@ -184,6 +184,21 @@ static bool waits_for_candidates(
     return count_candidates(council, election, true) < voters;
 }
 
+/* Whether the holder stays for now, because the leadership was moved to `chosen` repeatedly. */
+static bool backs_off(
+    struct myco_council *council, const struct myco_election_record *election, uint64_t chosen)
+{
+    struct myco_progress *progress = council->options.progress;
+    uint64_t key = myco_hash_mix(myco_hash(election->name, strlen(election->name)), chosen);
+    uint64_t backoff_ms = myco_progress_backoff_ms(progress, MYCO_LOOP_ELECTIONS, key);
+    uint64_t due_ms = myco_now_ms(council->options.env) + backoff_ms;
+    if (!backoff_ms)
+        myco_progress_act(progress, MYCO_LOOP_ELECTIONS, key, election->name);
+    else if (!council->elect_again_ms || due_ms < council->elect_again_ms)
+        council->elect_again_ms = due_ms;
+    return backoff_ms > 0;
+}
+
 static bool elect(struct myco_council *council, const struct myco_election_record *election)
 {
     bool gone = myco__council_holder_gone(council, election);
@@ -203,6 +218,7 @@ static bool elect(struct myco_council *council, const struct myco_election_recor
         return true;
     }
     if (!chosen || chosen == election->holder || chosen == election->wanted) return false;
+    if (backs_off(council, election, chosen)) return false;
     struct myco_buf body = {0};
     myco_command_want(&body, election->name, chosen);
     myco__council_propose(council, MYCO_COMMAND_WANT, &body);
@@ -264,6 +280,8 @@ bool myco__council_elect(struct myco_council *council)
 {
     myco_buf_clear(&council->granted);
     if (elect_nodosum(council)) return true;
+    if (council->elect_again_ms && myco_now_ms(council->options.env) >= council->elect_again_ms)
+        council->elect_again_ms = council->elections_view = 0;
     uint64_t view = view_of(council);
     bool gone = myco__council_book_gone(council);
     if (view != council->elections_view) council->settled = false;

@@ -12,6 +12,11 @@ static enum myco_fitness fitness_of(const struct myco_council *council, uint64_t
     return options->fitness ? options->fitness(id, options->data) : MYCO_FIT;
 }
 
+bool myco__council_unfit(const struct myco_council *council, uint64_t id)
+{
+    return fitness_of(council, id) == MYCO_UNFIT;
+}
+
 static uint64_t hash_waiting_shards(const struct myco_council *council, uint64_t hash)
 {
     const struct myco_state *state = council->options.state;

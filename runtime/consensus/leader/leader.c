@@ -308,6 +308,8 @@ static void sit(void *data)
     if (leaves_out(council)) return;
     look(council);
     myco__council_summarize(council);
+    myco_progress_wait(options->progress, MYCO_LOOP_PLACEMENT, 0, "", council->summary.unplaced);
+    myco_progress_wait(options->progress, MYCO_LOOP_DRAIN, 0, "", council->summary.undrained);
     look_at_holders(council);
     wait_for_leases(council);
     /* What restores service first, then what improves it. Sets and elections may go together. */

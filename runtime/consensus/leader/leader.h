@@ -8,6 +8,7 @@
 
 #include "consensus/leader/capacity.h"
 #include "consensus/leader/lease.h"
+#include "consensus/leader/progress.h"
 #include "consensus/raft/log.h"
 #include "consensus/state/state.h"
 #include "gossip/swim.h"
@@ -27,6 +28,7 @@ struct myco_council_options {
     struct myco_state *state;
     struct myco_swim *swim;
     struct myco_lease *lease;
+    struct myco_progress *progress;
     struct myco_policy_port policy;
     const struct myco_policy_traits *placement; /* Of the active policy. NULL: it has none. */
     uint64_t self, generation;
@@ -100,7 +102,8 @@ struct myco_council_group {
 /* Facts about all shards, cached between changes (shard_summary.c). */
 struct myco_council_summary {
     bool valid;
-    bool unplaced;             /* A shard lacks targets or a primary. */
+    uint32_t unplaced;         /* Shards that lack targets or a primary. */
+    uint32_t undrained;        /* Targets on draining nodes. */
     bool surplus;              /* A shard has a replica on a node that is not a target. */
     uint64_t options_hash;     /* Changes when a septum is altered. */
     struct myco_map primaries; /* One struct myco_holder per node that is a primary. */
@@ -144,6 +147,7 @@ struct myco_council {
     uint64_t seen_elections, seen_locks, elections_view;
     uint32_t free_elections;
     uint64_t judged_changes;
+    uint64_t elect_again_ms;    /* When a transfer's backoff ends. 0: none is waiting. */
     uint32_t pass_at;           /* live holders up to here were judged since something changed */
     bool settled;               /* nothing is to be done until something changes */
     struct myco_buf granted;    /* in this round: the node of each grant, u64 */
@@ -197,6 +201,7 @@ void myco__council_exclude_draining(struct myco_council *council); /* in this ro
 void myco__council_joined(struct myco_council *council, const struct myco_command_head *join);
 void myco__council_successors_free(struct myco_council *council);
 /* leader/fitness.c */
+bool myco__council_unfit(const struct myco_council *council, uint64_t id);
 bool myco__council_fitness_changed(struct myco_council *council); /* since the last call */
 /* Whether `id` should be passed over for a shard that needs `wanted` targets and has `chosen`. */
 bool myco__council_avoids(const struct myco_council *council, const struct myco_hypha_record *hypha,

@@ -106,7 +106,7 @@ static void extend(struct myco_lease *lease, uint64_t deadline)
     myco_timer_start_at(&lease->end, deadline);
     bool was = lease->valid && !lease->seen_expired;
     lease->seen_expired = false;
-    lease->valid = myco_now_ns(lease->env) < deadline;
+    lease->valid = myco_now_ns(lease->env) < deadline || myco_lease_is_uncontested(lease);
     if (lease->valid && !was) lease->events.gained(lease->events.data);
 }
 
@@ -209,6 +209,12 @@ void myco_lease_drop(struct myco_lease *lease)
     if (lease->holding && lease->log) renew(lease);
 }
 
+bool myco_lease_is_uncontested(const struct myco_lease *lease)
+{
+    return lease->holding && lease->log && myco_rlog_leads_alone(lease->log) &&
+           !myco__grants_denied(lease, lease->self);
+}
+
 /* Six times in a lease: is it over; every other time: renew (or each time, see is_due()). */
 static void tick(void *data)
 {
@@ -217,8 +223,10 @@ static void tick(void *data)
     bool away = now - lease->ticked_ns > lease->lease_ns / 4;
     if (away) lease->hurry_ns = now + lease->lease_ns;
     lease->ticked_ns = now;
-    if (lease->valid && now >= lease->deadline_ns && was_paused(lease, now, away)) return;
-    if (lease->valid && now >= lease->deadline_ns) lose(lease);
+    if (lease->valid && now >= lease->deadline_ns && !myco_lease_is_uncontested(lease)) {
+        if (was_paused(lease, now, away)) return;
+        lose(lease);
+    }
     myco__grants_owed(lease);
     myco_lease_applied(lease);
     if (lease->holding && is_due(lease, now)) renew(lease);
@@ -240,7 +248,7 @@ bool myco_lease_valid(struct myco_lease *lease)
     if (!lease->valid) return false;
     uint64_t now = lease->clock ? myco_quick_clock_ns(lease->clock, lease->env->ops, lease->env)
                                 : myco_now_ns(lease->env);
-    if (now < lease->deadline_ns) return true;
+    if (now < lease->deadline_ns || myco_lease_is_uncontested(lease)) return true;
     lease->seen_expired = true;
     return false;
 }

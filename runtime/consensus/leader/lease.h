@@ -17,6 +17,9 @@
  * less long. Each ROUND says how long the leader's own lease is, and a voter also tells the next
  * leader when that of the last one ends.
  *
+ * The lease of the only voter does not expire, because no other node can become the leader and take
+ * its roles. It is renewed all the same, so its deadline applies as soon as a second voter is added.
+ *
  * The length changes through the log (state/lease_length.h). Each GRANT states its own length: the
  * one that the leader had applied when the round began. A new leader waits for the log's bound on
  * all leases that may still be running, and not for the current length. */
@@ -71,6 +74,7 @@ void myco_lease_applied(struct myco_lease *lease); /* an entry of the log was ap
 /* On CLOCK_BOOTTIME; 0: none. */
 uint64_t myco_lease_deadline_ns(const struct myco_lease *lease);
 bool myco_lease_valid(struct myco_lease *lease);
+bool myco_lease_is_uncontested(const struct myco_lease *lease); /* It does not expire. */
 /* Leader. True once no lease of `node` can be valid any more, whoever granted it. */
 bool myco_lease_over(struct myco_lease *lease, uint64_t node);
 /* When that will be; 0: not known yet. */

@@ -1,5 +1,6 @@
-/* Adapts the lease to the network. It grows as soon as round trips need it, and shrinks once they
- * have been clearly shorter for a while. Disks do not matter here: a renewal writes nothing. */
+/* Adapts the lease to the round-trip time, which includes the recurring pauses of nodes. It grows as
+ * soon as round trips need it, and shrinks once they have been clearly shorter for a while. Disks do
+ * not matter here: a renewal writes nothing. */
 #include "consensus/leader/leader.h"
 
 #define SHRINK_AFTER_MS  10000
@@ -32,7 +33,10 @@ void myco__council_adapt_lease(struct myco_council *council)
     /* Recorded even below a long minimum, which the operator may lower at any time. */
     bool grows = needed_ms > state->lease.adaptive_ms &&
                  (needed_ms > state->lease_ms || needed_ms > RECORDED_FROM_MS);
-    if (grows || now_ms >= council->lease_needed_ms + SHRINK_AFTER_MS)
+    bool shrinks = !grows && now_ms >= council->lease_needed_ms + SHRINK_AFTER_MS &&
+                   !myco_progress_backoff_ms(options->progress, MYCO_LOOP_LEASE, 0);
+    if (shrinks) myco_progress_act(options->progress, MYCO_LOOP_LEASE, 0, "");
+    if (grows || shrinks)
         propose(council, MYCO_LEASE_ADAPTIVE, wanted_ms);
     else if (state->lease.bound_ms > state->lease_ms && myco_lease_longer_over(options->lease))
         propose(council, MYCO_LEASE_SETTLE, state->lease.version);

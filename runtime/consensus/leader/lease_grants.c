@@ -158,7 +158,7 @@ static void widen(void *data)
     ask_voters(lease, silent, left);
 }
 
-static bool is_denied(const struct myco_lease *lease, uint64_t node)
+bool myco__grants_denied(const struct myco_lease *lease, uint64_t node)
 {
     const uint64_t *until = myco_map_get(&lease->denied, node);
     return until && myco_now_ns(lease->env) < *until;
@@ -176,7 +176,7 @@ void myco_lease_deny(struct myco_lease *lease, uint64_t node)
 
 static void grant(struct myco_lease *lease, const struct renewal *renewal)
 {
-    if (is_denied(lease, renewal->node)) return;
+    if (myco__grants_denied(lease, renewal->node)) return;
     struct granted *granted = myco_map_get(&lease->granted, renewal->node);
     if (!granted) {
         granted = myco_alloc(sizeof *granted);

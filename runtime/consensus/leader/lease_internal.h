@@ -114,6 +114,7 @@ void myco__lease_send(
 void myco__grants_init(struct myco_lease *lease);
 void myco__grants_free(struct myco_lease *lease);
 bool myco__grants_leading(struct myco_lease *lease); /* forgets what was of an earlier reign */
+bool myco__grants_denied(const struct myco_lease *lease, uint64_t node);
 void myco__grants_renewal(struct myco_lease *lease, uint64_t from, uint64_t serial);
 void myco__grants_answer(
     struct myco_lease *lease, uint64_t term, uint64_t round, const struct answer *answer);

@@ -1,4 +1,5 @@
 /* Placement of hyphae: asked of the policy when members, septa or the policy changed. */
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -360,6 +361,53 @@ static uint8_t fit_targets(struct myco_council *council, struct myco_ledger *led
 
 /* ── A pass over all septa ── */
 
+/* Whether the shard keeps its targets for now, because it has been given these new ones repeatedly.
+ * A repair never waits, and a new policy or an altered septum starts without backoff. */
+static bool backs_off(struct myco_council *council, const struct myco_septum_record *septum,
+    uint32_t h, const uint64_t *targets, uint8_t count)
+{
+    const struct myco_hypha_record *hypha = &septum->hyphae[h];
+    const struct myco_policy_version *policy =
+        myco_state_policy(council->options.state, MYCO_POLICY_PLACEMENT);
+    if (!hypha->set.primary || count != hypha->target_count) return false;
+    for (uint8_t i = 0; i < count; i++)
+        if (!may_store(council, hypha->targets[i]) ||
+            myco__council_unfit(council, hypha->targets[i]))
+            return false;
+    uint64_t key = myco_hash_mix(myco_hash_mix(septum->id, h), septum->version);
+    key = myco_hash_mix(key, policy ? policy->version : 0);
+    for (uint8_t i = 0; i < count; i++) key = myco_hash_mix(key, targets[i]);
+    struct myco_progress *progress = council->options.progress;
+    uint64_t backoff_ms = myco_progress_backoff_ms(progress, MYCO_LOOP_PLACEMENT, key);
+    if (backoff_ms)
+        place_again_in(council, backoff_ms);
+    else
+        myco_progress_act(progress, MYCO_LOOP_PLACEMENT, key, septum->name);
+    return backoff_ms > 0;
+}
+
+/* A new shard starts with its first target as the primary. If that node would hand the role over
+ * immediately, this placement precedes the policy's, so that a healthy node starts instead. The
+ * policy's choice takes over when it has recovered. */
+static void choose_first_primary(const struct myco_council *council,
+    const struct myco_septum_record *septum, uint32_t h, const uint64_t *targets, uint8_t count,
+    struct myco_buf *body)
+{
+    uint64_t order[MYCO_COPIES_MAX];
+    unsigned least = UINT_MAX;
+    uint8_t best = 0;
+    for (uint8_t i = 0; i < count && least > 0; i++) {
+        unsigned rank =
+            myco__council_unfit(council, targets[i]) ? 2 : myco__council_slow(council, targets[i]);
+        if (rank < least) best = i, least = rank;
+    }
+    if (best == 0) return;
+    memcpy(order, targets, count * sizeof *targets);
+    order[0] = targets[best];
+    order[best] = targets[0];
+    myco_command_place(body, septum->id, h, order, count);
+}
+
 static bool place_hypha(struct myco_council *council, struct myco_ledger *ledger,
     const struct myco_septum_record *septum, uint32_t h, const msgpack_object *map,
     struct myco_buf *body)
@@ -372,7 +420,8 @@ static bool place_hypha(struct myco_council *council, struct myco_ledger *ledger
     bool same = count == hypha->target_count &&
                 memcmp(targets, hypha->targets, count * sizeof *targets) == 0;
     bool lost = !hypha->set.primary; /* a cache whose last copy went */
-    if (!count || (same && !lost)) return false;
+    if (!count || (same && !lost) || backs_off(council, septum, h, targets, count)) return false;
+    if (!hypha->set.in_sync_count) choose_first_primary(council, septum, h, targets, count, body);
     myco_command_place(body, septum->id, h, targets, count);
     return true;
 }

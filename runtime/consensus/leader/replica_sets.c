@@ -13,12 +13,6 @@ static bool may_succeed(
            myco__council_lives(council, node);
 }
 
-static bool is_unfit(const struct myco_council *council, uint64_t node)
-{
-    const struct myco_council_options *options = &council->options;
-    return options->fitness && options->fitness(node, options->data) == MYCO_UNFIT;
-}
-
 /* The first of the targets that is in sync and lives; else any such member. One that is suspected
  * is not taken: the old primary leaves the set, and with a successor that is dead, too, the last
  * copy would. */
@@ -29,7 +23,8 @@ static uint64_t successor(const struct myco_council *council, const struct myco_
         uint64_t node = i < hypha->target_count ? hypha->targets[i]
                                                 : hypha->set.in_sync[i - hypha->target_count].node;
         if (!may_succeed(council, hypha, node)) continue;
-        if (!myco_state_unverified(council->options.state, node) && !is_unfit(council, node))
+        if (!myco_state_unverified(council->options.state, node) &&
+            !myco__council_unfit(council, node))
             return node;
         if (!fallback) fallback = node;
     }
@@ -151,8 +146,9 @@ static enum verdict judge(const struct myco_council *council,
         }
         if (!next) return KEEP;
         /* An unfit successor may have to hand the shard back. */
-        bool keeps_primary = septum->options.kind == MYCO_SEPTUM_DURABLE &&
-                             (is_unfit(council, next) || may_have_restarted(council, set, next));
+        bool keeps_primary =
+            septum->options.kind == MYCO_SEPTUM_DURABLE &&
+            (myco__council_unfit(council, next) || may_have_restarted(council, set, next));
         myco_command_set(body, keeps_primary ? MYCO_SET_PRIMARY : MYCO_SET_REPLACE, septum->id,
             index, set->epoch, set->version, next, 0);
         say(council, "a shard's primary is unavailable; promoting a replica", septum, index, next);

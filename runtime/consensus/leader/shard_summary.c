@@ -34,7 +34,7 @@ static bool is_target(const struct myco_hypha_record *hypha, uint64_t node)
 static void add_shard(struct myco_council_summary *summary, const struct myco_hypha_record *hypha)
 {
     struct myco_holder primary = {hypha->set.primary, 0};
-    summary->unplaced |= !hypha->target_count || !primary.node;
+    summary->unplaced += !hypha->target_count || !primary.node;
     for (uint8_t i = 0; i < hypha->set.in_sync_count; i++) {
         const struct myco_holder *holder = &hypha->set.in_sync[i];
         if (holder->node == primary.node)
@@ -45,6 +45,15 @@ static void add_shard(struct myco_council_summary *summary, const struct myco_hy
     uint64_t key = myco_hash_mix(primary.node, primary.generation);
     if (primary.node && !myco_map_get(&summary->primaries, key))
         myco_map_put(&summary->primaries, key, myco_memdup(&primary, sizeof primary));
+}
+
+static uint32_t count_targets(const struct myco_state *state, uint64_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t s = 0; s < state->septum_count; s++)
+        for (uint32_t h = 0; h < state->septa[s]->options.hyphae; h++)
+            count += is_target(&state->septa[s]->hyphae[h], node);
+    return count;
 }
 
 void myco__council_summarize(struct myco_council *council)
@@ -64,4 +73,7 @@ void myco__council_summarize(struct myco_council *council)
         for (uint32_t h = 0; h < septum->options.hyphae; h++)
             add_shard(summary, &septum->hyphae[h]);
     }
+    MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
+        if (member->draining && !member->left)
+            summary->undrained += count_targets(state, member->id);
 }

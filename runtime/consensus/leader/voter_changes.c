@@ -161,10 +161,18 @@ static bool is_calm(const struct myco_council *council, const struct group *grou
     return true;
 }
 
-static bool assign(struct myco_council *council, uint64_t id, enum myco_role role)
+/* A change that has been made repeatedly waits for its backoff, unless a voter is missing. */
+static bool assign(
+    struct myco_council *council, const struct group *group, uint64_t id, enum myco_role role)
 {
     const struct myco_member_record *record = myco_state_member(council->options.state, id);
+    struct myco_progress *progress = council->options.progress;
+    uint64_t key = myco_hash_mix(myco_hash_mix(id, record ? record->generation : 0), role);
+    if (group->present >= council->wanted.voters &&
+        myco_progress_backoff_ms(progress, MYCO_LOOP_VOTERS, key))
+        return false;
     if (myco_rlog_assign(council->options.log, id, role)) return false;
+    myco_progress_act(progress, MYCO_LOOP_VOTERS, key, record ? record->name : "");
     MYCO_INFO(council->options.env->log, "nodosum", "changing a node's role in the consensus group",
         "name=%s role=%s", record ? record->name : "?", myco_role_name(role));
     return true;
@@ -207,15 +215,18 @@ static bool admit(struct myco_council *council, const struct group *group, bool 
         enum myco_role is = myco__role_in(group->servers, group->count, wanted->id);
         if (is == MYCO_ROLE_VOTER || is == wanted->role) continue;
         if (is == MYCO_ROLE_STANDBY && may_vote(council, group, wanted->id, calm))
-            return assign(council, wanted->id, MYCO_ROLE_VOTER);
+            return assign(council, group, wanted->id, MYCO_ROLE_VOTER);
         if (is != MYCO_ROLE_STANDBY && may_stand_by(council, group, wanted->role, calm))
-            return assign(council, wanted->id, MYCO_ROLE_STANDBY);
+            return assign(council, group, wanted->id, MYCO_ROLE_STANDBY);
     }
     return false;
 }
 
 static int transfer(struct myco_council *council, uint64_t to)
 {
+    struct myco_progress *progress = council->options.progress;
+    if (myco_progress_backoff_ms(progress, MYCO_LOOP_RAFT_LEADER, 0)) return MYCO_EBUSY;
+    myco_progress_act(progress, MYCO_LOOP_RAFT_LEADER, 0, "");
     myco_lease_prepare(council->options.lease);
     return myco_rlog_transfer(council->options.log, to);
 }
@@ -247,7 +258,7 @@ static bool dismiss(struct myco_council *council, const struct group *group)
         const struct myco_log_server *server = &group->servers[i];
         if (server->role == MYCO_ROLE_VOTER && server->id != council->options.self &&
             wanted_role(council, server->id) != MYCO_ROLE_VOTER)
-            return assign(council, server->id, MYCO_ROLE_STANDBY);
+            return assign(council, group, server->id, MYCO_ROLE_STANDBY);
     }
     /* A drain must finish even if all other voters are slow. */
     const struct myco_member_record *self =
@@ -264,7 +275,7 @@ static bool release(struct myco_council *council, const struct group *group, boo
         uint64_t id = group->servers[i].id;
         if (group->servers[i].role == MYCO_ROLE_STANDBY && myco__council_present(council, id) &&
             wanted_role(council, id) == MYCO_ROLE_NONE)
-            return assign(council, id, MYCO_ROLE_NONE);
+            return assign(council, group, id, MYCO_ROLE_NONE);
     }
     return false;
 }
@@ -284,7 +295,10 @@ bool myco__council_group(struct myco_council *council)
     myco__council_voters(council, group.servers, group.count);
     if (!myco_lease_heard(council->options.lease, council->voters_ns)) return false;
     if (remove_dead(council, &group)) return true;
-    if (is_settled(council, &group)) return false;
+    bool settled = is_settled(council, &group);
+    myco_progress_wait(council->options.progress, MYCO_LOOP_VOTERS, council->voters_hash, "",
+        !settled && group.present == group.voters);
+    if (settled) return false;
     bool calm = is_calm(council, &group) || sole_voter_leaves(council, &group);
     return release(council, &group, calm) || admit(council, &group, calm) ||
            (calm && dismiss(council, &group));

@@ -212,6 +212,12 @@ bool myco_rlog_is_established(const struct myco_rlog *log)
     return log->established && myco_rlog_is_leader(log);
 }
 
+bool myco_rlog_leads_alone(const struct myco_rlog *log)
+{
+    return myco_rlog_is_established(log) && myco__rlog_only_voter(log) &&
+           myco__rlog_config_voters(&log->config) == 1;
+}
+
 uint64_t myco_rlog_term(const struct myco_rlog *log)
 {
     return raft_current_term(ask(log));

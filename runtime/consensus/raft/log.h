@@ -94,6 +94,8 @@ void myco_rlog_leader_died(struct myco_rlog *log, uint64_t leader);
 uint64_t myco_rlog_leader(const struct myco_rlog *log); /* 0: unknown */
 bool myco_rlog_is_leader(const struct myco_rlog *log);
 bool myco_rlog_is_established(const struct myco_rlog *log); /* leader, and its barrier is applied */
+/* Established, and the only voter of both the committed and the latest configuration. */
+bool myco_rlog_leads_alone(const struct myco_rlog *log);
 uint64_t myco_rlog_term(const struct myco_rlog *log);
 bool myco_rlog_term_durable(const struct myco_rlog *log); /* A restart would not lower it. */
 uint64_t myco_rlog_commit_index(const struct myco_rlog *log);

@@ -30,6 +30,8 @@
 #define RETRY_MS 10    /* between attempts of what waits */
 #define BUSY_MS  10000 /* that a Redis command waits behind a long run, at least */
 #define OPS_MAX  65536
+#define PAUSE_NS 500000000 /* Operations are checked at every tick, so a longer gap was a pause. */
+#define GRACE_MS 1000
 
 static void tell(void *data)
 {
@@ -428,12 +430,25 @@ static void wake_next(struct myco_core *core, uint64_t now)
     myco_timer_start(&core->ask->retry, left_ms + 1, RETRY_MS);
 }
 
+/* A default timeout does not expire during a pause of this process, because the result may be waiting
+ * unread. This holds once for each operation, so that it still ends. */
+static void outlast_pause(struct core_op *op, uint64_t began_ns, uint64_t now_ns)
+{
+    if (!op->has_default_timeout || op->outlasted_pause || op->deadline_ns <= began_ns ||
+        op->deadline_ns >= now_ns + GRACE_MS * UINT64_C(1000000))
+        return;
+    op->outlasted_pause = true;
+    extend_deadline(op, GRACE_MS);
+}
+
 void core_ops_retry(struct myco_core *core)
 {
-    uint64_t now = myco_now_ns(core->env);
+    uint64_t now = myco_now_ns(core->env), last = core->ask->retried_ns;
+    core->ask->retried_ns = now;
     MYCO_LIST_EACH (item, &core->ask->waiting) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         if (op->later.cb && op->result.message) continue; /* answered, and about to be told */
+        if (now - last > PAUSE_NS) outlast_pause(op, last, now);
         if (now >= op->deadline_ns)
             late(op);
         else if (op->where == CORE_OP_WAITING)

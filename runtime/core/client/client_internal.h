@@ -14,6 +14,7 @@ struct core_ask {
     uint64_t next_request;
     struct myco_timer retry;
     bool retrying;            /* it runs for what waits, not only for deadlines */
+    uint64_t retried_ns;      /* when the operations were last checked */
     struct myco_list watches; /* of this node */
     struct myco_list near;    /* near_cache.c */
     struct myco_list loaders; /* read_through.c */

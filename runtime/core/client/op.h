@@ -35,6 +35,7 @@ struct core_op {
     const void *asker; /* what the user calls it by, see myco_core_cancel(); at first: data */
     bool cancelled;
     bool has_default_timeout; /* At level=object it is extended when the store is slow. */
+    bool outlasted_pause;     /* Its default timeout was extended after a pause of this process. */
     uint64_t extended_ms;
     bool was_busy, is_busy;   /* REDIS: some attempt, and the last one, met a long run */
     bool is_last_try;         /* REDIS: it fails if it meets the long run again */

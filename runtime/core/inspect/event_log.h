@@ -53,6 +53,9 @@
  * - disk.hung: This node's disk has stopped completing writes, so other nodes take over its
  *   work.
  * - disk.recovered: This node's disk, which had hung, is completing writes again.
+ * - control.stalled: A control loop, such as placement or resharding, keeps repeating an action or
+ *   has made no progress for a minute.
+ * - control.resumed: A control loop is no longer stalled.
  * - hyphae.moved: One or more shards of a septum got a new primary node.
  * - hyphae.loss_accepted: An operator accepted data loss to make lost shards of a septum available
  *   again.
@@ -102,6 +105,8 @@
     X(NODE_SLOW, "node.slow", WARN, "hypha", EVENTS_LEASE)                                         \
     X(NODE_RECOVERED, "node.recovered", INFO, "hypha", EVENTS_LEASE)                               \
     X(NODE_REJOINED, "node.rejoined", WARN, "hypha", EVENTS_MEMBER)                                \
+    X(CONTROL_STALLED, "control.stalled", WARN, "nodosum", EVENTS_CLUSTER)                         \
+    X(CONTROL_RESUMED, "control.resumed", INFO, "nodosum", EVENTS_CLUSTER)                         \
     X(HYPHAE_MOVED, "hyphae.moved", INFO, "mycel", EVENTS_HYPHA)                                   \
     X(HYPHAE_LOSS_ACCEPTED, "hyphae.loss_accepted", WARN, "mycel", EVENTS_HYPHA)                   \
     X(SEPTUM_CREATED, "septum.created", INFO, "mycel", EVENTS_CLUSTER)                             \

@@ -1,9 +1,10 @@
 /* The topic `health`: which shards this node cannot use, which operations failed recently, which
- * write-behind writers and outboxes have a backlog, what hinders new replicas, and which links are
- * broken. */
+ * write-behind writers and outboxes have a backlog, what hinders new replicas, which links are
+ * broken, and which control loops are stalled. */
 #include "core/client/client_internal.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect.h"
+#include "core/member/control_loops.h"
 #include "core/member/idle_sleep.h"
 #include "core/member/member.h"
 #include "core/outbox/outbox.h"
@@ -138,9 +139,11 @@ static void pack_backlogs(struct myco_core *core, msgpack_packer *pack)
 
 void inspect_health(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_map(pack, 6);
+    msgpack_pack_map(pack, 7);
     myco_pack_str(pack, "broken_links");
     core_pack_broken_links(core, pack);
+    myco_pack_str(pack, "stalled_loops");
+    core_loops_pack(core, pack);
     myco_pack_str(pack, "outbox");
     core_outbox_pack(core, pack);
     myco_pack_str(pack, "replication");

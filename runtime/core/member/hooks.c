@@ -2,6 +2,7 @@
 #include "core/subsystem.h"
 
 #include "core/internal.h"
+#include "core/member/control_loops.h"
 #include "core/member/gossip_keys.h"
 #include "core/member/labels.h"
 #include "core/member/member.h"
@@ -10,6 +11,7 @@ static void open(struct myco_core *core)
 {
     core->member = myco_alloc(sizeof *core->member);
     core->member->clean = true;
+    core->member->loops.progress.env = core->env;
     myco_list_init(&core->member->ready_waits);
     core_policy_open(core);
     core_topology_open(core);
@@ -49,6 +51,7 @@ static void ticked(struct myco_core *core)
 {
     core_keys_tick(core);
     core_labels_tick(core);
+    core_loops_tick(core);
     core_farewell_settle(core); /* The calls of application threads end without an event. */
 }
 
@@ -69,6 +72,7 @@ static void free_all(struct myco_core *core)
     core_topology_close(core);
     core_home_close(core);
     core_policy_close(core);
+    myco_progress_free(core_progress(core));
     myco_free(core->member);
 }
 

@@ -5,11 +5,16 @@
  * pings the leader when that may matter. So the traffic does not grow with the cluster. A sample that
  * differs much from the estimate is followed by another ping immediately.
  *
- *     u8 PING or PONG, u64 time of the ping, u32 the sender's rtt_ms, u32 its fsync_ms, u8 flags */
+ * A node that lacks CPU time delays messages as a slow network does, but a ping can miss its pauses.
+ * So each node reports their length (loop_lag.c), and the published round-trip times include it.
+ *
+ *     u8 PING or PONG, u64 time of the ping, u32 the sender's rtt_ms, u32 its fsync_ms, u8 flags,
+ *     u32 its pause_ms, which older versions omit and ignore */
 #include "core/member/latency.h"
 
 #include "core/member/idle_sleep.h"
 #include "core/member/lost_files.h"
+#include "core/member/member.h"
 #include "core/subsystem.h"
 
 enum { PING = 1, PONG };
@@ -39,13 +44,46 @@ static void raise_to(struct myco_latency *latency, struct myco_latency other)
     if (other.fsync_ms > latency->fsync_ms) latency->fsync_ms = other.fsync_ms;
 }
 
+static uint32_t larger(uint32_t a, uint32_t b)
+{
+    return a > b ? a : b;
+}
+
+uint32_t core_pause_ms(const struct myco_core *core, uint64_t node)
+{
+    if (node == core->identity.id) return core->member->lag.pause_ms;
+    const struct core_peer_latency *peer = myco_map_get(&core->latency->peers, node);
+    return peer ? peer->pause_ms : 0;
+}
+
+/* The longest pause of this node, of the leader, and within the fastest majority of the voters. So a
+ * starved voter slows down neither elections nor the lease while the others can do without it. */
+static uint32_t consensus_pause_ms(struct myco_core *core)
+{
+    struct myco_log_server servers[MYCO_RLOG_SERVERS_MAX];
+    uint32_t sorted[MYCO_RLOG_SERVERS_MAX] = {0};
+    size_t count = myco_rlog_servers(core->log, servers, MYCO_RLOG_SERVERS_MAX);
+    size_t voters = 0, reachable = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (servers[i].role != MYCO_ROLE_VOTER) continue;
+        voters++;
+        if (servers[i].id != core->identity.id && !core_is_up(core, servers[i].id)) continue;
+        uint32_t ms = core_pause_ms(core, servers[i].id);
+        size_t at = reachable++;
+        for (; at > 0 && sorted[at - 1] > ms; at--) sorted[at] = sorted[at - 1];
+        sorted[at] = ms;
+    }
+    uint32_t leader_ms = core_pause_ms(core, myco_rlog_leader(core->log));
+    return larger(larger(core->member->lag.pause_ms, leader_ms), sorted[voters / 2]);
+}
+
 static void publish(struct myco_core *core)
 {
     struct core_latency *latency = core->latency;
     struct myco_latency all = {0, effective_ms(latency->disk.fsync_us / 1000, FSYNC_MS_MAX)};
     struct myco_latency voters = all, holders = all;
     const struct core_peer_latency *peer;
-    uint32_t cursor = 0;
+    uint32_t cursor = 0, any_pause_ms = core->member->lag.pause_ms, holder_pause_ms = 0;
     uint64_t id;
     latency->slowest = latency->rtt_us = 0;
     while ((peer = myco_map_next(&latency->peers, &cursor, &id))) {
@@ -55,13 +93,21 @@ static void publish(struct myco_core *core)
         raise_to(&all, one);
         if (votes) raise_to(&voters, one);
         if (votes || peer->holds) raise_to(&holders, one);
+        any_pause_ms = larger(any_pause_ms, peer->pause_ms);
+        if (peer->holds) holder_pause_ms = larger(holder_pause_ms, peer->pause_ms);
         if (peer->rtt_us <= latency->rtt_us) continue;
         latency->slowest = id;
         latency->rtt_us = peer->rtt_us;
     }
+    uint32_t voter_pause_ms = any_pause_ms ? consensus_pause_ms(core) : 0;
+    if (!myco_rlog_leads_alone(core->log))
+        holder_pause_ms = larger(holder_pause_ms, voter_pause_ms);
+    latency->voter_rtt_ms = voters.rtt_ms;
+    all.rtt_ms += any_pause_ms;
+    voters.rtt_ms += voter_pause_ms;
     core->env->latency = all;
     core->env->voter_latency = core->state->cluster ? voters : all; /* Roles are not known yet. */
-    latency->lease_rtt_ms = holders.rtt_ms;
+    latency->lease_rtt_ms = holders.rtt_ms + holder_pause_ms;
     if (latency->default_timeout)
         core->options.timeout_ms = TIMEOUT_MS + WRITES_MAX * (uint32_t)myco_latency_write_ms(all);
     MYCO_METRIC_SET(core->env->metrics, ROUND_TRIP, latency->rtt_us);
@@ -110,6 +156,7 @@ static void send(struct myco_core *core, uint64_t to, uint8_t what, uint64_t pin
     myco_buf_u32(&out, peer ? (uint32_t)(peer->rtt_us / 1000) : 0);
     myco_buf_u32(&out, (uint32_t)(disk->fsync_us / 1000));
     myco_buf_u8(&out, (disk->stalled ? STALLED : 0) | (core_holds(core) ? HOLDS : 0));
+    myco_buf_u32(&out, core->member->lag.pause_ms);
     core_send(core, to, MYCO_MESSAGE_LATENCY, &out);
 }
 
@@ -124,13 +171,30 @@ static void ping(struct myco_core *core, uint64_t id)
     send(core, id, PING, now_ns);
 }
 
-/* A PONG that answers no ping only reports the state of the disk. */
+/* A PONG that answers no ping only reports the state of this node. */
 static void report_to_all(struct myco_core *core)
 {
     uint32_t cursor = 0;
     uint64_t id;
     while (myco_map_next(&core->up, &cursor, &id))
         if (core_peer_has(core, id, MYCO_FEATURE_TIMING)) send(core, id, PONG, 0);
+}
+
+/* In a large cluster, peers other than the leader learn of the change from the next ping. */
+static void report_pauses(struct myco_core *core)
+{
+    struct core_latency *latency = core->latency;
+    uint32_t pause_ms = core->member->lag.pause_ms, was_ms = latency->reported_pause_ms;
+    bool holds = pause_ms && core_holds(core);
+    uint64_t leader = myco_commands_leader(core->commands);
+    if (pause_ms >= was_ms && pause_ms <= was_ms + was_ms / 4 && holds == latency->reported_holds)
+        return;
+    latency->reported_pause_ms = pause_ms;
+    latency->reported_holds = holds;
+    if (core->up.count <= GREETED_MAX)
+        report_to_all(core);
+    else if (core_peer_has(core, leader, MYCO_FEATURE_TIMING))
+        send(core, leader, PONG, 0);
 }
 
 void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
@@ -140,6 +204,7 @@ void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_sli
     uint64_t pinged_ns = myco_read_u64(&in), their_rtt_us = myco_read_u32(&in) * UINT64_C(1000);
     uint32_t fsync_ms = myco_read_u32(&in);
     uint8_t flags = myco_read_u8(&in);
+    uint32_t pause_ms = myco_read_left(&in) ? myco_read_u32(&in) : 0;
     if (in.bad || (what != PING && what != PONG) || !core_is_up(core, from)) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
@@ -148,6 +213,7 @@ void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_sli
     if ((flags & STALLED) && !peer->stalled) core_disk_probe(core);
     peer->heard_ms = myco_now_ms(core->env);
     peer->fsync_ms = fsync_ms;
+    peer->pause_ms = effective_ms(pause_ms, RTT_MS_MAX);
     peer->stalled = flags & STALLED;
     peer->holds = flags & HOLDS;
     if (what == PING) {
@@ -204,6 +270,7 @@ static void tick(struct myco_core *core)
     core_lost_files_tick(core);
     bool changed = differ(was_fsync_us, latency->disk.fsync_us) && core->up.count <= GREETED_MAX;
     if (changed || latency->disk.stalled != was_stalled) report_to_all(core);
+    report_pauses(core);
     if (now_ms >= latency->ping_at_ms) {
         latency->ping_at_ms = now_ms + (core->drowsy ? IDLE_PING_MS : PING_MS);
         forget_silent(core, now_ms);

@@ -14,7 +14,7 @@ struct core_peer_latency {
     uint64_t rtt_us;    /* the smallest sample, so that pauses do not count; 0: too few samples */
     uint64_t pinged_ns; /* 0: no ping is in flight */
     uint64_t heard_ms;
-    uint32_t fsync_ms; /* This and the flags are as the peer reports them. */
+    uint32_t fsync_ms, pause_ms; /* These and the flags are as the peer reports them. */
     bool stalled, holds;
 };
 
@@ -33,10 +33,13 @@ struct core_latency {
     uint32_t cursor;       /* over the links, for the next ping */
     uint64_t slowest;      /* the peer with the longest round trip; 0: none */
     uint64_t rtt_us;       /* to that peer */
-    uint32_t lease_rtt_ms; /* the longest round trip to a voter or to a holder of a lease */
-    bool default_timeout;  /* The host set no timeout for operations, so it adapts. */
-    uint32_t lease_ms;     /* as last applied */
-    uint32_t leases_lost;  /* since the lease last grew, unless the last loss is long ago */
+    uint32_t voter_rtt_ms; /* the longest round trip to a voter, without pauses */
+    uint32_t lease_rtt_ms; /* the same to a voter or to a holder of a lease, with pauses */
+    uint32_t reported_pause_ms;
+    bool reported_holds;
+    bool default_timeout; /* The host set no timeout for operations, so it adapts. */
+    uint32_t lease_ms;    /* as last applied */
+    uint32_t leases_lost; /* since the lease last grew, unless the last loss is long ago */
     uint64_t lease_lost_ms;
     uint64_t unleased_ms; /* since when the node has needed a lease without having one; 0: no */
 };
@@ -44,6 +47,8 @@ struct core_latency {
 /* latency.c */
 void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 bool core_peer_stalled(const struct myco_core *core, uint64_t node);
+/* The length of the recurring pauses of this node or of a peer. */
+uint32_t core_pause_ms(const struct myco_core *core, uint64_t node);
 
 /* disk_health.c */
 void core_disk_health_open(struct myco_core *core);

@@ -1,18 +1,22 @@
 /* How late this node's loop is, and what follows: what a slow node leads goes to others.
  *
- *   late       by more than a quarter of the lease
+ *   late       by more than a quarter of the lease, without its extension for pauses
  *   slow       more than one tick in a hundred was late in the last 10 s, and at least three
  *   well again 15 s without a late one; four times as long after each relapse within an hour
  *
  * A slow node says so in gossip. The council then prefers others for elections, and asks it to give
  * up those that it has; it itself hands over its primaries, and the consensus group, to nodes that
- * are not slow. Votes and copies stay. When all are slow nothing moves: somebody has to lead. */
+ * are not slow. Votes and copies stay. When all are slow nothing moves: somebody has to lead.
+ *
+ * Independently of that, a node whose loop pauses repeatedly reports the length of the pauses, and the
+ * cluster extends its timeouts and the lease by it (latency.c). */
 #include <string.h>
 
 #include "core/election/election.h"
 #include "core/inspect/event_log.h"
 #include "core/inspect/inspect_internal.h"
 #include "core/internal.h"
+#include "core/member/control_loops.h"
 #include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/shards/replicas.h"
@@ -24,6 +28,11 @@
 #define TRANSFER_MS    500 /* between two attempts to give the consensus group away */
 #define GROUP_LAST_MS                                                                              \
     2000 /* it is kept so long while anything else is held: see may_give_group() */
+
+#define PAUSE_MS_MIN  40 /* The fixed timeouts allow for shorter pauses. */
+#define PAUSE_MS_MAX  2000
+#define PAUSE_SPREAD  4 /* A pause counts as at most this many times the third longest. */
+#define PAUSE_HOLD_MS 20000
 
 #define TOP (MYCO_LAG_SAMPLES / 100 + 2) /* the 99th percentile is among so many of the largest */
 
@@ -52,6 +61,19 @@ static void note_change(struct core_lag *lag, uint64_t now_ms)
     lag->slow_at_ms = now_ms;
 }
 
+/* The estimate rises immediately, and falls only after it has been twice too high for a while. One or
+ * two long pauses, as on an otherwise idle machine, do not count. */
+static void estimate_pause(struct core_lag *lag, const uint32_t top[TOP], uint64_t now_ms)
+{
+    uint64_t recurring_ms = top[LATE_TICKS_MIN - 1];
+    uint64_t ms = recurring_ms < PAUSE_MS_MIN ? 0 : PAUSE_SPREAD * recurring_ms;
+    if (ms > top[0]) ms = top[0];
+    if (ms > PAUSE_MS_MAX) ms = PAUSE_MS_MAX;
+    if (ms > lag->pause_ms || now_ms >= lag->pause_at_ms + PAUSE_HOLD_MS)
+        lag->pause_ms = (uint32_t)ms;
+    if (2 * ms >= lag->pause_ms) lag->pause_at_ms = now_ms;
+}
+
 bool core_lag_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms, uint32_t limit_ms)
 {
     uint32_t top[TOP] = {0}, count = 0, late = 0;
@@ -66,6 +88,7 @@ bool core_lag_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms, uin
         late += lag->samples[i].lag_ms > limit_ms;
     }
     lag->max_ms = top[0];
+    estimate_pause(lag, top, now_ms);
     lag->p99_ms = top[count - 1 - (count - 1) * 99 / 100];
     if (lag_ms > limit_ms) lag->late_at_ms = now_ms;
     bool was = lag->slow;
@@ -93,13 +116,17 @@ static bool is_draining(const struct myco_core *core, uint64_t node)
 }
 
 /* A late loop is still better than a disk that hangs. It is also better than a draining node, whose
- * drain could otherwise never finish. */
+ * drain could otherwise never finish. A slow node gains nothing from a peer that pauses almost as long,
+ * and is about to become slow too. */
 bool core_member_fitter(struct myco_core *core, uint64_t node)
 {
     if (core_peer_stalled(core, node)) return false;
     if (core_disk_hangs(core)) return true;
     bool drains = is_draining(core, core->identity.id);
-    return drains != is_draining(core, node) ? drains : !core_member_slow(core, node);
+    if (drains != is_draining(core, node)) return drains;
+    const struct core_lag *lag = &core->member->lag;
+    return !core_member_slow(core, node) &&
+           (!lag->slow || 2 * core_pause_ms(core, node) <= lag->pause_ms);
 }
 
 static bool is_well(struct myco_core *core, uint64_t node)
@@ -125,14 +152,18 @@ static bool may_give_group(struct myco_core *core, uint64_t now_ms)
 
 static void give_group_away(struct myco_core *core, uint64_t now_ms)
 {
-    if (!may_give_group(core, now_ms)) return;
+    if (!may_give_group(core, now_ms) ||
+        myco_progress_backoff_ms(core_progress(core), MYCO_LOOP_RAFT_LEADER, 0))
+        return;
     struct myco_log_server servers[64];
     size_t count = myco_rlog_servers(core->log, servers, 64);
     core->member->transfer_at_ms = now_ms + TRANSFER_MS;
     for (size_t i = 0; i < count; i++) {
         if (servers[i].role != MYCO_ROLE_VOTER || !is_well(core, servers[i].id)) continue;
         if (core->env->disk_hung) myco_lease_prepare(core->lease);
-        if (myco_rlog_transfer(core->log, servers[i].id) == 0) return;
+        if (myco_rlog_transfer(core->log, servers[i].id)) continue;
+        myco_progress_act(core_progress(core), MYCO_LOOP_RAFT_LEADER, 0, "");
+        return;
     }
 }
 
@@ -149,13 +180,23 @@ static bool is_patient(struct myco_core *core)
     return false;
 }
 
+/* The lease without its extension for pauses. Judged by the extended lease, a slow node would seem to
+ * have recovered, and would get its roles back. */
+static uint32_t base_lease_ms(const struct myco_core *core)
+{
+    uint32_t minimum_ms = core->state->lease.minimum_ms;
+    uint32_t needed_ms = myco_lease_needed_ms(core->latency->voter_rtt_ms);
+    if (!minimum_ms) minimum_ms = core->options.lease_ms;
+    return needed_ms > minimum_ms ? needed_ms : minimum_ms;
+}
+
 static void say(struct myco_core *core)
 {
     struct chronicle_note note = chronicle_note(
         core->member->lag.slow ? MYCO_EVENT_NODE_SLOW : MYCO_EVENT_NODE_RECOVERED, core->name);
     chronicle_number(&note, "p99_ms", core->member->lag.p99_ms);
     chronicle_number(&note, "max_ms", core->member->lag.max_ms);
-    chronicle_number(&note, "limit_ms", core->state->lease_ms / 4);
+    chronicle_number(&note, "limit_ms", base_lease_ms(core) / 4);
     if (core->member->lag.slow)
         chronicle_tell(core->look->chronicle, &note,
             "this node's event loop lags by %u ms (p99), so it leaves leader roles to any other "
@@ -168,8 +209,7 @@ static void say(struct myco_core *core)
 
 static uint32_t uneasy_ms(const struct myco_core *core)
 {
-    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
-    return lease_ms / UNEASY_PART;
+    return base_lease_ms(core) / UNEASY_PART;
 }
 
 bool core_lag_uneasy(const struct myco_core *core)
@@ -191,9 +231,8 @@ void core_lag_probe(void *data)
 void core_lag_tick(struct myco_core *core)
 {
     uint64_t now_ms = myco_now_ms(core->env), lag_ms = myco_env_late_ns(core->env) / 1000000;
-    uint32_t lease_ms = core->state->lease_ms ? core->state->lease_ms : core->options.lease_ms;
     if (lag_ms > uneasy_ms(core)) myco_lease_late(core->lease);
-    if (core_lag_sample(&core->member->lag, now_ms, lag_ms, lease_ms / 4)) say(core);
+    if (core_lag_sample(&core->member->lag, now_ms, lag_ms, base_lease_ms(core) / 4)) say(core);
     bool impaired = core->member->lag.slow || core->env->disk_hung;
     if (impaired != core->member->impaired) {
         core->member->impaired = impaired;
@@ -203,6 +242,7 @@ void core_lag_tick(struct myco_core *core)
     myco_rlog_set_patient(core->log, is_patient(core));
     MYCO_METRIC_SET(core->env->metrics, LOOP_LAG_P99, core->member->lag.p99_ms);
     MYCO_METRIC_SET(core->env->metrics, LOOP_LAG_MAX, core->member->lag.max_ms);
+    MYCO_METRIC_SET(core->env->metrics, PAUSE, core->member->lag.pause_ms);
     MYCO_METRIC_SET(core->env->metrics, SLOW, core->member->lag.slow);
     if (impaired && core->joined && !core->leaving) give_group_away(core, now_ms);
 }

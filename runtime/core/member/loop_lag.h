@@ -22,6 +22,8 @@ struct core_lag {
     uint32_t relapses;
     uint32_t p99_ms, max_ms; /* of the window */
     bool slow;
+    uint32_t pause_ms;    /* The length of recurring pauses, which extends timeouts. 0: none. */
+    uint64_t pause_at_ms; /* When the window last confirmed that length. */
 };
 
 /* A timer that was due `lag_ms` ago fired now. `limit_ms`: what is late; at least 3 ticks and more

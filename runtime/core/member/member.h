@@ -2,6 +2,7 @@
 #ifndef MYCO_CORE_MEMBER_MEMBER_H
 #define MYCO_CORE_MEMBER_MEMBER_H
 
+#include "consensus/leader/progress.h"
 #include "core/internal.h"
 #include "core/member/leave.h"
 #include "core/member/loop_lag.h"
@@ -29,6 +30,13 @@ struct core_home {
 
 struct msgpack_packer;
 
+/* control_loops.c */
+struct core_loops {
+    struct myco_progress progress;
+    bool announced[MYCO_LOOP_COUNT]; /* as stalled */
+    uint64_t check_at_ms;
+};
+
 struct core_member {
     struct core_home home;
     struct core_topology *topology;
@@ -36,6 +44,7 @@ struct core_member {
     bool labels_changed;        /* labels.c: the log may not have the new ones yet */
     struct core_policy *policy; /* policy_failures.c */
     struct core_lag lag;
+    struct core_loops loops;
     /* What the active placement policy declares (policy_failures.c). */
     struct myco_policy_traits placement;
     struct core_lost_files lost_files;

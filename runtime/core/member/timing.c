@@ -64,11 +64,11 @@ void core_lease_tick(struct myco_core *core)
 /* On the leader itself: to its slowest voter. */
 static uint32_t leader_rtt_ms(const struct myco_core *core)
 {
-    if (myco_rlog_is_leader(core->log)) return core->env->voter_latency.rtt_ms;
+    if (myco_rlog_is_leader(core->log)) return core->latency->voter_rtt_ms;
     const struct core_peer_latency *peer =
         myco_map_get(&core->latency->peers, myco_rlog_leader(core->log));
     uint32_t rtt_ms = peer ? (uint32_t)(peer->rtt_us / 1000) : 0;
-    return rtt_ms < core->env->voter_latency.rtt_ms ? rtt_ms : core->env->voter_latency.rtt_ms;
+    return rtt_ms < core->latency->voter_rtt_ms ? rtt_ms : core->latency->voter_rtt_ms;
 }
 
 /* A voter that holds nothing has no lease, but knows whether the leases of the others can work. The
@@ -131,7 +131,7 @@ void core_timing_pack(struct myco_core *core, msgpack_packer *pack)
 {
     const struct core_latency *latency = core->latency;
     const uint64_t *metrics = core->env->metrics->values;
-    msgpack_pack_map(pack, 12);
+    msgpack_pack_map(pack, 13);
     myco_pack_key_u64(pack, "lease_ms", core->state->lease_ms);
     myco_pack_key_u64(pack, "lease_minimum_ms", core->state->lease.minimum_ms);
     myco_pack_key_u64(pack, "lease_adaptive_ms", core->state->lease.adaptive_ms);
@@ -143,6 +143,7 @@ void core_timing_pack(struct myco_core *core, msgpack_packer *pack)
     myco_pack_key_u64(pack, "disk_wait_ms", latency->disk.waiting_ms);
     myco_pack_key_bool(pack, "disk_hung", core->env->disk_hung);
     myco_pack_key_u64(pack, "round_trip_us", latency->rtt_us);
+    myco_pack_key_u64(pack, "pause_ms", core_pause_ms(core, core->identity.id));
     myco_pack_str(pack, "not_serving");
     pack_obstacle(core, pack);
     myco_pack_str(pack, "peers");

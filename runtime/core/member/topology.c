@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "consensus/state/policy_docs.h"
 #include "core/internal.h"
+#include "core/member/control_loops.h"
 #include "core/member/member.h"
 
 #define SOON_MS   100 /* after the first change, so that several become one question */
@@ -259,6 +260,8 @@ static void decide(struct core_topology *topology)
     bool ok = hash != topology->hash;
     if (ok && in_force(core)) ok = ask(topology, &world, list, count, &table);
     if (ok) {
+        /* No backoff here: routing needs all nodes to switch to a table at about the same time. */
+        if (in_force(core)) myco_progress_act(core_progress(core), MYCO_LOOP_TOPOLOGY, hash, "");
         topology->hash = hash;
         myco_route_set(core->route, &table);
         MYCO_DEBUG(core->env->log, "hypha", "topology", "members=%zu placed=%zu", count,

@@ -1,6 +1,8 @@
 /* Does the current step of each resharding for the shards that this node leads, and reports it. */
+#include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
+#include "core/member/control_loops.h"
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_reads.h"
@@ -25,6 +27,7 @@ struct run {
     uint64_t now_ms;
     size_t sent;
     bool restarts, resumes, is_placed, wants_upload;
+    bool backs_off; /* This node has restarted the copying, or resumed writes, repeatedly. */
     const char *failure;
     struct myco_buf reports;
 };
@@ -84,7 +87,8 @@ static bool copy_keys(struct run *run, struct core_hypha *copy)
     if (sender->has_lost_round && !run->core->leaving) run->restarts = true;
     if (reshard->phase == MYCO_RESHARD_SEAL) return seal(run, sender);
     bool has_rested = !sender->seal_step || run->now_ms >= sender->seal_until_ms + PAUSE_GAP_MS;
-    return has_rested && core_sender_is_close(sender) && !core_outbox_is_stalled(copy);
+    return has_rested && !run->backs_off && core_sender_is_close(sender) &&
+           !core_outbox_is_stalled(copy);
 }
 
 static bool retire(struct run *run, struct core_hypha *copy)
@@ -106,7 +110,7 @@ static void visit(struct run *run, struct core_hypha *copy)
     const struct myco_reshard_report *known = &reshard->reports[copy->index];
     bool done = false;
     switch (reshard->phase) {
-    case MYCO_RESHARD_PREPARE: done = myco_hypha_serving(copy->hypha); break;
+    case MYCO_RESHARD_PREPARE: done = !run->backs_off && myco_hypha_serving(copy->hypha); break;
     case MYCO_RESHARD_PLACE: done = run->is_placed; break;
     case MYCO_RESHARD_COPY:
     case MYCO_RESHARD_SEAL: done = copy_keys(run, copy); break;
@@ -139,6 +143,9 @@ static void submit(struct run *run, enum myco_reshard_action action, bool *in_fl
         myco_buf_bytes(&body, run->reports.data, run->reports.size);
         run->core->reshard->progress_at_ms = run->now_ms + PROGRESS_MS;
     }
+    if (action == MYCO_RESHARD_RESTART || action == MYCO_RESHARD_RESUME)
+        myco_progress_act(
+            core_progress(run->core), MYCO_LOOP_RESHARDING, run->septum->id, run->septum->name);
     *in_flight = true;
     if (myco_commands_submit(
             run->core->commands, MYCO_COMMAND_RESHARD, &body, SUBMIT_MS, on_applied, in_flight))
@@ -173,12 +180,25 @@ static bool is_placed(const struct myco_septum_record *septum)
     return true;
 }
 
+/* Within one attempt, progress is a later phase or a higher percentage of copied keys. */
+static void note_progress(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    const struct myco_reshard *reshard = septum->reshard;
+    uint64_t remaining = MYCO_RESHARD_RETIRE + 1 - reshard->phase;
+    for (uint32_t i = 0; i < septum->options.hyphae; i++)
+        remaining += 100 - reshard->reports[i].percent;
+    myco_progress_wait(core_progress(core), MYCO_LOOP_RESHARDING,
+        myco_hash_mix(septum->id, reshard->other), septum->name, remaining);
+}
+
 static void drive(struct myco_core *core, const struct myco_septum_record *septum)
 {
     struct core_reshard *node = core->reshard;
     struct run run = {.core = core, .septum = septum, .now_ms = myco_now_ms(core->env)};
     struct myco_err err = {0};
     bool is_void = myco_reshard_is_void(core->state, septum);
+    if (myco_rlog_is_leader(core->log)) note_progress(core, septum);
+    run.backs_off = myco_progress_backoff_ms(core_progress(core), MYCO_LOOP_RESHARDING, septum->id);
     run.other = myco_state_septum(core->state, septum->reshard->other);
     run.is_placed = septum->reshard->phase == MYCO_RESHARD_PLACE && is_placed(run.other);
     for (uint32_t i = 0; i < septum->options.hyphae; i++) {

@@ -26,13 +26,13 @@ static void tick(struct myco_core *core)
     SET(&core->reads->timeout_ms, core->options.timeout_ms);
     bool stood = core_reads_stood(core->reads);
     uint64_t reads = core_reads_tick(core->reads, led);
-    if (stood) {
+    if (stood && !myco_lease_is_uncontested(core->lease)) {
         MYCO_WARN(core->env->log, "consensus",
             "the machine was suspended or stalled, so this node gives up its lease", "lease_ms=%u",
             core->state->lease_ms);
         myco_lease_drop(core->lease);
-        core_read_leases_release(core);
     }
+    if (stood) core_read_leases_release(core);
     MYCO_METRIC_ADD(core->env->metrics, GETS, reads);
     if (reads) core_stir(core);
     core_hot_reads(core, reads);

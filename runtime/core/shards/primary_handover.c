@@ -8,9 +8,13 @@
  *
  * On a full or hung disk pending writes stay so. The hypha is offered as it is, and this node leaves
  * its set, so that the next primary need not wait for it: it has all that was acknowledged, as
- * every member has. What was under way ends as when a primary dies: it may have happened. */
+ * every member has. What was under way ends as when a primary dies: it may have happened.
+ *
+ * A new primary makes a resharding start again, so during one a primary moves only if it must. */
+#include "base/hash.h"
 #include "core/backup/backup.h"
 #include "core/internal.h"
+#include "core/member/control_loops.h"
 #include "core/member/latency.h"
 #include "core/member/member.h"
 #include "core/serve/direct_reads.h"
@@ -30,47 +34,93 @@
 #define ACTIVE_PER_MS 256
 #define ALL_PER_MS    16
 
+enum urgency {
+    BALANCE,  /* The role moves only where the placement wants it. */
+    RELIEF,   /* This node is slow, but can go on serving. */
+    EMERGENCY /* This node is leaving, or its disk takes no writes. */
+};
+
 bool core_given_away(const struct core_hypha *copy)
 {
     return copy->offered && copy->offered == myco_hypha_set(copy->hypha)->version;
 }
 
-static bool may_inherit(struct myco_core *core, const struct myco_set *set, uint64_t node)
+static bool is_candidate(struct myco_core *core, const struct myco_set *set, uint64_t node)
 {
     const struct myco_member_record *member = myco_state_member(core->state, node);
     return node != core->identity.id && member && !member->left && myco_set_has(set, node, 0) &&
-           core_is_up(core, node) &&
+           core_is_up(core, node);
+}
+
+static bool may_inherit(struct myco_core *core, const struct myco_set *set, uint64_t node)
+{
+    return is_candidate(core, set, node) &&
            (core->leaving || (core_member_fitter(core, node) && !core_member_full(core, node)));
 }
 
-static uint64_t heir(struct myco_core *core, const struct core_hypha *copy, bool all)
+static bool is_target(const struct myco_hypha_record *record, uint64_t node)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
-    const struct myco_set *set = myco_hypha_set(copy->hypha);
-    uint64_t self = core->identity.id;
-    if (!septum || copy->loading_epoch || set->primary != self) return 0;
-    const struct myco_hypha_record *record = &septum->hyphae[copy->index];
-    if (record->set.epoch != set->epoch) return 0;
-    /* A new primary would make the resharding start again. */
-    const struct myco_septum_record *current = myco_state_septum_current(core->state, septum->id);
-    if (!all && current->reshard && current->reshard->phase != MYCO_RESHARD_RETIRE) return 0;
+    for (uint8_t i = 0; i < record->target_count; i++)
+        if (record->targets[i] == node) return true;
+    return false;
+}
+
+/* A primary that is no longer a target must give way to one, even to a slow one, or its move never
+ * ends. A slow target hands over only to other targets, so the role does not come back. */
+static uint64_t choose(struct myco_core *core, const struct myco_hypha_record *record,
+    const struct myco_set *set, enum urgency urgency)
+{
     uint64_t first = record->target_count ? record->targets[0] : 0;
-    if (!all && myco_now_ms(core->env) - copy->primary_since_ms < STAY_MS) return 0;
-    if (first != self && may_inherit(core, set, first)) return first;
-    for (uint8_t i = 0; all && i < set->in_sync_count; i++)
-        if (may_inherit(core, set, set->in_sync[i].node)) return set->in_sync[i].node;
+    if (first != core->identity.id && may_inherit(core, set, first)) return first;
+    bool is_surplus = !is_target(record, core->identity.id) && myco_set_has(set, first, 0);
+    if (urgency == BALANCE && !is_surplus) return 0;
+    for (uint8_t i = 0; i < set->in_sync_count; i++) {
+        uint64_t node = set->in_sync[i].node;
+        if ((urgency == EMERGENCY || is_target(record, node)) && may_inherit(core, set, node))
+            return node;
+    }
+    for (uint8_t i = 0; is_surplus && i < record->target_count; i++) {
+        uint64_t node = record->targets[i];
+        if (is_candidate(core, set, node) && core_member_fitness(node, core) != MYCO_UNFIT)
+            return node;
+    }
     return 0;
 }
 
-/* A copy in memory alone needs no disk. */
-static bool must_go(struct myco_core *core, const struct core_hypha *copy, bool all)
+static uint64_t handover_key(const struct core_hypha *copy, uint64_t heir)
 {
-    return all || ((core_space_gone(core) || core_disk_hangs(core)) && core_hypha_journals(copy));
+    return myco_hash_mix(copy->stream, heir);
+}
+
+static uint64_t heir(struct myco_core *core, const struct core_hypha *copy, enum urgency urgency)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    if (!septum || copy->loading_epoch || set->primary != core->identity.id) return 0;
+    const struct myco_hypha_record *record = &septum->hyphae[copy->index];
+    if (record->set.epoch != set->epoch) return 0;
+    const struct myco_reshard *reshard =
+        myco_state_septum_current(core->state, septum->id)->reshard;
+    if (urgency != EMERGENCY && reshard && reshard->phase != MYCO_RESHARD_RETIRE) return 0;
+    uint64_t next = choose(core, record, set, urgency);
+    if (!next || urgency != BALANCE) return next;
+    uint64_t key = handover_key(copy, next);
+    bool waits = myco_now_ms(core->env) - copy->primary_since_ms < STAY_MS ||
+                 myco_progress_backoff_ms(core_progress(core), MYCO_LOOP_HANDOVER, key);
+    return waits ? 0 : next;
+}
+
+/* A copy in memory alone needs no disk. */
+static enum urgency urgency_of(struct myco_core *core, const struct core_hypha *copy, bool all)
+{
+    if ((core_space_gone(core) || core_disk_hangs(core)) && core_hypha_journals(copy))
+        return EMERGENCY;
+    return !all ? BALANCE : core->leaving ? EMERGENCY : RELIEF;
 }
 
 bool core_hypha_has_heir(struct myco_core *core, const struct core_hypha *copy)
 {
-    return heir(core, copy, true) != 0;
+    return heir(core, copy, EMERGENCY) != 0;
 }
 
 /* Applied: what was taken has a newer set by now, and what has not was refused. */
@@ -105,7 +155,7 @@ static void activate_movable(struct myco_core *core, bool all)
     if (!core->leaving && now_ms < core->copies->heir_scan_at_ms) return;
     core->copies->heir_scan_at_ms = now_ms + core->copies->all.count / ALL_PER_MS;
     MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all)
-        if (heir(core, copy, must_go(core, copy, all))) core_activate(copy);
+        if (heir(core, copy, urgency_of(core, copy, all))) core_activate(copy);
 }
 
 bool core_hyphae_hand_over(struct myco_core *core, bool all)
@@ -118,7 +168,7 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
     if (core->disk_full || core_disk_hangs(core)) sealed_max = FULL_MAX;
     if (all || core_space_gone(core) || core_disk_hangs(core)) activate_movable(core, all);
     CORE_EACH_ACTIVE (copy, core) {
-        uint64_t next = heir(core, copy, must_go(core, copy, all));
+        uint64_t next = heir(core, copy, urgency_of(core, copy, all));
         visited++;
         if (!next || sealed == sealed_max) {
             left |= next != 0;
@@ -126,13 +176,17 @@ bool core_hyphae_hand_over(struct myco_core *core, bool all)
             continue;
         }
         sealed++;
+        const struct myco_set *set = myco_hypha_set(copy->hypha);
+        const char *name = myco_state_septum(core->state, copy->septum)->name;
+        myco_progress_wait(core_progress(core), MYCO_LOOP_HANDOVER,
+            myco_hash_mix(copy->stream, set->epoch), name, 1);
         bool is_flushed = core_buffer_close(copy);
         if (!myco_hypha_sealed(copy->hypha)) myco_hypha_seal(copy->hypha);
         if (!myco_hypha_revoke_read_leases(copy->hypha) || !is_flushed) continue;
         bool stuck = (core->disk_full || core_disk_hangs(core)) && core_hypha_journals(copy);
         if (core->copies->offering || !(stuck || myco_hypha_sealed_clean(copy->hypha))) continue;
         if (!stuck && core_object_awaited(copy)) continue;
-        const struct myco_set *set = myco_hypha_set(copy->hypha);
+        myco_progress_act(core_progress(core), MYCO_LOOP_HANDOVER, handover_key(copy, next), name);
         myco_command_set(&body, stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY, copy->septum,
             copy->index, set->epoch, set->version, next, 0);
         copy->offered = set->version;

@@ -4,10 +4,12 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "core/backup/backup.h"
 #include "core/client/client_internal.h"
 #include "core/inspect/inspect_internal.h"
 #include "core/inspect/trace.h"
+#include "core/member/control_loops.h"
 #include "core/serve/backlog.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/memory.h"
@@ -106,6 +108,24 @@ static void proposal_ended(const struct myco_command_result *result, void *data)
     myco_free(proposal);
 }
 
+static uint64_t replica_key(const struct core_hypha *copy, uint64_t node, uint64_t generation)
+{
+    return myco_hash_mix(myco_hash_mix(copy->stream, node), generation);
+}
+
+/* Writes stall each time a replica falls behind, so one that does so repeatedly stays out for a
+ * while, unless writes or a shutdown depend on it. */
+static bool may_rejoin(uint64_t node, uint64_t generation, void *data)
+{
+    struct core_hypha *copy = data;
+    struct myco_core *core = copy->core;
+    const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
+    return !septum || core->leaving ||
+           myco_hypha_set(copy->hypha)->in_sync_count < septum->options.min_in_sync ||
+           !myco_progress_backoff_ms(
+               core_progress(core), MYCO_LOOP_IN_SYNC, replica_key(copy, node, generation));
+}
+
 static void propose(enum myco_propose what, uint64_t node, uint64_t generation, void *data)
 {
     struct core_hypha *copy = data;
@@ -114,6 +134,10 @@ static void propose(enum myco_propose what, uint64_t node, uint64_t generation, 
     struct myco_buf body = {0};
     myco_command_set(&body, what == MYCO_PROPOSE_SHRINK ? MYCO_SET_SHRINK : MYCO_SET_EXPAND,
         copy->septum, copy->index, set->epoch, set->version, node, generation);
+    const struct myco_member_record *member = myco_state_member(core->state, node);
+    if (what == MYCO_PROPOSE_SHRINK && member)
+        myco_progress_act(core_progress(core), MYCO_LOOP_IN_SYNC,
+            replica_key(copy, node, generation), member->name);
     struct proposal *proposal = myco_alloc(sizeof *proposal);
     proposal->core = core;
     proposal->stream = copy->stream;
@@ -203,6 +227,7 @@ static struct core_hypha *make(struct myco_core *core, uint64_t stream)
         .data = copy,
         .closed = closed,
         .has_old_members = has_old_members,
+        .may_rejoin = may_rejoin,
         .copy_lags = core_move_lags,
         .read_lease_window = core_read_lease_window,
         .read_lease_changed = core_read_lease_changed,

@@ -12,7 +12,9 @@
 #include "base/err.h"
 #include "consensus/state/policy_docs.h"
 #include "core/internal.h"
+#include "core/member/control_loops.h"
 #include "core/serve/memory.h"
+#include "core/shards/active.h"
 #include "core/shards/replicas.h"
 #include "core/shards/transfers.h"
 
@@ -252,6 +254,11 @@ size_t core_move_room(void *data)
     struct core_moves *moves = copy->core->copies->moves;
     /* A leaving node copies only the shards that no backup can take over. */
     if (copy->core->leaving && core_hypha_has_heir(copy->core, copy)) return 0;
+    if (!copy->core->leaving &&
+        myco_progress_backoff_ms(core_progress(copy->core), MYCO_LOOP_MOVES, copy->stream)) {
+        core_move_forget(copy); /* Other shards can use its slot meanwhile. */
+        return 0;
+    }
     if (!myco_timer_active(&moves->timer)) myco_timer_start(&moves->timer, 0, IDLE_MS);
     if (!copy->moving && myco_table_bytes(myco_hypha_table(copy->hypha)) < SMALL)
         give_slot(moves, copy);
@@ -326,6 +333,9 @@ void core_move_lags(const struct myco_copying *move, void *data)
 {
     const struct core_hypha *copy = data;
     const struct myco_septum_record *septum = myco_state_septum(copy->core->state, copy->septum);
+    if (!move->throttles)
+        myco_progress_act(
+            core_progress(copy->core), MYCO_LOOP_MOVES, copy->stream, septum ? septum->name : "");
     MYCO_WARN(copy->core->env->log, "mycel",
         move->throttles
             ? "writes to a shard are being slowed down, because its new replica cannot receive "
@@ -335,6 +345,26 @@ void core_move_lags(const struct myco_copying *move, void *data)
         "septum=%s hypha=%u to=%s written_bytes_per_s=%llu sent_bytes_per_s=%llu restarts=%u",
         septum ? septum->name : "", copy->index, name_of(copy->core, move->node),
         (unsigned long long)move->write_rate, (unsigned long long)move->send_rate, move->restarts);
+}
+
+static bool awaits_replica(const struct core_hypha *copy)
+{
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    for (uint8_t i = 0; set->primary == copy->core->identity.id && i < set->joining_count; i++)
+        if (core_member_running(copy->core, set->joining[i].node)) return true;
+    return false;
+}
+
+/* A shard may wait long for its slot, so any bytes that this node sends count as progress. */
+void core_moves_note_progress(struct myco_core *core)
+{
+    const struct myco_septum_record *septum = NULL;
+    uint64_t sent =
+        __atomic_load_n(&core->env->metrics->values[MYCO_METRIC_MOVED_BYTES], __ATOMIC_RELAXED);
+    CORE_EACH_ACTIVE (copy, core)
+        if (!septum && awaits_replica(copy)) septum = myco_state_septum(core->state, copy->septum);
+    myco_progress_wait(core_progress(core), MYCO_LOOP_MOVES, 0, septum ? septum->name : "",
+        septum ? UINT64_MAX - sent : 0);
 }
 
 void core_move_forget(struct core_hypha *copy)

@@ -22,7 +22,8 @@ size_t core_move_room(void *copy);
 void core_move_lags(const struct myco_copying *move, void *copy); /* the effect copy_lags */
 /* Packs an array: why replicas of the shards that this node leads are missing, or arrive slowly. */
 void core_moves_pack_obstacles(struct myco_core *core, struct msgpack_packer *pack);
-void core_move_forget(struct core_hypha *copy); /* it needs no slot, or it is gone */
+void core_moves_note_progress(struct myco_core *core); /* Call it every second. */
+void core_move_forget(struct core_hypha *copy);        /* it needs no slot, or it is gone */
 
 void core_saves_open(struct myco_core *core);
 void core_saves_close(struct myco_core *core);

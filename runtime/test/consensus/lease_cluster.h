@@ -50,6 +50,12 @@ bool myco_rlog_is_established(const struct myco_rlog *log)
 {
     return log->leads && log->established;
 }
+bool myco_rlog_leads_alone(const struct myco_rlog *log)
+{
+    for (uint64_t id = 1; id <= NODES; id++)
+        if (votes[id] != (id == log->self)) return false;
+    return myco_rlog_is_established(log);
+}
 uint64_t myco_rlog_term(const struct myco_rlog *log)
 {
     return log->term;

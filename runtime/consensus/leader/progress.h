@@ -1,0 +1,66 @@
+/* Backoff and stall detection, shared by all control loops of a node.
+ *
+ * A loop can fail in two ways. It can repeat an action, because something keeps undoing it: the loop
+ * records each action, and asks for its backoff before an optional one. Or it can wait without end:
+ * the loop regularly records how much work remains. Either way it is reported as stalled.
+ *
+ * A key identifies an action together with its result, such as "shard 3 moves to node b". So a loop
+ * that converges never repeats a key, however much work it has. */
+#ifndef MYCO_CONSENSUS_LEADER_PROGRESS_H
+#define MYCO_CONSENSUS_LEADER_PROGRESS_H
+
+#include "base/map.h"
+#include "consensus/state/state.h"
+#include "env/env.h"
+
+#define MYCO_LOOPS(X)                                                                              \
+    X(PLACEMENT, "placement")                                                                      \
+    X(HANDOVER, "handover")                                                                        \
+    X(MOVES, "moves")                                                                              \
+    X(IN_SYNC, "in_sync")                                                                          \
+    X(RESHARDING, "resharding")                                                                    \
+    X(DRAIN, "drain")                                                                              \
+    X(VOTERS, "voters")                                                                            \
+    X(ELECTIONS, "elections")                                                                      \
+    X(RAFT_LEADER, "raft_leader")                                                                  \
+    X(TOPOLOGY, "topology")                                                                        \
+    X(LEASE, "lease")
+
+enum myco_loop {
+#define X(symbol, name) MYCO_LOOP_##symbol,
+    MYCO_LOOPS(X)
+#undef X
+        MYCO_LOOP_COUNT
+};
+
+struct myco_stall {
+    uint64_t until_ms; /* The loop counts as stalled until then. */
+    uint64_t since_ms;
+    uint32_t repeats;                      /* 0 if the loop is waiting instead. */
+    char subject[MYCO_STATE_NAME_MAX + 1]; /* A septum, a node, an election, or "". */
+};
+
+/* Set `env` in a zeroed struct. */
+struct myco_progress {
+    struct myco_env *env;
+    struct myco_map records;
+    uint64_t sweep_at_ms;
+    struct myco_stall stalls[MYCO_LOOP_COUNT];
+};
+
+void myco_progress_free(struct myco_progress *progress);
+void myco_progress_act(
+    struct myco_progress *progress, enum myco_loop loop, uint64_t key, const char *subject);
+/* How long the loop must wait before it takes this action again. */
+uint64_t myco_progress_backoff_ms(
+    const struct myco_progress *progress, enum myco_loop loop, uint64_t key);
+/* Call this at least every few seconds while work remains. Progress is a new minimum of `remaining`,
+ * and 0 ends the wait. */
+void myco_progress_wait(struct myco_progress *progress, enum myco_loop loop, uint64_t key,
+    const char *subject, uint64_t remaining);
+/* NULL if the loop is not stalled. */
+const struct myco_stall *myco_progress_stall(
+    const struct myco_progress *progress, enum myco_loop loop);
+void myco_progress_sweep(struct myco_progress *progress); /* Frees expired records. */
+
+#endif

@@ -1,0 +1,77 @@
+/* See control_loops.h. */
+#include "core/member/control_loops.h"
+
+#include <stdio.h>
+
+#include "consensus/state/policy_docs.h"
+#include "core/inspect/event_log.h"
+#include "core/inspect/inspect_internal.h"
+#include "core/shards/transfers.h"
+
+#define CHECK_MS 1000
+
+static const char *const loop_names[MYCO_LOOP_COUNT] = {
+#define X(symbol, name) name,
+    MYCO_LOOPS(X)
+#undef X
+};
+
+static void describe(struct myco_core *core, enum myco_loop loop, char *text, size_t size)
+{
+    const struct myco_stall *stall = &core_progress(core)->stalls[loop];
+    unsigned long long seconds = (myco_now_ms(core->env) - stall->since_ms) / 1000;
+    const char *separator = *stall->subject ? " for " : "";
+    if (stall->repeats)
+        snprintf(text, size, "the control loop %s has repeated one action%s%s %u times in %llu s",
+            loop_names[loop], separator, stall->subject, stall->repeats, seconds);
+    else
+        snprintf(text, size, "the control loop %s has made no progress%s%s in %llu s",
+            loop_names[loop], separator, stall->subject, seconds);
+}
+
+static void announce(struct myco_core *core, enum myco_loop loop, bool is_stalled)
+{
+    char text[CHRONICLE_TEXT_MAX + 1];
+    struct chronicle_note note = chronicle_note(
+        is_stalled ? MYCO_EVENT_CONTROL_STALLED : MYCO_EVENT_CONTROL_RESUMED, loop_names[loop]);
+    if (is_stalled) {
+        describe(core, loop, text, sizeof text);
+        chronicle_tell(core->look->chronicle, &note, "%s; run pulse doctor", text);
+    } else {
+        chronicle_tell(core->look->chronicle, &note, "the control loop %s is no longer stalled",
+            loop_names[loop]);
+    }
+}
+
+void core_loops_tick(struct myco_core *core)
+{
+    struct core_loops *loops = &core->member->loops;
+    uint64_t now_ms = myco_now_ms(core->env), count = 0;
+    if (now_ms < loops->check_at_ms) return;
+    loops->check_at_ms = now_ms + CHECK_MS;
+    core_moves_note_progress(core);
+    myco_progress_sweep(&loops->progress);
+    for (enum myco_loop loop = 0; loop < MYCO_LOOP_COUNT; loop++) {
+        bool is_stalled = myco_progress_stall(&loops->progress, loop) != NULL;
+        if (is_stalled != loops->announced[loop]) announce(core, loop, is_stalled);
+        loops->announced[loop] = is_stalled;
+        count += is_stalled;
+    }
+    MYCO_METRIC_SET(core->env->metrics, CONTROL_LOOPS_STALLED, count);
+}
+
+void core_loops_pack(struct myco_core *core, msgpack_packer *pack)
+{
+    const bool *announced = core->member->loops.announced;
+    char text[CHRONICLE_TEXT_MAX + 1];
+    uint32_t count = 0;
+    for (enum myco_loop loop = 0; loop < MYCO_LOOP_COUNT; loop++) count += announced[loop];
+    msgpack_pack_array(pack, count);
+    for (enum myco_loop loop = 0; loop < MYCO_LOOP_COUNT; loop++) {
+        if (!announced[loop]) continue;
+        describe(core, loop, text, sizeof text);
+        msgpack_pack_map(pack, 2);
+        myco_pack_key_str(pack, "loop", loop_names[loop]);
+        myco_pack_key_str(pack, "message", text);
+    }
+}

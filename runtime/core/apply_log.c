@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "consensus/state/invariants.h"
 #include "core/election/election.h"
 #include "core/inspect/event_sources.h"
 #include "core/internal.h"
@@ -62,6 +63,7 @@ static void apply(uint64_t index, uint64_t term, struct myco_slice command, void
         core_fail(core, MYCO_EVERSION, message);
         return;
     }
+    MYCO_CHECK_INVARIANTS(myco_state_check_invariants(core->state));
     if (core->events.on_trace)
         core->events.on_trace(
             "apply", index, head.kind, myco_hash(command.data, command.size), core->events.data);

@@ -9,6 +9,7 @@
 #include "core/client/client_internal.h"
 #include "core/election/election.h"
 #include "core/internal.h"
+#include "core/invariants.h"
 #include "core/member/idle_sleep.h"
 #include "core/member/latency.h"
 #include "core/member/member.h"
@@ -109,6 +110,7 @@ static void tick(void *data)
     CORE_TELL(tick, core);
     CORE_TELL(ticked, core);
     refresh(core);
+    MYCO_CHECK_INVARIANTS(core_check_invariants(core));
     core->rest = rests(core) ? REST_TICKS : 0;
     core_nap_consider(core, core->rest > 0);
 }

@@ -15,6 +15,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/invariants.h"
 #include "store/journal_internal.h"
 
 #define SEGMENT_SIZE   (UINT64_C(16) * 1024 * 1024)
@@ -265,6 +266,7 @@ static void turn(void *data)
     if (journal->step == MYCO__STEP_IDLE) write_next(journal);
     myco__streams_work(journal);
     myco__audit_work(journal);
+    MYCO_CHECK_INVARIANTS(myco_journal_check_invariants(journal));
     if (!journal->closing) {
         ask_for_snapshots(journal);
     } else if (all_done(journal)) {

@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "store/invariants.h"
 #include "store/shard_time.h"
 
 static size_t or_default(size_t value, size_t otherwise)
@@ -99,6 +100,7 @@ void myco__hypha_settle(struct myco_hypha *hypha)
         }
     }
     myco__hypha_answer_ready(hypha);
+    MYCO_CHECK_INVARIANTS(myco_hypha_check_invariants(hypha));
 }
 
 static void on_settle(void *data)

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "stream/consumer_group_internal.h"
+#include "stream/invariants.h"
 
 #define LOOKS_MAX 4096 /* messages that one take() looks at */
 #define SKIPS_LOGGED                                                                               \
@@ -558,6 +559,7 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
     myco__group_due(group, &due);
     MYCO_OFFSETS_EACH (at, &due, 1, UINT64_MAX) expire(group, slot_at(group, at));
     myco_offsets_free(&due);
+    MYCO_CHECK_INVARIANTS(myco_group_check_invariants(group));
     return group->timed ? myco_offsets_next(&group->timers, 1) - 1 : UINT64_MAX;
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/invariants.h"
 #include "base/map.h"
 #include "base/mem.h"
 
@@ -203,11 +204,46 @@ void myco_agenda_put(struct myco_agenda *agenda, struct myco_slice key,
     wake_at(agenda, entry, timed->due_ms);
 }
 
+/* ── invariants ── */
+
+static void check_heap(const struct heap *heap)
+{
+    for (uint32_t at = 0; at < heap->count; at++) {
+        const struct entry *entry = heap->items[at];
+        MYCO_ASSERT(entry->heap == heap && entry->at == at);
+        MYCO_ASSERT_IF(at, !heap->before(entry, heap->items[(at - 1) / 2]));
+    }
+}
+
+static void check_invariants(const struct myco_agenda *agenda)
+{
+    const uint32_t *kinds = agenda->kinds, *jobs = agenda->jobs;
+    uint32_t queued = 0;
+    MYCO_ASSERT(agenda->count ==
+                kinds[MYCO_TIMED_DELAYED] + kinds[MYCO_TIMED_CRON] + kinds[MYCO_TIMED_JOB]);
+    MYCO_ASSERT(kinds[MYCO_TIMED_JOB] ==
+                jobs[MYCO_JOB_WAITING] + jobs[MYCO_JOB_RUNNING] + jobs[MYCO_JOB_DEAD]);
+    if (!myco_invariants_sample(agenda->count)) return;
+    check_heap(&agenda->due);
+    MYCO_MAP_EACH (const struct queue, queue, &agenda->queues) {
+        check_heap(&queue->ready);
+        for (uint32_t at = 0; at < queue->ready.count; at++)
+            MYCO_ASSERT(queue->ready.items[at]->queue == queue);
+        for (int state = MYCO_JOB_WAITING; state <= MYCO_JOB_DEAD; state++)
+            queued += queue->counts[state];
+    }
+    MYCO_ASSERT(queued == kinds[MYCO_TIMED_JOB]);
+    /* An item that will be due is in a heap, or it would never be found. */
+    MYCO_MAP_EACH (const struct entry, entry, &agenda->entries)
+        MYCO_ASSERT_IF(entry->due_ms, entry->heap);
+}
+
 /* ── what is next ── */
 
 const struct myco_agenda_item *myco_agenda_due(struct myco_agenda *agenda, uint64_t now_ms)
 {
     struct entry *entry = agenda->due.count ? agenda->due.items[0] : NULL;
+    MYCO_CHECK_INVARIANTS(check_invariants(agenda));
     if (!entry || entry->wake_ms > now_ms) return NULL;
     wake_at(agenda, entry, now_ms + MYCO_AGENDA_AGAIN_MS);
     return &entry->item;

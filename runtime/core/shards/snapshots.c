@@ -65,6 +65,8 @@ static bool begin(struct core_saves *saves)
         myco_journal_snapshot_add(saves->job, myco_buf_as_slice(&head));
     }
     myco_buf_free(&head);
+    if (saves->job && copy->core->events.on_trace)
+        copy->core->events.on_trace("snapshot", copy->stream, 0, 0, copy->core->events.data);
     return saves->job != NULL;
 }
 

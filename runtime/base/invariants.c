@@ -1,0 +1,27 @@
+/* See invariants.h. */
+#include "base/invariants.h"
+
+#include "base/hash.h"
+
+#define MEAN_ITEMS 16
+
+#ifdef MYCO_FAULTS
+bool myco__checks_invariants = true;
+#else
+bool myco__checks_invariants;
+#endif
+
+static uint64_t samples; /* atomic */
+
+void myco_invariants_enable(void)
+{
+    myco__checks_invariants = true;
+    samples = 0;
+}
+
+bool myco_invariants_sample(uint64_t size)
+{
+    if (size < MEAN_ITEMS) return true;
+    uint64_t number = __atomic_add_fetch(&samples, 1, __ATOMIC_RELAXED);
+    return myco_hash_mix(number, size) % size < MEAN_ITEMS;
+}

@@ -1,0 +1,29 @@
+/* The switch for the checks of whole state machines, which are named *_check_invariants().
+ *
+ * They run in debug builds and in the simulator. A release build of a node never runs them, so they
+ * may be slow, and may assume that peers follow the protocol. A check changes nothing. */
+#ifndef MYCO_BASE_INVARIANTS_H
+#define MYCO_BASE_INVARIANTS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/assert.h"
+
+extern __attribute__((visibility("hidden"))) bool myco__checks_invariants;
+
+/* Evaluates `call` only if the checks are on. */
+#define MYCO_CHECK_INVARIANTS(call)                                                                \
+    (__builtin_expect(myco__checks_invariants, 0) ? (call) : (void)0)
+
+#define MYCO_ASSERT_IF(condition, consequence) MYCO_ASSERT(!(condition) || (consequence))
+
+/* Switches the checks on, and restarts the sequence of myco_invariants_sample(). Call it only while
+ * the process has no other threads. */
+void myco_invariants_enable(void);
+
+/* Whether to run a check that visits `size` items now. Small checks always run, and larger ones so
+ * rarely that their mean cost is constant. */
+bool myco_invariants_sample(uint64_t size);
+
+#endif

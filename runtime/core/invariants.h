@@ -1,0 +1,12 @@
+/* The check of a whole node. See base/invariants.h. */
+#ifndef MYCO_CORE_INVARIANTS_H
+#define MYCO_CORE_INVARIANTS_H
+
+#include "base/invariants.h"
+
+struct myco_core;
+
+/* Call it only between events. It includes the layers that do not check themselves at each step. */
+void core_check_invariants(struct myco_core *core);
+
+#endif

@@ -1,0 +1,13 @@
+/* Checks of the store's state machines. See base/invariants.h. */
+#ifndef MYCO_STORE_INVARIANTS_H
+#define MYCO_STORE_INVARIANTS_H
+
+#include "base/invariants.h"
+
+struct myco_hypha;
+struct myco_journal;
+
+void myco_hypha_check_invariants(const struct myco_hypha *hypha);
+void myco_journal_check_invariants(const struct myco_journal *journal);
+
+#endif

@@ -1,0 +1,58 @@
+/* The invariants of the journal: its batches, its segments, and the records that streams pin. */
+#include "store/invariants.h"
+#include "store/journal_internal.h"
+
+static void check_batches(const struct myco_journal *journal)
+{
+    uint64_t last = journal->written;
+    size_t size = 0;
+    MYCO_LIST_EACH (item, &journal->batches) {
+        const struct myco__batch *batch = MYCO_CONTAINER(item, struct myco__batch, link);
+        bool is_first = item == journal->batches.next;
+        MYCO_ASSERT(is_first ? batch->first > last : batch->first == last + 1);
+        MYCO_ASSERT(batch->first <= batch->last);
+        MYCO_ASSERT(batch->writing == (is_first && journal->step == MYCO__STEP_WRITING));
+        size += batch->bytes.size - MYCO__LOG_RECORD_HEADER_SIZE;
+        last = batch->last;
+    }
+    MYCO_ASSERT(size == journal->waiting_size);
+    MYCO_ASSERT_IF(size, last == journal->sequence);
+}
+
+static void check_segments(const struct myco_journal *journal)
+{
+    uint64_t last = 0;
+    MYCO_ASSERT(!myco_list_empty(&journal->segments));
+    MYCO_LIST_EACH (item, &journal->segments) {
+        const struct myco__segment *segment = MYCO_CONTAINER(item, struct myco__segment, link);
+        MYCO_ASSERT(segment->first > last);
+        MYCO_ASSERT_IF(segment->first <= segment->last, segment->last <= journal->written);
+        last = segment->last;
+    }
+}
+
+static void check_streams(const struct myco_journal *journal)
+{
+    uint64_t kept = MYCO_CONTAINER(journal->segments.next, struct myco__segment, link)->first;
+    MYCO_MAP_EACH (const struct myco__stream, stream, &journal->streams) {
+        MYCO_ASSERT(stream->last <= journal->sequence);
+        MYCO_ASSERT(stream->covers <= journal->sequence);
+        /* A record that no snapshot covers is still in a segment. */
+        MYCO_ASSERT_IF(stream->oldest, stream->oldest >= kept);
+        MYCO_ASSERT_IF(stream->oldest, stream->oldest <= stream->last);
+        MYCO_ASSERT(myco_list_empty(&stream->jobs) == myco_list_empty(&stream->working));
+    }
+}
+
+void myco_journal_check_invariants(const struct myco_journal *journal)
+{
+    MYCO_ASSERT(journal->durable <= journal->sequence);
+    MYCO_ASSERT(journal->written <= journal->durable);
+    MYCO_ASSERT(journal->marked <= journal->written);
+    MYCO_ASSERT_IF(journal->step == MYCO__STEP_WRITING, !myco_list_empty(&journal->batches));
+    MYCO_ASSERT_IF(journal->step == MYCO__STEP_WAITING, journal->refusing);
+    check_batches(journal);
+    if (!myco_invariants_sample(journal->streams.count)) return;
+    check_segments(journal);
+    check_streams(journal);
+}

@@ -1,0 +1,13 @@
+/* Checks of the bus and of consumer groups. See base/invariants.h. */
+#ifndef MYCO_STREAM_INVARIANTS_H
+#define MYCO_STREAM_INVARIANTS_H
+
+#include "base/invariants.h"
+
+struct myco_bus;
+struct myco_group;
+
+void myco_bus_check_invariants(const struct myco_bus *bus);
+void myco_group_check_invariants(const struct myco_group *group);
+
+#endif

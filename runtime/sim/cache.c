@@ -107,7 +107,11 @@ static void done(const struct myco_result *result, void *data)
 {
     struct asked *asked = data;
     if (result->status == 0 && asked->number) check_version(asked, result->version, asked->number);
-    asked->cache->under_way--;
+    struct cache *cache = asked->cache;
+    if (result->status == 0)
+        sim_exercised(
+            cache->world, cache == &cache->world->cache->loose ? SIM_REPLICATED : SIM_CACHE);
+    cache->under_way--;
     myco_free(asked);
 }
 
@@ -202,8 +206,8 @@ static void start(struct cache *cache)
 
 static void cache_start(struct sim_world *world)
 {
-    start(&world->cache->cache);
-    if (sim_is_loose(world)) start(&world->cache->loose);
+    if (sim_has(world, SIM_CACHE)) start(&world->cache->cache);
+    if (sim_has(world, SIM_REPLICATED)) start(&world->cache->loose);
 }
 
 static void cache_stop(struct sim_world *world)

@@ -50,7 +50,7 @@ static void clients_new(struct sim_world *world)
 {
     struct sim_clients *clients = myco_alloc(sizeof *clients);
     clients->world = world;
-    clients->count = world->options.nodes * CLIENTS_EACH;
+    clients->count = world->options.nodes * (world->options.swarm ? 1 : CLIENTS_EACH);
     clients->list = myco_alloc(clients->count * sizeof *clients->list);
     for (unsigned i = 0; i < clients->count; i++)
         clients->list[i] = (struct client){.clients = clients, .host = i % world->options.nodes};
@@ -264,7 +264,8 @@ static void create(void *data)
     if (clients->septum || clients->world->violation[0]) return;
     if (!clients->creating && node->core) {
         clients->creating = true;
-        myco_core_septum(node->core, "registers", SIM_DURABLE, 3000, created, clients);
+        myco_core_septum(
+            node->core, "registers", clients->world->options.durable_spec, 3000, created, clients);
     }
     myco_sim_at(clients->world->sim, 100 * MYCO_SIM_MS, create, clients);
 }

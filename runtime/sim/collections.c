@@ -66,6 +66,7 @@ static void answered(const struct myco_result *result, void *data)
     if (list.size != copy.size || memcmp(list.data, copy.data, list.size) != 0)
         sim_violated(self->world, "a list and its copy have different lengths");
     self->done++;
+    sim_exercised(self->world, SIM_REDIS);
 }
 
 static void send_transaction(struct sim_collections *self, struct myco_core *core)
@@ -105,8 +106,7 @@ static void act(void *data)
         send_transaction(self, core);
     } else if (!self->creating) {
         self->creating = true;
-        myco_core_septum(
-            core, "collections", "kind=durable hyphae=1 replicas=1 types=yes", 3000, created, self);
+        myco_core_septum(core, "collections", SIM_REDIS_SPEC, 3000, created, self);
     }
 }
 

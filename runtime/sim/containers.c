@@ -126,7 +126,9 @@ static void ended(struct client *client, const struct myco_result *result)
     if (unknown && client->what == TAKE) containers->doubts[client->object]++;
     if (client->what == PUSH && (unknown || !result->status))
         containers->pushed[client->number - 1].fate = unknown ? FATE_UNKNOWN : FATE_ACKED;
-    if (!result->status) read_answer(client, result->value);
+    if (result->status) return;
+    read_answer(client, result->value);
+    sim_exercised(containers->world, SIM_CONTAINERS);
 }
 
 /* It died with the node, or its answer did. */
@@ -231,8 +233,9 @@ static void act(void *data)
                  !myco_sim_paused(world->sim, client->host) && !containers->stopped;
     if (ready && !containers->septum && !containers->creating) {
         containers->creating = true; /* refused while a node is of a version before types */
-        myco_core_septum(
-            node->core, "containers", SIM_DURABLE " types=yes", 3000, created, containers);
+        char spec[128];
+        snprintf(spec, sizeof spec, "%s types=yes", world->options.durable_spec);
+        myco_core_septum(node->core, "containers", spec, 3000, created, containers);
     }
     if (ready && containers->septum && !client->asks)
         ask(client, node);

@@ -1,5 +1,5 @@
 /* Those who delete a septum in the midst of writes, crashes and moves, and make one of the same name
- * anew, in every fourth world. Each value is the id of the septum that it was written to: nobody may
+ * anew. Each value is the id of the septum that it was written to: nobody may
  * ever read another one. At the end no node has a copy of what was deleted, also one that was away
  * then. */
 #include <string.h>
@@ -96,6 +96,7 @@ static void on_deleted(const struct myco_result *result, void *data)
     deletion->changing = false;
     deletion->septum = 0;
     deletion->deleted += result->status == 0;
+    if (result->status == 0) sim_exercised(deletion->world, SIM_DELETION);
 }
 
 static void act(void *data)
@@ -110,7 +111,8 @@ static void act(void *data)
     }
     dice /= world->options.nodes;
     if (core && myco_core_ready(core) && !deletion->changing) {
-        deletion->changing = !deletion->septum || dice % LIFE == 0;
+        deletion->changing =
+            !deletion->septum || dice % (world->options.swarm ? LIFE / 2 : LIFE) == 0;
         if (!deletion->septum)
             myco_core_septum(core, NAME, SPEC, TIMEOUT_MS, on_made, deletion);
         else if (deletion->changing)
@@ -124,8 +126,8 @@ static void act(void *data)
 static void deletion_start(struct sim_world *world)
 {
     struct sim_deletion *deletion = world->deletion;
-    deletion->stopped = world->options.seed % 4 != 2;
-    if (deletion->stopped || deletion->running) return;
+    deletion->stopped = false;
+    if (deletion->running) return;
     deletion->running = true;
     deletion->septum = 0; /* the cluster may have come back from its store meanwhile */
     myco_sim_at(world->sim, 0, act, deletion);

@@ -176,6 +176,7 @@ static void rot(void *data)
     myco_sim_note(world->sim, node->host, "bit %u of byte %llu of %s (%llu bytes) is inverted", bit,
         (unsigned long long)pick.offset, pick.path, (unsigned long long)pick.size);
     disks->struck[ROT]++;
+    sim_exercised(world, SIM_DISK_FAULTS);
     node->damaged = true;
     myco_sim_start(world->sim, node->host);
     bool refused = !node->core || node->failed;
@@ -194,6 +195,7 @@ static void fail_power(void *data)
     struct sim_world *world = disks->world;
     if (disks->healed) return;
     disks->struck[DARK]++;
+    sim_exercised(world, SIM_DISK_FAULTS);
     for (unsigned i = 0; i < world->options.nodes; i++) {
         uint64_t ms = myco_sim_random_between(&disks->random, 20, 4000);
         if (!myco_sim_up(world->sim, i)) continue;
@@ -252,6 +254,7 @@ static void strike(struct sim_disks *disks, enum fault fault, struct sim_node *n
         options.failure_shows = true;
     }
     disks->struck[fault]++;
+    sim_exercised(world, SIM_DISK_FAULTS);
     myco_sim_note(world->sim, node->host, "its disk is %s for %llu ms",
         (const char *[]){"slow", "full", "broken", "rotten", "broken (shared)", "dark"}[fault],
         (unsigned long long)ms);
@@ -270,11 +273,12 @@ static void flip_store(void *data)
     options.flip_ppm = (uint32_t)myco_sim_random_between(&disks->more, 10000, 500000);
     if (disks->healed || myco_sim_now_ns(world->sim) >= disks->until_ns) return;
     disks->flipped++;
+    sim_exercised(world, SIM_STORE_BITS);
     myco_sim_note(
         world->sim, host, "reads wrong bits from the store for %llu ms", (unsigned long long)ms);
     myco_sim_disk_options(myco_sim_shared_disk(world->sim, host), &options);
     myco_sim_at(world->sim, ms * MYCO_SIM_MS, mend_later, &world->nodes[host]);
-    uint64_t wait_ms = myco_sim_random_between(&disks->more, 1, 4 * EVERY_MS);
+    uint64_t wait_ms = myco_sim_random_between(&disks->more, 1, 4 * sim_scaled_ms(world, EVERY_MS));
     myco_sim_at(world->sim, wait_ms * MYCO_SIM_MS, flip_store, disks);
 }
 
@@ -282,11 +286,13 @@ static void again(void *data)
 {
     struct sim_disks *disks = data;
     struct sim_world *world = disks->world;
-    uint64_t wait_ms = myco_sim_random_between(&disks->random, 1, 2 * EVERY_MS);
+    uint64_t wait_ms =
+        myco_sim_random_between(&disks->random, 1, 2 * sim_scaled_ms(world, EVERY_MS));
     enum fault fault = (enum fault)myco_sim_random_below(&disks->random, FAULT_COUNT);
     unsigned host = (unsigned)myco_sim_random_below(&disks->random, world->options.nodes);
     if (disks->healed || myco_sim_now_ns(world->sim) >= disks->until_ns) return;
-    bool can = (fault != ROT || (world->options.nodes > 2 && !sim_is_loose(world))) &&
+    /* At level=replicated, a lost disk and a restart together may take the last copy. */
+    bool can = (fault != ROT || (world->options.nodes > 2 && !sim_has(world, SIM_REPLICATED))) &&
                (fault != STORE_ERRORS || world->options.store);
     if (can) strike(disks, fault, &world->nodes[host]);
     myco_sim_at(world->sim, wait_ms * MYCO_SIM_MS, again, disks);
@@ -295,22 +301,21 @@ static void again(void *data)
 void sim_disks_start(struct sim_world *world, uint64_t until_ms)
 {
     world->disks->until_ns = myco_sim_now_ns(world->sim) + until_ms * MYCO_SIM_MS;
-    myco_sim_at(world->sim, EVERY_MS * MYCO_SIM_MS / 2, again, world->disks);
-    if (world->options.all_faults && world->options.store)
-        myco_sim_at(world->sim, EVERY_MS * MYCO_SIM_MS, flip_store, world->disks);
+    uint64_t every_ns = sim_scaled_ms(world, EVERY_MS) * MYCO_SIM_MS;
+    if (sim_has(world, SIM_DISK_FAULTS)) myco_sim_at(world->sim, every_ns / 2, again, world->disks);
+    if (sim_has(world, SIM_STORE_BITS)) myco_sim_at(world->sim, every_ns, flip_store, world->disks);
 }
 
 void sim_disks_heal(struct sim_world *world)
 {
     world->disks->healed = true;
-    if (!world->options.disk_faults) return;
+    if (!sim_has(world, SIM_DISK_FAULTS) && !sim_has(world, SIM_STORE_BITS)) return;
     for (unsigned i = 0; i < world->options.nodes; i++) mend(world, i);
 }
 
 static void disks_report(struct sim_world *world, FILE *file)
 {
     const struct sim_disks *disks = world->disks;
-    if (!world->options.disk_faults) return;
     fprintf(file,
         "  disks: %llu slow, %llu full, %llu broken, %llu rotten (%llu refused), %llu errors of "
         "the store (%llu times wrong bits), %llu power failures\n",

@@ -90,6 +90,7 @@ static void hear(const struct myco_msg *msg, void *data)
     if (last && !listener->old_times) listener->missed += number - last - 1;
     myco_map_put(&listener->heard, key, (void *)(uintptr_t)number);
     world->events->delivered++;
+    sim_exercised(world, SIM_PUBSUB);
 }
 
 static void on_gap(uint64_t missed, bool ended, void *data)

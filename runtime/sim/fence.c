@@ -96,6 +96,7 @@ static void answered(const struct myco_result *result, void *data)
         if (asked->epoch > fence->known[asked->key]) fence->known[asked->key] = asked->epoch;
         struct accepted accepted = {result->version, asked->epoch, asked->key};
         if (asked->write) keep(fence, &accepted);
+        sim_exercised(fence->world, SIM_FENCES);
     }
     myco_free(asked);
 }

@@ -306,6 +306,7 @@ void sim_check_end(struct sim_world *world, struct sim_outcome *outcome)
 {
     *outcome = (struct sim_outcome){!world->violation[0], myco_sim_trace_hash(world->sim),
         myco_sim_events(world->sim), myco_sim_now_ms(world->sim)};
+    memcpy(outcome->met, world->met, sizeof outcome->met);
     if (!outcome->ok || world->options.trace) myco_sim_trace_print(world->sim, stderr);
     if (outcome->ok) return;
     sim_check_print(world, stderr);

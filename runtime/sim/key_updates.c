@@ -116,6 +116,9 @@ static void ended(struct client *client, const struct myco_result *result)
     operation->to_ns = myco_sim_now_ns(changes->world->sim);
     ++*(result->status ? &changes->refused : &changes->done);
     if (result->status) return;
+    if (kind == TWINS) sim_exercised(changes->world, SIM_TRANSACTIONS);
+    if (operation->what != SIM_GET && sim_has(changes->world, SIM_OBJECT_LEVEL))
+        sim_exercised(changes->world, SIM_OBJECT_LEVEL);
     if (operation->what == SIM_GET) operation->value = state_of(kind, result->value);
     if (operation->what == SIM_SWAP) operation->expected = state_of(kind, result->value);
     if (operation->what == SIM_INCR) operation->expected = result->count;
@@ -237,9 +240,10 @@ static void act(void *data)
                  !myco_sim_paused(world->sim, client->host) && !changes->stopped;
     if (ready && !changes->septum && !changes->creating) {
         /* every second world compresses: lists and counters have much that repeats */
-        const char *spec = world->options.seed % 2 ? SIM_DURABLE
-                                                   : SIM_DURABLE
-                               " compression=zstd compression_min=1";
+        char spec[128];
+        snprintf(spec, sizeof spec, "%s%s%s", world->options.durable_spec,
+            world->options.seed % 2 ? "" : " compression=zstd compression_min=1",
+            sim_has(world, SIM_OBJECT_LEVEL) ? " level=object" : "");
         changes->creating = true;
         myco_core_septum(node->core, "changes", spec, 3000, created, changes);
     }

@@ -54,6 +54,7 @@ static void hang(struct sim_latency *latency, unsigned host, uint64_t ms)
 {
     struct myco_sim *sim = latency->world->sim;
     latency->hangs += ms > 0;
+    if (ms) sim_exercised(latency->world, SIM_HUNG_DISK);
     myco_sim_note(sim, host, "its disk hangs for %llu ms", (unsigned long long)ms);
     myco_sim_disk_hang(myco_sim_disk(sim, host), ms);
 }
@@ -238,13 +239,18 @@ void sim_latency_scenarios(struct sim_world *world)
 
 /* ── Among other faults ── */
 
+static void on_lease_changed(const struct myco_result *result, void *data)
+{
+    if (result->status == 0) sim_exercised(data, SIM_LEASE);
+}
+
 static void change_lease(struct sim_latency *latency, struct myco_core *core)
 {
     static const uint32_t leases_ms[] = {200, 300, 300, 1000, 2500, 5000};
     uint32_t lease_ms =
         leases_ms[myco_sim_random_below(&latency->random, sizeof leases_ms / sizeof *leases_ms)];
     latency->lease_changes++;
-    myco_core_set_lease(core, lease_ms, 0, NULL, NULL);
+    myco_core_set_lease(core, lease_ms, 0, on_lease_changed, latency->world);
 }
 
 static void strike(void *data)
@@ -254,16 +260,19 @@ static void strike(void *data)
     if (myco_sim_now_ns(world->sim) >= latency->until_ns) return;
     unsigned host = some_host(latency);
     struct myco_core *core = world->nodes[host].core;
-    if (myco_sim_random_below(&latency->random, 4) == 0)
+    bool hangs = myco_sim_random_below(&latency->random, 4) == 0 || !sim_has(world, SIM_LEASE);
+    if (hangs && sim_has(world, SIM_HUNG_DISK))
         hang(latency, host, myco_sim_random_between(&latency->random, 500, 6000));
     else if (core && core->ready && !myco_sim_paused(world->sim, host))
         change_lease(latency, core);
-    uint64_t wait_ms = myco_sim_random_between(&latency->random, 1, 2 * EVERY_MS);
+    uint64_t wait_ms =
+        myco_sim_random_between(&latency->random, 1, 2 * sim_scaled_ms(world, EVERY_MS));
     myco_sim_at(world->sim, wait_ms * MYCO_SIM_MS, strike, latency);
 }
 
 void sim_latency_start(struct sim_world *world, uint64_t ms)
 {
+    if (!sim_has(world, SIM_HUNG_DISK) && !sim_has(world, SIM_LEASE)) return;
     world->latency->until_ns = myco_sim_now_ns(world->sim) + ms * MYCO_SIM_MS;
     myco_sim_at(world->sim, EVERY_MS * MYCO_SIM_MS / 4, strike, world->latency);
 }

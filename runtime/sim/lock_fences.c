@@ -1,4 +1,4 @@
-/* Clients that take one short-lived lock per order, in every fourth world. Each writes or reads its
+/* Clients that take one short-lived lock per order. Each writes or reads its
  * order with the lock's token, and releases the lock. Any node later repeats the operation with the
  * same token, as a paused holder would. The orders are in the septum of fence.c, which is resharded.
  *
@@ -98,6 +98,8 @@ static void check_names(const struct sim_node *node)
         struct myco_slice name;
         uint64_t epoch;
         unsigned count = 0;
+        /* The first floor is written after the upgrade. */
+        if (sim_has(node->world, SIM_UPGRADE) && !myco_hypha_lock_floor(copy->hypha)) continue;
         for (uint32_t i = 0; myco_hypha_fence_at(copy->hypha, i, &name, &epoch); i++)
             count += myco_is_lock_fence(name);
         if (count > NAMES_MAX)
@@ -116,6 +118,7 @@ static void on_answer(const struct myco_result *result, void *data)
     struct sim_lock_fences *fences = client->fences;
     if (result->status == 0 || (result->status == MYCO_ENOTFOUND && !client->writes)) {
         fences->accepted++;
+        sim_exercised(fences->world, SIM_LOCK_FENCES);
         check_accepted(client, result->version);
     } else if (result->status == MYCO_EFENCED) {
         fences->rejected++;
@@ -217,7 +220,7 @@ static void fences_start(struct sim_world *world)
 {
     struct sim_lock_fences *fences = world->lock_fences;
     fences->stopped = false;
-    if (fences->running || world->options.seed % 4 != 2) return;
+    if (fences->running) return;
     fences->running = true;
     myco_sim_at(world->sim, 0, start_client, fences);
 }

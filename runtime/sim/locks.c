@@ -117,6 +117,7 @@ static void on_state(const struct myco_lock_state *state, void *data)
             client->fence, (unsigned long long)state->epoch, (unsigned long long)before);
     myco_map_put(&locks->epochs, key, (void *)(uintptr_t)state->epoch);
     locks->acquired++;
+    sim_exercised(world, SIM_LOCKS);
     sim_locks_check(world);
     turn_later(client, myco_sim_random_below(myco_sim_random(world->sim), HOLD_MS));
 }

@@ -66,13 +66,14 @@ void sim_vanish(struct sim_world *world)
     struct vanishing vanishing = {
         .world = world, .disk = myco_sim_shared_disk(world->sim, 0), .fault = seed / 2 % FAULTS};
     char key[128];
-    if (!world->options.all_faults || seed % 2 || world->violation[0]) return;
+    if (!sim_has(world, SIM_LOST_OBJECTS) || world->violation[0]) return;
     vanishing.disk->ops->list_now(vanishing.disk, "", choose, &vanishing);
     struct myco_reader in = myco_reader(vanishing.keys.data, vanishing.keys.size);
     while (myco_read_left(&in)) {
         myco_read_str(&in, key, sizeof key);
         damage(&vanishing, key, myco_read_u64(&in));
     }
+    if (vanishing.keys.size) sim_exercised(world, SIM_LOST_OBJECTS);
     myco_buf_free(&vanishing.keys);
     myco_sim_note(world->sim, 0, "objects of the store are damaged: fault %d", vanishing.fault);
     /* Silent corruption is found slowly, unless `pulse backup verify` has seen it. */

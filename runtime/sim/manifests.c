@@ -214,6 +214,17 @@ static bool newest(struct walk *walk, struct myco_manifest *manifest)
     return false;
 }
 
+void sim_store_newest(struct sim_world *world, char key[64])
+{
+    struct walk walk;
+    struct myco_manifest manifest = {0};
+    open_walk(&walk, world);
+    walk.tolerates = true;
+    if (newest(&walk, &manifest)) myco_manifest_key(key, manifest.epoch, manifest.sequence);
+    myco_manifest_free(&manifest);
+    close_walk(&walk);
+}
+
 static uint64_t held_to(const struct myco_manifest *manifest, const struct core_hypha *copy)
 {
     for (uint32_t h = 0; h < manifest->hypha_count; h++) {

@@ -1,4 +1,4 @@
-/* Those who read from what is near, in every third world: one on each node, who writes keys that
+/* Those who read from what is near: one on each node, who writes keys that
  * nobody else writes, and reads them on the same node, from its copy or its near cache. What was
  * acknowledged is seen by every later read there: also when the primary moved or died meanwhile,
  * and when the node itself started again. */
@@ -56,6 +56,7 @@ static void check(struct person *person, const struct myco_result *result)
     if (result->value.size == sizeof seen) memcpy(&seen, result->value.data, sizeof seen);
     bool absent = person->due % 2 == 0;
     person->nearby->reads++;
+    sim_exercised(person->nearby->world, SIM_NEAR_CACHE);
     if (absent ? seen != 0 : seen != person->due)
         sim_violated(person->nearby->world, "n%u wrote %llu to %s, and reads %llu there",
             person->host + 1, (unsigned long long)(absent ? 0 : person->due), key_of(person, key),
@@ -164,8 +165,8 @@ static void act(void *data)
 static void nearby_start(struct sim_world *world)
 {
     struct sim_nearby *nearby = world->nearby;
-    nearby->stopped = world->options.seed % 3 != 0;
-    if (nearby->stopped || nearby->running) return;
+    nearby->stopped = false;
+    if (nearby->running) return;
     nearby->running = true;
     myco_sim_at(world->sim, 0, act, nearby);
 }

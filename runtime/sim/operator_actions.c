@@ -53,19 +53,9 @@ static bool over(const struct sim_acts *acts)
 /* Uniform in [1, 2 × mean]. */
 static void later(struct sim_acts *acts, uint64_t mean_ms, void (*act)(void *data))
 {
-    uint64_t ms = myco_sim_random_between(&acts->random, 1, 2 * mean_ms);
+    uint64_t ms =
+        myco_sim_random_between(&acts->random, 1, 2 * sim_scaled_ms(acts->world, mean_ms));
     myco_sim_at(acts->world->sim, ms * MYCO_SIM_MS, act, acts);
-}
-
-/* A node that lives, is ready, and is not on its way out. */
-static struct sim_node *some_node(struct sim_acts *acts)
-{
-    struct sim_world *world = acts->world;
-    unsigned host = (unsigned)myco_sim_random_below(&acts->random, world->options.nodes);
-    struct sim_node *node = &world->nodes[host];
-    bool fit = node->core && !node->failed && !node->leaving && myco_core_ready(node->core) &&
-               !myco_sim_paused(world->sim, host);
-    return fit ? node : NULL;
 }
 
 /* ── leaving ── */
@@ -108,6 +98,7 @@ void sim_acts_leave(struct sim_node *node)
     if (world->options.nodes < 2 || is_mixed(world)) return;
     world->acts->leaves++;
     node->leaving = true;
+    sim_exercised(world, SIM_LEAVE);
     myco_sim_note(world->sim, node->host, "leaves as planned");
     sim_events_node_down(node);
     sim_fence_node_down(node);
@@ -119,7 +110,7 @@ static void let_leave(void *data)
 {
     struct sim_acts *acts = data;
     if (over(acts)) return;
-    struct sim_node *node = some_node(acts);
+    struct sim_node *node = sim_some_node(acts->world, &acts->random);
     later(acts, LEAVE_MS, let_leave);
     if (node) sim_acts_leave(node);
 }
@@ -190,10 +181,8 @@ static const struct {
 static void answered(const struct myco_result *result, void *data)
 {
     struct sim_acts *acts = data;
-    if (result->status == 0)
-        acts->taken++;
-    else
-        acts->refused++;
+    ++*(result->status ? &acts->refused : &acts->taken);
+    if (result->status == 0) sim_exercised(acts->world, SIM_POLICY);
 }
 
 /* As myco_policy_apply() does: checked where it was asked, then logged. */
@@ -216,7 +205,7 @@ static void change_policy(void *data)
 {
     struct sim_acts *acts = data;
     if (over(acts)) return;
-    struct sim_node *node = some_node(acts);
+    struct sim_node *node = sim_some_node(acts->world, &acts->random);
     size_t which = (size_t)myco_sim_random_below(&acts->random, BROKEN);
     bool back = myco_sim_random_below(&acts->random, 3) == 0;
     later(acts, POLICY_MS, change_policy);
@@ -240,12 +229,13 @@ static void change_topology(void *data)
     const struct sim_options *options = &acts->world->options;
     struct myco_err err = {0};
     if (over(acts)) return;
-    const struct sim_node *node = some_node(acts);
+    const struct sim_node *node = sim_some_node(acts->world, &acts->random);
     later(acts, TOPOLOGY_MS, change_topology);
     if (!node) return;
     const char *name = ++acts->topologies % 2 ? "mesh" : options->topology;
     if (sim_topology_submit(node->core, options->lua_path, name, &err))
         sim_violated(acts->world, "%s", err.message);
+    sim_exercised(acts->world, SIM_TOPOLOGY);
 }
 
 /* What fails when it is asked has to be taken back by the cluster. */
@@ -267,9 +257,9 @@ void sim_acts_start(struct sim_world *world, uint64_t ms)
     struct sim_acts *acts = world->acts;
     acts->until_ns = myco_sim_now_ns(world->sim) + ms * MYCO_SIM_MS;
     acts->running = true;
-    later(acts, LEAVE_MS, let_leave);
-    later(acts, POLICY_MS, change_policy);
-    if (world->options.topology) later(acts, TOPOLOGY_MS, change_topology);
+    if (sim_has(world, SIM_LEAVE)) later(acts, LEAVE_MS, let_leave);
+    if (sim_has(world, SIM_POLICY)) later(acts, POLICY_MS, change_policy);
+    if (sim_has(world, SIM_TOPOLOGY)) later(acts, TOPOLOGY_MS, change_topology);
 }
 
 /* Who is about to leave starts again, as what supervises it would see to. */
@@ -284,7 +274,6 @@ void sim_acts_stop(struct sim_world *world)
 static void acts_report(struct sim_world *world, FILE *file)
 {
     const struct sim_acts *acts = world->acts;
-    if (!world->options.all_faults) return;
     fprintf(file,
         "  operators: %llu leaves (%llu to their end), %llu changes of policies (%llu done, %llu "
         "not)\n",

@@ -50,6 +50,7 @@ static void on_committed(const struct myco_result *results, size_t count, void *
     outbox->in_flight--;
     transaction->status = results[0].status == MYCO_ECLOSED ? MYCO_EUNKNOWN : results[0].status;
     outbox->committed += transaction->status == 0;
+    if (transaction->status == 0) sim_exercised(outbox->world, SIM_OUTBOX);
     outbox->unknown += transaction->status == MYCO_EUNKNOWN;
     for (unsigned i = 0; transaction->status == 0 && i < outbox->world->options.nodes; i++)
         if (outbox->world->nodes[i].older)
@@ -131,7 +132,7 @@ static void on_taken(const struct myco_result *result, void *data)
     /* A job that a leaving node returns to its queue has a first attempt again, as does one whose
      * completion a restore has undone. */
     if (job.attempts == 1 && transaction->worked_in == core->state->incarnation &&
-        !work->outbox->world->options.all_faults)
+        !sim_has(work->outbox->world, SIM_LEAVE))
         sim_violated(
             work->outbox->world, "the job of transaction %u was stored twice", transaction->number);
     if (job.attempts == 1) transaction->worked_in = core->state->incarnation;
@@ -163,19 +164,19 @@ static void on_prepared(const struct myco_result *result, void *data)
 
 static void prepare(struct sim_outbox *outbox, struct myco_core *core)
 {
-    const struct sim_options *options = &outbox->world->options;
+    bool is_object = sim_has(outbox->world, SIM_OBJECT_LEVEL);
     const struct myco_septum_record *stream =
         myco_state_septum_named(core->state, SIM_OUTBOX_STREAM);
     char spec[64];
     if (outbox->stage == SIM_OUTBOX_HAS_STREAM && !stream) return;
     outbox->is_preparing = true;
     if (outbox->stage == SIM_OUTBOX_NEW) {
-        snprintf(spec, sizeof spec, "kind=durable hyphae=3 level=%s",
-            options->object ? "object" : "disk");
+        snprintf(
+            spec, sizeof spec, "kind=durable hyphae=3 level=%s", is_object ? "object" : "disk");
         myco_core_septum(core, SIM_OUTBOX_SEPTUM, spec, TIMEOUT_MS, on_prepared, outbox);
     } else if (outbox->stage == SIM_OUTBOX_HAS_SEPTUM) {
         snprintf(spec, sizeof spec, "hyphae=%d level=%s", SIM_OUTBOX_PARTITIONS,
-            options->object && options->seed % 3 == 0 ? "object" : "disk");
+            is_object && outbox->world->options.seed % 3 == 0 ? "object" : "disk");
         myco_core_stream(core, SIM_OUTBOX_STREAM, spec, TIMEOUT_MS, on_prepared, outbox);
     } else {
         core_stream_bind(core, stream->id, "sim.ordered", TIMEOUT_MS, on_prepared, outbox);

@@ -5,6 +5,9 @@
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "sim/outbox.h"
+#include "sim/timed/timed.h"
+#include "store/key_range.h"
+#include "stream/timed_index.h"
 
 #include <stdlib.h>
 
@@ -57,9 +60,10 @@ static void check_order(
     struct sim_world *world = transaction->outbox->world;
     char key[24];
     if (!transaction->version) return;
-    uint32_t source = world->options.reshard ? transaction->number % SIM_OUTBOX_TAGS
-                                             : myco_hypha_of(septum_named(world, SIM_OUTBOX_SEPTUM),
-                                                   sim_outbox_key(transaction->number, key));
+    uint32_t source = sim_has(world, SIM_RESHARD)
+                          ? transaction->number % SIM_OUTBOX_TAGS
+                          : myco_hypha_of(septum_named(world, SIM_OUTBOX_SEPTUM),
+                                sim_outbox_key(transaction->number, key));
     if (transaction->version < order->last[source].version ||
         (transaction->version == order->last[source].version &&
             position < order->last[source].position))
@@ -102,6 +106,7 @@ static bool note_job(const struct myco_table_item *item, void *data)
     struct myco_timed job;
     uint32_t position;
     if (!myco_timed_read(item->value, &job) || job.kind != MYCO_TIMED_JOB) return true;
+    if (myco_key_compare(myco_timed_queue(item->key), myco_str(SIM_JOBS_QUEUE)) == 0) return true;
     struct sim_transaction *transaction = sim_outbox_find(jobs->outbox, job.data, &position);
     if (!transaction) return false;
     if (transaction->found_job)

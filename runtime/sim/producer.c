@@ -1,4 +1,4 @@
-/* Somebody who numbers messages, in every fourth world, as a daemon that forwards: what was not
+/* Somebody who numbers messages, as a daemon that forwards: what was not
  * answered is sent again, by whichever node, in batches that begin elsewhere than before; what was
  * answered long ago, too, now and then. A reader of each partition finds every number once, in
  * order, and at the end all up to the mark. */
@@ -59,6 +59,7 @@ static void on_carried(const struct myco_result *result, void *data)
 {
     struct sim_producer *producer = data;
     producer->sending--;
+    if (result->status == 0) sim_exercised(producer->world, SIM_PRODUCER);
     if (result->status == MYCO_ECONFLICT)
         sim_violated(producer->world,
             "a producer's messages are missing: its mark was %llu, and is %llu",
@@ -155,7 +156,7 @@ static void producer_start(struct sim_world *world)
 {
     struct sim_producer *producer = world->producer;
     producer->stopped = false;
-    if (producer->running || world->options.seed % 4 != 1) return;
+    if (producer->running) return;
     producer->running = true;
     myco_sim_at(world->sim, 0, act, producer);
 }

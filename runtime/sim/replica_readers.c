@@ -82,7 +82,9 @@ static bool read_directly(struct sim_readers *readers, unsigned host, unsigned k
     check(&(struct call){readers, host, key, readers->newest[key]}, "a direct get", value.version);
     myco_value_release(&value);
     readers->reads++;
-    readers->replica_reads += !is_primary(core, readers->septum, key);
+    if (is_primary(core, readers->septum, key)) return true;
+    readers->replica_reads++;
+    sim_exercised(readers->world, SIM_REPLICA_READS);
     return true;
 }
 
@@ -121,7 +123,9 @@ static bool repeat(struct sim_readers *readers, void (*act)(void *data), uint64_
 static void read_all(void *data)
 {
     struct sim_readers *readers = data;
-    if (!repeat(readers, read_all, READ_NS) || !readers->septum) return;
+    if (!repeat(readers, read_all, readers->world->options.swarm ? 4 * READ_NS : READ_NS) ||
+        !readers->septum)
+        return;
     for (unsigned key = 0; key < KEYS; key++) read_key(readers, key);
 }
 
@@ -173,6 +177,7 @@ static void operate(void *data)
     struct myco_core *core = sim_leader(readers->world);
     if (!repeat(readers, operate, readers->septum ? ALTER_NS : ALTER_NS / 20) || !core) return;
     bool has_two = myco_sim_random_below(myco_sim_random(readers->world->sim), 2);
+    readers->world->disturbances++;
     if (readers->septum)
         myco_core_septum_alter(core, "leased", MYCO_CORE_ANY_VERSION,
             has_two ? "replicas=2" : "replicas=1", TIMEOUT_MS, on_altered, NULL);
@@ -198,7 +203,7 @@ static void close_readers(struct sim_world *world)
 static void start(struct sim_world *world)
 {
     struct sim_readers *readers = world->readers;
-    if (!world->options.replica_reads || readers->has_started) return;
+    if (readers->has_started) return;
     readers->has_started = true;
     myco_sim_at(world->sim, 0, operate, readers);
     myco_sim_at(world->sim, 0, write_key, readers);

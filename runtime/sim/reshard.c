@@ -46,6 +46,23 @@ static void write_table(struct myco_buf *table, uint32_t shards, bool by_range)
     myco_buf_u32(table, shards - 1);
 }
 
+/* Any septum that can be resharded and whose clients follow it. Others count their shards. */
+static const char *draw_name(const struct myco_state *state, struct myco_sim_random *random)
+{
+    static const char *const others[] = {"loose", "leased", "bulk", "saved"};
+    const size_t count = sizeof names / sizeof *names, all = count + sizeof others / sizeof *others;
+    for (;;) {
+        uint64_t which = myco_sim_random_below(random, all);
+        const char *name = which < count ? names[which] : others[which - count];
+        if (which == 0 || myco_state_septum_named(state, name)) return name;
+    }
+}
+
+static void on_submitted(const struct myco_result *result, void *data)
+{
+    if (result->status == 0) sim_exercised(data, SIM_RESHARD);
+}
+
 static void operate(void *data)
 {
     struct sim_reshard *reshard = data;
@@ -56,20 +73,21 @@ static void operate(void *data)
     if (reshard->stopped || !core || world->violation[0]) return;
     uint64_t which = myco_sim_random_below(random, sizeof names / sizeof *names);
     const char *name = world->options.replica_reads && which % 2 ? "leased" : names[which];
+    if (world->options.swarm) name = draw_name(core->state, random);
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
-    uint32_t shards = 2 + (uint32_t)myco_sim_random_below(random, 10);
+    uint32_t shards = 2 + (uint32_t)myco_sim_random_below(random, world->options.swarm ? 3 : 10);
     struct myco_buf body = {0}, table = {0};
     if (!septum || (septum->reshard && myco_sim_random_below(random, 10))) return;
     if (septum->reshard) {
         myco_command_reshard(&body, MYCO_RESHARD_CANCEL, septum->id, 0);
         myco_buf_str(&body, "it was cancelled");
     } else {
-        if (which == 0) write_table(&table, shards, shards % 2);
+        if (which == 0 && name == names[0]) write_table(&table, shards, shards % 2);
         myco_command_reshard(&body, MYCO_RESHARD_BEGIN, septum->id, 0);
         myco_buf_u32(&body, shards);
         myco_buf_slice(&body, myco_buf_as_slice(&table));
     }
-    myco_core_submit(core, MYCO_COMMAND_RESHARD, &body, 2000, NULL, NULL);
+    myco_core_submit(core, MYCO_COMMAND_RESHARD, &body, 2000, on_submitted, world);
     myco_buf_free(&table);
 }
 
@@ -142,7 +160,7 @@ static void close_reshard(struct sim_world *world)
 /* It stays stopped after the first rest, because later scenarios count the shards that they lose. */
 static void start(struct sim_world *world)
 {
-    if (!world->options.reshard || ++world->reshard->starts > 1) return;
+    if (++world->reshard->starts > 1) return;
     myco_sim_at(world->sim, 0, operate, world->reshard);
     myco_sim_at(world->sim, 0, write_counter, world->reshard);
 }
@@ -154,7 +172,7 @@ static void stop(struct sim_world *world)
 
 static bool is_idle(const struct sim_world *world)
 {
-    for (unsigned n = 0; world->options.reshard && n < world->options.nodes; n++) {
+    for (unsigned n = 0; n < world->options.nodes; n++) {
         const struct myco_core *core = world->nodes[n].core;
         uint64_t layouts = 0;
         for (uint32_t i = 0; core && i < core->state->septum_count; i++) {
@@ -169,7 +187,6 @@ static bool is_idle(const struct sim_world *world)
 static void report(struct sim_world *world, FILE *file)
 {
     const struct sim_reshard *reshard = world->reshard;
-    if (!world->options.reshard) return;
     fprintf(file, "  %llu reshardings; %llu watched writes, the slowest took %llu ms\n",
         (unsigned long long)reshard->layouts, (unsigned long long)reshard->watched,
         (unsigned long long)(reshard->longest_ns / MYCO_SIM_MS));

@@ -1,18 +1,22 @@
 /* One run: a cluster forms, works while things fail, heals, comes to rest; everything is compared;
  * then all nodes lose their disks, and the cluster must come back from the object store. */
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
+#include "base/invariants.h"
 #include "base/mem.h"
 #include "sim/scale_in.h"
+#include "sim/swarm/swarm.h"
 #include "sim/world.h"
 
-#define SEGMENT_SIZE 4096 /* Small, so that every stream has segments. */
-#define CHECK_NS     (2 * MYCO_SIM_MS)
-#define FORM_MS_MAX  30000 /* a cluster that nothing disturbs is there by then */
-#define REST_MS      3000  /* from the last operation until everything is the same everywhere */
+#define SEGMENT_SIZE   4096 /* Small, so that every stream has segments. */
+#define CHECK_NS       (2 * MYCO_SIM_MS)
+#define SWARM_CHECK_NS (20 * MYCO_SIM_MS)
+#define FORM_MS_MAX    30000 /* a cluster that nothing disturbs is there by then */
+#define REST_MS        3000  /* from the last operation until everything is the same everywhere */
 
 void sim_violated(struct sim_world *world, const char *format, ...)
 {
@@ -41,6 +45,14 @@ void sim_node_restart(struct sim_node *node, uint64_t after_ms)
     myco_sim_at(world->sim, after_ms * MYCO_SIM_MS, start_again, node);
 }
 
+struct sim_node *sim_some_node(struct sim_world *world, struct myco_sim_random *random)
+{
+    struct sim_node *node = &world->nodes[myco_sim_random_below(random, world->options.nodes)];
+    bool fit = node->core && !node->failed && !node->leaving && myco_core_ready(node->core) &&
+               !myco_sim_paused(world->sim, node->host);
+    return fit ? node : NULL;
+}
+
 /* A node that refuses its damaged disk is replaced: an empty disk, a new identity. */
 static void replace(void *data)
 {
@@ -63,7 +75,7 @@ static void supervise(void *data)
 
 static bool disks_may_fail(const struct sim_world *world)
 {
-    return world->options.disk_faults || world->options.lasting;
+    return sim_has(world, SIM_DISK_FAULTS) || sim_has(world, SIM_LASTING);
 }
 
 static void on_failed(int status, const char *message, void *data)
@@ -85,6 +97,7 @@ static void on_trace(const char *what, uint64_t a, uint64_t b, uint64_t c, void 
 {
     sim_check_event(data, what, a, b, c);
     sim_streams_trace(data, what, a, b, c);
+    sim_work_trace(data, what, a, b);
 }
 
 static void try_later(void *data)
@@ -132,10 +145,10 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         .labels = labels,
         .lease_ms = world->options.lease_ms,
         .segment_size = SEGMENT_SIZE,
-        .memory_max = world->options.moves ? 2 << 20 : 0, /* It scales down buffers and segments. */
-        .features_masked = node->older ? ~UINT64_C(0) : 0,
+        .features_masked = sim_upgrade_mask(node),
         .voters_apart = world->options.topology && world->options.seed % 2,
         .expect = world->options.nodes < 5 ? world->options.nodes : 5};
+    sim_limits_configure(node, &options);
     if (node->policies) options.policy = myco_policies_port(node->policies);
     struct myco_core_events events = {.on_failed = on_failed, .on_trace = on_trace, .data = node};
     return myco_core_open(&options, &node->identity, &events, &node->core, err);
@@ -195,7 +208,7 @@ static void check(void *data)
     struct sim_world *world = data;
     sim_check_now(world);
     sim_upgrade_check(world);
-    myco_sim_at(world->sim, CHECK_NS, check, world);
+    myco_sim_at(world->sim, world->options.swarm ? SWARM_CHECK_NS : CHECK_NS, check, world);
 }
 
 void sim_world_watch(struct sim_world *world)
@@ -203,11 +216,30 @@ void sim_world_watch(struct sim_world *world)
     myco_sim_at(world->sim, CHECK_NS, check, world);
 }
 
+static struct sim_world *running;
+
+/* abort() calls this on the stack of the failed assertion, so stdio is safe to use. */
+static void on_abort(int number)
+{
+    (void)number;
+    myco_sim_trace_print(running->sim, stderr);
+    if (running->options.swarm) sim_swarm_describe(running, stderr);
+    fprintf(stderr, "sim: seed %llu, event %llu: VIOLATION at %llu ms: an assertion failed\n",
+        (unsigned long long)running->options.seed,
+        (unsigned long long)myco_sim_events(running->sim),
+        (unsigned long long)myco_sim_now_ms(running->sim));
+}
+
 struct sim_world *sim_world_new(const struct sim_options *options)
 {
     struct sim_world *world = myco_alloc(sizeof *world);
     struct myco_sim_options sim;
     world->options = *options;
+    if (!options->swarm) {
+        world->options.features = sim_actors_features(options);
+        world->options.memory_max = options->moves ? 2 << 20 : 0;
+        world->options.durable_spec = SIM_DURABLE;
+    }
     myco_sim_options_init(&sim, options->seed, options->nodes + options->stores);
     sim.on_start = node_start;
     sim.on_crash = node_crash;
@@ -217,6 +249,9 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     if (options->trace) sim.trace_count = 1000000;
     sim.log_level = options->trace ? MYCO_LOG_DEBUG : MYCO_LOG_INFO;
     world->sim = myco_sim_new(&sim);
+    running = world;
+    sigaction(SIGABRT, &(struct sigaction){.sa_handler = on_abort}, NULL);
+    myco_invariants_enable();
     for (unsigned i = 0; i < options->nodes; i++) {
         world->nodes[i] = (struct sim_node){.world = world, .host = i};
         /* every fourth world has clocks as far apart as they may be */
@@ -231,6 +266,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
 void sim_world_free(struct sim_world *world)
 {
     world->closing = true;
+    signal(SIGABRT, SIG_DFL);
     myco_sim_free(world->sim);
     sim_actors_close(world);
     sim_check_free(world->check);
@@ -269,7 +305,7 @@ static bool scanned(void *data)
 static bool heard(void *data)
 {
     struct sim_world *world = data;
-    return world->violation[0] || sim_events_heard(world);
+    return world->violation[0] || !sim_has(world, SIM_PUBSUB) || sim_events_heard(world);
 }
 
 static bool upgraded(void *data)
@@ -287,7 +323,7 @@ static bool cache_serves(void *data)
 static bool served(void *data)
 {
     struct sim_world *world = data;
-    return world->violation[0] || sim_locks_served(world);
+    return world->violation[0] || !sim_has(world, SIM_LOCKS) || sim_locks_served(world);
 }
 
 static bool settled(void *data)
@@ -344,36 +380,58 @@ bool sim_form(struct sim_world *world)
     return !world->violation[0];
 }
 
-/* What came after the first faults, by dice of its own. */
-static void disturb_more(const struct sim_world *world, struct myco_sim_nemesis *nemesis)
+static bool has_cut(const struct sim_world *world)
 {
-    nemesis->partial_ms = 6000;
-    nemesis->flap_ms = 6000;
-    nemesis->break_ms = 3000;
-    nemesis->storm_ms = 8000;
-    nemesis->suspend_ms = 15000;
-    if (world->options.nodes == 1) nemesis->flap_ms = nemesis->storm_ms = 0;
+    for (unsigned from = 0; from < world->options.nodes; from++)
+        for (unsigned to = 0; to < world->options.nodes; to++)
+            if (from != to && myco_sim_is_cut(world->sim, from, to)) return true;
+    return false;
+}
+
+static void on_strike(enum myco_sim_fault fault, void *data)
+{
+    static const enum sim_feature features[MYCO_SIM_FAULTS] = {SIM_CRASH, SIM_PARTITION, SIM_PAUSE,
+        SIM_CLOCK_JUMP, SIM_PACKET_LOSS, SIM_STORE_OUTAGE, SIM_PARTIAL, SIM_FLAKY_LINKS,
+        SIM_FLAKY_LINKS, SIM_FLAKY_LINKS, SIM_SUSPEND};
+    bool cuts = fault == MYCO_SIM_PARTITION || fault == MYCO_SIM_PARTIAL;
+    if (!cuts || has_cut(data)) sim_exercised(data, features[fault]);
+}
+
+/* The mean time between two such faults in this run. 0 means never. */
+static uint64_t every(const struct sim_world *world, enum sim_feature fault, uint64_t ms)
+{
+    return sim_has(world, fault) ? sim_scaled_ms(world, ms) : 0;
 }
 
 static void disturb(struct sim_world *world)
 {
     struct myco_sim_nemesis nemesis = {.until_ms = (uint64_t)world->options.seconds * 1000,
-        .crash_ms = 6000,
-        .partition_ms = 5000,
-        .pause_ms = 7000,
-        .jump_ms = 20000,
-        .loss_ms = 8000,
-        .store_ms = world->options.store ? 15000 : 0};
-    if (world->options.nodes == 1) nemesis.partition_ms = nemesis.loss_ms = 0;
+        .crash_ms = every(world, SIM_CRASH, 6000),
+        .partition_ms = every(world, SIM_PARTITION, 5000),
+        .pause_ms = every(world, SIM_PAUSE, 7000),
+        .jump_ms = every(world, SIM_CLOCK_JUMP, world->options.swarm ? 6000 : 20000),
+        .loss_ms = every(world, SIM_PACKET_LOSS, 8000),
+        .store_ms = every(world, SIM_STORE_OUTAGE, world->options.swarm ? 4000 : 15000),
+        .partial_ms = every(world, SIM_PARTIAL, 6000),
+        .flap_ms = every(world, SIM_FLAKY_LINKS, 6000),
+        .break_ms = every(world, SIM_FLAKY_LINKS, 3000),
+        .storm_ms = every(world, SIM_FLAKY_LINKS, 8000),
+        .suspend_ms = every(world, SIM_SUSPEND, 15000),
+        .on_strike = on_strike};
+    if (world->options.nodes == 1)
+        nemesis.partition_ms = nemesis.loss_ms = nemesis.flap_ms = nemesis.storm_ms = 0;
     if (world->options.nodes < 3) nemesis.down_max = 1;
-    if (world->options.all_faults) disturb_more(world, &nemesis);
-    if (world->options.all_faults) sim_scale_in_start(world, nemesis.until_ms);
+    if (world->options.swarm) {
+        nemesis.down_ms_max = nemesis.cut_ms_max = nemesis.until_ms / 2;
+        sim_upgrade_finish(world);
+    }
+    sim_scale_in_start(world, nemesis.until_ms);
     if (world->options.starved_ms) sim_starved_start(world);
     if (world->options.faults) myco_sim_nemesis(world->sim, &nemesis);
-    if (world->options.all_faults) sim_acts_start(world, nemesis.until_ms);
-    if (world->options.all_faults || world->options.latency)
-        sim_latency_start(world, nemesis.until_ms);
-    if (world->options.disk_faults) sim_disks_start(world, nemesis.until_ms);
+    sim_acts_start(world, nemesis.until_ms);
+    sim_latency_start(world, nemesis.until_ms);
+    sim_disks_start(world, nemesis.until_ms);
+    sim_limits_squeeze(world, true);
 }
 
 /* Nobody writes any more, everything is answered, every key can be read, every event is heard. */
@@ -392,16 +450,21 @@ static void rest(struct sim_world *world)
     await(world, served, SIM_HEALING_MS, "who waits for a lock does not get it after healing");
     sim_locks_stop(world);
     await(world, settled, SIM_HEALING_MS, "a group does not settle what a stream has");
-    pass(world, REST_MS);
+    if (world->options.swarm) {
+        sim_work_await_end(world);
+        sim_limits_await_tidy(world);
+    } else {
+        pass(world, REST_MS);
+    }
     await(world, settled, SIM_HEALING_MS, "a stream is not served any more"); /* it may move */
     if (!world->violation[0]) sim_streams_verify(world);
-    if (world->options.all_faults) { /* a write of unknown outcome came late: read after it, too */
+    if (world->options.all_faults || world->options.swarm) { /* after late writes, too */
         sim_clients_stop(world);
         await(world, serves, SIM_HEALING_MS, "a key can't be read any more");
     }
     await(world, scanned, 10000, "a scan does not end");
     if (world->violation[0]) return;
-    sim_events_last(world);
+    if (sim_has(world, SIM_PUBSUB)) sim_events_last(world);
     await(world, heard, 5000,
         "an event did not reach all subscribers after healing, or a gap was not told");
     await(world, told, 1000, "backups do not hear what is committed");
@@ -409,22 +472,29 @@ static void rest(struct sim_world *world)
     sim_chronicle_verify(world);
 }
 
+static void stop_actors(void *data)
+{
+    sim_actors_stop(data);
+}
+
 static void lose_voter(struct sim_world *world)
 {
-    if (!sim_voters_suffers(&world->options) || world->violation[0]) return;
+    if (!sim_has(world, SIM_LOST_VOTER) || world->violation[0]) return;
     sim_actors_start(world);
     struct sim_loss *loss = sim_loss_prepare(world);
+    /* A swarm run saves the time of the load while it waits for the replacement. */
+    if (world->options.swarm) myco_sim_at(world->sim, 2 * MYCO_SIM_SECOND, stop_actors, world);
     sim_voters_lose(world, loss);
     await(world, formed, SIM_HEALING_MS, "a voter that lost its disk does not come back");
     sim_loss_accept(world, loss);
-    pass(world, 2000);
+    pass(world, sim_scaled_ms(world, 2000));
     rest(world);
 }
 
 /* Clients write while the cluster comes back, and nodes die, sleep and lose each other. */
 static void disturb_restore(struct sim_world *world)
 {
-    struct myco_sim_nemesis nemesis = {.until_ms = 4000,
+    struct myco_sim_nemesis nemesis = {.until_ms = world->options.swarm ? 2000 : 4000,
         .crash_ms = 2000,
         .partition_ms = world->options.nodes > 1 ? 3000 : 0,
         .pause_ms = 3000,
@@ -439,19 +509,21 @@ static void disturb_restore(struct sim_world *world)
 
 static void lose_everything(struct sim_world *world)
 {
-    if (!world->options.store || !world->options.restore || world->violation[0]) return;
+    if (!sim_has(world, SIM_RESTORE) || world->violation[0]) return;
     await(world, complete, SIM_HEALING_MS, "what is committed does not get into a manifest");
     if (world->violation[0]) return;
     sim_store_check(world);
     if (!world->reborn_after) sim_vanish(world);
     if (world->violation[0]) return;
     sim_store_restore(world);
-    if (world->options.all_faults) disturb_restore(world);
+    sim_exercised(world, SIM_RESTORE);
+    if (world->options.all_faults || (world->options.swarm && sim_has(world, SIM_CRASH)))
+        disturb_restore(world);
     await(world, formed, SIM_HEALING_MS, "the cluster does not form from the object store");
     await(world, serves, SIM_HEALING_MS, "a hypha does not come back from the object store");
     if (world->violation[0]) return;
     sim_actors_start(world);
-    pass(world, 2000);
+    pass(world, sim_scaled_ms(world, 2000));
     rest(world);
 }
 
@@ -468,6 +540,7 @@ static void run(struct sim_world *world)
     pass(world, (uint64_t)world->options.seconds * 1000);
     if (world->violation[0]) return;
     sim_starved_stop(world);
+    sim_limits_squeeze(world, false);
     sim_disks_heal(world);
     sim_acts_stop(world);
     myco_sim_heal(world->sim);
@@ -475,12 +548,12 @@ static void run(struct sim_world *world)
     sim_upgrade_finish(world);
     await(world, upgraded, SIM_HEALING_MS, "features do not become active after the upgrade");
     sim_scale_in_finish(world);
-    if (world->options.lasting) sim_lasting_phase(world);
+    if (sim_has(world, SIM_LASTING)) sim_lasting_phase(world);
     rest(world);
     lose_voter(world);
     /* Twice: the second restore starts from what the first one brought back. */
     lose_everything(world);
-    lose_everything(world);
+    if (!world->options.swarm || world->options.seed % 8 == 0) lose_everything(world);
     if (world->options.store && !world->violation[0]) sim_store_check(world);
     sim_actors_verify(world);
 }
@@ -494,9 +567,14 @@ void sim_run_seed(const struct sim_options *options, struct sim_outcome *outcome
     chosen.lease_ms = leases_ms[options->seed % 3];
     if (options->faults && options->seed % 5 == 3 && options->nodes == 3)
         chosen.nodes = options->seed % 2 ? 6 : 4; /* with one to spare, or without: voters.c */
+    if (options->swarm) sim_swarm_draw(&chosen);
     struct sim_world *world = sim_world_new(&chosen);
     run(world);
     sim_check_end(world, outcome);
+    if (options->swarm && !outcome->ok)
+        sim_swarm_describe(world, stderr);
+    else if (options->swarm && !options->quiet)
+        sim_swarm_describe(world, stdout);
     if (!options->quiet) sim_actors_report(world, stdout);
     sim_world_free(world);
 }

@@ -28,7 +28,8 @@ static bool is_over(const struct sim_scale_in *scale_in)
 
 static void schedule(struct sim_scale_in *scale_in, uint64_t mean_ms, void (*act)(void *data))
 {
-    uint64_t ms = myco_sim_random_between(&scale_in->random, 1, 2 * mean_ms);
+    uint64_t ms =
+        myco_sim_random_between(&scale_in->random, 1, 2 * sim_scaled_ms(scale_in->world, mean_ms));
     myco_sim_at(scale_in->world->sim, ms * MYCO_SIM_MS, act, scale_in);
 }
 
@@ -130,7 +131,9 @@ void sim_scale_in_left(struct sim_node *node)
 static void count_drain(const struct myco_result *result, void *data)
 {
     struct sim_scale_in *scale_in = data;
-    scale_in->drains += result->status == 0;
+    if (result->status) return;
+    scale_in->drains++;
+    sim_exercised(scale_in->world, SIM_DRAIN);
 }
 
 static void toggle_drain(void *data)
@@ -192,21 +195,23 @@ static bool undo_drains(struct sim_world *world)
 void sim_scale_in_start(struct sim_world *world, uint64_t ms)
 {
     struct sim_scale_in *scale_in = world->scale_in;
-    if (world->options.nodes < 2) return;
+    if (world->options.nodes < 2 || !(sim_has(world, SIM_LEAVE) || sim_has(world, SIM_DRAIN)))
+        return;
     scale_in->until_ns = myco_sim_now_ns(world->sim) + ms * MYCO_SIM_MS;
-    schedule(scale_in, GROUP_MS, leave_in_group);
-    schedule(scale_in, DRAIN_MS, toggle_drain);
+    if (sim_has(world, SIM_LEAVE)) schedule(scale_in, GROUP_MS, leave_in_group);
+    if (sim_has(world, SIM_DRAIN)) schedule(scale_in, DRAIN_MS, toggle_drain);
 }
 
 void sim_scale_in_finish(struct sim_world *world)
 {
-    if (!world->scale_in->until_ns || world->violation[0]) return;
-    myco_sim_run(world->sim, 2 * COMMAND_MS); /* The last drain may still be in flight. */
+    if (!world->scale_in->until_ns || !sim_has(world, SIM_DRAIN) || world->violation[0]) return;
+    /* The last drain may still be in flight. */
+    myco_sim_run(world->sim, sim_scaled_ms(world, 2 * COMMAND_MS));
     if (!myco_sim_run_until(world->sim, drains_are_complete, world, SIM_HEALING_MS))
         sim_violated(world, "a draining node keeps copies after healing");
     for (unsigned waited_ms = 0; !world->violation[0] && !undo_drains(world);) {
-        myco_sim_run(world->sim, COMMAND_MS);
-        waited_ms += COMMAND_MS;
+        myco_sim_run(world->sim, sim_scaled_ms(world, COMMAND_MS));
+        waited_ms += sim_scaled_ms(world, COMMAND_MS);
         if (waited_ms >= SIM_HEALING_MS) sim_violated(world, "a drain cannot be undone");
     }
 }

@@ -111,6 +111,7 @@ static void on_page(const struct myco_page *page, void *data)
             sim_violated(self->world, "a scan missed s%02u", key);
     self->scanning = false;
     self->done++;
+    sim_exercised(self->world, SIM_SCANS);
 }
 
 static void on_count(const struct myco_result *result, void *data)

@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "sandbox/lua_path.h"
+#include "sim/swarm/swarm.h"
 #include "sim/world.h"
 
 #define LINE_MAX_SIZE 512
@@ -16,14 +17,15 @@
 struct command {
     struct sim_options options;
     uint64_t seeds;
-    bool no_faults, no_store, no_restore, no_lua, twice, failover, scale;
-    char *file, *topology, *policy_files;
+    bool no_faults, no_store, no_restore, no_lua, twice, failover, scale, pairs;
+    char *file, *topology, *policy_files, *with, *without;
     char lua_path[MYCO_LUA_PATH_MAX];
     struct sim_policy policies[MYCO_POLICY_KIND_COUNT];
 };
 
 struct tally {
     uint64_t passed, failed;
+    struct sim_pairs pairs;
 };
 
 #define COMMAND(field) MYCO_OPTION_AT(struct command, field)
@@ -64,6 +66,15 @@ const struct myco_option myco_sim_options[] = {
     {"starve_all", MYCO_OPTION_BOOL, RUN(starve_all),
         .doc = "with --starved, stall every node; check that no lease is lost and no request fails "
                "once the timeouts have adapted"},
+    {"swarm", MYCO_OPTION_BOOL, RUN(swarm),
+        .doc = "let each seed choose the cluster and a random subset of all features and faults; "
+               "check memory use, disk use and repeated work"},
+    {"with", MYCO_OPTION_LIST, COMMAND(with), .hint = "FEATURE",
+        .doc = "with --swarm, include this feature in every run"},
+    {"without", MYCO_OPTION_LIST, COMMAND(without), .hint = "FEATURE",
+        .doc = "with --swarm, exclude this feature from every run"},
+    {"pairs", MYCO_OPTION_BOOL, COMMAND(pairs),
+        .doc = "with --swarm, list the features, and in how many runs each pair of them met"},
     {"no_store", MYCO_OPTION_BOOL, COMMAND(no_store), .doc = "run without an object store"},
     {"no_restore", MYCO_OPTION_BOOL, COMMAND(no_restore),
         .doc = "skip the final loss of all nodes and the restore from the object store"},
@@ -128,6 +139,15 @@ static void free_policies(struct command *command, unsigned from)
         myco_buf_free(&command->policies[i].source);
 }
 
+static bool has_mode(const struct command *command)
+{
+    const struct sim_options *options = &command->options;
+    return !options->faults || !options->restore || options->disk_faults || options->reshard ||
+           options->replica_reads || options->latency || options->lasting || options->topology ||
+           options->policy_count || options->object || options->stores || options->timed ||
+           options->moves || options->restarts || command->failover || command->scale;
+}
+
 /* What does not go together. */
 static int check(const struct command *command, struct myco_err *err)
 {
@@ -152,6 +172,11 @@ static int check(const struct command *command, struct myco_err *err)
         wrong = "--latency and --lasting need three nodes or more";
     else if (options->starve_all && !options->starved_ms)
         wrong = "--starve-all needs --starved";
+    else if ((options->with || options->without || command->pairs) && !options->swarm)
+        wrong = "--with, --without and --pairs need --swarm";
+    else if (options->swarm && has_mode(command))
+        wrong = "--swarm chooses its own features and faults: use --with and --without instead of "
+                "the options of other modes";
     else if (options->nodes > SIM_NODES_MAX && !command->scale)
         wrong = "more than 64 nodes require --scale";
     return wrong ? myco_err(err, MYCO_EINVAL, "%s", wrong) : 0;
@@ -168,6 +193,8 @@ static int parse(struct command *command, int argc, char **argv, struct myco_err
             err, MYCO_EINVAL, "unexpected argument \"%.80s\": options begin with --", argv[used]);
     char *rest = command->policy_files, *path;
     while (rc == 0 && rest && (path = strsep(&rest, ","))) rc = add_policy(command, path, err);
+    if (rc == 0) rc = sim_features_parse(command->with, &options->with, err);
+    if (rc == 0) rc = sim_features_parse(command->without, &options->without, err);
     if (rc) return rc;
     if (command->topology) options->topology = command->topology;
     options->disk_faults |= options->all_faults;
@@ -224,6 +251,7 @@ static void run_one(const struct command *command, struct tally *tally)
         (unsigned long long)outcome.hash, (unsigned long long)outcome.events,
         (unsigned long long)outcome.virtual_ms, ms);
     fflush(stdout);
+    sim_pairs_add(&tally->pairs, &outcome);
     tally->passed += ok;
     tally->failed += !ok;
 }
@@ -279,6 +307,7 @@ static int run_file(const struct command *defaults, struct tally *tally, struct 
         struct command command = *defaults;
         char shown[LINE_MAX_SIZE];
         command.file = command.topology = command.policy_files = NULL; /* they stay with defaults */
+        command.with = command.without = NULL;
         command.options.quiet = true;
         snprintf(shown, sizeof shown, "%.*s", (int)strcspn(line, "\n"), line);
         rc = parse_line(&command, line, err);
@@ -302,6 +331,7 @@ static int run(struct command *command, struct myco_err *err)
     if (command->scale) return sim_scale(&command->options);
     if (command->failover) return sim_failover(&command->options);
     if (!command->file) run_all(command, &tally);
+    if (command->pairs) sim_pairs_print(&tally.pairs, stdout);
     printf("%llu passed, %llu failed\n", (unsigned long long)tally.passed,
         (unsigned long long)tally.failed);
     return tally.failed ? 1 : 0;

@@ -1,4 +1,4 @@
-/* Those who use a stream as a buffer, in every fourth world: somebody appends batches, and one
+/* Those who use a stream as a buffer: somebody appends batches, and one
  * reader, who keeps its place outside of the cluster, reads on and lets go what it has: by trimming,
  * or by saying so in a stream that keeps what was not read. A second reader is a step behind.
  *
@@ -65,6 +65,7 @@ static void appended(const struct myco_result *result, void *data)
             (unsigned long long)buffer->count, (unsigned long long)batch->at,
             (unsigned long long)result->version);
     buffer->acked++;
+    sim_exercised(buffer->world, SIM_BUFFER);
     buffer->unread += !batch->read;
     batch->acked = true;
     batch->at = result->version;
@@ -180,7 +181,7 @@ static void create(struct sim_buffer *buffer, struct myco_core *core)
     char spec[64];
     snprintf(spec, sizeof spec, "replicas=1 %s%s",
         buffer->unread_kept ? "keep=unread" : "eviction=none",
-        buffer->world->options.store ? " memory=64KiB dedupe=3s" : "");
+        sim_has(buffer->world, SIM_OFFLOADING) ? " memory=64KiB dedupe=3s" : "");
     buffer->creating = true;
     myco_core_stream(core, "buffer", spec, TIMEOUT_MS, created, buffer);
 }
@@ -210,7 +211,7 @@ static void buffer_start(struct sim_world *world)
 {
     struct sim_buffer *buffer = world->buffer;
     buffer->stopped = false;
-    if (buffer->running || world->options.seed % 4 != 3) return;
+    if (buffer->running) return;
     buffer->running = true;
     myco_sim_at(world->sim, 0, act, buffer);
 }

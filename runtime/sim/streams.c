@@ -22,7 +22,8 @@
 #define TIMEOUT_MS 3000
 #define GROUPS     2
 #define KEYS       7
-#define DATA_SIZE  120 /* a number, and something to fill the memory */
+#define DATA_SIZE  120  /* a number, and something to fill the memory */
+#define LARGE_SIZE 2000 /* So that a short run offloads messages too. */
 
 /* The second gets the messages of a key one at a time. */
 static const char *const groups[GROUPS] = {"eaters", "sorters"};
@@ -82,6 +83,12 @@ static void streams_free(struct sim_world *world)
     myco_free(streams->messages);
     myco_free(streams->seen);
     myco_free(streams);
+}
+
+static size_t data_size(const struct sim_streams *streams)
+{
+    const struct sim_world *world = streams->world;
+    return world->options.swarm && sim_has(world, SIM_OFFLOADING) ? LARGE_SIZE : DATA_SIZE;
 }
 
 static uint64_t place(uint32_t partition, uint64_t offset)
@@ -153,7 +160,7 @@ static struct message *next_message(struct sim_streams *streams)
 static void publish(struct sim_streams *streams, struct eater *eater)
 {
     struct sent *sent = myco_alloc(sizeof *sent);
-    char key[16], id[24], bytes[DATA_SIZE] = "";
+    char key[16], id[24], bytes[LARGE_SIZE] = "";
     next_message(streams);
     *sent = (struct sent){streams, eater, streams->count, eater->life};
     snprintf(key, sizeof key, "k%llu", (unsigned long long)streams->count % KEYS);
@@ -162,7 +169,7 @@ static void publish(struct sim_streams *streams, struct eater *eater)
     struct core_append append = {.subject = myco_str("sim.said"),
         .key = myco_str(key),
         .id = myco_str(streams->count % 2 ? id : ""),
-        .data = myco_bytes(bytes, sizeof bytes),
+        .data = myco_bytes(bytes, data_size(streams)),
         .timeout_ms = TIMEOUT_MS};
     eater->publishing = true;
     streams->under_way++;
@@ -186,12 +193,14 @@ static void eat(const struct myco_stream_record *kept, void *data)
     struct member *member = data;
     struct sim_streams *streams = member->eater->node->world->streams;
     uint64_t number = 0;
-    if (kept->msg.data.size == DATA_SIZE) memcpy(&number, kept->msg.data.data, sizeof number);
+    if (kept->msg.data.size == data_size(streams))
+        memcpy(&number, kept->msg.data.data, sizeof number);
     found(streams, number, &kept->position);
     if (streams->world->violation[0]) return;
     if (member->group == 1) check_order(streams, number, kept->position.offset);
     streams->messages[number].got[member->group] = true;
     streams->given++;
+    sim_exercised(streams->world, SIM_GROUPS);
     uint64_t dice = myco_sim_random_below(myco_sim_random(streams->world->sim), 16);
     if (dice == 0 && !streams->stopped) return; /* forgotten */
     if (dice == 1) {
@@ -259,8 +268,8 @@ static void act(void *data)
         if (!streams->septum && !streams->creating && !streams->stopped) {
             streams->creating = true;
             myco_core_stream(node->core, "said",
-                world->options.store ? "replicas=1 hyphae=2 memory=128KiB dedupe=4s"
-                                     : "replicas=1 hyphae=2",
+                sim_has(world, SIM_OFFLOADING) ? "replicas=1 hyphae=2 memory=128KiB dedupe=4s"
+                                               : "replicas=1 hyphae=2",
                 TIMEOUT_MS, created, streams);
         }
         if (!streams->septum) continue;
@@ -330,7 +339,8 @@ static void look_at(
     struct sim_streams *streams, const struct myco_position *at, const struct myco_entry *entry)
 {
     uint64_t number = 0;
-    if (entry && entry->data.size == DATA_SIZE) memcpy(&number, entry->data.data, sizeof number);
+    if (entry && entry->data.size == data_size(streams))
+        memcpy(&number, entry->data.data, sizeof number);
     found(streams, number, at);
     if (streams->world->violation[0]) return;
     if (streams->seen[number]++)

@@ -13,7 +13,25 @@ void sim_upgrade_init(struct sim_world *world)
     if (world->options.fsync_ms || world->options.rtt_ms || world->options.starve_all)
         return; /* Older nodes do not adapt. */
     for (unsigned i = 0; i < world->options.nodes; i++)
-        world->nodes[i].older = world->options.seed % 3 == 1 && !world->options.policy_count;
+        world->nodes[i].older = sim_has(world, SIM_UPGRADE);
+}
+
+/* Most swarm runs start from the last release, so that more features work during the upgrade. */
+uint64_t sim_upgrade_mask(const struct sim_node *node)
+{
+    const struct sim_options *options = &node->world->options;
+    if (!node->older) return 0;
+    if (!options->swarm || options->seed % 4 == 0) return ~UINT64_C(0);
+    return MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA) |
+           MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS) | MYCO_FEATURE_BIT(MYCO_FEATURE_OUTBOX) |
+           MYCO_FEATURE_BIT(MYCO_FEATURE_LIVENESS);
+}
+
+static void install(struct sim_node *node)
+{
+    node->older = false;
+    myco_sim_note(node->world->sim, node->host, "is upgraded");
+    sim_exercised(node->world, SIM_UPGRADE);
 }
 
 /* By the seed alone, so that it changes nothing in what the simulator draws. */
@@ -21,27 +39,23 @@ void sim_upgrade_starting(struct sim_node *node)
 {
     uint64_t chance =
         myco_hash_mix(myco_hash_mix(node->world->options.seed, node->host), node->starts);
-    if (node->older && node->starts && chance % 2) {
-        node->older = false;
-        myco_sim_note(node->world->sim, node->host, "is upgraded");
-    }
+    if (node->older && node->starts && chance % 2) install(node);
 }
 
 static void upgrade(void *data)
 {
     struct sim_node *node = data;
     if (!node->older) return;
-    node->older = false;
-    myco_sim_note(node->world->sim, node->host, "is upgraded");
+    install(node);
     sim_node_restart(node, 100);
 }
 
 void sim_upgrade_finish(struct sim_world *world)
 {
-    uint64_t at_ms = 0;
+    uint64_t at_ms = 0, step_ms = sim_scaled_ms(world, STEP_MS);
     for (unsigned i = 0; i < world->options.nodes; i++)
         if (world->nodes[i].older)
-            myco_sim_at(world->sim, (at_ms += STEP_MS) * MYCO_SIM_MS, upgrade, &world->nodes[i]);
+            myco_sim_at(world->sim, (at_ms += step_ms) * MYCO_SIM_MS, upgrade, &world->nodes[i]);
 }
 
 bool sim_upgraded(struct sim_world *world)

@@ -57,11 +57,6 @@ bool sim_voters_settled(const struct sim_world *world)
     return wanted->count == count && !(zones && is_crowded(world, leader));
 }
 
-bool sim_voters_suffers(const struct sim_options *options)
-{
-    return options->faults && options->seed % 5 == 3 && options->nodes >= 4;
-}
-
 /* The only one that has something must not be the one that loses it. */
 static bool dispensable(const struct myco_core *leader, uint64_t id)
 {
@@ -146,6 +141,7 @@ void sim_voters_lose(struct sim_world *world, struct sim_loss *loss_of)
     struct loss loss = {.world = world, .id = victim->identity.id};
     loss.voters = count_voters(sim_leader(world), loss.id, &there, &standby);
     myco_sim_note(world->sim, victim->host, "a voter is lost for good");
+    sim_exercised(world, SIM_LOST_VOTER);
     myco_sim_crash(world->sim, victim->host, MYCO_SIM_POWER);
     myco_sim_disk_wipe(myco_sim_disk(world->sim, victim->host));
     uint64_t limit_ms = standby || loss.voters % 2 == 0 ? REPLACED_MS : FORGOTTEN_MS;

@@ -4,6 +4,8 @@
  *   sim.c        the command's options, its seeds one after the other
  *   run.c        one run: a cluster forms, works, suffers, heals, rests, is lost and restored
  *   actors.c     who takes part in it, as one table
+ *   features.h   what a run can contain
+ *   swarm/       runs with a random subset of those features
  *   disk_faults.c      disks that are slow, full, broken or rotten
  *   latency.c    slow and hung disks, long round trips, and changes of the lease
  *   lasting/     faults that never heal, and the progress that the majority must make meanwhile
@@ -46,9 +48,11 @@
 #include "core/internal.h"
 #include "env/sim/sim.h"
 #include "sandbox/policies.h"
+#include "sim/features.h"
 
 #define SIM_NODES_MAX  64
 #define SIM_DURABLE    "kind=durable hyphae=8 replicas=1"
+#define SIM_REDIS_SPEC "kind=durable hyphae=1 replicas=1 types=yes"
 #define SIM_HEALING_MS 60000 /* after the last fault, everything serves again by then */
 
 struct sim_world;
@@ -94,6 +98,12 @@ struct sim_options {
     const char *topology; /* the policy that is applied once the cluster formed; NULL: none */
     const struct sim_policy *policies;
     unsigned policy_count;
+    bool swarm;
+    uint64_t with, without; /* Features that every swarm run has, and that none has. */
+    /* The rest follows from the options above, or is drawn for a swarm run. */
+    uint64_t features;        /* SIM_BIT() of each. */
+    uint64_t memory_max;      /* It scales down buffers and journal segments. 0: no limit. */
+    const char *durable_spec; /* For the septa of the basic clients. */
 };
 
 struct sim_world {
@@ -127,6 +137,14 @@ struct sim_world {
     struct sim_latency *latency;
     struct sim_lasting *lasting;
     struct sim_timed *timed; /* NULL: no such run */
+    struct sim_jobs *jobs;
+    struct sim_limits *limits;
+    struct sim_work *work;
+    struct sim_backups *backups;
+    struct sim_swaps *swaps;
+    uint64_t exercised_ms[SIM_FEATURE_COUNT]; /* When each feature last took effect, or 0. */
+    uint64_t met[SIM_FEATURE_COUNT];          /* The features that it met when it did. */
+    uint64_t disturbances;
     struct sim_policy_did {
         uint64_t primaries, leaderships; /* that moved */
         bool hurried; /* what may wait for long was uploaded before all was lost */
@@ -163,7 +181,22 @@ extern const struct sim_actor sim_acts_actor, sim_buffer_actor, sim_cache_actor,
 struct sim_outcome {
     bool ok;
     uint64_t hash, events, virtual_ms;
+    uint64_t met[SIM_FEATURE_COUNT];
 };
+
+static inline bool sim_has(const struct sim_world *world, enum sim_feature feature)
+{
+    return world->options.features >> feature & 1;
+}
+
+/* A swarm run is short, so everything happens more often in it. */
+static inline uint64_t sim_scaled_ms(const struct sim_world *world, uint64_t ms)
+{
+    return world->options.swarm ? ms / 4 : ms;
+}
+
+/* Records that the feature has just taken effect (swarm/swarm.c). */
+void sim_exercised(struct sim_world *world, enum sim_feature feature);
 
 /* The first violation is kept, with the time. */
 void sim_violated(struct sim_world *world, const char *format, ...)
@@ -177,7 +210,11 @@ void sim_world_watch(struct sim_world *world); /* Checks the invariants from now
 bool sim_form(struct sim_world *world); /* starts all nodes; they are a cluster that serves */
 void sim_node_restart(struct sim_node *node, uint64_t after_ms); /* not from inside of it */
 
+/* Draws a node. Returns NULL if that node cannot take a request now. */
+struct sim_node *sim_some_node(struct sim_world *world, struct myco_sim_random *random);
+
 /* actors.c: all of them, one after the other */
+uint64_t sim_actors_features(const struct sim_options *options); /* unless it is a swarm run */
 void sim_actors_open(struct sim_world *world);
 void sim_actors_close(struct sim_world *world);
 void sim_actors_node_up(struct sim_node *node);
@@ -290,13 +327,6 @@ bool sim_judge(struct sim_operation *const *operations, size_t count, unsigned k
 void sim_cache_last(struct sim_world *world);   /* every key is to be read once more */
 bool sim_cache_served(struct sim_world *world); /* that is done; asks */
 
-/* Every second world with all faults has a septum that acknowledges before it is on disks, and no
- * rot: of that, a lost disk and a restart together may take the last copy. */
-static inline bool sim_is_loose(const struct sim_world *world)
-{
-    return world->options.all_faults && world->options.seed % 2 == 1;
-}
-
 /* operator_actions.c */
 void sim_acts_start(struct sim_world *world, uint64_t ms);
 void sim_acts_leave(struct sim_node *node); /* The node starts again after its leave. */
@@ -341,7 +371,6 @@ void sim_latency_heal(struct sim_world *world);
 /* voters.c */
 void sim_voters_label(const struct sim_node *node, char *labels, size_t size);
 bool sim_voters_settled(const struct sim_world *world); /* the group is what the policy answers */
-bool sim_voters_suffers(const struct sim_options *options);
 /* One for good; it comes back as a new member. */
 void sim_voters_lose(struct sim_world *world, struct sim_loss *loss);
 
@@ -351,8 +380,9 @@ void sim_loss_happened(struct sim_world *world, struct sim_loss *loss, uint64_t 
 void sim_loss_accept(struct sim_world *world, struct sim_loss *loss); /* and frees */
 
 /* upgrade.c */
-void sim_upgrade_init(struct sim_world *world);   /* some worlds begin with older nodes */
-void sim_upgrade_starting(struct sim_node *node); /* a restart may bring the new version */
+void sim_upgrade_init(struct sim_world *world);         /* some worlds begin with older nodes */
+uint64_t sim_upgrade_mask(const struct sim_node *node); /* the features that it lacks */
+void sim_upgrade_starting(struct sim_node *node);       /* a restart may bring the new version */
 void sim_upgrade_finish(struct sim_world *world); /* what is old by now, one after the other */
 bool sim_upgraded(struct sim_world *world);       /* all features are active everywhere */
 void sim_upgrade_check(struct sim_world *world);
@@ -368,7 +398,8 @@ void sim_vanish(struct sim_world *world);
 void sim_store_check(struct sim_world *world); /* every manifest that is kept, and what it names */
 bool sim_store_complete(struct sim_world *world);  /* all that is committed is in the newest one */
 size_t sim_store_orphans(struct sim_world *world); /* what no manifest names is gone, in time */
-bool sim_store_repaired(struct sim_world *world);  /* the newest one is complete and intact */
-void sim_store_restore(struct sim_world *world);   /* all nodes lose everything, and come back */
+void sim_store_newest(struct sim_world *world, char key[64]); /* unchanged if it is unreadable */
+bool sim_store_repaired(struct sim_world *world); /* the newest one is complete and intact */
+void sim_store_restore(struct sim_world *world);  /* all nodes lose everything, and come back */
 
 #endif

@@ -5,21 +5,6 @@
  * everything. Plans of a nemesis that was replaced are void (by its number). */
 #include "env/sim/private.h"
 
-enum fault {
-    CRASH,
-    PARTITION,
-    PAUSE,
-    JUMP,
-    LOSS,
-    STORE,
-    PARTIAL, /* from here on by the dice of `more` */
-    FLAP,
-    BREAK,
-    STORM,
-    SUSPEND,
-    FAULT_COUNT
-};
-
 struct sim_nemesis {
     struct myco_sim *sim;
     struct myco_sim_nemesis plan;
@@ -303,9 +288,9 @@ static void strike_suspend(struct sim_nemesis *nemesis)
 
 /* ── The schedule ───────────────────────────────────────────────────────────────────────────── */
 
-static uint64_t mean_ms(const struct myco_sim_nemesis *plan, enum fault fault)
+static uint64_t mean_ms(const struct myco_sim_nemesis *plan, enum myco_sim_fault fault)
 {
-    const uint64_t means[FAULT_COUNT] = {plan->crash_ms, plan->partition_ms, plan->pause_ms,
+    const uint64_t means[MYCO_SIM_FAULTS] = {plan->crash_ms, plan->partition_ms, plan->pause_ms,
         plan->jump_ms, plan->loss_ms, plan->store_ms, plan->partial_ms, plan->flap_ms,
         plan->break_ms, plan->storm_ms, plan->suspend_ms};
     return means[fault];
@@ -314,23 +299,25 @@ static uint64_t mean_ms(const struct myco_sim_nemesis *plan, enum fault fault)
 static void run_strike(struct sim_event *event);
 
 /* Uniform in [0, 2 × mean]: no logarithm, and so no difference between two machines' libm. */
-static void plan_strike(struct sim_nemesis *nemesis, enum fault fault)
+static void plan_strike(struct sim_nemesis *nemesis, enum myco_sim_fault fault)
 {
     uint64_t mean = mean_ms(&nemesis->plan, fault);
-    struct myco_sim_random *dice = fault < PARTIAL ? &nemesis->random : &nemesis->more;
+    struct myco_sim_random *dice = fault < MYCO_SIM_PARTIAL ? &nemesis->random : &nemesis->more;
     if (mean > 0)
         plan_event(nemesis, myco_sim_random_between(dice, 1, 2 * mean), fault, 0, run_strike);
 }
 
 static void run_strike(struct sim_event *event)
 {
-    static void (*const strikes[FAULT_COUNT])(struct sim_nemesis *) = {strike_crash,
+    static void (*const strikes[MYCO_SIM_FAULTS])(struct sim_nemesis *) = {strike_crash,
         strike_partition, strike_pause, strike_jump, strike_loss, strike_store, strike_partial,
         strike_flap, strike_break, strike_storm, strike_suspend};
     struct sim_nemesis *nemesis = current(event);
     if (nemesis == NULL) return;
     strikes[event->b](nemesis);
-    plan_strike(nemesis, (enum fault)event->b);
+    if (nemesis->plan.on_strike)
+        nemesis->plan.on_strike((enum myco_sim_fault)event->b, event->sim->options.data);
+    plan_strike(nemesis, (enum myco_sim_fault)event->b);
 }
 
 void myco_sim_heal(struct myco_sim *sim)
@@ -368,7 +355,8 @@ void myco_sim_nemesis(struct myco_sim *sim, const struct myco_sim_nemesis *plan)
         &nemesis->random, sim->options.seed, myco_hash_mix(2000000, nemesis->number));
     myco_sim_random_init(
         &nemesis->more, sim->options.seed, myco_hash_mix(2000001, nemesis->number));
-    for (enum fault fault = 0; fault < FAULT_COUNT; fault++) plan_strike(nemesis, fault);
+    for (enum myco_sim_fault fault = 0; fault < MYCO_SIM_FAULTS; fault++)
+        plan_strike(nemesis, fault);
     struct sim_event *end = myco__sim_event(sim, nemesis->until, run_end);
     end->a = nemesis->number;
     myco__sim_event_push(end);

@@ -224,6 +224,21 @@ uint64_t myco_sim_disk_size(const struct myco_disk *disk); /* bytes of all files
 
 /* ── Nemesis: a seeded schedule of faults ───────────────────────────────────────────────────── */
 
+enum myco_sim_fault {
+    MYCO_SIM_CRASH,
+    MYCO_SIM_PARTITION,
+    MYCO_SIM_PAUSE,
+    MYCO_SIM_JUMP,
+    MYCO_SIM_LOSS,
+    MYCO_SIM_STORE,
+    MYCO_SIM_PARTIAL, /* These and the following draw from a stream of their own. */
+    MYCO_SIM_FLAP,
+    MYCO_SIM_BREAK,
+    MYCO_SIM_STORM,
+    MYCO_SIM_SUSPEND,
+    MYCO_SIM_FAULTS
+};
+
 /* Mean time between two faults of one kind in the whole world, in ms; 0: never. */
 struct myco_sim_nemesis {
     uint64_t until_ms;     /* from now: by then everything is healed, and everybody runs */
@@ -251,6 +266,8 @@ struct myco_sim_nemesis {
     uint64_t suspend_ms_max; /* 0: 12,000 */
     unsigned down_max;       /* at most this many are down at once; 0: fewer than half */
     unsigned power_percent;  /* of the crashes that are POWER; 0: 50; above 100: none */
+    /* Called after each fault, with the `data` of the simulator's options. May be NULL. */
+    void (*on_strike)(enum myco_sim_fault fault, void *data);
 };
 /* One at a time: starting it again replaces what the former had planned, and heals first. */
 void myco_sim_nemesis(struct myco_sim *sim, const struct myco_sim_nemesis *nemesis);

@@ -444,6 +444,7 @@ static void freeze(struct sim_lasting *lasting)
     sim_faults_describe(&lasting->faults, lasting->described, sizeof lasting->described);
     myco_sim_note(world->sim, 0, "lasting faults begin: %s", lasting->described);
     sim_faults_inject(&lasting->faults);
+    sim_exercised(world, SIM_LASTING);
 }
 
 /* A node with a failed disk may stop at any time, and only running nodes can be drained. */

@@ -13,27 +13,27 @@
 #define WORK_MS    1000 /* longer ones are too late */
 
 struct job {
-    struct sim_timed_jobs *jobs;
+    struct sim_jobs *jobs;
     unsigned number;
     bool pushed, done, perhaps; /* perhaps done: nobody knows */
-    uint64_t fence;
+    uint64_t fence, fence_ns, done_ns;
 };
 
-struct sim_timed_jobs {
+struct sim_jobs {
     struct sim_world *world;
     struct job **all; /* by number */
-    unsigned count, capacity, done, attempts, late;
+    unsigned count, capacity, done, attempts, late, pushing;
     struct myco_list works;
-    bool stopped;
+    bool stopped, running;
 };
 
 /* A worker's step: of the life in which it began. */
 struct work {
     struct myco_list link; /* the world may end before its time comes */
-    struct sim_timed_jobs *jobs;
+    struct sim_jobs *jobs;
     unsigned host, life;
     struct job *job;
-    uint64_t fence;
+    uint64_t fence, asked_ns;
 };
 
 static struct sim_node *node_of(const struct work *work)
@@ -57,7 +57,9 @@ static void ended(const struct myco_result *result, void *data)
     if (result->status == 0) {
         if (job->done) sim_violated(work->jobs->world, "job %u was done twice", job->number);
         job->done = true;
+        job->done_ns = myco_sim_now_ns(work->jobs->world->sim);
         work->jobs->done++;
+        sim_exercised(work->jobs->world, SIM_JOBS);
     } else if (result->status == MYCO_EFENCED || result->status == MYCO_ENOTFOUND) {
         work->jobs->late++;
     } else {
@@ -78,7 +80,7 @@ static void end(void *data)
     snprintf(id, sizeof id, "%u", work->job->number);
     struct myco_schedule later = {.size = sizeof later,
         .verb = MYCO_SCHEDULE_DONE,
-        .queue = "work",
+        .queue = SIM_JOBS_QUEUE,
         .id = id,
         .fence = work->fence,
         .timeout_ms = 5000};
@@ -88,7 +90,7 @@ static void end(void *data)
 static void taken(const struct myco_result *result, void *data)
 {
     struct work *work = data;
-    struct sim_timed_jobs *jobs = work->jobs;
+    struct sim_jobs *jobs = work->jobs;
     struct myco_job job;
     char id[16] = "";
     unsigned number = 0;
@@ -101,30 +103,38 @@ static void taken(const struct myco_result *result, void *data)
     work->job = jobs->all[number];
     work->fence = job.fence;
     jobs->attempts++;
-    if (work->job->done)
+    /* A paused node hears late of an attempt that others have replaced since it asked. */
+    if (work->job->done && work->job->done_ns < work->asked_ns)
         sim_violated(jobs->world, "n%u got job %u, which was done", work->host + 1, number);
-    if (job.fence <= work->job->fence)
+    if (job.fence == work->job->fence ||
+        (job.fence < work->job->fence && work->job->fence_ns < work->asked_ns))
         sim_violated(jobs->world, "job %u has the fence %llx after %llx", number,
             (unsigned long long)job.fence, (unsigned long long)work->job->fence);
-    work->job->fence = job.fence;
+    if (job.fence > work->job->fence) {
+        work->job->fence = job.fence;
+        work->job->fence_ns = myco_sim_now_ns(jobs->world->sim);
+    }
     struct myco_sim_random *random = myco_sim_random(jobs->world->sim);
     bool slow = myco_sim_random_below(random, 10) == 0;
     uint64_t ms = myco_sim_random_below(random, slow ? 3 * TIMEOUT_MS : WORK_MS);
-    myco_sim_at(jobs->world->sim, ms * MYCO_SIM_MS, end, work);
+    myco_sim_at(jobs->world->sim, sim_scaled_ms(jobs->world, ms) * MYCO_SIM_MS, end, work);
 }
 
 static void poll(void *data)
 {
-    struct sim_timed_jobs *jobs = data;
+    struct sim_jobs *jobs = data;
     struct sim_world *world = jobs->world;
     for (unsigned i = 0; i < world->options.nodes; i++) {
         struct sim_node *node = &world->nodes[i];
         if (!node->core || !myco_core_ready(node->core)) continue;
         struct work *work = myco_alloc(sizeof *work);
-        *work = (struct work){.jobs = jobs, .host = i, .life = node->starts};
+        *work = (struct work){
+            .jobs = jobs, .host = i, .life = node->starts, .asked_ns = myco_sim_now_ns(world->sim)};
         myco_list_append(&jobs->works, &work->link);
-        struct myco_schedule later = {
-            .size = sizeof later, .verb = MYCO_SCHEDULE_TAKE, .queue = "work", .timeout_ms = 5000};
+        struct myco_schedule later = {.size = sizeof later,
+            .verb = MYCO_SCHEDULE_TAKE,
+            .queue = SIM_JOBS_QUEUE,
+            .timeout_ms = 5000};
         myco_core_later(node->core, &later, taken, work);
     }
     myco_sim_at(world->sim, POLL_MS * MYCO_SIM_MS, poll, jobs);
@@ -136,17 +146,17 @@ static void pushed(const struct myco_result *result, void *data)
 {
     struct job *job = data;
     job->pushed = result->status == 0;
+    job->jobs->pushing--;
 }
 
 static void push(void *data)
 {
-    struct sim_timed_jobs *jobs = data;
+    struct sim_jobs *jobs = data;
     struct sim_world *world = jobs->world;
     struct sim_node *node =
         &world->nodes[myco_sim_random_below(myco_sim_random(world->sim), world->options.nodes)];
-    if (jobs->stopped) return;
-    myco_sim_at(world->sim, PUSH_MS * MYCO_SIM_MS, push, jobs);
-    if (!node->core || !myco_core_ready(node->core)) return;
+    myco_sim_at(world->sim, sim_scaled_ms(world, PUSH_MS) * MYCO_SIM_MS, push, jobs);
+    if (jobs->stopped || !node->core || !myco_core_ready(node->core)) return;
     if (jobs->count == jobs->capacity) {
         jobs->capacity = jobs->capacity ? 2 * jobs->capacity : 64;
         jobs->all = myco_realloc(jobs->all, jobs->capacity * sizeof *jobs->all);
@@ -157,27 +167,28 @@ static void push(void *data)
     snprintf(id, sizeof id, "%u", job->number);
     struct myco_schedule later = {.size = sizeof later,
         .verb = MYCO_SCHEDULE_PUSH,
-        .queue = "work",
+        .queue = SIM_JOBS_QUEUE,
         .id = id,
         .retries = 1000,
-        .job_timeout_ms = TIMEOUT_MS,
+        .job_timeout_ms = (unsigned)sim_scaled_ms(world, TIMEOUT_MS),
         .backoff_ms = 1,
         .timeout_ms = 10000};
+    jobs->pushing++;
     myco_core_later(node->core, &later, pushed, job);
 }
 
 /* ── all ── */
 
-struct sim_timed_jobs *sim_timed_jobs_new(struct sim_world *world)
+static void on_open(struct sim_world *world)
 {
-    struct sim_timed_jobs *jobs = myco_alloc(sizeof *jobs);
-    jobs->world = world;
-    myco_list_init(&jobs->works);
-    return jobs;
+    world->jobs = myco_alloc(sizeof *world->jobs);
+    world->jobs->world = world;
+    myco_list_init(&world->jobs->works);
 }
 
-void sim_timed_jobs_free(struct sim_timed_jobs *jobs)
+static void on_close(struct sim_world *world)
 {
+    struct sim_jobs *jobs = world->jobs;
     struct myco_list *link;
     while ((link = myco_list_pop(&jobs->works))) myco_free(MYCO_CONTAINER(link, struct work, link));
     for (unsigned i = 0; i < jobs->count; i++) myco_free(jobs->all[i]);
@@ -185,29 +196,39 @@ void sim_timed_jobs_free(struct sim_timed_jobs *jobs)
     myco_free(jobs);
 }
 
-void sim_timed_jobs_start(struct sim_timed_jobs *jobs)
+static void on_start(struct sim_world *world)
 {
-    myco_sim_at(jobs->world->sim, 0, push, jobs);
-    myco_sim_at(jobs->world->sim, 0, poll, jobs);
+    struct sim_jobs *jobs = world->jobs;
+    jobs->stopped = false;
+    if (jobs->running) return;
+    jobs->running = true;
+    myco_sim_at(world->sim, 0, push, jobs);
+    myco_sim_at(world->sim, 0, poll, jobs);
 }
 
-void sim_timed_jobs_stop(struct sim_timed_jobs *jobs)
+static void on_stop(struct sim_world *world)
 {
-    jobs->stopped = true;
+    world->jobs->stopped = true;
 }
 
-bool sim_timed_jobs_over(void *data)
+static bool is_idle(const struct sim_world *world)
 {
-    struct sim_world *world = data;
-    const struct sim_timed_jobs *jobs = sim_timed_jobs_of(world);
+    const struct sim_jobs *jobs = world->jobs;
     for (unsigned i = 0; i < jobs->count; i++)
-        if (jobs->all[i]->pushed && !jobs->all[i]->done && !jobs->all[i]->perhaps)
-            return world->violation[0];
-    return true;
+        if (jobs->all[i]->pushed && !jobs->all[i]->done && !jobs->all[i]->perhaps) return false;
+    return !jobs->pushing;
 }
 
-void sim_timed_jobs_report(const struct sim_timed_jobs *jobs, FILE *file)
+static void on_report(struct sim_world *world, FILE *file)
 {
+    const struct sim_jobs *jobs = world->jobs;
     fprintf(file, "  %u jobs: %u done in %u attempts, %u of them too late\n", jobs->count,
         jobs->done, jobs->attempts, jobs->late);
 }
+
+const struct sim_actor sim_jobs_actor = {.open = on_open,
+    .close = on_close,
+    .start = on_start,
+    .stop = on_stop,
+    .idle = is_idle,
+    .report = on_report};

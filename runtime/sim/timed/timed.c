@@ -42,7 +42,6 @@ struct round {
 
 struct sim_timed {
     struct sim_world *world;
-    struct sim_timed_jobs *jobs;
     struct myco_bus_sub *subs[SIM_NODES_MAX];
     uint64_t last[SIM_NODES_MAX]; /* the instant heard last in this life; 0: none yet */
     uint64_t newest;
@@ -51,11 +50,6 @@ struct sim_timed {
     uint64_t fired, messages, cancelled, unknown;
     bool declared;
 };
-
-struct sim_timed_jobs *sim_timed_jobs_of(const struct sim_world *world)
-{
-    return world->timed->jobs;
-}
 
 /* ── hearing ── */
 
@@ -328,6 +322,12 @@ static bool is_declared(void *data)
     return world->violation[0] || world->timed->declared;
 }
 
+static bool jobs_are_done(void *data)
+{
+    struct sim_world *world = data;
+    return world->violation[0] || sim_jobs_actor.idle(world);
+}
+
 static void run(struct sim_timed *timed)
 {
     struct sim_world *world = timed->world;
@@ -341,7 +341,7 @@ static void run(struct sim_timed *timed)
     if (!sim_form(world)) return;
     myco_core_later(world->nodes[0].core, &later, declared, timed);
     await(world, is_declared, FORM_MS, "the schedule is not kept");
-    sim_timed_jobs_start(timed->jobs);
+    sim_jobs_actor.start(world);
     myco_sim_run(world->sim, 3000);
     if (is_wild(timed)) disturb(world);
     while (timed->number < world->options.kills && !world->violation[0]) {
@@ -349,10 +349,10 @@ static void run(struct sim_timed *timed)
         if (!world->options.quiet && timed->number % PROGRESS_OUT == 0)
             fprintf(stderr, "%u failovers\n", timed->number);
     }
-    sim_timed_jobs_stop(timed->jobs);
+    sim_jobs_actor.stop(world);
     myco_sim_heal(world->sim);
     await(world, formed, FORM_MS, "a node does not become ready after healing");
-    await(world, sim_timed_jobs_over, FORM_MS, "a job that was pushed is never done");
+    await(world, jobs_are_done, FORM_MS, "a job that was pushed is never done");
 }
 
 void sim_timed_run_seed(const struct sim_options *options, struct sim_outcome *outcome)
@@ -363,7 +363,6 @@ void sim_timed_run_seed(const struct sim_options *options, struct sim_outcome *o
     struct sim_world *world = sim_world_new(&chosen);
     timed.world = world;
     for (unsigned i = 0; i < chosen.nodes; i++) world->nodes[i].older = false;
-    timed.jobs = sim_timed_jobs_new(world);
     world->timed = &timed;
     run(&timed);
     sim_check_end(world, outcome);
@@ -376,10 +375,9 @@ void sim_timed_run_seed(const struct sim_options *options, struct sim_outcome *o
             (unsigned long long)timed.unknown);
         printf("  %llu messages came to a node again, and were not heard again\n",
             (unsigned long long)repeated(world));
-        sim_timed_jobs_report(timed.jobs, stdout);
+        sim_jobs_actor.report(world, stdout);
     }
     sim_world_free(world);
-    sim_timed_jobs_free(timed.jobs);
 }
 
 const struct sim_actor sim_timed_actor = {

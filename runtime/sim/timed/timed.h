@@ -5,14 +5,9 @@
 #include "core/schedule/schedule.h"
 #include "sim/world.h"
 
-/* jobs.c */
-struct sim_timed_jobs;
-struct sim_timed_jobs *sim_timed_jobs_of(const struct sim_world *world); /* timed.c */
-struct sim_timed_jobs *sim_timed_jobs_new(struct sim_world *world);
-void sim_timed_jobs_free(struct sim_timed_jobs *jobs);
-void sim_timed_jobs_start(struct sim_timed_jobs *jobs);
-void sim_timed_jobs_stop(struct sim_timed_jobs *jobs); /* no more are pushed */
-bool sim_timed_jobs_over(void *world);                 /* all that were pushed are done */
-void sim_timed_jobs_report(const struct sim_timed_jobs *jobs, FILE *file);
+#define SIM_JOBS_QUEUE "work"
+
+/* jobs.c. It is idle once every job that was pushed is done. */
+extern const struct sim_actor sim_jobs_actor;
 
 #endif

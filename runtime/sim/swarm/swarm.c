@@ -1,0 +1,164 @@
+/* Draws the features and options of a swarm run, and counts the pairs of features that meet.
+ *
+ * A feature counts when it takes effect, and not when it is merely switched on. Two features meet if
+ * they take effect within MEETING_MS. A phase also meets everything that took effect before it.
+ *
+ * Source: Groce, Zhang, Eide, Chen and Regehr, "Swarm Testing" (ISSTA 2012). */
+#include "sim/swarm/swarm.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "base/hash.h"
+
+#define MEETING_MS 1000
+
+static const struct {
+    const char *name;
+    enum sim_feature_kind kind;
+    unsigned weight, nodes;
+} features[] = {
+#define X(symbol, name, kind, weight, nodes) {name, SIM_##kind, weight, nodes},
+    SIM_FEATURES(X)
+#undef X
+};
+
+#define NEEDS_STORE                                                                                \
+    (SIM_BIT(OBJECT_LEVEL) | SIM_BIT(OFFLOADING) | SIM_BIT(BACKUP) | SIM_BIT(STORE_OUTAGE) |       \
+        SIM_BIT(STORE_BITS) | SIM_BIT(RESTORE))
+#define NEEDS_LUA (SIM_BIT(POLICY) | SIM_BIT(TOPOLOGY))
+
+/* The first of each pair works on the data of the second. */
+static const enum sim_feature prerequisites[][2] = {
+    {SIM_OBJECT_LEVEL, SIM_TRANSACTIONS},
+    {SIM_LOCK_FENCES, SIM_FENCES},
+    {SIM_OFFLOADING, SIM_BUFFER},
+    {SIM_SWAPDB, SIM_REDIS},
+    {SIM_SEPTUM_RESTORE, SIM_BACKUP},
+    {SIM_LOST_OBJECTS, SIM_RESTORE},
+};
+
+static uint64_t bit_of(unsigned feature)
+{
+    return UINT64_C(1) << feature;
+}
+
+int sim_features_parse(char *list, uint64_t *set, struct myco_err *err)
+{
+    for (const char *name; (name = strsep(&list, ","));) {
+        unsigned i = 0;
+        while (i < SIM_FEATURE_COUNT && strcmp(features[i].name, name) != 0) i++;
+        if (i == SIM_FEATURE_COUNT)
+            return myco_err(err, MYCO_EINVAL,
+                "unknown feature \"%.40s\": --swarm --pairs lists the features", name);
+        *set |= bit_of(i);
+    }
+    return 0;
+}
+
+/* ── Drawing ── */
+
+/* Each choice depends only on the seed and its name, so a new feature leaves the others as they are. */
+static unsigned draw(const struct sim_options *options, const char *name, unsigned bound)
+{
+    return (unsigned)(myco_hash_mix(myco_hash(name, strlen(name)), options->seed) % bound);
+}
+
+#define DRAW_FROM(options, name, list) ((list)[draw(options, name, sizeof(list) / sizeof *(list))])
+
+static uint64_t draw_features(const struct sim_options *options)
+{
+    static const unsigned percents[] = {3, 3, 5, 5, 7, 12}; /* for each unit of weight */
+    unsigned percent = DRAW_FROM(options, "density", percents);
+    uint64_t set = options->with;
+    for (unsigned i = 0; i < SIM_FEATURE_COUNT; i++)
+        if (draw(options, features[i].name, 100) < features[i].weight * percent) set |= bit_of(i);
+    set &= ~options->without;
+    if (!options->store) set &= ~NEEDS_STORE;
+    if (!options->lua_path) set &= ~NEEDS_LUA;
+    for (size_t i = 0; i < sizeof prerequisites / sizeof *prerequisites; i++) {
+        uint64_t feature = bit_of(prerequisites[i][0]), needed = bit_of(prerequisites[i][1]);
+        if (needed & options->without || (needed & NEEDS_STORE && !options->store)) set &= ~feature;
+        if (set & feature) set |= needed;
+    }
+    return set;
+}
+
+/* A feature that needs more than three nodes enlarges the cluster. Others are left out. */
+static void draw_cluster(struct sim_options *options)
+{
+    static const unsigned sizes[] = {1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5};
+    options->nodes = DRAW_FROM(options, "nodes", sizes);
+    for (unsigned i = 0; i < SIM_FEATURE_COUNT; i++) {
+        bool grows = features[i].nodes > 3 || options->with & bit_of(i);
+        if (grows && options->features & bit_of(i) && options->nodes < features[i].nodes)
+            options->nodes = features[i].nodes;
+    }
+    for (unsigned i = 0; i < SIM_FEATURE_COUNT; i++)
+        if (options->nodes < features[i].nodes) options->features &= ~bit_of(i);
+}
+
+void sim_swarm_draw(struct sim_options *options)
+{
+    static const unsigned leases_ms[] = {0, 0, 1000, 2500};
+    static const uint64_t memory_sizes[] = {0, 1 << 20, 1 << 20, 4 << 20};
+    static const char *const specs[] = {"kind=durable hyphae=2 replicas=1",
+        "kind=durable hyphae=3 replicas=1", "kind=durable hyphae=2 replicas=2",
+        "kind=durable hyphae=2 replicas=1 min_in_sync=2"};
+    options->features = draw_features(options);
+    draw_cluster(options);
+    options->lasting = options->features & SIM_BIT(LASTING);
+    options->seconds = 2 + draw(options, "seconds", 4);
+    options->lease_ms = DRAW_FROM(options, "lease_ms", leases_ms);
+    options->memory_max = DRAW_FROM(options, "memory_max", memory_sizes);
+    options->durable_spec = specs[draw(options, "spec", options->nodes < 3 ? 3 : 4)];
+    options->store &= options->features & NEEDS_STORE || draw(options, "store", 4) == 0;
+    options->topology = options->features & SIM_BIT(TOPOLOGY) ? "cohort-stars" : NULL;
+    if (!(options->features & NEEDS_LUA) && draw(options, "lua", 8)) options->lua_path = NULL;
+}
+
+void sim_swarm_describe(const struct sim_world *world, FILE *file)
+{
+    const struct sim_options *options = &world->options;
+    fprintf(file,
+        "  swarm: %u nodes, %u s of faults, %s Lua, %s store, memory %" PRIu64 " MiB, %s;",
+        options->nodes, options->seconds, options->lua_path ? "with" : "no",
+        options->store ? "with" : "no", options->memory_max >> 20, options->durable_spec);
+    for (unsigned i = 0; i < SIM_FEATURE_COUNT; i++) {
+        if (!sim_has(world, i)) continue;
+        fprintf(file, world->exercised_ms[i] ? " %s" : " (%s)", features[i].name);
+    }
+    fprintf(file, "\n");
+}
+
+/* ── Meetings ── */
+
+void sim_exercised(struct sim_world *world, enum sim_feature feature)
+{
+    uint64_t now_ms = myco_sim_now_ms(world->sim);
+    if (!world->options.swarm || world->closing) return;
+    world->exercised_ms[feature] = now_ms;
+    world->disturbances += features[feature].kind != SIM_WORKLOAD;
+    for (unsigned other = 0; other < SIM_FEATURE_COUNT; other++) {
+        uint64_t then_ms = world->exercised_ms[other];
+        if (then_ms && (now_ms - then_ms <= MEETING_MS || features[feature].kind == SIM_PHASE))
+            world->met[feature] |= bit_of(other);
+    }
+}
+
+void sim_pairs_add(struct sim_pairs *pairs, const struct sim_outcome *outcome)
+{
+    for (unsigned a = 0; a < SIM_FEATURE_COUNT; a++)
+        for (unsigned b = 0; b <= a; b++)
+            pairs->runs[a][b] += outcome->met[a] & bit_of(b) || outcome->met[b] & bit_of(a);
+}
+
+void sim_pairs_print(const struct sim_pairs *pairs, FILE *file)
+{
+    for (unsigned a = 0; a < SIM_FEATURE_COUNT; a++) {
+        fprintf(file, "pairs %s", features[a].name);
+        for (unsigned b = 0; b <= a; b++) fprintf(file, " %" PRIu64, pairs->runs[a][b]);
+        fprintf(file, "\n");
+    }
+}

@@ -126,21 +126,37 @@ static bool may_rejoin(uint64_t node, uint64_t generation, void *data)
                core_progress(core), MYCO_LOOP_IN_SYNC, replica_key(copy, node, generation));
 }
 
+static void withheld_proposal_ended(const struct myco_command_result *result, void *data)
+{
+    struct myco_command_result refused = {
+        .status = result->status ? result->status : MYCO_EUNAVAILABLE};
+    proposal_ended(&refused, data);
+}
+
+/* A primary without a lease may be the one that is cut off, in one direction only, and would then
+ * remove its own successor. It sends a barrier instead, and decides again once it hears the log. */
 static void propose(enum myco_propose what, uint64_t node, uint64_t generation, void *data)
 {
     struct core_hypha *copy = data;
     struct myco_core *core = copy->core;
     const struct myco_set *set = myco_hypha_set(copy->hypha);
     struct myco_buf body = {0};
+    struct myco_command_result full = {.status = MYCO_EFULL};
+    struct proposal *proposal = myco_alloc(sizeof *proposal);
+    proposal->core = core;
+    proposal->stream = copy->stream;
+    if (what == MYCO_PROPOSE_SHRINK && !myco_lease_valid(core->lease)) {
+        if (myco_commands_submit(core->commands, MYCO_COMMAND_BARRIER, &body, UINT32_MAX,
+                withheld_proposal_ended, proposal))
+            proposal_ended(&full, proposal);
+        return;
+    }
     myco_command_set(&body, what == MYCO_PROPOSE_SHRINK ? MYCO_SET_SHRINK : MYCO_SET_EXPAND,
         copy->septum, copy->index, set->epoch, set->version, node, generation);
     const struct myco_member_record *member = myco_state_member(core->state, node);
     if (what == MYCO_PROPOSE_SHRINK && member)
         myco_progress_act(core_progress(core), MYCO_LOOP_IN_SYNC,
             replica_key(copy, node, generation), member->name);
-    struct proposal *proposal = myco_alloc(sizeof *proposal);
-    proposal->core = core;
-    proposal->stream = copy->stream;
     MYCO_DEBUG(core->env->log, "mycel",
         what == MYCO_PROPOSE_SHRINK
             ? "proposing to remove a replica from the shard's set of in-sync replicas"
@@ -149,10 +165,8 @@ static void propose(enum myco_propose what, uint64_t node, uint64_t generation, 
         (unsigned long long)node);
     /* Never given up before it is known: while it is unresolved the union must acknowledge. */
     if (myco_commands_submit(
-            core->commands, MYCO_COMMAND_SETS, &body, UINT32_MAX, proposal_ended, proposal)) {
-        struct myco_command_result full = {.status = MYCO_EFULL};
+            core->commands, MYCO_COMMAND_SETS, &body, UINT32_MAX, proposal_ended, proposal))
         proposal_ended(&full, proposal);
-    }
 }
 
 static void replaced(void *data)

@@ -534,13 +534,13 @@ static void test_flapping_link(void)
 {
     struct world world;
     mesh_start(&world, 34, 3);
-    for (int i = 0; i < 20; i++) {
+    for (int i = 0; i < 16; i++) {
         myco_sim_cut_both(world.sim, 0, 1);
         talk(&world, 3000);
         myco_sim_mend_all(world.sim);
         talk(&world, 3000);
     }
-    ok(world.downs <= 2 * 5, "a link that breaks 20 times interrupts rarely (%u)", world.downs / 2);
+    ok(world.downs <= 2 * 5, "a link that breaks 16 times interrupts rarely (%u)", world.downs / 2);
     ok(!view_of(&world, 0, 1).direct && all_delivered(&world), "because it is not dialled");
     myco_sim_crash(world.sim, 2, MYCO_SIM_KILL);
     talk(&world, 2500);

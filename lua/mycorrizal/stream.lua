@@ -349,7 +349,7 @@ return function(methods)
   --- option `subjects` lists the subjects that the stream stores, such as { "orders.>" }. A message that is published
   --- on one of these subjects is first stored, and then delivered to subscribers.
   --- With keep = "queue" or "interest", acknowledgements delete single messages. `per_subject` limits each subject.
-  --- If the stream exists, only the options that you pass are compared with it.
+  --- If the stream exists, only the options that you pass are compared with it, and `subjects` replaces its subjects.
   ---@param name string The name of the stream.
   ---@param options table? The options with which to create the stream if it does not exist.
   ---@return myco.stream?

@@ -1,4 +1,4 @@
--- Rules of `pulse doctor` for the outboxes of transactions.
+-- Rules of `pulse doctor` for items that wait for a stream or queue: in outboxes, or as delayed messages.
 
 local text <const> = require "mycorrizal.text"
 
@@ -50,6 +50,12 @@ function M.cluster.outbox_backlog(report, facts)
       report((backlog.full or backlog.deleted) and "problem" or "warning", describe(backlog), advise(backlog))
     end
   end
+end
+
+function M.node.delayed_rejected(report, node)
+  if not node.said or node.said.metrics.mycorrizal_timed_rejected ~= 1 then return end
+  report("problem", "a stream or queue rejects delayed or scheduled items that are due, because it is full or they "
+    .. "are too large", "raise the limit that the node's log names, or cancel the overdue items in `pulse delayed`")
 end
 
 return M

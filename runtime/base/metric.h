@@ -223,6 +223,8 @@
         "waiting jobs in the queues that this node serves")                                        \
     X(JOBS_DEAD, "mycorrizal_jobs_dead", GAUGE,                                                    \
         "jobs that exhausted their retries, in the queues that this node serves")                  \
+    X(TIMED_REJECTED, "mycorrizal_timed_rejected", GAUGE,                                          \
+        "1 while a stream or queue rejects a delayed or scheduled item that is due on this node")  \
     X(TIMED_PUBLISHED, "mycorrizal_timed_published_total", COUNTER,                                \
         "delayed and scheduled messages published by this node")                                   \
     X(FENCED, "mycorrizal_fenced_total", COUNTER,                                                  \

@@ -36,8 +36,8 @@ struct myco_lock_state {
     /* The epoch of the lock's fencing token. It increases with every acquisition, and never
      * repeats. */
     uint64_t epoch;
-    /* The fencing token to pass to other operations. After the lock is released or lost, operations
-     * that use this token are rejected. The token's name is "lock/NAME". In a semaphore, each
+    /* The fencing token to pass to other operations. A shard rejects it once that shard has
+     * seen a newer token, or has learned that the lock was released or lost. The token's name is "lock/NAME". In a semaphore, each
      * permit has its own fencing token name. The token of a semaphore's first permit is named
      * "lock/NAME", and the tokens of its other permits are named "lock/NAME/SLOT", where SLOT
      * identifies the permit. */

@@ -43,4 +43,21 @@ describe("pulse doctor", function()
       end,
     }
   end)
+
+  it("diagnoses a delayed message that is too large for its stream", function()
+    matrix.run {
+      name = "a stream that rejects a delayed message",
+      nodes = { "a" },
+      prepare = function(cluster)
+        pulse(cluster, "a", "-e", [[assert(node.cytoplasm:stream("events", { subjects = "paid", message_size = 9 }))]])
+      end,
+      inject = function(cluster)
+        pulse(cluster, "a", "-e", [[assert(node.cytoplasm:publish("paid", ("x"):rep(99), { delay = "10ms" }))]])
+      end,
+      code = "delayed_rejected",
+      metric = { name = "mycorrizal_timed_rejected" },
+      repair = function(cluster) pulse(cluster, "a", "septum", "alter", "events", "message_size=1KiB") end,
+      verify = function(cluster) assert.matches(("x"):rep(99), pulse(cluster, "a", "replay", "events")) end,
+    }
+  end)
 end)

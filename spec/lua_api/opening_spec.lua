@@ -59,6 +59,17 @@ describe("opening", function()
     assert.equal("EEXISTS", select(3, node.mycel:septum("wide", {})))
   end)
 
+  it("reports that it replaces the subjects of a stream", function()
+    for _, subjects in ipairs { "sale.> refund.>", "sale.> refund.>", "sale.>" } do
+      assert(node.cytoplasm:stream("sales", { subjects = subjects }))
+    end
+    local texts <const> = {}
+    for event in node.hypha:events() do
+      if event.text:find "^sales was opened" then texts[#texts + 1] = event.text end
+    end
+    assert.same({ "sales was opened with different subjects: 'sale.>' replaces 'sale.> refund.>'" }, texts)
+  end)
+
   it("with pulse does not compare the command's default kind", function()
     local run <const> = command.find("septum create").run
     local function create(flags) return run({ node = node }, { name = "pages" }, flags) end

@@ -31,7 +31,7 @@ static int write_command(const struct start *start, struct myco_buf *body, struc
 {
     const struct myco_septum_record *septum =
         myco_state_septum_named(start->core->state, start->name);
-    if (!septum) return myco_err(err, MYCO_ENOTFOUND, "there is no such septum");
+    if (!septum) return myco_err(err, MYCO_ENOTFOUND, "there is no septum %s", start->name);
     if (start->cancels) {
         myco_command_reshard(body, MYCO_RESHARD_CANCEL, septum->origin, 0);
         myco_buf_str(body, "it was cancelled");

@@ -18,6 +18,7 @@
 
 #define AT_ONCE      256  /* things due that are done in one turn of the loop, of each hypha */
 #define FIRING_MAX   1024 /* published and not confirmed; more wait */
+#define REJECTED_MS  (5 * MYCO_AGENDA_AGAIN_MS)
 #define STAMP_BITS   20
 #define SUBSCRIBE_MS 30000 /* Time for a program to subscribe after a start or a failover. */
 
@@ -425,11 +426,25 @@ static void write_id(const struct firing *firing, char id[MYCO_MESSAGE_ID_SIZE_M
         (unsigned long long)firing->instant);
 }
 
+/* A rejected item stays due and is retried, so nothing is lost, but an operator must act. */
+static void note_rejection(const struct firing *firing, const struct myco_result *result)
+{
+    struct myco_core *core = firing->core;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (result->status != MYCO_ENOSPC && result->status != MYCO_ETOOBIG) return;
+    if (now_ms >= core->later->rejected_until_ms)
+        MYCO_WARN(core->env->log, "cytoplasm",
+            "a stream or queue rejects a delayed or scheduled item, which is retried",
+            "key=%.*s error=\"%s\"", (int)firing->key_size, firing->key, result->message);
+    core->later->rejected_until_ms = now_ms + REJECTED_MS;
+}
+
 static void streamed(const struct myco_result *result, void *data)
 {
     struct firing *firing = data;
     char id[MYCO_MESSAGE_ID_SIZE_MAX + 1];
     write_id(firing, id);
+    note_rejection(firing, result);
     if (result->status)
         fired(result->status, firing);
     else
@@ -445,6 +460,7 @@ struct myco_slice core_timed_schedule_queue(const struct myco_timed *timed)
 
 static void pushed(const struct myco_result *result, void *data)
 {
+    note_rejection(data, result);
     fired(result->status, data);
 }
 
@@ -555,6 +571,8 @@ void core_timed_tick(struct myco_core *core)
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
     uint64_t waiting = 0, dead = 0;
+    MYCO_METRIC_SET(core->env->metrics, TIMED_REJECTED,
+        myco_now_ms(core->env) < core->later->rejected_until_ms);
     for (uint32_t i = 0; septum && i < septum->options.hyphae; i++) {
         struct core_hypha *copy;
         if (core_serve_peek(core, septum->id, i, &copy)) {

@@ -17,9 +17,10 @@ struct core_later {
     uint64_t due_at_ns;
     struct myco_list firings;
     uint32_t firing_count;
-    struct myco_map zones;    /* hash of a name → struct myco_zone */
-    bool asked;               /* its septum is being made */
-    struct myco_list retired; /* Agendas that are being freed. */
+    uint64_t rejected_until_ms; /* A target rejected a due item shortly before this time. */
+    struct myco_map zones;      /* hash of a name → struct myco_zone */
+    bool asked;                 /* its septum is being made */
+    struct myco_list retired;   /* Agendas that are being freed. */
     struct core_attempts *attempts;
     bool closed;
 };

@@ -6,6 +6,8 @@
 
 #include "base/parse_units.h"
 #include "core/client/client_internal.h"
+#include "core/inspect/event_log.h"
+#include "core/inspect/inspect_internal.h"
 #include "core/stream/stream.h"
 
 #define SUBJECTS_OPTION "subjects="
@@ -18,6 +20,18 @@ struct opening {
     myco_result_cb cb;
     void *data;
 };
+
+/* An older instance of a program can undo the subjects of a newer one, which no error would show. */
+static void report_replacement(
+    struct myco_core *core, const struct myco_septum_record *stream, const char *subjects)
+{
+    if (!stream->subjects || strcmp(stream->subjects, subjects) == 0) return;
+    struct chronicle_note note = chronicle_note(MYCO_EVENT_SEPTUM_DIFFERS, stream->name);
+    chronicle_field(&note, "differences", "subjects");
+    chronicle_tell(core->look->chronicle, &note,
+        "%s was opened with different subjects: '%.80s' replaces '%.80s'", stream->name, subjects,
+        stream->subjects);
+}
 
 static void on_opened(const struct myco_result *result, void *data)
 {
@@ -34,13 +48,15 @@ static void on_opened(const struct myco_result *result, void *data)
     else if (septum && opening->subjects)
         myco_state_check_subjects(core->state, septum, opening->subjects, &err);
 
-    if (err.code)
+    if (err.code) {
         opening->cb(&(struct myco_result){err.code, err.message}, opening->data);
-    else if (septum && opening->subjects)
+    } else if (septum && opening->subjects) {
+        report_replacement(core, septum, opening->subjects);
         core_stream_bind(
             core, septum->id, opening->subjects, opening->timeout_ms, opening->cb, opening->data);
-    else
+    } else {
         opening->cb(result, opening->data);
+    }
     myco_free(opening->subjects);
     myco_free(opening);
 }

@@ -38,7 +38,7 @@ describe("the check of a policy", function()
   end
 
   it("finds a wrong time zone in an option", function()
-    local path = require("mycorrizal.apply_config").policy_file "persistence/scheduled"
+    local path = "lua/mycorrizal/policy/persistence/scheduled.lua"
     local ok, message = assert(kit.load(path, { cron = "0 4 * * * Europe/Berln" })):check()
     assert.is_nil(ok)
     assert.matches("unknown time zone 'Europe/Berln'", message, 1, true)

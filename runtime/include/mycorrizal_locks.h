@@ -73,7 +73,7 @@ MYCO_API int myco_lock_async(struct myco *node, const char *name,
  * for longer than the lease may still believe that it has the lock. To prevent a former holder from
  * changing data, pass the fencing token from myco_lock_held() with each write.
  *
- * A cluster supports up to 65,536 lock names. Each lock can have up to 4,096 holders and waiters.
+ * A cluster supports up to 65,536 locks at the same time. Each lock can have up to 4,096 holders and waiters.
  * For the possible errors, see `struct myco_lock_state`. This function blocks. If you call it on
  * the event-loop thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_lock(struct myco *node, const char *name, const struct myco_lock_options *options,

@@ -49,6 +49,18 @@ describe("a transaction with an outbox", function()
     assert.same({ { id = 7 }, { id = 7 } }, { heard, worked })
   end)
 
+  it("is rejected if its stream could never accept its messages on one subject", function()
+    local stream, subject = new_stream { per_subject = 2, subject_eviction = "none" }
+    local function publish_times(times)
+      return orders:transaction("k", function(tx)
+        for i = 1, times do tx:publish(subject, i) end
+      end)
+    end
+    assert.equal("ETOOBIG", (select(3, publish_times(3))))
+    assert(publish_times(2))
+    assert.equal(2, #wait_for(stream, 2))
+  end)
+
   it("publishes only in the run that commits", function()
     local stream, subject = new_stream()
     local runs = 0

@@ -26,6 +26,7 @@ struct core_outbox_staged {
     uint32_t count;
     struct core_staged_entry *entries;
     struct myco_buf values;
+    struct myco_map subjects; /* Message counts, by the hash of lane and subject. */
 };
 
 /* ── stage.c ── */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/outbox/lanes.h"
 #include "core/schedule/timed.h"
@@ -59,6 +60,24 @@ static int check_record(const struct core_outbox_value *value, struct myco_err *
     myco_timed_step(&ask, NULL, &(struct myco_timed_world){.now_ms = value->time_ms}, &outcome);
     *err = outcome.err;
     return err->code;
+}
+
+/* A transaction is delivered as a whole, so even an empty stream would reject too many messages on
+ * one subject. */
+static int check_subject_limit(struct core_outbox_staged *staged, const struct core_lane *lane,
+    const struct core_outbox_value *value, struct myco_err *err)
+{
+    const struct myco_septum_record *stream =
+        myco_state_septum_named(staged->outbox->copy->core->state, value->stream);
+    if (!stream->options.per_subject || !stream->options.subject_refuses) return 0;
+    uint64_t hash = lane->hash ^ myco_hash(value->item.name.data, value->item.name.size);
+    uint32_t *count = myco_map_get(&staged->subjects, hash);
+    if (!count) myco_map_put(&staged->subjects, hash, count = myco_alloc(sizeof *count));
+    if (++*count <= stream->options.per_subject) return 0;
+    return myco_err(err, MYCO_ETOOBIG,
+        "the transaction has more messages on one subject than the option per_subject of the "
+        "stream %.40s allows",
+        stream->name);
 }
 
 static const struct core_lane *largest_lane(const struct core_outbox *outbox)
@@ -135,7 +154,8 @@ static int stage_item(
     write_key(copy, staged->count, entry->key);
     struct core_lane *lane = core_lane_append(staged->outbox, entry, &value);
     staged->entries[staged->count++] = (struct core_staged_entry){entry, lane, value_at};
-    return check_space(lane, err);
+    rc = is_message ? check_subject_limit(staged, lane, &value, err) : 0;
+    return rc ? rc : check_space(lane, err);
 }
 
 int core_outbox_stage(struct core_hypha *copy, struct myco_slice list,
@@ -187,6 +207,8 @@ void core_outbox_staged_end(struct core_outbox_staged *staged)
         else
             core_lane_remove(staged->entries[i].lane, staged->entries[i].entry);
     }
+    MYCO_MAP_EACH (uint32_t, count, &staged->subjects) myco_free(count);
+    myco_map_free(&staged->subjects);
     myco_free(staged->entries);
     myco_buf_free(&staged->values);
 }

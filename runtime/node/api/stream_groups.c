@@ -71,6 +71,7 @@ int myco_stream_ack_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, enum myco_ack_kind verdict, unsigned after_ms,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(position, myco_err_said());
     struct myco_acknowledgement item = {position->offset, verdict, after_ms};
     return myco_stream_ack_many_async(
         stream, group, position->partition, &item, 1, timeout_ms, cb, data);
@@ -88,6 +89,7 @@ int myco_stream_ack(struct myco_stream *stream, const char *group,
 int myco_stream_ack_through_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(position, myco_err_said());
     if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
     struct myco_buf request = core_group_request(CORE_VERB_REACH, group);
     myco_buf_u64(&request, position->offset);
@@ -125,6 +127,7 @@ int myco_stream_delete_group_if(struct myco_stream *stream, const char *group, u
 int myco_stream_seek_async(struct myco_stream *stream, const char *group,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(position, myco_err_said());
     if (!group || !myco__state_name_ok(group)) return node_refuse(MYCO_EINVAL, BAD_NAME);
     struct myco_buf request = core_group_request(CORE_VERB_SEEK, group);
     myco_buf_u64(&request, position->offset);

@@ -349,6 +349,7 @@ static void drop(struct myco_core *core, const struct asking *asked)
 int myco_stream_delete_message_async(struct myco_stream *stream,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(position, myco_err_said());
     if (!position->offset)
         return node_refuse(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
     return post_ask(stream, drop, *position, NULL, timeout_ms, cb, data);
@@ -370,6 +371,7 @@ static void trim(struct myco_core *core, const struct asking *asked)
 int myco_stream_trim_async(struct myco_stream *stream, const struct myco_position *first,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(first, myco_err_said());
     if (!first->offset)
         return node_refuse(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
     return post_ask(stream, trim, *first, NULL, timeout_ms, cb, data);
@@ -393,6 +395,7 @@ static void reach(struct myco_core *core, const struct asking *asked)
 int myco_stream_commit_offset_async(struct myco_stream *stream, const char *reader,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_REQUIRE(position, myco_err_said());
     if (!reader || !myco__state_name_ok(reader)) return node_refuse(MYCO_EINVAL, NO_READER);
     return post_ask(stream, reach, *position, reader, timeout_ms, cb, data);
 }

@@ -87,6 +87,9 @@ static void test_streams(void)
             !myco_stream_group_info(stream, "reader", 0, 0, &value, &err) &&
             contains(&value, "floor\x01"),
         "seek and group_info");
+    ok(myco_stream_trim(stream, NULL, 0, NULL, &err) == MYCO_EINVAL &&
+            myco_stream_delete_message(stream, NULL, 0, &err) == MYCO_EINVAL,
+        "a missing position is rejected");
     ok(!myco_stream_trim(stream, &(struct myco_position){0, 2}, 0, &number, &err) && number == 2,
         "trim returns the first offset");
     ok(!myco_stream_purge(stream, &query, &number, &err) && number == 2, "purge");

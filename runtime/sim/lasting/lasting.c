@@ -193,7 +193,10 @@ static bool await(struct sim_lasting *lasting, bool (*is_met)(struct sim_lasting
     struct sim_world *world = lasting->world;
     uint64_t deadline_ms = now_ms(lasting) + DEADLINE_MS;
     while (!world->violation[0]) {
-        if (observer(lasting) ? is_met(lasting) : UNMET(lasting, "a sound node is down")) break;
+        /* A node that has just started has not applied the log yet. */
+        if (observer(lasting) && observer(lasting)->joined ? is_met(lasting)
+                                                           : UNMET(lasting, "a sound node is down"))
+            break;
         if (now_ms(lasting) >= deadline_ms)
             sim_violated(world, "%s after %u s (%s)", lasting->unmet, DEADLINE_MS / 1000,
                 lasting->described);

@@ -44,6 +44,11 @@ struct sim_limits {
  * and each node's limit is MEMORY_MAX plus the number of its host. */
 static struct sim_world *measured_world;
 
+static size_t value_size(const struct sim_world *world)
+{
+    return sim_has(world, SIM_MEMORY_LIMIT) ? VALUE_SIZE : SMALL_SIZE;
+}
+
 /* ── Memory ── */
 
 static uint64_t table_memory(const struct myco_table *table)
@@ -108,7 +113,7 @@ static void check_size(
 {
     uint64_t bytes = myco_table_bytes(myco_hypha_table(copy->hypha));
     uint64_t share = septum->options.size_max / septum->options.hyphae;
-    if (bytes + 2 * SMALL_SIZE > share) sim_exercised(world, SIM_SIZE_LIMIT);
+    if (bytes + 2 * value_size(world) > share) sim_exercised(world, SIM_SIZE_LIMIT);
     /* Resharding spreads the keys unevenly, and accepts that a shard starts above its share. */
     if (bytes > (septum->layout ? septum->options.size_max : share) + 2 * VALUE_SIZE)
         sim_violated(world, "%s/%u has %" PRIu64 " bytes, and its share of the size is %" PRIu64,
@@ -247,7 +252,7 @@ static void write_key(struct sim_limits *limits, struct myco_core *core)
             core, limits->septum, myco_bytes(&key, sizeof key), &options, on_written, limits);
     else
         myco_core_put(core, limits->septum, myco_bytes(&key, sizeof key),
-            myco_bytes(value, grows ? VALUE_SIZE : SMALL_SIZE), &options, on_written, limits);
+            myco_bytes(value, value_size(limits->world)), &options, on_written, limits);
 }
 
 static void act(void *data)

@@ -148,6 +148,9 @@ static struct core_agenda *agenda_of(struct core_hypha *copy)
 static struct myco_timed_world world_of(struct core_hypha *copy)
 {
     uint64_t now = core_expiry_now(copy), *stamp = &copy->agenda->stamp;
+    /* The wall clock was set back before anything was logged at its later time. No record has that
+     * stamp, and the next primary would start below one that continued from it. */
+    if (*stamp >> STAMP_BITS > now + 2) *stamp = (now + 2) << STAMP_BITS;
     *stamp = *stamp + 1 > now << STAMP_BITS ? *stamp + 1 : now << STAMP_BITS;
     return (struct myco_timed_world){
         .now_ms = now, .stamp = *stamp, .zone = core_timed_zone, .data = copy->core};

@@ -27,11 +27,14 @@ return {
     tests = "check:tidy check:cppcheck check:musl check:types check:go",
   },
   {
-    name = "simulator", minutes = 6, about = "The simulator's other fixed seeds, a short campaign, and the Spin model",
+    name = "simulator", minutes = 8, about = "The simulator's other fixed seeds, two short campaigns, and the Spin model",
     covers = "runtime/ spec/seeds.txt scripts/sim-campaign scripts/models",
     tests = "sim:*",
     commands = {
       { "scripts/sim-campaign -n 1 -s 1", background = true },
+      -- Pairs of the rare features need thousands of seeds. spec/seeds.txt has runs with them.
+      { "scripts/sim-campaign -n 600 -s 50000 -- --swarm --without lasting-faults,topology,lost-voter,lost-objects",
+        background = true },
       { "scripts/models", tap = true, background = true },
     },
   },

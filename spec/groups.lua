@@ -33,7 +33,7 @@ return {
     commands = {
       { "scripts/sim-campaign -n 1 -s 1", background = true },
       -- Pairs of the rare features need thousands of seeds. spec/seeds.txt has runs with them.
-      { "scripts/sim-campaign -n 600 -s 50000 -- --swarm --without lasting-faults,topology,lost-voter,lost-objects",
+      { "scripts/sim-campaign -n 600 -s 70000 -- --swarm --without lasting-faults,topology,lost-voter,lost-objects",
         background = true },
       { "scripts/models", tap = true, background = true },
     },

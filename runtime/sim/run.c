@@ -388,13 +388,24 @@ static bool has_cut(const struct sim_world *world)
     return false;
 }
 
+/* A suspension lasts for seconds, so it also meets what happens long after it began. */
+static void on_still_suspended(void *data)
+{
+    struct sim_world *world = data;
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        if (myco_sim_paused(world->sim, i)) sim_exercised(world, SIM_SUSPEND);
+}
+
 static void on_strike(enum myco_sim_fault fault, void *data)
 {
     static const enum sim_feature features[MYCO_SIM_FAULTS] = {SIM_CRASH, SIM_PARTITION, SIM_PAUSE,
         SIM_CLOCK_JUMP, SIM_PACKET_LOSS, SIM_STORE_OUTAGE, SIM_PARTIAL, SIM_FLAKY_LINKS,
         SIM_FLAKY_LINKS, SIM_FLAKY_LINKS, SIM_SUSPEND};
     bool cuts = fault == MYCO_SIM_PARTITION || fault == MYCO_SIM_PARTIAL;
-    if (!cuts || has_cut(data)) sim_exercised(data, features[fault]);
+    struct sim_world *world = data;
+    if (!cuts || has_cut(world)) sim_exercised(world, features[fault]);
+    if (fault == MYCO_SIM_SUSPEND && world->options.swarm)
+        myco_sim_at(world->sim, MYCO_SIM_SECOND, on_still_suspended, world);
 }
 
 /* The mean time between two such faults in this run. 0 means never. */
@@ -416,7 +427,7 @@ static void disturb(struct sim_world *world)
         .flap_ms = every(world, SIM_FLAKY_LINKS, 6000),
         .break_ms = every(world, SIM_FLAKY_LINKS, 3000),
         .storm_ms = every(world, SIM_FLAKY_LINKS, 8000),
-        .suspend_ms = every(world, SIM_SUSPEND, 15000),
+        .suspend_ms = every(world, SIM_SUSPEND, world->options.swarm ? 8000 : 15000),
         .on_strike = on_strike};
     if (world->options.nodes == 1)
         nemesis.partition_ms = nemesis.loss_ms = nemesis.flap_ms = nemesis.storm_ms = 0;

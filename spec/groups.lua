@@ -27,7 +27,7 @@ return {
     tests = "check:tidy check:cppcheck check:musl check:types check:go",
   },
   {
-    name = "simulator", minutes = 8, about = "The simulator's other fixed seeds, two short campaigns, and the Spin model",
+    name = "simulator", minutes = 8, about = "The simulator's other fixed seeds, short campaigns, and the Spin model",
     covers = "runtime/ spec/seeds.txt scripts/sim-campaign scripts/models",
     tests = "sim:*",
     commands = {

@@ -145,10 +145,14 @@ end
 --- Returns the value of a key, taking this transaction's own writes into account. Reading the same key again in this
 --- transaction returns the same value.
 ---@param key string The key within the septum.
+---@param unsupported nil The call takes no options. Pass a fencing token to the whole transaction.
 ---@return any value
 ---@return string? message
 ---@return string? code
-function Transaction:get(key)
+function Transaction:get(key, unsupported)
+  if type(unsupported) == "table" and unsupported.fence then
+    error("tx:get does not support the option fence: pass it to septum:transaction(), which also fences the reads", 2)
+  end
   check_open(self, "read", key)
   if not self.writes[key] then
     local item, message, code = read(self, key)

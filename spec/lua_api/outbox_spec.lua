@@ -61,6 +61,12 @@ describe("a transaction with an outbox", function()
     assert.equal(2, #wait_for(stream, 2))
   end)
 
+  it("does not ignore a fencing token that is passed to a read", function()
+    assert.error_matches(function()
+      orders:transaction("k", function(tx) tx:get("k", { fence = "ledger:1" }) end)
+    end, "does not support the option fence")
+  end)
+
   it("publishes only in the run that commits", function()
     local stream, subject = new_stream()
     local runs = 0

@@ -119,6 +119,14 @@ static void refused(struct sim_node *node, int status, const char *message)
         sim_violated(world, "node %u can't start: %s", node->host, message);
 }
 
+/* Small objects make the simulator's shards span several, and their backlogs spill. The large values
+ * that fill a node's memory would take thousands of the smallest, and minutes to upload. */
+static uint32_t object_size(const struct sim_world *world)
+{
+    uint32_t unit = sim_has(world, SIM_MEMORY_LIMIT) ? 768 : 48;
+    return world->options.seed % 4 ? unit << 2 * (world->options.seed % 4) : 0;
+}
+
 static int open_core(struct sim_node *node, struct myco_err *err)
 {
     struct sim_world *world = node->world;
@@ -138,8 +146,7 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         .disk = disk,
         .store = node->store,
         .store_config = node->store ? 1 + node->other_store : 0,
-        /* Small objects make the simulator's shards span several, and their backlogs spill. */
-        .object_size = world->options.seed % 4 ? 48u << 2 * (world->options.seed % 4) : 0,
+        .object_size = object_size(world),
         .name = name,
         .cluster = "sim",
         .labels = labels,

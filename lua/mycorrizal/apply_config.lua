@@ -29,7 +29,7 @@ local function insist(what, fn, ...)
     task.sleep(1)
   end
   core.report(("cannot apply the configuration: %s: %s (%s)"):format(what, tostring(message), tostring(code)))
-  return false
+  return false, tostring(message)
 end
 
 local function read_file(path)
@@ -129,7 +129,8 @@ function M.carry_out(node, declared)
     insist("septum " .. name, node.mycel.septum, node.mycel, name, declared.septa[name])
   end
   for _, kind in ipairs(sorted(declared.policies)) do
-    insist("policy " .. kind, apply_policy, node, kind, declared.policies[kind])
+    local is_done, failure = insist("policy " .. kind, apply_policy, node, kind, declared.policies[kind])
+    if not is_done then configured.remember(node, { kind = kind, failure = failure }) end
   end
 end
 

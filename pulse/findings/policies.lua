@@ -17,10 +17,15 @@ end
 
 function M.node.policy_differs(report, node)
   for _, policy in ipairs(node.said and node.said.inactive_policies or {}) do
-    report("warning", ("the node's configuration sets the %s policy to %s, but another version is active")
-      :format(policy.kind, policy.name),
-      ("see `pulse policy history %s`. Either change the configuration and restart the node, or apply the configured "
-        .. "policy with `pulse policy apply`"):format(policy.kind))
+    if policy.failure then
+      report("problem", ("the %s policy in the node's configuration cannot be applied: %s")
+        :format(policy.kind, policy.failure), "correct the configuration, and restart the node")
+    else
+      report("warning", ("the node's configuration sets the %s policy to %s, but another version is active")
+        :format(policy.kind, policy.name),
+        ("see `pulse policy history %s`. Either change the configuration and restart the node, or apply the "
+          .. "configured policy with `pulse policy apply`"):format(policy.kind))
+    end
   end
 end
 

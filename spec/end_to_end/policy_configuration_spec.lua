@@ -52,13 +52,27 @@ describe("an applied policy", function()
     assert.matches("0 5 * * *", done("policy", "show", "persistence"), 1, true)
   end)
 
-  it("survives a restart if an older release applied the configuration", function()
+  -- As after an upgrade or a restore.
+  it("survives a restart if its history does not show what the configuration applied", function()
     node = helper.start_node(folder)
-    local name = done("-e", "node.name"):match "[%w._-]+"
-    done("policy", "apply", "persistence/sparing", "--author", name)
-    done("policy", "apply", "persistence/steady")
+    done("policy", "apply", "persistence/steady", "retain_ms=99999999")
+    restart '{ "steady", retain_ms = 60000 }'
+    assert.matches("99999999", done("policy", "show", "persistence"))
     restart '"sparing"'
-    assert.equal("steady", active "persistence")
+    assert.equal("sparing", active "persistence")
+  end)
+
+  it("survives the restart of a node whose configuration is older than that of another node", function()
+    restart '"sparing"'
+    local source = done("policy", "show", "persistence/scheduled")
+    done("policy", "apply", helper.write(folder .. "/newer.lua", source), "--reason", "set by the configuration 0")
+    restart '"sparing"'
+    assert.equal("newer", active "persistence")
+  end)
+
+  it("is reported by doctor if the configuration misspells it", function()
+    restart '"stedy"'
+    assert.matches("cannot be applied: there is no policy persistence/stedy", pulse("doctor").out)
   end)
 
   local function topics(body)

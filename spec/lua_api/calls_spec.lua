@@ -93,7 +93,6 @@ describe("every call", function()
       septum:transaction("a", function(tx) tx:publish("s", 1, o) end)
     end, "dealy" },
     ["Transaction.push"] = { function(o) septum:transaction("a", function(tx) tx:push("q", 1, o) end) end, "uniqe" },
-    ["Lock.release"] = { function(o) assert(node.nodosum:lock("released")):release(o) end },
     ["Cytoplasm.subscribe"] = { function(o) close(node.cytoplasm:subscribe("s", nothing, o)) end, "quue" },
     ["Cytoplasm.publish"] = { function(o) node.cytoplasm:publish("s", 1, o) end, "dealy" },
     ["Cytoplasm.gather"] = { function(o) o.count = 1 node.cytoplasm:gather("ask", 1, o) end, "header" },

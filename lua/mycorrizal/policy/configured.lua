@@ -1,16 +1,17 @@
 -- Policies that a node's configuration names. A declaration is applied only when it has changed, so that a restart
--- does not undo what an operator applied since. The policy's history records each declaration's digest as the reason.
+-- does not undo what an operator applied since. The data directory records the digest of the node's last declaration.
+-- The policy's history records the digests that any node has applied, as the reason.
 
 local M <const> = {}
 
 local REASON <const> = "set by the configuration "
-local HISTORY_MAX <const> = 16
 
 ---@class myco.configured_policy
 ---@field kind string
----@field name string
----@field source string
----@field digest string Identifies the declaration.
+---@field name string?
+---@field source string?
+---@field digest string? Identifies the declaration.
+---@field failure string? Why the declaration could not be applied.
 
 ---@return table[]? versions The stored versions of one kind, oldest first.
 ---@return string? message
@@ -25,65 +26,77 @@ local function history_of(node, kind)
   return versions
 end
 
--- Older releases recorded no digest, and a full history may have dropped it. In doubt, the active policy stays.
-local function was_replaced(node, versions, wanted)
-  if #versions == HISTORY_MAX then return true end
-  for i = 1, #versions - 1 do
-    local version <const> = versions[i]
-    local is_ours <const> = version.source == wanted.source or version.name == wanted.name and version.failed == 0
-      and version.author == node.name and version.reason == ""
-    if is_ours and versions[#versions].name ~= wanted.name then return true end
-  end
-  return false
+local function record_path(node, kind) return ("%s/configured-%s"):format(node.data, kind) end
+
+local function read_record(node, kind)
+  local file <close> = io.open(record_path(node, kind), "rb")
+  return file and file:read "l"
 end
 
--- Nodes can have different configurations, for example during a rollout. So a node also compares with its own record.
-local function is_due(node, versions, wanted)
+-- The file is not synced. Without it, the node behaves like a new one.
+local function write_record(node, wanted)
+  local file, message = io.open(record_path(node, wanted.kind), "wb")
+  local is_written = false
+  if file then is_written, message = file:write(wanted.digest, "\n") end
+  if file and is_written then is_written, message = file:close() end
+  if is_written then return true end
+  return nil, "cannot record the declaration: " .. tostring(message), "EIO"
+end
+
+local function is_due(versions, wanted, recorded)
   local reason <const>, active <const> = REASON .. wanted.digest, versions[#versions]
-  if active and active.reason == reason then return active.source ~= wanted.source end
-  local by_any, by_this
+  if not active then return true end
+  if active.reason == reason then return active.source ~= wanted.source end -- An upgrade changed a built-in policy.
+  if recorded == wanted.digest then return false end
+  local newest, was_applied
   for _, version in ipairs(versions) do
-    if version.reason:sub(1, #REASON) == REASON then
-      by_any = version.reason
-      if version.author == node.name then by_this = version.reason end
-    end
+    if version.reason:sub(1, #REASON) == REASON then newest = version.reason end
+    was_applied = was_applied or version.reason == reason
   end
-  if not by_any then return not was_replaced(node, versions, wanted) end
-  return by_any ~= reason and by_this ~= reason
+  if recorded then return newest ~= reason end
+  -- The node is new, restored or upgraded. A history without digests cannot show a change, so the active policy stays.
+  return newest ~= nil and not was_applied
 end
 
---- Applies a declared policy, unless the cluster has had this declaration already. Fails with EAGAIN if the policy was
---- changed concurrently.
+--- Applies a declared policy if the declaration has changed. Fails with EAGAIN if the policy was changed concurrently.
 ---@param node myco.node
 ---@param wanted myco.configured_policy
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.apply(node, wanted)
-  node.configured_policies = node.configured_policies or {}
-  node.configured_policies[wanted.kind] = wanted
   local versions, message, code = history_of(node, wanted.kind)
   if not versions then return nil, message, code end
-  if not is_due(node, versions, wanted) then return true end
-  local active <const> = versions[#versions]
-  local version
-  version, message, code = node.nodosum:apply_policy(wanted.kind, wanted.name, wanted.source,
-    { reason = REASON .. wanted.digest, if_version = active and active.version or 0 })
-  -- The first release cannot store a reason.
-  if version or code == "EVERSION" and active and active.source == wanted.source then return true end
-  return nil, message, code == "ECONFLICT" and "EAGAIN" or code
+  local recorded <const>, active <const> = read_record(node, wanted.kind), versions[#versions]
+  if is_due(versions, wanted, recorded) then
+    local version
+    version, message, code = node.nodosum:apply_policy(wanted.kind, wanted.name, wanted.source,
+      { reason = REASON .. wanted.digest, if_version = active and active.version or 0 })
+    if not version then return nil, message, code == "ECONFLICT" and "EAGAIN" or code end
+  end
+  M.remember(node, wanted)
+  if recorded == wanted.digest then return true end
+  return write_record(node, wanted)
+end
+
+--- Retains a declaration, or its failure, for `M.differences`.
+---@param node myco.node
+---@param declaration myco.configured_policy
+function M.remember(node, declaration)
+  node.configured_policies = node.configured_policies or {}
+  node.configured_policies[declaration.kind] = declaration
 end
 
 --- Lists the declared policies that are not active, sorted by kind.
 ---@param node myco.node
----@return { kind: string, name: string }[]
+---@return { kind: string, name: string?, failure: string? }[]
 function M.differences(node)
   local found <const> = {}
   for kind, wanted in pairs(node.configured_policies or {}) do
     local versions <const> = history_of(node, kind) or {}
     local active <const> = versions[#versions]
-    if not active or active.source ~= wanted.source and active.reason ~= REASON .. wanted.digest then
-      found[#found + 1] = { kind = kind, name = wanted.name }
+    if wanted.failure or not active or active.source ~= wanted.source and active.reason ~= REASON .. wanted.digest then
+      found[#found + 1] = { kind = kind, name = wanted.name, failure = wanted.failure }
     end
   end
   table.sort(found, function(a, b) return a.kind < b.kind end)

@@ -1,5 +1,6 @@
 /* Sets of hyphae: primaries of the dead are replaced, dead backups leave, copies that nobody wants
  * any more go, and a cache that nobody has any more begins anew. */
+#include "consensus/state/replica_sets.h"
 #include "consensus/leader/leader.h"
 
 #define CHANGES_MAX   512   /* in one command */
@@ -53,13 +54,6 @@ static bool may_have_restarted(
            myco_swim_get(options->swim, node)->changed_ms >= primary->changed_ms;
 }
 
-static bool targeted(const struct myco_hypha_record *hypha, uint64_t node)
-{
-    for (uint8_t i = 0; i < hypha->target_count; i++)
-        if (hypha->targets[i] == node) return true;
-    return false;
-}
-
 /* It renewed its lease within the last one: it lives, and can take writes without the others. */
 static bool renews(const struct myco_council *council, uint64_t node)
 {
@@ -76,16 +70,9 @@ static uint64_t superfluous(
 {
     const struct myco_set *set = &hypha->set;
     if (set->in_sync_count < 2 || !renews(council, set->primary)) return 0;
+    /* Only the primary knows whether it has compared this shard (core/shards/compare.c). */
     if (myco_state_unverified(council->options.state, set->primary)) return 0;
-    bool complete = hypha->target_count > 0;
-    for (uint8_t i = 0; i < hypha->target_count; i++)
-        complete &= myco_set_has(set, hypha->targets[i], 0);
-    for (uint8_t i = 0; i < set->in_sync_count; i++) {
-        uint64_t node = set->in_sync[i].node;
-        if (node == set->primary) continue;
-        if (complete && !targeted(hypha, node)) return node;
-    }
-    return 0;
+    return myco_shard_surplus(hypha);
 }
 
 /* It does not come back in time: it left, another bears its name, or it has been dead for long. */

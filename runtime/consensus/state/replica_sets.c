@@ -1,5 +1,7 @@
 /* Sets of hyphae: who holds what, and who may acknowledge. Every change is a compare-and-set on
  * (epoch, version). */
+#include "consensus/state/replica_sets.h"
+
 #include <string.h>
 
 #include "consensus/state/internal.h"
@@ -18,6 +20,26 @@ static void drop(struct myco_holder *holders, uint8_t *count, uint64_t node)
         (*count)--;
         return;
     }
+}
+
+static bool is_target(const struct myco_hypha_record *shard, uint64_t node)
+{
+    for (uint8_t i = 0; i < shard->target_count; i++)
+        if (shard->targets[i] == node) return true;
+    return false;
+}
+
+uint64_t myco_shard_surplus(const struct myco_hypha_record *shard)
+{
+    const struct myco_set *set = &shard->set;
+    if (shard->target_count == 0) return 0;
+    for (uint8_t i = 0; i < shard->target_count; i++)
+        if (!myco_set_has(set, shard->targets[i], 0)) return 0;
+    for (uint8_t i = 0; i < set->in_sync_count; i++) {
+        uint64_t node = set->in_sync[i].node;
+        if (node != set->primary && !is_target(shard, node)) return node;
+    }
+    return 0;
 }
 
 /* Joining: the targets that are not in sync. Returns whether that changed. */
@@ -180,6 +202,14 @@ void myco__sets_change(
     }
 }
 
+/* Whether a resharding is filling the septum, and must start again if any copy may have lost records.
+ * A new epoch has that effect (myco_reshard_is_void()). */
+static bool is_being_filled(const struct myco_state *state, const struct myco_septum_record *septum)
+{
+    return septum->hidden && myco_state_feature(state, MYCO_FEATURE_LIVENESS) &&
+           septum->layout > myco_state_septum_current(state, septum->id)->layout;
+}
+
 /* A copy survives its node's restart in the set only on disk, and only when the disk was found
  * whole. The last copy of a durable hypha stays in any case: what it has is all that there is
  * (level REPLICATED may have lost its tail). */
@@ -194,7 +224,8 @@ static bool restart(struct myco_state *state, const struct myco_septum_record *s
         if (clean && (septum->options.level == MYCO_LEVEL_DISK || last)) {
             for (uint8_t i = 0; i < set->in_sync_count; i++)
                 if (set->in_sync[i].node == node) set->in_sync[i].generation = generation;
-            if (set->primary == node) myco__shard_next_epoch(state, septum, hypha);
+            if (set->primary == node || is_being_filled(state, septum))
+                myco__shard_next_epoch(state, septum, hypha);
         } else {
             drop(set->in_sync, &set->in_sync_count, node);
             if (set->primary == node) set->primary = set->in_sync_count ? set->in_sync[0].node : 0;

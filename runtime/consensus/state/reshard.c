@@ -131,7 +131,9 @@ static void create_target(struct myco_state *state, struct myco_septum_record *s
     tell(state, target);
 }
 
-/* A higher floor tells a restarted replica that it need not compare its log (core/shards/compare.c). */
+/* On older nodes, a higher floor tells a restarted replica that it need not compare its log. With the
+ * feature LIVENESS, the restart of a node with a new shard voids the attempt (replica_sets.c). So an
+ * unverified node has received its copies since it started, and the switch need not wait for it. */
 static bool has_unverified(const struct myco_state *state, const struct myco_septum_record *septum)
 {
     for (uint32_t h = 0; h < septum->options.hyphae; h++) {
@@ -156,7 +158,7 @@ static uint64_t floor_above(
 static void switch_over(struct myco_state *state, struct myco_septum_record *old)
 {
     struct myco_septum_record *target = myco_state_septum(state, old->reshard->other);
-    if (has_unverified(state, target)) {
+    if (!myco_state_feature(state, MYCO_FEATURE_LIVENESS) && has_unverified(state, target)) {
         enter(state, old, MYCO_RESHARD_COPY);
         return;
     }

@@ -28,6 +28,7 @@
 
 #include <string.h>
 
+#include "consensus/state/replica_sets.h"
 #include "core/backup/store_check.h"
 #include "core/shards/active.h"
 #include "store/journal_audit.h"
@@ -130,8 +131,10 @@ void core_compare_configure(struct core_hypha *copy, const struct myco_set *set)
 
     struct core_comparison *comparison = copy->comparison;
     if (comparison) {
-        /* A copy enters the set only with every record, or because an operator chose it. */
-        bool loss_accepted = !first && set->floor > before->floor;
+        /* A copy enters the set only with every record, or because an operator chose it. The
+         * switch of a resharding raises the floor too, but accepts no loss. */
+        bool loss_accepted =
+            !first && set->floor > before->floor && set->floor != septum_of(copy)->first_offset;
         if (!is_in_sync(copy, set) || loss_accepted) comparison->unverified = false;
         if (!copy->frozen) comparison->retiring = comparison->released = false;
         start_round(comparison, set);
@@ -448,6 +451,27 @@ static void step(struct round *round, struct core_comparison *comparison)
     if (!comparison->unverified && !myco_hypha_suspended(copy->hypha)) core_compare_forget(copy);
 }
 
+/* The leader removes no replica of a shard whose primary's node is unverified, and a single shard can
+ * keep the node so for good. A primary that serves has compared its copy, so it does that itself. */
+static void trim_served_shards(struct round *round, struct myco_core *core)
+{
+    struct core_compare *compare = core->copies->compare;
+    if (round->now_ms < compare->trimmed_ms + PROPOSE_AGAIN_MS) return;
+    if (core->leaving || !myco_lease_valid(core->lease)) return;
+    compare->trimmed_ms = round->now_ms;
+    MYCO_MAP_EACH (struct core_hypha, copy, &core->copies->all) {
+        const struct myco_septum_record *septum = septum_of(copy);
+        if (!septum || copy->comparison || !myco_hypha_serving(copy->hypha)) continue;
+        const struct myco_hypha_record *shard = &septum->hyphae[copy->index];
+        const struct myco_set *set = myco_hypha_set(copy->hypha);
+        uint64_t node = shard->from_store ? 0 : myco_shard_surplus(shard);
+        if (!node || round->change_count == CHANGES_MAX) continue;
+        round->change_count++;
+        myco_command_set(&round->changes, MYCO_SET_SHRINK, copy->septum, copy->index, set->epoch,
+            set->version, node, 0);
+    }
+}
+
 static void on_announced(const struct myco_command_result *result, void *data)
 {
     struct myco_core *core = data;
@@ -475,6 +499,7 @@ static void run_round(void *data)
     if (core->failed || !compare->synced || !core->journal) return;
     MYCO_LIST_EACH (link, &compare->pending)
         step(&round, MYCO_CONTAINER(link, struct core_comparison, link));
+    if (round.unverified) trim_served_shards(&round, core);
     core_compare_send(core, &round.questions);
     /* What is refused or lost is proposed again. */
     if (round.change_count)

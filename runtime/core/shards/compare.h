@@ -47,8 +47,9 @@ struct core_compare {
     struct myco_timer timer;
     uint64_t start_id; /* Random; distinguishes two processes with the same generation. */
     uint64_t joined_ms;
-    bool synced;     /* The copies have been configured for the first time. */
-    bool announcing; /* VERIFIED is on its way into the log. */
+    uint64_t trimmed_ms; /* When it last looked for surplus replicas. */
+    bool synced;         /* The copies have been configured for the first time. */
+    bool announcing;     /* VERIFIED is on its way into the log. */
     bool reported_waiting, reported_incomplete; /* The node's log has said so. */
 };
 

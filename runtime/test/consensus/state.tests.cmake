@@ -3,6 +3,7 @@ myco_test(state LAYERS consensus)
 myco_test(features LAYERS consensus)
 myco_test(state_locks LAYERS consensus)
 myco_test(state_septa LAYERS consensus)
+myco_test(state_reshard LAYERS consensus)
 myco_test(state_candidates LAYERS consensus)
 # Leases over a log that is a fake: leader/lease.c and leader/lease_grants.c alone.
 if(TARGET myco_consensus)

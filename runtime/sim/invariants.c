@@ -66,6 +66,23 @@ static bool rises(struct myco_map *map, uint64_t key, uint64_t value)
     return true;
 }
 
+/* A successful write to a durable septum has been acknowledged by min_in_sync replicas. */
+static void check_copies(struct sim_node *node, uint64_t stream, uint64_t offset)
+{
+    const struct core_hypha *copy = myco_map_get(&node->core->copies->all, stream);
+    const struct myco_septum_record *septum = myco_state_septum(node->core->state, stream >> 32);
+    if (!copy || !septum || septum->options.kind != MYCO_SEPTUM_DURABLE) return;
+    const struct myco_set *set = myco_hypha_set(copy->hypha);
+    unsigned copies = 0;
+    for (uint8_t i = 0; i < set->in_sync_count; i++) {
+        uint64_t held = myco_hypha_held(copy->hypha, set->in_sync[i].node);
+        copies += held >= offset || held == 0; /* 0: the primary is asking that replica again. */
+    }
+    if (copies < septum->options.min_in_sync)
+        sim_violated(node->world, "n%u confirms a write to %s with %u of %u required copies",
+            node->host + 1, septum->name, copies, septum->options.min_in_sync);
+}
+
 void sim_check_event(struct sim_node *node, const char *what, uint64_t a, uint64_t b, uint64_t c)
 {
     struct sim_world *world = node->world;
@@ -78,6 +95,8 @@ void sim_check_event(struct sim_node *node, const char *what, uint64_t a, uint64
         if (!agrees(&check->applied, a, c | 1))
             sim_violated(world, "n%u applied another command at index %llu", node->host + 1,
                 (unsigned long long)a);
+    } else if (strcmp(what, "confirm") == 0) {
+        check_copies(node, a, b);
     } else if (strcmp(what, "granted") == 0) {
         if (!agrees(&check->granted, myco_hash_mix(a, b), node->host + 1))
             sim_violated(world, "epoch %llx of one election was given to two nodes, one is n%u",

@@ -115,8 +115,6 @@ static int serve_one(struct core_batch *batch, const struct myco_septum_record *
     if (rc) return rc;
     if (change->kind == MYCO_CHANGE_GET)
         return get_one(batch, septum, copy, change->key, room, result);
-    if (septum->hyphae[hypha].set.in_sync_count < septum->options.min_in_sync)
-        return MYCO_EUNAVAILABLE;
     struct core_token token = {.answered = answered, .batch = batch, .index = index};
     return core_serve_changed(batch->core, copy, change, fence, &token);
 }

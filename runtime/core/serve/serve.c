@@ -17,6 +17,7 @@
 #include "core/serve/key_update.h"
 #include "core/serve/lock_floor.h"
 #include "core/serve/maintenance.h"
+#include "core/serve/min_in_sync.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
@@ -108,13 +109,16 @@ static int log_writes(struct myco_core *core, struct core_hypha *copy,
     char why[160];
     MYCO_ASSERT(!copy->buffer.writes || core_buffer_is_closed(copy));
     if (core_reshard_blocks(copy, true)) return MYCO_EUNAVAILABLE;
-    bool asked = septum && token->answered && !write->look && write->op != MYCO_OP_NOOP;
+    bool confirms = token->answered && write->op != MYCO_OP_NOOP;
+    if (confirms && core_too_few_in_sync(copy, septum)) return MYCO_EUNAVAILABLE;
+    bool asked = septum && confirms && !write->look;
     int refused = asked ? core_object_ready(core, septum, why, sizeof why) : 0;
     if (!refused && write->fence.size) refused = core_lock_floor_admit(copy, write->fence);
     if (refused) return refused;
     if (asked && !group) core_hot_touch(copy, write->key);
     if (asked && group) copy->operations++;
     uint64_t number = ++core->serve->next_token; /* before those that make room */
+    if (confirms) number |= CORE_TOKEN_CONFIRMS;
     struct core_claim claim;
     refused = core_limits_claim(core, copy, write, group ? group : 1, &claim);
     if (refused) return refused;

@@ -13,6 +13,7 @@
 #include "core/serve/backlog.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/memory.h"
+#include "core/serve/min_in_sync.h"
 #include "core/serve/replica_reads.h"
 #include "core/serve/serve.h"
 #include "core/shards/active.h"
@@ -87,8 +88,19 @@ static int journal(
 static void complete(uint64_t token, int status, uint64_t version, void *data)
 {
     struct core_hypha *copy = data;
+    struct myco_core *core = copy->core;
+    bool confirms = token & CORE_TOKEN_CONFIRMS && (status == 0 || status == MYCO_ECONFLICT);
+    if (confirms && core_too_few_in_sync(copy, myco_state_septum(core->state, copy->septum))) {
+        /* After ECONFLICT the write itself was not logged, so the client can send it again. */
+        core_serve_complete_with(core, token, status ? MYCO_EUNAVAILABLE : MYCO_EUNKNOWN, 0,
+            status ? "fewer replicas than min_in_sync are in sync"
+                   : "the write was applied, but fewer replicas than min_in_sync have it");
+        return;
+    }
+    if (confirms && status == 0 && core->events.on_trace)
+        core->events.on_trace("confirm", copy->stream, version, 0, core->events.data);
     if (status == 0 && core_object_hold(copy, token, version)) return;
-    core_serve_complete(copy->core, token, status, version);
+    core_serve_complete(core, token, status, version);
 }
 
 struct proposal {
@@ -120,8 +132,7 @@ static bool may_rejoin(uint64_t node, uint64_t generation, void *data)
     struct core_hypha *copy = data;
     struct myco_core *core = copy->core;
     const struct myco_septum_record *septum = myco_state_septum(core->state, copy->septum);
-    return !septum || core->leaving ||
-           myco_hypha_set(copy->hypha)->in_sync_count < septum->options.min_in_sync ||
+    return !septum || core->leaving || core_too_few_in_sync(copy, septum) ||
            !myco_progress_backoff_ms(
                core_progress(core), MYCO_LOOP_IN_SYNC, replica_key(copy, node, generation));
 }

@@ -1,0 +1,21 @@
+/* The option min_in_sync at a primary.
+ *
+ * A commit waits for every in-sync replica, so a write has enough copies if the set is large enough
+ * when the write commits. If the set has shrunk too far by then, the write still commits, and ends
+ * with EUNKNOWN. So reads, leases, handovers and shutdowns never wait for a new replica. */
+#ifndef MYCO_CORE_SERVE_MIN_IN_SYNC_H
+#define MYCO_CORE_SERVE_MIN_IN_SYNC_H
+
+#include "core/shards/replicas.h"
+
+/* Set in the number of a token whose answer tells a client that its write is stored. That includes a
+ * write that logs nothing because an earlier one has had the same effect. */
+#define CORE_TOKEN_CONFIRMS (UINT64_C(1) << 63)
+
+static inline bool core_too_few_in_sync(
+    const struct core_hypha *copy, const struct myco_septum_record *septum)
+{
+    return septum && myco_hypha_set(copy->hypha)->in_sync_count < septum->options.min_in_sync;
+}
+
+#endif

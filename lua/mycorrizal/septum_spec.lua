@@ -1,5 +1,7 @@
 -- Builds the option string of a septum or stream, such as "kind=durable shards=4 ttl=30d".
 
+local core <const> = require "mycorrizal.core"
+
 local M <const> = {}
 
 --- Converts a table of options. Returns a string or nil unchanged.
@@ -22,6 +24,24 @@ end
 ---@return string
 function M.single_shard(given)
   return (given:find "%f[%w]shards=" or given:find "%f[%w]hyphae=") and given or given .. " shards=1"
+end
+
+--- Opens or creates the septum of a Redis database. A new one is durable, unless the options name a kind or are
+--- valid only for a cache.
+---@param mycel any
+---@param name string
+---@param given string the option `septum` of the Redis module
+---@return myco.septum?
+---@return string? message
+---@return string? code
+function M.open_database(mycel, name, given)
+  local spec <const> = M.single_shard(given)
+  local durable <const> = "kind=durable " .. spec
+  if not spec:find "%f[%w]kind=" and not core.redis_check_septum(name, durable) then
+    local septum <const>, message, code = mycel:septum(name, durable)
+    if code ~= "EEXISTS" then return septum, message, code end -- Otherwise it exists, perhaps as a cache.
+  end
+  return mycel:septum(name, spec)
 end
 
 return M

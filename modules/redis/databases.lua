@@ -20,8 +20,12 @@ function M.find(self, database, makes)
   local is_there <const>, reason <const>, code <const> = self.node:inspect("septa/" .. name)
   if code == "EUNAVAILABLE" and not makes then return nil, reason, code end
   if not is_there and not makes then return nil, "", "ENOTFOUND" end
-  local options <const> = not is_there and septum_spec.single_shard(self.options.septum) or nil
-  local septum, message, failure = self.node.mycel:septum(name, options)
+  local septum, message, failure
+  if is_there then
+    septum, message, failure = self.node.mycel:septum(name)
+  else
+    septum, message, failure = septum_spec.open_database(self.node.mycel, name, self.options.septum)
+  end
   for _, option in ipairs(is_there and is_there.options or {}) do
     if option.option == "hyphae" and tostring(option.value) ~= "1" then
       failure, septum, message = "EINVAL", nil, ("the septum %s has hyphae=%s, but a Redis database requires "

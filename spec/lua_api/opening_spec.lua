@@ -100,6 +100,7 @@ describe("opening", function()
     for i, spec in ipairs { "", "shards=1", "hyphae=1" } do -- The option `septum` of the Redis module.
       assert(node.mycel:septum("db" .. i, septum_spec.single_shard(spec)))
       assert.equal(1, node:inspect("septa/db" .. i).shards)
+      assert(septum_spec.open_database(node.mycel, "db" .. i, spec)) -- It exists as a cache.
     end
   end)
 

@@ -263,6 +263,37 @@ describe("options of the redis module", function()
   end)
 end)
 
+describe("the kind of a Redis database", function()
+  local function start(options)
+    local folder <const> = helper.new_folder()
+    local node <const>, address = door.start(folder, ("septum = %q"):format(options))
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    return node, address
+  end
+
+  local function kind_after_write(node, address)
+    local client <close> = resp.connect(address)
+    assert.equal("+OK", client:ask("set", "key", "value"))
+    return helper.pulse(node, { "septa" }).out:match "redis0%s+(%a+)"
+  end
+
+  for options, kind in pairs {
+    ["min_in_sync=1 types=yes"] = "durable", ["kind=cache"] = "cache", ["eviction=lru size=1MB"] = "cache",
+    ["level=memory"] = "cache",
+  } do
+    it(("is %s with %s"):format(kind, options), function() assert.equal(kind, kind_after_write(start(options))) end)
+  end
+
+  it("does not change if the database exists", function()
+    local node <const>, address = start "types=yes"
+    assert.equal(0, helper.pulse(node, { "septum", "create", "redis0", "--kind", "cache", "--shards", "1" }).status)
+    assert.equal("cache", kind_after_write(node, address))
+  end)
+end)
+
 describe("a Redis database of strings", function()
   it("is served again after it was resharded to one shard", function()
     local folder <const> = helper.new_folder()

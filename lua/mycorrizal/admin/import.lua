@@ -73,7 +73,7 @@ local function open(node, name)
   local options <const> = code == "ENOTFOUND" and options_of(node)
   if not options then return septum, message, code end
   for _, usual in ipairs(names_of(options)) do
-    if usual == name then return node.mycel:septum(name, septum_spec.single_shard(options.septum)) end
+    if usual == name then return septum_spec.open_database(node.mycel, name, options.septum) end
   end
   return nil,
     ("septum %s does not exist; create it with: pulse septum create %s --shards 1 --types yes"):format(name, name), code

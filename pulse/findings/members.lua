@@ -92,8 +92,12 @@ function M.cluster.data_stranded(report, facts)
     if is_stranding(facts, member) then
       local finding = member.state == "dead" and "the node is dead, and holds the last copy of %d hyphae (shards)"
         or "the node stopped without handing over the last copy of %d hyphae (shards)"
+      -- A node that no link reaches is also declared dead.
+      local check = member.state == "dead" and ", but first check whether it is still running and merely "
+        .. "unreachable: if so, its data is intact, and you only need to repair the network" or ""
       report("problem", finding:format(holding_of(facts, member).last_copies),
-        "start the node again with its data directory. If that directory is lost, " .. give_up_advice(member.id),
+        ("start the node again with its data directory%s. If the data directory is lost, %s")
+          :format(check, give_up_advice(member.id)),
         { node = member.name })
     end
   end

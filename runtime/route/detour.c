@@ -11,6 +11,10 @@
  * Each break stops the pair's traffic until it is noticed. A link that breaks again soon after it
  * healed is therefore not dialled for a while, unless this node fails to open some detour.
  *
+ * A link that drops only large packets can be dialled, but each connection stalls and is lost. Such
+ * a link counts as broken too, and is held before its detour opens, because a dial would win that
+ * race. After a hold, the traffic stays on the detour until a large probe has been answered.
+ *
  * A peer that was rejected, for example for its certificate, gets no detour. */
 #include "base/hash.h"
 #include "route/route_private.h"
@@ -19,6 +23,8 @@
 #define HOLD_MS       15000 /* It is then not dialled for this long, doubled for each relapse. */
 #define HOLD_MS_MAX   240000
 #define STRUGGLING_MS 800 /* The backoff of a session after three rounds through the neighbours. */
+#define STALL_LOSSES  3   /* A link stalls if it loses this many connections to one process, */
+#define STALL_MS      15000 /* each within this time of the previous one. */
 
 static void set_broken(struct myco_route *route, struct myco__peer *peer, bool broken)
 {
@@ -32,9 +38,24 @@ void myco__detour_clear(struct myco_route *route, struct myco__peer *peer)
 {
     set_broken(route, peer, false);
     peer->redial_ms = 0;
+    peer->probing = false;
 }
 
 /* ── Links that flap ────────────────────────────────────────────────────────────────────────── */
+
+static bool stalls(const struct myco__peer *peer)
+{
+    return peer->losses == STALL_LOSSES && peer->lost_generation == peer->generation;
+}
+
+static void count_loss(struct myco__peer *peer, uint64_t now_ms)
+{
+    if (now_ms >= peer->lost_ms + STALL_MS || peer->lost_generation != peer->generation)
+        peer->losses = 0;
+    peer->lost_generation = peer->generation;
+    if (!stalls(peer)) peer->losses++;
+    peer->lost_ms = now_ms;
+}
 
 static void plan_hold(struct myco__peer *peer, uint64_t now_ms)
 {
@@ -48,11 +69,17 @@ static void plan_hold(struct myco__peer *peer, uint64_t now_ms)
 
 void myco__detour_hold(struct myco_route *route, struct myco__peer *peer)
 {
-    if (!peer->redial_ms || !peer->linked || myco__session_state(peer) != MYCO__SESSION_OPEN)
-        return;
+    if (!peer->redial_ms || !peer->linked) return;
+    if (myco__session_state(peer) != MYCO__SESSION_OPEN && !stalls(peer)) return;
     peer->linked = peer->invited = false;
     route->below->ops->unlink(route->below, peer->id);
     myco_timer_start(&route->review, 0, 0);
+}
+
+/* The peer may keep dialling: if the end of the handshake stalls, it never sees a connection. */
+bool myco__detour_defers_dial(const struct myco__peer *peer)
+{
+    return peer->redial_ms && stalls(peer);
 }
 
 /* Ends the holds that last no longer than until_ms. Returns the end of the next one, or 0. */
@@ -69,33 +96,6 @@ static uint64_t end_holds(struct myco_route *route, uint64_t until_ms)
         }
     }
     return next_ms;
-}
-
-/* ── What comes from below ──────────────────────────────────────────────────────────────────── */
-
-void myco__detour_link_up(struct myco_route *route, struct myco__peer *peer)
-{
-    if (peer->broken) peer->healed_ms = myco_now_ms(route->env);
-    peer->rejected = false;
-    myco__detour_clear(route, peer);
-}
-
-/* After a reset, the next dial shows whether the link is broken. */
-void myco__detour_link_down(
-    struct myco_route *route, struct myco__peer *peer, bool stood, enum myco_down_reason reason)
-{
-    bool fails = reason == MYCO_DOWN_TIMEOUT ||
-                 (!stood && (reason == MYCO_DOWN_RESET || reason == MYCO_DOWN_REFUSED));
-    if (reason == MYCO_DOWN_FOREIGN) {
-        peer->rejected = true;
-        myco__detour_clear(route, peer);
-        if (route->mesh) myco__session_down(route, peer, reason);
-    }
-    if (!fails || peer->broken || peer->rejected || peer->up || !peer->linked) return;
-    set_broken(route, peer, true);
-    if (route->mesh) plan_hold(peer, myco_now_ms(route->env));
-    myco__detour_hold(route, peer);
-    myco__look_at(route, peer);
 }
 
 /* ── Choosing a relay ───────────────────────────────────────────────────────────────────────── */
@@ -162,4 +162,54 @@ void myco__detour_review(void *data)
         peer->session->via = next_relay(route, peer, 0, false);
         myco__session_reset(route, peer, MYCO_DOWN_RESET, 0);
     }
+}
+
+/* ── What comes from below ──────────────────────────────────────────────────────────────────── */
+
+bool myco__detour_probe(
+    struct myco_route *route, struct myco__peer *peer, uint64_t generation, uint64_t features)
+{
+    peer->probing = generation == peer->generation && stalls(peer) && peer->broken &&
+                    myco__session_state(peer) == MYCO__SESSION_OPEN &&
+                    features & route->options.moves_feature;
+    if (!peer->probing) return false;
+    peer->features = features;
+    peer->redial_ms = 0;
+    peer->lost_ms = myco_now_ms(route->env);
+    myco__move_probe(route, peer);
+    return true;
+}
+
+void myco__detour_link_up(struct myco_route *route, struct myco__peer *peer)
+{
+    if (peer->broken) peer->healed_ms = myco_now_ms(route->env);
+    peer->rejected = false;
+    myco__detour_clear(route, peer);
+}
+
+/* After a reset, the next dial shows whether the link is broken, unless the link stalls. */
+void myco__detour_link_down(
+    struct myco_route *route, struct myco__peer *peer, bool stood, enum myco_down_reason reason)
+{
+    bool fails = reason == MYCO_DOWN_TIMEOUT ||
+                 (!stood && (reason == MYCO_DOWN_RESET || reason == MYCO_DOWN_REFUSED));
+    bool lost =
+        (stood || peer->probing) && (reason == MYCO_DOWN_TIMEOUT || reason == MYCO_DOWN_RESET);
+    uint64_t now_ms = myco_now_ms(route->env);
+    peer->probing = false;
+    if (lost) count_loss(peer, now_ms);
+    if (stalls(peer) && !(route->mesh && next_relay(route, peer, 0, true))) peer->losses = 0;
+    bool stalled = lost && stalls(peer);
+    if (reason == MYCO_DOWN_FOREIGN) {
+        peer->rejected = true;
+        myco__detour_clear(route, peer);
+        if (route->mesh) myco__session_down(route, peer, reason);
+    }
+    if (peer->rejected || peer->up || !peer->linked) return;
+    if (!stalled && (!fails || peer->broken)) return;
+    if (stalled) peer->healed_ms = now_ms; /* It counts as a relapse. */
+    set_broken(route, peer, true);
+    if (route->mesh) plan_hold(peer, now_ms);
+    myco__detour_hold(route, peer);
+    myco__look_at(route, peer);
 }

@@ -100,6 +100,8 @@ void myco__relay_receive(struct myco_route *route, uint64_t prev, struct myco_sl
         MYCO_METRIC_ADD(route->env->metrics, FRAMES_REFUSED, 1);
         return;
     }
+    /* A neighbour that does not probe, or has finished, already uses the connection. */
+    if (relay.kind != MYCO__RELAY_SOUND) myco__end_probe(route, prev);
     pass_on(route, &relay, prev);
     if (relay.from == route->options.self) return;
     for (uint16_t i = 0; i < relay.count; i++) {

@@ -61,17 +61,24 @@ void myco__move_stop(struct myco__peer *peer)
     myco_list_remove(&peer->moving);
 }
 
-/* Over the connection itself. */
-static void say(struct myco_route *route, const struct myco__peer *peer, uint8_t kind,
-    enum myco_lane lane, uint64_t mine, uint64_t theirs)
+/* Over the connection itself. Naming the destination several times only makes the message larger. */
+static void say_padded(struct myco_route *route, const struct myco__peer *peer, uint8_t kind,
+    enum myco_lane lane, uint64_t mine, uint64_t theirs, uint16_t dests)
 {
     struct myco__relay relay = {.from = route->options.self, .kind = kind, .lane = (uint8_t)lane};
     struct myco_buf payload = {0};
     myco_buf_u64(&payload, mine);
     myco_buf_u64(&payload, theirs);
-    myco__relay_put_dest(&payload, &(struct myco__relay_dest){peer->id, 0, 0});
-    myco__relay_put_end(&payload, &relay, 1);
+    for (uint16_t i = 0; i < dests; i++)
+        myco__relay_put_dest(&payload, &(struct myco__relay_dest){peer->id, 0, 0});
+    myco__relay_put_end(&payload, &relay, dests);
     route->below->ops->send(route->below, peer->id, lane, MYCO_MESSAGE_RELAY, &payload);
+}
+
+static void say(struct myco_route *route, const struct myco__peer *peer, uint8_t kind,
+    enum myco_lane lane, uint64_t mine, uint64_t theirs)
+{
+    say_padded(route, peer, kind, lane, mine, theirs, 1);
 }
 
 static bool read_numbers(
@@ -115,15 +122,24 @@ bool myco__move_away(struct myco_route *route, struct myco__peer *peer)
     return true;
 }
 
+/* 16 KiB exceed a jumbo frame. In the first lane, the probe precedes the answer to the peer's own
+ * probe, so an answer proves both directions. */
+void myco__move_probe(struct myco_route *route, const struct myco__peer *peer)
+{
+    say_padded(route, peer, MYCO__RELAY_SOUND, MYCO_LANE_CONTROL, 0, 0, MYCO__RELAY_DESTS_MAX);
+}
+
 void myco__move_on_sound(struct myco_route *route, uint64_t from, struct myco_slice payload)
 {
     struct myco__peer *peer = myco__route_peer(route, from);
     uint64_t said_ms, back;
-    if (!read_numbers(route, payload, &said_ms, &back) || !peer || !peer->up) return;
+    if (!read_numbers(route, payload, &said_ms, &back) || !peer) return;
+    if (!peer->up && !peer->probing) return;
     if (!back) {
         say(route, peer, MYCO__RELAY_SOUND, MYCO_LANE_BULK, said_ms, 1);
         return;
     }
+    myco__end_probe(route, from);
     if (myco_now_ms(route->env) > said_ms + SOUND_MS || !myco__may_drop(route, peer)) return;
     myco_list_remove(&peer->dropping);
     settle_others(route, peer);

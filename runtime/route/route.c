@@ -232,11 +232,9 @@ static const struct myco_transport_ops ops = {
 
 /* ── What comes from below ──────────────────────────────────────────────────────────────────── */
 
-static void on_up(uint64_t id, uint64_t generation, uint64_t features, void *data)
+static void use_link(
+    struct myco_route *route, struct myco__peer *peer, uint64_t generation, uint64_t features)
 {
-    struct myco_route *route = data;
-    struct myco__peer *peer = myco__route_peer(route, id);
-    if (!peer || peer->up) return;
     bool all_reached = myco__has_way(route);
     myco__link_up(route, peer);
     myco__detour_link_up(route, peer);
@@ -249,7 +247,21 @@ static void on_up(uint64_t id, uint64_t generation, uint64_t features, void *dat
         if (peer->gone || !peer->up) return;
         myco__tell_up(route, peer);
     }
-    if (!all_reached && myco__is_way(route, id)) myco__look_soon(route);
+    if (!all_reached && myco__is_way(route, peer->id)) myco__look_soon(route);
+}
+
+static void on_up(uint64_t id, uint64_t generation, uint64_t features, void *data)
+{
+    struct myco_route *route = data;
+    struct myco__peer *peer = myco__route_peer(route, id);
+    if (!peer || peer->up || myco__detour_probe(route, peer, generation, features)) return;
+    use_link(route, peer, generation, features);
+}
+
+void myco__end_probe(struct myco_route *route, uint64_t id)
+{
+    struct myco__peer *peer = myco__route_peer(route, id);
+    if (peer && peer->probing) use_link(route, peer, peer->generation, peer->features);
 }
 
 /* A connection that only the other side wanted ends with it; ours is dialled again by the transport
@@ -298,7 +310,7 @@ static void on_dialled(uint64_t id, void *data)
 {
     struct myco_route *route = data;
     struct myco__peer *peer = myco__route_peer(route, id);
-    if (!peer || peer->linked) return;
+    if (!peer || peer->linked || myco__detour_defers_dial(peer)) return;
     peer->linked = peer->invited = true;
     route->below->ops->link(route->below, id, &peer->addr);
 }

@@ -72,9 +72,13 @@ struct myco__peer {
     uint64_t generation; /* that life; 0: not known */
     uint64_t features;   /* of the link that stands */
     uint64_t floor;      /* the highest number of the peer's that was seen */
-    bool broken, rejected, slow; /* These and the next three belong to detour.c. */
+    bool broken, rejected, slow; /* These and all up to redial_ms belong to detour.c. */
+    bool probing;                /* A connection stands below, but is not `up` until it passes. */
+    uint8_t losses; /* Connections to one process that were lost in quick succession. */
     uint32_t hold_ms;
-    uint64_t healed_ms; /* When a broken link last came up; 0: never. */
+    uint64_t lost_generation; /* That process. */
+    uint64_t lost_ms;         /* When a connection was last lost, or a probe began. */
+    uint64_t healed_ms;       /* When a broken link last came up; 0: never. */
     uint64_t redial_ms; /* Until then it is not dialled while its detour is open; 0: no hold. */
     uint64_t drop_at_ms;
     enum myco__move move;
@@ -123,6 +127,7 @@ struct myco__peer *myco__route_peer(const struct myco_route *route, uint64_t id)
 void myco__tell_down(struct myco_route *route, struct myco__peer *peer, bool was_up,
     enum myco_down_reason reason); /* peer->gone may be true after it */
 void myco__tell_up(struct myco_route *route, const struct myco__peer *peer); /* by its link */
+void myco__end_probe(struct myco_route *route, uint64_t id); /* Uses the connection, if probed. */
 void myco__link_up(struct myco_route *route, struct myco__peer *peer);
 void myco__link_down(struct myco_route *route, struct myco__peer *peer);
 void myco__look_soon(struct myco_route *route); /* considers all peers, on the next turn */
@@ -149,11 +154,16 @@ bool myco__may_drop(const struct myco_route *route, const struct myco__peer *pee
 void myco__drop(struct myco_route *route, struct myco__peer *peer);
 
 /* detour.c */
+/* A connection came up. Returns true if it has to pass a probe before it is used. */
+bool myco__detour_probe(
+    struct myco_route *route, struct myco__peer *peer, uint64_t generation, uint64_t features);
+/* Whether a dial from the peer has to wait, because its connections stall. */
+bool myco__detour_defers_dial(const struct myco__peer *peer);
 void myco__detour_link_up(struct myco_route *route, struct myco__peer *peer);
 void myco__detour_link_down(struct myco_route *route, struct myco__peer *peer, bool stood,
     enum myco_down_reason reason); /* peer->gone may be true after it */
 void myco__detour_clear(struct myco_route *route, struct myco__peer *peer); /* No link is wanted. */
-/* Stops dialling a link that flaps, if its session is open. */
+/* Stops dialling a link that flaps, if its session is open or its connections stall. */
 void myco__detour_hold(struct myco_route *route, struct myco__peer *peer);
 /* Points the session at the next neighbour. Returns false if this begins a new round. */
 bool myco__detour_advance(struct myco_route *route, struct myco__peer *peer);
@@ -208,6 +218,8 @@ bool myco__move_away(struct myco_route *route, struct myco__peer *peer);
 /* A connection came up, with the process that was known or with a new one. False: the core begins
  * anew with it, as ever. */
 bool myco__move_meet(struct myco_route *route, struct myco__peer *peer, bool same_life);
+/* Sends a SOUND that needs full-sized packets. Its answer ends the probe. */
+void myco__move_probe(struct myco_route *route, const struct myco__peer *peer);
 void myco__move_on_sound(struct myco_route *route, uint64_t from, struct myco_slice payload);
 void myco__move_on_part(struct myco_route *route, uint64_t from, struct myco_slice payload);
 void myco__move_on_meet(struct myco_route *route, uint64_t from, struct myco_slice payload);

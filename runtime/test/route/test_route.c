@@ -3,6 +3,7 @@
  * a bound; a large message that holds up small ones; a message for many that crosses a connection
  * twice; one that goes round for ever; words between nodes that have nothing to say; a broken
  * link that separates two nodes. */
+#include "black_hole.h"
 #include "route_world.h"
 #include "wire/message.h"
 
@@ -548,6 +549,68 @@ static void test_flapping_link(void)
     world_close(&world);
 }
 
+static void talk_across_hole(struct world *world, unsigned seconds)
+{
+    for (unsigned i = 0, stuck_for = 0; i < seconds; i++) {
+        talk(world, 1000);
+        if (!(hole.stuck[0] || hole.stuck[1]) || ++stuck_for < 3) continue;
+        myco_sim_break(world->sim, 0, 1);
+        myco_sim_break(world->sim, 1, 0);
+        hole.stuck[0] = hole.stuck[1] = false;
+        hole.stalls++;
+        stuck_for = 0;
+    }
+}
+
+static void test_black_hole(bool one_way)
+{
+    struct world world;
+    mesh_start(&world, 37, 3);
+    open_hole(&world, one_way);
+    talk_across_hole(&world, 11);
+    ok(all_delivered(&world), "a link that drops only large packets is bypassed");
+    ok(links_broken(&world, 0) == 1 && links_broken(&world, 1) == 1, "both ends count the link");
+    unsigned downs = world.downs, stalls = hole.stalls;
+    talk_across_hole(&world, 60);
+    ok(hole.stalls == stalls + 2, "it is tried again at growing intervals (%u)",
+        hole.stalls - stalls);
+    ok(all_delivered(&world) && world.downs == downs, "without interrupting the traffic");
+    hole.drops[0] = hole.drops[1] = false;
+    talk_across_hole(&world, 60);
+    ok(view_of(&world, 0, 1).direct && links_broken(&world, 0) == 0, "it is used once repaired");
+    ok(all_delivered(&world) && world.downs == downs, "and the change loses nothing");
+    world_close(&world);
+}
+
+static void test_black_hole_is_only_way(void)
+{
+    struct world world;
+    mesh_start(&world, 39, 3);
+    open_hole(&world, false);
+    talk_across_hole(&world, 11);
+    hole.drops[0] = hole.drops[1] = false;
+    myco_sim_crash(world.sim, 2, MYCO_SIM_KILL);
+    talk(&world, 2500);
+    ok(view_of(&world, 0, 1).direct && all_delivered(&world), "the hold ends if the relay dies");
+    world_close(&world);
+}
+
+static void test_restarts_are_no_stalls(void)
+{
+    struct world world;
+    mesh_start(&world, 38, 3);
+    unsigned dialled = 0;
+    for (int i = 0; i < 6; i++) {
+        myco_sim_crash(world.sim, 1, MYCO_SIM_KILL);
+        myco_sim_run(world.sim, 100);
+        dialled += view_of(&world, 0, 1).linked;
+        myco_sim_start(world.sim, 1);
+        talk(&world, 1000);
+    }
+    ok(dialled == 6 && view_of(&world, 0, 1).direct, "a peer that keeps restarting is dialled");
+    world_close(&world);
+}
+
 static void test_slow_relay(void)
 {
     struct world world;
@@ -606,6 +669,10 @@ int main(int argc, char **argv)
     test_relay_dies(MYCO_SIM_POWER);
     test_chain();
     test_flapping_link();
+    test_black_hole(false);
+    test_black_hole(true);
+    test_black_hole_is_only_way();
+    test_restarts_are_no_stalls();
     test_slow_relay();
     test_rejected_peer();
     for (uint64_t seed = 1; seed <= 6; seed++) test_chaos(seed, false);

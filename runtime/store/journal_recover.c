@@ -371,6 +371,13 @@ static int first_segment(struct myco_journal *journal, struct found *found, stru
     return 0;
 }
 
+/* The sequence that the last segment continues from. An empty segment can begin after a gap. */
+static uint64_t last_sequence(const struct myco_journal *journal, const struct walk *walk)
+{
+    uint64_t before_first = myco__segment_last(journal)->first - 1;
+    return walk->sequence > before_first ? walk->sequence : before_first;
+}
+
 static int open_last(struct myco_journal *journal, const struct walk *walk, struct myco_err *err)
 {
     const struct myco_disk_ops *ops = journal->disk->ops;
@@ -390,7 +397,8 @@ static int open_last(struct myco_journal *journal, const struct walk *walk, stru
     journal->end = walk->end;
     journal->marked = walk->marked;
     journal->sealed = walk->mark_is_last;
-    journal->roll = journal->sequence > walk->sequence; /* a snapshot ahead of its lost records */
+    /* A snapshot can be ahead of its lost records. */
+    journal->roll = journal->sequence > last_sequence(journal, walk);
     journal->durable = journal->sequence;
     return 0;
 }
@@ -403,7 +411,7 @@ static int recover_found(struct myco_journal *journal, struct found *found, stru
     if (status == 0) status = segments_walk(&walk, found);
     if (status != 0) return status;
     uint64_t end = walk.end;
-    journal->sequence = walk.sequence;
+    journal->sequence = last_sequence(journal, &walk);
     status = snapshots_give(journal, found, err);
     if (status == 0) status = myco__audit_snapshots(journal, walk.trimmed, err);
     if (status != 0) return status;

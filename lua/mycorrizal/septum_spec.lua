@@ -26,8 +26,8 @@ function M.single_shard(given)
   return (given:find "%f[%w]shards=" or given:find "%f[%w]hyphae=") and given or given .. " shards=1"
 end
 
---- Opens or creates the septum of a Redis database. A new one is durable, unless the options name a kind or are
---- valid only for a cache.
+--- Opens or creates the septum of a Redis database. A new one is durable, unless the options name a kind, are valid
+--- only for a cache, or set a limit at which earlier releases evicted keys.
 ---@param mycel any
 ---@param name string
 ---@param given string the option `septum` of the Redis module
@@ -37,7 +37,8 @@ end
 function M.open_database(mycel, name, given)
   local spec <const> = M.single_shard(given)
   local durable <const> = "kind=durable " .. spec
-  if not spec:find "%f[%w]kind=" and not core.redis_check_septum(name, durable) then
+  local is_limited <const> = spec:find "%f[%w_]size=" or spec:find "%f[%w_]entries="
+  if not spec:find "%f[%w]kind=" and not is_limited and not core.redis_check_septum(name, durable) then
     local septum <const>, message, code = mycel:septum(name, durable)
     if code ~= "EEXISTS" then return septum, message, code end -- Otherwise it exists, perhaps as a cache.
   end

@@ -236,8 +236,8 @@ return {
     },
     septum = {
       type = "string", default = "kind=durable types=yes", doc = "Options for the septum (bucket) that is created when "
-        .. "a Redis database is first used. Without `kind`, it is durable, unless the options are valid only for a "
-        .. "cache.",
+        .. "a Redis database is first used. Without `kind`, it is durable, unless the options set `size` or "
+        .. "`entries`, or are valid only for a cache.",
     },
     certificate = { type = "string", default = "", doc = "TLS certificate file (PEM). Without it, TLS is disabled." },
     key = { type = "string", default = "", doc = "TLS private key file (PEM)." },

@@ -282,7 +282,7 @@ describe("the kind of a Redis database", function()
 
   for options, kind in pairs {
     ["min_in_sync=1 types=yes"] = "durable", ["kind=cache"] = "cache", ["eviction=lru size=1MB"] = "cache",
-    ["level=memory"] = "cache",
+    ["level=memory"] = "cache", ["size=1MB"] = "cache",
   } do
     it(("is %s with %s"):format(kind, options), function() assert.equal(kind, kind_after_write(start(options))) end)
   end

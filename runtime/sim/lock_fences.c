@@ -99,7 +99,9 @@ static void check_names(const struct sim_node *node)
         uint64_t epoch;
         unsigned count = 0;
         /* The first floor is committed after the upgrade. */
-        if (sim_has(node->world, SIM_UPGRADE) && !myco_hypha_fence(copy->hypha, myco_str(MYCO_LOCK_FLOOR))) continue;
+        if (sim_has(node->world, SIM_UPGRADE) &&
+            !myco_hypha_fence(copy->hypha, myco_str(MYCO_LOCK_FLOOR)))
+            continue;
         for (uint32_t i = 0; myco_hypha_fence_at(copy->hypha, i, &name, &epoch); i++)
             count += myco_is_lock_fence(name);
         if (count > NAMES_MAX)

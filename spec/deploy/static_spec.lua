@@ -57,7 +57,7 @@ describe("a static service in an empty root directory", function()
     helper.write(directory .. "/CMakeLists.txt", CMAKE_LISTS)
     local process <const> = helper.spawn({ "bash", "-ec", ([[
       export PKG_CONFIG_PATH=$0/lib/pkgconfig CMAKE_PREFIX_PATH=$0
-      cp "$1"/spec/deploy/static/* .
+      cp "$1"/spec/deploy/static/hello.c "$1"/spec/deploy/static/go/main.go .
       %s
       mkdir root && cp %s root/hello]]):format(commands, program), prefix, uv.cwd() }, { folder = directory })
     assert.equal(0, task.deadline(900, function() return process:wait_end() end), process.out .. process.err)

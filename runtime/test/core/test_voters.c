@@ -256,21 +256,20 @@ static void leader_dies(void)
     myco_sim_free(sim);
 }
 
-/* The others reach it, so that it is taken for alive; the leader's log does not. */
+/* It answers probes, so it is taken for alive, but it cannot store the log. */
 static void standby_lags(void)
 {
     begin(3);
     unsigned before = voting(), after = swap(follower()), new = 0;
     while (!((after & ~before) >> new & 1)) new ++;
-    for (unsigned i = 0; i < NODES; i++)
-        if (before >> i & 1) myco_sim_cut(sim, i, new);
+    myco_sim_disk_hang(myco_sim_disk(sim, new), 10 * CALM_MS);
     want(LISTED, after);
     myco_sim_run(sim, 1000);
     watch();
     is_int(voting(), before, "who can't have the log gets no vote");
     myco_sim_run(sim, CALM_MS);
     is_int(voting(), before, "… and nobody lost one for it");
-    myco_sim_mend_all(sim);
+    myco_sim_disk_hang(myco_sim_disk(sim, new), 0);
     ok(myco_sim_run_until(sim, is_listed, NULL, SOON_MS), "once it has the log it votes");
     myco_sim_free(sim);
 }

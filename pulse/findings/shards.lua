@@ -16,8 +16,8 @@ local OBSTACLES <const> = {
   },
   primary_down = {
     "$shards are not served: their primary node, $primary, is down",
-    "start $primary. If that node is permanently lost, run `pulse remove $primary --force`, then `pulse hypha "
-      .. "accept-loss $septum --all-lost`",
+    "start $primary, or repair its network if it is running. If that node is permanently lost, run `pulse remove "
+      .. "$primary --force`, then `pulse hypha accept-loss $septum --all-lost`",
   },
   primary_removed = {
     "$shards are not served: their primary node, $primary, was removed",

@@ -35,11 +35,9 @@ end
 
 -- The file is not synced. Without it, the node behaves like a new one.
 local function write_record(node, wanted)
-  local file, message = io.open(record_path(node, wanted.kind), "wb")
-  local is_written = false
-  if file then is_written, message = file:write(wanted.digest, "\n") end
-  if file and is_written then is_written, message = file:close() end
-  if is_written then return true end
+  local file <close>, message = io.open(record_path(node, wanted.kind), "wb")
+  if file then message = select(2, file:write(wanted.digest, "\n")) or select(2, file:flush()) end
+  if not message then return true end
   return nil, "cannot record the declaration: " .. tostring(message), "EIO"
 end
 

@@ -410,7 +410,12 @@ static int check_limits(const struct core_part *part, const struct append *ask,
 static int is_full(const struct core_part *part, const struct append *ask,
     const struct myco_septum_options *options)
 {
-    if (core_space_low(part->copy->core)) return MYCO_ENOSPC;
+    struct myco_core *core = part->copy->core;
+    if (core_space_low(core)) {
+        /* No write reaches the full disk, so this rejection must start the handover. */
+        if (core->copies->space.full && !core->copies->space.refused_ms) core_space_refused(core);
+        return MYCO_ENOSPC;
+    }
     int rc = myco_septum_refuses(options) ? check_limits(part, ask, options) : 0;
     if (rc) return rc;
     return core_sealing_blocks(part, options) || core_retention_blocks(part) ? MYCO_EFULL : 0;

@@ -70,6 +70,14 @@ describe("an applied policy", function()
     assert.equal("newer", active "persistence")
   end)
 
+  it("survives a restart if the history no longer shows which declarations other nodes have applied", function()
+    restart '"sparing"'
+    done("-e", ([[for _ = 1, 16 do assert(nodosum:apply_policy("persistence", "live", %q)) end]])
+      :format(done("policy", "show", "persistence/steady")))
+    restart '"scheduled"'
+    assert.equal("live", active "persistence")
+  end)
+
   it("is reported by doctor if the configuration misspells it", function()
     restart '"stedy"'
     assert.matches("cannot be applied: there is no policy persistence/stedy", pulse("doctor").out)

@@ -99,7 +99,7 @@ describe("policies of a cluster", function()
   end
 
   it("are not applied again by a configuration once they were taken back", function()
-    declare.carry_out(node, { policies = { persistence = "steady" } }) -- The next declaration is then a change.
+    assert(node.nodosum:apply_policy("persistence", "good", GOOD, { reason = "set by the configuration 0" }))
     local path = helper.write(folder .. "/declared.lua", failing "error 'again'")
     declare.carry_out(node, { policies = { persistence = path } })
     helper.wait_until("the one before", 20, function() return newest("persistence").failed > 0 end)

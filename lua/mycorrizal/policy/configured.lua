@@ -5,6 +5,7 @@
 local M <const> = {}
 
 local REASON <const> = "set by the configuration "
+local HISTORY_MAX <const> = 16
 
 ---@class myco.configured_policy
 ---@field kind string
@@ -51,8 +52,8 @@ local function is_due(versions, wanted, recorded)
     if version.reason:sub(1, #REASON) == REASON then newest = version.reason end
     was_applied = was_applied or version.reason == reason
   end
-  if recorded then return newest ~= reason end
-  -- The node is new, restored or upgraded. A history without digests cannot show a change, so the active policy stays.
+  if recorded and (newest or #versions < HISTORY_MAX) then return newest ~= reason end
+  -- The node is new, restored or upgraded, or the history has dropped its digests. In doubt, the active policy stays.
   return newest ~= nil and not was_applied
 end
 

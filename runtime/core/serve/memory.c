@@ -319,8 +319,8 @@ void core_memory_explain(const struct core_hypha *copy, char *message, size_t si
     if (core_memory_pressure(copy, &node) < CORE_PRESSURE_FULL) return;
     if (node == core->identity.id) {
         snprintf(message, size,
-            "the node is near its memory limit (%llu of %llu MiB): delete data, or raise %s",
-            (unsigned long long)(usage->used >> MIB_SHIFT),
+            "the node %.32s is near its memory limit (%llu of %llu MiB): delete data, or raise %s",
+            core->name, (unsigned long long)(usage->used >> MIB_SHIFT),
             (unsigned long long)(usage->limit >> MIB_SHIFT), usage->source);
         return;
     }

@@ -14,7 +14,7 @@ static void check_servers(const struct myco_log_server *servers, size_t count)
 
 static void check_log(const struct myco_rlog *log, uint64_t self)
 {
-    struct myco_log_server servers[MYCO_RLOG_SERVERS_MAX];
+    struct myco_log_server servers[MYCO_RLOG_SERVERS_MAX] = {0};
     /* After a restart, a node has applied its log before it learns the commit index again. */
     MYCO_ASSERT_IF(
         myco_rlog_is_established(log), myco_rlog_applied_index(log) <= myco_rlog_commit_index(log));

@@ -1,6 +1,8 @@
 -- Other programs: started, fed, listened to, awaited.
 
+local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local platform <const> = require "mycorrizal.io.platform"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
@@ -79,6 +81,7 @@ function M.spawn(argv, options)
   handle, pid = uv.spawn(argv[1], {
     args = table.move(argv, 2, #argv, 1, {}), cwd = options.folder, env = options.environment,
     stdio = { stdin, stdout or options.out, log or stderr or options.err }, detached = options.detached,
+    verbatim = argv.verbatim,
   }, function(code, signal)
     self.status = signal ~= 0 and 128 + signal or code
     handle:close()
@@ -120,7 +123,7 @@ function M.run(argv, environment, on_end, input)
   local stdin = input and uv.new_pipe(false)
   local handle, pid
   handle, pid = uv.spawn(argv[1], {
-    args = table.move(argv, 2, #argv, 1, {}), env = variables, stdio = { stdin or 0, 1, 2 },
+    args = table.move(argv, 2, #argv, 1, {}), env = variables, stdio = { stdin or 0, 1, 2 }, verbatim = argv.verbatim,
   }, function(code, signal)
     self.status = signal ~= 0 and 128 + signal or code
     handle:close()
@@ -165,10 +168,12 @@ function Process:wait_end()
   return self.status
 end
 
---- Sends it a signal; nothing when it ended.
+--- Sends a signal, unless the process has exited. Windows has no signals: there, "sigterm" requests a graceful stop
+--- from a program of Mycorrizal, and terminates any other program.
 ---@param signal string such as "sigterm"
 function Process:kill(signal)
-  if not self.status then self.handle:kill(signal) end
+  if self.status or platform.is_windows and signal == "sigterm" and core.request_stop(self.pid) then return end
+  self.handle:kill(signal)
 end
 
 return M

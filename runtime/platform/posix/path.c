@@ -1,0 +1,58 @@
+#include "platform/path.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+_Static_assert(MYCO_OS_PATH_MAX >= PATH_MAX, "realpath() writes up to PATH_MAX bytes");
+
+bool myco_os_is_separator(char c)
+{
+    return c == '/';
+}
+
+bool myco_os_path_is_absolute(const char *path)
+{
+    return path[0] == '/';
+}
+
+size_t myco_os_path_root_size(const char *path)
+{
+    return path[0] == '/';
+}
+
+static int join(const char *directory, const char *name, char path[MYCO_OS_PATH_MAX])
+{
+    int size =
+        snprintf(path, MYCO_OS_PATH_MAX, "%s%s%s", directory, *directory && *name ? "/" : "", name);
+    return size < MYCO_OS_PATH_MAX ? 0 : -ENAMETOOLONG;
+}
+
+int myco_os_absolute_path(const char *path, char absolute[MYCO_OS_PATH_MAX])
+{
+    char directory[MYCO_OS_PATH_MAX] = "";
+    if (path[0] != '/' && !getcwd(directory, sizeof directory)) return -errno;
+    return join(directory, path, absolute);
+}
+
+int myco_os_real_path(const char *path, char real[MYCO_OS_PATH_MAX])
+{
+    return realpath(path, real) ? 0 : -errno;
+}
+
+int myco_os_temp_dir(char path[MYCO_OS_PATH_MAX])
+{
+    bool trusts_environment = getuid() == geteuid() && getgid() == getegid();
+    const char *directory = trusts_environment ? getenv("TMPDIR") : NULL;
+    return join(directory && *directory ? directory : "/tmp", "", path);
+}
+
+int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX])
+{
+    Dl_info image;
+    if (!dladdr(address, &image) || !image.dli_fname) return -ENOENT;
+    return myco_os_real_path(image.dli_fname, path);
+}

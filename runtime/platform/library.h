@@ -1,7 +1,6 @@
 /* Shared libraries. Paths are UTF-8. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The file name extension of loadable modules: ".so" or ".dll". */
@@ -18,7 +17,7 @@ void myco_os_library_close(void *library);
 void *myco_os_library_symbol(void *library, const char *name);
 
 /* Returns the definition to which the dynamic linker binds `name` in a newly loaded library, or
- * NULL. It is always NULL where imports name their library, as on Windows and macOS. */
+ * NULL. It is always NULL on Windows, where each import names its library. */
 void *myco_os_global_symbol(const char *name);
 
 /* Returns the address of a symbol of the library or program that contains `address`, or NULL. */
@@ -26,7 +25,3 @@ void *myco_os_symbol_beside(const void *address, const char *name);
 
 /* Returns the base address of the library or program that contains `address`, or NULL. */
 const void *myco_os_library_base(const void *address);
-
-/* Writes the path by which the library or program that contains `address` was loaded. It may be
- * relative or a link. Returns false if it is unknown or does not fit. */
-bool myco_os_library_path(const void *address, char *path, size_t size);

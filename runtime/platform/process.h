@@ -1,9 +1,6 @@
-/* The running process: its environment, its program file and fork(). All strings are UTF-8.
+/* The running process: its arguments, environment and standard streams. All strings are UTF-8.
  * Errors are negative UV_E… codes. */
 #pragma once
-
-#include <stdbool.h>
-#include <stddef.h>
 
 /* Returns "linux", "macos", "windows", or "posix" for any other system. */
 const char *myco_os_name(void);
@@ -17,18 +14,12 @@ char **myco_os_program_init(int *argc, char **argv);
  * A program thus does not report success for output that it discarded. */
 void myco_os_reserve_closed_stdio(void);
 
-/* Writes the path of the running program. Returns false if it is unknown or does not fit. */
-bool myco_os_program_path(char *path, size_t size);
-
 /* Returns an environment variable, or NULL. The string is valid until the variable is changed. */
 const char *myco_os_getenv(const char *name);
 
 /* Like myco_os_getenv(), but returns NULL in a program that has more privileges than its caller
  * (setuid). Use it for variables that select code to load. */
 const char *myco_os_secure_getenv(const char *name);
-
-/* Registers a function that runs in the child after each fork(), on systems that have fork(). */
-void myco_os_at_fork(void (*in_child)(void));
 
 /* Terminates the process as SIGKILL does: without exit handlers, and without flushing anything. */
 _Noreturn void myco_os_kill_self(void);

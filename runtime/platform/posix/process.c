@@ -1,0 +1,54 @@
+/* See process.h. */
+#include "platform/process.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+const char *myco_os_name(void)
+{
+#if defined(__linux__)
+    return "linux";
+#elif defined(__APPLE__)
+    return "macos";
+#else
+    return "posix";
+#endif
+}
+
+char **myco_os_program_init(int *argc, char **argv)
+{
+    (void)argc;
+    return argv;
+}
+
+/* Fills the descriptor with /dev/null, opened in the wrong direction. */
+void myco_os_reserve_closed_stdio(void)
+{
+    for (int standard = STDIN_FILENO; standard <= STDOUT_FILENO; standard++) {
+        if (fcntl(standard, F_GETFD) >= 0) continue;
+        /* If this fails, myco_descriptors_ensure_standard() later reports the error. */
+        if (open("/dev/null", standard == STDIN_FILENO ? O_WRONLY : O_RDONLY) < 0) return;
+    }
+}
+
+const char *myco_os_getenv(const char *name)
+{
+    return getenv(name);
+}
+
+const char *myco_os_secure_getenv(const char *name)
+{
+#if defined(__linux__)
+    return secure_getenv(name);
+#else
+    return issetugid() ? NULL : getenv(name);
+#endif
+}
+
+void myco_os_kill_self(void)
+{
+    kill(getpid(), SIGKILL);
+    for (;;) pause();
+}

@@ -1,0 +1,19 @@
+/* What pulse's binding of libedit needs from the terminal. libedit exists only on POSIX systems;
+ * without it, pulse uses an editor that is written in Lua on libuv's terminal handles. */
+#pragma once
+
+#include <stdbool.h>
+
+bool myco_os_stdout_is_terminal(void);
+
+/* Returns false if standard output is not a terminal that knows its size. */
+bool myco_os_terminal_size(int *columns, int *rows);
+
+bool myco_os_stdin_has_input(void);
+
+/* Reads one byte of standard input, without buffering. Returns false if none is pending. */
+bool myco_os_stdin_take_byte(char *byte);
+
+/* Switches the calling thread to the locale that setlocale() has set. Pass the result to
+ * myco_restore_locale(). */
+struct myco_locale *myco_os_use_program_locale(void);

@@ -3,6 +3,7 @@
 local files <const> = require "mycorrizal.io.directory"
 local frame <const> = require "mycorrizal.io.admin_frame"
 local intake <const> = require "mycorrizal.util.byte_reader"
+local paths <const> = require "mycorrizal.io.path"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
@@ -22,8 +23,8 @@ Client.__index = Client
 -- ── Which node ──
 
 local function only_live_socket()
-  local paths, live = files.node_sockets("."), {}
-  for _, path in ipairs(paths) do
+  local sockets, live = files.node_sockets("."), {}
+  for _, path in ipairs(sockets) do
     local connected = stream.connect(path)
     if connected then
       connected:close()
@@ -35,7 +36,7 @@ local function only_live_socket()
     return nil,
       ("several nodes are running in this directory; pass --connect with one of: %s"):format(table.concat(live, " "))
   end
-  local stale = #paths > 0 and (" (no response at %s)"):format(table.concat(paths, " ")) or ""
+  local stale = #sockets > 0 and (" (no response at %s)"):format(table.concat(sockets, " ")) or ""
   return nil, ("no running node found in this directory%s; pass --connect HOST:PORT or --connect PATH, or set "
     .. "PULSE_CONNECT"):format(stale)
 end
@@ -82,7 +83,7 @@ end
 -- The port for other nodes takes pulse for one that speaks wrongly.
 local function why_ended(self, ended)
   local message = ("the node closed the connection (%s)"):format(ended)
-  if self.has_answered or self.address:find("/", 1, true) then return message end
+  if self.has_answered or paths.normalize(self.address):find("/", 1, true) then return message end
   return message .. "; check that this is the node's --admin port, not its --listen port"
 end
 

@@ -11,6 +11,8 @@ local json <const> = require "mycorrizal.json"
 local line_editor <const> = require "pulse.line"
 local page <const> = require "pulse.pager"
 local paint <const> = require "pulse.colors"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 local texts <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
 
@@ -61,13 +63,13 @@ local function read_files(definition, args, flags)
       local content, message = declare.built_in_policy(path)
       if not content then content, message = read_content(path) end
       if not content then return nil, message end
-      args[argument[1]] = (path:match("([^/]+)%.lua$") or path:match("([^/]+)$")) .. "\n" .. content
+      args[argument[1]] = (paths.name(path):match("(.+)%.lua$") or paths.name(path)) .. "\n" .. content
     end
     path = argument.definition and args[argument[1]]
     if path and files.exists(path) and not files.list(path) then
       local content, message = read_content(path)
       if not content then return nil, message end
-      args[argument[1]] = ("%s\n%s"):format(path:match "[^/]+$", content)
+      args[argument[1]] = ("%s\n%s"):format(paths.name(path), content)
     end
   end
   for name, flag in pairs(definition.flags or {}) do
@@ -178,7 +180,7 @@ end
 -- What only its reader shall know goes into no file that others may read.
 local function keep_secret(definition, value)
   if not (definition.secret and value and value[definition.secret]) then return true end
-  local done, message = files.keep_private(1)
+  local done, message = platform.make_private(1)
   return done, ("the %s was not written, because the output file could not be made private to your user: %s"):format(
     definition.secret, message)
 end

@@ -7,6 +7,7 @@ local help <const> = require "pulse.help"
 local line <const> = require "mycorrizal.command.parse_arguments"
 local page <const> = require "pulse.pager"
 local paint <const> = require "pulse.colors"
+local paths <const> = require "mycorrizal.io.path"
 local repl <const> = require "pulse.repl"
 local scripts <const> = require "pulse.script"
 local tty <const> = require "mycorrizal.io.tty"
@@ -67,7 +68,7 @@ end
 -- ── Lua ──
 
 local function is_script(word)
-  return word == "-" or not word:match("^%-") and (word:match("%.lua$") or word:find("/", 1, true))
+  return word == "-" or not word:match("^%-") and (word:match("%.lua$") or paths.normalize(word):find("/", 1, true))
 end
 
 -- Removes --json from the words before `--`, and `--` itself. The code after -e is never an option.

@@ -1,6 +1,7 @@
 -- Long answers, a page at a time: through $PAGER, or less. What is no terminal gets them as they are.
 
 local line <const> = require "pulse.line"
+local platform <const> = require "mycorrizal.io.platform"
 local process <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
 local tty <const> = require "mycorrizal.io.tty"
@@ -8,7 +9,9 @@ local tty <const> = require "mycorrizal.io.tty"
 local M <const> = {}
 
 local LESS <const> = "FRX" -- ends by itself when all fits, shows colours, leaves the text on the screen
-local OTHERWISE <const> = "if command -v less >/dev/null; then exec less; else exec cat; fi"
+-- Windows has only `more`, which garbles UTF-8. Its console keeps the text that scrolls away.
+local OTHERWISE <const> = platform.is_windows and ""
+  or "if command -v less >/dev/null; then exec less; else exec cat; fi"
 
 local EPIPE <const> = 32
 local FAILED <const> = 2 -- exit status
@@ -43,7 +46,7 @@ local function show(pager, text)
   local running
   task.await(function(callback)
     local message, code
-    running, message, code = process.run({ "/bin/sh", "-c", pager }, environment, callback, text)
+    running, message, code = process.run(platform.shell(pager), environment, callback, text)
     return running, message, code
   end)
   stop()

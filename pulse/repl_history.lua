@@ -2,6 +2,7 @@
 -- never written to the history file.
 
 local line <const> = require "pulse.line"
+local platform <const> = require "mycorrizal.io.platform"
 
 local M <const> = {}
 
@@ -43,7 +44,7 @@ end
 local function history_path()
   local configured_path = os.getenv("PULSE_HISTORY")
   if configured_path then return configured_path ~= "" and configured_path or nil end
-  local home_dir = os.getenv("HOME")
+  local home_dir = platform.home_directory()
   return home_dir and home_dir .. "/.pulse_history"
 end
 

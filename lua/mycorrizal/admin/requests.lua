@@ -12,6 +12,7 @@ local listing <const> = require "mycorrizal.mycel.shard_listing"
 local loop <const> = require "mycorrizal.io.loop"
 local manifests <const> = require "mycorrizal.modules.manifests"
 local msgpack <const> = require "mycorrizal.msgpack"
+local platform <const> = require "mycorrizal.io.platform"
 local sessions <const> = require "mycorrizal.admin.repl_session"
 local show <const> = require "mycorrizal.util.pretty_print"
 local task <const> = require "mycorrizal.task"
@@ -93,7 +94,7 @@ function M.checkup(context)
   reply.time_ms = loop.wall_ms()
   reply.backup = backup
   reply.disk_free, reply.disk_total = files.space(context.node.data)
-  reply.files_open, reply.files_max = files.open_files()
+  reply.files_open, reply.files_max = platform.open_files()
   reply.comparison = context.node:inspect("comparison")
   reply.timing = context.node:inspect("timing")
   reply.listen = context.node.listen

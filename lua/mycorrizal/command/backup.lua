@@ -3,10 +3,10 @@
 
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
+local platform <const> = require "mycorrizal.io.platform"
 local process <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
 
-local PROGRAM <const> = "/proc/self/exe" -- of the version that runs, also after an upgrade
 local AT_ONCE_MAX <const> = 4
 local DAMAGED <const> = 1
 local RESTORE_REPLACE <const> = 1 -- MYCO_RESTORE_REPLACE
@@ -78,7 +78,7 @@ end
 
 -- The words of the command line: options that are true stand alone.
 local function command_line(words, store, flags, names)
-  local argv = { PROGRAM, table.unpack(words) }
+  local argv = { platform.program_path(), table.unpack(words) }
   local function add(name, value)
     if value then argv[#argv + 1] = "--" .. name end
     if value and value ~= true then argv[#argv + 1] = tostring(value) end

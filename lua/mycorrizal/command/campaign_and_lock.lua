@@ -1,5 +1,6 @@
 -- Commands that hold something through the node, with a program to run under it: campaign, lock.
 
+local platform <const> = require "mycorrizal.io.platform"
 local process <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -111,7 +112,7 @@ end
 -- ── campaign ──
 
 local function watch_signals(stage)
-  return tty.watch_signals(SIGNALS, function(name)
+  return platform.watch_signals(SIGNALS, function(name)
     stage.signal = name
     wake(stage)
   end)
@@ -157,7 +158,7 @@ local function run(context, request, argv, flags)
 end
 
 local function campaign(context, args, flags)
-  local argv = flags.exec and { "/bin/sh", "-c", flags.exec }
+  local argv = flags.exec and platform.shell(flags.exec)
   return run(context, { op = "campaign", name = args.name, priority = flags.priority }, argv, flags)
 end
 

@@ -13,6 +13,7 @@
 -- source does, and leave(world, options), which runs when the node closes.
 
 local library <const> = require "mycorrizal.library_files"
+local paths <const> = require "mycorrizal.io.path"
 local same <const> = require "mycorrizal.util.deep_equal"
 local stream <const> = require "mycorrizal.io.socket"
 local text <const> = require "mycorrizal.text"
@@ -219,7 +220,7 @@ local function find_policy(scheme, address)
   end
   local source, message, code = read_file(address)
   if not source then return nil, message, code end
-  return M.load(address:match("([^/]+)%.lua$") or address, source)
+  return M.load(paths.name(address):match("(.+)%.lua$") or address, source)
 end
 
 local READERS <const> = {

@@ -1,5 +1,8 @@
 -- Looking into folders.
 
+local core <const> = require "mycorrizal.core"
+local local_socket <const> = require "mycorrizal.io.local_socket"
+local platform <const> = require "mycorrizal.io.platform"
 local uv <const> = require "luv"
 
 local M <const> = {}
@@ -16,8 +19,7 @@ function M.node_sockets(folder)
     local name = uv.fs_scandir_next(entries)
     if not name then break end
     local path = ("%s/%s/pulse.sock"):format(folder, name)
-    local stat = name:match("%.myco$") and uv.fs_stat(path)
-    if stat and stat.type == "socket" then found[#found + 1] = path end
+    if name:match("%.myco$") and local_socket.exists(path) then found[#found + 1] = path end
   end
   table.sort(found)
   return found
@@ -39,22 +41,12 @@ function M.own_addresses()
   return found.inet
 end
 
---- Makes the file that a descriptor writes to readable for its owner alone, whatever the umask made of it. What is no
---- file stays as it is.
----@param descriptor integer
----@return boolean? done
----@return string? message
-function M.keep_private(descriptor)
-  local stat = uv.fs_fstat(descriptor)
-  if not stat or stat.type ~= "file" or stat.mode & 0x3f == 0 then return true end
-  return uv.fs_fchmod(descriptor, stat.mode & 0x1c0)
-end
-
 --- Makes a folder for this user alone, or for others to look at, unless it is there.
 ---@param path string
 ---@param is_open boolean?
 function M.make_directory(path, is_open)
   local made, message, name = uv.fs_mkdir(path, is_open and 493 or 448) -- 0755, 0700
+  if made and platform.is_windows and not is_open then made, message = core.make_private(path) end
   if not made and name ~= "EEXIST" then error(message, 2) end
 end
 
@@ -138,15 +130,6 @@ function M.space(path)
   local found = uv.fs_statfs(path)
   if not found then return nil end
   return found.bavail * found.bsize, found.blocks * found.bsize
-end
-
---- How many files this process has open, and how many it may have; nil where the system does not tell.
----@return integer? open
----@return integer? limit
-function M.open_files()
-  local file <close> = io.open("/proc/self/limits")
-  if not file then return nil end
-  return #M.list("/proc/self/fd"), math.tointeger(tonumber(file:read("a"):match("Max open files%s+(%d+)")))
 end
 
 return M

@@ -6,6 +6,7 @@
 --     a service over TCP at once: some servers cut its records off UDP, and don't say so; UDP where that fails
 
 local dns <const> = require "mycorrizal.io.dns_message"
+local platform <const> = require "mycorrizal.io.platform"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local udp <const> = require "mycorrizal.io.udp"
@@ -45,13 +46,18 @@ end
 ---@field search string[] what a short name may go on with
 ---@field ndots integer a name with as many dots is first asked for as it is
 
+local function read_configuration(path)
+  if not path then return platform.resolver_configuration() end
+  local file <close> = io.open(path, "rb")
+  return file and file:read "a" or ""
+end
+
 --- What a file like /etc/resolv.conf says, read as the C library reads it: what follows an address does not count.
----@param path string?
+---@param path string? default: the system's configuration
 ---@return myco.dns.config
 function M.config(path)
   local config = { servers = {}, search = {}, ndots = 1 }
-  local file <close> = io.open(path or "/etc/resolv.conf", "rb")
-  for line in file and file:lines() or function() end do
+  for line in read_configuration(path):gmatch "[^\n]+" do
     local key, rest = line:match("^%s*(%l+)[ \t]+(.*)$")
     local ip = key == "nameserver" and rest:match("^[%x.:]+%%?[%w_.-]*")
     if ip and #config.servers < SERVERS_MAX then

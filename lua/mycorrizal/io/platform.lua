@@ -49,6 +49,30 @@ function M.make_private(descriptor)
   return stat.mode & 0x3f == 0 or uv.fs_fchmod(descriptor, stat.mode & 0x1c0)
 end
 
+--- Returns how many files this process has open, and its limit. Returns nothing if the system does not report them.
+---@return integer? count
+---@return integer? limit
+function M.open_files()
+  local limits <close> = M.name == "linux" and io.open "/proc/self/limits" or nil
+  if not limits then return end
+  local count = 0
+  for _ in uv.fs_scandir_next, assert(uv.fs_scandir "/proc/self/fd") do count = count + 1 end
+  return count, math.tointeger(tonumber(limits:read "a":match "Max open files%s+(%d+)"))
+end
+
+-- ── Name resolution ──
+
+--- Returns the configuration of the system's resolver, in the format of resolv.conf.
+---@return string
+function M.resolver_configuration()
+  if M.is_windows then
+    local servers <const>, domains <const> = core.name_servers()
+    return ("nameserver %s\nsearch %s\n"):format(table.concat(servers, "\nnameserver "), table.concat(domains, " "))
+  end
+  local file <close> = io.open("/etc/resolv.conf", "rb")
+  return file and file:read "a" or ""
+end
+
 -- ── The shell ──
 
 --- Returns the arguments with which process.spawn() or process.run() runs a command in /bin/sh or cmd.exe.
@@ -76,25 +100,64 @@ end
 -- libuv reports the closing of the console as "sighup". That requests a stop, not a reload.
 local NATIVE_SIGNALS <const> = M.is_windows and { sigterm = { "sigbreak", "sighup" }, sighup = {} } or {}
 
+-- Windows has no SIGTERM. A process that can stop gracefully listens on this pipe, and a connection is the request.
+local function stop_pipe_name(pid) return ([[\\.\pipe\mycorrizal-stop-%d]]):format(pid) end
+
+local stop_pipe
+local stop_watchers <const> = {}
+
+local function on_stop_connection(descriptor)
+  if not descriptor then return end
+  uv.fs_close(descriptor)
+  for watcher in pairs(stop_watchers) do watcher() end
+end
+
+local function watch_stop_pipe(watcher)
+  -- If the pipe exists, it belongs to the program's C code, which then handles the request.
+  stop_pipe = stop_pipe or core.listen_pipe(stop_pipe_name(uv.os_getpid()), on_stop_connection)
+  stop_watchers[watcher] = true
+  return function()
+    stop_watchers[watcher] = nil
+    if next(stop_watchers) or not stop_pipe then return end
+    stop_pipe:close()
+    stop_pipe = nil
+  end
+end
+
+local function watch_native_signal(name, watcher)
+  local signal <const> = assert(uv.new_signal())
+  assert(signal:start(name, watcher))
+  return function()
+    if not signal:is_closing() then signal:close() end
+  end
+end
+
 --- Calls on_signal(name) for each of these signals. On Windows, "sigint" is Ctrl-C, "sigterm" is any other request to
 --- stop, and "sighup" never occurs.
 ---@param names table<string, any> Its keys are the signals' names.
 ---@param on_signal fun(name: string)
 ---@return fun() stop
 function M.watch_signals(names, on_signal)
-  local signals <const> = {}
+  local stops <const> = {}
   for name in pairs(names) do
+    local function watcher() loop.defer(function() on_signal(name) end) end
     for _, native_name in ipairs(NATIVE_SIGNALS[name] or { name }) do
-      local signal <const> = assert(uv.new_signal())
-      assert(signal:start(native_name, function() loop.defer(function() on_signal(name) end) end))
-      signals[#signals + 1] = signal
+      stops[#stops + 1] = watch_native_signal(native_name, watcher)
     end
+    if M.is_windows and name == "sigterm" then stops[#stops + 1] = watch_stop_pipe(watcher) end
   end
   return function()
-    for _, signal in ipairs(signals) do
-      if not signal:is_closing() then signal:close() end
-    end
+    for _, stop in ipairs(stops) do stop() end
   end
+end
+
+--- On Windows, asks a program of Mycorrizal to stop gracefully. Returns false if the process takes no such requests.
+---@param pid integer
+---@return boolean
+function M.request_stop(pid)
+  local descriptor <const> = M.is_windows and uv.fs_open(stop_pipe_name(pid), "r+", 0)
+  if descriptor then uv.fs_close(descriptor) end
+  return descriptor and true or false
 end
 
 return M

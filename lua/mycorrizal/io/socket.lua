@@ -1,7 +1,9 @@
--- Streams: TCP and Unix sockets, connected and accepted, read and written by tasks.
+-- Streams: TCP and local sockets, connected and accepted, read and written by tasks.
 
 local core <const> = require "mycorrizal.core"
 local intake <const> = require "mycorrizal.util.byte_reader"
+local local_socket <const> = require "mycorrizal.io.local_socket"
+local paths <const> = require "mycorrizal.io.path"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
@@ -10,7 +12,7 @@ local M <const> = {}
 ---@class myco.io.stream
 ---@field private handle uv.uv_stream_t
 ---@field closed boolean
----@field from string? of an accepted one: the other's IP address, or "socket"
+---@field from string? of an accepted one: the other's IP address, "unknown", or "socket" for a local socket
 ---@field private intake myco.intake
 ---@field private unread_max integer
 ---@field private on_read fun(message: string?, chunk: string?)
@@ -31,7 +33,7 @@ local CODES <const> = {
 
 local SENTENCES <const> = {
   ECONNREFUSED = "connection refused", ENOENT = "the socket does not exist", EADDRINUSE = "the address is in use",
-  EACCES = "permission denied",
+  EACCES = "permission denied", ENAMETOOLONG = "the path is too long for a Unix socket",
 }
 
 --- What luv says ("ECONNREFUSED", or "ECONNREFUSED: connection refused") as nil, message, code.
@@ -52,7 +54,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.parse_address(address)
-  if address:find("/", 1, true) then return { path = address } end
+  if paths.normalize(address):find("/", 1, true) then return { path = address } end
   local host, port = address:match("^%[([%x:%.]+)%]:(%d+)$")
   if not host then host, port = address:match("^([^:]*):(%d+)$") end
   if host == "localhost" or host == "" then host = "127.0.0.1" end
@@ -177,13 +179,9 @@ end
 
 -- ── Connecting and listening ──
 
-local function new_handle(address)
-  return address.path and uv.new_pipe(false) or uv.new_tcp()
-end
-
 local function start_connecting(handle, address, callback)
   local function on_connected(message) callback(message or false) end
-  if address.path then return handle:connect(address.path, on_connected) end
+  if address.path then return local_socket.connect(handle, address.path, on_connected) end
   handle:nodelay(true)
   return handle:connect(address.host, address.port, on_connected)
 end
@@ -196,7 +194,7 @@ end
 function M.connect(text)
   local address, message, code = M.parse_address(text)
   if not address then return nil, message, code end
-  local handle, is_connected = new_handle(address), false
+  local handle, is_connected = address.path and uv.new_pipe(false) or uv.new_tcp(), false
   local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
     if not is_connected then handle:close() end
   end })
@@ -206,16 +204,6 @@ function M.connect(text)
   return wrap(handle)
 end
 
-local function accept(server, address, on_stream, options)
-  local handle = new_handle(address)
-  if not server:accept(handle) then return handle:close() end
-  if options.alive and not address.path then handle:keepalive(true, options.alive) end
-  local stream = wrap(handle, options.unread_max, options.room)
-  local peer = not address.path and handle:getpeername()
-  stream.from = peer and peer.ip or "socket"
-  on_stream(stream)
-end
-
 --- HOST:PORT of what the system says of a socket.
 ---@param name { ip: string, port: integer }
 ---@return string
@@ -223,19 +211,33 @@ function M.format_address(name)
   return (name.ip:find(":", 1, true) and "[%s]:%d" or "%s:%d"):format(name.ip, name.port)
 end
 
-local function bind(server, address)
-  if not address.path then return server:bind(address.host, address.port) end
-  local stat = uv.fs_stat(address.path)
-  if stat and stat.type == "socket" then uv.fs_unlink(address.path) end -- stale: the folder is ours
-  local ok, message = server:bind(address.path)
-  if ok then uv.fs_chmod(address.path, 384) end -- 0600, before anybody can connect
-  return ok, message
+-- Returns a function that stops listening and the bound address, or nil and luv's error message.
+local function listen_tcp(address, alive, on_handle)
+  local server <const> = uv.new_tcp()
+  local ok, message = server:bind(address.host, address.port)
+  if ok then
+    ok, message = server:listen(128, function(failed)
+      if failed then return end
+      local handle <const> = uv.new_tcp()
+      if not server:accept(handle) then return handle:close() end
+      if alive then handle:keepalive(true, alive) end
+      local peer <const> = handle:getpeername() -- It is nil if the peer has already reset the connection.
+      on_handle(handle, peer and peer.ip or "unknown")
+    end)
+  end
+  if not ok then
+    server:close()
+    return nil, message
+  end
+  core.own(server:fileno())
+  return function()
+    if not server:is_closing() then server:close() end
+  end, M.format_address(server:getsockname())
 end
 
 ---@class myco.listener
 ---@field address string as bound
----@field private handle uv.uv_stream_t
----@field private path string? of a Unix socket
+---@field private stop fun()?
 local Listener <const> = {}
 Listener.__index = Listener
 
@@ -251,27 +253,27 @@ Listener.__index = Listener
 function M.listen(text, on_stream, options)
   local address, reason, code = M.parse_address(text)
   if not address then return nil, reason, code end
-  local server = new_handle(address)
-  local ok, message = bind(server, address)
-  if ok then
-    ok, message = server:listen(128, function(failed)
-      if not failed then accept(server, address, on_stream, options or {}) end
-    end)
+  options = options or {}
+  local function on_handle(handle, from)
+    local stream <const> = wrap(handle, options.unread_max, options.room)
+    stream.from = from or "socket"
+    on_stream(stream)
   end
-  if not ok then
-    server:close()
-    return M.failure("cannot listen on " .. text, message)
+  local stop, detail
+  if address.path then
+    stop, detail = local_socket.listen(address.path, on_handle)
+  else
+    stop, detail = listen_tcp(address, options.alive, on_handle)
   end
-  core.own(server:fileno())
-  local bound = address.path or M.format_address(server:getsockname())
-  return (setmetatable({ handle = server, address = bound, path = address.path }, Listener))
+  if not stop then return M.failure("cannot listen on " .. text, detail) end
+  return (setmetatable({ stop = stop, address = address.path or detail }, Listener))
 end
 
 --- Stops listening, and removes the socket's file.
 function Listener:close()
-  if self.handle:is_closing() then return end
-  self.handle:close()
-  if self.path then uv.fs_unlink(self.path) end
+  local stop <const> = self.stop
+  self.stop = nil
+  if stop then stop() end
 end
 
 return M

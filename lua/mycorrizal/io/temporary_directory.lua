@@ -1,13 +1,14 @@
 -- Temporary directories. These calls block the event loop, so they are only for tests.
 
+local platform <const> = require "mycorrizal.io.platform"
 local uv <const> = require "luv"
 
 local M <const> = {}
 
---- Creates an empty directory under $TMPDIR, or under /tmp.
+--- Creates an empty directory in the system's directory for temporary files.
 ---@return string path
 function M.create()
-  local path <const>, message <const> = uv.fs_mkdtemp(uv.os_tmpdir() .. "/mycorrizal-XXXXXX")
+  local path <const>, message <const> = uv.fs_mkdtemp(platform.temporary_directory() .. "/mycorrizal-XXXXXX")
   return path or error("cannot create a temporary directory: " .. message, 0)
 end
 

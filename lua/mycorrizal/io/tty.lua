@@ -1,6 +1,7 @@
 -- The terminal of a program: what stdin is, when something was typed, Ctrl-C.
 
 local loop <const> = require "mycorrizal.io.loop"
+local platform <const> = require "mycorrizal.io.platform"
 local uv <const> = require "luv"
 
 local M <const> = {}
@@ -39,37 +40,18 @@ function M.watch_input(on_input)
   end
 end
 
---- Calls on_signal(name) for each of these signals; the function that is returned stops it.
----@param names table<string, any> "sigint", … as keys
----@param on_signal fun(name: string)
----@return fun() stop
-function M.watch_signals(names, on_signal)
-  local signals = {}
-  for name in pairs(names) do
-    local signal = assert(uv.new_signal())
-    assert(signal:start(name, function() loop.defer(function() on_signal(name) end) end))
-    signals[#signals + 1] = signal
-  end
-  return function()
-    for _, signal in ipairs(signals) do
-      if not signal:is_closing() then signal:close() end
-    end
-  end
-end
-
 --- Calls on_interrupt() for each Ctrl-C; the function that is returned stops it.
 ---@param on_interrupt fun()
 ---@return fun() stop
 function M.watch_interrupt(on_interrupt)
-  local signal = assert(uv.new_signal())
-  assert(signal:start("sigint", function() loop.defer(on_interrupt) end))
-  return function()
-    if not signal:is_closing() then signal:close() end
-  end
+  return platform.watch_signals({ sigint = true }, function() on_interrupt() end)
 end
+
+M.watch_signals = platform.watch_signals
 
 ---@class myco.screen
 ---@field private input uv.uv_tty_t
+---@field private output uv.uv_tty_t
 ---@field private stop fun()
 local Screen <const> = {}
 Screen.__index = Screen
@@ -84,22 +66,28 @@ Screen.__index = Screen
 function M.screen(on_key, on_resize)
   local input, message = uv.new_tty(0, true)
   if not input then return nil, message end
+  local output = input
+  if platform.is_windows then output, message = uv.new_tty(1, false) end -- A console's input has no size.
+  if not output then
+    input:close()
+    return nil, message
+  end
   assert(input:set_mode(1))
   input:read_start(function(_, bytes)
     if bytes then loop.defer(function() on_key(bytes) end) end
   end)
-  local stop = M.watch_signals({ sigwinch = true, sigterm = true, sighup = true }, function(name)
+  local stop = platform.watch_signals({ sigwinch = true, sigterm = true, sighup = true }, function(name)
     if name == "sigwinch" then on_resize() else on_key("\3") end
   end)
   io.stdout:write("\27[?1049h\27[?25l")
-  return (setmetatable({ input = input, stop = stop }, Screen))
+  return (setmetatable({ input = input, output = output, stop = stop }, Screen))
 end
 
 --- Columns and rows.
 ---@return integer width
 ---@return integer height
 function Screen:size()
-  local width, height = self.input:get_winsize()
+  local width, height = self.output:get_winsize()
   return width or 80, height or 24
 end
 
@@ -118,6 +106,7 @@ function Screen:close()
   self.stop()
   self.input:set_mode(0)
   self.input:close()
+  if self.output ~= self.input then self.output:close() end
 end
 
 Screen.__close = Screen.close

@@ -9,6 +9,7 @@
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local library <const> = require "mycorrizal.library_files"
+local paths <const> = require "mycorrizal.io.path"
 
 local M <const> = {}
 
@@ -31,8 +32,8 @@ local function roots()
   local override <const>, installed <const> = library.override(), library.installed()
   local list = override and { override .. "/modules", override .. "/../modules" } or {}
   list[#list + 1] = installed and installed .. "/modules"
-  for folder in (os.getenv "MYCORRIZAL_MODULE_PATH" or ""):gmatch "[^:]+" do list[#list + 1] = folder end
-  return list
+  local own <const> = paths.split_list(os.getenv "MYCORRIZAL_MODULE_PATH" or "")
+  return table.move(own, 1, #own, #list + 1, list)
 end
 
 -- All folders that describe themselves, in order.
@@ -59,6 +60,7 @@ end
 -- "metrics" and "connectors.http" are looked up; what has a slash in it is a folder, what ends in .lua a script.
 -- Returns the folder of its own files, its name, and of a script the file.
 local function find(word)
+  word = paths.normalize(word)
   local path, name = word:match("^(.*)%.lua$"), word:match("([^/]+)%.lua$")
   if name then return files.exists(word) and path, name, word end
   if word:find("/", 1, true) then

@@ -5,6 +5,7 @@ local configured <const> = require "mycorrizal.policy.apply_from_config"
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local library <const> = require "mycorrizal.library_files"
+local paths <const> = require "mycorrizal.io.path"
 local settings <const> = require "mycorrizal.policy.settings"
 local task <const> = require "mycorrizal.task"
 
@@ -64,7 +65,7 @@ function M.read_policy(word)
   if source then return source, name end
   local content, message, code = read_file(word)
   if not content then return nil, message, code end
-  return content, word:match("([^/]+)%.lua$") or word
+  return content, paths.name(word):match("(.+)%.lua$") or word
 end
 
 --- The source of a policy that is named: a file, or one of those that come with mycorrizal.
@@ -74,7 +75,7 @@ end
 ---@return string? message or the policy's name
 ---@return string? code
 function M.find_policy(kind, name)
-  if name:find("/", 1, true) then return M.read_policy(name) end
+  if paths.normalize(name):find("/", 1, true) then return M.read_policy(name) end
   local source <const> = read_built_in(kind, name)
   if not source then return nil, ("there is no policy %s/%s"):format(kind, name), "ENOTFOUND" end
   return source, name
@@ -100,7 +101,7 @@ local function wanted_policy(kind, declared)
   if not source then return nil, found, code end
   local set, message, wrong = settings.set_options(found, source, given)
   if not set then return nil, message, wrong end
-  local identity <const> = { name:find("/", 1, true) and source or name }
+  local identity <const> = { paths.normalize(name):find("/", 1, true) and source or name }
   for _, option in ipairs(sorted(given)) do identity[#identity + 1] = ("%s=%s"):format(option, given[option]) end
   return { kind = kind, name = found, source = set, digest = core.hash(table.concat(identity, "\0")) }
 end

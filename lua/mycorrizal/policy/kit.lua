@@ -22,6 +22,7 @@
 
 local compat <const> = require "mycorrizal.compat"
 local discovery <const> = require "mycorrizal.discovery.source"
+local paths <const> = require "mycorrizal.io.path"
 local placement <const> = require "mycorrizal.policy.placement_preview"
 local policies <const> = require "mycorrizal.policies"
 local settings <const> = require "mycorrizal.policy.settings"
@@ -63,7 +64,7 @@ end
 function M.load(path, options)
   local file <close>, message = io.open(path, "rb")
   if not file then return nil, message, "ENOTFOUND" end
-  return M.from(path:match("([^/]+)%.lua$") or path:match("[^/]+$"), file:read("a"), options)
+  return M.from(paths.name(path):match("(.+)%.lua$") or paths.name(path), file:read("a"), options)
 end
 
 --- Validates the policy and runs its examples. Returns true, or nil and the reason for the failure.

@@ -16,12 +16,13 @@ Cluster.__index = Cluster
 
 -- These ports are above Linux's ephemeral range, so the kernel gives none of them away while its server is stopped.
 local FIRST_PORT <const>, PORT_COUNT <const> = 61000, 4500
+local USER_ID <const> = uv.getuid and uv.getuid() or 0 -- Windows has none.
 
 -- Concurrent spec processes share one counter: the size of a file, which an append increments atomically.
 local function next_port()
-  local counter <close> = assert(io.open("/tmp/myco-ports-" .. uv.getuid(), "a"))
+  local counter <close> = assert(io.open("/tmp/myco-ports-" .. USER_ID, "a"))
   assert(counter:write "." and counter:flush())
-  return FIRST_PORT + (uv.getuid() + counter:seek()) % PORT_COUNT
+  return FIRST_PORT + (USER_ID + counter:seek()) % PORT_COUNT
 end
 
 local function is_free(port)
@@ -81,7 +82,7 @@ function Cluster:spawn(name, options)
   }
   if given.expect then table.move({ "--expect", tostring(given.expect) }, 1, 2, #argv + 1, argv) end
   table.move(given.args or {}, 1, #(given.args or {}), #argv + 1, argv)
-  node.process = helper.spawn(argv, { log = node.log })
+  node.process, node.program = helper.spawn(argv, { log = node.log }), argv[1]
   return node
 end
 

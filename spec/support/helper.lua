@@ -3,6 +3,8 @@
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local myco <const> = require "mycorrizal"
+local platform <const> = require "mycorrizal.io.platform"
+local port <const> = require "spec.support.port"
 local process_module <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
@@ -39,7 +41,9 @@ end
 ---@param options table?
 ---@return myco.process
 function M.spawn(argv, options)
-  return assert(process_module.spawn(argv, options))
+  local process <const> = assert(process_module.spawn(argv, options))
+  if port.has(argv[1]) then port.translate_signals(process) end
+  return process
 end
 
 --- Stops a process until "sigcont". Behind the signal its threads may run on for a while; behind this none does.
@@ -76,7 +80,9 @@ M.remove = remove
 --- A fresh folder; remove it with M.remove().
 ---@return string
 function M.new_folder()
-  return assert(uv.fs_mkdtemp("/tmp/myco-spec-XXXXXX"))
+  -- $TMPDIR is not used on POSIX systems, because it may be too long for the path of a socket.
+  local parent <const> = platform.is_windows and platform.temporary_directory() or "/tmp"
+  return assert(uv.fs_mkdtemp(parent .. "/myco-spec-XXXXXX"))
 end
 
 --- Writes a file and returns its path.
@@ -129,7 +135,7 @@ function M.start_program(program, folder, ...)
     process:kill("sigkill")
     error("the node did not say that it is ready: " .. process.out, 2)
   end
-  ready.process = process
+  ready.process, ready.program = process, program
   return ready
 end
 
@@ -143,13 +149,14 @@ end
 
 -- ── pulse ──
 
---- Runs pulse to its end.
+--- Runs pulse to its end. A node of a port gets the pulse of that port, which can open its socket.
 ---@param node table
 ---@param words string[]
 ---@param input string?
 ---@return { out: string, err: string, status: integer }
 function M.pulse(node, words, input)
-  local argv = { M.build .. "/bin/pulse", "--connect", node.socket, table.unpack(words) }
+  local program <const> = node.program and port.has(node.program) and port.program "pulse" or M.build .. "/bin/pulse"
+  local argv = { program, "--connect", node.socket, table.unpack(words) }
   local process = M.spawn(argv, { input = input })
   local status = task.deadline(60, function() return process:wait_end() end)
   if not status then

@@ -1,0 +1,48 @@
+/* See sigpipe.h. SIGPIPE goes to the writing thread, so the handler can ignore it per thread. */
+#include "platform/sigpipe.h"
+
+#include <signal.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+/* The initial-exec model makes this thread-local variable safe to read in a signal handler. */
+static _Thread_local
+    __attribute__((tls_model("initial-exec"))) volatile bool thread_ignores_sigpipe;
+
+static void on_sigpipe_ignore(int signum)
+{
+    (void)signum; /* The write fails with EPIPE instead. */
+}
+
+/* Ignores the signal on threads that opted out of it. On any other thread, restores the default
+ * action and raises the signal again, which is delivered when this handler returns. */
+static void on_sigpipe_per_thread(int signum)
+{
+    if (thread_ignores_sigpipe) return;
+    signal(signum, SIG_DFL);
+    raise(signum);
+}
+
+static void install_handler(void (*handler)(int signum))
+{
+    struct sigaction action = {.sa_handler = handler, .sa_flags = SA_RESTART};
+    sigaction(SIGPIPE, &action, NULL);
+}
+
+void myco_os_sigpipe_protect_thread(void)
+{
+    struct sigaction current;
+    thread_ignores_sigpipe = true;
+    if (sigaction(SIGPIPE, NULL, &current) == 0 && current.sa_handler == SIG_DFL)
+        install_handler(on_sigpipe_per_thread);
+}
+
+void myco_os_sigpipe_ignore(void)
+{
+    install_handler(on_sigpipe_ignore);
+}
+
+void myco_os_sigpipe_unprotect_thread(void)
+{
+    thread_ignores_sigpipe = false;
+}

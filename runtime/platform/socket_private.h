@@ -1,0 +1,13 @@
+/* What socket.c needs from each system. */
+#pragma once
+
+#include <uv.h>
+
+#include "platform/socket.h"
+
+/* Prepares the system's socket library. May be called repeatedly. */
+void myco__os_sockets_init(void);
+/* Returns the error of the thread's last socket call. A connect in progress is UV_EAGAIN. */
+int myco__os_socket_error(void);
+/* Sets the options that libuv would set before it binds a listening socket. */
+void myco__os_socket_prepare_bind(myco_socket socket, int family);

@@ -6,41 +6,42 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/thread.h"
+#include "platform/clock.h"
+#include "platform/thread.h"
 
 /* Unlocks `worker->lock`, which the caller holds, and frees the worker if `is_last`. Both the
  * thread and worker_close() call this, and the later of the two passes true. */
 static void unlock_and_release(struct worker *worker, bool is_last)
 {
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     if (!is_last) return;
     close(worker->event_fd);
-    pthread_cond_destroy(&worker->state_changed);
-    pthread_mutex_destroy(&worker->lock);
+    myco_cond_destroy(&worker->state_changed);
+    myco_mutex_destroy(&worker->lock);
     worker->ops->free(worker);
 }
 
 static void *run_thread(void *data)
 {
     struct worker *worker = data;
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     while (!worker->is_closing) {
         if (!worker->has_request) {
-            pthread_cond_wait(&worker->state_changed, &worker->lock);
+            myco_cond_wait(&worker->state_changed, &worker->lock);
             continue;
         }
-        pthread_mutex_unlock(&worker->lock);
+        myco_mutex_unlock(&worker->lock);
         worker->ops->work(worker);
-        pthread_mutex_lock(&worker->lock);
+        myco_mutex_lock(&worker->lock);
         worker->has_request = false;
         worker->has_result = true;
         eventfd_write(worker->event_fd, 1);
     }
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     worker->ops->cleanup(worker);
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     worker->has_exited = true;
-    pthread_cond_signal(&worker->state_changed);
+    myco_cond_signal(&worker->state_changed);
     unlock_and_release(worker, worker->close_returned);
     return NULL;
 }
@@ -50,8 +51,8 @@ bool worker_start(struct worker *worker, const struct worker_ops *ops)
     *worker = (struct worker){.has_request = true, .ops = ops};
     worker->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (worker->event_fd < 0) return false;
-    pthread_mutex_init(&worker->lock, NULL);
-    pthread_cond_init(&worker->state_changed, NULL);
+    myco_mutex_init(&worker->lock);
+    myco_cond_init(&worker->state_changed);
     if (myco_thread_start(NULL, run_thread, worker) == 0) return true;
     close(worker->event_fd);
     return false;
@@ -60,35 +61,31 @@ bool worker_start(struct worker *worker, const struct worker_ops *ops)
 void worker_submit(struct worker *worker)
 {
     MYCO_ASSERT(worker->has_result);
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     worker->has_result = false;
     worker->has_request = true;
-    pthread_cond_signal(&worker->state_changed);
-    pthread_mutex_unlock(&worker->lock);
+    myco_cond_signal(&worker->state_changed);
+    myco_mutex_unlock(&worker->lock);
 }
 
 bool worker_has_result(struct worker *worker)
 {
     eventfd_t eventfd_value;
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     bool has_result = worker->has_result;
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     if (has_result) eventfd_read(worker->event_fd, &eventfd_value);
     return has_result;
 }
 
 void worker_close(struct worker *worker, unsigned timeout_ms)
 {
-    struct timespec deadline;
-    clock_gettime(CLOCK_REALTIME, &deadline);
-    deadline.tv_nsec += (long)(timeout_ms % 1000) * 1000000;
-    deadline.tv_sec += timeout_ms / 1000 + deadline.tv_nsec / 1000000000;
-    deadline.tv_nsec %= 1000000000;
-    pthread_mutex_lock(&worker->lock);
+    uint64_t deadline_ns = myco_os_monotonic_ns() + timeout_ms * UINT64_C(1000000);
+    myco_mutex_lock(&worker->lock);
     worker->is_closing = true;
-    pthread_cond_signal(&worker->state_changed);
+    myco_cond_signal(&worker->state_changed);
     while (!worker->has_exited &&
-           pthread_cond_timedwait(&worker->state_changed, &worker->lock, &deadline) == 0) {
+           myco_cond_wait_until(&worker->state_changed, &worker->lock, deadline_ns)) {
     }
     worker->close_returned = true;
     unlock_and_release(worker, worker->has_exited);

@@ -4,12 +4,13 @@
  * result. That struct belongs to the thread while a request is in flight, and else to the loop. */
 #pragma once
 
-#include <pthread.h>
 #include <stdbool.h>
 
+#include "platform/thread.h"
+
 struct worker {
-    pthread_mutex_t lock;
-    pthread_cond_t state_changed;
+    myco_mutex lock;
+    myco_cond state_changed;
     bool has_request, has_result, is_closing, has_exited, close_returned;
     int event_fd;
     const struct worker_ops *ops;

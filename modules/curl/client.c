@@ -5,7 +5,6 @@
 #include <curl/curl.h>
 #include <errno.h>
 #include <linux/sockios.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +19,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/system_files.h"
+#include "platform/thread.h"
 
 #define RESPONSE_HEAD_SIZE_MAX         ((size_t)256 * 1024)
 #define EPOLL_EVENTS_MAX               16
@@ -421,8 +421,8 @@ static void initialise_libcurl(void)
 
 int myco_curl_new(unsigned connections_max, struct myco_curl **out, struct myco_err *err)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, initialise_libcurl);
+    static myco_once once = MYCO_ONCE_INIT;
+    myco_call_once(&once, initialise_libcurl);
     int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     if (epoll_fd < 0) return myco_err_sys(err, errno, "cannot create an HTTP client");
     CURLM *multi = curl_multi_init();

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "http/server.h"
+#include "platform/thread.h"
 
 struct http_exchange *http_exchange_new(struct http_server *server, struct myco_slice text)
 {
@@ -106,7 +107,7 @@ struct http_inbox *http_inbox_new(struct http_server *server, unsigned requests_
 {
     struct http_inbox *inbox = myco_alloc(sizeof *inbox);
     atomic_init(&inbox->refcount, 1);
-    pthread_mutex_init(&inbox->lock, NULL);
+    myco_mutex_init(&inbox->lock);
     inbox->server = server;
     inbox->requests_max = requests_max;
     inbox->tail = &inbox->head;
@@ -126,7 +127,7 @@ void http_inbox_unref(struct http_inbox *inbox)
 {
     if (atomic_fetch_sub(&inbox->refcount, 1) != 1) return;
     if (inbox->event_fd >= 0) close(inbox->event_fd);
-    pthread_mutex_destroy(&inbox->lock);
+    myco_mutex_destroy(&inbox->lock);
     http_server_unref(inbox->server);
     myco_free(inbox);
 }
@@ -141,14 +142,14 @@ static void free_event(struct http_event *event)
 /* Queues `event` and takes ownership of it. Returns false if the inbox is closed. */
 static bool enqueue_event(struct http_inbox *inbox, struct http_event *event)
 {
-    pthread_mutex_lock(&inbox->lock);
+    myco_mutex_lock(&inbox->lock);
     bool is_open = !inbox->is_closed;
     if (is_open) {
         *inbox->tail = event;
         inbox->tail = &event->next;
         eventfd_write(inbox->event_fd, 1);
     }
-    pthread_mutex_unlock(&inbox->lock);
+    myco_mutex_unlock(&inbox->lock);
     if (!is_open) free_event(event);
     return is_open;
 }
@@ -184,7 +185,7 @@ bool http_inbox_post_error(struct http_inbox *inbox, const struct myco_err *err)
 bool http_inbox_pop(struct http_inbox *inbox, struct http_event *event)
 {
     eventfd_t eventfd_value;
-    pthread_mutex_lock(&inbox->lock);
+    myco_mutex_lock(&inbox->lock);
     struct http_event *first = inbox->head;
     if (first) {
         inbox->head = first->next;
@@ -192,7 +193,7 @@ bool http_inbox_pop(struct http_inbox *inbox, struct http_event *event)
     } else {
         eventfd_read(inbox->event_fd, &eventfd_value);
     }
-    pthread_mutex_unlock(&inbox->lock);
+    myco_mutex_unlock(&inbox->lock);
     if (!first) return false;
     *event = *first;
     myco_free(first);
@@ -202,9 +203,9 @@ bool http_inbox_pop(struct http_inbox *inbox, struct http_event *event)
 void http_inbox_close(struct http_inbox *inbox)
 {
     struct http_event event;
-    pthread_mutex_lock(&inbox->lock);
+    myco_mutex_lock(&inbox->lock);
     inbox->is_closed = true;
-    pthread_mutex_unlock(&inbox->lock);
+    myco_mutex_unlock(&inbox->lock);
     while (http_inbox_pop(inbox, &event)) {
         if (event.kind == HTTP_EVENT_REQUEST)
             http_send_error(event.exchange, 503, "the server is shutting down");

@@ -8,11 +8,11 @@
  * HTTP_EVENT_WRITABLE reports that it has become small again. */
 #pragma once
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "http/request_body.h"
 #include "http/request_head.h"
+#include "platform/thread.h"
 
 struct http_server;
 struct http_connection;
@@ -96,7 +96,7 @@ struct http_inbox {
     int event_fd;               /* Readable while events are queued */
     unsigned requests_max;
     atomic_uint pending_requests; /* Requests whose response has not started */
-    pthread_mutex_t lock;
+    myco_mutex lock;
     bool is_closed;
     struct http_event *head, **tail;
 };

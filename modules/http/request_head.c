@@ -2,7 +2,8 @@
 #include "http/request_head.h"
 
 #include <string.h>
-#include <strings.h>
+
+#include "platform/text.h"
 
 static bool set_rejection(struct http_rejection *rejection, int status, const char *reason)
 {
@@ -74,7 +75,7 @@ static struct myco_slice trim_whitespace(struct myco_slice text)
 
 static bool equals_ignore_case(struct myco_slice text, const char *expected)
 {
-    return text.size == strlen(expected) && strncasecmp(text.data, expected, text.size) == 0;
+    return text.size == strlen(expected) && myco_strncasecmp(text.data, expected, text.size) == 0;
 }
 
 static bool is_token(struct myco_slice text)
@@ -103,9 +104,9 @@ static bool is_valid_field_value(struct myco_slice text)
 static void strip_origin(struct myco_slice *target)
 {
     const char *text = target->data;
-    size_t scheme_size = target->size > 7 && strncasecmp(text, "http://", 7) == 0    ? 7
-                         : target->size > 8 && strncasecmp(text, "https://", 8) == 0 ? 8
-                                                                                     : 0;
+    size_t scheme_size = target->size > 7 && myco_strncasecmp(text, "http://", 7) == 0    ? 7
+                         : target->size > 8 && myco_strncasecmp(text, "https://", 8) == 0 ? 8
+                                                                                          : 0;
     const char *path =
         scheme_size ? memchr(text + scheme_size, '/', target->size - scheme_size) : NULL;
     if (!path) return;

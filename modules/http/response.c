@@ -4,8 +4,9 @@
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <time.h>
+
+#include "platform/text.h"
 
 bool http_response_has_body(const struct http_head *head, int status)
 {
@@ -53,7 +54,7 @@ static bool has_header_value(const struct http_head *head, const char *name, con
 {
     struct myco_slice field_value = http_head_get_field(head, name);
     return field_value.size == strlen(value) &&
-           strncasecmp(field_value.data, value, field_value.size) == 0;
+           myco_strncasecmp(field_value.data, value, field_value.size) == 0;
 }
 
 bool http_write_upgrade(struct myco_buf *out, const struct http_head *head)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/text.h"
 
 /* Returns the next character of a path, and decodes escapes such as "%41". */
 static char next_path_char(const char **cursor, const char *end)
@@ -65,7 +66,7 @@ bool http_route_add(struct http_route **routes, struct http_route *route)
 
 static void add_method(struct myco_buf *methods, const char *method)
 {
-    if (methods->size && memmem(methods->data, methods->size, method, strlen(method))) return;
+    if (methods->size && myco_memmem(methods->data, methods->size, method, strlen(method))) return;
     myco_buf_printf(methods, "%s%s", methods->size ? ", " : "", method);
     if (strcmp(method, "GET") == 0) myco_buf_printf(methods, ", HEAD");
 }

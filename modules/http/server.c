@@ -11,14 +11,14 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "http/response.h"
 #include "http/server_private.h"
+#include "platform/thread.h"
 
 #define LISTEN_BACKLOG   1024
 #define READ_BUFFER_SIZE (32 * 1024)
 
-static pthread_mutex_t open_servers_lock = PTHREAD_MUTEX_INITIALIZER;
+static myco_mutex open_servers_lock = MYCO_MUTEX_INIT;
 static struct http_server *open_servers;
 
 void http_server_ref(struct http_server *server)
@@ -29,8 +29,8 @@ void http_server_ref(struct http_server *server)
 void http_server_unref(struct http_server *server)
 {
     if (atomic_fetch_sub(&server->refcount, 1) != 1) return;
-    pthread_mutex_destroy(&server->lock);
-    pthread_cond_destroy(&server->listener_closed);
+    myco_mutex_destroy(&server->lock);
+    myco_cond_destroy(&server->listener_closed);
     myco_free(server->options);
     http_certificate_free(&server->certificate);
     myco_free(server);
@@ -67,9 +67,9 @@ const struct http_limits *http_server_limits(const struct http_server *server)
 
 bool http_server_add_route(struct http_server *server, struct http_route *route)
 {
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     bool was_added = http_route_add(&server->routes, route);
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     if (!was_added) http_route_free(route);
     return was_added;
 }
@@ -77,7 +77,7 @@ bool http_server_add_route(struct http_server *server, struct http_route *route)
 static struct http_route *remove_routes(struct http_server *server, const struct http_inbox *inbox)
 {
     struct http_route *removed = NULL;
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     for (struct http_route **link = &server->routes; *link;) {
         struct http_route *route = *link;
         if (route->inbox != inbox) {
@@ -88,7 +88,7 @@ static struct http_route *remove_routes(struct http_server *server, const struct
         route->next = removed;
         removed = route;
     }
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     return removed;
 }
 
@@ -105,7 +105,7 @@ int http_server_route_request(struct http_server *server, struct http_exchange *
 {
     int status = 404;
     atomic_fetch_add(&server->request_count, 1);
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     const struct http_route *found = http_route_find(server->routes, &exchange->head, methods);
     if (found) {
         *route = *found;
@@ -114,13 +114,13 @@ int http_server_route_request(struct http_server *server, struct http_exchange *
     } else if (methods->size) {
         status = http_is_method(&exchange->head, "OPTIONS") ? 204 : 405;
     }
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     return status;
 }
 
 void http_server_post_output(struct http_server *server, struct http_output *output)
 {
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     bool is_stopped = server->is_stopped;
     if (!is_stopped) {
         bool is_first = !server->output_head;
@@ -128,7 +128,7 @@ void http_server_post_output(struct http_server *server, struct http_output *out
         server->output_tail = &output->next;
         if (is_first) lws_cancel_service(server->context); /* Wakes the server's thread. */
     }
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     if (is_stopped) http_output_free(output);
 }
 
@@ -233,8 +233,8 @@ static struct http_server *create_server(const struct http_options *options, str
 {
     struct http_server *server = myco_alloc(sizeof *server);
     atomic_init(&server->refcount, 1);
-    pthread_mutex_init(&server->lock, NULL);
-    pthread_cond_init(&server->listener_closed, NULL);
+    myco_mutex_init(&server->lock);
+    myco_cond_init(&server->listener_closed);
     server->output_tail = &server->output_head;
     server->options = format_options(options);
     server->limits = (struct http_limits){
@@ -282,7 +282,7 @@ static struct http_server *share_if_same_options(
 struct http_server *http_server_open(const struct http_options *options, struct myco_err *err)
 {
     err->code = 0;
-    pthread_mutex_lock(&open_servers_lock);
+    myco_mutex_lock(&open_servers_lock);
     struct http_server *found = find_server(options);
     struct http_server *server =
         found ? share_if_same_options(found, options, err) : create_server(options, err);
@@ -291,7 +291,7 @@ struct http_server *http_server_open(const struct http_options *options, struct 
         open_servers = server;
     }
     if (server) server->inbox_count++;
-    pthread_mutex_unlock(&open_servers_lock);
+    myco_mutex_unlock(&open_servers_lock);
     return server;
 }
 
@@ -300,11 +300,11 @@ static void stop_server(struct http_server *server)
     struct http_server **link = &open_servers;
     while (*link != server) link = &(*link)->next;
     *link = server->next;
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     server->is_closing = true;
     lws_cancel_service(server->context); /* Wakes the server's thread. */
-    while (!server->is_listener_closed) pthread_cond_wait(&server->listener_closed, &server->lock);
-    pthread_mutex_unlock(&server->lock);
+    while (!server->is_listener_closed) myco_cond_wait(&server->listener_closed, &server->lock);
+    myco_mutex_unlock(&server->lock);
 }
 
 void http_server_close(struct http_server *server, struct http_inbox *inbox)
@@ -313,9 +313,9 @@ void http_server_close(struct http_server *server, struct http_inbox *inbox)
         next = route->next;
         http_route_free(route);
     }
-    pthread_mutex_lock(&open_servers_lock);
+    myco_mutex_lock(&open_servers_lock);
     bool is_last_inbox = --server->inbox_count == 0;
     if (is_last_inbox) stop_server(server);
-    pthread_mutex_unlock(&open_servers_lock);
+    myco_mutex_unlock(&open_servers_lock);
     if (is_last_inbox) http_server_unref(server);
 }

@@ -5,6 +5,7 @@
 
 #include "http/connection.h"
 #include "listener/certificate_reload.h"
+#include "platform/thread.h"
 
 struct http_server {
     atomic_uint refcount;
@@ -13,8 +14,8 @@ struct http_server {
     char *options; /* The options as text; all users of a shared server must have the same */
     unsigned inbox_count;
 
-    pthread_mutex_t lock;
-    pthread_cond_t listener_closed; /* Signalled when the listener has closed */
+    myco_mutex lock;
+    myco_cond listener_closed; /* Signalled when the listener has closed */
     struct http_route *routes;
     struct http_output *output_head, **output_tail;
     bool is_closing, is_listener_closed, is_stopped;

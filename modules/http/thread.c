@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "http/server_private.h"
+#include "platform/thread.h"
 
 #define ACCEPT_BATCH_MAX          64  /* Connections accepted per callback */
 #define ACCEPT_RETRY_MS           100 /* Delay after running out of descriptors or memory */
@@ -50,11 +51,11 @@ void http_socket_shutdown_write(void *socket)
 
 static void dispatch_outputs(struct http_server *server)
 {
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     struct http_output *output = server->output_head;
     server->output_head = NULL;
     server->output_tail = &server->output_head;
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     while (output) {
         struct http_output *next = output->next;
         struct http_connection *connection = output->exchange->connection;
@@ -82,11 +83,11 @@ static void renew_certificate(struct http_server *server)
 {
     struct myco_err err;
     if (!server->tls || !http_certificate_renew(&server->certificate, server->tls, &err)) return;
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     for (struct http_route *route = server->routes; route; route = route->next) {
         if (http_inbox_post_error(route->inbox, &err)) break;
     }
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
 }
 
 struct lws *http_thread_adopt_fd(struct http_server *server, int fd, lws_adoption_type type)
@@ -158,18 +159,18 @@ static void stop_listening(struct http_server *server)
         if (http_connection_is_idle(connection))
             lws_set_timeout(connection->socket, PENDING_TIMEOUT_USER_REASON_BASE, LWS_TO_KILL_SYNC);
     }
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     server->is_listener_closed = true;
-    pthread_cond_signal(&server->listener_closed);
-    pthread_mutex_unlock(&server->lock);
+    myco_cond_signal(&server->listener_closed);
+    myco_mutex_unlock(&server->lock);
 }
 
 static void on_wake(struct http_server *server)
 {
     dispatch_outputs(server);
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     bool should_stop = server->is_closing && !server->is_listener_closed;
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     if (should_stop) stop_listening(server);
 }
 
@@ -179,9 +180,9 @@ void *http_thread_run(void *data)
     while (!(server->limits.is_closing && (!server->connections || server->is_close_overdue)))
         lws_service(server->context, 0);
     lws_sul_cancel(&server->close_timer);
-    pthread_mutex_lock(&server->lock);
+    myco_mutex_lock(&server->lock);
     server->is_stopped = true; /* Other threads no longer wake this one. */
-    pthread_mutex_unlock(&server->lock);
+    myco_mutex_unlock(&server->lock);
     dispatch_outputs(server);
     lws_context_destroy(server->context);
     http_server_unref(server);

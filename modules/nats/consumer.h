@@ -10,6 +10,8 @@
 
 #include "nats/nats.h"
 
+#include "platform/text.h"
+
 #define NATS_NO_DEADLINE UINT64_MAX
 
 enum nats_ack_policy { NATS_ACK_NONE, NATS_ACK_EXPLICIT, NATS_ACK_ALL };
@@ -173,7 +175,7 @@ bool nats_consumer_allows_client(struct nats_consumer *consumer, const struct na
 
 /* Sends a client a status with no payload. `format` gives the status and further header lines. */
 void nats_send_status(struct nats_subscription *subscription, struct myco_slice subject,
-    const char *reply, const char *format, ...) __attribute__((format(printf, 4, 5)));
+    const char *reply, const char *format, ...) MYCO_PRINTF(4, 5);
 struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
     const struct nats_subscription *subscription, struct myco_slice subject,
     const struct nats_pull_request *pull);

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/sha1.h"
 #include "nats/nats.h"
+#include "platform/text.h"
 #include "stream/headers.h"
 
 #define HEADER_VERSION   "NATS/1.0"
@@ -59,7 +60,7 @@ int nats_convert_headers(
     size_t header_count = 0;
     bool is_convertible = true;
     for (unsigned line_number = 0; cursor < end; line_number++) {
-        const char *line_end = memmem(cursor, (size_t)(end - cursor), "\r\n", 2);
+        const char *line_end = myco_memmem(cursor, (size_t)(end - cursor), "\r\n", 2);
         if (!line_end) return myco_err(err, MYCO_EINVAL, "Unterminated Message Headers");
         struct myco_slice text = {cursor, (size_t)(line_end - cursor)};
         cursor = line_end + 2;
@@ -106,7 +107,8 @@ bool nats_find_header(struct myco_slice headers, const char *name, struct myco_s
 {
     const char *cursor = headers.data, *end = cursor + headers.size, *line_end;
     size_t name_size = strlen(name);
-    for (; (line_end = memmem(cursor, (size_t)(end - cursor), "\r\n", 2)); cursor = line_end + 2) {
+    for (; (line_end = myco_memmem(cursor, (size_t)(end - cursor), "\r\n", 2));
+         cursor = line_end + 2) {
         if ((size_t)(line_end - cursor) <= name_size || cursor[name_size] != ':' ||
             memcmp(cursor, name, name_size) != 0)
             continue;

@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "bridge/module_calls.h"
 #include "listener/listener.h"
+#include "platform/text.h"
 
 enum {
     NATS_API_LEVEL = 4, /* Must match version.lua. */
@@ -191,8 +192,7 @@ struct nats_admit_options {
 void nats_admit_client(struct nats_client *client, const struct nats_admit_options *admission);
 void nats_reject_client(struct nats_client *client, const char *reason); /* -ERR, then closes. */
 void nats_send_ok(struct nats_client *client);                           /* Only in verbose mode. */
-void nats_send_error(struct nats_client *client, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+void nats_send_error(struct nats_client *client, const char *format, ...) MYCO_PRINTF(2, 3);
 bool nats_parse_number(struct myco_slice token, uint64_t *number);
 bool nats_can_access_subject(struct nats_client *client, bool is_write, struct myco_slice subject);
 bool nats_can_access_bucket(struct nats_client *client, bool is_write, struct myco_slice name);

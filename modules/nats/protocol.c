@@ -3,10 +3,10 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/hash.h"
 #include "nats/nats.h"
+#include "platform/text.h"
 
 enum { LINE_TOKENS_MAX = 5 };
 /* The longest line: NATS_LINE_MAX plus the verb and CRLF, which nats-server does not count. */
@@ -134,7 +134,7 @@ static void split_line(struct command_line *line, const uint8_t *cursor, const u
 
 static bool token_equals(struct myco_slice token, const char *name)
 {
-    return token.size == strlen(name) && strncasecmp(token.data, name, token.size) == 0;
+    return token.size == strlen(name) && myco_strncasecmp(token.data, name, token.size) == 0;
 }
 
 bool nats_parse_number(struct myco_slice token, uint64_t *number)

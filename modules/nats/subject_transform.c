@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "nats/nats.h"
+#include "platform/text.h"
 #include "stream/subjects.h"
 
 static uint32_t take_number(struct myco_slice *list)
@@ -49,7 +50,8 @@ static void put_split(struct myco_buf *out, struct myco_slice text, struct myco_
     const char *cursor = text.data, *end = cursor + text.size;
     size_t start_offset = out->size;
     while (cursor < end && delimiter.size) {
-        const char *found = memmem(cursor, (size_t)(end - cursor), delimiter.data, delimiter.size);
+        const char *found =
+            myco_memmem(cursor, (size_t)(end - cursor), delimiter.data, delimiter.size);
         if (found != cursor && out->size > start_offset) myco_buf_u8(out, '.');
         myco_buf_bytes(out, cursor, (size_t)((found ? found : end) - cursor));
         cursor = found ? found + delimiter.size : end;

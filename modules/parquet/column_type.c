@@ -1,11 +1,11 @@
 /* Builds, serializes and converts the types of columns. */
 #include "column_type.h"
 
-#include <endian.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/mem.h"
+#include "platform/bytes.h"
+#include "platform/text.h"
 
 void pq_type_free(struct pq_type *type)
 {
@@ -50,14 +50,14 @@ bool pq_type_has_writable_field_names(const struct pq_type *type)
         const struct pq_type *child = &type->children[i];
         if (!child->name_size || strlen(child->name) != child->name_size) return false;
         for (uint32_t j = 0; j < i; j++)
-            if (strcasecmp(child->name, type->children[j].name) == 0) return false;
+            if (myco_strcasecmp(child->name, type->children[j].name) == 0) return false;
     }
     return type->child_count > 0;
 }
 
 static void put_u32_be(struct myco_buf *out, uint32_t number)
 {
-    number = htobe32(number);
+    number = myco_be32(number);
     myco_buf_bytes(out, &number, sizeof number);
 }
 

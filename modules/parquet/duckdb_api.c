@@ -3,10 +3,11 @@
 
 #include <dlfcn.h>
 #include <limits.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "platform/thread.h"
 
 struct duck_api duck;
 
@@ -60,11 +61,11 @@ static bool load_duckdb_library(struct pq_failure *failure)
 
 bool duck_load(struct pq_failure *failure)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static myco_mutex lock = MYCO_MUTEX_INIT;
     static bool is_loaded;
-    pthread_mutex_lock(&lock);
+    myco_mutex_lock(&lock);
     bool result = is_loaded = is_loaded || load_duckdb_library(failure);
-    pthread_mutex_unlock(&lock);
+    myco_mutex_unlock(&lock);
     return result;
 }
 

@@ -5,14 +5,16 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+#include "platform/text.h"
+
 struct pq_failure {
     const char *code; /* NULL if nothing has failed */
     char message[1024];
 };
 
 /* Records the first error. Always returns false. */
-__attribute__((format(printf, 3, 4))) static inline bool pq_fail(
-    struct pq_failure *failure, const char *code, const char *format, ...)
+MYCO_PRINTF(3, 4)
+static inline bool pq_fail(struct pq_failure *failure, const char *code, const char *format, ...)
 {
     if (failure->code) return false;
     va_list arguments;

@@ -2,13 +2,14 @@
  * field numbers are those of the Parquet format specification. */
 #include "footer.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "platform/bytes.h"
+#include "platform/text.h"
 
 enum { FOOTER_MAX = 256 << 20, ELEMENTS_MAX = 20000, NESTING_MAX = 32 };
 enum {
@@ -224,7 +225,7 @@ bool pq_footer_read(struct pq_footer *footer, int fd, struct pq_failure *failure
     if (memcmp(trailer.magic, "PAR1", 4) != 0)
         return pq_fail(failure, "EUNAVAILABLE",
             "the file has no Parquet footer, so it is incomplete or is not a Parquet file");
-    size_t footer_size = le32toh(trailer.size);
+    size_t footer_size = myco_le32(trailer.size);
     if (footer_size == 0 || footer_size > footer_end - 4 || footer_size > FOOTER_MAX)
         return pq_fail(failure, "ECORRUPT", "the Parquet file is corrupt: invalid footer size");
     footer->bytes = myco_try_alloc(footer_size);
@@ -266,7 +267,7 @@ bool pq_footer_check_single_file(const struct pq_footer *footer, int fd, struct 
     uint64_t window_end = footer->footer_offset - footer->data_end + 4;
     size_t window_size = window_end < sizeof window ? (size_t)window_end : sizeof window;
     if (!read_at(fd, window, window_size, window_end - window_size, failure)) return false;
-    return !memmem(window, window_size, boundary, sizeof boundary - 1) ||
+    return !myco_memmem(window, window_size, boundary, sizeof boundary - 1) ||
            pq_fail(failure, "ECORRUPT",
                "the file consists of several concatenated Parquet files: store them separately");
 }

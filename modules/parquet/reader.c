@@ -6,12 +6,12 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/sendfile.h>
 #include <unistd.h>
 
 #include "footer.h"
 #include "json_output.h"
+#include "platform/text.h"
 
 enum { READ_CHUNK_SIZE = 256 << 10, ROW_SIZE_MAX = 32 << 20 };
 
@@ -37,7 +37,7 @@ static bool is_same_name(const struct pq_schema_element *a, const struct pq_sche
     if (a->parent_index != b->parent_index || a->name.size != b->name.size) return false;
     if (!a->name.size) return true;
     /* DuckDB would rename nested fields that differ only in case, so they count as duplicates. */
-    return (a->parent_index ? strncasecmp(a->name.data, b->name.data, a->name.size)
+    return (a->parent_index ? myco_strncasecmp(a->name.data, b->name.data, a->name.size)
                             : memcmp(a->name.data, b->name.data, a->name.size)) == 0;
 }
 

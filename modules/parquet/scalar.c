@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "platform/text.h"
 #include "record/field_names.h"
 #include "record/float.h"
 #include "record/json_string.h"
@@ -292,7 +293,7 @@ static size_t format_date(const struct pq_type *type, int64_t value, char *text)
             pos, (value % units_per_day + units_per_day) % units_per_day, ticks_per_second(type));
         if (type->flags & PQ_UTC) *pos++ = 'Z';
     }
-    if (year <= 0) pos = stpcpy(pos, " BC");
+    if (year <= 0) pos = myco_stpcpy(pos, " BC");
     return (size_t)(pos - text);
 }
 
@@ -405,7 +406,7 @@ size_t pq_scalar_format(
     case DUCK_TIMESTAMP_NS: return format_date(type, (int64_t)number, text);
     case DUCK_BOOLEAN:
         *is_string = false;
-        return (size_t)(stpcpy(text, number ? "true" : "false") - text);
+        return (size_t)(myco_stpcpy(text, number ? "true" : "false") - text);
     default: *is_string = false; return format_scaled_decimal(number, type->scale, text);
     }
 }

@@ -1,12 +1,12 @@
 /* Writes and reads the entries of a spool, and the values in its rows. */
 #include "spool.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "record/json_string.h"
 
 enum { HEADER_SIZE = 5, READ_CHUNK_SIZE = 256 << 10, ENTRY_SIZE_MAX = 1 << 30 };
@@ -26,7 +26,7 @@ void pq_row_add_value(struct myco_buf *out, uint8_t type, struct myco_slice text
 
 void pq_row_end(struct myco_buf *out, size_t start)
 {
-    uint32_t row_size_le = htole32((uint32_t)(out->size - start - HEADER_SIZE));
+    uint32_t row_size_le = myco_le32((uint32_t)(out->size - start - HEADER_SIZE));
     if (!out->failed) memcpy(out->data + start + 1, &row_size_le, sizeof row_size_le);
 }
 
@@ -139,7 +139,7 @@ bool pq_spool_next(struct pq_spool *spool, uint8_t kind, struct myco_reader *con
         uint8_t entry_kind = spool->read_buffer.data[spool->consumed_bytes];
         uint32_t size;
         memcpy(&size, spool->read_buffer.data + spool->consumed_bytes + 1, sizeof size);
-        size = le32toh(size);
+        size = myco_le32(size);
         if (size > ENTRY_SIZE_MAX ||
             (entry_kind != PQ_ENTRY_HEADER && entry_kind != PQ_ENTRY_DECLARATION &&
                 entry_kind != PQ_ENTRY_ROW))

@@ -3,10 +3,10 @@
 #include "writer.h"
 
 #include <string.h>
-#include <strings.h>
 
 #include "footer.h"
 #include "infer_schema.h"
+#include "platform/text.h"
 #include "scalar.h"
 
 enum { CHUNK_BYTES = 4 << 20, DICTIONARIES_BYTES = 32 << 20 };
@@ -216,7 +216,7 @@ static bool is_name_taken(const struct parquet_writer *writer, const char *name,
 {
     const struct pq_type *others = is_generated ? &writer->root : &writer->file_column_names;
     for (uint32_t i = 0; i < others->child_count; i++)
-        if (strcasecmp(others->children[i].name, name) == 0) return true;
+        if (myco_strcasecmp(others->children[i].name, name) == 0) return true;
     return is_generated && is_name_taken(writer, name, false);
 }
 

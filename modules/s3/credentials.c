@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "env/shell.h"
+#include "platform/text.h"
 #include "s3/url.h"
 
 #define AWS_PATH_SIZE            4096
@@ -62,7 +63,7 @@ static void read_profile(const char *path, const char *profile,
         on_setting(trim_whitespace(text), trim_whitespace(value), data);
     }
     fclose(file);
-    if (line != NULL) explicit_bzero(line, line_capacity);
+    if (line != NULL) myco_wipe(line, line_capacity);
     free(line);
 }
 
@@ -89,9 +90,9 @@ static void aws_file_path(const char *name, const char *file, char path[AWS_PATH
 
 void myco_s3_credentials_free(struct myco_s3_credentials *credentials)
 {
-    if (credentials->token != NULL) explicit_bzero(credentials->token, strlen(credentials->token));
+    if (credentials->token != NULL) myco_wipe(credentials->token, strlen(credentials->token));
     myco_free(credentials->token);
-    explicit_bzero(credentials, sizeof(*credentials));
+    myco_wipe(credentials, sizeof(*credentials));
 }
 
 void myco_s3_source_free(struct myco_s3_source *source)
@@ -225,7 +226,7 @@ int myco_s3_credentials_read(
               myco_text_copy(parsed.secret, sizeof(parsed.secret), secret);
     if (expiry_text != NULL && strptime(expiry_text, "%Y-%m-%dT%H:%M:%S", &utc) != NULL)
         parsed.expires_ms = (uint64_t)timegm(&utc) * 1000;
-    if (secret != NULL) explicit_bzero(secret, strlen(secret));
+    if (secret != NULL) myco_wipe(secret, strlen(secret));
     myco_free(key_id);
     myco_free(secret);
     myco_free(expiry_text);
@@ -254,8 +255,8 @@ int myco_s3_run_process(const char *command, struct myco_s3_credentials *out, st
                                "the credential_process command exited with status %d",
                                WIFEXITED(status) ? WEXITSTATUS(status) : status)
                          : myco_s3_credentials_read((const char *)output.data, out, err);
-    explicit_bzero(chunk, sizeof(chunk));
-    explicit_bzero(output.data, output.size);
+    myco_wipe(chunk, sizeof(chunk));
+    myco_wipe(output.data, output.size);
     myco_buf_free(&output);
     return rc ? myco_err_wrap(err, "credential_process %.100s", command) : 0;
 }

@@ -4,10 +4,10 @@
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "platform/text.h"
 #include "s3/private.h"
 #include "s3/url.h"
 
@@ -402,7 +402,7 @@ static bool is_google_cloud_storage(const char *host)
     static const char google[] = "storage.googleapis.com";
     size_t host_size = strcspn(host, ":"), suffix_size = sizeof(google) - 1;
     return host_size >= suffix_size &&
-           strncasecmp(host + host_size - suffix_size, google, suffix_size) == 0;
+           myco_strncasecmp(host + host_size - suffix_size, google, suffix_size) == 0;
 }
 
 /* Detects hosts such as "127.0.0.1:9000" and "[::1]", which cannot be prefixed with a bucket. */

@@ -9,7 +9,6 @@
 #include "s3/temporary_credentials.h"
 
 #include <poll.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,8 +16,9 @@
 #include "base/err.h"
 #include "base/http_proxy_and_retry.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "curl/client.h"
+#include "platform/text.h"
+#include "platform/thread.h"
 
 #define ATTEMPT_TIMEOUT_MS     5000
 #define CONNECT_TIMEOUT_MS     2000
@@ -26,8 +26,8 @@
 #define RESPONSE_SIZE_MAX      ((size_t)64 * 1024)
 
 struct myco_s3_provider {
-    pthread_mutex_t mutex;
-    pthread_cond_t curl_done; /* signalled when `uses_curl` becomes false */
+    myco_mutex mutex;
+    myco_cond curl_done; /* signalled when `uses_curl` becomes false */
     bool uses_curl, closing;
     int status; /* of the last refresh */
     struct myco_err err;
@@ -41,11 +41,11 @@ struct myco_s3_provider {
 static bool set_uses_curl(struct myco_s3_provider *provider, bool uses_curl)
 {
     if (provider == NULL) return true;
-    pthread_mutex_lock(&provider->mutex);
+    myco_mutex_lock(&provider->mutex);
     bool is_open = !provider->closing;
     if (is_open || !uses_curl) provider->uses_curl = uses_curl;
-    if (!uses_curl) pthread_cond_broadcast(&provider->curl_done);
-    pthread_mutex_unlock(&provider->mutex);
+    if (!uses_curl) myco_cond_broadcast(&provider->curl_done);
+    myco_mutex_unlock(&provider->mutex);
     return is_open;
 }
 
@@ -69,7 +69,7 @@ static void on_response(const struct myco_http_response *response, void *data)
     } else {
         result->code = myco_s3_credentials_read(body, result->credentials, result->err);
     }
-    if (response->body->size > 0) explicit_bzero(response->body->data, response->body->size);
+    if (response->body->size > 0) myco_wipe(response->body->data, response->body->size);
 }
 
 /* Sends a request for credentials. Blocks until it has ended or the provider is closed. */
@@ -185,12 +185,12 @@ static int fetch_credentials(struct myco_s3_provider *provider, const char *prof
 
 static void provider_unref(struct myco_s3_provider *provider)
 {
-    pthread_mutex_lock(&provider->mutex);
+    myco_mutex_lock(&provider->mutex);
     bool is_last = --provider->ref_count == 0;
-    pthread_mutex_unlock(&provider->mutex);
+    myco_mutex_unlock(&provider->mutex);
     if (!is_last) return;
-    pthread_cond_destroy(&provider->curl_done);
-    pthread_mutex_destroy(&provider->mutex);
+    myco_cond_destroy(&provider->curl_done);
+    myco_mutex_destroy(&provider->mutex);
     myco_s3_credentials_free(&provider->credentials);
     myco_free(provider->profile);
     myco_free(provider->region);
@@ -205,7 +205,7 @@ static void *refresh_thread(void *data)
     bool is_temporary;
     int rc = fetch_credentials(
         provider, provider->profile, provider->region, &fetched, &is_temporary, &err);
-    pthread_mutex_lock(&provider->mutex);
+    myco_mutex_lock(&provider->mutex);
     if (rc == 0) {
         myco_s3_credentials_free(&provider->credentials);
         provider->credentials = fetched;
@@ -215,7 +215,7 @@ static void *refresh_thread(void *data)
     provider->status = rc;
     provider->err = err;
     provider->is_refreshing = false;
-    pthread_mutex_unlock(&provider->mutex);
+    myco_mutex_unlock(&provider->mutex);
     provider_unref(provider);
     return NULL;
 }
@@ -253,8 +253,8 @@ int myco_s3_provider_open(
     int rc = fetch_credentials(NULL, profile, region, &initial_credentials, &is_temporary, err);
     if (rc) return rc;
     struct myco_s3_provider *provider = myco_alloc(sizeof(*provider));
-    pthread_mutex_init(&provider->mutex, NULL);
-    pthread_cond_init(&provider->curl_done, NULL);
+    myco_mutex_init(&provider->mutex);
+    myco_cond_init(&provider->curl_done);
     provider->ref_count = 1;
     provider->is_fresh = true;
     provider->is_temporary = is_temporary;
@@ -269,7 +269,7 @@ int myco_s3_provider_get(struct myco_s3_credentials *out, struct myco_err *err, 
 {
     struct myco_s3_provider *provider = data;
     int rc = 0;
-    pthread_mutex_lock(&provider->mutex);
+    myco_mutex_lock(&provider->mutex);
     if (!provider->is_fresh && provider->is_temporary) {
         rc = provider->status; /* the last refresh's error, if any */
         if (rc) *err = provider->err;
@@ -283,16 +283,16 @@ int myco_s3_provider_get(struct myco_s3_credentials *out, struct myco_err *err, 
         *out = provider->credentials;
         if (out->token != NULL) out->token = myco_strdup(out->token);
     }
-    pthread_mutex_unlock(&provider->mutex);
+    myco_mutex_unlock(&provider->mutex);
     return rc;
 }
 
 void myco_s3_provider_close(struct myco_s3_provider *provider)
 {
     if (provider == NULL) return;
-    pthread_mutex_lock(&provider->mutex);
+    myco_mutex_lock(&provider->mutex);
     provider->closing = true;
-    while (provider->uses_curl) pthread_cond_wait(&provider->curl_done, &provider->mutex);
-    pthread_mutex_unlock(&provider->mutex);
+    while (provider->uses_curl) myco_cond_wait(&provider->curl_done, &provider->mutex);
+    myco_mutex_unlock(&provider->mutex);
     provider_unref(provider);
 }

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/option.h"
 #include "base/parse_units.h"
+#include "platform/text.h"
 #include "s3/url.h"
 
 #define URL_FIELD(field) MYCO_OPTION_AT(struct myco_s3_url, field)
@@ -56,7 +57,8 @@ static int parse_in_place(char *text, struct myco_s3_url *url, struct myco_err *
     url->prefix = myco_strdup(prefix != NULL ? prefix : "");
     int rc = 0;
     char *query_rest = query;
-    for (char *pair; rc == 0 && query_rest != NULL && (pair = strsep(&query_rest, "&")) != NULL;)
+    for (char *pair;
+         rc == 0 && query_rest != NULL && (pair = myco_strsep(&query_rest, "&")) != NULL;)
         if (*pair) rc = set_option(url, pair, err);
     return rc;
 }

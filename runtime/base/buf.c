@@ -1,13 +1,13 @@
 /* Implements the growable byte buffer that buf.h declares. */
 #include "base/buf.h"
 
-#include <endian.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "platform/bytes.h"
 
 #define CAPACITY_MIN 64
 
@@ -81,7 +81,7 @@ void myco_buf_bytes(struct myco_buf *buf, const void *bytes, size_t size)
 static inline void put_le(struct myco_buf *buf, uint64_t value, size_t size)
 {
     if (!ensure_capacity(buf, size)) return;
-    value = htole64(value);
+    value = myco_le64(value);
     memcpy(buf->data + buf->size, &value, size);
     buf->size += size;
 }

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "mycorrizal.h"
+#include "platform/text.h"
 
 /* A zeroed buffer is empty. `failed` stays set once an allocation has failed or a non-zero
  * `size_max` was exceeded, so callers can write everything and check once. */
@@ -27,8 +28,7 @@ void myco_buf_u32(struct myco_buf *buf, uint32_t value);
 void myco_buf_u64(struct myco_buf *buf, uint64_t value);
 void myco_buf_slice(struct myco_buf *buf, struct myco_slice slice); /* u32 size, then the bytes */
 void myco_buf_str(struct myco_buf *buf, const char *text); /* like myco_buf_slice(); no NUL */
-void myco_buf_printf(struct myco_buf *buf, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+void myco_buf_printf(struct myco_buf *buf, const char *format, ...) MYCO_PRINTF(2, 3);
 void myco_buf_drop_front(struct myco_buf *buf, size_t size);
 struct myco_slice myco_buf_as_slice(const struct myco_buf *buf); /* valid until the next write */
 /* Transfers the contents to `to`, and leaves `from` empty. */

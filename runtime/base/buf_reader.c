@@ -1,9 +1,9 @@
 /* Implements struct myco_reader (buf.h), which checks the bounds of reads from untrusted bytes. */
-#include <endian.h>
 #include <string.h>
 
 #include "base/buf.h"
 #include "base/mem.h"
+#include "platform/bytes.h"
 
 struct myco_reader myco_reader(const void *bytes, size_t size)
 {
@@ -40,7 +40,7 @@ static inline uint64_t read_little_endian(struct myco_reader *reader, size_t siz
     const uint8_t *bytes = consume_bytes(reader, size);
     uint64_t value = 0;
     if (bytes != NULL) memcpy(&value, bytes, size);
-    return le64toh(value);
+    return myco_le64(value);
 }
 
 uint8_t myco_read_u8(struct myco_reader *reader)

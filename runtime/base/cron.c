@@ -2,9 +2,9 @@
 #include "base/cron.h"
 
 #include <string.h>
-#include <strings.h>
 
 #include "base/err.h"
+#include "platform/text.h"
 
 #define MINUTE_S         60
 #define DAY_S            86400
@@ -33,7 +33,7 @@ static bool parse_number(const char **at, unsigned *value)
 static bool parse_value(const char **at, const struct field *field, unsigned *value)
 {
     for (unsigned i = 0; field->value_names[i * 3] != '\0'; i++) {
-        if (strncasecmp(field->value_names + (size_t)i * 3, *at, 3) != 0) continue;
+        if (myco_strncasecmp(field->value_names + (size_t)i * 3, *at, 3) != 0) continue;
         *at += 3;
         *value = field->low + i;
         return true;

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/os.h"
+#include "platform/text.h"
 
 #define TEXT_(value) #value
 #define TEXT(value)  TEXT_(value)
@@ -51,8 +51,7 @@ int myco_perror(const struct myco_err *err)
 }
 
 /* Silently truncates a message that is too long. */
-__attribute__((format(printf, 2, 0))) static void format_message(
-    struct myco_err *err, const char *format, va_list args)
+MYCO_PRINTF(2, 0) static void format_message(struct myco_err *err, const char *format, va_list args)
 {
     if (vsnprintf(err->message, sizeof err->message, format, args) < 0) err->message[0] = '\0';
 }

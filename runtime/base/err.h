@@ -4,10 +4,10 @@
 #include <stdarg.h>
 
 #include "mycorrizal.h"
+#include "platform/text.h"
 
 /* Fills `err`, which may be NULL, and returns `code`, as in `return myco_err(err, MYCO_EIO, …)`. */
-int myco_err(struct myco_err *err, int code, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+int myco_err(struct myco_err *err, int code, const char *format, ...) MYCO_PRINTF(3, 4);
 
 /* Returns the thread's error for calls without an `err` argument. myco_last_error() reads it. */
 struct myco_err *myco_thread_err(void);
@@ -20,13 +20,11 @@ int myco_copy_options(void *options, size_t size, size_t size_min, const void *g
     const char *type, struct myco_err *err);
 
 /* Like myco_err(), but takes an errno value, whose text it appends to the message. */
-int myco_err_sys(struct myco_err *err, int errnum, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+int myco_err_sys(struct myco_err *err, int errnum, const char *format, ...) MYCO_PRINTF(3, 4);
 
 /* Prefixes the message with the formatted text and ": ", and returns err's code. If `err` is NULL,
  * the code is unknown and the result is MYCO_EINVAL, so that a failure never becomes a success. */
-int myco_err_wrap(struct myco_err *err, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+int myco_err_wrap(struct myco_err *err, const char *format, ...) MYCO_PRINTF(2, 3);
 
 /* Maps an errno value to an error code, such as EDQUOT to MYCO_ENOSPC. The default is MYCO_EIO. */
 int myco_err_from_errno(int errnum);

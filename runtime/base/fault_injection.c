@@ -1,9 +1,10 @@
 /* The table of enabled fault injection points. It is global, as MYCO_FAULT() takes no context. */
 #include "base/fault_injection.h"
 
+#include "platform/thread.h"
+
 #ifdef MYCO_FAULTS
 
-#include <pthread.h>
 #include <string.h>
 
 #include "base/assert.h"
@@ -16,7 +17,7 @@ static struct fault {
     long skip, times;
 } faults[INJECTED_FAULTS_MAX];
 static int armed_count;
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static myco_mutex lock = MYCO_MUTEX_INIT;
 
 static struct fault *find_fault(const char *name)
 {
@@ -45,17 +46,17 @@ static bool should_fail(struct fault *fault)
 bool myco__fault_should_trigger(const char *name)
 {
     if (__atomic_load_n(&armed_count, __ATOMIC_RELAXED) == 0) return false;
-    pthread_mutex_lock(&lock);
+    myco_mutex_lock(&lock);
     struct fault *fault = find_fault(name);
     bool is_triggered = fault != NULL && should_fail(fault);
-    pthread_mutex_unlock(&lock);
+    myco_mutex_unlock(&lock);
     return is_triggered;
 }
 
 void myco_fault_point_enable(const char *name, long skip, long times)
 {
     MYCO_ASSERT(name[0] != '\0');
-    pthread_mutex_lock(&lock);
+    myco_mutex_lock(&lock);
     struct fault *fault = find_fault(name);
     if (fault != NULL) disarm_fault(fault);
     if (times != 0) {
@@ -67,15 +68,15 @@ void myco_fault_point_enable(const char *name, long skip, long times)
         fault->times = times;
         __atomic_fetch_add(&armed_count, 1, __ATOMIC_RELAXED);
     }
-    pthread_mutex_unlock(&lock);
+    myco_mutex_unlock(&lock);
 }
 
 void myco_fault_disarm_all(void)
 {
-    pthread_mutex_lock(&lock);
+    myco_mutex_lock(&lock);
     memset(faults, 0, sizeof faults);
     __atomic_store_n(&armed_count, 0, __ATOMIC_RELAXED);
-    pthread_mutex_unlock(&lock);
+    myco_mutex_unlock(&lock);
 }
 
 #else

@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "mycorrizal.h"
+#include "platform/text.h"
 
 #define NO_PROXY_ENTRY_MAX  320 /* A host name has at most 253 bytes. */
 #define NO_PROXY_SEPARATORS ", \t\r\n"
@@ -42,10 +42,10 @@ static bool is_in_domain(const char *host, const char *domain)
 {
     if (strncmp(domain, "*.", 2) == 0) domain++;
     if (domain[0] == '.') domain++;
-    if (strcmp(domain, "*") == 0 || strcasecmp(host, domain) == 0) return true;
+    if (strcmp(domain, "*") == 0 || myco_strcasecmp(host, domain) == 0) return true;
     if (strlen(host) <= strlen(domain)) return false;
     const char *suffix = host + strlen(host) - strlen(domain);
-    return suffix[-1] == '.' && strcasecmp(suffix, domain) == 0;
+    return suffix[-1] == '.' && myco_strcasecmp(suffix, domain) == 0;
 }
 
 static bool no_proxy_entry_matches(char *entry, const char *host, unsigned port)

@@ -8,7 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/os.h"
+#include "platform/path.h"
+#include "platform/text.h"
 
 struct path_search {
     const char *name, *probe;
@@ -19,7 +20,7 @@ struct path_search {
 static bool try_ancestor(const char *file, int parts, const struct path_search *search)
 {
     const char *dir_end = file + strlen(file);
-    while (dir_end && parts-- > 0) dir_end = memrchr(file, '/', (size_t)(dir_end - file));
+    while (dir_end && parts-- > 0) dir_end = myco_memrchr(file, '/', (size_t)(dir_end - file));
     if (!dir_end) return false;
     int path_size = snprintf(search->path, MYCO_INSTALLED_PATH_MAX, "%.*s/%s%s",
         (int)(dir_end - file), file, search->name, search->probe);

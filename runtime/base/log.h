@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "platform/text.h"
+
 enum myco_log_level {
     MYCO_LOG_TRACE,
     MYCO_LOG_DEBUG,
@@ -35,7 +37,7 @@ static inline int myco_log_threshold(const struct myco_log *log)
 
 /* `fields` is a format string for the key=value pairs, or NULL. */
 void myco_log_write(struct myco_log *log, int level, const char *subsystem, const char *message,
-    const char *fields, ...) __attribute__((format(printf, 5, 6)));
+    const char *fields, ...) MYCO_PRINTF(5, 6);
 int myco_log_level_from_text(const char *text); /* -1 when unknown */
 const char *myco_log_level_name(int level);
 /* These sinks print one line to stderr, as text or JSON. `data` is the struct myco_log. */

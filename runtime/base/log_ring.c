@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "platform/thread.h"
 
 struct myco_log_entry {
     struct myco_log_line line;
@@ -15,13 +16,13 @@ void myco_log_ring_init(struct myco_log_ring *ring, struct myco_log *next)
 {
     memset(ring, 0, sizeof *ring);
     ring->next_log = next;
-    pthread_mutex_init(&ring->mutex, NULL);
+    myco_mutex_init(&ring->mutex);
 }
 
 void myco_log_ring_close(struct myco_log_ring *ring)
 {
     for (size_t i = 0; i < MYCO_LOG_RING_CAPACITY; i++) myco_free(ring->lines[i]);
-    pthread_mutex_destroy(&ring->mutex);
+    myco_mutex_destroy(&ring->mutex);
 }
 
 static const char *copy_text_and_advance(char **at, const char *text)
@@ -54,12 +55,12 @@ void myco_log_ring_sink(
 {
     struct myco_log_ring *ring = data;
     struct myco_log_entry *entry = new_entry(level, subsystem, message, fields);
-    pthread_mutex_lock(&ring->mutex);
+    myco_mutex_lock(&ring->mutex);
     entry->line.number = ++ring->last_seq;
     struct myco_log_entry **slot = &ring->lines[ring->last_seq % MYCO_LOG_RING_CAPACITY],
                           *evicted = *slot;
     *slot = entry;
-    pthread_mutex_unlock(&ring->mutex);
+    myco_mutex_unlock(&ring->mutex);
     myco_free(evicted);
     struct myco_log *next = ring->next_log;
     if (next && next->sink && level >= myco_log_threshold(next))
@@ -76,17 +77,17 @@ static uint64_t first_retained(const struct myco_log_ring *ring, uint64_t from)
 void myco_log_ring_each(struct myco_log_ring *ring, uint64_t from,
     void (*cb)(const struct myco_log_line *line, void *data), void *data)
 {
-    pthread_mutex_lock(&ring->mutex);
+    myco_mutex_lock(&ring->mutex);
     for (uint64_t at = first_retained(ring, from); at <= ring->last_seq; at++)
         cb(&ring->lines[at % MYCO_LOG_RING_CAPACITY]->line, data);
-    pthread_mutex_unlock(&ring->mutex);
+    myco_mutex_unlock(&ring->mutex);
 }
 
 size_t myco_log_ring_count(struct myco_log_ring *ring, uint64_t from)
 {
-    pthread_mutex_lock(&ring->mutex);
+    myco_mutex_lock(&ring->mutex);
     uint64_t first_seq = first_retained(ring, from);
     size_t line_count = first_seq > ring->last_seq ? 0 : (size_t)(ring->last_seq - first_seq + 1);
-    pthread_mutex_unlock(&ring->mutex);
+    myco_mutex_unlock(&ring->mutex);
     return line_count;
 }

@@ -1,10 +1,10 @@
 /* Retains the most recent log lines in memory, so that `pulse log` works even without a sink. */
 #pragma once
 
-#include <pthread.h>
 #include <stddef.h>
 
 #include "base/log.h"
+#include "platform/thread.h"
 
 #define MYCO_LOG_RING_CAPACITY 1024
 
@@ -17,7 +17,7 @@ struct myco_log_line {
 struct myco_log_ring {
     struct myco_log *next_log; /* also receives each line; may be NULL; not owned */
     /* private */
-    pthread_mutex_t mutex;
+    myco_mutex mutex;
     uint64_t last_seq;
     struct myco_log_entry *lines[MYCO_LOG_RING_CAPACITY];
 };

@@ -1,18 +1,17 @@
 /* Implements mem.h with the C library's allocator, or with the host's (myco_set_allocator()). */
 #include "base/mem.h"
 
-#include <malloc.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/module_init.h"
+#include "platform/heap.h"
 
 #define ALLOC_ALIGNMENT  16
 #define CACHE_LINE_SIZE  64
 #define THREAD_CACHE_MAX 1024 /* Up to this size, malloc() is faster than calloc(). */
-#define MMAP_THRESHOLD   (64 * 1024)
 
 static long fail_countdown; /* tests: myco_try_… calls until one fails; 0: off */
 
@@ -69,7 +68,7 @@ static void *allocate_memory(size_t size)
 {
     size = nonzero_alloc_size(size);
     return uses_host_alloc() ? host_allocator.allocate(ALLOC_ALIGNMENT, size, host_allocator.data)
-                             : malloc(size);
+                             : myco_os_malloc(size);
 }
 
 static void *resize_memory(void *memory, size_t size)
@@ -77,13 +76,14 @@ static void *resize_memory(void *memory, size_t size)
     if (!memory) return allocate_memory(size);
     size = nonzero_alloc_size(size);
     return uses_host_alloc() ? host_allocator.resize(memory, size, host_allocator.data)
-                             : realloc(memory, size);
+                             : myco_os_realloc(memory, size);
 }
 
 /* Small blocks avoid calloc(), which in glibc bypasses the thread's cache. */
 void *myco_alloc(size_t size)
 {
-    if (size > THREAD_CACHE_MAX && !uses_host_alloc()) return abort_if_null(calloc(1, size), size);
+    if (size > THREAD_CACHE_MAX && !uses_host_alloc())
+        return abort_if_null(myco_os_calloc(size), size);
     void *memory = abort_if_null(allocate_memory(size), size);
     /* Stops the compiler from merging the allocation and the memset() into calloc(). */
     __asm__("" : : "r"(memory) : "memory");
@@ -96,7 +96,7 @@ void *myco_alloc_cache_aligned(size_t size)
         (nonzero_alloc_size(size) + CACHE_LINE_SIZE - 1) & ~(size_t)(CACHE_LINE_SIZE - 1);
     void *memory = uses_host_alloc()
                        ? host_allocator.allocate(CACHE_LINE_SIZE, rounded_size, host_allocator.data)
-                       : aligned_alloc(CACHE_LINE_SIZE, rounded_size);
+                       : myco_os_aligned_alloc(CACHE_LINE_SIZE, rounded_size);
     return memset(abort_if_null(memory, size), 0, rounded_size);
 }
 
@@ -137,7 +137,7 @@ void myco_free(void *memory)
 {
     if (!memory) return;
     if (!uses_host_alloc())
-        free(memory);
+        myco_os_free(memory);
     else
         host_allocator.release(memory, host_allocator.data);
 }
@@ -145,12 +145,4 @@ void myco_free(void *memory)
 void myco_mem_fail_nth_allocation(long nth)
 {
     __atomic_store_n(&fail_countdown, nth, __ATOMIC_RELAXED);
-}
-
-/* Pins the mmap threshold. Otherwise glibc raises it, and then retains large freed blocks. */
-void myco_mem_enable_eager_release_to_os(void)
-{
-#ifdef M_MMAP_THRESHOLD
-    mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD);
-#endif
 }

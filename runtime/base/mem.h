@@ -15,9 +15,5 @@ void *myco_try_alloc(size_t size);                 /* not zeroed; NULL on failur
 void *myco_try_realloc(void *memory, size_t size); /* leaves `memory` valid on failure */
 void myco_free(void *memory);
 
-/* Makes the process return large blocks to the system as soon as they are freed. That keeps it
- * small while much data passes through, and makes such allocations a little slower. */
-void myco_mem_enable_eager_release_to_os(void);
-
 /* For tests: makes the nth next myco_try_… call fail, counting from 1. 0 disables the failure. */
 void myco_mem_fail_nth_allocation(long nth);

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/calendar.h"
 #include "base/err.h"
 #include "base/mem.h"
 
@@ -114,36 +115,25 @@ static bool read_tz_rule(struct myco_zone *zone, const char *pos)
            read_dst_change(&pos, &zone->dst_end) && *pos == '\0';
 }
 
-/* Returns the days since 1970-01-01. In this algorithm (Howard Hinnant's), years start in March. */
-static int64_t days_from_civil(int64_t year, int month, int day)
-{
-    year -= month <= 2;
-    int64_t era = (year >= 0 ? year : year - 399) / 400;
-    int64_t year_of_era = year - era * 400;
-    int64_t day_of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
-    return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year -
-           719468;
-}
-
 static int64_t year_of(int64_t unix_s)
 {
     int64_t year = 1970 + unix_s / 31556952;
-    while (days_from_civil(year, 1, 1) * SECONDS_PER_DAY > unix_s) year--;
-    while (days_from_civil(year + 1, 1, 1) * SECONDS_PER_DAY <= unix_s) year++;
+    while (myco_days_from_civil(year, 1, 1) * SECONDS_PER_DAY > unix_s) year--;
+    while (myco_days_from_civil(year + 1, 1, 1) * SECONDS_PER_DAY <= unix_s) year++;
     return year;
 }
 
 /* Returns the local time of the DST change in `year`, in seconds since 1970-01-01 local time. */
 static int64_t dst_change_time(const struct dst_change *change, int64_t year)
 {
-    int64_t first_day = days_from_civil(year, 1, 1), day = first_day + change->day;
-    bool is_leap_year = days_from_civil(year + 1, 1, 1) - first_day == 366;
+    int64_t first_day = myco_days_from_civil(year, 1, 1), day = first_day + change->day;
+    bool is_leap_year = myco_days_from_civil(year + 1, 1, 1) - first_day == 366;
     if (change->date_format == 'J') {
         day = first_day + change->day - 1 + (is_leap_year && change->day >= 60);
     } else if (change->date_format == 'M') {
-        int64_t next_month = change->month == 12 ? days_from_civil(year + 1, 1, 1)
-                                                 : days_from_civil(year, change->month + 1, 1);
-        first_day = days_from_civil(year, change->month, 1);
+        int64_t next_month = change->month == 12 ? myco_days_from_civil(year + 1, 1, 1)
+                                                 : myco_days_from_civil(year, change->month + 1, 1);
+        first_day = myco_days_from_civil(year, change->month, 1);
         int weekday = (int)(((first_day + 4) % 7 + 7) % 7); /* 1 January 1970 was a Thursday */
         day = first_day + (change->day - weekday + 7) % 7 + (change->week - 1) * 7;
         while (day >= next_month) day -= 7;

@@ -1,16 +1,16 @@
 /* The list of TLS listeners, shared by the host and its C modules. */
 #include "base/tls_listeners.h"
 
-#include <pthread.h>
+#include "platform/thread.h"
 
 struct listener_registry {
-    pthread_mutex_t mutex;
+    myco_mutex mutex;
     struct myco_list listeners;
     unsigned generation; /* atomic */
 };
 
-static struct listener_registry local_registry = {.mutex = PTHREAD_MUTEX_INITIALIZER,
-    .listeners = {&local_registry.listeners, &local_registry.listeners}};
+static struct listener_registry local_registry = {
+    .mutex = MYCO_MUTEX_INIT, .listeners = {&local_registry.listeners, &local_registry.listeners}};
 static struct listener_registry *active_registry = &local_registry; /* atomic */
 
 void *myco_tls_listeners_registry(void)
@@ -28,18 +28,18 @@ void myco_tls_listener_add(struct myco_tls_listener *listener, struct myco_pem_f
 {
     struct listener_registry *registry = myco_tls_listeners_registry();
     listener->files = files;
-    pthread_mutex_lock(&registry->mutex);
+    myco_mutex_lock(&registry->mutex);
     myco_list_append(&registry->listeners, &listener->link);
-    pthread_mutex_unlock(&registry->mutex);
+    myco_mutex_unlock(&registry->mutex);
 }
 
 void myco_tls_listener_remove(struct myco_tls_listener *listener)
 {
     struct listener_registry *registry = myco_tls_listeners_registry();
     if (!listener->files.certificate_path) return;
-    pthread_mutex_lock(&registry->mutex);
+    myco_mutex_lock(&registry->mutex);
     myco_list_remove(&listener->link);
-    pthread_mutex_unlock(&registry->mutex);
+    myco_mutex_unlock(&registry->mutex);
     listener->files.certificate_path = NULL;
 }
 
@@ -47,13 +47,13 @@ int myco_tls_listeners_check_pem_files(struct myco_err *err)
 {
     struct listener_registry *registry = myco_tls_listeners_registry();
     int rc = 0;
-    pthread_mutex_lock(&registry->mutex);
+    myco_mutex_lock(&registry->mutex);
     MYCO_LIST_EACH (link, &registry->listeners) {
         rc =
             myco_pem_files_check(&MYCO_CONTAINER(link, struct myco_tls_listener, link)->files, err);
         if (rc) break;
     }
-    pthread_mutex_unlock(&registry->mutex);
+    myco_mutex_unlock(&registry->mutex);
     return rc;
 }
 

@@ -10,7 +10,7 @@
 
 #include "base/buf.h"
 #include "base/mem.h"
-#include "base/os.h"
+#include "platform/thread.h"
 
 #define SIZE_CLASS_STEP  64 /* Capacities are 64, 128, ... 1,024 bytes. */
 #define SIZE_CLASS_COUNT 16

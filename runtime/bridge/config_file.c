@@ -8,10 +8,10 @@
 #include <stdlib.h>
 
 #include "base/err.h"
-#include "base/locale.h"
 #include "bridge/bridge.h"
 #include "bridge/join_option_format.h"
 #include "consensus/state/state.h"
+#include "platform/text.h"
 #include "sandbox/c_strings.h"
 #include "sandbox/lua_values.h"
 #include "sandbox/msgpack.h"
@@ -374,9 +374,9 @@ int myco_bridge_read_config(const char *file, myco_config_set_cb set, void *data
     lua_sethook(L, stop_endless_program, LUA_MASKCOUNT, INSTRUCTIONS_MAX);
     lua_pushcfunction(L, protected_read_config);
     lua_pushlightuserdata(L, &reader);
-    locale_t host_locale = myco_use_c_locale();
+    struct myco_locale *host_locale = myco_use_c_locale();
     int status = lua_pcall(L, 1, 0, 0);
-    uselocale(host_locale);
+    myco_restore_locale(host_locale);
     if (status == LUA_ERRMEM) {
         reader.status = myco_err(err, MYCO_EINVAL,
             "%s: the configuration needs more than %d MiB of memory: check its loops", file,

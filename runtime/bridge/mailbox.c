@@ -2,10 +2,10 @@
 #include "bridge/mailbox.h"
 
 #include <lauxlib.h>
-#include <pthread.h>
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "platform/thread.h"
 #include "sandbox/msgpack.h"
 
 #define DISPATCH_BATCH_MAX      1024 /* Per loop iteration, so that sockets and timers can run */
@@ -23,16 +23,16 @@ struct mailbox_message {
 
 struct myco__mailbox {
     uv_async_t async;
-    pthread_t thread;
+    myco_thread thread;
     unsigned callback_count; /* Live callbacks; used only on `thread` */
     unsigned refcount;       /* Atomic; one for the handle, and one per callback */
 
-    pthread_mutex_t mutex; /* Guards the queue and each callback's message count */
+    myco_mutex mutex; /* Guards the queue and each callback's message count */
     struct mailbox_message *head, **tail;
     size_t queued_bytes;
     bool is_closed;
 
-    pthread_mutex_t scratch_mutex; /* Guards `scratch` */
+    myco_mutex scratch_mutex; /* Guards `scratch` */
     lua_State *scratch_state;
 };
 
@@ -40,8 +40,8 @@ static void unref_mailbox(struct myco__mailbox *mailbox)
 {
     if (__atomic_sub_fetch(&mailbox->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
     lua_close(mailbox->scratch_state);
-    pthread_mutex_destroy(&mailbox->mutex);
-    pthread_mutex_destroy(&mailbox->scratch_mutex);
+    myco_mutex_destroy(&mailbox->mutex);
+    myco_mutex_destroy(&mailbox->scratch_mutex);
     myco_free(mailbox);
 }
 
@@ -88,20 +88,20 @@ static bool encode_message(
 static void encode_or_fail(struct myco__mailbox *mailbox, myco__push_cb push, const void *payload,
     struct mailbox_message *message)
 {
-    pthread_mutex_lock(&mailbox->scratch_mutex);
+    myco_mutex_lock(&mailbox->scratch_mutex);
     if (!encode_message(mailbox->scratch_state, push, payload, message))
         encode_message(mailbox->scratch_state, push_failure,
             "out of memory while passing the result to the calling thread", message);
-    pthread_mutex_unlock(&mailbox->scratch_mutex);
+    myco_mutex_unlock(&mailbox->scratch_mutex);
 }
 
 static bool would_overflow(struct myco__mailbox *mailbox, const struct mailbox_message *message)
 {
     if (!message->is_last || message->packed_values.size <= SMALL_MESSAGE_SIZE) return false;
-    pthread_mutex_lock(&mailbox->mutex);
+    myco_mutex_lock(&mailbox->mutex);
     bool exceeds_limit =
         mailbox->queued_bytes + message->packed_values.size > MYCO_MAILBOX_BYTES_MAX;
-    pthread_mutex_unlock(&mailbox->mutex);
+    myco_mutex_unlock(&mailbox->mutex);
     return exceeds_limit;
 }
 
@@ -115,7 +115,7 @@ static void free_message(struct mailbox_message *message)
  * is closed, returns false, and the caller still owns the message. */
 static bool enqueue_message(struct myco__mailbox *mailbox, struct mailbox_message *message)
 {
-    pthread_mutex_lock(&mailbox->mutex);
+    myco_mutex_lock(&mailbox->mutex);
     bool is_open = !mailbox->is_closed;
     bool is_dropped = is_open && !message->is_last &&
                       message->callback->queued_messages >= MYCO_MAILBOX_MESSAGES_MAX;
@@ -126,7 +126,7 @@ static bool enqueue_message(struct myco__mailbox *mailbox, struct mailbox_messag
         message->callback->queued_messages++;
         uv_async_send(&mailbox->async);
     }
-    pthread_mutex_unlock(&mailbox->mutex);
+    myco_mutex_unlock(&mailbox->mutex);
     if (is_dropped) free_message(message);
     return is_open;
 }
@@ -166,14 +166,14 @@ static int push_values(lua_State *L, const void *payload)
 
 static struct mailbox_message *dequeue_message(struct myco__mailbox *mailbox)
 {
-    pthread_mutex_lock(&mailbox->mutex);
+    myco_mutex_lock(&mailbox->mutex);
     struct mailbox_message *message = mailbox->head;
     if (message) {
         mailbox->head = message->next;
         if (!message->next) mailbox->tail = &mailbox->head;
         mailbox->queued_bytes -= message->packed_values.size;
     }
-    pthread_mutex_unlock(&mailbox->mutex);
+    myco_mutex_unlock(&mailbox->mutex);
     return message;
 }
 
@@ -181,9 +181,9 @@ static struct mailbox_message *dequeue_message(struct myco__mailbox *mailbox)
 static void finish_message(struct myco__mailbox *mailbox, struct mailbox_message *message)
 {
     struct myco__callback *callback = message->callback;
-    pthread_mutex_lock(&mailbox->mutex);
+    myco_mutex_lock(&mailbox->mutex);
     bool should_free = --callback->queued_messages == 0 && callback->is_released;
-    pthread_mutex_unlock(&mailbox->mutex);
+    myco_mutex_unlock(&mailbox->mutex);
     free_message(message);
     if (!should_free) return;
     myco_free(callback);
@@ -206,16 +206,16 @@ static void dispatch_messages(uv_async_t *async)
 
 bool myco__mailbox_mark_released(struct myco__callback *callback)
 {
-    pthread_mutex_lock(&callback->mailbox->mutex);
+    myco_mutex_lock(&callback->mailbox->mutex);
     callback->is_released = true;
     bool has_unread = callback->queued_messages > 0;
-    pthread_mutex_unlock(&callback->mailbox->mutex);
+    myco_mutex_unlock(&callback->mailbox->mutex);
     return !has_unread;
 }
 
 bool myco__mailbox_is_other_thread(const struct myco__mailbox *mailbox)
 {
-    return !pthread_equal(mailbox->thread, pthread_self());
+    return !myco_thread_is_current(mailbox->thread);
 }
 
 /* Keeps the loop alive while any callback is pending. */
@@ -254,7 +254,7 @@ int myco__mailbox_open(struct myco__lua_state *state, struct myco_err *err)
 {
     if (state->mailbox) return 0;
     struct myco__mailbox *mailbox = myco_alloc(sizeof *mailbox);
-    *mailbox = (struct myco__mailbox){.thread = pthread_self(), .refcount = 1};
+    *mailbox = (struct myco__mailbox){.thread = myco_thread_self(), .refcount = 1};
     mailbox->tail = &mailbox->head;
     mailbox->async.data = mailbox;
     mailbox->scratch_state = open_scratch_lua_state();
@@ -267,8 +267,8 @@ int myco__mailbox_open(struct myco__lua_state *state, struct myco_err *err)
             "cannot create a queue for results from the node's thread: %s", uv_strerror(rc));
     }
     uv_unref((uv_handle_t *)&mailbox->async);
-    pthread_mutex_init(&mailbox->mutex, NULL);
-    pthread_mutex_init(&mailbox->scratch_mutex, NULL);
+    myco_mutex_init(&mailbox->mutex);
+    myco_mutex_init(&mailbox->scratch_mutex);
     state->mailbox = mailbox;
     return 0;
 }
@@ -281,9 +281,9 @@ static void on_closed(uv_handle_t *async)
 /* Closes the mailbox. Callbacks still pending are freed by their nodes when they complete. */
 void myco__mailbox_close(struct myco__mailbox *mailbox)
 {
-    pthread_mutex_lock(&mailbox->mutex);
+    myco_mutex_lock(&mailbox->mutex);
     mailbox->is_closed = true;
-    pthread_mutex_unlock(&mailbox->mutex);
+    myco_mutex_unlock(&mailbox->mutex);
     for (struct mailbox_message *message; (message = dequeue_message(mailbox));) {
         if (message->is_last && !message->callback->is_released)
             myco__callback_release(message->callback);

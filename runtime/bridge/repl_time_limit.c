@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "bridge/state.h"
-#include "env/cpu_clock.h"
+#include "platform/clock.h"
 
 #define HOOK_INTERVAL_INSTRUCTIONS 10000 /* About 50 µs */
 /* The time allowed in code that cannot yield, such as sort, gsub or a metamethod called from C. */

@@ -2,26 +2,25 @@
 #include "bridge/runner_thread.h"
 
 #include <lauxlib.h>
-#include <pthread.h>
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
+#include "platform/thread.h"
 #include "sandbox/msgpack.h"
 
 struct myco__runner {
     struct myco__runner_options options; /* Owns its strings */
-    pthread_t thread;
+    myco_thread thread;
     unsigned refcount; /* Atomic; one for the creator, and one for the thread */
     uv_loop_t loop;
     struct myco__lua_state state;
     int handler_ref; /* Reference to the function that the script returned */
     bool is_finished;
 
-    pthread_mutex_t mutex; /* Guards the following fields */
-    pthread_cond_t state_changed;
+    myco_mutex mutex; /* Guards the following fields */
+    myco_cond state_changed;
     bool is_started;
     struct myco_err start_error;
     struct myco__callback *on_message; /* Receives incoming messages; NULL after the runner ends */
@@ -35,8 +34,8 @@ static void unref_runner(struct myco__runner *runner)
     myco_free((char *)(uintptr_t)runner->options.path);
     myco_free((char *)(uintptr_t)runner->options.cpath);
     myco_free((char *)(uintptr_t)runner->options.script);
-    pthread_mutex_destroy(&runner->mutex);
-    pthread_cond_destroy(&runner->state_changed);
+    myco_mutex_destroy(&runner->mutex);
+    myco_cond_destroy(&runner->state_changed);
     myco_free(runner);
 }
 
@@ -57,10 +56,10 @@ static int push_nothing(lua_State *L, const void *payload)
 
 void myco__runner_send(struct myco__runner *runner, struct myco_slice value)
 {
-    pthread_mutex_lock(&runner->mutex);
+    myco_mutex_lock(&runner->mutex);
     if (runner->on_message)
         myco__callback_invoke(runner->on_message, myco__push_runner_message, &value);
-    pthread_mutex_unlock(&runner->mutex);
+    myco_mutex_unlock(&runner->mutex);
 }
 
 static struct myco__runner *runner_of(lua_State *L)
@@ -149,19 +148,19 @@ static int open_state(struct myco__runner *runner, struct myco_err *err)
 
 static void report_start(struct myco__runner *runner, const struct myco_err *err)
 {
-    pthread_mutex_lock(&runner->mutex);
+    myco_mutex_lock(&runner->mutex);
     runner->start_error = *err;
     runner->is_started = true;
-    pthread_cond_signal(&runner->state_changed);
-    pthread_mutex_unlock(&runner->mutex);
+    myco_cond_signal(&runner->state_changed);
+    myco_mutex_unlock(&runner->mutex);
 }
 
 static void close_inbox(struct myco__runner *runner)
 {
-    pthread_mutex_lock(&runner->mutex);
+    myco_mutex_lock(&runner->mutex);
     struct myco__callback *on_message = runner->on_message;
     runner->on_message = NULL;
-    pthread_mutex_unlock(&runner->mutex);
+    myco_mutex_unlock(&runner->mutex);
     myco__callback_release(on_message);
 }
 
@@ -195,18 +194,18 @@ int myco__runner_open(
     runner->options.cpath = myco_strdup(options->cpath);
     runner->options.script = myco_strdup(options->script);
     myco_ref(options->node);
-    pthread_mutex_init(&runner->mutex, NULL);
-    pthread_cond_init(&runner->state_changed, NULL);
+    myco_mutex_init(&runner->mutex);
+    myco_cond_init(&runner->state_changed);
     int rc = myco_thread_start(&runner->thread, runner_main, runner);
     if (rc) {
         runner->refcount = 1;
         myco_err_sys(err, rc, "cannot start the thread for workflows");
     } else {
-        pthread_mutex_lock(&runner->mutex);
-        while (!runner->is_started) pthread_cond_wait(&runner->state_changed, &runner->mutex);
-        pthread_mutex_unlock(&runner->mutex);
+        myco_mutex_lock(&runner->mutex);
+        while (!runner->is_started) myco_cond_wait(&runner->state_changed, &runner->mutex);
+        myco_mutex_unlock(&runner->mutex);
         rc = runner->start_error.code;
-        if (rc) *err = runner->start_error, pthread_join(runner->thread, NULL);
+        if (rc) *err = runner->start_error, myco_thread_join(runner->thread);
     }
     if (rc == 0) {
         *out = runner;
@@ -220,8 +219,8 @@ int myco__runner_open(
 void myco__runner_close(struct myco__runner *runner, bool has_ended)
 {
     if (has_ended)
-        pthread_join(runner->thread, NULL);
+        myco_thread_join(runner->thread);
     else
-        pthread_detach(runner->thread);
+        myco_thread_detach(runner->thread);
     unref_runner(runner);
 }

@@ -14,11 +14,11 @@
 #pragma GCC diagnostic pop
 
 #include "base/err.h"
-#include "base/locale.h"
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bridge.h"
 #include "bridge/mailbox.h"
+#include "platform/text.h"
 #include "sandbox/msgpack.h"
 
 /* Returns true if Lua would catch an allocation failure. It always does inside a finalizer, which
@@ -89,11 +89,11 @@ static int protected_call(
     int handler_index = lua_gettop(L) - arguments;
     lua_pushcfunction(L, add_traceback);
     lua_insert(L, handler_index);
-    locale_t host_locale = myco_use_c_locale();
+    struct myco_locale *host_locale = myco_use_c_locale();
     state->protected_call_depth++;
     int status = lua_pcall(L, arguments, results, handler_index);
     state->protected_call_depth--;
-    uselocale(host_locale);
+    myco_restore_locale(host_locale);
     lua_remove(L, handler_index);
     if (status == LUA_OK) return 0;
     const char *message = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "out of memory";

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "consensus/state/policy_msgpack.h"
+#include "platform/text.h"
 
 static const char *option_source(const struct myco_run_options *options, size_t index)
 {
@@ -23,7 +24,7 @@ static const char *option_default(const struct myco_option *option)
 /* Masks the text between "//" and "@" in a URL, because it may contain a password. */
 static void mask_url_password(struct myco_buf *text)
 {
-    char *slashes = memmem(text->data, text->size, "//", 2);
+    char *slashes = myco_memmem(text->data, text->size, "//", 2);
     char *end =
         slashes ? memchr(slashes, '@', (size_t)((char *)text->data + text->size - slashes)) : NULL;
     if (!end || memchr(slashes + 2, '/', (size_t)(end - slashes - 2))) return;

@@ -10,6 +10,7 @@
 #include "cli/init_and_token.h"
 #include "net/enrol_client.h"
 #include "node/secret_files.h"
+#include "platform/text.h"
 
 #define ENROL_TIMEOUT_MS 5000
 #define ENROL_RETRY_MS   100
@@ -49,7 +50,7 @@ static int enrol_at_any_endpoint(const char *join, const char *token, const char
     int rc = myco_err(err, MYCO_ENOTFOUND,
         "--token requires --join with the HOST:PORT of a node that has ca.key");
     char *endpoints = myco_strdup(join ? join : ""), *remaining = endpoints, *endpoint;
-    while (!is_final_response(rc) && (endpoint = strsep(&remaining, ",")))
+    while (!is_final_response(rc) && (endpoint = myco_strsep(&remaining, ",")))
         if (*endpoint) rc = enrol_at_endpoint(endpoint, token, name, request, enrolment, err);
     myco_free(endpoints);
     return rc;

@@ -19,6 +19,7 @@
 #include "core/core.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
+#include "platform/text.h"
 
 #define LOST_NODES_MAX 32
 
@@ -332,7 +333,7 @@ static int parse_arguments(
 {
     int rc = myco_command_parse(&myco_recover_command, recover, argc, argv, NULL, err);
     char *unparsed_names = recover->lost_option, *name;
-    while (rc == 0 && unparsed_names && (name = strsep(&unparsed_names, ","))) {
+    while (rc == 0 && unparsed_names && (name = myco_strsep(&unparsed_names, ","))) {
         if (recover->lost_count == LOST_NODES_MAX)
             return myco_err(err, MYCO_EINVAL,
                 "--lost: more than %d names were given, which is the limit", LOST_NODES_MAX);

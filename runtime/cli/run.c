@@ -20,7 +20,6 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/json.h"
-#include "base/loaded_libraries.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
@@ -36,6 +35,7 @@
 #include "node/object_store_open.h"
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
+#include "platform/memory.h"
 
 #define READY_POLL_MS   100  /* How often signals are checked until the node is ready. */
 #define HEALTH_CHECK_MS 3000 /* The interval between checks of the node's health and memory. */

@@ -53,7 +53,7 @@ struct myco_core_options {
     bool disables_idle_mode;
     bool allows_long_subjects; /* Allows subjects of more than 255 bytes. */
     uint64_t memory_max;       /* bytes; 0: no limit */
-    /* Measure and release process memory (env/memory_limit.h). Both are NULL in the simulator. */
+    /* Measure and release process memory (platform/memory.h). Both are NULL in the simulator. */
     bool (*measure_memory)(uint64_t limit, struct myco_memory_usage *usage);
     void (*trim_memory)(void);
     uint32_t script_ms, script_size_max; /* See struct myco_options. */

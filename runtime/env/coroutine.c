@@ -1,14 +1,13 @@
 /* Coroutines as threads with a strict hand-off. */
 #include "env/coroutine.h"
 
-#include <pthread.h>
 #include <uv.h>
 
 #include "base/mem.h"
-#include "base/thread.h"
+#include "platform/thread.h"
 
 struct myco_coroutine {
-    pthread_t thread;
+    myco_thread thread;
     uv_sem_t resumed, paused;
     void (*function)(void *data);
     void *data;
@@ -47,7 +46,7 @@ bool myco_coroutine_resume(struct myco_coroutine *coroutine)
     uv_sem_post(&coroutine->resumed);
     uv_sem_wait(&coroutine->paused);
     if (!coroutine->has_returned) return true;
-    pthread_join(coroutine->thread, NULL);
+    myco_thread_join(coroutine->thread);
     uv_sem_destroy(&coroutine->resumed);
     uv_sem_destroy(&coroutine->paused);
     myco_free(coroutine);

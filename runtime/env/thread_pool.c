@@ -7,10 +7,8 @@
  * Threads are woken after the lock is released, or they would immediately block on it. */
 #include "env/thread_pool.h"
 
-#include <sched.h>
-
 #include "base/assert.h"
-#include "base/thread.h"
+#include "platform/thread.h"
 
 #define SPIN_WAIT_NS   100000
 #define SPIN_SKIPS_MAX 1023
@@ -33,7 +31,7 @@ static void await_job(struct myco_pool_thread *thread)
     uint64_t until_ns = uv_hrtime() + SPIN_WAIT_NS;
     bool has_job, timed_out = false;
     while (!(has_job = uv_sem_trywait(&thread->wakeup_semaphore) == 0) && !timed_out) {
-        sched_yield();
+        myco_thread_yield();
         timed_out = uv_hrtime() > until_ns;
     }
     thread->backoff = timed_out ? (2 * thread->backoff + 1) & SPIN_SKIPS_MAX : thread->backoff / 2;
@@ -48,12 +46,12 @@ static void *worker_main(void *data)
     struct myco_thread_pool *pool = thread->pool;
     struct myco_pool_job *finished = NULL;
     for (;;) {
-        pthread_mutex_lock(&pool->lock);
+        myco_mutex_lock(&pool->lock);
         if (finished) myco_list_append(&pool->completed, &finished->link);
         struct myco_pool_job *job = pop_job(&pool->pending);
         bool stopping = pool->is_stopping;
         if (!job && !stopping) pool->idle_threads[pool->idle_count++] = thread;
-        pthread_mutex_unlock(&pool->lock);
+        myco_mutex_unlock(&pool->lock);
         if (stopping) return NULL;
         if (finished) myco_wakeup_send(&pool->wakeup);
         if (job)
@@ -80,9 +78,9 @@ static void on_jobs_completed(void *data)
     struct myco_thread_pool *pool = data;
     for (size_t remaining = pool->in_flight; remaining > 0;
          remaining--) { /* Bounded, as done() may submit more jobs. */
-        pthread_mutex_lock(&pool->lock);
+        myco_mutex_lock(&pool->lock);
         struct myco_pool_job *job = pop_job(&pool->completed);
-        pthread_mutex_unlock(&pool->lock);
+        myco_mutex_unlock(&pool->lock);
         if (!job) return;
         if (--pool->in_flight == 0) uv_unref((uv_handle_t *)&pool->wakeup.poll);
         job->done(job);
@@ -96,7 +94,7 @@ int myco_thread_pool_open(struct myco_thread_pool *pool, uv_loop_t *loop, struct
     if (rc) return rc;
     myco_list_init(&pool->pending);
     myco_list_init(&pool->completed);
-    pthread_mutex_init(&pool->lock, NULL);
+    myco_mutex_init(&pool->lock);
     uv_unref((uv_handle_t *)&pool->wakeup.poll); /* Only in-flight jobs keep the loop alive. */
     return 0;
 }
@@ -105,11 +103,11 @@ void myco_thread_pool_submit(struct myco_thread_pool *pool, struct myco_pool_job
 {
     MYCO_ASSERT(!pool->is_stopping);
     if (pool->in_flight++ == 0) uv_ref((uv_handle_t *)&pool->wakeup.poll);
-    pthread_mutex_lock(&pool->lock);
+    myco_mutex_lock(&pool->lock);
     myco_list_append(&pool->pending, &job->link);
     struct myco_pool_thread *idle =
         pool->idle_count ? pool->idle_threads[--pool->idle_count] : NULL;
-    pthread_mutex_unlock(&pool->lock);
+    myco_mutex_unlock(&pool->lock);
     if (idle)
         uv_sem_post(&idle->wakeup_semaphore);
     else if (pool->thread_count < MYCO_POOL_THREADS_MAX)
@@ -121,13 +119,13 @@ void myco_thread_pool_submit(struct myco_thread_pool *pool, struct myco_pool_job
 bool myco_thread_pool_cancel(struct myco_thread_pool *pool, struct myco_pool_job *job)
 {
     bool is_pending = false;
-    pthread_mutex_lock(&pool->lock);
+    myco_mutex_lock(&pool->lock);
     MYCO_LIST_EACH (item, &pool->pending) is_pending = is_pending || item == &job->link;
     if (is_pending) {
         myco_list_remove(&job->link);
         myco_list_append(&pool->completed, &job->link);
     }
-    pthread_mutex_unlock(&pool->lock);
+    myco_mutex_unlock(&pool->lock);
     if (is_pending) myco_wakeup_send(&pool->wakeup);
     return is_pending;
 }
@@ -135,7 +133,7 @@ bool myco_thread_pool_cancel(struct myco_thread_pool *pool, struct myco_pool_job
 static void on_wakeup_closed(void *data)
 {
     struct myco_thread_pool *pool = data;
-    pthread_mutex_destroy(&pool->lock);
+    myco_mutex_destroy(&pool->lock);
     pool->on_closed(pool->closed_data);
 }
 
@@ -145,12 +143,12 @@ void myco_thread_pool_close(
     MYCO_ASSERT(pool->in_flight == 0);
     pool->on_closed = on_closed;
     pool->closed_data = data;
-    pthread_mutex_lock(&pool->lock);
+    myco_mutex_lock(&pool->lock);
     pool->is_stopping = true;
-    pthread_mutex_unlock(&pool->lock);
+    myco_mutex_unlock(&pool->lock);
     for (unsigned i = 0; i < pool->thread_count; i++) {
         uv_sem_post(&pool->threads[i].wakeup_semaphore);
-        pthread_join(pool->threads[i].id, NULL);
+        myco_thread_join(pool->threads[i].id);
         uv_sem_destroy(&pool->threads[i].wakeup_semaphore);
     }
     myco_wakeup_close(&pool->wakeup, on_wakeup_closed);

@@ -2,12 +2,12 @@
  * and a node must be able to write to its disk even while the host keeps them busy. */
 #pragma once
 
-#include <pthread.h>
 #include <uv.h>
 
 #include "base/err.h"
 #include "base/list.h"
 #include "env/wakeup.h"
+#include "platform/thread.h"
 
 #define MYCO_POOL_THREADS_MAX 4
 
@@ -20,7 +20,7 @@ struct myco_pool_job {
 
 struct myco_pool_thread {
     struct myco_thread_pool *pool;
-    pthread_t id;
+    myco_thread id;
     unsigned backoff, spinless_waits; /* If spinning finds no job, skip `backoff` spins. */
     /* Posted when the thread is taken off the idle stack, and to stop it. */
     uv_sem_t wakeup_semaphore;
@@ -33,7 +33,7 @@ struct myco_thread_pool {
     struct myco_wakeup wakeup;
     struct myco_pool_thread threads[MYCO_POOL_THREADS_MAX];
     unsigned thread_count;
-    pthread_mutex_t lock; /* guards the following fields */
+    myco_mutex lock; /* guards the following fields */
     struct myco_list pending, completed;
     struct myco_pool_thread *idle_threads[MYCO_POOL_THREADS_MAX]; /* A stack of the idle threads. */
     unsigned idle_count;

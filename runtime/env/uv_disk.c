@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "env/uv_disk_internal.h"
+#include "platform/thread.h"
 
 static void on_pool_closed(void *pool_data)
 {
@@ -17,7 +18,7 @@ static void on_pool_closed(void *pool_data)
     void (*on_closed)(void *data) = disk->on_closed;
     void *data = disk->on_closed_data;
     myco__dir_close(&disk->dir);
-    pthread_mutex_destroy(&disk->meter_lock);
+    myco_mutex_destroy(&disk->meter_lock);
     myco_stall_meter_release(disk->stall_meter);
     myco_free(disk->root_dir);
     myco_free(disk->expected_root_path);
@@ -292,7 +293,7 @@ int myco_uv_disk_open(
     disk->disk.ops = &disk_ops;
     disk->stall_meter = myco_stall_meter_new();
     disk->root_dir = myco_strdup(root);
-    pthread_mutex_init(&disk->meter_lock, NULL);
+    myco_mutex_init(&disk->meter_lock);
     myco_list_init(&disk->active_files);
     myco_list_init(&disk->files.list);
     *opened = &disk->disk;

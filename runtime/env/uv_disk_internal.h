@@ -1,13 +1,12 @@
 /* What uv_disk.c and uv_file.c share. env/disk.h describes the operations. */
 #pragma once
 
-#include <pthread.h>
-
 #include "base/list.h"
 #include "env/disk_stall_meter.h"
 #include "env/file_ops.h"
 #include "env/open_files.h"
 #include "env/thread_pool.h"
+#include "platform/thread.h"
 
 #define MYCO_DISK_NS_PER_BYTE_MAX 50 /* A healthy disk writes at least 20 MB/s. */
 
@@ -23,7 +22,7 @@ struct uv_disk {
     void (*on_closed)(void *data);
     void *on_closed_data;
     /* Latency is measured on the workers, so that a busy loop does not look like a slow disk. */
-    pthread_mutex_t meter_lock; /* guards the fields below, and files' active_link and since_ns */
+    myco_mutex meter_lock; /* guards the fields below, and files' active_link and since_ns */
     struct myco_disk_latency latency;
     struct myco_list active_files; /* struct uv_file whose job is queued or running */
     uint64_t last_job_finished_ns; /* when a job last finished */

@@ -12,17 +12,13 @@
 
 #include <stdio.h>
 #include <string.h>
-#include <sys/random.h>
-#include <time.h>
 #include <uv.h>
-#if defined(__x86_64__)
-#include <cpuid.h>
-#endif
 
 #include "base/assert.h"
 #include "base/close_on_fork.h"
 #include "base/mem.h"
 #include "env/quick_clock.h"
+#include "platform/clock.h"
 
 #define DATAGRAM_SIZE_MAX  (64 * 1024)
 #define LIBUV_HANDLE_COUNT 4
@@ -47,24 +43,16 @@ static struct myco_uv_env *as_uv_env(struct myco_env *env)
     return MYCO_CONTAINER(env, struct myco_uv_env, env);
 }
 
-static uint64_t clock_ns(clockid_t clock)
-{
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
-}
-
-/* CLOCK_BOOTTIME includes time in suspend, so leases also expire while the machine sleeps. */
 static uint64_t now_ns(struct myco_env *env)
 {
     (void)env;
-    return clock_ns(CLOCK_BOOTTIME);
+    return myco_os_uptime_ns();
 }
 
 static uint64_t wall_ms(struct myco_env *env)
 {
     (void)env;
-    return clock_ns(CLOCK_REALTIME) / 1000000;
+    return myco_os_wall_ns() / 1000000;
 }
 
 static uint64_t read_cycle_counter(struct myco_env *env)
@@ -73,41 +61,10 @@ static uint64_t read_cycle_counter(struct myco_env *env)
     return myco_read_tsc();
 }
 
-#if defined(__x86_64__)
-
-/* Returns true if the TSC has a constant rate and the kernel, which monitors it, uses it as its
- * clock source. The TSC is then synchronised across CPUs. */
-static bool is_tsc_reliable(void)
-{
-    unsigned a, b, c, d = 0;
-    char clock_source[32] = "";
-    if (!__get_cpuid(0x80000007, &a, &b, &c, &d) || (d & 1 << 8) == 0) return false;
-    FILE *file = fopen("/sys/devices/system/clocksource/clocksource0/current_clocksource", "re");
-    if (file == NULL) return false;
-    if (fgets(clock_source, sizeof clock_source, file) == NULL) clock_source[0] = '\0';
-    fclose(file);
-    return strcmp(clock_source, "tsc\n") == 0 || strcmp(clock_source, "kvm-clock\n") == 0;
-}
-
-#else
-
-static bool is_tsc_reliable(void)
-{
-    return false;
-}
-
-#endif
-
 static void fill_random(struct myco_env *env, void *bytes, size_t size)
 {
     (void)env;
-    uint8_t *pos = bytes;
-    while (size > 0) {
-        ssize_t n = getrandom(pos, size, 0);
-        if (n < 0) continue; /* With a valid buffer, the only error is EINTR. */
-        pos += n;
-        size -= (size_t)n;
-    }
+    myco_os_random(bytes, size);
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -231,7 +188,7 @@ int myco_uv_env_open(struct myco_uv_env **uv_env, struct uv_loop_s *loop,
 {
     MYCO_ASSERT(metrics != NULL);
     struct myco_uv_env *self = myco_alloc(sizeof *self);
-    myco__env_init(&self->env, is_tsc_reliable() ? &env_ops_with_tsc : &env_ops);
+    myco__env_init(&self->env, myco_os_is_tsc_reliable() ? &env_ops_with_tsc : &env_ops);
     self->env.log = log;
     self->env.metrics = metrics;
     uv_timer_init(loop, &self->timer);

@@ -16,6 +16,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "env/uv_disk_internal.h"
+#include "platform/thread.h"
 
 #define PREALLOC_SIZE (UINT64_C(1) << 20)
 
@@ -41,8 +42,8 @@ struct uv_file {
     bool sync_failed;          /* A sync failed. The worker owns this while writes are in flight. */
     bool preallocates;         /* opened with MYCO_DISK_RESERVE */
     uint64_t preallocated_end; /* end of the preallocated space; the worker owns it during writes */
-    pthread_mutex_t lock;
-    pthread_cond_t job_done_cond;
+    myco_mutex lock;
+    myco_cond job_done_cond;
     bool job_done; /* guarded by `lock` */
     struct myco_list active_link;
     uint64_t job_since_ns; /* when the job was queued or, if `is_job_running`, when it started */
@@ -65,9 +66,9 @@ static int timed_sync(struct uv_file *file)
     myco_stall_meter_end(disk->stall_meter, 0);
     uint64_t elapsed_ns = uv_hrtime() - start_ns;
     if (status < 0) file->sync_failed = true;
-    pthread_mutex_lock(&disk->meter_lock);
+    myco_mutex_lock(&disk->meter_lock);
     myco_disk_latency_add(&disk->latency, elapsed_ns);
-    pthread_mutex_unlock(&disk->meter_lock);
+    myco_mutex_unlock(&disk->meter_lock);
     return status;
 }
 
@@ -89,29 +90,29 @@ static uint64_t job_expected_duration_ns(struct uv_file *file)
 static void set_job_running(struct uv_file *file, bool running)
 {
     struct uv_disk *disk = as_uv_disk(file->file.disk);
-    pthread_mutex_lock(&disk->meter_lock);
+    myco_mutex_lock(&disk->meter_lock);
     if (!running) {
         myco_list_append(&disk->active_files, &file->active_link);
         file->extra_time_ns = job_expected_duration_ns(file);
     }
     file->is_job_running = running;
     file->job_since_ns = uv_hrtime();
-    pthread_mutex_unlock(&disk->meter_lock);
+    myco_mutex_unlock(&disk->meter_lock);
 }
 
 void myco__uv_job_finished(struct uv_disk *disk, struct uv_file *file)
 {
-    pthread_mutex_lock(&disk->meter_lock);
+    myco_mutex_lock(&disk->meter_lock);
     if (file != NULL) myco_list_remove(&file->active_link);
     disk->last_job_finished_ns = uv_hrtime();
-    pthread_mutex_unlock(&disk->meter_lock);
+    myco_mutex_unlock(&disk->meter_lock);
 }
 
 /* A queued write adds to the latency only while the jobs ahead of it make no progress. */
 void myco__uv_disk_latency(struct myco_disk *base, struct myco_disk_latency *latency)
 {
     struct uv_disk *disk = as_uv_disk(base);
-    pthread_mutex_lock(&disk->meter_lock);
+    myco_mutex_lock(&disk->meter_lock);
     uint64_t now_ns = uv_hrtime(), oldest_ns = now_ns;
     MYCO_LIST_EACH (item, &disk->active_files) {
         const struct uv_file *file = MYCO_CONTAINER(item, struct uv_file, active_link);
@@ -121,7 +122,7 @@ void myco__uv_disk_latency(struct myco_disk *base, struct myco_disk_latency *lat
         if (since_ns < oldest_ns) oldest_ns = since_ns;
     }
     *latency = disk->latency;
-    pthread_mutex_unlock(&disk->meter_lock);
+    myco_mutex_unlock(&disk->meter_lock);
     latency->waiting_ms = (now_ns - oldest_ns) / 1000000;
 }
 
@@ -174,8 +175,8 @@ static void run_write_callbacks(struct uv_file *file)
 
 static void file_free(struct uv_file *file)
 {
-    pthread_mutex_destroy(&file->lock);
-    pthread_cond_destroy(&file->job_done_cond);
+    myco_mutex_destroy(&file->lock);
+    myco_cond_destroy(&file->job_done_cond);
     myco_free(file);
 }
 
@@ -185,10 +186,10 @@ static void on_file_work(struct myco_pool_job *job)
     set_job_running(file, true);
     perform_writes(file, &file->writes_in_flight);
     myco__uv_job_finished(as_uv_disk(file->file.disk), file);
-    pthread_mutex_lock(&file->lock);
+    myco_mutex_lock(&file->lock);
     file->job_done = true;
-    pthread_cond_signal(&file->job_done_cond);
-    pthread_mutex_unlock(&file->lock);
+    myco_cond_signal(&file->job_done_cond);
+    myco_mutex_unlock(&file->lock);
 }
 
 static void start_write_job(struct uv_file *file);
@@ -228,9 +229,9 @@ static void flush_writes(struct uv_file *file)
             perform_writes(file, &file->writes_in_flight);
             myco__uv_job_finished(as_uv_disk(file->file.disk), file);
         } else {
-            pthread_mutex_lock(&file->lock);
-            while (!file->job_done) pthread_cond_wait(&file->job_done_cond, &file->lock);
-            pthread_mutex_unlock(&file->lock);
+            myco_mutex_lock(&file->lock);
+            while (!file->job_done) myco_cond_wait(&file->job_done_cond, &file->lock);
+            myco_mutex_unlock(&file->lock);
         }
         move_all(&file->done_writes, &file->writes_in_flight);
     }
@@ -269,8 +270,8 @@ int myco__uv_file_open(struct myco_disk *base, const char *path, int flags,
     myco_list_init(&file->queued_writes);
     myco_list_init(&file->writes_in_flight);
     myco_list_init(&file->done_writes);
-    pthread_mutex_init(&file->lock, NULL);
-    pthread_cond_init(&file->job_done_cond, NULL);
+    myco_mutex_init(&file->lock);
+    myco_cond_init(&file->job_done_cond);
     myco_open_files_add(&disk->files, fd, path);
     *opened = &file->file;
     return 0;

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/thread.h"
+#include "platform/thread.h"
 
 /* The eventfd is reset first, so that a later send wakes the loop again. */
 static void on_readable(uv_poll_t *poll, int status, int events)

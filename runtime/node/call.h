@@ -2,7 +2,6 @@
  * and handles whose lifetime is bounded by their node. */
 #pragma once
 
-#include <pthread.h>
 #include <string.h>
 
 #include "base/err.h"

@@ -13,7 +13,6 @@
 #include "core/engine/engine.h"
 #include "core/member/gossip_key_format.h"
 #include "core/serve/direct_reads.h"
-#include "env/memory_limit.h"
 #include "node/advertised_address.h"
 #include "node/call.h"
 #include "node/data_directory.h"
@@ -21,8 +20,13 @@
 #include "node/secret_files.h"
 #include "node/seed_addresses.h"
 #include "node/store_key_file.h"
+#include "platform/memory.h"
+#include "platform/text.h"
+#include "platform/thread.h"
 #include "sandbox/lua_path.h"
 #include "sandbox/module_loader.h"
+
+#define DEFAULT_MEMORY_PERCENT 90
 
 #define LEAVE_TIMEOUT_MS           10000
 #define FREE_PORT_ATTEMPTS_MAX     32
@@ -31,10 +35,10 @@
 static void on_ready(void *data)
 {
     struct myco *node = data;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     node->ready = true;
-    pthread_cond_broadcast(&node->state_changed);
-    pthread_mutex_unlock(&node->mutex);
+    myco_cond_broadcast(&node->state_changed);
+    myco_mutex_unlock(&node->mutex);
     if (node->bridge) myco_bridge_on_ready(node->bridge);
     if (node->core) node_known_members_save(node);
 }
@@ -42,20 +46,20 @@ static void on_ready(void *data)
 static void on_not_ready(const char *reason, void *data)
 {
     struct myco *node = data;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     snprintf(node->not_ready_reason, sizeof node->not_ready_reason, "%s%s", reason,
         node->rejoin_dir ? "; this node's data is corrupted: see its log" : "");
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
 }
 
 static void on_failed(int status, const char *message, void *data)
 {
     struct myco *node = data;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     node->failed = true;
     myco_err(&node->fail_error, status, "%s", message);
-    pthread_cond_broadcast(&node->state_changed);
-    pthread_mutex_unlock(&node->mutex);
+    myco_cond_broadcast(&node->state_changed);
+    myco_mutex_unlock(&node->mutex);
 }
 
 static bool stop_direct_calls(uint64_t peer, void *data)
@@ -182,7 +186,7 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
         .lacks_redis_engine = !myco_module_exists(CORE_ENGINE_MODULE),
         .memory_max = node->options.memory_max || !node->is_standalone
                           ? node->options.memory_max
-                          : myco_memory_default_limit(),
+                          : myco_os_available_memory() / 100 * DEFAULT_MEMORY_PERCENT,
         .measure_memory = myco_memory_measure,
         .trim_memory = myco_memory_trim,
         .allows_long_subjects = node->options.long_subjects,
@@ -449,9 +453,9 @@ static void free_core(void *data)
 static void on_core_left(void *data)
 {
     struct myco *node = data;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     node->leave_error = *myco_core_leave_result(node->core);
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
     node_join_stop(node);
     myco_timer_init(&node->free_core_timer, myco_uv_env(node->env), free_core, node);
     myco_timer_start(&node->free_core_timer, 0, 0);

@@ -10,6 +10,7 @@
 #include "consensus/raft/log.h"
 #include "core/context.h"
 #include "node/node.h"
+#include "platform/text.h"
 
 #define MEMBERS_FILE "members"
 
@@ -38,7 +39,8 @@ unsigned node_known_members_read(
     ops->close(file);
     text[text_size] = 0;
     char *unparsed = text;
-    for (char *line; member_count < MYCO_KNOWN_MEMBERS_MAX && (line = strsep(&unparsed, "\n"));)
+    for (char *line;
+         member_count < MYCO_KNOWN_MEMBERS_MAX && (line = myco_strsep(&unparsed, "\n"));)
         member_count += parse_member_line(line, &known[member_count]);
     return member_count;
 }

@@ -1,6 +1,5 @@
 /* Creates a node from its options, opens it on its own event-loop thread or on the host's loop, and
  * closes and frees it. component_lifecycle.c opens and closes its components. */
-#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,7 +10,6 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "base/sigpipe.h"
-#include "base/thread.h"
 #include "bridge/lua_conflict.h"
 #include "core/serve/direct_reads.h"
 #include "node/node.h"
@@ -19,6 +17,7 @@
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
 #include "node/token_enrolment.h"
+#include "platform/thread.h"
 
 unsigned node_fork_count;
 
@@ -61,9 +60,9 @@ void myco_unref(struct myco *node)
     core_reads_free(node->reads);
     myco_call_pool_free(node->call_pool);
     myco_log_ring_close(&node->recent_log);
-    pthread_mutex_destroy(&node->mutex);
+    myco_mutex_destroy(&node->mutex);
     node_publish_queue_free(&node->publish_queue);
-    pthread_cond_destroy(&node->state_changed);
+    myco_cond_destroy(&node->state_changed);
     myco_free(node);
 }
 
@@ -90,17 +89,17 @@ void node_on_components_closed(void *data)
     if (node_join_await_lookups(node, node_on_components_closed)) return;
     if (node_password_hashing_drain(node, node_on_components_closed)) return;
     __atomic_store_n(&node->is_shut_down, true, __ATOMIC_SEQ_CST);
-    while (__atomic_load_n(&node->posting_thread_count, __ATOMIC_ACQUIRE)) sched_yield();
+    while (__atomic_load_n(&node->posting_thread_count, __ATOMIC_ACQUIRE)) myco_thread_yield();
     myco_wakeup_close(&node->wakeup, on_wakeup_closed);
 }
 
 static void signal_startup_result(struct myco *node, bool ok)
 {
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     node->started = true;
     node->has_start_failed = !ok;
-    pthread_cond_broadcast(&node->state_changed);
-    pthread_mutex_unlock(&node->mutex);
+    myco_cond_broadcast(&node->state_changed);
+    myco_mutex_unlock(&node->mutex);
 }
 
 static int start_node(struct myco *node, struct myco_err *err)
@@ -148,10 +147,10 @@ static void *run_thread(void *data)
 {
     MYCO_DEFER_CANCEL();
     struct myco *node = data;
-    node->thread = pthread_self();
-    pthread_cleanup_push(on_thread_exit, node);
+    node->thread = myco_thread_self();
+    MYCO_CLEANUP_PUSH(on_thread_exit, node);
     run_loop(node);
-    pthread_cleanup_pop(0);
+    MYCO_CLEANUP_POP();
     return NULL;
 }
 
@@ -162,10 +161,10 @@ static char *strdup_nonempty(const char *text)
 
 static struct myco *create_node(const struct myco_options *user_options, struct myco_err *err)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    static myco_once once = MYCO_ONCE_INIT;
     struct myco_options options = MYCO_OPTIONS_INIT;
     char host[256] = "node";
-    pthread_once(&once, register_fork_handler);
+    myco_call_once(&once, register_fork_handler);
     if (user_options && (user_options->size == 0 || user_options->size > sizeof options)) {
         myco_err(err, MYCO_EINVAL,
             "options.size is %zu, which is invalid: initialise with MYCO_OPTIONS_INIT",
@@ -209,8 +208,8 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
         .sink = myco_log_ring_sink,
         .data = &node->recent_log};
     myco_text_copy(node->log.name, sizeof node->log.name, node->name);
-    node_cond_init(&node->state_changed);
-    pthread_mutex_init(&node->mutex, NULL);
+    myco_cond_init(&node->state_changed);
+    myco_mutex_init(&node->mutex);
     node_publish_queue_init(&node->publish_queue);
     node->call_pool = myco_call_pool_new(&node->metrics);
     myco_list_init(&node->handles);
@@ -241,21 +240,21 @@ static int open_node(struct myco **node_out, const struct myco_options *options,
     node->has_own_thread = true;
     node->is_standalone = is_standalone;
     node->loop = &node->own_loop;
-    pthread_t thread;
+    myco_thread thread;
     int rc = myco_thread_start(&thread, run_thread, node);
     if (rc) {
         myco_unref(node);
         return myco_err_sys(err, rc, "cannot start the event-loop thread");
     }
-    pthread_mutex_lock(&node->mutex);
-    while (!node->started) pthread_cond_wait(&node->state_changed, &node->mutex);
+    myco_mutex_lock(&node->mutex);
+    while (!node->started) myco_cond_wait(&node->state_changed, &node->mutex);
     bool ok = !node->has_start_failed;
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
     if (ok) {
         *node_out = node;
         return 0;
     }
-    pthread_join(thread, NULL);
+    myco_thread_join(thread);
     if (err) *err = node->start_error;
     rc = node->start_error.code;
     myco_unref(node);
@@ -290,13 +289,13 @@ void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
         return;
     }
     MYCO_DEFER_CANCEL();
-    pthread_t thread = node->thread;
+    myco_thread thread = node->thread;
     struct node_watchdog watchdog;
     node_watchdog_start(&watchdog, node, on_hung);
     struct node_post *post = myco_alloc(sizeof *post);
     post->run = run_close;
     if (node_post(node, post)) myco_free(post);
-    pthread_join(thread, NULL);
+    myco_thread_join(thread);
     node_watchdog_stop(&watchdog);
     myco_unref(node);
 }
@@ -309,10 +308,10 @@ void myco_close(struct myco *node)
 int myco_close_status(struct myco *node, struct myco_err *err)
 {
     if (node_is_forked(node)) return myco_err(err, MYCO_EFORKED, "%s", myco_strerror(MYCO_EFORKED));
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     int rc = node->leave_error.code;
     if (rc && err) *err = node->leave_error;
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
     return rc;
 }
 
@@ -331,7 +330,7 @@ int myco_open_uv(struct myco **node_out, uv_loop_t *loop, const struct myco_opti
     struct myco *node = create_node(options, err);
     if (!node) return err->code;
     node->loop = loop;
-    node->thread = pthread_self();
+    node->thread = myco_thread_self();
     myco_sigpipe_protect_thread();
     int rc = start_node(node, err);
     node->started = true;

@@ -3,7 +3,6 @@
  * whole. Only a post to an empty list wakes the loop, so a burst of calls costs one wake-up. */
 #pragma once
 
-#include <pthread.h>
 #include <uv.h>
 
 #include "base/list.h"
@@ -20,6 +19,7 @@
 #include "net/net.h"
 #include "node/object_store_open.h"
 #include "node/security.h"
+#include "platform/thread.h"
 #include "sandbox/policies.h"
 
 /* A task for the event loop. `run` is called once, and frees the post. If `closed` is true, the
@@ -65,7 +65,7 @@ struct node_host_function {
 struct node_publish_queue {
     /* Atomic. The bytes that are blocked by backpressure, in total and by subject hash. */
     size_t blocked_bytes, blocked_by_subject[NODE_SUBJECT_HASH_BUCKETS];
-    pthread_mutex_t mutex;
+    myco_mutex mutex;
     struct publish_batch *open_batch, *spare_batches;
     unsigned spare_count, spare_count_min; /* Unused batches: now, and the minimum since a trim */
     struct myco_timer trim_timer;
@@ -95,7 +95,7 @@ struct myco {
     struct myco_log_ring recent_log;
     struct myco_metrics metrics;
     uv_loop_t own_loop, *loop;
-    pthread_t thread;
+    myco_thread thread;
     bool has_own_thread;
     bool is_standalone; /* The process runs nothing but this node */
 
@@ -138,8 +138,8 @@ struct myco {
     uint64_t average_wait_ns;      /* Atomic; mean duration of blocking calls, if spin_us is set */
     size_t posted_bytes;           /* Atomic; the size of the messages queued for publishing */
 
-    pthread_mutex_t mutex; /* Guards the following fields */
-    pthread_cond_t state_changed;
+    myco_mutex mutex; /* Guards the following fields */
+    myco_cond state_changed;
     bool started, ready, failed, has_start_failed;
     struct myco_err start_error, fail_error, leave_error;
     char not_ready_reason[400]; /* Why the node is not ready yet */
@@ -157,7 +157,7 @@ static inline bool node_is_forked(const struct myco *node)
 
 static inline bool node_on_loop(const struct myco *node)
 {
-    return !node_is_forked(node) && pthread_equal(node->thread, pthread_self());
+    return !node_is_forked(node) && myco_thread_is_current(node->thread);
 }
 
 static inline uint32_t node_value_size_max(const struct myco *node)
@@ -181,7 +181,6 @@ void node_run_task_now(struct myco *node, struct node_post *post);
 void node_run_posted_tasks(struct myco *node, bool closed);
 void node_wake(struct myco *node); /* Wakes the loop from another thread, without a task */
 void node_on_loop_wakeup(void *node);
-void node_cond_init(uv_cond_t *cond);
 
 /* Waits for `cond`. Returns false at the uv_hrtime() deadline `until_ns`, where 0 means none. */
-bool node_cond_wait(uv_cond_t *cond, pthread_mutex_t *mutex, uint64_t until_ns);
+bool node_cond_wait(myco_cond *cond, myco_mutex *mutex, uint64_t until_ns);

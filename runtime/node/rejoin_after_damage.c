@@ -10,6 +10,7 @@
 #include "base/os.h"
 #include "node/data_directory.h"
 #include "node/node.h"
+#include "platform/text.h"
 
 #define GOSSIP_KEY_FILE_SIZE_MAX 4096
 

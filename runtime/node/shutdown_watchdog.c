@@ -1,9 +1,9 @@
 /* Detects a disk that hangs while the node closes. */
 #include "node/shutdown_watchdog.h"
 
-#include "base/thread.h"
 #include "env/disk_stall_meter.h"
 #include "node/node.h"
+#include "platform/thread.h"
 
 #define HANG_TIMEOUT_MS   10000
 #define CHECK_INTERVAL_MS 250
@@ -22,7 +22,7 @@ static bool wait_for_disk_hang(struct node_watchdog *watchdog)
 {
     uint64_t since_ns = uv_hrtime(), sent = total_bytes_sent(watchdog->node);
     bool is_hung = false;
-    pthread_mutex_lock(&watchdog->mutex);
+    myco_mutex_lock(&watchdog->mutex);
     while (!watchdog->is_stopped && !is_hung) {
         if (node_cond_wait(&watchdog->state_changed, &watchdog->mutex,
                 uv_hrtime() + CHECK_INTERVAL_MS * UINT64_C(1000000)))
@@ -34,7 +34,7 @@ static bool wait_for_disk_hang(struct node_watchdog *watchdog)
         is_hung = (uv_hrtime() - since_ns) / 1000000 >= HANG_TIMEOUT_MS &&
                   myco_stall_meter_overdue_ms(watchdog->stall_meter) >= HANG_TIMEOUT_MS;
     }
-    pthread_mutex_unlock(&watchdog->mutex);
+    myco_mutex_unlock(&watchdog->mutex);
     return is_hung;
 }
 
@@ -54,8 +54,8 @@ void node_watchdog_start(struct node_watchdog *watchdog, struct myco *node, void
 {
     *watchdog = (struct node_watchdog){.node = node, .on_hung = on_hung};
     watchdog->stall_meter = myco_stall_meter_retain(myco_uv_disk_stall_meter(node->disk));
-    pthread_mutex_init(&watchdog->mutex, NULL);
-    node_cond_init(&watchdog->state_changed);
+    myco_mutex_init(&watchdog->mutex);
+    myco_cond_init(&watchdog->state_changed);
     int rc = myco_thread_start(&watchdog->thread, watchdog_main, watchdog);
     watchdog->is_running = rc == 0;
     if (rc)
@@ -66,12 +66,12 @@ void node_watchdog_start(struct node_watchdog *watchdog, struct myco *node, void
 
 void node_watchdog_stop(struct node_watchdog *watchdog)
 {
-    pthread_mutex_lock(&watchdog->mutex);
+    myco_mutex_lock(&watchdog->mutex);
     watchdog->is_stopped = true;
-    uv_cond_signal(&watchdog->state_changed);
-    pthread_mutex_unlock(&watchdog->mutex);
-    if (watchdog->is_running) pthread_join(watchdog->thread, NULL);
-    uv_cond_destroy(&watchdog->state_changed);
-    pthread_mutex_destroy(&watchdog->mutex);
+    myco_cond_signal(&watchdog->state_changed);
+    myco_mutex_unlock(&watchdog->mutex);
+    if (watchdog->is_running) myco_thread_join(watchdog->thread);
+    myco_cond_destroy(&watchdog->state_changed);
+    myco_mutex_destroy(&watchdog->mutex);
     myco_stall_meter_release(watchdog->stall_meter);
 }

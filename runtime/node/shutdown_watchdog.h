@@ -2,9 +2,10 @@
  * loop may be the one that waits for the disk. */
 #pragma once
 
-#include <pthread.h>
 #include <stdbool.h>
 #include <uv.h>
+
+#include "platform/thread.h"
 
 struct myco;
 struct myco_stall_meter;
@@ -13,10 +14,10 @@ struct node_watchdog {
     struct myco *node;
     struct myco_stall_meter *stall_meter;
     void (*on_hung)(void);
-    pthread_t thread;
+    myco_thread thread;
     bool is_running;
-    pthread_mutex_t mutex;
-    uv_cond_t state_changed;
+    myco_mutex mutex;
+    myco_cond state_changed;
     bool is_stopped; /* Guarded by the mutex */
 };
 

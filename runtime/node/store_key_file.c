@@ -10,6 +10,7 @@
 
 #include "base/err.h"
 #include "core/member/gossip_key_format.h"
+#include "platform/text.h"
 
 #define KEY_FILE_SIZE_MAX 16384
 
@@ -88,7 +89,7 @@ int node_store_keys_read(
     *keys = (struct myco_store_keys){0};
     int rc = is_variable ? read_env_var(source + 4, text, err) : read_file(source, log, text, err);
     if (rc) return rc;
-    for (unsigned number = 1; rc == 0 && (line = strsep(&rest, "\n")); number++)
+    for (unsigned number = 1; rc == 0 && (line = myco_strsep(&rest, "\n")); number++)
         rc = parse_key_line(keys, line, number, err);
     if (rc == 0 && keys->key_count == 0)
         rc = myco_err(

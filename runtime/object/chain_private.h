@@ -4,6 +4,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "object/chain.h"
+#include "platform/text.h"
 
 #define MYCO_CHAIN_DELETION_GRACE_MS (10 * 60 * 1000)
 /* With more objects awaiting deletion, old restore points are dropped. */
@@ -92,7 +93,7 @@ struct chain_task *myco__chain_task_new(
 void myco__chain_finish(
     struct chain_task *task, int status, const char *message, struct myco_manifest *manifest);
 void myco__chain_fail(struct chain_task *task, int status, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+    MYCO_PRINTF(3, 4);
 /* Finishes the task in a later loop iteration, so the callback never runs inside the API call. */
 void myco__chain_finish_deferred(struct chain_task *task, int status, const char *message);
 void myco__chain_task_cancel(struct chain_task *task);

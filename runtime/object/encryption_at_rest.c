@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "platform/text.h"
 
 #define HEADER_SIZE       32
 #define SALT_SIZE         16
@@ -171,8 +172,8 @@ static void finish_get(
     myco_free(request);
 }
 
-__attribute__((format(printf, 3, 4))) static void fail_get(
-    struct get_request *request, int status, const char *format, ...)
+MYCO_PRINTF(3, 4)
+static void fail_get(struct get_request *request, int status, const char *format, ...)
 {
     char message[250];
     va_list args;

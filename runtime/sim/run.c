@@ -300,7 +300,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     sim_options.log_level = options->trace ? MYCO_LOG_DEBUG : MYCO_LOG_INFO;
     world->sim = myco_sim_new(&sim_options);
     current_world = world;
-    sigaction(SIGABRT, &(struct sigaction){.sa_handler = on_abort}, NULL);
+    signal(SIGABRT, on_abort);
     myco_invariants_enable();
     for (unsigned i = 0; i < options->nodes; i++) {
         world->nodes[i] = (struct sim_node){.world = world, .host = i};

@@ -4,9 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/err.h"
+#include "platform/clock.h"
+#include "platform/text.h"
 #include "sandbox/lua_path.h"
 #include "sim/swarm/swarm.h"
 #include "sim/world.h"
@@ -200,7 +201,7 @@ static int parse_arguments(struct command *command, int argc, char **argv, struc
         rc = myco_err(err, MYCO_EINVAL, "unexpected argument \"%.80s\": options begin with --",
             argv[parsed_count]);
     char *unparsed_paths = command->policy_files, *path;
-    while (rc == 0 && unparsed_paths && (path = strsep(&unparsed_paths, ",")))
+    while (rc == 0 && unparsed_paths && (path = myco_strsep(&unparsed_paths, ",")))
         rc = add_policy(command, path, err);
     if (rc == 0) rc = sim_features_parse(command->with_list, &options->required_features, err);
     if (rc == 0) rc = sim_features_parse(command->without_list, &options->excluded_features, err);
@@ -247,12 +248,10 @@ static bool rerun_matches(const struct sim_options *options, const struct sim_ou
 static void run_and_report_seed(const struct command *command, struct run_totals *totals)
 {
     struct sim_outcome outcome;
-    struct timespec start, end;
-    clock_gettime(CLOCK_MONOTONIC, &start);
+    uint64_t start_ns = myco_os_monotonic_ns();
     run_seed(&command->options, &outcome);
-    clock_gettime(CLOCK_MONOTONIC, &end);
+    long elapsed_ms = (long)((myco_os_monotonic_ns() - start_ns) / 1000000);
     bool ok = outcome.ok && (!command->run_twice || rerun_matches(&command->options, &outcome));
-    long elapsed_ms = (end.tv_sec - start.tv_sec) * 1000 + (end.tv_nsec - start.tv_nsec) / 1000000;
     printf("seed %llu: %s  trace %016llx  events %llu  virtual %llu ms  real %ld ms\n",
         (unsigned long long)command->options.seed, ok ? "ok" : "FAILED",
         (unsigned long long)outcome.trace_hash, (unsigned long long)outcome.event_count,
@@ -284,8 +283,8 @@ static int parse_line(struct command *command, char *line, struct myco_err *err)
     char *args[ARGS_MAX], *remaining = line, *arg;
     int arg_count = 0;
     line[strcspn(line, "#\r\n")] = 0;
-    while (arg_count < ARGS_MAX && (arg = strtok_r(remaining, " \t", &remaining)))
-        args[arg_count++] = arg;
+    while (arg_count < ARGS_MAX && (arg = myco_strsep(&remaining, " \t")))
+        if (*arg) args[arg_count++] = arg;
     command->seed_count = arg_count > 0;
     int rc = parse_arguments(command, arg_count, args, err);
     if (rc || !command->file) return rc;

@@ -19,6 +19,7 @@
 #include "core/context.h"
 #include "env/disk.h"
 #include "env/sim/sim.h"
+#include "platform/text.h"
 #include "sandbox/policies.h"
 #include "sim/features.h"
 
@@ -185,8 +186,7 @@ static inline struct sim_node *sim_random_node(struct sim_world *world)
 void sim_mark_exercised(struct sim_world *world, enum sim_feature feature);
 
 /* Reports a violated invariant. Only the first violation is stored, together with its time. */
-void sim_fail(struct sim_world *world, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+void sim_fail(struct sim_world *world, const char *format, ...) MYCO_PRINTF(2, 3);
 
 void sim_run_seed(const struct sim_options *options, struct sim_outcome *outcome);
 struct sim_world *sim_world_new(const struct sim_options *options);

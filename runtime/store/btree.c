@@ -1,9 +1,8 @@
 /* Allocates and frees B-tree chunks, and encodes their elements. See btree.h. */
 #include "store/btree.h"
 
-#include <endian.h>
-
 #include "base/hash.h"
+#include "platform/bytes.h"
 #include "store/table_internal.h"
 
 #define SIZE_STEP 128 /* Chunk sizes are multiples of this, so that they share few slabs. */
@@ -212,7 +211,7 @@ static uint64_t key_prefix_as_number(struct myco_slice key)
     uint64_t key_prefix = 0;
     if (key.size >= sizeof(key_prefix)) {
         memcpy(&key_prefix, bytes, sizeof(key_prefix));
-        return be64toh(key_prefix);
+        return myco_be64(key_prefix);
     }
     for (size_t i = 0; i < sizeof(key_prefix); i++)
         key_prefix = key_prefix << 8 | (i < key.size ? bytes[i] : 0);

@@ -7,8 +7,8 @@
  *                    otherwise: size │ bytes of all fields and values
  *
  * Within one millisecond, the sequence number is a delta too. */
-#include <endian.h>
 
+#include "platform/bytes.h"
 #include "store/btree.h"
 #include "store/table_internal.h"
 
@@ -29,7 +29,7 @@ static struct packed_entry_id stream_entry_id(const struct myco__element *entry)
 {
     uint64_t id_words[2];
     memcpy(id_words, (const uint8_t *)entry->key.data + 1, sizeof(id_words));
-    return (struct packed_entry_id){be64toh(id_words[0]), be64toh(id_words[1])};
+    return (struct packed_entry_id){myco_be64(id_words[0]), myco_be64(id_words[1])};
 }
 
 static const uint8_t *slice_end(struct myco_slice bytes)
@@ -142,7 +142,7 @@ struct myco__element_run myco__leaf_unpack(
             myco__stored_read_varint(myco__stored_read_varint(read_pos, &tagged_delta), &sequence);
         id = (struct packed_entry_id){
             id.ms + tagged_delta / 2, tagged_delta / 2 > 0 ? sequence : id.sequence + sequence};
-        uint64_t words[2] = {htobe64(id.ms), htobe64(id.sequence)};
+        uint64_t words[2] = {myco_be64(id.ms), myco_be64(id.sequence)};
         memcpy(key + 1, words, sizeof(words));
         if (tagged_delta & 1)
             entry.value = rebuild_entry_fields(&read_pos, entry.value, fields);

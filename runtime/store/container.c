@@ -1,9 +1,8 @@
 /* Reads collections such as hashes and lists ("containers"), and encodes edits to them. */
 #include "store/container.h"
 
-#include <endian.h>
-
 #include "base/hash.h"
+#include "platform/bytes.h"
 #include "store/container_internal.h"
 #include "store/hash_expiry.h"
 
@@ -27,7 +26,7 @@ double myco_score_decode(struct myco_slice value)
     uint64_t bits = 0;
     double score;
     if (value.size >= sizeof(bits)) memcpy(&bits, value.data, sizeof(bits));
-    bits = le64toh(bits);
+    bits = myco_le64(bits);
     memcpy(&score, &bits, sizeof(score));
     return score;
 }

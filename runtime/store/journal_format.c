@@ -2,6 +2,7 @@
 #include "store/journal_format.h"
 
 #include "base/hash.h"
+#include "platform/text.h"
 
 #define FORMAT_VERSION          1
 #define MAGIC_SIZE              8
@@ -118,7 +119,7 @@ uint64_t myco__find_max_watermark_sequence(struct myco_slice segment, size_t fro
     const uint8_t *begin = segment.data, *end = begin + segment.size;
     uint64_t max_sequence = 0;
     for (const uint8_t *pos = begin + from; pos < end; pos++) {
-        pos = memmem(pos, (size_t)(end - pos), WATERMARK_MAGIC, MAGIC_SIZE);
+        pos = myco_memmem(pos, (size_t)(end - pos), WATERMARK_MAGIC, MAGIC_SIZE);
         if (pos == NULL) break;
         size_t offset = (size_t)(pos - begin), next;
         struct myco__log_record record;

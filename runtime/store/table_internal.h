@@ -2,9 +2,8 @@
  * table_slab.c, table_reclaim.c, table_hash_index.c, and then table.c and table_scan.c. */
 #pragma once
 
-#include <pthread.h>
-
 #include "base/list.h"
+#include "platform/thread.h"
 #include "store/table_lookup.h"
 
 /* ── The slab allocator (table_slab.c) ── Only the writer uses it, so it needs no lock. */
@@ -21,7 +20,7 @@ struct myco__slab_class {
 #define MYCO__SLAB_SIZE (64u * 1024)
 
 struct myco__spare_arena {
-    pthread_t thread;
+    myco_thread thread;
     uint8_t *base;
     bool started, ready; /* `ready` means that the thread has finished. */
 };

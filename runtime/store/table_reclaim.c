@@ -13,10 +13,9 @@
  *     the domain is freed  its readers are detached, and each thread frees its own when it next
  *                          registers or exits */
 #include <ck_epoch.h>
-#include <pthread.h>
 
 #include "base/mem.h"
-#include "base/os.h"
+#include "platform/thread.h"
 #include "store/btree.h"
 #include "store/table_internal.h"
 
@@ -66,7 +65,7 @@ struct myco_reclaim_domain {
     struct retired_block *open_block, *ready;
     unsigned blocks_closed_since_poll; /* Blocks of removed items queued since the last poll. */
     size_t retired_count, retired_bytes;
-    pthread_mutex_t readers_lock; /* Only taken at a thread's first read. */
+    myco_mutex readers_lock; /* Only taken at a thread's first read. */
     struct myco_table_reader *readers;
     unsigned reader_count;
 };
@@ -137,10 +136,10 @@ static struct myco_table_reader *reader_register(struct myco_reclaim_domain *dom
         has_exit_hook = true;
         myco_os_at_thread_end(on_thread_exit, NULL);
     }
-    pthread_mutex_lock(&domain->readers_lock);
+    myco_mutex_lock(&domain->readers_lock);
     struct myco_table_reader *reader = reuse_free_reader(domain);
     if (reader == NULL) reader = reader_new(domain);
-    pthread_mutex_unlock(&domain->readers_lock);
+    myco_mutex_unlock(&domain->readers_lock);
     reader->next_in_thread = thread_readers;
     thread_readers = reader;
     return reader;
@@ -329,7 +328,7 @@ struct myco_reclaim_domain *myco_domain_new(void)
     ck_epoch_register(&domain->epoch, &domain->writer_record, NULL);
     myco__slabs_init(&domain->slabs);
     domain->pool.slabs = &domain->slabs;
-    pthread_mutex_init(&domain->readers_lock, NULL);
+    myco_mutex_init(&domain->readers_lock);
     return domain;
 }
 
@@ -345,7 +344,7 @@ void myco_domain_free(struct myco_reclaim_domain *domain)
         reader_release(reader, HELD_BY_DOMAIN);
     }
     myco__slabs_close(&domain->slabs);
-    pthread_mutex_destroy(&domain->readers_lock);
+    myco_mutex_destroy(&domain->readers_lock);
     myco_free(domain);
 }
 

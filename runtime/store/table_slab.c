@@ -11,14 +11,11 @@
  * class. Except for the first few, empty slabs return their pages to the system. */
 #include "store/table_slab.h"
 
-#include <pthread.h>
-#include <sys/mman.h>
-
 #include "base/assert.h"
 #include "base/fault_injection.h"
 #include "base/mem.h"
-#include "base/os.h"
-#include "base/thread.h"
+#include "platform/memory.h"
+#include "platform/thread.h"
 #include "store/table_internal.h"
 
 #if defined(__SANITIZE_ADDRESS__)
@@ -71,22 +68,11 @@ static void touch_pages(uint8_t *base, size_t size)
         *(volatile uint8_t *)(base + offset) = 0;
 }
 
-static uint8_t *map_aligned(size_t size, size_t align)
-{
-    uint8_t *mapping =
-        mmap(NULL, size + align, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (mapping == MAP_FAILED) return NULL;
-    uint8_t *base = (uint8_t *)(((uintptr_t)mapping + align - 1) & ~(uintptr_t)(align - 1));
-    if (base > mapping) munmap(mapping, (size_t)(base - mapping));
-    munmap(base + size, (size_t)(mapping + align - base));
-    return base;
-}
-
 static void *map_pages(struct myco__slabs *slabs, size_t size)
 {
     if (MYCO_FAULT("table.map")) return NULL;
     bool use_huge = slabs->mapped_size + size > HUGE_PAGES_THRESHOLD && size >= HUGE_PAGE_SIZE;
-    uint8_t *base = map_aligned(size, use_huge ? HUGE_PAGE_SIZE : SLAB_SIZE);
+    uint8_t *base = myco_os_map_pages(size, use_huge ? HUGE_PAGE_SIZE : SLAB_SIZE);
     if (base == NULL) return NULL;
     myco_os_advise_pages(base, size, MYCO_OS_PAGES_SMALL);
     if (use_huge) {
@@ -101,14 +87,14 @@ static void *map_pages(struct myco__slabs *slabs, size_t size)
  * pages in one call makes Linux drain its per-CPU free list, which can take over a millisecond. */
 void myco__slab_release_pages(struct myco__slabs *slabs, void *memory)
 {
-    (void)madvise(memory, SLAB_SIZE, MADV_DONTNEED);
+    myco_os_release_pages(memory, SLAB_SIZE);
     slabs->uncharged_syscall_cost += PAGE_RETURN_COST;
 }
 
 static void unmap_pages(struct myco__slabs *slabs, void *memory, size_t size)
 {
     UNPOISON(memory, size);
-    munmap(memory, size);
+    myco_os_unmap_pages(memory, size);
     slabs->mapped_size -= size;
     slabs->uncharged_syscall_cost += PAGE_RETURN_COST;
 }
@@ -118,7 +104,7 @@ static void unmap_pages(struct myco__slabs *slabs, void *memory, size_t size)
 static void *prepare_spare_arena(void *data)
 {
     struct myco__spare_arena *spare = data;
-    spare->base = map_aligned(ARENA_SIZE, HUGE_PAGE_SIZE);
+    spare->base = myco_os_map_pages(ARENA_SIZE, HUGE_PAGE_SIZE);
     if (spare->base != NULL) {
         myco_os_advise_pages(spare->base, ARENA_SIZE, MYCO_OS_PAGES_HUGE);
         touch_pages(spare->base, ARENA_SIZE);
@@ -138,7 +124,7 @@ static void start_spare_arena_thread(struct myco__spare_arena *spare)
 static uint8_t *join_spare_arena_thread(struct myco__spare_arena *spare)
 {
     if (!spare->started) return NULL;
-    pthread_join(spare->thread, NULL);
+    myco_thread_join(spare->thread);
     spare->started = false;
     return spare->base;
 }
@@ -146,7 +132,7 @@ static uint8_t *join_spare_arena_thread(struct myco__spare_arena *spare)
 static void free_spare_arena(struct myco__spare_arena *spare)
 {
     uint8_t *base = join_spare_arena_thread(spare);
-    if (base != NULL) munmap(base, ARENA_SIZE);
+    if (base != NULL) myco_os_unmap_pages(base, ARENA_SIZE);
 }
 
 static uint8_t *map_arena(struct myco__slabs *slabs, unsigned count)
@@ -215,12 +201,15 @@ static struct slab *slab_new(struct myco__slabs *slabs, unsigned class_index, ui
     unsigned index =
         (unsigned)__builtin_ctzll(dirty_free_bits != 0 ? dirty_free_bits : arena->free_bits);
     uint64_t slab_bit = UINT64_C(1) << index;
-    if ((arena->dirty_bits & slab_bit) != 0) slabs->dirty_count--;
+    struct slab *slab = (struct slab *)(void *)(arena->base + (size_t)index * SLAB_SIZE);
+    if ((arena->dirty_bits & slab_bit) != 0)
+        slabs->dirty_count--;
+    else if (!myco_os_reuse_pages(slab, SLAB_SIZE))
+        return NULL;
     arena->free_bits &= ~slab_bit;
     arena->dirty_bits &= ~slab_bit;
     if (--arena->free_count == 0) arena_reorder_by_fullness(slabs, arena);
 
-    struct slab *slab = (struct slab *)(void *)(arena->base + (size_t)index * SLAB_SIZE);
     UNPOISON(slab, SLAB_HEADER_SIZE);
     *slab = (struct slab){.arena = arena, .item_size = item_size};
     slab->class_index = (uint16_t)class_index;
@@ -236,7 +225,7 @@ static void arena_disable_huge_pages(struct arena *arena)
 {
     if (!arena->has_huge_pages) return;
     arena->has_huge_pages = false;
-    (void)madvise(arena->base, (size_t)arena->slab_count * SLAB_SIZE, MADV_NOHUGEPAGE);
+    myco_os_advise_pages(arena->base, (size_t)arena->slab_count * SLAB_SIZE, MYCO_OS_PAGES_SMALL);
 }
 
 /* Returns a slab, whose items must all be free, to its arena. */

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "connectors/kafka/client.h"
+#include "platform/thread.h"
 
 #define POLL_INTERVAL_MS       200  /* how often to check whether the client is closing */
 #define ERROR_REPORT_DELAY_MS  2000 /* wait before reporting; another address may work */
@@ -84,9 +85,9 @@ static int64_t now_ms(void)
 
 static bool is_not_closing(struct ka_client *client)
 {
-    pthread_mutex_lock(&client->worker.lock);
+    myco_mutex_lock(&client->worker.lock);
     bool is_closing = client->worker.is_closing;
-    pthread_mutex_unlock(&client->worker.lock);
+    myco_mutex_unlock(&client->worker.lock);
     return !is_closing;
 }
 

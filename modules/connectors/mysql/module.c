@@ -2,13 +2,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <mysql.h>
-#include <pthread.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "connectors/lua_type.h"
 #include "connectors/mysql/binlog.h"
 #include "mycorrizal.h"
+#include "platform/thread.h"
 
 #define SESSION_METATABLE "mycorrizal.mysql.session"
 
@@ -267,13 +267,13 @@ static void init_library(void)
 
 int luaopen_mysql(lua_State *L)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    static myco_once once = MYCO_ONCE_INIT;
     static const luaL_Reg methods[] = {{"event", dup_event_fd}, {"is_closed", is_disconnected},
         {"query", execute_sql}, {"write", write_rows}, {"page", request_page}, {"fill", fill_batch},
         {"columns", list_columns}, {"take", take_query_result}, {"request_events", request_events},
         {"take_events", pop_binlog_events}, {"close", close_session}, {"__gc", close_session},
         {"__close", close_session}, {NULL, NULL}};
-    pthread_once(&once, init_library);
+    myco_call_once(&once, init_library);
     connector_define_type(L, SESSION_METATABLE, methods);
     lua_newtable(L);
     lua_pushcfunction(L, open_session);

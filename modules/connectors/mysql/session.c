@@ -11,6 +11,7 @@
 #include "base/system_files.h"
 #include "connectors/mysql/mysql.h"
 #include "connectors/worker_thread.h"
+#include "platform/thread.h"
 
 #define CONNECT_TIMEOUT_S 10
 #define CLOSE_TIMEOUT_MS  1000 /* How long closing waits for the thread. */
@@ -73,9 +74,9 @@ static void connect_to_server(struct my_session *session)
         save_error(session);
         return;
     }
-    pthread_mutex_lock(&session->worker.lock);
+    myco_mutex_lock(&session->worker.lock);
     session->socket = (int)mysql_get_socket(session->handle);
-    pthread_mutex_unlock(&session->worker.lock);
+    myco_mutex_unlock(&session->worker.lock);
 }
 
 static void store_result(struct my_session *session)
@@ -306,9 +307,9 @@ bool my_is_disconnected(const struct my_session *session)
 
 void my_session_close(struct my_session *session)
 {
-    pthread_mutex_lock(&session->worker.lock);
+    myco_mutex_lock(&session->worker.lock);
     bool is_busy = session->worker.has_request;
     if (is_busy && session->socket >= 0) shutdown(session->socket, SHUT_RDWR);
-    pthread_mutex_unlock(&session->worker.lock);
+    myco_mutex_unlock(&session->worker.lock);
     worker_close(&session->worker, CLOSE_TIMEOUT_MS);
 }

@@ -1,7 +1,6 @@
 /* The S3 worker thread, which runs the client of modules/s3 on its own libuv loop. */
 #include "request_thread.h"
 
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -11,17 +10,18 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "base/thread.h"
 #include "curl/uv_client.h"
 #include "env/uv_env.h"
+#include "platform/clock.h"
+#include "platform/thread.h"
 #include "s3/temporary_credentials.h"
 #include "s3/url.h"
 
 #define CLOSE_TIMEOUT_S 1 /* for the thread to exit; a DNS lookup can take longer */
 
 struct s3_worker {
-    pthread_mutex_t lock;
-    pthread_cond_t thread_exited;
+    myco_mutex lock;
+    myco_cond thread_exited;
     struct myco_list submitted, completed;
     unsigned ref_count; /* one for the thread and one for the caller of s3_worker_open() */
     bool is_closing;
@@ -83,8 +83,8 @@ static void free_worker(struct s3_worker *worker)
     free_jobs(&worker->submitted);
     free_jobs(&worker->completed);
     close(worker->event_fd);
-    pthread_cond_destroy(&worker->thread_exited);
-    pthread_mutex_destroy(&worker->lock);
+    myco_cond_destroy(&worker->thread_exited);
+    myco_mutex_destroy(&worker->lock);
     myco_s3_credentials_free(&worker->static_keys);
     myco_free(worker->url);
     myco_free(worker);
@@ -94,7 +94,7 @@ static void free_worker(struct s3_worker *worker)
 static void unref_and_unlock(struct s3_worker *worker)
 {
     bool is_last = --worker->ref_count == 0;
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     if (is_last) free_worker(worker);
 }
 
@@ -102,9 +102,9 @@ static void unref_and_unlock(struct s3_worker *worker)
 
 static void complete_job(struct s3_worker *worker, struct s3_job *job)
 {
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     myco_list_append(&worker->completed, &job->link);
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     eventfd_write(worker->event_fd, 1);
 }
 
@@ -244,11 +244,11 @@ static void on_wake(uv_async_t *wake)
     struct s3_worker *worker = wake->data;
     struct myco_list submitted_jobs;
     myco_list_init(&submitted_jobs);
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     bool is_closing = worker->is_closing;
     for (struct myco_list *link; (link = myco_list_pop(&worker->submitted)) != NULL;)
         myco_list_append(&submitted_jobs, link);
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     if (worker->store == NULL || is_closing) free_jobs(&submitted_jobs);
     for (struct myco_list *link; (link = myco_list_pop(&submitted_jobs)) != NULL;)
         send_job(worker, MYCO_CONTAINER(link, struct s3_job, link));
@@ -266,8 +266,8 @@ static void *run_thread(void *data)
     complete_job(worker, open_job);
     uv_run(&worker->loop, UV_RUN_DEFAULT);
     uv_loop_close(&worker->loop);
-    pthread_mutex_lock(&worker->lock);
-    pthread_cond_signal(&worker->thread_exited);
+    myco_mutex_lock(&worker->lock);
+    myco_cond_signal(&worker->thread_exited);
     unref_and_unlock(worker);
     return NULL;
 }
@@ -277,8 +277,8 @@ static void *run_thread(void *data)
 struct s3_worker *s3_worker_open(const char *url, const char *key_id, const char *secret)
 {
     struct s3_worker *worker = myco_alloc(sizeof *worker);
-    pthread_mutex_init(&worker->lock, NULL);
-    pthread_cond_init(&worker->thread_exited, NULL);
+    myco_mutex_init(&worker->lock);
+    myco_cond_init(&worker->thread_exited);
     myco_list_init(&worker->submitted);
     myco_list_init(&worker->completed);
     myco_list_init(&worker->in_flight);
@@ -309,33 +309,31 @@ int s3_worker_event_fd(const struct s3_worker *worker)
 
 void s3_worker_submit(struct s3_worker *worker, struct s3_job *job)
 {
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     myco_list_append(&worker->submitted, &job->link);
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     uv_async_send(&worker->wakeup_async);
 }
 
 struct s3_job *s3_worker_pop_completed_job(struct s3_worker *worker)
 {
     eventfd_t eventfd_value;
-    pthread_mutex_lock(&worker->lock);
+    myco_mutex_lock(&worker->lock);
     struct myco_list *link = myco_list_pop(&worker->completed);
     if (link == NULL) eventfd_read(worker->event_fd, &eventfd_value);
-    pthread_mutex_unlock(&worker->lock);
+    myco_mutex_unlock(&worker->lock);
     return link != NULL ? MYCO_CONTAINER(link, struct s3_job, link) : NULL;
 }
 
 /* Waits for the thread to exit, because no thread may use TLS while the process exits. */
 void s3_worker_close(struct s3_worker *worker)
 {
-    struct timespec deadline;
-    clock_gettime(CLOCK_REALTIME, &deadline);
-    deadline.tv_sec += CLOSE_TIMEOUT_S;
-    pthread_mutex_lock(&worker->lock);
+    uint64_t deadline_ns = myco_os_monotonic_ns() + CLOSE_TIMEOUT_S * UINT64_C(1000000000);
+    myco_mutex_lock(&worker->lock);
     worker->is_closing = true;
     uv_async_send(&worker->wakeup_async);
     while (worker->ref_count == 2 &&
-           pthread_cond_timedwait(&worker->thread_exited, &worker->lock, &deadline) == 0) {
+           myco_cond_wait_until(&worker->thread_exited, &worker->lock, deadline_ns)) {
     }
     unref_and_unlock(worker);
 }

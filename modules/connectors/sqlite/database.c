@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "connectors/worker_thread.h"
+#include "platform/thread.h"
 #include "sqlite.h"
 
 struct sq_database {
@@ -36,9 +37,9 @@ static void open_file(struct sq_database *database)
 {
     sqlite3 *handle = NULL;
     int rc = sqlite3_open_v2(database->path, &handle, database->flags | SQLITE_OPEN_NOMUTEX, NULL);
-    pthread_mutex_lock(&database->worker.lock);
+    myco_mutex_lock(&database->worker.lock);
     database->handle = handle;
-    pthread_mutex_unlock(&database->worker.lock);
+    myco_mutex_unlock(&database->worker.lock);
     if (rc) {
         save_error(database, rc);
         return;
@@ -279,8 +280,8 @@ const struct sq_response *sq_response(struct sq_database *database)
 
 void sq_close(struct sq_database *database)
 {
-    pthread_mutex_lock(&database->worker.lock);
+    myco_mutex_lock(&database->worker.lock);
     if (database->handle) sqlite3_interrupt(database->handle);
-    pthread_mutex_unlock(&database->worker.lock);
+    myco_mutex_unlock(&database->worker.lock);
     worker_close(&database->worker, 0);
 }

@@ -2,11 +2,11 @@
 #include "redis/engine/command_table.h"
 
 #include <math.h>
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "base/locale.h"
+#include "platform/text.h"
+#include "platform/thread.h"
 #include "redis/formats/resp.h"
 
 #define NAME_SIZE_MAX    24
@@ -40,7 +40,7 @@ static struct upper_name {
     size_t size;
 } upper_names[REDIS_COMMAND_COUNT];
 static bool is_index_built;
-static pthread_once_t index_once = PTHREAD_ONCE_INIT;
+static myco_once index_once = MYCO_ONCE_INIT;
 
 static uint32_t command_name_bucket(const char *name, size_t size)
 {
@@ -73,7 +73,8 @@ static void build_index(void)
 
 static inline void ensure_command_index(void)
 {
-    if (!__atomic_load_n(&is_index_built, __ATOMIC_ACQUIRE)) pthread_once(&index_once, build_index);
+    if (!__atomic_load_n(&is_index_built, __ATOMIC_ACQUIRE))
+        myco_call_once(&index_once, build_index);
 }
 
 bool redis_is_word(struct myco_slice text, const char *word)
@@ -179,9 +180,9 @@ const char *redis_parse_timeout(struct myco_slice seconds, uint64_t *ms)
     if (!seconds.size || seconds.size >= sizeof text) return invalid;
     memcpy(text, seconds.data, seconds.size);
     text[seconds.size] = 0;
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     double timeout_ms = strtod(text, &end) * 1000;
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     if (end != text + seconds.size || *text == ' ' || isnan(timeout_ms)) return invalid;
     if (timeout_ms < 0) return "ERR timeout is negative";
     if (timeout_ms >= 9e18) return "ERR timeout is out of range";

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "base/locale.h"
+#include "platform/text.h"
 #include "redis/engine/hash_expiry.h"
 #include "redis/engine/random_elements.h"
 #include "redis/engine/subcommands.h"
@@ -163,9 +163,9 @@ void redis_reply_score(const struct redis_call *call, double score)
         return;
     }
     redis_charge(call->run, 50);
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     struct myco_slice score_text = redis_format_score(score, text);
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     myco_resp_double(call->out, score_text, call->run->resp_version);
 }
 
@@ -193,11 +193,11 @@ bool redis_read_score(struct myco_slice input, double *score, bool *is_exclusive
     if (parse_small_integer_score(chars, input.size, score)) return true;
     memcpy(text, chars, input.size);
     text[input.size] = 0;
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     errno = 0;
     *score = strtod(text, &end);
     bool is_out_of_range = errno == ERANGE && (isinf(*score) || *score == 0); /* OK for a range */
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     return end == text + input.size && !isnan(*score) && (is_exclusive || !is_out_of_range);
 }
 

@@ -1,6 +1,6 @@
 /* The engine's entry point, and the life cycle of its instances. */
-#include <pthread.h>
 
+#include "platform/thread.h"
 #include "redis/engine/large_reply_store.h"
 #include "redis/engine/long_run.h"
 #include "redis/engine/script_cache.h"
@@ -66,16 +66,16 @@ const struct core_engine_ops *redis_engine_entry(const struct core_engine_import
         .count_receivers = redis_count_receivers,
         .describe_subscribers = redis_write_pubsub_reply};
     /* `redis_core` is global, so the engine can serve only one copy of the library per process. */
-    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    static myco_mutex mutex = MYCO_MUTEX_INIT;
     static const struct core_engine_imports *bound_imports;
     if (imports->version != CORE_ENGINE_VERSION || imports->struct_size != sizeof *imports)
         return NULL;
-    pthread_mutex_lock(&mutex);
+    myco_mutex_lock(&mutex);
     if (!bound_imports) {
         bound_imports = imports;
         redis_core = *imports;
     }
     bool has_same_imports = bound_imports == imports;
-    pthread_mutex_unlock(&mutex);
+    myco_mutex_unlock(&mutex);
     return has_same_imports ? &engine : NULL;
 }

@@ -5,7 +5,7 @@
 #include <math.h>
 #include <stdio.h>
 
-#include "base/locale.h"
+#include "platform/text.h"
 #include "redis/engine/work_budget.h"
 
 #define CELLS_PER_AXIS  (1u << GEO_BITS_PER_COORDINATE)
@@ -74,10 +74,10 @@ bool geo_read_point(const struct redis_call *call, uint32_t argument, struct geo
         return redis_reject(call, "ERR value is not a valid float");
     if (fabs(point->longitude) <= GEO_LONGITUDE_MAX && fabs(point->latitude) <= GEO_LATITUDE_MAX)
         return true;
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     myco_resp_error(
         call->out, "ERR invalid longitude,latitude pair %f,%f", point->longitude, point->latitude);
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     return false;
 }
 
@@ -96,9 +96,9 @@ bool geo_read_unit(const struct redis_call *call, uint32_t argument, double *met
 
 static struct myco_slice format_decimal(double number, int digits, char text[40])
 {
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     int text_size = snprintf(text, 40, "%.*f", digits, number);
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     return myco_bytes(text, (size_t)text_size);
 }
 

@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/hash.h"
 #include "base/sha1.h"
+#include "platform/text.h"
 
 /* These must match modules/redis/script_storage.lua. */
 #define SCRIPTS_SEPTUM         "_redis-scripts"
@@ -130,7 +130,7 @@ static void drop_libraries(struct redis_instance *instance)
 
 static int compare_names(const void *a, const void *b)
 {
-    return strcasecmp(
+    return myco_strcasecmp(
         ((const struct redis_function *)a)->name, ((const struct redis_function *)b)->name);
 }
 

@@ -1,6 +1,7 @@
 /* SORT, which orders a list, set or sorted set by its elements or by the values of other keys. */
 #include <string.h>
 
+#include "platform/text.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/hash_expiry.h"
 #include "redis/engine/string_value.h"
@@ -63,13 +64,13 @@ static struct myco_slice lookup_by_pattern(
     const char *star = find_star(pattern);
     if (!star) return redis_is_word(pattern, "#") ? element : missing;
     const char *begin = pattern.data, *end = begin + pattern.size;
-    const char *arrow = memmem(star, (size_t)(end - star - 1), "->", 2);
+    const char *arrow = myco_memmem(star, (size_t)(end - star - 1), "->", 2);
     size_t prefix_size = (size_t)(star - begin),
            suffix_size = (size_t)((arrow ? arrow : end) - star - 1);
     char *key = redis_alloc(run, prefix_size + element.size + suffix_size);
     if (!key) return missing;
-    memcpy(mempcpy(mempcpy(key, begin, prefix_size), element.data, element.size), star + 1,
-        suffix_size);
+    memcpy(myco_mempcpy(myco_mempcpy(key, begin, prefix_size), element.data, element.size),
+        star + 1, suffix_size);
     struct redis_entry entry;
     struct myco_slice value;
     if (!redis_lookup(run, myco_bytes(key, prefix_size + element.size + suffix_size), &entry))

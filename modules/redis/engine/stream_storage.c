@@ -1,8 +1,9 @@
 /* Reads and edits a Redis stream as the elements of a container. See stream_storage.h. */
 #include "redis/engine/stream_storage.h"
 
-#include <endian.h>
 #include <string.h>
+
+#include "platform/bytes.h"
 
 #define XADD_EDIT_OVERHEAD_BYTES 128           /* bytes of an XADD's edits besides the fields */
 #define REPLY_ITEMS              128           /* entries written between two chances to yield */
@@ -93,7 +94,7 @@ void stream_reply_id(struct myco_buf *out, struct stream_id id)
 
 static void encode_id(uint8_t bytes[MYCO_STREAM_ID_SIZE], struct stream_id id)
 {
-    uint64_t parts[] = {htobe64(id.ms), htobe64(id.sequence)};
+    uint64_t parts[] = {myco_be64(id.ms), myco_be64(id.sequence)};
     memcpy(bytes, parts, sizeof parts);
 }
 
@@ -248,7 +249,7 @@ static void read_metadata(struct stream *stream)
 void stream_put_metadata(struct stream *stream)
 {
     uint8_t value[2 * MYCO_STREAM_ID_SIZE + sizeof(uint64_t)];
-    uint64_t added_le = htole64(stream->added);
+    uint64_t added_le = myco_le64(stream->added);
     encode_id(value, stream->last_id);
     encode_id(value + MYCO_STREAM_ID_SIZE, stream->max_deleted);
     memcpy(value + sizeof value - sizeof added_le, &added_le, sizeof added_le);

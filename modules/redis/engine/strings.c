@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/locale.h"
+#include "platform/text.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/expiry.h"
 #include "redis/engine/keyspace_events_and_publish.h"
@@ -351,9 +351,9 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 {
     char text[FLOAT_TEXT_MAX];
     size_t text_size = 0;
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     const char *reason = add_floats(current, increment, parse_error, text, &text_size);
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     char *text_copy = reason ? NULL : redis_alloc(call->run, text_size);
     if (reason) myco_resp_error(call->out, "%s", reason);
     if (text_copy) memcpy(text_copy, text, text_size);

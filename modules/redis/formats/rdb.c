@@ -1,7 +1,7 @@
 /* The parts of RDB that the reader and the writer share: checksums, versions and item encoding. */
 #include "redis/formats/rdb.h"
 
-#include <pthread.h>
+#include "platform/thread.h"
 
 #define CRC64_POLYNOMIAL       0x95ac9329ac4bc9b5u /* CRC-64/Jones, reflected */
 #define RDB_FORMAT_VERSION_MAX 15
@@ -19,9 +19,9 @@ static void fill_crc_table(void)
 
 uint64_t rdb_crc(uint64_t crc, struct myco_slice bytes)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    static myco_once once = MYCO_ONCE_INIT;
     const uint8_t *octets = bytes.data;
-    pthread_once(&once, fill_crc_table);
+    myco_call_once(&once, fill_crc_table);
     for (size_t i = 0; i < bytes.size; i++) crc = crc_table[(crc ^ octets[i]) & 255] ^ crc >> 8;
     return crc;
 }

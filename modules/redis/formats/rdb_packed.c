@@ -5,8 +5,9 @@
  *     intset     u32 width │ u32 count │ integers */
 #include "redis/formats/rdb_packed.h"
 
-#include <endian.h>
 #include <string.h>
+
+#include "platform/bytes.h"
 
 #define PACK_TERMINATOR 255
 #define COUNT_UNKNOWN   UINT16_MAX
@@ -194,8 +195,9 @@ void rdb_listpack_end(struct myco_buf *out, size_t cell_count)
 {
     myco_buf_u8(out, PACK_TERMINATOR);
     if (out->failed) return;
-    uint32_t size_le = htole32((uint32_t)out->size);
-    uint16_t count_le = htole16(cell_count < COUNT_UNKNOWN ? (uint16_t)cell_count : COUNT_UNKNOWN);
+    uint32_t size_le = myco_le32((uint32_t)out->size);
+    uint16_t count_le =
+        myco_le16(cell_count < COUNT_UNKNOWN ? (uint16_t)cell_count : COUNT_UNKNOWN);
     memcpy(out->data, &size_le, sizeof size_le);
     memcpy(out->data + sizeof size_le, &count_le, sizeof count_le);
 }

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/locale.h"
 #include "base/mem.h"
+#include "platform/text.h"
 #include "redis/formats/rdb_reader.h"
 
 enum { NODE_PLAIN = 1, NODE_PACKED };
@@ -89,9 +89,9 @@ static double score_of(struct rdb_packed_element cell)
     if (!cell.string.size || cell.string.size >= sizeof text) return (double)NAN;
     memcpy(text, cell.string.data, cell.string.size);
     text[cell.string.size] = 0;
-    locale_t previous = myco_use_c_locale();
+    struct myco_locale *previous = myco_use_c_locale();
     double score = strtod(text, &end);
-    uselocale(previous);
+    myco_restore_locale(previous);
     return end == text + cell.string.size ? score : (double)NAN;
 }
 

@@ -4,6 +4,7 @@
  * read. If the input runs out, rdb_read() restores `position`, and the step later runs again. */
 #pragma once
 
+#include "platform/text.h"
 #include "redis/formats/rdb.h"
 #include "redis/formats/rdb_packed.h"
 
@@ -43,8 +44,7 @@ struct rdb_reader {
     struct rdb_stream_state stream;
 };
 
-void rdb_fail(struct rdb_reader *reader, int status, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+void rdb_fail(struct rdb_reader *reader, int status, const char *format, ...) MYCO_PRINTF(3, 4);
 /* Fails with ECORRUPT unless `condition` holds. Returns whether the step can continue. */
 bool rdb_require(struct rdb_reader *reader, bool condition, const char *problem);
 /* Returns the contents of a buffer, and fails if it could not be allocated. */

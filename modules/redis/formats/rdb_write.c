@@ -1,7 +1,7 @@
 /* Encodes the elements from which values in Redis's RDB format are built. */
-#include <endian.h>
 #include <string.h>
 
+#include "platform/bytes.h"
 #include "redis/formats/rdb.h"
 #include "redis/formats/rdb_packed.h"
 
@@ -155,7 +155,7 @@ void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct m
 void rdb_entries_end(struct rdb_entry_writer *writer)
 {
     finish_stream_listpack(writer);
-    uint32_t count_be = htobe32(writer->listpack_count);
+    uint32_t count_be = myco_be32(writer->listpack_count);
     struct myco_buf *out = writer->out;
     if (!out->failed) memcpy(out->data + writer->node_count_offset, &count_be, sizeof count_be);
     myco_buf_free(&writer->node);

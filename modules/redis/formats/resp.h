@@ -4,6 +4,8 @@
 
 #include "base/buf.h"
 
+#include "platform/text.h"
+
 #define MYCO_RESP_INLINE_MAX    (64u * 1024)   /* in bytes */
 #define MYCO_RESP_ARGUMENTS_MAX (1024u * 1024) /* including the command's name */
 
@@ -59,8 +61,7 @@ void myco_resp_command(struct myco_buf *out, const struct myco_slice *arguments,
 
 void myco_resp_text(struct myco_buf *out, const char *text); /* a simple string, such as +OK */
 /* Appends an error such as "ERR syntax error". Programs compare its first word, the code. */
-void myco_resp_error(struct myco_buf *out, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+void myco_resp_error(struct myco_buf *out, const char *format, ...) MYCO_PRINTF(2, 3);
 void myco_resp_integer(struct myco_buf *out, int64_t number);
 void myco_resp_bytes(struct myco_buf *out, struct myco_slice bytes);
 void myco_resp_null(struct myco_buf *out, unsigned version);

@@ -4,9 +4,9 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/json_reader.h"
+#include "platform/text.h"
 #include "redis/scripting/engine.h"
 
 enum { INVALID_REJECT, INVALID_LITERAL, INVALID_NULL }; /* how to encode NaN and inf */
@@ -190,7 +190,7 @@ static bool is_nonstandard_number(const char *at)
     if (*at == '+') return true;
     at += *at == '-';
     if (*at == '0') return isdigit((unsigned char)at[1]) || at[1] == 'x' || at[1] == 'X';
-    return strncasecmp(at, "inf", 3) == 0 || strncasecmp(at, "nan", 3) == 0;
+    return myco_strncasecmp(at, "inf", 3) == 0 || myco_strncasecmp(at, "nan", 3) == 0;
 }
 
 static const char *scan_number(struct myco_json *json)

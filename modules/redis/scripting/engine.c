@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "base/locale.h"
 #include "base/mem.h"
+#include "platform/text.h"
 
 #define RETAINED_BUFFER_BYTES_MAX (64u * 1024) /* A larger buffer is freed between jobs. */
 
@@ -174,7 +174,7 @@ static enum redis_job_outcome run_job(
     struct redis_engine *engine, struct redis_job *job, lua_CFunction body)
 {
     bool failed = false;
-    locale_t old_locale = myco_use_c_locale();
+    struct myco_locale *old_locale = myco_use_c_locale();
     reset_buffer(&engine->reply);
     engine->resp_version = 2;
     engine_reset_cjson(&engine->json);
@@ -190,7 +190,7 @@ static enum redis_job_outcome run_job(
     lua_settop(engine->L, 0);
     job->reply = myco_buf_as_slice(&engine->reply);
     reset_buffer(&engine->scratch);
-    uselocale(old_locale);
+    myco_restore_locale(old_locale);
     return engine->abort_reason ? engine->abort_reason : failed ? REDIS_JOB_FAILED : REDIS_JOB_OK;
 }
 

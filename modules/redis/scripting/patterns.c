@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "platform/text.h"
 #include "redis/scripting/engine.h"
 
 #define CAPTURES_MAX         32
@@ -302,7 +303,7 @@ static int string_find(lua_State *L)
     const char *match_start = start_position(&matcher);
     size_t pattern_size = (size_t)(matcher.pattern_end - matcher.pattern);
     if (lua_toboolean(L, 4) || !strpbrk(matcher.pattern, "^$*+?.([%-")) {
-        match_start = memmem(
+        match_start = myco_memmem(
             match_start, (size_t)(matcher.text_end - match_start), matcher.pattern, pattern_size);
         matcher.text_at = match_start ? match_start + pattern_size : NULL;
         matcher.capture_count = 0;

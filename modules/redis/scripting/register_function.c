@@ -1,7 +1,7 @@
 /* redis.register_function(), which a library calls while it is being loaded. */
 #include <string.h>
-#include <strings.h>
 
+#include "platform/text.h"
 #include "redis/scripting/engine.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
@@ -19,7 +19,7 @@ static unsigned read_function_flags(lua_State *L)
     for (int i = 1; lua_rawgeti(L, -1, i), !lua_isnil(L, -1); i++) {
         const char *name = lua_isstring(L, -1) ? lua_tostring(L, -1) : "";
         unsigned bit = 0;
-        while (names[bit] && strcasecmp(names[bit], name) != 0) bit++;
+        while (names[bit] && myco_strcasecmp(names[bit], name) != 0) bit++;
         if (!names[bit]) engine_raise(L, "unknown flag given");
         flags |= 1u << bit;
         lua_pop(L, 1);
@@ -52,16 +52,16 @@ static unsigned read_named_arguments(lua_State *L)
         if (!lua_isstring(L, -2))
             engine_raise(L, "named argument key given to server.register_function is not a string");
         const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
-        if (strcasecmp(key, "function_name") == 0) {
+        if (myco_strcasecmp(key, "function_name") == 0) {
             replace_argument_or_raise(L, NAME, lua_isstring(L, -1),
                 "function_name argument given to server.register_function must be a string");
-        } else if (strcasecmp(key, "description") == 0) {
+        } else if (myco_strcasecmp(key, "description") == 0) {
             replace_argument_or_raise(L, DESCRIPTION, lua_isstring(L, -1),
                 "description argument given to server.register_function must be a string");
-        } else if (strcasecmp(key, "callback") == 0) {
+        } else if (myco_strcasecmp(key, "callback") == 0) {
             replace_argument_or_raise(L, CALLBACK, lua_isfunction(L, -1),
                 "callback argument given to server.register_function must be a function");
-        } else if (strcasecmp(key, "flags") == 0) {
+        } else if (myco_strcasecmp(key, "flags") == 0) {
             flags = read_function_flags(L);
             lua_pop(L, 1);
         } else {
@@ -79,7 +79,7 @@ static unsigned read_named_arguments(lua_State *L)
 static bool is_registered(lua_State *L, const char *name)
 {
     for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
-        if (strcasecmp(lua_tostring(L, -2), name) != 0) continue;
+        if (myco_strcasecmp(lua_tostring(L, -2), name) != 0) continue;
         lua_pop(L, 2);
         return true;
     }

@@ -8,7 +8,7 @@
 #include <time.h>
 
 #include "base/mem.h"
-#include "env/cpu_clock.h"
+#include "platform/clock.h"
 #include "redis/scripting/engine.h"
 
 #define INSTRUCTIONS_PER_HOOK    100

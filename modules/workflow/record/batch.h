@@ -12,6 +12,8 @@
 
 #include "record/field_names.h"
 
+#include "platform/text.h"
+
 enum rec_type {
     REC_ABSENT, /* The field was removed, or a later field has the same key. */
     REC_NULL,
@@ -201,4 +203,4 @@ uint64_t rec_count_parsed_lines(struct rec_batch *batch);
 uint64_t rec_line_number(const struct rec_batch *batch, uint32_t pos);
 /* Marks the row as failed, so that later steps skip it, and records the reason and the step. */
 void rec_fail_row(struct rec_batch *batch, struct rec_row *row, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+    MYCO_PRINTF(3, 4);

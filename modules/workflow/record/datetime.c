@@ -4,7 +4,8 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
+
+#include "platform/text.h"
 
 enum { SECONDS_PER_DAY = 86400 };
 
@@ -95,7 +96,7 @@ static bool accept_word(struct cursor *cursor, const char *text)
 {
     size_t word_size = strlen(text);
     if ((size_t)(cursor->end - cursor->pos) < word_size ||
-        strncasecmp(cursor->pos, text, word_size) != 0)
+        myco_strncasecmp(cursor->pos, text, word_size) != 0)
         return false;
     cursor->pos += word_size;
     return true;

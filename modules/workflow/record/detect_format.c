@@ -2,15 +2,15 @@
 #include "record/detect_format.h"
 
 #include <string.h>
-#include <strings.h>
 
+#include "platform/text.h"
 #include "record/line.h"
 
 static bool is_ignored_suffix(const char *suffix)
 {
     static const char *const compressed[] = {"gz", "zst", "xz", "bz2"};
     for (size_t i = 0; i < sizeof compressed / sizeof *compressed; i++)
-        if (strcasecmp(suffix, compressed[i]) == 0) return true;
+        if (myco_strcasecmp(suffix, compressed[i]) == 0) return true;
     return *suffix && strspn(suffix, "0123456789-_") == strlen(suffix);
 }
 
@@ -27,7 +27,7 @@ const char *rec_guess_format_by_name(const char *name)
     for (char *end; (end = strrchr(text, '.')); *end = '\0') {
         for (size_t i = 0; i < sizeof extensions / sizeof *extensions; i++) {
             size_t size = strlen(extensions[i].extension);
-            if (strncasecmp(extensions[i].extension, end + 1, size) != 0) continue;
+            if (myco_strncasecmp(extensions[i].extension, end + 1, size) != 0) continue;
             const char *suffix = end + 1 + size; /* logrotate appends a date: error.log-20261224 */
             if (!*suffix || (strchr("-_", *suffix) && is_ignored_suffix(suffix)))
                 return extensions[i].kind;

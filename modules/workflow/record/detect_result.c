@@ -4,10 +4,11 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/text.h"
 #include "record/detect_private.h"
 
-__attribute__((format(printf, 2, 3))) static void describe(
-    struct rec_detected_format *detection, const char *format, ...)
+MYCO_PRINTF(2, 3)
+static void describe(struct rec_detected_format *detection, const char *format, ...)
 {
     size_t size = strlen(detection->description);
     va_list args;

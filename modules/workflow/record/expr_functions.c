@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/option.h"
+#include "platform/text.h"
 #include "record/expr_tree.h"
 #include "record/nested_json.h"
 #include "record/number.h"
@@ -67,7 +68,7 @@ static struct rec_cell call_length(struct rec_expr *expr, const struct rec_node 
 static const uint8_t *find_substring(struct myco_slice text, struct myco_slice needle)
 {
     if (needle.size == 1) return memchr(text.data, *(const uint8_t *)needle.data, text.size);
-    return needle.size ? memmem(text.data, text.size, needle.data, needle.size) : text.data;
+    return needle.size ? myco_memmem(text.data, text.size, needle.data, needle.size) : text.data;
 }
 
 /* Evaluates both arguments as strings. Returns false if either is null. */

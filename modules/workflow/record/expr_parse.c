@@ -3,9 +3,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/mem.h"
+#include "platform/text.h"
 #include "record/expr_tree.h"
 #include "record/number.h"
 
@@ -32,8 +32,8 @@ static size_t column_number(const struct expr_parser *parser, const char *pos)
 }
 
 /* Records the first syntax error, with its column and the text there. Returns 0: no node. */
-__attribute__((format(printf, 3, 4))) static uint16_t syntax_error(
-    struct expr_parser *parser, const char *pos, const char *format, ...)
+MYCO_PRINTF(3, 4)
+static uint16_t syntax_error(struct expr_parser *parser, const char *pos, const char *format, ...)
 {
     if (parser->failed) return 0;
     parser->failed = true;
@@ -127,7 +127,7 @@ static bool accept_word(struct expr_parser *parser, const char *keyword)
     size_t word_size = strlen(keyword);
     skip_space(parser);
     if ((size_t)(parser->end - parser->pos) < word_size ||
-        strncasecmp(parser->pos, keyword, word_size) != 0)
+        myco_strncasecmp(parser->pos, keyword, word_size) != 0)
         return false;
     const char *word_end = parser->pos + word_size;
     if (word_end < parser->end && (is_name_char(*word_end) || *word_end == '.')) return false;
@@ -198,7 +198,8 @@ static bool is_keyword(const char *name, size_t size)
 {
     static const char *const keywords[] = {"and", "or", "not", "in", "is"};
     for (size_t i = 0; i < sizeof keywords / sizeof *keywords; i++)
-        if (strlen(keywords[i]) == size && strncasecmp(keywords[i], name, size) == 0) return true;
+        if (strlen(keywords[i]) == size && myco_strncasecmp(keywords[i], name, size) == 0)
+            return true;
     return false;
 }
 

@@ -2,6 +2,7 @@
  * can be assigned directly to a field. Strings that evaluation produces are stored in the batch. */
 #pragma once
 
+#include "platform/text.h"
 #include "record/expr.h"
 #include "record/field_ref.h"
 #include "record/regex.h"
@@ -96,6 +97,5 @@ static inline struct rec_cell rec_eval(struct rec_expr *expr, uint16_t index)
     return node->eval(expr, node);
 }
 /* Marks the current row as failed, and returns null. */
-struct rec_cell rec_eval_fail(struct rec_expr *expr, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+struct rec_cell rec_eval_fail(struct rec_expr *expr, const char *format, ...) MYCO_PRINTF(2, 3);
 bool rec_eval_bool(struct rec_expr *expr, uint16_t node);

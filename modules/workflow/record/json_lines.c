@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "platform/text.h"
 #include "record/json.h"
 #include "record/mixed_text.h"
 #include "record/parser.h"
@@ -16,7 +17,7 @@ static uint32_t find_complete_lines_end(struct rec_batch *batch, bool is_eof)
     }
     uint32_t scan_start = batch->scanned_end > batch->parsed ? batch->scanned_end : batch->parsed;
     const uint8_t *newline =
-        memrchr(batch->data + scan_start, '\n', batch->input_size - scan_start);
+        myco_memrchr(batch->data + scan_start, '\n', batch->input_size - scan_start);
     batch->scanned_end = batch->input_size;
     return newline ? (uint32_t)(newline - batch->data) + 1 : batch->parsed;
 }

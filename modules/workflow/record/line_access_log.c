@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/text.h"
 #include "record/datetime.h"
 #include "record/line.h"
 #include "record/number.h"
@@ -82,7 +83,7 @@ static void split_request_line(struct myco_slice *spans, struct myco_slice reque
 {
     const uint8_t *text = request.data, *end = text + request.size;
     const uint8_t *path = memchr(text, ' ', request.size);
-    const uint8_t *protocol = path ? memrchr(path, ' ', (size_t)(end - path)) : NULL;
+    const uint8_t *protocol = path ? myco_memrchr(path, ' ', (size_t)(end - path)) : NULL;
     bool starts_with_method = path && path > text;
     for (const uint8_t *pos = text; starts_with_method && pos < path; pos++)
         starts_with_method = *pos >= 'A' && *pos <= 'Z';

@@ -6,9 +6,9 @@
  * - Modern log files: 2026-12-24T18:30:00.123456+01:00 host su[77]: text */
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/mem.h"
+#include "platform/text.h"
 #include "record/datetime.h"
 #include "record/json_string.h"
 #include "record/line.h"
@@ -315,7 +315,7 @@ static bool is_log_level(struct myco_slice token)
     static const char *const levels[] = {
         "trace", "debug", "info", "notice", "warn", "warning", "error", "critical", "fatal"};
     for (size_t i = 0; i < sizeof levels / sizeof *levels; i++)
-        if (strlen(levels[i]) == token.size && !strncasecmp(levels[i], token.data, token.size))
+        if (strlen(levels[i]) == token.size && !myco_strncasecmp(levels[i], token.data, token.size))
             return true;
     return false;
 }

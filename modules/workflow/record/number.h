@@ -2,10 +2,10 @@
  * numbers in text form. So 9007199254740993 differs from …992, and 0.1 + 0.2 is 0.3. */
 #pragma once
 
-#include <endian.h>
 #include <string.h>
 
 #include "base/buf.h"
+#include "platform/bytes.h"
 
 static inline bool rec_is_digit(int byte)
 {
@@ -57,7 +57,7 @@ static inline bool rec_small_read_short(struct rec_small_number *small, struct m
     unsigned pad_bits = 64 - 8 * (unsigned)text.size;
     memcpy(&digits, text.data, 8);
     /* Shifts the last digit into the highest byte, and converts ASCII digits to values. */
-    digits = le64toh(digits) << pad_bits ^ '0' * byte_ones << pad_bits;
+    digits = myco_le64(digits) << pad_bits ^ '0' * byte_ones << pad_bits;
     point = digits ^ ('.' ^ '0') * byte_ones;
     point = (point - byte_ones) & ~point & 0x80 * byte_ones;
     small->decimal_places = 0;

@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "platform/text.h"
 #include "record/regex_code.h"
 
 enum { DEPTH_MAX = 50, REPEAT_MAX = 1000, SETS_MAX = 256, RANGES_MAX = 128 };
@@ -32,8 +33,8 @@ struct regex_parser {
 
 static void parse_alternation(struct regex_parser *parser);
 
-__attribute__((format(printf, 3, 4))) static void syntax_error(
-    struct regex_parser *parser, const char *pos, const char *format, ...)
+MYCO_PRINTF(3, 4)
+static void syntax_error(struct regex_parser *parser, const char *pos, const char *format, ...)
 {
     if (parser->failed) return;
     parser->failed = true;

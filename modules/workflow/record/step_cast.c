@@ -1,8 +1,8 @@
 /* The step `cast` converts values without loss: '12.0' is an integer, but '12.5' is not. */
 #include <ctype.h>
 #include <string.h>
-#include <strings.h>
 
+#include "platform/text.h"
 #include "record/builtin_steps.h"
 #include "record/cast.h"
 #include "record/datetime.h"
@@ -77,7 +77,7 @@ static bool cast_to_boolean(struct rec_batch *batch, struct rec_cell *value)
     if (value->type != REC_STRING && value->type != REC_INTEGER) return false;
     for (size_t i = 0; i < sizeof spellings / sizeof *spellings; i++) {
         if (strlen(spellings[i]) != text.size ||
-            strncasecmp(spellings[i], text.data, text.size) != 0)
+            myco_strncasecmp(spellings[i], text.data, text.size) != 0)
             continue;
         *value = rec_boolean(i % 2);
         return true;

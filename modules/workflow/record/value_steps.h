@@ -3,6 +3,7 @@
  * Without `fields`, a step applies to all top-level strings. */
 #pragma once
 
+#include "platform/text.h"
 #include "record/field_ref.h"
 #include "record/option.h"
 
@@ -50,4 +51,4 @@ enum rec_otherwise { REC_OTHERWISE_FAIL, REC_OTHERWISE_NULL, REC_OTHERWISE_KEEP 
     }
 /* Fails the record, or nulls or keeps an invalid value, as the option `otherwise` says. */
 void rec_handle_invalid(enum rec_otherwise otherwise, struct rec_batch *batch, struct rec_row *row,
-    struct rec_cell *value, const char *format, ...) __attribute__((format(printf, 5, 6)));
+    struct rec_cell *value, const char *format, ...) MYCO_PRINTF(5, 6);

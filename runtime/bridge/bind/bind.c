@@ -8,12 +8,12 @@
 
 #include "base/close_on_fork.h"
 #include "base/hash.h"
-#include "base/loaded_libraries.h"
 #include "base/mem.h"
 #include "base/option.h"
 #include "base/parse_units.h"
 #include "base/tls_listeners.h"
 #include "bridge/lua_host.h"
+#include "platform/memory.h"
 #include "sandbox/msgpack.h"
 #include "stream/subjects.h"
 
@@ -354,7 +354,7 @@ static int mark_close_on_fork(lua_State *L)
 static int enable_eager_memory_release(lua_State *L)
 {
     (void)L;
-    myco_mem_enable_eager_release_to_os();
+    myco_os_release_large_blocks_eagerly();
     return 0;
 }
 

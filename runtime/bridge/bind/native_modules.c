@@ -1,5 +1,4 @@
 /* Lua bindings for loading native modules, and the fault points at which tests kill the process. */
-#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +6,7 @@
 
 #include "base/fault_injection.h"
 #include "bridge/bind/bind.h"
+#include "platform/thread.h"
 #include "sandbox/module_loader.h"
 
 /* load_module(name): returns luaopen_NAME of a native module, or nil, message and code. */
@@ -39,8 +39,8 @@ static int fault_point(lua_State *L)
 {
     (void)L;
 #ifdef MYCO_FAULTS
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, arm_kill_fault);
+    static myco_once once = MYCO_ONCE_INIT;
+    myco_call_once(&once, arm_kill_fault);
     if (MYCO_FAULT(luaL_checkstring(L, 1))) kill(getpid(), SIGKILL);
 #endif
     return 0;

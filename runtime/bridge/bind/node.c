@@ -1,13 +1,12 @@
 /* Lua bindings to open, close and inspect a node, and for functions that are exposed by name. */
-#include <pthread.h>
 #include <stdio.h>
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
 #include "mycorrizal_uv.h"
+#include "platform/thread.h"
 #include "sandbox/msgpack.h"
 
 static struct myco__lua_node *new_node(lua_State *L)
@@ -184,7 +183,7 @@ struct close_request {
     struct myco *node;
     struct myco__callback *callback;       /* May be NULL */
     struct myco__callback *on_thread_done; /* Called once a node on its own thread has closed */
-    pthread_t thread; /* The helper thread that closes a node which has its own thread */
+    myco_thread thread; /* The helper thread that closes a node which has its own thread */
 };
 
 static int drop_node_from_lua_registry(lua_State *L)
@@ -210,7 +209,7 @@ static void on_closed(void *data)
 static int on_close_thread_done(lua_State *L)
 {
     struct close_request *request = lua_touserdata(L, lua_upvalueindex(1));
-    pthread_join(request->thread, NULL);
+    myco_thread_join(request->thread);
     on_closed(request);
     return 0;
 }

@@ -1,15 +1,14 @@
 /* A policy evaluation on a separate thread: see background_eval.h. */
 #include "sandbox/background_eval.h"
 
-#include <pthread.h>
 #include <stdatomic.h>
 
 #include "base/mem.h"
-#include "base/thread.h"
+#include "platform/thread.h"
 #include "sandbox/policy_source.h"
 
 struct myco__background_eval {
-    pthread_t thread;
+    myco_thread thread;
     atomic_bool is_done;
     int kind, status;
     char *name;
@@ -69,6 +68,6 @@ int myco__evaluation_result(
 void myco__evaluation_free(struct myco__background_eval *evaluation)
 {
     if (!evaluation) return;
-    pthread_join(evaluation->thread, NULL);
+    myco_thread_join(evaluation->thread);
     free_evaluation(evaluation);
 }

@@ -7,8 +7,8 @@
 #define ZLIB_CONST
 #include <zlib.h>
 
-#include "base/os.h"
 #include "base/parse_units.h"
+#include "platform/memory.h"
 
 #define GZIP_WINDOW_BITS (16 + MAX_WBITS)
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/loaded_libraries.h"
+#include "platform/memory.h"
 
 #define INSTALLED_LUA_DIR "share/mycorrizal/lua"
 #define PATH_SUFFIX_MAX   128

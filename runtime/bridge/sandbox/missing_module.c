@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/loaded_libraries.h"
+#include "platform/memory.h"
 
 /* Each module's CMake option and Debian development packages, as in cmake/Modules.cmake. */
 static const struct {

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "env/cpu_clock.h"
+#include "platform/clock.h"
 #include "sandbox/background_eval.h"
 #include "sandbox/lint_result.h"
 #include "sandbox/lua_files.h"

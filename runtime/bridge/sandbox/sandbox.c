@@ -4,8 +4,8 @@
 #include <lauxlib.h>
 
 #include "base/err.h"
-#include "base/locale.h"
 #include "base/mem.h"
+#include "platform/text.h"
 
 #define HOOK_INTERVAL          1000 /* Instructions between two checks of the limits */
 #define HOOK_INTERVAL_SHORT    100  /* Replaces HOOK_INTERVAL once a long string was created */
@@ -169,9 +169,9 @@ int myco__sandbox_run(
     sandbox->limit_error_message = NULL;
     lua_pushcfunction(sandbox->L, work);
     lua_pushlightuserdata(sandbox->L, data);
-    locale_t host_locale = myco_use_c_locale(); /* All nodes must get the same result. */
+    struct myco_locale *host_locale = myco_use_c_locale(); /* All nodes must get the same result. */
     int status = lua_pcall(sandbox->L, 1, 0, 0);
-    uselocale(host_locale);
+    myco_restore_locale(host_locale);
     if (status == LUA_OK) return 0;
     /* If no sandbox limit was hit, the process ran out of memory: not the policy's fault. */
     if (status == LUA_ERRMEM && !sandbox->limit_error_message) code = MYCO_ENOMEM;

@@ -25,6 +25,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "consensus/raft/log.h"
+#include "platform/text.h"
 
 /* Later libraft versions differ in memory ownership: review raft/step.c before changing this. */
 _Static_assert(RAFT_VERSION_MAJOR == 0 && RAFT_VERSION_MINOR == 22, "written for libraft 0.22");
@@ -405,7 +406,7 @@ int myco__raft_start(struct myco_raft_log *log, struct myco_err *err); /* Starts
 int myco__raft_step(struct myco_raft_log *log, struct raft_event *event);
 void myco__raft_after_step(struct myco_raft_log *log); /* Runs follow-up work and timers. */
 void myco__raft_fail(struct myco_raft_log *log, int status, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+    MYCO_PRINTF(3, 4);
 /* Fails the log with "`action`: reason", unless libraft's `code` is 0. */
 void myco__raft_fail_on_error(struct myco_raft_log *log, int code, const char *action);
 uint64_t myco__raft_known_leader(const struct myco_raft_log *log); /* According to libraft, or 0. */

@@ -24,6 +24,7 @@
 #include "core/backup/upload_backlog.h"
 #include "core/member/member.h"
 #include "core/shards/replicas.h"
+#include "platform/text.h"
 
 #define FLUSH_RESEND_MS  500
 #define STALL_TIMEOUT_MS 20000
@@ -98,8 +99,8 @@ static void finish_backup_job(struct core_backup *backup, const struct myco_resu
     send_outcome(backup, job.requester, job.request_id, result);
 }
 
-__attribute__((format(printf, 3, 4))) static void fail_job(
-    struct core_backup *backup, int status, const char *format, ...)
+MYCO_PRINTF(3, 4)
+static void fail_job(struct core_backup *backup, int status, const char *format, ...)
 {
     char message[250];
     va_list arguments;

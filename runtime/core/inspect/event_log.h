@@ -10,6 +10,8 @@
 
 #include "mycorrizal.h"
 
+#include "platform/text.h"
+
 struct myco_env;
 
 #define MYCO_EVENT_CAPACITY_DEFAULT 4096
@@ -155,7 +157,7 @@ void event_add_text(struct event_builder *builder, const char *key, const char *
 void event_add_number(struct event_builder *builder, const char *key, uint64_t number);
 /* Logs and stores the event. Subscribers are notified in a later loop iteration. */
 void event_log_emit(struct myco_event_log *event_log, const struct event_builder *builder,
-    const char *format, ...) __attribute__((format(printf, 3, 4)));
+    const char *format, ...) MYCO_PRINTF(3, 4);
 
 /* Returns the newest event's number, or 0. */
 uint64_t event_log_last_sequence(const struct myco_event_log *event_log);

@@ -2,7 +2,8 @@
 #pragma once
 
 #include "core/context.h"
-#include "env/memory_limit.h"
+
+#include "platform/memory.h"
 
 struct myco_journal_options;
 

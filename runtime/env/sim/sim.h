@@ -41,6 +41,7 @@
 #include "env/disk.h"
 #include "env/env.h"
 #include "env/transport.h"
+#include "platform/text.h"
 
 #define MYCO_SIM_HOSTS_MAX 4096
 #define MYCO_SIM_NO_HOST   UINT32_MAX
@@ -279,7 +280,6 @@ void myco_sim_heal(struct myco_sim *sim);
 /* Returns a running hash of every traced event's time, kind, hosts, size and contents. */
 uint64_t myco_sim_trace_hash(const struct myco_sim *sim);
 /* Adds a line to the trace and its hash. Host logs are also traced, but not hashed. */
-void myco_sim_note(struct myco_sim *sim, unsigned host, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+void myco_sim_note(struct myco_sim *sim, unsigned host, const char *format, ...) MYCO_PRINTF(3, 4);
 /* Prints the most recent lines of the trace, oldest first. */
 void myco_sim_trace_print(const struct myco_sim *sim, FILE *file);

@@ -5,24 +5,17 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/thread.h"
 #include "node/call.h"
+#include "platform/thread.h"
 
 #define LOAD_RELAXED(at)         __atomic_load_n((at), __ATOMIC_RELAXED)
 #define STORE_RELAXED(at, value) __atomic_store_n((at), (value), __ATOMIC_RELAXED)
 
-void node_cond_init(uv_cond_t *cond)
+bool node_cond_wait(myco_cond *cond, myco_mutex *mutex, uint64_t until_ns)
 {
-    int rc = uv_cond_init(cond);
-    MYCO_ASSERT(rc == 0); /* It cannot fail, because it does not allocate. */
-}
-
-bool node_cond_wait(uv_cond_t *cond, pthread_mutex_t *mutex, uint64_t until_ns)
-{
-    uint64_t now_ns = until_ns ? uv_hrtime() : 0;
-    if (until_ns == 0) uv_cond_wait(cond, mutex);
-    return until_ns == 0 ||
-           (now_ns < until_ns && uv_cond_timedwait(cond, mutex, until_ns - now_ns) == 0);
+    if (until_ns) return myco_cond_wait_until(cond, mutex, until_ns);
+    myco_cond_wait(cond, mutex);
+    return true;
 }
 
 uint64_t node_spin_ns(const struct myco *node)
@@ -103,9 +96,9 @@ int node_waiter_wait(struct node_waiter *waiter, int rc, const char *operation)
 int node_waiter_wait_cancellable(
     struct node_waiter *waiter, void (*cancelled)(void *data), void *data)
 {
-    pthread_cleanup_push(cancelled, data);
+    MYCO_CLEANUP_PUSH(cancelled, data);
     uv_sem_wait(&waiter->done);
-    pthread_cleanup_pop(0);
+    MYCO_CLEANUP_POP();
     node_waiter_free(waiter);
     return waiter->result.status;
 }

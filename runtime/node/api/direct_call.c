@@ -4,13 +4,13 @@
  * A call goes to the primary that the event loop last used, which rejects it if it is no longer the
  * primary. A call that certainly had no effect is retried through the event loop. */
 #include "base/mem.h"
-#include "base/thread.h"
 #include "core/client/op.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/direct_writes.h"
 #include "mycorrizal_ffi.h"
 #include "node/call.h"
+#include "platform/thread.h"
 #include "wire/frame.h"
 
 #define WAIT_STEP_NS 10000000 /* Wait per step in myco_change_begin() and myco_change_wait() */

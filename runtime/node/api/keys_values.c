@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/serve/direct_reads.h"
 #include "node/call.h"
+#include "platform/thread.h"
 
 struct key_request {
     struct node_request base;
@@ -252,7 +253,7 @@ static __attribute__((noinline)) int get_slow_path(int rc, struct myco_septum *s
 int myco_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value,
     struct myco_err *err)
 {
-    bool is_loop_thread = pthread_equal(septum->node->thread, pthread_self());
+    bool is_loop_thread = myco_thread_is_current(septum->node->thread);
     int rc = is_loop_thread ? MYCO_EBUSY : get_locally(septum, key, value);
     return rc == 0 ? 0 : get_slow_path(rc, septum, key, 0, value, err);
 }

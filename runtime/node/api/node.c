@@ -6,6 +6,7 @@
 #include "core/member/member.h"
 #include "node/call.h"
 #include "node/log_tail_report.h"
+#include "platform/thread.h"
 #include "stream/pubsub/bus.h"
 
 #define FLUSH_TIMEOUT_MS 5000
@@ -135,32 +136,32 @@ int myco_inspect(
 
 static void unlock_mutex(void *mutex)
 {
-    pthread_mutex_unlock(mutex);
+    myco_mutex_unlock(mutex);
 }
 
 /* Waits until the node is ready. Call it with the mutex held; thread cancellation unlocks it. */
 static void await_ready(struct myco *node, unsigned timeout_ms)
 {
-    pthread_cleanup_push(unlock_mutex, &node->mutex);
+    MYCO_CLEANUP_PUSH(unlock_mutex, &node->mutex);
     uint64_t until_ns = timeout_ms ? uv_hrtime() + timeout_ms * UINT64_C(1000000) : 0;
     while (!node->ready && !node->failed &&
            node_cond_wait(&node->state_changed, &node->mutex, until_ns))
         continue;
-    pthread_cleanup_pop(0);
+    MYCO_CLEANUP_POP();
 }
 
 int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err)
 {
     int rc = node_check_can_block(node, err);
     if (rc) return rc;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     await_ready(node, timeout_ms);
     bool is_ready = node->ready && !node->failed;
     if (node->failed && err) *err = node->fail_error;
     int error_code = node->failed ? node->fail_error.code : 0;
     char reason[sizeof node->not_ready_reason];
     memcpy(reason, node->not_ready_reason, sizeof reason);
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
     if (is_ready) return 0;
     if (error_code) return error_code;
     return myco_err(err, MYCO_ETIMEDOUT, "not ready after %u ms: %s", timeout_ms,
@@ -175,9 +176,9 @@ int myco_wait_ready_async(struct myco *node, unsigned timeout_ms, myco_result_cb
 bool myco_ready(const struct myco *node)
 {
     struct myco *mutable_node = (struct myco *)(uintptr_t)node; /* To lock the mutex. */
-    pthread_mutex_lock(&mutable_node->mutex);
+    myco_mutex_lock(&mutable_node->mutex);
     bool is_ready = mutable_node->ready && !mutable_node->failed;
-    pthread_mutex_unlock(&mutable_node->mutex);
+    myco_mutex_unlock(&mutable_node->mutex);
     return is_ready;
 }
 

@@ -11,8 +11,8 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "base/os.h"
 #include "node/call.h"
+#include "platform/thread.h"
 #include "stream/pubsub/bus.h"
 
 #define QUEUED_BYTES_MAX             (16 * 1024 * 1024) /* The most queued bytes, in all batches */
@@ -147,10 +147,10 @@ static struct publish_batch *take_spare_batch(struct node_publish_queue *queue)
 static void free_spare_batches(struct node_publish_queue *queue, unsigned keep_count)
 {
     for (;;) {
-        pthread_mutex_lock(&queue->mutex);
+        myco_mutex_lock(&queue->mutex);
         struct publish_batch *batch =
             queue->spare_count > keep_count ? take_spare_batch(queue) : NULL;
-        pthread_mutex_unlock(&queue->mutex);
+        myco_mutex_unlock(&queue->mutex);
         if (!batch) return;
         myco_free(batch);
     }
@@ -160,14 +160,14 @@ static void free_spare_batches(struct node_publish_queue *queue, unsigned keep_c
 static void free_unused_batches(void *data)
 {
     struct node_publish_queue *queue = data;
-    pthread_mutex_lock(&queue->mutex);
+    myco_mutex_lock(&queue->mutex);
     unsigned keep_count = queue->spare_count - queue->spare_count_min;
-    pthread_mutex_unlock(&queue->mutex);
+    myco_mutex_unlock(&queue->mutex);
     free_spare_batches(queue, keep_count);
-    pthread_mutex_lock(&queue->mutex);
+    myco_mutex_lock(&queue->mutex);
     queue->spare_count_min = queue->spare_count;
     bool has_spares = queue->spare_count > 0;
-    pthread_mutex_unlock(&queue->mutex);
+    myco_mutex_unlock(&queue->mutex);
     if (has_spares) myco_timer_start(&queue->trim_timer, SPARE_BATCH_TRIM_INTERVAL_MS, 0);
 }
 
@@ -180,11 +180,11 @@ static void recycle_batch(struct myco *node, struct publish_batch *batch)
         myco_free(batch);
         return;
     }
-    pthread_mutex_lock(&queue->mutex);
+    myco_mutex_lock(&queue->mutex);
     batch->next = queue->spare_batches;
     queue->spare_batches = batch;
     queue->spare_count++;
-    pthread_mutex_unlock(&queue->mutex);
+    myco_mutex_unlock(&queue->mutex);
     if (!queue->trim_timer.cb)
         myco_timer_init(&queue->trim_timer, myco_uv_env(node->env), free_unused_batches, queue);
     if (!myco_timer_active(&queue->trim_timer))
@@ -194,9 +194,9 @@ static void recycle_batch(struct myco *node, struct publish_batch *batch)
 static void publish_queued_batch(struct myco *node, struct node_post *post, bool closed)
 {
     struct publish_batch *batch = MYCO_CONTAINER(post, struct publish_batch, post);
-    pthread_mutex_lock(&node->publish_queue.mutex);
+    myco_mutex_lock(&node->publish_queue.mutex);
     close_batch(&node->publish_queue, batch);
-    pthread_mutex_unlock(&node->publish_queue.mutex);
+    myco_mutex_unlock(&node->publish_queue.mutex);
     for (size_t offset = 0; offset < batch->size;) {
         const struct batch_entry *entry = (const void *)(batch->bytes + offset);
         publish_entry(node, entry, closed);
@@ -300,9 +300,9 @@ static int post_batch(struct myco *node, struct publish_batch *batch)
     adjust_posted_bytes(node, batch->capacity, 0);
     int rc = node_post(node, &batch->post);
     if (!rc) return 0;
-    pthread_mutex_lock(&node->publish_queue.mutex);
+    myco_mutex_lock(&node->publish_queue.mutex);
     close_batch(&node->publish_queue, batch);
-    pthread_mutex_unlock(&node->publish_queue.mutex);
+    myco_mutex_unlock(&node->publish_queue.mutex);
     recycle_batch(node, batch);
     return rc;
 }
@@ -316,14 +316,14 @@ int node_post_message(
         return node_fail(MYCO_EFULL, "a subscriber's buffer is full, and that subscriber does "
                                      "not allow dropping messages; retry later");
     size_t needed_size = entry_size(msg);
-    pthread_mutex_lock(&queue->mutex);
+    myco_mutex_lock(&queue->mutex);
     struct publish_batch *batch = get_appendable_batch(node, needed_size), *new_batch = NULL;
     bool is_full = __atomic_load_n(&node->posted_bytes, __ATOMIC_RELAXED) > QUEUED_BYTES_MAX;
     if (!batch && !is_full)
         batch = new_batch = batch_new(queue, next_batch_capacity(node, needed_size));
     if (batch) append_entry(batch, needed_size, msg, cb, cb_data);
     if (new_batch) queue->open_batch = new_batch;
-    pthread_mutex_unlock(&queue->mutex);
+    myco_mutex_unlock(&queue->mutex);
     if (!batch && is_full)
         return node_fail(
             MYCO_EFULL, "too many messages are waiting for this node's event loop; retry later");
@@ -333,11 +333,11 @@ int node_post_message(
 
 void node_publish_queue_init(struct node_publish_queue *queue)
 {
-    myco_os_adaptive_mutex_init(&queue->mutex);
+    myco_mutex_init_adaptive(&queue->mutex);
 }
 
 void node_publish_queue_free(struct node_publish_queue *queue)
 {
     free_spare_batches(queue, 0);
-    pthread_mutex_destroy(&queue->mutex);
+    myco_mutex_destroy(&queue->mutex);
 }

@@ -6,10 +6,11 @@
 #include "base/parse_units.h"
 #include "core/client/client.h"
 #include "node/api/blocking.h"
+#include "platform/thread.h"
 
 struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const char *name)
 {
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     struct myco_septum *septum = node->septa;
     while (septum && (septum->id != id || strcmp(septum->name, name) != 0)) septum = septum->next;
     if (!septum) {
@@ -20,7 +21,7 @@ struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const
         septum->next = node->septa;
         node->septa = septum;
     }
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
     return septum;
 }
 
@@ -39,7 +40,7 @@ void node_on_septa_deleted(void *data)
 {
     struct myco *node = data;
     if (!node->core) return;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     for (struct myco_septum *septum = node->septa; septum; septum = septum->next) {
         if (myco_septum_deleted(septum)) continue;
         update_renamed_flag(node, septum);
@@ -47,7 +48,7 @@ void node_on_septa_deleted(void *data)
             !myco_state_visible_septum(node->core->state, septum->id))
             __atomic_store_n(&septum->is_deleted, true, __ATOMIC_RELAXED);
     }
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
 }
 
 bool myco_septum_deleted(const struct myco_septum *septum)

@@ -1,8 +1,8 @@
 /* Synchronous calls to the event loop (only the caller blocks), and the lifetime of handles. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/thread.h"
 #include "node/call.h"
+#include "platform/thread.h"
 
 struct blocking_loop_call {
     struct node_post post;
@@ -54,17 +54,17 @@ int node_call_teardown(struct myco *node, int (*fn)(struct myco *node, void *arg
 void node_handle_register(struct node_handle *handle, struct myco *node)
 {
     handle->node = node;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     myco_list_append(&node->handles, &handle->link);
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
 }
 
 void node_handle_free(struct node_handle *handle)
 {
     struct myco *node = handle->node;
-    pthread_mutex_lock(&node->mutex);
+    myco_mutex_lock(&node->mutex);
     myco_list_remove(&handle->link);
-    pthread_mutex_unlock(&node->mutex);
+    myco_mutex_unlock(&node->mutex);
     myco_free(handle);
 }
 

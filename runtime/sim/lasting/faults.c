@@ -1,9 +1,9 @@
 /* Chooses, injects and ends long-lasting faults in the simulator. See faults.h. */
 #include "sim/lasting/faults.h"
 
-#include "env/memory_limit.h"
-
 #include <string.h>
+
+#include "platform/memory.h"
 
 #define FAULTS_MAX       3
 #define DISK_HANG_MS     3600000

@@ -7,12 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
-#include <time.h>
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "consensus/leader/command_submission.h"
+#include "platform/clock.h"
+#include "platform/memory.h"
 #include "sim/world.h"
 
 #define POLL_INTERVAL_MS      20
@@ -326,9 +326,7 @@ static void measure_idle_traffic(struct scale_run *scale, struct idle_traffic *i
 
 static double real_time_s(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+    return (double)myco_os_monotonic_ns() / 1e9;
 }
 
 /* ── Output ── */
@@ -477,11 +475,11 @@ static bool run_scenario(struct scale_run *scale)
            "ms, reaches all after %llu ms\n",
         (unsigned long long)restarted.ready_ms, (unsigned long long)restarted.all_known_ms,
         (unsigned long long)restarted.all_reachable_ms);
-    struct rusage usage;
-    getrusage(RUSAGE_SELF, &usage);
+    struct myco_memory_usage usage = {0};
+    myco_memory_measure(0, &usage);
     double wall_seconds = real_time_s() - start_s;
     printf("%-26s %.1f s of real time, %llu events, %ld MiB\n", "the simulation", wall_seconds,
-        (unsigned long long)myco_sim_event_count(scale->sim), usage.ru_maxrss / 1024);
+        (unsigned long long)myco_sim_event_count(scale->sim), (long)(usage.used >> 20));
     ok = meets_scale_targets(scale, &idle, &formed, &restarted);
     print_json(scale, &connection_counts, &idle, &formed, &restarted, ok, wall_seconds);
     return ok;

@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "platform/text.h"
 
 #define FEATURE_OVERLAP_WINDOW_MS 1000
 
@@ -44,7 +45,7 @@ static uint64_t feature_bit(unsigned feature)
 
 int sim_features_parse(char *list, uint64_t *mask, struct myco_err *err)
 {
-    for (const char *name; (name = strsep(&list, ","));) {
+    for (const char *name; (name = myco_strsep(&list, ","));) {
         unsigned i = 0;
         while (i < SIM_FEATURE_COUNT && strcmp(features[i].name, name) != 0) i++;
         if (i == SIM_FEATURE_COUNT)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/aes_gcm.h"
+#include "platform/text.h"
 #include "tap.h"
 
 #define NOW 1800000000u
@@ -45,7 +46,7 @@ static void test_sign(struct authority *ours, struct authority *other)
     ok(request.size < MYCO_CA_SIGNING_REQUEST_SIZE_MAX, "it has %zu bytes", request.size);
     is_int(
         myco_ca_sign(ours->ca, myco_buf_as_slice(&request), "n1", NOW, &node, &err), 0, "signed");
-    ok(memmem(node.data, node.size, "BEGIN CERTIFICATE", 17) != NULL, "it is a certificate");
+    ok(myco_memmem(node.data, node.size, "BEGIN CERTIFICATE", 17) != NULL, "it is a certificate");
     is_int(myco_ca_sign(ours->ca, myco_buf_as_slice(&request), "n1,DNS:n2 x", NOW, &node, &err),
         MYCO_EINVAL, "no name with a space: %s", err.message);
     is_int(myco_ca_sign(ours->ca, myco_str("garbage"), "n1", NOW, &node, &err), MYCO_EPROTO,

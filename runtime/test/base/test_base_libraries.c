@@ -2,9 +2,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/loaded_libraries.h"
-#include "base/os.h"
 #include "base/sha1.h"
+#include "platform/memory.h"
 #include "tap.h"
 
 /* Pages of files that lie in the memory of this process. */

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "platform/text.h"
 
 /* ── Randomness and events ──────────────────────────────────────────────────────────────────── */
 
@@ -109,8 +110,7 @@ static void print_log(
 
 /* ── The rules ──────────────────────────────────────────────────────────────────────────────── */
 
-__attribute__((format(printf, 2, 3))) static void violated(
-    struct world *world, const char *format, ...)
+MYCO_PRINTF(2, 3) static void violated(struct world *world, const char *format, ...)
 {
     if (world->violation[0] != '\0') return;
     va_list args;

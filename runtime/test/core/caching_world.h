@@ -7,7 +7,7 @@
 #include "core/client/read_through.h"
 #include "core/client/write_behind.h"
 #include "core_kit.h"
-#include "env/memory_limit.h"
+#include "platform/memory.h"
 
 #define KEYS     24
 #define STEPS    400

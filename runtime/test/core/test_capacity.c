@@ -6,7 +6,8 @@
 #include "core/shards/free_space_report.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
-#include "env/memory_limit.h"
+#include "platform/memory.h"
+#include "platform/text.h"
 
 #define NODES 3
 #define MIB   (UINT64_C(1) << 20)
@@ -82,7 +83,7 @@ static int ask(
     if (kind != MYCO_POLICY_PLACEMENT) return myco_err(err, MYCO_ENOTFOUND, "the built-in rule");
     unsigned host = 0;
     for (char name[] = "\xa2n0"; host + 1 < NODES; name[2]++, host++)
-        if (memmem(world.data, world.size, name, 3)) break;
+        if (myco_memmem(world.data, world.size, name, 3)) break;
     myco_pack_init(&pack, answer);
     msgpack_pack_array(&pack, 1);
     msgpack_pack_array(&pack, 1);

@@ -7,7 +7,7 @@
 #include "core/backup/same_store_proof.h"
 #include "core/reshard/reshard.h"
 #include "core/shards/replicas.h"
-#include "env/memory_limit.h"
+#include "platform/memory.h"
 #include "store/container.h"
 
 #define MIB       (UINT64_C(1) << 20)

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
-#include "env/memory_limit.h"
+#include "platform/memory.h"
 #include "store/hash_expiry.h"
 #include "store/table_ordered_index.h"
 

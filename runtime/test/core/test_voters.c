@@ -6,6 +6,7 @@
  * which labels a node came back. */
 #include "consensus/state/policy_msgpack.h"
 #include "core_kit.h"
+#include "platform/text.h"
 
 #define NODES    7
 #define FOUNDERS 5
@@ -59,7 +60,7 @@ static int ask(
     msgpack_packer pack;
     if (kind != MYCO_POLICY_VOTERS) return myco_err(err, MYCO_ENOTFOUND, "the built-in rule");
     asked++;
-    labelled = memmem(world.data, world.size, "room", 4);
+    labelled = myco_memmem(world.data, world.size, "room", 4);
     unsigned mask = answers == OTHERS ? others(world) : listed;
     myco_pack_init(&pack, answer);
     msgpack_pack_map(&pack, 2);

@@ -1,6 +1,5 @@
 /* Catches: a cgroup limit that is missed in version 1 or 2 or in an ancestor, "max" taken for a
  * number, and a measurement that ignores memory in use. */
-#include "env/memory_limit.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "platform/linux/cgroup.h"
+#include "platform/memory.h"
 #include "tap.h"
 
 #define MIB (UINT64_C(1) << 20)

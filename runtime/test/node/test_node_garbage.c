@@ -6,6 +6,7 @@
 #include <sys/un.h>
 
 #include "node_kit.h"
+#include "platform/text.h"
 #include "wire/frame.h"
 
 static struct proc node;
@@ -147,13 +148,13 @@ static void test_admin(const char *where, const char *what)
     for (int i = 0; i < 3; i++) {
         uint64_t before = metric(name);
         ok(hangs_up(where, frames[i].bytes, frames[i].size, answer, sizeof answer) &&
-                memmem(answer, sizeof answer, "EPROTO", 6),
+                myco_memmem(answer, sizeof answer, "EPROTO", 6),
             "%s: %s: an error and the end", what, frames[i].what);
         ok(metric(name) > before, "and it is counted");
     }
     uint8_t huge[] = {0xff, 0xff, 0xff, 0xff, 0x80};
     ok(hangs_up(where, huge, sizeof huge, answer, sizeof answer) &&
-            memmem(answer, sizeof answer, "ETOOBIG", 7),
+            myco_memmem(answer, sizeof answer, "ETOOBIG", 7),
         "%s: 4 GiB", what);
     static const int talk[] = {0, 2, 5}; /* their first four bytes are a length beyond the limit */
     for (int i = 0; i < 3; i++)

@@ -6,6 +6,7 @@
 #include "object/manifest.h"
 #include "object_conformance.h"
 #include "object_world.h"
+#include "platform/text.h"
 
 #define CHUNK 65536
 
@@ -84,7 +85,7 @@ static void damage(struct object_world *world)
     close_run(&run);
     raw = open_with(world, (struct myco_store_keys){0});
     conformance_get(&raw, &stored, "d/x", 0, 0);
-    ok(memmem(stored.bytes.data, stored.bytes.size, bytes.data, 16) == NULL,
+    ok(myco_memmem(stored.bytes.data, stored.bytes.size, bytes.data, 16) == NULL,
         "%s: nothing is to be read in it", world->name);
     struct myco_buf touched[8] = {0};
     for (int i = 0; i < 8; i++) myco_buf_bytes(&touched[i], stored.bytes.data, stored.bytes.size);

@@ -9,6 +9,8 @@
 
 #include "store/shard_internal.h"
 
+#include "platform/text.h"
+
 #define WORLD_NODES_MAX 6
 #define WORLD_KEYS      8
 #define MS              1000000ull
@@ -177,5 +179,4 @@ void world_check(struct world *world);   /* logs against each other, tables agai
 bool world_equal(struct world *world);   /* all copies have the same table and end */
 bool world_settled(struct world *world); /* all nodes in sync, the primary serves, everybody idle */
 struct node *world_serving(struct world *world); /* NULL: nobody, or consensus' primary does not */
-void world_violation(struct world *world, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+void world_violation(struct world *world, const char *format, ...) MYCO_PRINTF(2, 3);

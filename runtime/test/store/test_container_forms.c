@@ -1,8 +1,8 @@
 /* The special forms of containers, and their garbage: packed stream entries, paged strings, and
  * memory that stays level under any number of edits without a poll. */
-#include <endian.h>
 
 #include "base/hash.h"
+#include "platform/bytes.h"
 #include "store/container_internal.h"
 #include "store/hash_expiry.h"
 #include "store/table_internal.h"
@@ -71,7 +71,7 @@ static struct myco_container *fill_stream(bool regular)
         if (!regular && i == ENTRIES - 100) later = UINT64_C(1) << 63;
         ms += later;
         sequence = later > 0 ? draw(2) : sequence + 1 + (regular ? 0 : draw(1000));
-        uint64_t words[2] = {htobe64(ms), htobe64(sequence)};
+        uint64_t words[2] = {myco_be64(ms), myco_be64(sequence)};
         write_fields(&value, i, regular);
         entries[i] = (struct entry){.value_hash = myco_hash(value.data, value.size)};
         memcpy(entries[i].key + 1, words, sizeof words);

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "platform/text.h"
 #include "record_lua/bindings.h"
 #include "record_lua/transform/lua_sandbox.h"
 
@@ -90,7 +91,7 @@ static void pack_globals(struct function_packer *packer, int environment, struct
         if (lua_type(L, key) != LUA_TSTRING) continue;
         size_t size;
         const char *name = lua_tolstring(L, key, &size);
-        if (!memmem(packer->out->data + code_offset, code.size, name, size) ||
+        if (!myco_memmem(packer->out->data + code_offset, code.size, name, size) ||
             myco__transform_has_global(name))
             continue;
         lua_pushvalue(L, key);

@@ -6,7 +6,7 @@
 #include <uv.h>
 
 #include "base/err.h"
-#include "base/locale.h"
+#include "platform/text.h"
 #include "record_lua/bindings.h"
 #include "record_lua/transform/record_view.h"
 
@@ -155,7 +155,7 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
     lua_State *L = transform->L;
     struct row_transform_progress loop = {batch, 0, function, call, data};
     char text[64];
-    locale_t host_locale = myco_use_c_locale();
+    struct myco_locale *host_locale = myco_use_c_locale();
     transform->record_deadline_ns = 0;
     myco__watchdog_arm(&transform->watchdog_entry, uv_hrtime() + transform->batch_timeout_ns);
     while (loop.next_row < batch->row_count) {
@@ -171,7 +171,7 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
     }
     myco__view_begin(transform->view, NULL, NULL);
     myco__watchdog_disarm(&transform->watchdog_entry);
-    uselocale(host_locale);
+    myco_restore_locale(host_locale);
 }
 
 static void call_with_record(lua_State *L, struct record_view *view, struct rec_batch *batch,

@@ -1,23 +1,23 @@
 /* See watchdog.h. */
 #include "record_lua/transform/watchdog.h"
 
-#include <pthread.h>
 #include <uv.h>
 
 #include "base/err.h"
-#include "base/thread.h"
+#include "platform/clock.h"
+#include "platform/thread.h"
 
 enum { CHECK_INTERVAL_MS = 50, IDLE_CHECKS_MAX = 20, HOOK_INSTRUCTIONS = 1000 };
 
 static struct {
-    pthread_mutex_t lifecycle_lock; /* Serializes starting and stopping the thread. */
-    pthread_mutex_t lock;           /* Guards the other fields. */
-    uv_cond_t wake;                 /* Initialised only while the thread exists. */
-    pthread_t thread;
+    myco_mutex lifecycle_lock; /* Serializes starting and stopping the thread. */
+    myco_mutex lock;           /* Guards the other fields. */
+    myco_cond wake;            /* Initialised only while the thread exists. */
+    myco_thread thread;
     struct myco_list entries;
     unsigned count;
     atomic_bool is_sleeping;
-} watch = {.lifecycle_lock = PTHREAD_MUTEX_INITIALIZER, .lock = PTHREAD_MUTEX_INITIALIZER};
+} watch = {.lifecycle_lock = MYCO_MUTEX_INIT, .lock = MYCO_MUTEX_INIT};
 
 /* Interrupts overdue Lua code in two consecutive calls. The first sets `is_overdue`, which makes
  * code that frees Lua call frames take the lock, and the second installs the hook. lua_sethook() is
@@ -44,43 +44,44 @@ static bool check_all_deadlines(void)
 static void *run_watchdog(void *unused)
 {
     (void)unused;
-    pthread_mutex_lock(&watch.lock);
+    myco_mutex_lock(&watch.lock);
     for (unsigned idle_checks = 0; watch.count; idle_checks++) {
         if (check_all_deadlines()) idle_checks = 0;
         if (idle_checks < IDLE_CHECKS_MAX) {
-            uv_cond_timedwait(&watch.wake, &watch.lock, CHECK_INTERVAL_MS * UINT64_C(1000000));
+            myco_cond_wait_until(&watch.wake, &watch.lock,
+                myco_os_monotonic_ns() + CHECK_INTERVAL_MS * UINT64_C(1000000));
             continue;
         }
         /* Lua code that starts now either sees this flag and wakes us, or the check sees it. */
         atomic_store(&watch.is_sleeping, true);
-        if (!check_all_deadlines()) uv_cond_wait(&watch.wake, &watch.lock);
+        if (!check_all_deadlines()) myco_cond_wait(&watch.wake, &watch.lock);
         atomic_store(&watch.is_sleeping, false);
         idle_checks = 0;
     }
-    pthread_mutex_unlock(&watch.lock);
+    myco_mutex_unlock(&watch.lock);
     return NULL;
 }
 
 static void wake_watchdog(void)
 {
-    pthread_mutex_lock(&watch.lock);
-    uv_cond_signal(&watch.wake);
-    pthread_mutex_unlock(&watch.lock);
+    myco_mutex_lock(&watch.lock);
+    myco_cond_signal(&watch.wake);
+    myco_mutex_unlock(&watch.lock);
 }
 
 static int start_thread(void)
 {
-    if (uv_cond_init(&watch.wake)) return MYCO_ENOMEM;
+    myco_cond_init(&watch.wake);
     if (myco_thread_start(&watch.thread, run_watchdog, NULL) == 0) return 0;
-    uv_cond_destroy(&watch.wake);
+    myco_cond_destroy(&watch.wake);
     return MYCO_ENOMEM;
 }
 
 int myco__watchdog_add(struct myco__watchdog_entry *watched)
 {
     int result = 0;
-    pthread_mutex_lock(&watch.lifecycle_lock);
-    pthread_mutex_lock(&watch.lock);
+    myco_mutex_lock(&watch.lifecycle_lock);
+    myco_mutex_lock(&watch.lock);
     if (!watch.count) myco_list_init(&watch.entries);
     myco_list_append(&watch.entries, &watched->link);
     watch.count++;
@@ -89,24 +90,24 @@ int myco__watchdog_add(struct myco__watchdog_entry *watched)
         myco_list_remove(&watched->link);
         watch.count = 0;
     }
-    pthread_mutex_unlock(&watch.lock);
-    pthread_mutex_unlock(&watch.lifecycle_lock);
+    myco_mutex_unlock(&watch.lock);
+    myco_mutex_unlock(&watch.lifecycle_lock);
     return result;
 }
 
 void myco__watchdog_remove(struct myco__watchdog_entry *watched)
 {
-    pthread_mutex_lock(&watch.lifecycle_lock);
-    pthread_mutex_lock(&watch.lock);
+    myco_mutex_lock(&watch.lifecycle_lock);
+    myco_mutex_lock(&watch.lock);
     myco_list_remove(&watched->link);
     bool is_last = --watch.count == 0;
-    uv_cond_signal(&watch.wake);
-    pthread_mutex_unlock(&watch.lock);
+    myco_cond_signal(&watch.wake);
+    myco_mutex_unlock(&watch.lock);
     if (is_last) {
-        pthread_join(watch.thread, NULL);
-        uv_cond_destroy(&watch.wake);
+        myco_thread_join(watch.thread);
+        myco_cond_destroy(&watch.wake);
     }
-    pthread_mutex_unlock(&watch.lifecycle_lock);
+    myco_mutex_unlock(&watch.lifecycle_lock);
 }
 
 void myco__watchdog_arm(struct myco__watchdog_entry *watched, uint64_t deadline_ns)
@@ -119,14 +120,14 @@ void myco__watchdog_disarm(struct myco__watchdog_entry *watched)
 {
     atomic_store(&watched->deadline_ns, 0);
     if (!atomic_load(&watched->is_overdue)) return;
-    pthread_mutex_lock(&watch.lock);
+    myco_mutex_lock(&watch.lock);
     lua_sethook(watched->L, NULL, 0, 0);
     atomic_store(&watched->is_overdue, false);
-    pthread_mutex_unlock(&watch.lock);
+    myco_mutex_unlock(&watch.lock);
 }
 
 void myco__watchdog_wait_for_check(void)
 {
-    pthread_mutex_lock(&watch.lock);
-    pthread_mutex_unlock(&watch.lock);
+    myco_mutex_lock(&watch.lock);
+    myco_mutex_unlock(&watch.lock);
 }

@@ -1,16 +1,48 @@
-/* See loaded_libraries.h. Evicting code pages pays off because most are needed only for loading:
- * for example, a session uses only a third of the 4 MB that loading libpq makes resident. */
-#include "base/loaded_libraries.h"
-
+/* The functions of platform/memory.h that return memory. Evicting code pages pays off because most
+ * are needed only for loading: a session uses a third of the 4 MB that loading libpq makes resident. */
 #include <link.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "platform/memory.h"
+
 /* Pages are evicted this many calls after a library loads, so that it can initialise. */
 #define CALLS_BEFORE_PAGE_EVICTION 3
 #define HEAP_TRIM_RSS_MAX          (64 * 1024 * 1024) /* malloc_trim() is fast below this RSS */
+#define MMAP_THRESHOLD             (64 * 1024)
+
+void myco_os_release_pages(void *start, size_t size)
+{
+    (void)madvise(start, size, MADV_DONTNEED);
+}
+
+void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
+{
+    (void)madvise(base, size, pages == MYCO_OS_PAGES_HUGE ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
+}
+
+/* Pins the mmap threshold. Otherwise glibc raises it, and then retains large freed blocks. */
+void myco_os_release_large_blocks_eagerly(void)
+{
+#ifdef M_MMAP_THRESHOLD
+    mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD);
+#endif
+}
+
+/* Skips anonymous pages (as in a packed executable), whose contents would be lost. Only they accept
+ * MADV_WIPEONFORK, so that call detects them. MADV_KEEPONFORK then undoes it. */
+void myco_os_release_file_pages(const void *start, size_t size)
+{
+    size_t page_size = (size_t)sysconf(_SC_PAGESIZE), skipped = -(uintptr_t)start % page_size;
+    if (size < skipped) return;
+    void *first_page = (char *)(uintptr_t)start + skipped;
+    size = (size - skipped) / page_size * page_size;
+    bool is_anonymous = madvise(first_page, size, MADV_WIPEONFORK) == 0;
+    if (madvise(first_page, size, MADV_KEEPONFORK) == 0 && !is_anonymous)
+        (void)madvise(first_page, size, MADV_DONTNEED);
+}
 
 static int find_interpreter(struct dl_phdr_info *program, size_t size, void *found)
 {

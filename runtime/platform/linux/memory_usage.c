@@ -1,6 +1,4 @@
 /* Reads memory usage and limits from /proc, the cgroup file system and getrlimit(). */
-#include "env/memory_limit.h"
-
 #include <limits.h>
 #include <malloc.h>
 #include <stdio.h>
@@ -9,7 +7,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#define DEFAULT_LIMIT_PERCENT 90
+#include "platform/linux/cgroup.h"
+#include "platform/memory.h"
 
 enum {
     STATM_MAPPED,
@@ -68,12 +67,11 @@ uint64_t myco_memory_cgroup_limit(const char *cgroup_file, const char *mount)
     return limit_bytes;
 }
 
-uint64_t myco_memory_default_limit(void)
+uint64_t myco_os_available_memory(void)
 {
     uint64_t physical_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t cgroup_limit = myco_memory_cgroup_limit("/proc/self/cgroup", "/sys/fs/cgroup");
-    return (cgroup_limit < physical_bytes ? cgroup_limit : physical_bytes) / 100 *
-           DEFAULT_LIMIT_PERCENT;
+    return cgroup_limit < physical_bytes ? cgroup_limit : physical_bytes;
 }
 
 static void update_if_closer_to_limit(

@@ -1,0 +1,83 @@
+/* See platform/memory.h. */
+#include "platform/memory.h"
+
+#include <uv.h>
+/* These need <windows.h> first. */
+#include <malloc.h>
+#include <psapi.h>
+
+/* Windows aligns every allocation to 64 KiB. A larger alignment only serves transparent huge pages,
+ * which Windows does not have. */
+void *myco_os_map_pages(size_t size, size_t alignment)
+{
+    (void)alignment;
+    return VirtualAlloc(NULL, size, MEM_RESERVE | MEM_COMMIT, PAGE_READWRITE);
+}
+
+void myco_os_unmap_pages(void *base, size_t size)
+{
+    (void)size;
+    VirtualFree(base, 0, MEM_RELEASE);
+}
+
+void myco_os_release_pages(void *start, size_t size)
+{
+    VirtualFree(start, size, MEM_DECOMMIT);
+}
+
+bool myco_os_reuse_pages(void *start, size_t size)
+{
+    return VirtualAlloc(start, size, MEM_COMMIT, PAGE_READWRITE) != NULL;
+}
+
+void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
+{
+    (void)base, (void)size, (void)pages;
+}
+
+void myco_memory_trim(void)
+{
+    _heapmin();
+}
+
+void myco_os_release_large_blocks_eagerly(void)
+{
+}
+
+void myco_os_release_file_pages(const void *start, size_t size)
+{
+    (void)start, (void)size;
+}
+
+void myco_trim_resident_memory(void)
+{
+}
+
+bool myco_program_is_static(void)
+{
+    return false;
+}
+
+/* A Windows container is a job object. */
+uint64_t myco_os_available_memory(void)
+{
+    JOBOBJECT_EXTENDED_LIMIT_INFORMATION job;
+    uint64_t bytes = uv_get_total_memory();
+    if (!QueryInformationJobObject(NULL, JobObjectExtendedLimitInformation, &job, sizeof job, NULL))
+        return bytes;
+    DWORD limits = job.BasicLimitInformation.LimitFlags;
+    if (limits & JOB_OBJECT_LIMIT_JOB_MEMORY && job.JobMemoryLimit < bytes)
+        bytes = job.JobMemoryLimit;
+    if (limits & JOB_OBJECT_LIMIT_PROCESS_MEMORY && job.ProcessMemoryLimit < bytes)
+        bytes = job.ProcessMemoryLimit;
+    return bytes;
+}
+
+/* Reports the committed private memory, which includes what is paged out. */
+bool myco_memory_measure(uint64_t limit, struct myco_memory_usage *usage)
+{
+    PROCESS_MEMORY_COUNTERS counters;
+    if (!GetProcessMemoryInfo(GetCurrentProcess(), &counters, sizeof counters)) return false;
+    *usage = (struct myco_memory_usage){counters.PagefileUsage, limit, "--memory"};
+    return true;
+}

@@ -8,14 +8,16 @@
 package.path = "scripts/?.lua;" .. package.path
 
 local cluster <const> = require "cluster"
+local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local store <const> = require "demo_store"
 local task <const> = require "mycorrizal.task"
+local temporary_directory <const> = require "mycorrizal.io.temporary_directory"
 local writes <const> = require "demo_writes"
 
 local FOLDER <const>, BIN <const>, KEEP <const> = arg[1], arg[2], arg[3] == "--keep"
-local ISO_639_3 <const> = "/usr/share/iso-codes/json/iso_639-3.json"
+local ISO_639_3 <const> = require "iso_codes"
 local POLICY <const> = "scripts/examples/persistence-1s.lua"
 local SUBSYSTEMS <const> = { "nodosum", "mycel", "cytoplasm" }
 
@@ -34,6 +36,12 @@ local function expect(holds, text, ...)
 end
 
 -- ── Helpers ──
+
+local function lines_of(text)
+  local lines = {}
+  for line in text:gmatch("[^\n]+") do lines[#lines + 1] = line end
+  return lines
+end
 
 --- Formats an epoch as INCARNATION.COUNTER, such as 1.5. The cluster's counter never decreases.
 local function epoch_text(epoch)
@@ -69,10 +77,9 @@ end
 
 --- Reads a septum through a node, and returns its key count and the SHA-256 of its sorted keys and values.
 local function fingerprint(demo, node, septum)
-  local command = ('"$@" scan %s --limit 10000000 | LC_ALL=C sort | sha256sum'):format(septum)
-  local pulse = demo.cluster:pulse_argv(node)
-  local sum = cluster.run({ "bash", "-o", "pipefail", "-c", command, "scan", table.unpack(pulse) })
-  return { count = demo.cluster:ask(node, "count", septum), sum = sum:match("^%x+") }
+  local lines <const> = lines_of(demo.cluster:pulse(node, "scan", septum, "--limit", "10000000"))
+  table.sort(lines)
+  return { count = demo.cluster:ask(node, "count", septum), sum = core.digest(table.concat(lines, "\n")) }
 end
 
 -- ── Step 1: discovery and elections ──
@@ -155,12 +162,6 @@ local PUBLISH <const> = [[
     while not cytoplasm:publish(subject, ("%s/%%d"):format(i)) do task.sleep("1ms") end
   end
   assert(cytoplasm:publish("orders.end.created", "end"))]]
-
-local function lines_of(text)
-  local lines = {}
-  for line in text:gmatch("[^\n]+") do lines[#lines + 1] = line end
-  return lines
-end
 
 local function publish_and_subscribe(demo)
   local subscriber, one, other = table.unpack(demo.cluster.nodes)
@@ -291,7 +292,7 @@ local function restore(demo)
   local node, before = demo.cluster.nodes[1], {}
   for _, septum in ipairs({ "languages", "ledger" }) do before[septum] = fingerprint(demo, node, septum) end
   demo.cluster:kill_all()
-  for _, each in ipairs(demo.cluster.nodes) do cluster.run({ "rm", "-rf", each.data }) end
+  for _, each in ipairs(demo.cluster.nodes) do temporary_directory.remove(each.data) end
   say("   all shards are backed up; killed all nodes with SIGKILL and deleted their data directories")
   local began_ms = loop.now_ms()
   demo.cluster = cluster.new(FOLDER, BIN, { "n4", "n5", "n6" })

@@ -1,18 +1,23 @@
 -- Observes a cluster's `file:` object store: which nodes upload, how often, and how many manifests are written.
 
 local cluster <const> = require "cluster"
+local file <const> = require "mycorrizal.io.file"
 
 local M <const> = {}
 
+-- Returns the paths of all files below a directory.
+local function files_below(path, found)
+  for name, kind in file.entries(path) do
+    if kind == "directory" then files_below(path .. "/" .. name, found) else found[#found + 1] = path .. "/" .. name end
+  end
+  return found
+end
+
 --- Returns a table that maps the path of each data object to the node that uploaded it, and the number of manifests.
 local function list(folder)
-  local data, manifests = {}, 0
-  for path in cluster.run({ "find", folder .. "/store", "-type", "f" }):gmatch("[^\n]+") do
-    local node = path:match("/store/d/([^/]+)/")
-    if node then data[path] = node end
-    if path:match("/store/m/") then manifests = manifests + 1 end
-  end
-  return data, manifests
+  local data = {}
+  for _, path in ipairs(files_below(folder .. "/store/d", {})) do data[path] = path:match("/store/d/([^/]+)/") end
+  return data, #files_below(folder .. "/store/m", {})
 end
 
 -- For each new data object, appends the current time to its node's list in `uploads`. Returns the number of manifests.

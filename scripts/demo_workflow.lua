@@ -15,7 +15,7 @@ local FOLDER <const>, BIN <const> = arg[1], arg[2]
 local URL <const> = assert(os.getenv("POSTGRES_URL"),
   "POSTGRES_URL is not set; run `scripts/demo workflow`, which starts PostgreSQL")
 local PSQL <const> = os.getenv("POSTGRES_BIN") .. "/psql"
-local ISO_639_3 <const> = "/usr/share/iso-codes/json/iso_639-3.json"
+local ISO_639_3 <const> = require "iso_codes"
 local RECORDS <const>, KILLS <const> = 500000, 10
 
 local started_ms <const> = loop.now_ms()

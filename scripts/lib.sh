@@ -1,7 +1,16 @@
 # shellcheck shell=bash
 # Shared functions. Source with . "$(dirname "${BASH_SOURCE[0]}")/lib.sh", which also changes to the top directory.
 
-self=$(readlink -f "$0")
+# scripts/demo also runs on macOS, so this file must work with bash 3.2, and its first functions with POSIX's tools.
+
+# real_path PATH: prints the absolute path of an existing file, without symbolic links.
+real_path() (
+  path=$1
+  while cd -P "$(dirname "$path")" >/dev/null && path=$(basename "$path") && [ -L "$path" ]; do path=$(readlink "$path"); done
+  printf '%s\n' "${PWD%/}/$path"
+)
+
+self=$(real_path "$0")
 top=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$top" || exit 1
 
@@ -18,20 +27,25 @@ usage() { awk 'NR > 1 && !/^#/ { exit } NR > 1 { sub(/^# ?/, ""); print }' "$sel
 # CMake reads this variable only when it first configures a build directory.
 if have ccache; then export CMAKE_C_COMPILER_LAUNCHER=${CMAKE_C_COMPILER_LAUNCHER-ccache}; fi
 
+# These settings let copies of this tree at other paths share the cached objects.
+# In depend mode, ccache does not run the preprocessor a second time on a miss.
+use_ccache() {
+  export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$top CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale CCACHE_DEPEND=1
+}
+
+# locked DIRECTORY COMMAND…: runs the command under a lock. Only scripts/test needs that, and it requires flock.
+locked() { if have flock; then flock "$@"; else "${@:2}"; fi; }
+
 # build PRESET [TARGET…]: builds build/PRESET, and configures it the first time (ninja reconfigures later). It is silent
 # unless it fails, with status 1. A lock serialises the builds of a preset, because scripts/test runs jobs concurrently.
 build() {
   local preset=$1 log=build/$1/build.log
   shift
-  # These settings let copies of this tree at other paths share the cached objects.
-  # In depend mode, ccache does not run the preprocessor a second time on a miss.
-  if have ccache; then
-    export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$top CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale CCACHE_DEPEND=1
-  fi
+  if have ccache; then use_ccache; fi
   mkdir -p "build/$preset"
   # shellcheck disable=SC2016 # The inner shell expands its argument.
-  if ! flock "build/$preset" sh -c '[ -e "build/$0/build.ninja" ] || cmake --preset "$0"' "$preset" >"$log" 2>&1 ||
-    ! flock "build/$preset" cmake --build --preset "$preset" ${1:+--target "$@"} 2>&1 | ${build_shows:-cat} >>"$log"; then
+  if ! locked "build/$preset" sh -c '[ -e "build/$0/build.ninja" ] || cmake --preset "$0"' "$preset" >"$log" 2>&1 ||
+    ! locked "build/$preset" cmake --build --preset "$preset" ${1:+--target "$@"} 2>&1 | ${build_shows:-cat} >>"$log"; then
     grep -E 'error|Error|FAILED|undefined|multiple definition' -A 5 "$log" | cut -c 1-300 | head -60 >&2
     say "$(basename "$self"): build/$preset failed, see $log" >&2
     return 1

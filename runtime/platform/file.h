@@ -46,7 +46,8 @@ static inline bool myco_os_is_same_file(struct myco_os_file_id a, struct myco_os
 
 /* Opening */
 
-/* Replaces fopen(). `mode` is "r", "w" or "a". Returns NULL and sets errno on failure. */
+/* Replaces fopen(). `mode` is "r", "w" or "a", with an optional "+". Returns NULL and sets errno on
+ * failure. */
 FILE *myco_os_fopen(const char *path, const char *mode);
 /* Returns a descriptor. A new file has mode 0640, or on Windows the ACL that it inherits. */
 int myco_os_file_open(const char *path, int flags);
@@ -89,7 +90,7 @@ bool myco_os_is_mount(const char *path);
 /* Renames a file or directory atomically, and replaces a file at `to` unless `flags` is
  * MYCO_OS_EXCLUSIVE, which is for files only. The new name is durable after myco_os_sync_names().
  * Windows cannot rename a directory that has open files, and on some file systems cannot replace an
- * open file. The call waits for up to a second for those files to be closed. */
+ * open file, for which the call waits up to a second. */
 int myco_os_rename(const char *from, const char *to, int flags);
 /* Deletes a file, a link or an empty directory. */
 int myco_os_remove(const char *path);
@@ -109,7 +110,9 @@ extern const char myco_os_make_private_command[];
 /* Returns false only if other users are known to have access. */
 bool myco_os_file_is_private(int fd);
 int myco_os_file_make_private(int fd);
+/* On Windows, what is later created in a private directory is private too. */
+int myco_os_path_make_private(const char *path);
 /* Prepares a new private file in `directory` to replace `path`: gives it the owner and permissions
- * of `path`, or if that is missing, the owner of `directory`. Otherwise, a service could not read
- * what an administrator wrote for it. */
+ * of `path`. Otherwise, a service could not read what an administrator wrote for it. If `path` is
+ * missing, a file that root creates gets the owner of `directory`. */
 int myco_os_file_inherit_owner(int fd, const char *directory, const char *path);

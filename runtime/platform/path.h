@@ -27,7 +27,10 @@ int myco_os_absolute_path(const char *path, char absolute[MYCO_OS_PATH_MAX]);
 int myco_os_real_path(const char *path, char real[MYCO_OS_PATH_MAX]);
 
 int myco_os_temp_dir(char path[MYCO_OS_PATH_MAX]);
-/* Writes the canonical path of the running program. Returns false if it is unknown or too long. */
+/* Writes the path of the running program. Returns false if it is unknown or does not fit. */
 bool myco_os_program_path(char *path, size_t size);
 /* Writes the canonical path of the shared library or program that contains `address`. */
 int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX]);
+
+/* The longest path, with its terminator, at which a local socket can listen. */
+extern const size_t myco_os_socket_path_max;

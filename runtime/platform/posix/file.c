@@ -21,7 +21,8 @@ _Static_assert(sizeof(off_t) == 8, "32-bit systems need -D_FILE_OFFSET_BITS=64")
 
 FILE *myco_os_fopen(const char *path, const char *mode)
 {
-    const char close_on_exec_mode[] = {mode[0], 'e', '\0'};
+    char close_on_exec_mode[4];
+    snprintf(close_on_exec_mode, 4, "%c%se", mode[0], strchr(mode, '+') ? "+" : "");
     return fopen(path, close_on_exec_mode);
 }
 
@@ -231,6 +232,13 @@ int myco_os_file_make_private(int fd)
     struct stat status;
     if (fstat(fd, &status) < 0) return -errno;
     return myco__os_result(fchmod(fd, status.st_mode & S_IRWXU));
+}
+
+int myco_os_path_make_private(const char *path)
+{
+    struct stat status;
+    if (stat(path, &status) < 0) return -errno;
+    return myco__os_result(chmod(path, status.st_mode & S_IRWXU));
 }
 
 int myco_os_file_inherit_owner(int fd, const char *directory, const char *path)

@@ -5,7 +5,13 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/un.h>
 #include <unistd.h>
+#if defined(__APPLE__)
+#include <mach-o/dyld.h>
+#endif
+
+#include "platform/process.h"
 
 _Static_assert(MYCO_OS_PATH_MAX >= PATH_MAX, "realpath() writes up to PATH_MAX bytes");
 
@@ -45,9 +51,23 @@ int myco_os_real_path(const char *path, char real[MYCO_OS_PATH_MAX])
 
 int myco_os_temp_dir(char path[MYCO_OS_PATH_MAX])
 {
-    bool trusts_environment = getuid() == geteuid() && getgid() == getegid();
-    const char *directory = trusts_environment ? getenv("TMPDIR") : NULL;
+    const char *directory = myco_os_secure_getenv("TMPDIR");
     return join(directory && *directory ? directory : "/tmp", "", path);
+}
+
+bool myco_os_program_path(char *path, size_t size)
+{
+#if defined(__APPLE__)
+    char launched[MYCO_OS_PATH_MAX], real[MYCO_OS_PATH_MAX];
+    uint32_t capacity = sizeof launched;
+    return _NSGetExecutablePath(launched, &capacity) == 0 && realpath(launched, real) &&
+           (size_t)snprintf(path, size, "%s", real) < size;
+#else
+    ssize_t length = readlink("/proc/self/exe", path, size);
+    if (length <= 0 || (size_t)length == size) return false;
+    path[length] = '\0';
+    return true;
+#endif
 }
 
 int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX])
@@ -56,3 +76,5 @@ int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX])
     if (!dladdr(address, &image) || !image.dli_fname) return -ENOENT;
     return myco_os_real_path(image.dli_fname, path);
 }
+
+const size_t myco_os_socket_path_max = sizeof((struct sockaddr_un){0}).sun_path;

@@ -10,6 +10,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "platform/descriptors.h"
 #include "platform/path.h"
 #include "platform/posix/file_internal.h"
 
@@ -27,6 +28,7 @@ int myco_os_tree_open(const char *root, struct myco_os_tree **tree)
         return -ENOMEM;
     }
     (*tree)->fd = fd;
+    myco_os_close_on_fork(fd); /* A forked child must not keep the lock. */
     return 0;
 }
 

@@ -145,12 +145,19 @@ static struct myco_table_reader *reader_register(struct myco_reclaim_domain *dom
     return reader;
 }
 
+/* ck_epoch_begin() does not order its load of the epoch before later loads. A reader could then
+ * find an entry that was retired before the epoch that it announces. The fence is free on x86. */
+static inline struct myco_table_reader *begin_read_section(struct myco_table_reader *reader)
+{
+    ck_epoch_begin(&reader->epoch_record, NULL);
+    ck_pr_fence_load();
+    return reader;
+}
+
 static __attribute__((noinline)) struct myco_table_reader *register_and_enter(
     struct myco_reclaim_domain *domain)
 {
-    struct myco_table_reader *reader = reader_register(domain);
-    ck_epoch_begin(&reader->epoch_record, NULL);
-    return reader;
+    return begin_read_section(reader_register(domain));
 }
 
 struct myco_table_reader *myco_domain_enter(struct myco_reclaim_domain *domain)
@@ -159,9 +166,7 @@ struct myco_table_reader *myco_domain_enter(struct myco_reclaim_domain *domain)
     while (reader != NULL && __atomic_load_n(&reader->domain, __ATOMIC_RELAXED) != domain) {
         reader = reader->next_in_thread;
     }
-    if (reader == NULL) return register_and_enter(domain);
-    ck_epoch_begin(&reader->epoch_record, NULL);
-    return reader;
+    return reader != NULL ? begin_read_section(reader) : register_and_enter(domain);
 }
 
 void myco_domain_leave(struct myco_table_reader *reader)
@@ -294,6 +299,7 @@ static bool collect_garbage(struct myco_reclaim_domain *domain)
         domain->blocks_closed_since_poll > 0 ? domain->blocks_closed_since_poll : 1;
     domain->blocks_closed_since_poll = 0;
     ck_epoch_poll(&domain->writer_record);
+    ck_pr_fence_acquire(); /* The poll loads the readers' states without ordering. */
     TSAN_ACQUIRE(&domain->epoch);
     free_ready_blocks(domain, block_count * FREE_BUDGET_PER_BLOCK);
     return domain->ready != NULL || domain->pool.garbage != NULL;

@@ -93,12 +93,12 @@ static void open_direct_read_gate(const struct core_reads *reads, struct core_ga
 {
     if (gate->sequence % 2 && gate->table == table && gate->kind == kind) return;
     close_direct_read_gate(gate);
-    STORE_RELAXED(&gate->kind, kind);
-    STORE_RELAXED(&gate->time_floor_ms, time_floor_ms);
-    STORE_RELAXED(&gate->idle_expiry_ms, idle_ms);
+    STORE_RELEASE(&gate->kind, kind);
+    STORE_RELEASE(&gate->time_floor_ms, time_floor_ms);
+    STORE_RELEASE(&gate->idle_expiry_ms, idle_ms);
     const uint64_t *deadline =
         kind == CORE_GATE_PRIMARY ? &reads->lease_deadline_cycles : &reads->stale_deadline_cycles;
-    STORE_RELAXED(&gate->deadline_cycles, idle_ms ? NULL : deadline);
+    STORE_RELEASE(&gate->deadline_cycles, idle_ms ? NULL : deadline);
     STORE_RELEASE(&gate->table, table);
     STORE_RELEASE(&gate->sequence, gate->sequence + 1);
 }
@@ -136,9 +136,9 @@ void core_gate_open_replica(struct core_replica *replica)
     STORE_RELEASE(
         &gate->read_lease_cycles, myco_quick_clock_to_tsc(&reads->clock, reads->ops, until_ns));
     if (gate->sequence % 2) return;
-    STORE_RELAXED(&gate->kind, CORE_GATE_REPLICA);
-    STORE_RELAXED(&gate->idle_expiry_ms, 0);
-    STORE_RELAXED(&gate->deadline_cycles, &gate->read_lease_cycles);
+    STORE_RELEASE(&gate->kind, CORE_GATE_REPLICA);
+    STORE_RELEASE(&gate->idle_expiry_ms, 0);
+    STORE_RELEASE(&gate->deadline_cycles, &gate->read_lease_cycles);
     STORE_RELEASE(&gate->unapplied_keys, myco_shard_unapplied_keys(replica->shard));
     STORE_RELEASE(&gate->table, myco_shard_table(replica->shard));
     STORE_RELEASE(&gate->sequence, gate->sequence + 1);

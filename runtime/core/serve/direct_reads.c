@@ -22,6 +22,9 @@
  *   sees the later deadline, step 5 finds another sequence.
  * - This process died, or an operator removed this node while it was running.
  *
+ * Every load that step 5 validates is an acquire, and every store that opens a gate is a release.
+ * Otherwise, a weakly ordered CPU could pair the old sequence with the fields of a later opening.
+ *
  * A transaction changes its keys in the table one by one. The gate is closed before the first, so
  * that no reader sees only some of them.
  *
@@ -112,7 +115,7 @@ static inline void begin_read(
     lookup->gate = &gates->gates[shard_of_key(gates, key, hash)];
     lookup->sequence = LOAD_ACQUIRE(&lookup->gate->sequence);
     lookup->table = lookup->sequence % 2 ? LOAD_ACQUIRE(&lookup->gate->table) : NULL;
-    lookup->kind = LOAD_RELAXED(&lookup->gate->kind);
+    lookup->kind = LOAD_ACQUIRE(&lookup->gate->kind);
 }
 
 static int copy_decompressed(struct myco_slice stored, uint64_t version, struct myco_value *value)
@@ -244,7 +247,7 @@ static inline __attribute__((always_inline)) bool read_fast_path(struct core_gat
 
     uint64_t sequence = LOAD_ACQUIRE(&gate->sequence);
     const struct myco_table *table = LOAD_ACQUIRE(&gate->table);
-    const uint64_t *deadline = LOAD_RELAXED(&gate->deadline_cycles);
+    const uint64_t *deadline = LOAD_ACQUIRE(&gate->deadline_cycles);
     const struct myco_write_buffer *buffer = LOAD_ACQUIRE(&gate->buffer);
     struct myco_unapplied_keys *unapplied = LOAD_ACQUIRE(&gate->unapplied_keys);
     if (sequence % 2 == 0 || !table || !deadline || !LOAD_RELAXED(&gates->has_fast_path) ||

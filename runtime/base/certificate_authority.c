@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/calendar.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
@@ -97,6 +98,15 @@ static bool add_alt_name(X509 *certificate, const char *name)
     return ok;
 }
 
+/* OpenSSL's functions that take a time_t are avoided, because its time_t may be narrower than ours. */
+static bool set_time(ASN1_TIME *time, int64_t unix_s)
+{
+    struct tm utc;
+    char text[sizeof "YYYYMMDDHHMMSSZ"];
+    return time && strftime(text, sizeof text, "%Y%m%d%H%M%SZ", myco_utc_fields(unix_s, &utc)) &&
+           ASN1_TIME_set_string_X509(time, text) == 1;
+}
+
 static bool init_certificate(
     X509 *certificate, const char *name, uint64_t now_s, uint64_t lifetime_s)
 {
@@ -106,12 +116,10 @@ static bool init_certificate(
     for (int i = 0; i < 5; i++) serial[5 - i] = (uint8_t)(now_s >> (8 * i));
     BIGNUM *number = BN_bin2bn(serial, sizeof serial, NULL);
     X509_NAME *subject = X509_get_subject_name(certificate);
-    time_t valid_from = (time_t)now_s;
     bool ok = number && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(certificate)) &&
               X509_set_version(certificate, X509_VERSION_3) == 1 &&
-              X509_time_adj_ex(X509_getm_notBefore(certificate), 0, -BACKDATE_S, &valid_from) &&
-              X509_time_adj_ex(X509_getm_notAfter(certificate), (int)(lifetime_s / DAY_S),
-                  (long)(lifetime_s % DAY_S), &valid_from) &&
+              set_time(X509_getm_notBefore(certificate), (int64_t)now_s - BACKDATE_S) &&
+              set_time(X509_getm_notAfter(certificate), (int64_t)(now_s + lifetime_s)) &&
               X509_NAME_add_entry_by_txt(
                   subject, "CN", MBSTRING_UTF8, (const uint8_t *)name, -1, -1, 0) == 1;
     BN_free(number);
@@ -326,10 +334,9 @@ int myco_ca_renew_crl(const struct myco_ca *ca, struct myco_slice text, uint64_t
     BIO *from = open_reader(text), *to = BIO_new(BIO_s_mem());
     X509_CRL *crl = from ? PEM_read_bio_X509_CRL(from, NULL, NULL, NULL) : NULL;
     bool is_issued = ca->key && crl && X509_CRL_verify(crl, ca->key) == 1;
-    time_t now = (time_t)now_s;
-    ASN1_TIME *issued_at = X509_time_adj_ex(NULL, 0, -BACKDATE_S, &now),
-              *ends = X509_time_adj_ex(NULL, MYCO_CA_CRL_VALID_DAYS, 0, &now);
-    bool ok = is_issued && to && issued_at && ends &&
+    ASN1_TIME *issued_at = ASN1_TIME_new(), *ends = ASN1_TIME_new();
+    bool ok = is_issued && to && set_time(issued_at, (int64_t)now_s - BACKDATE_S) &&
+              set_time(ends, (int64_t)(now_s + MYCO_CA_CRL_VALID_DAYS * DAY_S)) &&
               X509_CRL_set1_lastUpdate(crl, issued_at) == 1 &&
               X509_CRL_set1_nextUpdate(crl, ends) == 1 &&
               X509_CRL_sign(crl, ca->key, EVP_sha256()) && PEM_write_bio_X509_CRL(to, crl) == 1;

@@ -1,7 +1,7 @@
 /* A hash map that preserves insertion order.
  *
  *     index:  [0][3][0][1][0][2][0][0]      open addressing; the number is slot + 1
- *     slots:  {k1,v1} {k2,v2} {k3,NULL} …   appended; a removed entry has no value
+ *     slots:  {k1,v1} {k2,v2} {k3,0}    …   appended; a removed entry has no value
  *
  * A removed entry still occupies its index cell, so that probing continues past it. When the slots
  * are full, the map is compacted, and doubles unless that freed more than a quarter of them. */
@@ -33,7 +33,7 @@ static struct myco_map_slot *find_slot(const struct myco_map *map, uint64_t key)
     for (uint32_t cell = home_cell_index(map, key); map->index[cell] != 0;
          cell = (cell + 1) & (map->index_size - 1)) {
         struct myco_map_slot *slot = &map->slots[map->index[cell] - 1];
-        if (slot->value != NULL && slot->key == key) return slot;
+        if (slot->value != 0 && slot->key == key) return slot;
     }
     return NULL;
 }
@@ -49,7 +49,7 @@ static void compact_slots(struct myco_map *map)
 {
     uint32_t live_count = 0;
     for (uint32_t i = 0; i < map->slot_count; i++) {
-        if (map->slots[i].value != NULL) map->slots[live_count++] = map->slots[i];
+        if (map->slots[i].value != 0) map->slots[live_count++] = map->slots[i];
     }
     map->slot_count = live_count;
 }
@@ -68,18 +68,18 @@ static void compact_or_grow(struct myco_map *map)
     for (uint32_t i = 0; i < map->slot_count; i++) add_slot_to_index(map, i);
 }
 
-void *myco_map_get(const struct myco_map *map, uint64_t key)
+uint64_t myco_map_get_u64(const struct myco_map *map, uint64_t key)
 {
     struct myco_map_slot *slot = find_slot(map, key);
-    return slot != NULL ? slot->value : NULL;
+    return slot != NULL ? slot->value : 0;
 }
 
-void *myco_map_put(struct myco_map *map, uint64_t key, void *value)
+uint64_t myco_map_put_u64(struct myco_map *map, uint64_t key, uint64_t value)
 {
-    MYCO_ASSERT(value != NULL);
+    MYCO_ASSERT(value != 0);
     struct myco_map_slot *slot = find_slot(map, key);
     if (slot != NULL) {
-        void *previous = slot->value;
+        uint64_t previous = slot->value;
         slot->value = value;
         return previous;
     }
@@ -87,28 +87,48 @@ void *myco_map_put(struct myco_map *map, uint64_t key, void *value)
     map->slots[map->slot_count] = (struct myco_map_slot){key, value};
     add_slot_to_index(map, map->slot_count++);
     map->count++;
-    return NULL;
+    return 0;
 }
 
-void *myco_map_del(struct myco_map *map, uint64_t key)
+uint64_t myco_map_del_u64(struct myco_map *map, uint64_t key)
 {
     struct myco_map_slot *slot = find_slot(map, key);
-    if (slot == NULL) return NULL;
-    void *old_value = slot->value;
-    slot->value = NULL;
+    if (slot == NULL) return 0;
+    uint64_t old_value = slot->value;
+    slot->value = 0;
     map->count--;
     return old_value;
 }
 
-void *myco_map_next(const struct myco_map *map, uint32_t *cursor, uint64_t *key)
+uint64_t myco_map_next_u64(const struct myco_map *map, uint32_t *cursor, uint64_t *key)
 {
     while (*cursor < map->slot_count) {
         const struct myco_map_slot *slot = &map->slots[(*cursor)++];
-        if (slot->value == NULL) continue;
+        if (slot->value == 0) continue;
         if (key != NULL) *key = slot->key;
         return slot->value;
     }
-    return NULL;
+    return 0;
+}
+
+void *myco_map_get(const struct myco_map *map, uint64_t key)
+{
+    return (void *)(uintptr_t)myco_map_get_u64(map, key);
+}
+
+void *myco_map_put(struct myco_map *map, uint64_t key, void *value)
+{
+    return (void *)(uintptr_t)myco_map_put_u64(map, key, (uintptr_t)value);
+}
+
+void *myco_map_del(struct myco_map *map, uint64_t key)
+{
+    return (void *)(uintptr_t)myco_map_del_u64(map, key);
+}
+
+void *myco_map_next(const struct myco_map *map, uint32_t *cursor, uint64_t *key)
+{
+    return (void *)(uintptr_t)myco_map_next_u64(map, cursor, key);
 }
 
 void myco_map_free_with_values(struct myco_map *map)

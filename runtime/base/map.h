@@ -1,5 +1,5 @@
-/* A hash map from uint64_t to a pointer. It iterates in insertion order, also after removals, so
- * that a simulated run is reproducible. */
+/* A hash map from uint64_t to a pointer or a number. It iterates in insertion order, also after
+ * removals, so that a simulated run is reproducible. */
 #pragma once
 
 #include <stddef.h>
@@ -8,9 +8,9 @@
 struct myco_map { /* A zeroed map is empty. */
     struct myco_map_slot {
         uint64_t key;
-        void *value; /* NULL if the entry was removed */
-    } * slots;       /* in order of insertion */
-    uint32_t *index; /* open addressing; holds the slot number + 1, or 0 if free */
+        uint64_t value; /* 0 if the entry was removed */
+    } * slots;          /* in order of insertion */
+    uint32_t *index;    /* open addressing; holds the slot number + 1, or 0 if free */
     uint32_t slot_count, slot_capacity, index_size, count;
 };
 
@@ -23,6 +23,13 @@ void *myco_map_del(struct myco_map *map, uint64_t key); /* returns the old value
 /* Returns the next value, or NULL at the end. Start with *cursor = 0. While iterating, the caller
  * may remove the current entry, but must not add any. */
 void *myco_map_next(const struct myco_map *map, uint32_t *cursor, uint64_t *key);
+
+/* The same functions for a map of numbers, with 0 in place of NULL. Do not cast a number to a
+ * pointer instead, because a pointer may have only 32 bits. */
+uint64_t myco_map_get_u64(const struct myco_map *map, uint64_t key);
+uint64_t myco_map_put_u64(struct myco_map *map, uint64_t key, uint64_t value);
+uint64_t myco_map_del_u64(struct myco_map *map, uint64_t key);
+uint64_t myco_map_next_u64(const struct myco_map *map, uint32_t *cursor, uint64_t *key);
 
 #define MYCO_MAP_EACH(type, item, map)                                                             \
     for (uint32_t item##_at = 0, item##_once = 1; item##_once; item##_once = 0)                    \

@@ -39,10 +39,10 @@ static bool parse_decimal(const char *text, uint64_t *digits, uint64_t *divisor,
 /* Computes digits * factor / divisor. Returns false unless that is an integer that fits. */
 static bool scale_exactly(uint64_t digits, uint64_t divisor, uint64_t factor, uint64_t *value)
 {
-    unsigned __int128 product = (unsigned __int128)digits * factor;
-    if (product % divisor != 0 || product / divisor > UINT64_MAX) return false;
-    *value = (uint64_t)(product / divisor);
-    return true;
+    uint64_t fraction = digits % divisor, whole;
+    uint64_t rest = fraction * (factor % divisor); /* Both are below 10^FRACTION_DIGITS_MAX. */
+    return rest % divisor == 0 && !__builtin_mul_overflow(digits / divisor, factor, &whole) &&
+           !__builtin_add_overflow(whole, fraction * (factor / divisor) + rest / divisor, value);
 }
 
 static const struct unit_suffix *find_unit(

@@ -10,11 +10,12 @@ enum { UNCOMPRESSED, ZSTD };
 void myco_compress(struct myco_slice plain, size_t size_min, struct myco_buf *out)
 {
     size_t start_offset = out->size;
-    if (plain.size > 1 && plain.size >= size_min && myco_buf_reserve(out, plain.size)) {
-        /* The output space is smaller than the input, so this fails unless the value shrinks. */
-        size_t size = ZSTD_compress(
-            out->data + start_offset + 1, plain.size - 1, plain.data, plain.size, ZSTD_LEVEL);
-        if (!ZSTD_isError(size)) {
+    /* With less space than this, whether zstd succeeds depends on the CPU's word size. */
+    size_t space = ZSTD_COMPRESSBOUND(plain.size);
+    if (plain.size > 1 && plain.size >= size_min && myco_buf_reserve(out, 1 + space)) {
+        size_t size =
+            ZSTD_compress(out->data + start_offset + 1, space, plain.data, plain.size, ZSTD_LEVEL);
+        if (!ZSTD_isError(size) && size < plain.size) {
             out->data[start_offset] = ZSTD;
             out->size = start_offset + 1 + size;
             return;

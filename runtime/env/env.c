@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/wide_multiply.h"
 
 #define NOT_IN_HEAP          SIZE_MAX
 #define CLOSED_HEAP_CAPACITY SIZE_MAX /* the value of heap_capacity after closing */
@@ -30,7 +31,7 @@ uint64_t myco_random_u64(struct myco_env *env)
 uint64_t myco_random_below(struct myco_env *env, uint64_t bound)
 {
     MYCO_ASSERT(bound > 0);
-    return (uint64_t)(((unsigned __int128)myco_random_u64(env) * bound) >> 64);
+    return myco_multiply_high(myco_random_u64(env), bound);
 }
 
 /* The timers form a binary min-heap, ordered by due time and then by start order. */

@@ -32,7 +32,7 @@ static void calibrate_rate(
     if (elapsed_ns < CALIBRATION_NS ||
         (clock->first_read_cost + read_cost) * RATE_ERROR_DIVISOR > elapsed_cycles)
         return;
-    uint64_t ns_per_count = (uint64_t)(((unsigned __int128)elapsed_ns << 32) / elapsed_cycles);
+    uint64_t ns_per_count = (uint64_t)((double)elapsed_ns * 0x1p32 / (double)elapsed_cycles);
     update_cycles_to_time_offset(clock, ns_per_count, count, ns);
     __atomic_store_n(&clock->ns_per_count, ns_per_count, __ATOMIC_RELEASE);
 }
@@ -71,8 +71,9 @@ uint64_t myco_quick_clock_to_tsc(
 {
     uint64_t now_ns = myco__cycles_to_ns(clock->last_count, clock->ns_per_count) + clock->offset_ns;
     if (clock->ns_per_count == 0 || !ops->counter_is_tsc || ns <= now_ns) return 0;
-    unsigned __int128 delta = ((unsigned __int128)(ns - now_ns - 1) << 32) / clock->ns_per_count;
-    return delta < UINT64_MAX - clock->last_count ? clock->last_count + (uint64_t)delta : 0;
+    double delta = (double)(ns - now_ns - 1) * 0x1p32 / (double)clock->ns_per_count;
+    if (delta >= (double)(UINT64_MAX - clock->last_count)) return 0;
+    return clock->last_count + (uint64_t)delta;
 }
 
 void myco_quick_clock_tick(struct myco_quick_clock *clock, struct myco_env *env)

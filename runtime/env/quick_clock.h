@@ -14,6 +14,7 @@
  * Such a pause is reported once, and the counter is then recalibrated. */
 #pragma once
 
+#include "base/wide_multiply.h"
 #include "env/env.h"
 
 /* A zeroed struct is valid, and falls back to the env's clock. */
@@ -53,7 +54,7 @@ static inline bool myco_quick_clock_went_back(const struct myco_quick_clock *clo
 
 static inline uint64_t myco__cycles_to_ns(uint64_t count, uint64_t rate)
 {
-    return (uint64_t)((unsigned __int128)count * rate >> 32);
+    return myco_multiply_high(count, rate) << 32 | count * rate >> 32;
 }
 
 /* Returns the time, on any thread. `env` may be closed, because only its clocks are read. */

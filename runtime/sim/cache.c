@@ -76,7 +76,7 @@ static void check_unique_version(const struct request *request, uint64_t version
 {
     struct cache_workload *cache = request->cache;
     uint64_t version_key = version * KEYS + request->key;
-    uint64_t known_number = (uintptr_t)myco_map_get(&cache->value_numbers, version_key);
+    uint64_t known_number = myco_map_get_u64(&cache->value_numbers, version_key);
     if (!request->checks_version) return;
     if (known_number && known_number != number)
         sim_fail(cache->world, "%s: version %llu of c%u has two values", cache->name,
@@ -84,7 +84,7 @@ static void check_unique_version(const struct request *request, uint64_t version
     if (version <= request->prior_version)
         sim_fail(cache->world, "%s: c%u was written with version %llu after %llu", cache->name,
             request->key, (unsigned long long)version, (unsigned long long)request->prior_version);
-    if (!known_number) myco_map_put(&cache->value_numbers, version_key, (void *)(uintptr_t)number);
+    if (!known_number) myco_map_put_u64(&cache->value_numbers, version_key, number);
     if (version > cache->newest_versions[request->key])
         cache->newest_versions[request->key] = version;
 }

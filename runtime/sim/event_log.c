@@ -52,17 +52,16 @@ static void check_election_event(
     struct sim_event_log_checker *event_log = node->world->event_log;
     uint64_t name_hash = hash_name(event->subject, strlen(event->subject)), epoch = 0;
     uint64_t holder_hash = hash_string_field(fields, "to");
-    myco_map_put(
-        &event_log->listeners[node->host].last_holders, name_hash, (void *)(uintptr_t)holder_hash);
+    myco_map_put_u64(&event_log->listeners[node->host].last_holders, name_hash, holder_hash);
     if (holder_hash == 1) return;
     const msgpack_object *epoch_field = myco_doc_get(fields, "epoch");
     if (!epoch_field || !myco_doc_to_u64(epoch_field, &epoch)) {
         sim_fail(node->world, "n%u tells of %s without an epoch", node->host + 1, event->subject);
         return;
     }
-    void *previous_holder = myco_map_put(
-        &event_log->holder_hashes, myco_hash_mix(name_hash, epoch), (void *)(uintptr_t)holder_hash);
-    if (previous_holder && (uintptr_t)previous_holder != holder_hash)
+    uint64_t previous_holder =
+        myco_map_put_u64(&event_log->holder_hashes, myco_hash_mix(name_hash, epoch), holder_hash);
+    if (previous_holder && previous_holder != holder_hash)
         sim_fail(node->world, "n%u tells of another holder of %s in epoch %llx than others",
             node->host + 1, event->subject, (unsigned long long)epoch);
 }
@@ -102,11 +101,11 @@ void sim_event_log_verify(struct sim_world *world)
         for (uint32_t e = 0; core && e < core->state->election_count; e++) {
             const struct myco_election_record *election = core->state->elections[e];
             size_t size = strlen(election->name);
-            void *reported_hash = myco_map_get(
+            uint64_t reported_hash = myco_map_get_u64(
                 &world->event_log->listeners[i].last_holders, hash_name(election->name, size));
             const char *holder = election->holder ? core_node_name(core, election->holder) : NULL;
             uint64_t actual_hash = holder ? hash_name(holder, strlen(holder)) : 1;
-            if (reported_hash && (uintptr_t)reported_hash != actual_hash && !election->transfer_to)
+            if (reported_hash && reported_hash != actual_hash && !election->transfer_to)
                 sim_fail(world, "n%u told last of another holder of %s than %s", i + 1,
                     election->name, holder ? holder : "nobody");
         }

@@ -51,18 +51,18 @@ void sim_forget_seen_raft_log(struct sim_world *world)
 /* Stores the first value for `key`. Returns false if a later value differs from it. */
 static bool record_or_compare(struct myco_map *map, uint64_t key, uint64_t value)
 {
-    void *old_value = myco_map_get(map, key);
-    if (old_value) return (uint64_t)(uintptr_t)old_value == value;
-    myco_map_put(map, key, (void *)(uintptr_t)value);
+    uint64_t old_value = myco_map_get_u64(map, key);
+    if (old_value) return old_value == value;
+    myco_map_put_u64(map, key, value);
     return true;
 }
 
 /* Stores the highest value for `key`. Returns false if `value` is lower than an earlier one. */
 static bool check_monotonic(struct myco_map *map, uint64_t key, uint64_t value)
 {
-    uint64_t old_value = (uint64_t)(uintptr_t)myco_map_get(map, key);
+    uint64_t old_value = myco_map_get_u64(map, key);
     if (value < old_value) return false;
-    if (value > old_value) myco_map_put(map, key, (void *)(uintptr_t)value);
+    if (value > old_value) myco_map_put_u64(map, key, value);
     return true;
 }
 
@@ -122,10 +122,9 @@ static void check_elections(struct sim_world *world)
             uint64_t epoch, key = myco_hash(name, strlen(name));
             if (strcmp(name, "nodosum") == 0 || !core_leadership_is_held(core, name, &epoch))
                 continue;
-            void *other_host = myco_map_put(&holder_hosts, key, (void *)(uintptr_t)(i + 1));
+            uint64_t other_host = myco_map_put_u64(&holder_hosts, key, i + 1);
             if (other_host)
-                sim_fail(world, "n%u and n%u both lead %s", (unsigned)(uintptr_t)other_host, i + 1,
-                    name);
+                sim_fail(world, "n%u and n%u both lead %s", (unsigned)other_host, i + 1, name);
             if (!check_monotonic(&world->invariants->highest_epoch_by_election, key, epoch))
                 sim_fail(world, "n%u leads %s with an epoch (%llx) lower than a former one", i + 1,
                     name, (unsigned long long)epoch);
@@ -163,11 +162,9 @@ static void check_shards(struct sim_world *world)
             struct core_replica *served_replica;
             if (core_serve_acquire(node->core, replica->septum, replica->index, &served_replica))
                 continue;
-            void *other_host =
-                myco_map_put(&serving_hosts, replica->journal_stream, (void *)(uintptr_t)(i + 1));
+            uint64_t other_host = myco_map_put_u64(&serving_hosts, replica->journal_stream, i + 1);
             if (other_host)
-                sim_fail(world, "n%u and n%u both serve hypha %llx",
-                    (unsigned)(uintptr_t)other_host, i + 1,
+                sim_fail(world, "n%u and n%u both serve hypha %llx", (unsigned)other_host, i + 1,
                     (unsigned long long)replica->journal_stream);
             check_serving_replica(world, i, replica);
         }

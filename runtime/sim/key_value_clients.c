@@ -90,12 +90,12 @@ static void check_version(
 {
     unsigned key = operation->key;
     uint64_t hash = myco_hash_mix(myco_hash_mix(key, version), 7);
-    void *known_value = myco_map_get(&clients->value_by_key_version, hash);
+    uint64_t known_value = myco_map_get_u64(&clients->value_by_key_version, hash);
     if (!known_value)
-        myco_map_put(&clients->value_by_key_version, hash, (void *)(uintptr_t)operation->value);
-    else if ((uint64_t)(uintptr_t)known_value != operation->value)
+        myco_map_put_u64(&clients->value_by_key_version, hash, operation->value);
+    else if (known_value != operation->value)
         sim_fail(clients->world, "k%u: version %llx has two values, %llu and %llu", key,
-            (unsigned long long)version, (unsigned long long)(uintptr_t)known_value,
+            (unsigned long long)version, (unsigned long long)known_value,
             (unsigned long long)operation->value);
     bool is_write = operation->kind != SIM_GET;
     if (version < operation->newest_version_at_start + is_write)

@@ -106,11 +106,11 @@ static void on_lock_state(const struct myco_lock_state *state, void *data)
     client->is_holder = client->has_acquired = true;
     snprintf(client->fence, sizeof client->fence, "%s", state->fence.name);
     uint64_t key = myco_hash(client->fence, strlen(client->fence));
-    uint64_t previous_epoch = (uint64_t)(uintptr_t)myco_map_get(&locks->newest_epochs, key);
+    uint64_t previous_epoch = myco_map_get_u64(&locks->newest_epochs, key);
     if (state->epoch <= previous_epoch)
         sim_fail(world, "n%u was given %s with epoch %llx after %llx", client->node->host + 1,
             client->fence, (unsigned long long)state->epoch, (unsigned long long)previous_epoch);
-    myco_map_put(&locks->newest_epochs, key, (void *)(uintptr_t)state->epoch);
+    myco_map_put_u64(&locks->newest_epochs, key, state->epoch);
     locks->acquired_count++;
     sim_mark_exercised(world, SIM_LOCKS);
     sim_locks_check(world);

@@ -85,14 +85,14 @@ static void on_received(const struct myco_msg *msg, void *data)
         return;
     }
     uint64_t key = myco_hash_mix(publisher, 1);
-    uint64_t last_number = (uint64_t)(uintptr_t)myco_map_get(&subscriber->last_numbers, key);
+    uint64_t last_number = myco_map_get_u64(&subscriber->last_numbers, key);
     if (number <= last_number)
         sim_fail(world, "n%u heard message %llu of n%llu after its message %llu",
             subscriber->node->host + 1, (unsigned long long)number,
             (unsigned long long)(publisher >> 32) + 1, (unsigned long long)last_number);
     if (last_number && !subscriber->saw_old_version_node)
         subscriber->missed_count += number - last_number - 1;
-    myco_map_put(&subscriber->last_numbers, key, (void *)(uintptr_t)number);
+    myco_map_put_u64(&subscriber->last_numbers, key, number);
     world->events->delivery_count++;
     sim_mark_exercised(world, SIM_PUBSUB);
 }
@@ -162,9 +162,9 @@ bool sim_pubsub_all_received(struct sim_world *world)
     for (unsigned sender = 0; sender < world->options.nodes; sender++) {
         uint64_t publisher = (uint64_t)sender << 32 | world->nodes[sender].start_count;
         for (unsigned receiver = 0; receiver < world->options.nodes; receiver++) {
-            void *last_number = myco_map_get(
+            uint64_t last_number = myco_map_get_u64(
                 &workload->subscribers[receiver].last_numbers, myco_hash_mix(publisher, 1));
-            if ((uint64_t)(uintptr_t)last_number != workload->final_sent[sender]) return false;
+            if (last_number != workload->final_sent[sender]) return false;
             if (workload->subscribers[receiver].reported_gaps <
                 workload->subscribers[receiver].missed_count)
                 return false;

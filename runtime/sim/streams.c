@@ -100,7 +100,7 @@ static void record_and_check_message_position(
     struct sim_streams *streams, uint64_t number, const struct myco_position *position)
 {
     uint64_t key = position_key(position->partition, position->offset);
-    uint64_t known_number = (uintptr_t)myco_map_get(&streams->message_by_position, key);
+    uint64_t known_number = myco_map_get_u64(&streams->message_by_position, key);
     if (number == 0 || number > streams->message_count) {
         sim_fail(streams->world, "offset %u/%llu has a message that nobody sent",
             position->partition, (unsigned long long)position->offset);
@@ -110,7 +110,7 @@ static void record_and_check_message_position(
         sim_fail(streams->world, "offset %u/%llu had message %llu, and has %llu",
             position->partition, (unsigned long long)position->offset,
             (unsigned long long)known_number, (unsigned long long)number);
-    myco_map_put(&streams->message_by_position, key, (void *)(uintptr_t)number);
+    myco_map_put_u64(&streams->message_by_position, key, number);
     const struct message *message = &streams->messages[number];
     if (message->position.offset && (message->position.offset != position->offset ||
                                         message->position.partition != position->partition))

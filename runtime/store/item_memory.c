@@ -37,7 +37,7 @@ uint64_t myco_item_memory(const struct myco_table *table, const struct myco_tabl
 {
     const struct myco_container *container = item->container;
     struct memory_tally empty_tally = {.leaves_left = leaves_max, .on_leaf = on_leaf, .data = data};
-    size_t value_size = container != NULL ? sizeof(void *) : item->value.size;
+    size_t value_size = container != NULL ? MYCO_CONTAINER_ADDRESS_SIZE : item->value.size;
     size_t entry_size = myco_table_entry_size(table, item->key.size, value_size, item->expires_ms);
     uint64_t bytes =
         myco__slabs_item_size(entry_size) + sizeof(struct myco__bucket) / MYCO__BUCKET_SLOTS;

@@ -84,7 +84,7 @@ static int file_read_all(struct myco_file *file, struct myco_buf *bytes)
     int status = ops->size(file, &file_size);
     if (status != 0) return status;
     myco_buf_clear(bytes);
-    if (!myco_buf_reserve(bytes, file_size)) return MYCO_ENOMEM;
+    if (file_size > PTRDIFF_MAX || !myco_buf_reserve(bytes, (size_t)file_size)) return MYCO_ENOMEM;
     while (status == 0 && bytes->size < file_size) {
         size_t read_size = 0;
         uint8_t *to = bytes->data + bytes->size;

@@ -36,6 +36,7 @@
  *
  * A session between a primary and a member ends with the connection, the next HELLO or the epoch.
  * Messages of other sessions are ignored. */
+#include "base/fixed_sizeof.h"
 #include "store/shard_internal.h"
 
 #include <string.h>
@@ -110,8 +111,9 @@ static struct myco__record *record_alloc(size_t size)
 size_t myco__record_memory_bytes(const struct myco__record *record)
 {
     size_t group_count = record->write.op == MYCO_OP_GROUP ? record->change_count : 0;
-    return sizeof(*record) + record->size +
-           group_count * (sizeof(struct myco__key_change) + sizeof(struct myco_write));
+    return MYCO_FIXED_SIZEOF(*record, 272) + record->size +
+           group_count * (MYCO_FIXED_SIZEOF(struct myco__key_change, 48) +
+                             MYCO_FIXED_SIZEOF(struct myco_write, 128));
 }
 
 bool myco__write_group_fits_record(size_t count, size_t size)

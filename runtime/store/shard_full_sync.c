@@ -122,8 +122,8 @@ static bool send_full_sync_pieces(struct myco_shard *shard, struct myco__member 
 {
     struct myco__full_sync *sync = &member->full_sync;
     while (myco__full_sync_unsent_bytes(sync) > 0 && sync->sent - sync->acked < MYCO__WINDOW_SIZE) {
-        size_t size = myco__full_sync_unsent_bytes(sync);
-        if (size > SYNC_PIECE_BYTES) size = SYNC_PIECE_BYTES;
+        uint64_t unsent_bytes = myco__full_sync_unsent_bytes(sync);
+        size_t size = unsent_bytes < SYNC_PIECE_BYTES ? (size_t)unsent_bytes : SYNC_PIECE_BYTES;
         if (send_full_sync_chunk(shard, member, size) != 0) return false;
         sync->sent += size;
     }

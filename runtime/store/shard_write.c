@@ -8,12 +8,14 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/fixed_sizeof.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "store/hash_expiry.h"
 #include "store/table_lookup.h"
 
-#define PREFETCH_MAX 8 /* The most table entries to prefetch for a new record. */
+#define PREFETCH_MAX     8 /* The most table entries to prefetch for a new record. */
+#define COMPLETION_BYTES MYCO_FIXED_SIZEOF(struct myco__completion, 32)
 
 static void deliver_completions(struct myco_shard *shard, struct myco__completion **first)
 {
@@ -21,7 +23,7 @@ static void deliver_completions(struct myco_shard *shard, struct myco__completio
     *first = NULL;
     while (completion != NULL) {
         struct myco__completion *next = completion->next;
-        shard->completions_bytes -= sizeof(*completion);
+        shard->completions_bytes -= COMPLETION_BYTES;
         shard->effects.complete(
             completion->token, completion->status, completion->version, shard->effects.data);
         myco_free(completion);
@@ -75,7 +77,7 @@ static int defer_write_result(struct myco_shard *shard, struct myco__record *aft
     struct myco__completion *completion = myco_try_alloc(sizeof(*completion));
     if (completion == NULL) return MYCO_ENOMEM;
     *completion = (struct myco__completion){.token = token, .status = status, .version = version};
-    shard->completions_bytes += sizeof(*completion);
+    shard->completions_bytes += COMPLETION_BYTES;
     if (after != NULL) {
         completion->next = after->completions;
         after->completions = completion;

@@ -34,7 +34,7 @@ struct myco__entry *myco__entry_new(struct myco__slabs *slabs, struct myco_slice
 }
 
 /* Updates the table's totals. The stores are atomic, because other threads read count and size. */
-static void update_totals(struct myco_table *table, const struct myco__entry *entry, long sign)
+static void update_totals(struct myco_table *table, const struct myco__entry *entry, int sign)
 {
     const struct myco_container *container = myco__entry_container(entry);
     size_t entry_size = myco__entry_size(entry);
@@ -96,7 +96,8 @@ int myco_table_put(struct myco_table *table, struct myco_slice key, struct myco_
 int myco_table_put_container(struct myco_table *table, struct myco_slice key,
     struct myco_container *container, uint64_t version, uint64_t expires_ms, bool *existed)
 {
-    struct myco_slice value = myco_bytes(&container, sizeof(container));
+    uint64_t address = (uintptr_t)container;
+    struct myco_slice value = myco_bytes(&address, MYCO_CONTAINER_ADDRESS_SIZE);
     table->has_containers = true;
     myco__container_ref(container);
     int rc = put_entry(table, key, value, true, version, expires_ms, existed);

@@ -51,6 +51,8 @@ static inline uint64_t myco_table_flagged_version(const struct myco_table_item *
  * table is unchanged. Writer only. */
 int myco_table_put(struct myco_table *table, struct myco_slice key, struct myco_slice value,
     uint64_t version, uint64_t expires_ms, bool *existed);
+/* The size of the value in a container's entry: its address, in the same size on every CPU. */
+#define MYCO_CONTAINER_ADDRESS_SIZE sizeof(uint64_t)
 /* Like myco_table_put(), with a container as the value. The table takes its own reference. */
 int myco_table_put_container(struct myco_table *table, struct myco_slice key,
     struct myco_container *container, uint64_t version, uint64_t expires_ms, bool *existed);

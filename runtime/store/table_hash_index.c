@@ -26,8 +26,9 @@ static uint64_t entry_hash(const struct myco__entry *entry)
 
 static uint64_t slot_make(struct myco__entry *entry, uint64_t hash)
 {
-    MYCO_ASSERT((uintptr_t)entry >> 48 == 0);
-    return (uint64_t)myco__hash_tag(hash) << 48 | (uint64_t)(uintptr_t)entry;
+    uint64_t address = (uintptr_t)entry;
+    MYCO_ASSERT(address >> 48 == 0);
+    return (uint64_t)myco__hash_tag(hash) << 48 | address;
 }
 
 static size_t segment_bytes(unsigned segment)

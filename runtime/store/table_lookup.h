@@ -77,11 +77,10 @@ static inline size_t myco__entry_size(const struct myco__entry *entry)
 }
 static inline struct myco_container *myco__entry_container(const struct myco__entry *entry)
 {
-    struct myco_container *container;
+    uint64_t address;
     if ((entry->packed_header & MYCO__ENTRY_IS_CONTAINER) == 0) return NULL;
-    memcpy(
-        &container, myco__entry_key(entry) + myco__entry_header(entry).key_size, sizeof(container));
-    return container;
+    memcpy(&address, myco__entry_key(entry) + myco__entry_header(entry).key_size, sizeof(address));
+    return (struct myco_container *)(uintptr_t)address;
 }
 static inline void myco__entry_item(const struct myco__entry *entry, struct myco_table_item *item)
 {

@@ -11,6 +11,7 @@
 #include "store/table_ordered_index.h"
 
 #include "base/assert.h"
+#include "base/fixed_sizeof.h"
 #include "base/mem.h"
 #include "store/table_internal.h"
 
@@ -40,7 +41,7 @@ struct node {
 };
 
 struct key_copy {
-    size_t size;
+    uint64_t size;
     uint8_t key_bytes[];
 };
 
@@ -114,7 +115,7 @@ static const struct myco__entry *resolve_ref(const struct ordered_index *order, 
 {
     if (ref & REF_KEY_COPIED) {
         const struct key_copy *copy = ref_pointer(ref);
-        struct myco_slice key = myco_bytes(copy->key_bytes, copy->size);
+        struct myco_slice key = myco_bytes(copy->key_bytes, (size_t)copy->size);
         const struct myco_table *table = order->shards[ref >> REF_SHARD_SHIFT].table;
         return myco__index_find(table, key, myco__index_hash(key)).entry;
     }
@@ -142,7 +143,7 @@ static void release_ref(struct ordered_index *order, uint64_t ref)
 {
     if (!(ref & REF_KEY_COPIED)) return;
     struct key_copy *copy = ref_pointer(ref);
-    order->memory_bytes -= sizeof *copy + copy->size;
+    order->memory_bytes -= sizeof *copy + (size_t)copy->size;
     myco_free(copy);
 }
 
@@ -510,7 +511,8 @@ bool myco_table_has_ordered_index(const struct myco_table *table)
 void myco_table_join_ordered_index(
     struct myco_table *table, uint32_t shard, uint32_t shards, const struct myco_table *sibling)
 {
-    size_t alloc_size = sizeof(struct ordered_index) + shards * sizeof(struct myco__indexed_shard);
+    size_t alloc_size = MYCO_FIXED_SIZEOF(struct ordered_index, 24) +
+                        shards * MYCO_FIXED_SIZEOF(struct myco__indexed_shard, 32);
     struct ordered_index *order = sibling ? sibling->order->order : myco_alloc(alloc_size);
     if (!sibling) {
         order->shard_count = shards;

@@ -138,8 +138,9 @@ static bool slot_relocate(struct myco_table *table, uint64_t *slot)
         return false;
     }
     entry_copy(copy, entry, entry_size);
+    uint64_t address = (uintptr_t)moved;
     if (moved != NULL)
-        memcpy((uint8_t *)copy + entry_size - sizeof(void *), &moved, sizeof(void *));
+        memcpy((uint8_t *)copy + entry_size - sizeof(address), &address, sizeof(address));
     else
         myco__container_ref(container);
     MYCO__STORE(slot, (*slot >> 48 << 48) | (uint64_t)(uintptr_t)copy);
@@ -250,6 +251,6 @@ uint32_t myco_domain_count_sparse_slabs(struct myco_reclaim_domain *domain)
 bool myco_domain_is_fragmented(struct myco_reclaim_domain *domain)
 {
     const struct myco__slabs *slabs = myco__domain_slabs(domain);
-    return (size_t)slabs->evacuating_slab_count * MYCO__SLAB_SIZE * FRAGMENTATION_DIVISOR >
+    return (uint64_t)slabs->evacuating_slab_count * MYCO__SLAB_SIZE * FRAGMENTATION_DIVISOR >
            slabs->mapped_size;
 }

@@ -103,7 +103,7 @@ size_t myco_table_item_bytes(const struct myco_table_item *item)
                            item->value.size >= MYCO__ENTRY_LONG;
     size_t value_size = item->value.size;
     if (item->container != NULL)
-        value_size = sizeof(item->container) + myco_container_memory(item->container);
+        value_size = MYCO_CONTAINER_ADDRESS_SIZE + myco_container_memory(item->container);
     return sizeof(struct myco__entry) + (item->usage_hint != NULL ? sizeof(uint32_t) : 0) +
            (has_long_header ? sizeof(struct myco__entry_header) : 0) + item->key.size + value_size;
 }

@@ -7,9 +7,9 @@ struct myco_write_block {
     struct myco_write_block *next;
     uint32_t released_count;
     /* The thread that fills the block owns the fields below until it sets is_done_filling. */
-    _Alignas(16) uint32_t used_size, committed_count;
+    _Alignas(max_align_t) uint32_t used_size, committed_count;
     bool is_done_filling;
-    _Alignas(16) char bytes[];
+    _Alignas(max_align_t) char bytes[];
 };
 
 static size_t align_size(size_t size)

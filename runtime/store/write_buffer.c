@@ -8,21 +8,21 @@
 #include "base/mem.h"
 #include "store/table_lookup.h"
 
-#define SLOT_CLOSED ((uintptr_t)0)
+#define SLOT_CLOSED UINT64_C(0)
 
 #define COMPARE_AND_SWAP(at, expected, value)                                                      \
     __atomic_compare_exchange_n(                                                                   \
         (at), (expected), (value), false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)
 
-static uintptr_t empty_slot_marker(uint64_t number)
+static uint64_t empty_slot_marker(uint64_t number)
 {
-    return (uintptr_t)(number << 1 | 1);
+    return number << 1 | 1;
 }
 
 /* Returns the slot's write, or NULL if the slot no longer holds the write with this number. */
-static struct myco_buffered_write *write_in_slot(uintptr_t slot, uint64_t number)
+static struct myco_buffered_write *write_in_slot(uint64_t slot, uint64_t number)
 {
-    struct myco_buffered_write *write = slot & 1 ? NULL : (struct myco_buffered_write *)slot;
+    struct myco_buffered_write *write = slot & 1 ? NULL : (void *)(uintptr_t)slot;
     return write && write->number == number ? write : NULL;
 }
 
@@ -68,7 +68,7 @@ static uint64_t next_free_slot_number(struct myco_write_buffer *buffer)
 {
     for (;;) {
         uint64_t tail = MYCO__LOAD(&buffer->tail);
-        uintptr_t slot = MYCO__LOAD(&buffer->slots[tail % MYCO_BUFFER_SLOTS]);
+        uint64_t slot = MYCO__LOAD(&buffer->slots[tail % MYCO_BUFFER_SLOTS]);
         if (slot == empty_slot_marker(tail)) return tail;
         if (slot == SLOT_CLOSED && MYCO__LOAD(&buffer->tail) == tail) return 0;
         const struct myco_buffered_write *write = write_in_slot(slot, tail);
@@ -103,7 +103,7 @@ int myco_write_buffer_add(
     struct myco_write_buffer *buffer, uint64_t ticket, struct myco_buffered_write *write)
 {
     uint32_t large_size = payload_size_if_large(write);
-    uintptr_t empty_slot = empty_slot_marker(ticket);
+    uint64_t empty_slot = empty_slot_marker(ticket);
     write->number = ticket;
     write->previous = MYCO__LOAD(&buffer->buckets[bucket_index(write->hash)]);
     write->version = MYCO__LOAD(&buffer->first_version) + ticket;
@@ -160,7 +160,7 @@ void myco_write_buffer_open(
 void myco_write_buffer_close(struct myco_write_buffer *buffer)
 {
     for (uint64_t number; (number = next_free_slot_number(buffer));) {
-        uintptr_t marker = empty_slot_marker(number);
+        uint64_t marker = empty_slot_marker(number);
         if (COMPARE_AND_SWAP(&buffer->slots[number % MYCO_BUFFER_SLOTS], &marker, SLOT_CLOSED))
             return;
     }
@@ -172,8 +172,8 @@ size_t myco_write_buffer_peek(
     size_t write_count = (size_t)(__atomic_load_n(&buffer->tail, __ATOMIC_SEQ_CST) - buffer->head);
     MYCO_ASSERT(write_count < MYCO_BUFFER_SLOTS);
     for (size_t i = 0; i < write_count; i++) {
-        writes[i] = (struct myco_buffered_write *)MYCO__LOAD(
-            &buffer->slots[(buffer->head + i) % MYCO_BUFFER_SLOTS]);
+        writes[i] =
+            (void *)(uintptr_t)MYCO__LOAD(&buffer->slots[(buffer->head + i) % MYCO_BUFFER_SLOTS]);
         __builtin_prefetch(writes[i]);
     }
     return write_count;
@@ -185,7 +185,7 @@ void myco_write_buffer_consume(struct myco_write_buffer *buffer, size_t count)
     uint64_t new_head = buffer->head + count;
     if (!count) return;
     for (uint64_t number = buffer->head; number < new_head; number++) {
-        uintptr_t *slot = &buffer->slots[number % MYCO_BUFFER_SLOTS];
+        uint64_t *slot = &buffer->slots[number % MYCO_BUFFER_SLOTS];
         struct myco_buffered_write *write = write_in_slot(MYCO__LOAD(slot), number);
         MYCO_ASSERT(write);
         MYCO__STORE(slot, empty_slot_marker(number + MYCO_BUFFER_SLOTS));

@@ -30,7 +30,7 @@ struct myco_write_buffer {
     uint64_t head, tail;    /* Write numbers. Those below `head` have been applied to the table. */
     uint64_t first_version; /* A write's version is this plus its number. */
     uint32_t count_max, large_max, large_size;
-    _Alignas(64) uintptr_t slots[MYCO_BUFFER_SLOTS];
+    _Alignas(64) uint64_t slots[MYCO_BUFFER_SLOTS];
     uint64_t buckets[MYCO_WRITE_BUFFER_HASH_BUCKETS];
 };
 

@@ -248,11 +248,11 @@ bool myco_catalog_next(struct myco_segment_catalog_reader *reader)
     struct myco_reader *in = &reader->in;
     reader->offset += myco__varint_read(in);
     reader->entry_size = myco__varint_read(in);
-    size_t prefix_size = myco__varint_read(in);
-    struct myco_slice suffix = myco_read_bytes(in, myco__varint_read(in));
-    if (in->failed || prefix_size > reader->subject_size ||
-        suffix.size > sizeof reader->subject - prefix_size)
+    uint64_t prefix_size = myco__varint_read(in), suffix_size = myco__varint_read(in);
+    if (prefix_size > reader->subject_size || suffix_size > sizeof reader->subject - prefix_size)
         return false;
+    struct myco_slice suffix = myco_read_bytes(in, (size_t)suffix_size);
+    if (in->failed) return false;
     if (suffix.size) memcpy(reader->subject + prefix_size, suffix.data, suffix.size);
     reader->subject_size = prefix_size + suffix.size;
     return true;

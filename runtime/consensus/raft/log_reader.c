@@ -70,7 +70,8 @@ static int read_whole_file(
     int status = ops->open(loader->log->disk, path, MYCO_DISK_RESERVE, file, loader->err);
     if (status != 0) return status;
     status = ops->size(*file, &file_size);
-    if (status == 0 && !myco_buf_reserve(bytes, (size_t)file_size)) status = MYCO_ENOMEM;
+    if (status == 0 && (file_size > PTRDIFF_MAX || !myco_buf_reserve(bytes, (size_t)file_size)))
+        status = MYCO_ENOMEM;
     if (status == 0 && file_size > 0)
         status = ops->read(*file, 0, bytes->data, (size_t)file_size, &bytes_read);
     bytes->size = bytes_read;

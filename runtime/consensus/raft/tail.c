@@ -157,7 +157,9 @@ static int read_tail_marker_file(struct myco_raft_log *log, struct myco_err *err
     }
     if (status != 0) return status;
     status = log->disk->ops->size(file, &file_size);
-    if (status == 0 && !myco_buf_reserve(&bytes, (size_t)file_size + 1)) status = MYCO_ENOMEM;
+    if (status == 0 &&
+        (file_size > PTRDIFF_MAX || !myco_buf_reserve(&bytes, (size_t)file_size + 1)))
+        status = MYCO_ENOMEM;
     if (status == 0)
         status = log->disk->ops->read(file, 0, bytes.data, (size_t)file_size, &bytes_read);
     log->disk->ops->close(file);

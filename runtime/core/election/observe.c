@@ -34,10 +34,8 @@ static void notify_observer(
 {
     uint64_t key = myco_hash(election->name, strlen(election->name));
     uint64_t state_hash =
-        myco_hash_mix(myco_hash_mix(election->holder, election->epoch), election->transfer_to);
-    if (myco_map_put(&observer->reported_state_hashes, key, (void *)(uintptr_t)(state_hash | 1)) ==
-        (void *)(uintptr_t)(state_hash | 1))
-        return;
+        myco_hash_mix(myco_hash_mix(election->holder, election->epoch), election->transfer_to) | 1;
+    if (myco_map_put_u64(&observer->reported_state_hashes, key, state_hash) == state_hash) return;
     struct myco_leadership leadership = {.name = election->name,
         .leader = core_member_name_or(observer->core, election->holder, ""),
         .epoch = election->epoch,

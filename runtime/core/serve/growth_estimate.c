@@ -34,8 +34,8 @@ static void add_container_growth(const struct core_replica *replica, const struc
     struct core_growth *growth)
 {
     if (!after) return;
-    size_t entry_size = myco_table_entry_size(
-        myco_shard_table(replica->shard), write->key.size, sizeof(void *), write->expires_ms);
+    size_t entry_size = myco_table_entry_size(myco_shard_table(replica->shard), write->key.size,
+        MYCO_CONTAINER_ADDRESS_SIZE, write->expires_ms);
     int64_t content_size = (int64_t)myco_container_bytes(after);
     growth->entry_delta++;
     growth->bytes += (int64_t)(entry_size + myco_container_memory(after));

@@ -56,11 +56,9 @@ int core_append_order_serve(struct core_partition *partition, struct myco_slice 
         (verb != CORE_VERB_APPEND && verb != CORE_VERB_APPEND_OPTIONS &&
             verb != CORE_VERB_APPEND_BATCH))
         return MYCO_EPROTO;
-    if (previous_number &&
-        previous_number >= (uintptr_t)myco_map_get(&partition->undecided_appends, node))
+    if (previous_number && previous_number >= myco_map_get_u64(&partition->undecided_appends, node))
         return MYCO_EFULL;
     int rc = core_partition_append(partition, key, verb, in, fence, token);
-    myco_map_put(&partition->undecided_appends, node,
-        (void *)(uintptr_t)(number + !core_status_is_retryable(rc)));
+    myco_map_put_u64(&partition->undecided_appends, node, number + !core_status_is_retryable(rc));
     return rc;
 }

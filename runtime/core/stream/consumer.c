@@ -114,19 +114,18 @@ static void track_unacked(struct core_consumer *consumer, const struct myco_posi
 {
     uint64_t deadline_ms = myco_now_ms(consumer->core->env) + consumer->ack_ms;
     /* Delete before inserting, so that the map's insertion order stays in deadline order. */
-    myco_map_del(&consumer->ack_deadlines, position_key(position));
-    myco_map_put(&consumer->ack_deadlines, position_key(position), (void *)(uintptr_t)deadline_ms);
+    myco_map_del_u64(&consumer->ack_deadlines, position_key(position));
+    myco_map_put_u64(&consumer->ack_deadlines, position_key(position), deadline_ms);
 }
 
 /* Stops counting overdue messages against `in_flight_max`, because the group redelivers them. */
 static void expire_unacked(struct core_consumer *consumer)
 {
-    uint64_t now_ms = myco_now_ms(consumer->core->env), key;
+    uint64_t now_ms = myco_now_ms(consumer->core->env), deadline_ms, key;
     uint32_t cursor = 0;
-    void *ack_deadline;
-    while ((ack_deadline = myco_map_next(&consumer->ack_deadlines, &cursor, &key)) &&
-           (uintptr_t)ack_deadline <= now_ms)
-        myco_map_del(&consumer->ack_deadlines, key);
+    while ((deadline_ms = myco_map_next_u64(&consumer->ack_deadlines, &cursor, &key)) &&
+           deadline_ms <= now_ms)
+        myco_map_del_u64(&consumer->ack_deadlines, key);
 }
 
 static void on_tick(void *data)
@@ -267,7 +266,7 @@ void core_consumer_ack(struct core_consumer *consumer, const struct myco_positio
     if (ack_kind == CORE_ACK_IN_PROGRESS)
         track_unacked(consumer, position);
     else
-        myco_map_del(&consumer->ack_deadlines, position_key(position));
+        myco_map_del_u64(&consumer->ack_deadlines, position_key(position));
     /* Pause fetching, or the returned message would come straight back to this consumer. */
     if (ack_kind == CORE_ACK_RETURN)
         consumer->paused_until_ms = myco_now_ms(consumer->core->env) + consumer->ack_ms;

@@ -4,6 +4,7 @@
  * in larger steps for sequential reads. An object is read whole, because store requests are slow
  * and cost money. Failures are cached too, so that reads are retried with a backoff. */
 #include "base/assert.h"
+#include "base/fixed_sizeof.h"
 #include "core/backup/backup.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
@@ -45,7 +46,7 @@ static uint64_t retry_delay_ms(const struct cached_extent *extent)
 
 static size_t extent_memory(const struct cached_extent *extent)
 {
-    return sizeof *extent + extent->bytes.capacity;
+    return MYCO_FIXED_SIZEOF(*extent, 112) + extent->bytes.capacity;
 }
 
 static void set_extent_size(struct cached_extent *extent, uint32_t size)

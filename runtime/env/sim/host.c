@@ -14,19 +14,21 @@ static uint64_t clock_us_per_true_second(const struct sim_host *host)
 static uint64_t local_time_ns(const struct sim_host *host)
 {
     uint64_t elapsed_ns = host->sim->now_ns - host->base_true_ns;
-    unsigned __int128 scaled = (unsigned __int128)elapsed_ns * clock_us_per_true_second(host);
-    return host->base_local_ns + (uint64_t)(scaled / 1000000);
+    uint64_t speed_ppm = clock_us_per_true_second(host);
+    return host->base_local_ns + elapsed_ns / 1000000 * speed_ppm +
+           elapsed_ns % 1000000 * speed_ppm / 1000000;
 }
 
 /* Returns the first true time at which the host's monotonic clock reaches `local_ns`. */
 static uint64_t to_simulator_time_ns(const struct sim_host *host, uint64_t local_ns)
 {
     if (local_ns <= host->base_local_ns) return host->base_true_ns;
-    uint64_t clock_speed_ppm = clock_us_per_true_second(host);
-    unsigned __int128 scaled = (unsigned __int128)(local_ns - host->base_local_ns) * 1000000;
-    unsigned __int128 true_ns =
-        host->base_true_ns + (scaled + clock_speed_ppm - 1) / clock_speed_ppm;
-    return true_ns > UINT64_MAX - 1 ? UINT64_MAX - 1 : (uint64_t)true_ns;
+    uint64_t speed_ppm = clock_us_per_true_second(host), true_ns;
+    uint64_t elapsed_ns = local_ns - host->base_local_ns;
+    uint64_t rest_ns = (elapsed_ns % speed_ppm * 1000000 + speed_ppm - 1) / speed_ppm;
+    bool overflows = __builtin_mul_overflow(elapsed_ns / speed_ppm, 1000000, &true_ns) ||
+                     __builtin_add_overflow(true_ns, host->base_true_ns + rest_ns, &true_ns);
+    return overflows || true_ns == UINT64_MAX ? UINT64_MAX - 1 : true_ns;
 }
 
 /* Restarts the monotonic clock at a random value, as when the machine is powered on. */

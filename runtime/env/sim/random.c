@@ -1,5 +1,6 @@
 /* The simulator's random numbers: xoshiro256** (Blackman and Vigna, 2018), seeded by splitmix64.
  * Each purpose has its own stream, so an extra draw by the network does not affect the disks. */
+#include "base/wide_multiply.h"
 #include "env/sim/private.h"
 
 static uint64_t splitmix64(uint64_t *state)
@@ -38,8 +39,7 @@ uint64_t myco_sim_random_u64(struct myco_sim_random *random)
 /* Multiplies instead of using rejection sampling. The bias, below bound / 2^64, is negligible. */
 uint64_t myco_sim_random_below(struct myco_sim_random *random, uint64_t bound)
 {
-    return bound == 0 ? 0
-                      : (uint64_t)((unsigned __int128)myco_sim_random_u64(random) * bound >> 64);
+    return bound == 0 ? 0 : myco_multiply_high(myco_sim_random_u64(random), bound);
 }
 
 uint64_t myco_sim_random_between(struct myco_sim_random *random, uint64_t low, uint64_t high)

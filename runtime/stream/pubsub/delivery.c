@@ -5,6 +5,7 @@
  * from the connection's buffer, because no application call is on the stack.
  *
  * A subscription that was closed meanwhile is skipped, and freed with its last queued message. */
+#include "base/fixed_sizeof.h"
 #include "stream/pubsub/bus_internal.h"
 
 #include "base/assert.h"
@@ -81,8 +82,8 @@ static void deliver_queued(void *data)
 
 static size_t delivery_size(const struct myco_msg *msg, size_t subs)
 {
-    return sizeof(struct myco__delivery) + subs * sizeof(struct myco_bus_sub *) +
-           myco_msg_size(msg);
+    return MYCO_FIXED_SIZEOF(struct myco__delivery, 136) +
+           subs * MYCO_FIXED_SIZEOF(struct myco_bus_sub *, 8) + myco_msg_size(msg);
 }
 
 /* Copies the message, with space for `subs` receivers. Returns NULL if memory runs out. */

@@ -15,6 +15,7 @@
  *
  * Dropped messages leave a count in the queue, which is reported as a gap when delivery reaches
  * it. */
+#include "base/fixed_sizeof.h"
 #include "stream/pubsub/bus_internal.h"
 
 #include "base/assert.h"
@@ -31,7 +32,7 @@ struct queued_message {
 
 static size_t queued_size(const struct myco__delivery *delivery)
 {
-    return delivery->size + sizeof(struct queued_message);
+    return delivery->size + MYCO_FIXED_SIZEOF(struct queued_message, 32);
 }
 
 size_t myco__sub_unhandled_count(const struct myco_bus_sub *sub)

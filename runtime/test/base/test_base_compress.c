@@ -38,6 +38,8 @@ static void test_round(void)
         "not below the least size");
     ok(comes_back(myco_bytes(noise, sizeof noise), 1, &size) && size == sizeof noise + 1,
         "noise costs a byte");
+    ok(comes_back(myco_bytes(zeros, 20), 0, &size) && size <= 20,
+        "a value that barely shrinks is compressed, on every CPU");
 }
 
 /* Every bit of a kept value, turned: an error, or a value of its size; never more than that. */

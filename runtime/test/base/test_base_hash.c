@@ -2,6 +2,7 @@
  * depends on the CPU. */
 #include "base/hash.h"
 
+#include "base/wide_multiply.h"
 #include "tap.h"
 
 int main(void)
@@ -34,5 +35,10 @@ int main(void)
     ok(myco_hash("mycorrizal", 10) == UINT64_C(0xf8dea932fa1075c0), "xxh3 of a word");
     ok(myco_hash_mix(1, 2) == UINT64_C(0xd01c0056ec5c1f13), "mix");
     ok(myco_hash_mix(1, 2) != myco_hash_mix(2, 1), "mix tells the order");
+
+    ok(myco_multiply_high(UINT64_MAX, UINT64_MAX) == UINT64_MAX - 1, "a wide product carries");
+    ok(myco_multiply_high(UINT64_C(0x9e3779b97f4a7c15), UINT64_C(0xd6e8feb86659fd93)) ==
+            UINT64_C(0x84d25f74626ae15a),
+        "and does not depend on the CPU");
     return plan_done();
 }

@@ -78,10 +78,23 @@ static void test_model(void)
     myco_map_free(&map);
 }
 
+static void test_numbers(void)
+{
+    const uint64_t large = UINT64_C(5) << 32; /* Its lower half is zero. */
+    struct myco_map map = {0};
+    uint32_t cursor = 0;
+    is_int(myco_map_put_u64(&map, 1, large), 0, "a new key has no previous number");
+    is_int(myco_map_get_u64(&map, 1), large, "a number has 64 bits on every CPU");
+    is_int(myco_map_next_u64(&map, &cursor, NULL), large, "also when iterating");
+    is_int(myco_map_del_u64(&map, 1), large, "and when removing");
+    myco_map_free(&map);
+}
+
 int main(void)
 {
     test_order();
     test_remove_while_iterating();
     test_model();
+    test_numbers();
     return plan_done();
 }

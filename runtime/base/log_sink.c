@@ -1,43 +1,37 @@
-/* The log sinks of the programs. They write each line to stderr with one write(2), so that lines of
+/* The log sinks of the programs. They write each line to stderr with one system call, so that lines of
  * several threads do not interleave. The format is text or JSON:
  *
  *     2025-01-31T09:30:00.123Z info  api-1 gossip: member joined name=api-2 addr=10.0.0.2:7946
  *     {"time":"…","level":"info","node":"api-1","subsystem":"gossip","message":"member joined",
  *      "fields":{"name":"api-2","addr":"10.0.0.2:7946"}} */
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "base/buf.h"
+#include "base/calendar.h"
 #include "base/json.h"
 #include "base/log.h"
+#include "platform/clock.h"
+#include "platform/file.h"
 
 #define LINE_SIZE_MAX (16 * 1024)
 
 static void append_current_utc_time(struct myco_buf *line)
 {
-    struct timespec now;
+    uint64_t now_ms = myco_os_wall_ns() / 1000000;
     struct tm utc;
     char text[32];
-    clock_gettime(CLOCK_REALTIME, &now);
-    gmtime_r(&now.tv_sec, &utc);
-    strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &utc);
-    myco_buf_printf(line, "%s.%03ldZ", text, now.tv_nsec / 1000000);
+    strftime(
+        text, sizeof text, "%Y-%m-%dT%H:%M:%S", myco_utc_fields((int64_t)(now_ms / 1000), &utc));
+    myco_buf_printf(line, "%s.%03uZ", text, (unsigned)(now_ms % 1000));
 }
 
 /* Writes a line, or drops it on an error, because logging must not stop the program. */
 static void write_line(struct myco_buf *line)
 {
     myco_buf_u8(line, '\n');
-    size_t bytes_written = 0;
-    while (!line->failed && bytes_written < line->size) {
-        ssize_t size = write(STDERR_FILENO, line->data + bytes_written, line->size - bytes_written);
-        if (size < 0 && errno == EINTR) continue;
-        if (size <= 0) break;
-        bytes_written += (size_t)size;
-    }
+    if (!line->failed) myco_os_file_write(MYCO_OS_STDERR, line->data, line->size);
     myco_buf_free(line);
 }
 

@@ -3,12 +3,13 @@
 #pragma once
 
 #include "env/disk.h"
+#include "platform/tree.h"
 
 #define MYCO_DIR_PATH_MAX    1024
 #define MYCO_DIR_ENTRIES_MAX 1000000 /* A longer listing fails with ETOOBIG. */
 
 struct myco_dir {
-    int fd;
+    struct myco_os_tree *tree;
     uint64_t temp_prefix;   /* random; makes temporary file names unique across processes */
     uint64_t temp_sequence; /* atomic; makes those file names unique in this process */
 };
@@ -16,12 +17,9 @@ struct myco_dir {
 /* Opens `root`, creating it if necessary, and removes temporary files that are over an hour old. */
 int myco__dir_open(struct myco_dir *dir, const char *root, struct myco_err *err);
 void myco__dir_close(struct myco_dir *dir);
-/* Returns the file system's free space in bytes, or UINT64_MAX if it is unknown. */
-uint64_t myco__dir_free_space(const struct myco_dir *dir);
-/* Locks the directory until it is closed. Returns EBUSY if any other handle holds the lock. */
-int myco__dir_lock(struct myco_dir *dir);
-/* Returns the ID of the process that holds the lock, or 0 if it is unknown. */
-int myco__dir_lock_holder_pid(const struct myco_dir *dir);
+/* Locks the directory until it is closed. If any other handle holds the lock, returns EBUSY, and
+ * sets *holder_pid to that process, or to 0 if it is unknown. */
+int myco__dir_lock(struct myco_dir *dir, int *holder_pid);
 
 /* A valid path has 1 to 1,024 bytes, in components of 1 to 255 bytes that are separated by '/'. No
  * component is "." or "..", and the first is not ".tmp". */
@@ -45,6 +43,4 @@ void myco__dir_list_free(struct myco_dir_listing *list);
 int myco__file_read(int fd, uint64_t offset, void *bytes, size_t size, size_t *bytes_read);
 int myco__file_write(int fd, uint64_t offset, struct myco_slice bytes);
 int myco__file_sync(int fd); /* Syncs the file's data and size. */
-/* Preallocates space without changing the file's size. Truncating the file frees that space. Also
- * returns 0 if the file system does not support preallocation. */
-int myco__file_preallocate(int fd, uint64_t offset, uint64_t size);
+int myco__file_size(int fd, uint64_t *size);

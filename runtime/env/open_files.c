@@ -2,9 +2,7 @@
 #include "env/open_files.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "base/mem.h"
 
@@ -12,7 +10,7 @@ struct open_file {
     struct myco_list link;
     uint64_t id; /* Unlike the descriptor, the ID is never reused. */
     int fd;
-    ino_t inode;
+    struct myco_os_file_id identity;
     char *path;
     bool should_exist; /* The file should still exist at `path`. */
     /* `path` no longer refers to this file. Set only in myco_lost_files_check.snapshot. */
@@ -27,13 +25,13 @@ struct myco_lost_files_check {
 
 void myco_open_files_add(struct myco_open_files *files, int fd, const char *path)
 {
-    struct stat fd_stat = {0};
-    bool has_inode = fstat(fd, &fd_stat) == 0;
+    struct myco_os_file_info info = {0};
+    bool has_identity = myco_os_file_info(fd, &info) == 0;
     struct open_file *file = myco_alloc(sizeof *file);
     *file = (struct open_file){.id = ++files->last_id,
         .fd = fd,
-        .inode = fd_stat.st_ino,
-        .should_exist = has_inode,
+        .identity = info.id,
+        .should_exist = has_identity,
         .path = myco_strdup(path)};
     myco_list_append(&files->list, &file->link);
 }
@@ -72,15 +70,17 @@ struct myco_lost_files_check *myco_lost_files_check_begin(struct myco_open_files
     return check;
 }
 
-void myco_files_check_for_lost(struct myco_lost_files_check *check, int directory_fd)
+void myco_files_check_for_lost(struct myco_lost_files_check *check, const struct myco_os_tree *tree)
 {
     for (size_t i = 0; i < check->file_count; i++) {
         struct open_file *file = &check->snapshot[i];
-        struct stat path_stat;
-        if (fstatat(directory_fd, file->path, &path_stat, 0) == 0)
-            file->is_lost = path_stat.st_ino != file->inode;
+        struct myco_os_file_info info;
+        int result = myco_os_tree_info(tree, file->path, &info);
+        if (result == 0) /* On overlayfs, the volume that is reported for a file can vary. */
+            file->is_lost = info.id.file != file->identity.file ||
+                            info.id.file_high != file->identity.file_high;
         else
-            file->is_lost = errno == ENOENT || errno == ENOTDIR;
+            file->is_lost = result == -ENOENT || result == -ENOTDIR;
     }
 }
 

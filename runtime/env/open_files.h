@@ -3,6 +3,7 @@
 
 #include "base/list.h"
 #include "env/disk.h"
+#include "platform/tree.h"
 
 struct myco_open_files {
     struct myco_list list;
@@ -19,7 +20,8 @@ void myco_open_files_expect_removal(struct myco_open_files *files, const char *p
 
 struct myco_lost_files_check *myco_lost_files_check_begin(struct myco_open_files *files);
 /* Checks that each path still refers to its open file. Blocks, and may run on any thread. */
-void myco_files_check_for_lost(struct myco_lost_files_check *check, int directory_fd);
+void myco_files_check_for_lost(
+    struct myco_lost_files_check *check, const struct myco_os_tree *tree);
 /* Calls `cb` with the open files whose path was deleted or replaced. Frees `check`. */
 void myco_lost_files_check_end(
     struct myco_lost_files_check *check, int status, myco_disk_list_cb cb, void *data);

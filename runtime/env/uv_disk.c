@@ -1,15 +1,12 @@
 /* A disk whose asynchronous calls are jobs on a thread pool. Open files are in uv_file.c. */
 #include "env/uv_disk.h"
 
-#include <limits.h>
-#include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "env/uv_disk_internal.h"
+#include "platform/path.h"
 #include "platform/thread.h"
 
 static void on_pool_closed(void *pool_data)
@@ -68,7 +65,7 @@ static int disk_put_blocking(
 
 static uint64_t disk_free_space(struct myco_disk *base)
 {
-    return myco__dir_free_space(&as_uv_disk(base)->dir);
+    return myco_os_tree_free_space(as_uv_disk(base)->dir.tree);
 }
 
 struct dir_job {
@@ -91,10 +88,11 @@ struct dir_job {
 
 static bool is_root_replaced(const struct uv_disk *disk)
 {
-    struct stat path_stat, fd_stat;
+    struct myco_os_file_info at_path, opened;
     if (!disk->expected_root_path) return false;
-    return stat(disk->expected_root_path, &path_stat) < 0 || fstat(disk->dir.fd, &fd_stat) < 0 ||
-           path_stat.st_dev != fd_stat.st_dev || path_stat.st_ino != fd_stat.st_ino;
+    return myco_os_path_info(disk->expected_root_path, &at_path) < 0 ||
+           myco_os_tree_info(disk->dir.tree, "", &opened) < 0 ||
+           !myco_os_is_same_file(at_path.id, opened.id);
 }
 
 static void on_dir_job_work(struct myco_pool_job *work)
@@ -241,7 +239,7 @@ static void disk_rename(
 
 static void run_list_lost_files(struct dir_job *job)
 {
-    myco_files_check_for_lost(job->check, job->disk->dir.fd);
+    myco_files_check_for_lost(job->check, job->disk->dir.tree);
 }
 
 static void finish_listing_lost_files(struct dir_job *job)
@@ -303,20 +301,16 @@ int myco_uv_disk_open(
 void myco_uv_disk_fail_if_root_replaced(struct myco_disk *base)
 {
     struct uv_disk *disk = as_uv_disk(base);
-    char cwd[PATH_MAX] = "";
-    bool is_relative = disk->root_dir[0] != '/' && getcwd(cwd, sizeof cwd);
-    size_t path_size = strlen(cwd) + strlen(disk->root_dir) + 2;
-    disk->expected_root_path = myco_alloc(path_size);
-    snprintf(
-        disk->expected_root_path, path_size, "%s%s%s", cwd, is_relative ? "/" : "", disk->root_dir);
+    char path[MYCO_OS_PATH_MAX];
+    disk->expected_root_path =
+        myco_strdup(myco_os_absolute_path(disk->root_dir, path) == 0 ? path : disk->root_dir);
 }
 
 int myco_uv_disk_lock(struct myco_disk *base, struct myco_err *err)
 {
     struct uv_disk *disk = as_uv_disk(base);
-    int result = myco__dir_lock(&disk->dir);
+    int holder_pid = 0, result = myco__dir_lock(&disk->dir, &holder_pid);
     if (result == MYCO_EBUSY) {
-        int holder_pid = myco__dir_lock_holder_pid(&disk->dir);
         if (holder_pid)
             return myco_err(
                 err, result, "directory %s is in use by process %d", disk->root_dir, holder_pid);

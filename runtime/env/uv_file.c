@@ -9,9 +9,6 @@
  *
  * A blocking call (close, truncate, ...) first cancels the job or waits for it, and then performs
  * the remaining writes itself. Their callbacks still run later, on the event loop. */
-#include <errno.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -130,7 +127,7 @@ void myco__uv_disk_latency(struct myco_disk *base, struct myco_disk_latency *lat
 static void extend_preallocation(struct uv_file *file, uint64_t end)
 {
     if (!file->preallocates || end + PREALLOC_SIZE / 2 <= file->preallocated_end) return;
-    if (myco__file_preallocate(file->fd, end, PREALLOC_SIZE) == 0)
+    if (myco_os_file_preallocate(file->fd, end, PREALLOC_SIZE) == 0)
         file->preallocated_end = end + PREALLOC_SIZE;
 }
 
@@ -283,18 +280,15 @@ void myco__uv_file_close(struct myco_file *base)
     MYCO_ASSERT(!file->closed);
     flush_writes(file);
     myco_open_files_remove(&as_uv_disk(base->disk)->files, file->fd);
-    close(file->fd);
+    myco_os_file_close(file->fd);
     file->closed = true;
     if (!file->has_write_job) file_free(file);
 }
 
 int myco__uv_file_size(struct myco_file *base, uint64_t *size)
 {
-    struct stat stat;
     flush_writes(as_uv_file(base));
-    if (fstat(as_uv_file(base)->fd, &stat) < 0) return myco_err_from_errno(errno);
-    *size = (uint64_t)stat.st_size;
-    return 0;
+    return myco__file_size(as_uv_file(base)->fd, size);
 }
 
 int myco__uv_file_read(
@@ -309,7 +303,8 @@ int myco__uv_file_truncate(struct myco_file *base, uint64_t size)
     struct uv_file *file = as_uv_file(base);
     flush_writes(file);
     if (file->sync_failed) return MYCO_EIO;
-    if (ftruncate(file->fd, (off_t)size) < 0) return myco_err_from_errno(errno);
+    int result = myco_os_file_truncate(file->fd, size);
+    if (result < 0) return myco_err_from_errno(-result);
     file->preallocated_end = 0;
     extend_preallocation(file, size);
     return timed_sync(file);

@@ -8,16 +8,15 @@
  * cluster. */
 #include "node/advertised_address.h"
 
-#include <netdb.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/err.h"
-#include "base/os.h"
 #include "node/node.h"
+#include "platform/socket.h"
 
 #define HOSTNAME_MAX           253
 #define HOST_CHARS             "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
+#define RESOLVED_ADDRESSES_MAX 64
 #define ADDRESS_CANDIDATES_MAX 4 /* Enough to detect an ambiguous address, and list examples. */
 
 static bool is_wildcard_address(const struct myco_addr *addr)
@@ -88,21 +87,18 @@ static int rank_address(const struct myco_addr *listen, const struct myco_addr *
 static int resolve_host(const char *host, const struct myco_addr *listen, struct myco_addr *chosen,
     struct myco_err *err)
 {
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
-    int best_rank = 0, rc = getaddrinfo(host, NULL, &hints, &found);
-    if (rc)
+    struct myco_addr found[RESOLVED_ADDRESSES_MAX];
+    int best_rank = 0, count = myco_os_resolve(host, found, RESOLVED_ADDRESSES_MAX);
+    if (count < 0)
         return myco_err(err, MYCO_EUNAVAILABLE,
-            "cannot resolve %s: %s; check the name, or pass an IP address", host, gai_strerror(rc));
-    for (const struct addrinfo *info = found; info; info = info->ai_next) {
-        struct myco_addr addr;
-        if (!myco_addr_from_sockaddr(&addr, info->ai_addr) ||
-            rank_address(listen, &addr) <= best_rank)
-            continue;
-        best_rank = rank_address(listen, &addr);
-        addr.port = chosen->port;
-        *chosen = addr;
+            "cannot resolve %s: %s; check the name, or pass an IP address", host,
+            uv_strerror(count));
+    for (int i = 0; i < count; i++) {
+        if (rank_address(listen, &found[i]) <= best_rank) continue;
+        best_rank = rank_address(listen, &found[i]);
+        found[i].port = chosen->port;
+        *chosen = found[i];
     }
-    freeaddrinfo(found);
     if (best_rank) return 0;
     return myco_err(err, MYCO_EINVAL,
         "%s has no IPv%u address, which --listen needs; listen on [::], or use another name", host,
@@ -130,19 +126,6 @@ static int apply_advertise_option(
     return 0;
 }
 
-/* Finds the local address that routes to `peer`. Connecting a UDP socket sends nothing. */
-static bool find_source_address(const struct myco_addr *peer, struct myco_addr *source)
-{
-    struct sockaddr_storage address;
-    socklen_t size = (socklen_t)myco_addr_to_sockaddr(peer, &address), capacity = sizeof address;
-    int fd = myco_os_socket(address.ss_family, SOCK_DGRAM);
-    if (fd < 0) return false;
-    bool has_route = connect(fd, (struct sockaddr *)&address, size) == 0 &&
-                     getsockname(fd, (struct sockaddr *)&address, &capacity) == 0;
-    close(fd);
-    return has_route && myco_addr_from_sockaddr(source, &address);
-}
-
 static bool find_route_to_seeds(
     const char *join, const struct myco_addr *listen, struct myco_addr *addr)
 {
@@ -153,7 +136,7 @@ static bool find_route_to_seeds(
         if (size < sizeof text) memcpy(text, cursor, size);
         cursor += size;
         if (myco_addr_parse(&seed, text, NULL) || !accepts_family(listen, &seed)) continue;
-        if (find_source_address(&seed, addr) && !is_loopback(addr)) return true;
+        if (myco_os_source_address(&seed, addr) == 0 && !is_loopback(addr)) return true;
     }
     return false;
 }

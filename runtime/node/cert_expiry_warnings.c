@@ -1,6 +1,7 @@
 /* Warns before the node certificate, the CA certificate or the admin token expires. */
 #include <time.h>
 
+#include "base/calendar.h"
 #include "node/secret_files.h"
 #include "node/token_enrolment.h"
 
@@ -44,8 +45,8 @@ static void warn_of_expiry(struct myco *node, int credential, uint64_t now_s)
     expiry->warned_s = now_s;
     char message[160], date[32];
     struct tm utc;
-    time_t expires = (time_t)expiry->expires_s;
-    strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&expires, &utc));
+    strftime(
+        date, sizeof date, "%Y-%m-%dT%H:%M:%SZ", myco_utc_fields((int64_t)expiry->expires_s, &utc));
     snprintf(message, sizeof message, "%s %s: %s", subjects[credential],
         is_expired ? "has expired" : "expires soon",
         credential == NODE_EXPIRY_CA ? "rotate the CA, starting with `mycorrizal ca prepare`"

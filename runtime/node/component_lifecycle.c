@@ -1,13 +1,9 @@
 /* Opens a node's components in order, and closes them in reverse order, each from the callback of
  * the previous one. Also handles the core's events. */
-#include <errno.h>
-#include <limits.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/os.h"
 #include "base/parse_units.h"
 #include "core/client/write_behind_flush.h"
 #include "core/engine/engine.h"
@@ -21,6 +17,8 @@
 #include "node/seed_addresses.h"
 #include "node/store_key_file.h"
 #include "platform/memory.h"
+#include "platform/path.h"
+#include "platform/socket.h"
 #include "platform/text.h"
 #include "platform/thread.h"
 #include "sandbox/lua_path.h"
@@ -92,33 +90,23 @@ static int open_store(struct myco *node, struct myco_err *err)
 /* The port of a node that is being opened. */
 struct port_reservation {
     struct myco_addr bound; /* The bound UDP address */
-    int tcp_fd;             /* Reserves the TCP port while data loads, or -1 */
+    myco_socket_t tcp;      /* Reserves the TCP port while data loads, or MYCO_NO_SOCKET */
 };
 
 static void release_tcp_port(struct port_reservation *port)
 {
-    if (port->tcp_fd >= 0) close(port->tcp_fd);
-    port->tcp_fd = -1;
+    if (port->tcp != MYCO_NO_SOCKET) myco_os_socket_close(port->tcp);
+    port->tcp = MYCO_NO_SOCKET;
 }
 
 /* Reserves the TCP port, or returns false if it is in use. This avoids libuv, because the loop may
  * be the host's, whose callbacks must not run inside this call. */
 static bool reserve_tcp_port(struct port_reservation *port)
 {
-    struct sockaddr_storage address;
-    int reuse_addr = 1;
-    myco_addr_to_sockaddr(&port->bound, &address);
-    socklen_t size =
-        address.ss_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
-    int fd = myco_os_socket(address.ss_family, SOCK_STREAM);
-    if (fd < 0) return true; /* The later listen reports the error. */
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &reuse_addr, sizeof reuse_addr);
-    int rc = bind(fd, (struct sockaddr *)&address, size);
-    if (rc == 0) rc = listen(fd, 1);
-    bool is_in_use = rc != 0 && errno == EADDRINUSE;
-    port->tcp_fd = fd;
-    if (rc != 0) release_tcp_port(port);
-    return !is_in_use;
+    int rc = myco_os_tcp_listen(&port->bound, 1, &port->tcp);
+    if (rc) port->tcp = MYCO_NO_SOCKET;
+    /* Windows denies ports that it has reserved. The later listen reports any other error. */
+    return rc != UV_EADDRINUSE && rc != UV_EACCES;
 }
 
 /* Peers use the same port for TCP and UDP. For port 0, retries until one is free for both. */
@@ -330,13 +318,10 @@ static void advise_on_full_disk(struct myco_err *err)
 /* Makes a path absolute, because the host may change its working directory later. */
 static void make_absolute(char **path)
 {
-    char directory[PATH_MAX];
-    if (!*path || **path == '/' || !getcwd(directory, sizeof directory)) return;
-    size_t path_size = strlen(directory) + strlen(*path) + 2;
-    char *absolute_path = myco_alloc(path_size);
-    snprintf(absolute_path, path_size, "%s/%s", directory, *path);
+    char absolute[MYCO_OS_PATH_MAX];
+    if (!*path || myco_os_absolute_path(*path, absolute) < 0) return;
     myco_free(*path);
-    *path = absolute_path;
+    *path = myco_strdup(absolute);
 }
 
 /* This runs last, so that startup errors show the paths as they were given. */
@@ -361,7 +346,7 @@ static int check_memory_limit(const struct myco *node, struct myco_err *err)
 
 int node_components_open(struct myco *node, struct myco_err *err)
 {
-    struct port_reservation port = {.tcp_fd = -1};
+    struct port_reservation port = {.tcp = MYCO_NO_SOCKET};
     if (!node->is_standalone) make_absolute(&node->tls); /* Used later, maybe after a chdir(). */
     int rc = node_join_parse_option(node, err);
     if (rc == 0) rc = check_memory_limit(node, err);

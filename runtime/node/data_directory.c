@@ -1,17 +1,14 @@
-/* Manages the node's data directory. It is accessed through its descriptor (env/file_ops.h), so it
- * can be renamed while the node uses it. */
+/* Opens the node's data directory, and derives the paths of files in it. */
 #include "node/data_directory.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "node/node.h"
+#include "platform/file.h"
+#include "platform/path.h"
 
 const char *node_data_dir(const struct myco *node)
 {
@@ -21,7 +18,8 @@ const char *node_data_dir(const struct myco *node)
 char *node_path_with_suffix(const char *directory, const char *suffix)
 {
     size_t dir_size = strlen(directory), suffix_size = strlen(suffix) + 1;
-    while (dir_size > 1 && directory[dir_size - 1] == '/') dir_size--;
+    size_t root_size = myco_os_path_root_size(directory);
+    while (dir_size > root_size && myco_os_is_separator(directory[dir_size - 1])) dir_size--;
     char *path = myco_alloc(dir_size + suffix_size);
     snprintf(path, dir_size + suffix_size, "%.*s%s", (int)dir_size, directory, suffix);
     return path;
@@ -41,9 +39,22 @@ int node_data_open_disk(struct myco *node, struct myco_err *err)
 static bool has_node_data(const char *directory)
 {
     char *path = node_path_with_suffix(directory, "/node");
-    bool exists = access(path, F_OK) == 0;
+    bool exists = myco_os_check_access(path, 0) == 0;
     myco_free(path);
     return exists;
+}
+
+static int warn_if_data_directory(const char *name, void *data)
+{
+    struct myco *node = data;
+    size_t size = strlen(name);
+    if (size <= 5 || strcmp(name + size - 5, ".myco") != 0 || !has_node_data(name)) return 0;
+    MYCO_WARN(&node->log, "hypha",
+        "starting a new node named after this host, although the current directory has the "
+        "data of a node with another name. If the host was renamed, pass the old name as "
+        "--name",
+        "data=%s name=%.*s", node->data, (int)size - 5, name);
+    return 1;
 }
 
 /* Warns if the working directory has the data of a node with another name. A node is named after
@@ -51,36 +62,25 @@ static bool has_node_data(const char *directory)
 static void warn_if_host_renamed(struct myco *node)
 {
     bool is_named = (node->options.name && *node->options.name) || node->options.data;
-    DIR *cwd = is_named || has_node_data(node->data) ? NULL : opendir(".");
-    for (struct dirent *entry; cwd && (entry = readdir(cwd));) {
-        size_t size = strlen(entry->d_name);
-        if (size <= 5 || strcmp(entry->d_name + size - 5, ".myco") != 0) continue;
-        if (!has_node_data(entry->d_name)) continue;
-        MYCO_WARN(&node->log, "hypha",
-            "starting a new node named after this host, although the current directory has the "
-            "data of a node with another name. If the host was renamed, pass the old name as "
-            "--name",
-            "data=%s name=%.*s", node->data, (int)size - 5, entry->d_name);
-        break;
-    }
-    if (cwd) closedir(cwd);
+    if (!is_named && !has_node_data(node->data)) myco_os_list(".", warn_if_data_directory, node);
 }
 
 static void resolve_data_dir(struct myco *node)
 {
-    char *path = realpath(node->data, NULL);
+    char path[MYCO_OS_PATH_MAX];
     myco_free(node->absolute_data_dir);
-    node->absolute_data_dir = myco_strdup(path ? path : node->data);
-    free(path); /* realpath() allocates with malloc(), so myco_free() does not apply. */
+    node->absolute_data_dir =
+        myco_strdup(myco_os_real_path(node->data, path) == 0 ? path : node->data);
 }
 
 /* Makes the key file private. Older versions made it readable by the group. */
 static void make_key_file_private(struct myco *node)
 {
     char *path = node_path_with_suffix(node->data, "/keys");
-    if (chmod(path, 0600) && errno != ENOENT)
+    int result = myco_os_path_make_private(path);
+    if (result < 0 && result != -ENOENT)
         MYCO_WARN(&node->log, "gossip", "cannot restrict the permissions of the key file",
-            "file=%s error=\"%s\"", path, strerror(errno));
+            "file=%s error=\"%s\"", path, strerror(-result));
     myco_free(path);
 }
 
@@ -99,7 +99,7 @@ void node_data_set_socket_path(struct myco *node)
 {
     int path_size = snprintf(
         node->socket_path, sizeof node->socket_path, "%s/pulse.sock", node->absolute_data_dir);
-    if (path_size > 0 && (size_t)path_size < sizeof node->socket_path) return;
+    if (path_size > 0 && (size_t)path_size < myco_os_socket_path_max) return;
     node->socket_path[0] = 0;
     MYCO_WARN(&node->log, "pulse",
         "the data directory's path is too long for a Unix socket: connect pulse through --admin "

@@ -2,7 +2,8 @@
  *
  * The node then leaves DATA untouched, and creates a new identity in DATA.anew, which looks for its
  * cluster but never bootstraps one. Once the cluster has admitted it, DATA is renamed to
- * DATA.damaged-TIMESTAMP, which is never deleted, and DATA.anew is renamed to DATA.
+ * DATA.damaged-TIMESTAMP, which is never deleted, and DATA.anew is renamed to DATA. If that fails,
+ * as it does on Windows, which cannot rename a directory in use, it is done at the next start.
  *
  * The old identity is never reused, because the lost data may include a Raft vote or log entry that
  * it had promised. Only a quorum can admit the new one, so if most nodes are corrupt or
@@ -23,10 +24,11 @@ int node_data_start_rejoin(struct myco *node, struct myco_err *err);
 /* Called once the cluster admits this node. After a rejoin, moves the corrupt directory aside. */
 void node_data_on_joined(void *node);
 /* Sets `socket_path` to an absolute path, which other processes can use, or to "" if it would
- * exceed the limit of 107 bytes for a Unix socket. */
+ * be too long for a local socket. */
 void node_data_set_socket_path(struct myco *node);
 const char *node_data_dir(const struct myco *node); /* The directory in use; borrowed */
 
 char *node_path_with_suffix(const char *directory, const char *suffix); /* The caller frees it. */
 int node_data_open_disk(struct myco *node, struct myco_err *err);
-void node_data_finish_renaming(const struct myco *node);
+/* Completes the renames of an earlier rejoin. Call it before the directory is opened. */
+void node_data_finish_renaming(struct myco *node);

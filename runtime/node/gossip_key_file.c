@@ -1,25 +1,16 @@
 /* Reloads a running node's gossip key file, and saves the cluster's keys to it after a rotation. */
-#include <errno.h>
-#include <limits.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "core/member/gossip_key_rotation.h"
 #include "node/node.h"
 #include "node/secret_files.h"
-
-static bool is_same_file(const char *a, const char *b)
-{
-    struct stat first, second;
-    return b && stat(a, &first) == 0 && stat(b, &second) == 0 && first.st_dev == second.st_dev &&
-           first.st_ino == second.st_ino;
-}
+#include "platform/file.h"
+#include "platform/path.h"
 
 /* Copies the key file to NAME.orig, unless that exists: the operator may need the original. */
 static int back_up_key_file(const char *directory, const char *name, struct myco_err *err)
 {
-    char copy[NAME_MAX + 8];
+    char copy[MYCO_OS_NAME_MAX + 8];
     struct myco_buf text = {0};
     snprintf(copy, sizeof copy, "%s.orig", name);
     if (myco_secret_exists(directory, copy)) return 0;
@@ -32,20 +23,22 @@ static int back_up_key_file(const char *directory, const char *name, struct myco
 static int write_key_file(
     const struct myco *node, const struct myco_keys *keys, struct myco_err *err)
 {
-    char path[PATH_MAX];
-    struct stat file;
-    if (!realpath(node->key, path) || stat(path, &file) != 0)
-        return myco_err_sys(err, errno, "%s", node->key);
-    if (!S_ISREG(file.st_mode) || !(file.st_mode & S_IWUSR))
+    char path[MYCO_OS_PATH_MAX], directory[MYCO_OS_PATH_MAX];
+    struct myco_os_file_info file, store_key;
+    int result = myco_os_real_path(node->key, path);
+    if (result == 0) result = myco_os_path_info(path, &file);
+    if (result < 0) return myco_err_sys(err, -result, "%s", node->key);
+    if (file.type != MYCO_OS_REGULAR_FILE || file.is_read_only)
         return myco_err(err, MYCO_EDENIED, "%s is read-only", node->key);
-    if (is_same_file(path, node->store_key))
+    if (node->store_key && myco_os_path_info(node->store_key, &store_key) == 0 &&
+        myco_os_is_same_file(file.id, store_key.id))
         return myco_err(err, MYCO_EDENIED,
             "the gossip key file %s is not updated, because it also holds the keys of the object "
             "store",
             node->key);
-    char *slash = strrchr(path, '/');
-    const char *directory = slash == path ? "/" : path, *name = slash + 1;
-    *slash = '\0';
+    const char *name = myco_os_path_name(path);
+    bool is_in_root = name == path + myco_os_path_root_size(path);
+    snprintf(directory, sizeof directory, "%.*s", (int)(name - path) - !is_in_root, path);
     struct myco_buf text = {0};
     myco_keys_format_file(keys, &text);
     int rc = text.failed ? myco_err(err, MYCO_ENOMEM, "out of memory") : 0;
@@ -57,9 +50,9 @@ static int write_key_file(
 
 int node_read_gossip_key_file(const struct myco *node, struct myco_keys *keys, struct myco_err *err)
 {
-    struct stat key_file_status;
+    struct myco_os_file_info file;
     keys->count = 0;
-    if (stat(node->key, &key_file_status) == 0 && !S_ISREG(key_file_status.st_mode)) return 0;
+    if (myco_os_path_info(node->key, &file) == 0 && file.type != MYCO_OS_REGULAR_FILE) return 0;
     return myco_keys_read(node->key, NULL, keys, err);
 }
 

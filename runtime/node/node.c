@@ -2,14 +2,11 @@
  * closes and frees it. component_lifecycle.c opens and closes its components. */
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "base/close_on_fork.h"
 #include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "base/sigpipe.h"
 #include "bridge/lua_conflict.h"
 #include "core/serve/direct_reads.h"
 #include "node/node.h"
@@ -17,6 +14,8 @@
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
 #include "node/token_enrolment.h"
+#include "platform/descriptors.h"
+#include "platform/sigpipe.h"
 #include "platform/thread.h"
 
 unsigned node_fork_count;
@@ -24,13 +23,11 @@ unsigned node_fork_count;
 static void on_fork(void)
 {
     node_fork_count++;
-    myco_fds_release_in_child();
-    myco_sigpipe_restore_in_child();
 }
 
 static void register_fork_handler(void)
 {
-    pthread_atfork(NULL, NULL, on_fork);
+    myco_os_handle_forks(on_fork);
 }
 
 void myco_unref(struct myco *node)
@@ -89,7 +86,7 @@ void node_on_components_closed(void *data)
     if (node_join_await_lookups(node, node_on_components_closed)) return;
     if (node_password_hashing_drain(node, node_on_components_closed)) return;
     __atomic_store_n(&node->is_shut_down, true, __ATOMIC_SEQ_CST);
-    while (__atomic_load_n(&node->posting_thread_count, __ATOMIC_ACQUIRE)) myco_thread_yield();
+    while (__atomic_load_n(&node->posting_thread_count, __ATOMIC_SEQ_CST)) myco_thread_yield();
     myco_wakeup_close(&node->wakeup, on_wakeup_closed);
 }
 
@@ -163,7 +160,8 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
 {
     static myco_once once = MYCO_ONCE_INIT;
     struct myco_options options = MYCO_OPTIONS_INIT;
-    char host[256] = "node";
+    char host[UV_MAXHOSTNAMESIZE] = "node";
+    size_t host_size = sizeof host;
     myco_call_once(&once, register_fork_handler);
     if (user_options && (user_options->size == 0 || user_options->size > sizeof options)) {
         myco_err(err, MYCO_EINVAL,
@@ -177,7 +175,7 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     struct myco *node = myco_alloc(sizeof *node);
     node->fork_count_at_open = node_fork_count;
     node->refcount = 1;
-    gethostname(host, sizeof host - 1);
+    uv_os_gethostname(host, &host_size);
     node->options = options;
     node->name = myco_strdup(options.name && *options.name ? options.name : host);
     node->cluster = myco_strdup(options.cluster && *options.cluster ? options.cluster : "default");
@@ -331,7 +329,7 @@ int myco_open_uv(struct myco **node_out, uv_loop_t *loop, const struct myco_opti
     if (!node) return err->code;
     node->loop = loop;
     node->thread = myco_thread_self();
-    myco_sigpipe_protect_thread();
+    myco_os_sigpipe_protect_thread();
     int rc = start_node(node, err);
     node->started = true;
     if (rc == 0) {

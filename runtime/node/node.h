@@ -19,6 +19,7 @@
 #include "net/net.h"
 #include "node/object_store_open.h"
 #include "node/security.h"
+#include "platform/path.h"
 #include "platform/thread.h"
 #include "sandbox/policies.h"
 
@@ -88,7 +89,8 @@ struct myco {
     struct myco_disk *corrupt_disk; /* The corrupt data directory, kept open during the rejoin */
     uint64_t rejoin_cluster_id;     /* The only cluster that it may rejoin, or 0 for any */
     struct myco_addr advertised;    /* What peers connect to: see advertised_address.h */
-    char listen_text[MYCO_ADDR_TEXT_MAX], admin_text[MYCO_ADDR_TEXT_MAX], socket_path[108];
+    char listen_text[MYCO_ADDR_TEXT_MAX], admin_text[MYCO_ADDR_TEXT_MAX];
+    char socket_path[MYCO_OS_PATH_MAX];
 
     struct myco_log log;      /* Writes into `recent_log` */
     struct myco_log host_log; /* The host's sink, which gets the lines at its level */

@@ -2,16 +2,16 @@
  * disk or module below it. Modules stay loaded for the life of the process. */
 #include "node/object_store_open.h"
 
-#include <limits.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "env/uv_disk.h"
 #include "object/encryption_at_rest.h"
+#include "platform/file.h"
+#include "platform/library.h"
+#include "platform/path.h"
 #include "sandbox/module_loader.h"
 
 #define MODULE_NAME_MAX 31
@@ -20,7 +20,9 @@
 static const char *file_url_directory(const char *url)
 {
     if (strncmp(url, "file:", 5) != 0 || url[5] == '\0') return NULL;
-    return strncmp(url + 5, "//", 2) == 0 ? url + 7 : url + 5;
+    const char *path = strncmp(url + 5, "//", 2) == 0 ? url + 7 : url + 5;
+    bool has_drive = path[0] == '/' && path[1] != '/' && myco_os_path_is_absolute(path + 1);
+    return has_drive ? path + 1 : path; /* On Windows, file:///C:/a means C:/a. */
 }
 
 /* Derives the module's name from the URL's scheme. The libs3 module has a different licence, so it
@@ -45,10 +47,11 @@ static const struct myco_store_module *load_store_module(const char *name, struc
     const struct myco_store_module *module =
         myco_module_symbol(name, MYCO_STORE_MODULE_SYMBOL, err);
     if (module == NULL && err->code == MYCO_EINVAL)
-        myco_err(err, MYCO_EINVAL, "%s.so is not an object store module", name);
+        myco_err(
+            err, MYCO_EINVAL, "%s%s is not an object store module", name, myco_os_module_suffix);
     if (module == NULL || strcmp(module->version(), myco_version()) == 0) return module;
-    myco_err(err, MYCO_EVERSION, "the module %s.so has version %s, but the library has version %s",
-        name, module->version(), myco_version());
+    myco_err(err, MYCO_EVERSION, "the module %s%s has version %s, but the library has version %s",
+        name, myco_os_module_suffix, module->version(), myco_version());
     return NULL;
 }
 
@@ -72,16 +75,19 @@ int node_store_check(const char *url, struct myco_err *err)
 int node_store_check_exists(const char *url, struct myco_err *err)
 {
     const char *directory = file_url_directory(url);
-    struct stat found;
-    if (directory == NULL || (stat(directory, &found) == 0 && S_ISDIR(found.st_mode))) return 0;
+    struct myco_os_file_info found;
+    if (directory == NULL ||
+        (myco_os_path_info(directory, &found) == 0 && found.type == MYCO_OS_DIRECTORY))
+        return 0;
     return myco_err(err, MYCO_ENOTFOUND, "store %.200s: the directory does not exist", url);
 }
 
 uint64_t node_store_config_hash(const char *url, const struct myco_store_keys *keys)
 {
     /* Hash the absolute path, as a relative one depends on the working directory. */
-    char path[PATH_MAX];
-    if (file_url_directory(url) && realpath(file_url_directory(url), path)) url = path;
+    char path[MYCO_OS_PATH_MAX];
+    if (file_url_directory(url) && myco_os_real_path(file_url_directory(url), path) == 0)
+        url = path;
     uint64_t hash = myco_hash(url, strlen(url));
     for (unsigned i = 0; keys && i < keys->key_count; i++)
         hash = myco_hash_mix(hash, myco_key_fingerprint(&keys->keys[i]));

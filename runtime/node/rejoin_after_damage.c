@@ -1,27 +1,20 @@
 /* Rejoins the cluster as a new node after the data is found to be corrupt: see data_directory.h. */
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <time.h>
-#include <unistd.h>
 
+#include "base/calendar.h"
 #include "base/mem.h"
-#include "base/os.h"
 #include "node/data_directory.h"
 #include "node/node.h"
+#include "platform/clock.h"
+#include "platform/file.h"
+#include "platform/path.h"
 #include "platform/text.h"
 
 #define GOSSIP_KEY_FILE_SIZE_MAX 4096
-
-/* Recovers from a crash between the two renames of swap_directories(). */
-void node_data_finish_renaming(const struct myco *node)
-{
-    char *rejoin_dir = node_path_with_suffix(node->data, ".anew");
-    if (access(node->data, F_OK) && errno == ENOENT && access(rejoin_dir, F_OK) == 0)
-        rename(rejoin_dir, node->data); /* On failure, the node starts with a new directory. */
-    myco_free(rejoin_dir);
-}
+/* A file in DATA.anew: the cluster has admitted the node, but the directories were not swapped. */
+#define ADMITTED_MARKER "admitted"
 
 /* Returns true for a mount point or symlink, because its parent may be on another disk. */
 static bool is_mount_or_symlink(const char *directory)
@@ -75,57 +68,96 @@ int node_data_start_rejoin(struct myco *node, struct myco_err *err)
 
 static bool is_node_data_file(const char *name)
 {
-    static const char *const data_files[] = {".", "..", "node", "cluster", "pledge", "keys",
+    static const char *const data_files[] = {ADMITTED_MARKER, "node", "cluster", "pledge", "keys",
         "consensus", "journal", "streams", "progress", "incomplete"};
     for (size_t i = 0; i < sizeof data_files / sizeof *data_files; i++)
         if (strcmp(name, data_files[i]) == 0) return true;
     return strncmp(name, ".tmp", 4) == 0;
 }
 
+struct file_move {
+    const char *from, *to;
+};
+
+static int move_if_unrelated(const char *name, void *data)
+{
+    const struct file_move *move = data;
+    char from[MYCO_OS_PATH_MAX], to[MYCO_OS_PATH_MAX];
+    if (!is_node_data_file(name) &&
+        snprintf(from, sizeof from, "%s/%s", move->from, name) < MYCO_OS_PATH_MAX &&
+        snprintf(to, sizeof to, "%s/%s", move->to, name) < MYCO_OS_PATH_MAX)
+        myco_os_rename(from, to, 0);
+    return 0;
+}
+
 /* Moves the files that do not belong to the node's data, such as pulse's socket and the audit log,
  * so that they keep their paths after the directories are swapped. */
 static void move_unrelated_files(const char *from, const char *to)
 {
-    DIR *directory = opendir(from);
-    int target_fd = open(to, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    for (struct dirent *entry; directory && (entry = readdir(directory));)
-        if (!is_node_data_file(entry->d_name))
-            renameat(dirfd(directory), entry->d_name, target_fd, entry->d_name);
-    if (target_fd >= 0) close(target_fd);
-    if (directory) closedir(directory);
+    myco_os_list(from, move_if_unrelated, &(struct file_move){from, to});
 }
 
-static int swap_directories(const struct myco *node, const char *corrupt_path)
+static int swap_directories(const char *data_dir, const char *rejoin_dir, const char *corrupt_path)
 {
-    move_unrelated_files(node->data, node->rejoin_dir);
-    int error = rename(node->data, corrupt_path) ? errno : 0;
-    if (!error && rename(node->rejoin_dir, node->data) == 0) return 0;
-    if (!error) {
-        error = errno;
-        rename(corrupt_path, node->data);
+    move_unrelated_files(data_dir, rejoin_dir);
+    int result = myco_os_rename(data_dir, corrupt_path, 0);
+    if (result == 0) {
+        result = myco_os_rename(rejoin_dir, data_dir, 0);
+        if (result == 0) return 0;
+        myco_os_rename(corrupt_path, data_dir, 0);
     }
-    move_unrelated_files(node->rejoin_dir, node->data);
-    return error;
+    move_unrelated_files(rejoin_dir, data_dir);
+    return result;
+}
+
+/* Returns the path to which a corrupt data directory is moved. The caller frees it. */
+static char *new_corrupt_path(const char *data_dir)
+{
+    char timestamp[24], suffix[48];
+    uint64_t now_ms = myco_os_wall_ns() / 1000000;
+    struct tm utc;
+    strftime(timestamp, sizeof timestamp, "%Y%m%dT%H%M%S",
+        myco_utc_fields((int64_t)(now_ms / 1000), &utc));
+    snprintf(suffix, sizeof suffix, ".damaged-%s.%03uZ", timestamp, (unsigned)(now_ms % 1000));
+    return node_path_with_suffix(data_dir, suffix);
+}
+
+/* If this fails, the node finds the corruption again, or starts with a new directory. */
+void node_data_finish_renaming(struct myco *node)
+{
+    char *rejoin_dir = node_path_with_suffix(node->data, ".anew");
+    char *marker = node_path_with_suffix(rejoin_dir, "/" ADMITTED_MARKER);
+    char *corrupt_path = new_corrupt_path(node->data);
+    if (myco_os_check_access(node->data, 0) == -ENOENT) /* A crash came between the renames. */
+        myco_os_rename(rejoin_dir, node->data, 0);
+    else if (myco_os_check_access(marker, 0) == 0 &&
+             swap_directories(node->data, rejoin_dir, corrupt_path) == 0)
+        MYCO_INFO(&node->log, "hypha", "moved the corrupted data directory aside", "data=%s old=%s",
+            node->data, corrupt_path);
+    myco_free(corrupt_path);
+    myco_free(marker);
+    myco_free(rejoin_dir);
+}
+
+static void postpone_swap(struct myco *node, int error)
+{
+    /* Without the marker, the next start finds the corruption again, and resumes this rejoin. */
+    node->disk->ops->put_blocking(node->disk, ADMITTED_MARKER, myco_str(""), 0);
+    MYCO_ERROR(&node->log, "hypha",
+        "cannot move the corrupted data directory aside: this node continues in the new "
+        "directory, and retries at its next start",
+        "data=%s new=%s error=\"%s\"", node->data, node->rejoin_dir, strerror(error));
+    myco_core_report_rejoin(node->core, node->data);
 }
 
 void node_data_on_joined(void *data)
 {
     struct myco *node = data;
-    char timestamp[24], suffix[48];
-    struct myco_env *env = myco_uv_env(node->env);
-    uint64_t now_ms = env->ops->wall_ms(env);
-    time_t now_s = (time_t)(now_ms / 1000);
-    struct tm utc;
     if (!node->rejoin_dir) return;
-    strftime(timestamp, sizeof timestamp, "%Y%m%dT%H%M%S", gmtime_r(&now_s, &utc));
-    snprintf(suffix, sizeof suffix, ".damaged-%s.%03uZ", timestamp, (unsigned)(now_ms % 1000));
-    char *corrupt_path = node_path_with_suffix(node->data, suffix);
-    int error = swap_directories(node, corrupt_path);
-    if (error) {
-        MYCO_ERROR(&node->log, "hypha",
-            "cannot move the corrupted data directory aside: this node continues in the new "
-            "directory, and retries at its next start",
-            "data=%s new=%s error=\"%s\"", node->data, node->rejoin_dir, strerror(error));
+    char *corrupt_path = new_corrupt_path(node->data);
+    int result = swap_directories(node->data, node->rejoin_dir, corrupt_path);
+    if (result < 0) {
+        postpone_swap(node, -result);
     } else {
         myco_free(node->rejoin_dir);
         node->rejoin_dir = NULL;

@@ -7,11 +7,11 @@
 /* Reads a file. Fails with ETOOBIG above 64 KiB, or with a system error such as ENOTFOUND. */
 int myco_secret_read(
     const char *directory, const char *name, struct myco_buf *bytes, struct myco_err *err);
-/* Creates a file atomically, with mode 0600, and syncs it. Creates a missing directory with mode
- * 0700. Returns EEXISTS if the file exists, which is left unchanged. */
+/* Creates a private file atomically, and syncs it. Creates a missing directory, which is private
+ * too. Returns EEXISTS if the file exists, which is left unchanged. */
 int myco_secret_create(
     const char *directory, const char *name, struct myco_slice bytes, struct myco_err *err);
-/* Like myco_secret_create(), but replaces an existing file, and preserves its owner and mode. */
+/* Like myco_secret_create(), but replaces an existing file, and preserves who can access it. */
 int myco_secret_replace(
     const char *directory, const char *name, struct myco_slice bytes, struct myco_err *err);
 /* Like myco_secret_replace(), but writes NAME.new, for myco_secret_rename() to put in place. */

@@ -9,6 +9,8 @@
 
 struct myco_os_tree;
 
+enum { MYCO_OS_TEMPORARY = 128 }; /* A flag: the change to the name need not be durable. */
+
 /* Opens an existing directory. On Windows, it cannot be renamed or deleted until it is closed. */
 int myco_os_tree_open(const char *root, struct myco_os_tree **tree);
 void myco_os_tree_close(struct myco_os_tree *tree);
@@ -20,13 +22,12 @@ int myco_os_tree_lock(struct myco_os_tree *tree, const char *lock_path, int *hol
 /* Returns the file system's free space in bytes, or UINT64_MAX if it is unknown. */
 uint64_t myco_os_tree_free_space(const struct myco_os_tree *tree);
 
-/* Returns a descriptor. MYCO_OS_CREATE also creates missing directories. With MYCO_OS_EXCLUSIVE, the
- * file is taken to be temporary, and its name is not made durable. */
+/* Returns a descriptor. MYCO_OS_CREATE also creates missing directories. */
 int myco_os_tree_open_file(const struct myco_os_tree *tree, const char *path, int flags);
 /* Like myco_os_rename(), for a file. MYCO_OS_CREATE creates the missing directories of `to`. */
 int myco_os_tree_rename(
     const struct myco_os_tree *tree, const char *from, const char *to, int flags);
-int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path);
+int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags);
 
 /* In the following, the path "" is the root. */
 

@@ -1,15 +1,10 @@
 #include "core/member/gossip_key_format.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/log.h"
-
-#define KEY_FILE_SIZE_MAX 16384
+#include "platform/file.h"
 
 const struct myco_cipher_key *myco_keys_find(const struct myco_keys *keys, uint64_t fingerprint)
 {
@@ -99,27 +94,43 @@ int myco_keys_reject_inline_key(const char *option, const char *name, struct myc
         option);
 }
 
+static void warn_of_exposed_file(struct myco_log *log, const char *subsystem, const char *path)
+{
+    char message[160];
+    snprintf(message, sizeof message, "the key file is readable by other users: run %s on it",
+        myco_os_make_private_command);
+    MYCO_WARN(log, subsystem, message, "file=%s", path);
+}
+
+int myco_keys_read_text(const char *option, const char *path, struct myco_log *log,
+    const char *subsystem, char text[MYCO_KEY_FILE_SIZE_MAX + 1], size_t *size,
+    struct myco_err *err)
+{
+    int fd = myco_os_file_open(path, MYCO_OS_READ);
+    if (fd < 0) {
+        int rc = myco_keys_reject_inline_key(option, path, err);
+        return rc ? rc : myco_err_sys(err, -fd, "%s %s", option, path);
+    }
+    int64_t result = myco_os_file_read(fd, text, MYCO_KEY_FILE_SIZE_MAX + 1);
+    if (!myco_os_file_is_private(fd)) warn_of_exposed_file(log, subsystem, path);
+    myco_os_file_close(fd);
+    if (result < 0) return myco_err_sys(err, (int)-result, "%s %s", option, path);
+    if (result > MYCO_KEY_FILE_SIZE_MAX)
+        return myco_err(err, MYCO_ETOOBIG, "%s %s: longer than %d bytes, which is the limit",
+            option, path, MYCO_KEY_FILE_SIZE_MAX);
+    *size = (size_t)result;
+    text[*size] = '\0';
+    return 0;
+}
+
 int myco_keys_read(
     const char *path, struct myco_log *log, struct myco_keys *keys, struct myco_err *err)
 {
-    char text[KEY_FILE_SIZE_MAX + 1];
-    struct stat stat;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        int cause = errno, rc = myco_keys_reject_inline_key("key", path, err);
-        return rc ? rc : myco_err_sys(err, cause, "key %s", path);
-    }
-    ssize_t bytes_read = read(fd, text, sizeof text);
-    int status = bytes_read < 0 ? errno : 0;
-    if (fstat(fd, &stat) == 0 && (stat.st_mode & (S_IRWXG | S_IRWXO)))
-        MYCO_WARN(log, "gossip", "the key file is readable by other users: run chmod 600 on it",
-            "file=%s mode=%03o", path, stat.st_mode & 0777);
-    close(fd);
-    if (status) return myco_err_sys(err, status, "key %s", path);
-    if (bytes_read > KEY_FILE_SIZE_MAX)
-        return myco_err(
-            err, MYCO_ETOOBIG, "key file %s: longer than %d bytes", path, KEY_FILE_SIZE_MAX);
-    int rc = myco_keys_parse(myco_bytes(text, (size_t)bytes_read), keys, err);
+    char text[MYCO_KEY_FILE_SIZE_MAX + 1];
+    size_t size = 0;
+    int rc = myco_keys_read_text("key", path, log, "gossip", text, &size, err);
+    if (rc == 0 && (rc = myco_keys_parse(myco_bytes(text, size), keys, err)))
+        rc = myco_err_wrap(err, "key %s", path);
     myco_wipe(text, sizeof text);
-    return rc ? myco_err_wrap(err, "key %s", path) : 0;
+    return rc;
 }

@@ -4,6 +4,8 @@
 
 #include "gossip/datagram_encryption.h"
 
+#define MYCO_KEY_FILE_SIZE_MAX 16384
+
 struct myco_log;
 
 struct myco_keys {
@@ -15,6 +17,10 @@ struct myco_keys {
  * number), ETOOBIG (too many keys) or ENOTFOUND (no key). */
 int myco_keys_read(
     const char *path, struct myco_log *log, struct myco_keys *keys, struct myco_err *err);
+/* Reads the file without parsing it, and terminates `text`. `option` names it in errors. */
+int myco_keys_read_text(const char *option, const char *path, struct myco_log *log,
+    const char *subsystem, char text[MYCO_KEY_FILE_SIZE_MAX + 1], size_t *size,
+    struct myco_err *err);
 /* Fails if `name`, which should be a path or other source of keys, contains an actual key. Call it
  * before you put `name` in an error message, which would leak the key. */
 int myco_keys_reject_inline_key(const char *option, const char *name, struct myco_err *err);

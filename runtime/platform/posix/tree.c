@@ -86,7 +86,7 @@ static int open_parent(const struct myco_os_tree *tree, const char **path, int f
 static int create_durably(int parent, const char *name, int flags)
 {
     int fd = myco__os_open_at(parent, name, flags, O_NOFOLLOW);
-    int result = fd < 0 || (flags & MYCO_OS_EXCLUSIVE) ? 0 : myco__os_sync_all(parent);
+    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : myco__os_sync_all(parent);
     if (result == 0) return fd;
     close(fd);
     return result;
@@ -114,11 +114,12 @@ int myco_os_tree_rename(
     return result;
 }
 
-int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path)
+int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags)
 {
     int parent = open_parent(tree, &path, 0);
     if (parent < 0) return parent;
-    int result = unlinkat(parent, path, 0) < 0 ? -errno : myco__os_sync_all(parent);
+    int result = myco__os_result(unlinkat(parent, path, 0));
+    if (result == 0 && !(flags & MYCO_OS_TEMPORARY)) result = myco__os_sync_all(parent);
     close_parent(tree, parent);
     return result;
 }

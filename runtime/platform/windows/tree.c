@@ -140,7 +140,7 @@ uint64_t myco_os_tree_free_space(const struct myco_os_tree *tree)
 static int create_durably(const wchar_t *path, int flags)
 {
     int fd = myco__os_open(path, flags, 0);
-    int result = fd < 0 || (flags & MYCO_OS_EXCLUSIVE) ? 0 : myco_os_file_sync(fd);
+    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : myco_os_file_sync(fd);
     if (result == 0) return fd;
     myco_os_file_close(fd);
     return result;
@@ -167,10 +167,11 @@ int myco_os_tree_rename(
     return result < 0 ? result : myco__os_rename(wide_from, wide_to, flags);
 }
 
-int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path)
+int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags)
 {
     wchar_t wide[MYCO__WIDE_PATH_MAX];
     int result = resolve(tree, path, wide);
+    (void)flags;
     return result < 0 ? result : myco__os_remove(wide);
 }
 

@@ -1,33 +1,29 @@
-/* An HTTP client on libcurl's multi interface. It collects the sockets that libcurl waits for in an
- * epoll set, so that its owner has only one descriptor to watch. */
+/* An HTTP client on libcurl's multi interface. It collects the sockets that libcurl waits for in a
+ * socket set, so that its owner has only one descriptor to watch. */
 #include "curl/client.h"
 
 #include <curl/curl.h>
-#include <errno.h>
-#include <linux/sockios.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/epoll.h>
-#include <sys/ioctl.h>
-#include <sys/socket.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/http_proxy_and_retry.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/system_files.h"
+#include "platform/clock.h"
+#include "platform/process.h"
+#include "platform/socket_set.h"
 #include "platform/thread.h"
+#include "platform/uv_errno.h"
 
 #define RESPONSE_HEAD_SIZE_MAX         ((size_t)256 * 1024)
-#define EPOLL_EVENTS_MAX               16
 #define IDLE_TIMEOUT_CHECK_INTERVAL_MS 100
 
 struct myco_curl {
     CURLM *multi;
-    int epoll_fd;
+    struct myco_os_socket_set *sockets;
     struct myco_list transfers;
     uint64_t next_idle_check_at_ms; /* The time of the next check for idle timeouts. */
 };
@@ -60,25 +56,21 @@ static int on_socket(CURL *easy, curl_socket_t socket, int action, void *data, v
 {
     const struct myco_curl *client = data;
     struct myco_curl_transfer *transfer = transfer_of(easy);
-    struct epoll_event event = {.data.fd = socket};
+    int events = 0;
     (void)socket_data;
     if (transfer != NULL) transfer->socket = action == CURL_POLL_REMOVE ? CURL_SOCKET_BAD : socket;
-    if (action == CURL_POLL_REMOVE) {
-        /* Ignore failure: it means libcurl closed the socket, which also took it out of epoll. */
-        epoll_ctl(client->epoll_fd, EPOLL_CTL_DEL, socket, NULL);
-        return 0;
-    }
-    if (action & CURL_POLL_IN) event.events |= EPOLLIN;
-    if (action & CURL_POLL_OUT) event.events |= EPOLLOUT;
-    if (epoll_ctl(client->epoll_fd, EPOLL_CTL_MOD, socket, &event) == 0) return 0;
-    return epoll_ctl(client->epoll_fd, EPOLL_CTL_ADD, socket, &event);
+    if (action == CURL_POLL_IN || action == CURL_POLL_INOUT) events |= MYCO_OS_READABLE;
+    if (action == CURL_POLL_OUT || action == CURL_POLL_INOUT) events |= MYCO_OS_WRITABLE;
+    return myco_os_socket_set_watch(client->sockets, (myco_socket_t)socket, events) ? -1 : 0;
 }
 
-/* Creates libcurl's sockets with close-on-exec, so that child processes do not inherit them. */
+/* Creates libcurl's sockets in such a way that child processes do not inherit them. */
 static curl_socket_t open_socket(void *data, curlsocktype purpose, struct curl_sockaddr *address)
 {
+    myco_socket_t socket;
     (void)data, (void)purpose;
-    return socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
+    int rc = myco_os_socket_open(address->family, address->socktype, address->protocol, &socket);
+    return rc ? CURL_SOCKET_BAD : (curl_socket_t)socket;
 }
 
 static size_t on_header(const char *line, size_t item_size, size_t size, void *data)
@@ -138,10 +130,14 @@ static bool set_trusted_cas(CURL *easy, const char *ca)
         curl_easy_setopt(easy, CURLOPT_CAPATH, NULL); /* Do not also trust the system's CAs. */
         return set_path_option(easy, CURLOPT_CAINFO, ca);
     }
-    const char *file = getenv("SSL_CERT_FILE");
+    const char *file = myco_os_getenv("SSL_CERT_FILE");
+    if (file == NULL) { /* Windows has its CAs in a certificate store. */
+        curl_easy_setopt(easy, CURLOPT_SSL_OPTIONS, (long)CURLSSLOPT_NATIVE_CA);
+        curl_easy_setopt(easy, CURLOPT_PROXY_SSL_OPTIONS, (long)CURLSSLOPT_NATIVE_CA);
+    }
     return set_path_option(
                easy, CURLOPT_CAINFO, file != NULL ? file : myco_fallback_ca_file(path_buffer)) &&
-           set_path_option(easy, CURLOPT_CAPATH, getenv("SSL_CERT_DIR"));
+           set_path_option(easy, CURLOPT_CAPATH, myco_os_getenv("SSL_CERT_DIR"));
 }
 
 static bool add_header(struct myco_curl_transfer *transfer, const char *line)
@@ -334,11 +330,10 @@ static int64_t bytes_transferred(const struct myco_curl_transfer *transfer)
 {
     curl_off_t sent = 0, received = 0;
     long request_size = 0;
-    int unsent_bytes = 0;
     curl_easy_getinfo(transfer->easy, CURLINFO_SIZE_UPLOAD_T, &sent);
     curl_easy_getinfo(transfer->easy, CURLINFO_SIZE_DOWNLOAD_T, &received);
     curl_easy_getinfo(transfer->easy, CURLINFO_REQUEST_SIZE, &request_size);
-    if (ioctl(transfer->socket, SIOCOUTQ, &unsent_bytes) != 0) unsent_bytes = 0;
+    int64_t unsent_bytes = (int64_t)myco_os_tcp_unacknowledged((myco_socket_t)transfer->socket);
     return (int64_t)transfer->head_size + sent + received + request_size - unsent_bytes;
 }
 
@@ -367,9 +362,7 @@ static bool fail_timed_out_transfer(struct myco_curl *client, uint64_t now_ms)
 /* Fails the transfers that are idle too long. Returns the milliseconds until the next check. */
 static int check_idle_timeouts(struct myco_curl *client)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    uint64_t now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    uint64_t now_ms = myco_os_monotonic_ns() / 1000000;
     if (now_ms >= client->next_idle_check_at_ms) {
         while (fail_timed_out_transfer(client, now_ms)) continue;
         client->next_idle_check_at_ms = now_ms + IDLE_TIMEOUT_CHECK_INTERVAL_MS;
@@ -379,14 +372,15 @@ static int check_idle_timeouts(struct myco_curl *client)
 
 static CURLMcode run_ready_sockets(const struct myco_curl *client)
 {
-    struct epoll_event events[EPOLL_EVENTS_MAX];
-    int running, count = epoll_wait(client->epoll_fd, events, EPOLL_EVENTS_MAX, 0);
-    for (int i = 0; i < count; i++) {
+    struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
+    size_t count = myco_os_socket_set_collect(client->sockets, ready);
+    int running;
+    for (size_t i = 0; i < count; i++) {
         int flags = 0;
-        if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) flags |= CURL_CSELECT_IN;
-        if (events[i].events & EPOLLOUT) flags |= CURL_CSELECT_OUT;
-        CURLMcode code =
-            curl_multi_socket_action(client->multi, events[i].data.fd, flags, &running);
+        if (ready[i].events & MYCO_OS_READABLE) flags |= CURL_CSELECT_IN;
+        if (ready[i].events & MYCO_OS_WRITABLE) flags |= CURL_CSELECT_OUT;
+        CURLMcode code = curl_multi_socket_action(
+            client->multi, (curl_socket_t)ready[i].socket, flags, &running);
         if (code != CURLM_OK) return code;
     }
     return curl_multi_socket_action(client->multi, CURL_SOCKET_TIMEOUT, 0, &running);
@@ -423,16 +417,17 @@ int myco_curl_new(unsigned connections_max, struct myco_curl **out, struct myco_
 {
     static myco_once once = MYCO_ONCE_INIT;
     myco_call_once(&once, initialise_libcurl);
-    int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-    if (epoll_fd < 0) return myco_err_sys(err, errno, "cannot create an HTTP client");
+    struct myco_os_socket_set *sockets;
+    int rc = myco_os_socket_set_new(&sockets);
+    if (rc) return myco_err_sys(err, myco_os_errno_from_uv(rc), "cannot create an HTTP client");
     CURLM *multi = curl_multi_init();
     if (multi == NULL) {
-        close(epoll_fd);
+        myco_os_socket_set_free(sockets);
         return myco_err(err, MYCO_ENOMEM, "cannot initialise libcurl");
     }
     struct myco_curl *client = *out = myco_alloc(sizeof *client);
     client->multi = multi;
-    client->epoll_fd = epoll_fd;
+    client->sockets = sockets;
     myco_list_init(&client->transfers);
     curl_multi_setopt(multi, CURLMOPT_SOCKETFUNCTION, on_socket);
     curl_multi_setopt(multi, CURLMOPT_SOCKETDATA, client);
@@ -448,11 +443,11 @@ void myco_curl_free(struct myco_curl *client)
         myco_curl_cancel(MYCO_CONTAINER(item, struct myco_curl_transfer, link));
     }
     curl_multi_cleanup(client->multi);
-    close(client->epoll_fd);
+    myco_os_socket_set_free(client->sockets);
     myco_free(client);
 }
 
-int myco_curl_poll_fd(const struct myco_curl *client)
+myco_socket_t myco_curl_poll_fd(const struct myco_curl *client)
 {
-    return client->epoll_fd;
+    return myco_os_socket_set_descriptor(client->sockets);
 }

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "curl/http.h"
+#include "platform/socket.h"
 
 struct myco_curl;
 struct myco_curl_transfer;
@@ -15,8 +16,8 @@ int myco_curl_new(unsigned connections_max, struct myco_curl **client, struct my
 /* Cancels all requests and closes the connections. A callback must not call this function. */
 void myco_curl_free(struct myco_curl *client);
 
-/* Returns the file descriptor to poll. The client owns it, so do not close it. */
-int myco_curl_poll_fd(const struct myco_curl *client);
+/* Returns the descriptor to poll. The client owns it, so do not close it. */
+myco_socket_t myco_curl_poll_fd(const struct myco_curl *client);
 
 /* Starts a request; myco_curl_step() later calls its callback. Returns NULL if out of memory. */
 struct myco_curl_transfer *myco_curl_send(

@@ -2,8 +2,6 @@
  * request at a time. Lua calls session:start(), and then session:step() whenever the session's
  * descriptor is readable or the delay of the last step has passed, until a step has the result. */
 #include <curl/curl.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <lauxlib.h>
 #include <limits.h>
 
@@ -98,7 +96,8 @@ static int start_request(lua_State *L)
     request.ca_file = request_string_field(L, "ca", NULL);
     request.certificate = request_string_field(L, "certificate", NULL);
     request.key = request_string_field(L, "key", NULL);
-    request.response_max = (size_t)integer_field(L, "response_max");
+    uint64_t response_max = (uint64_t)integer_field(L, "response_max");
+    request.response_max = response_max < SIZE_MAX ? (size_t)response_max : SIZE_MAX;
     lua_Integer timeout_ms = integer_field(L, "timeout_ms");
     request.total_timeout_ms = timeout_ms < INT_MAX ? (unsigned)timeout_ms : INT_MAX;
     request.body.data = request_string_field(L, "body", &request.body.size);
@@ -134,7 +133,7 @@ static int close_session(lua_State *L)
     return 0;
 }
 
-/* open() returns a session and its descriptor, which the caller closes, or nil, message, code. */
+/* open() returns a session and the descriptor to poll, or nil, a message and a code. */
 static int open_session(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"start", start_request}, {"step", step_session},
@@ -150,10 +149,7 @@ static int open_session(lua_State *L)
     lua_setmetatable(L, -2);
     if (myco_curl_new(CONNECTIONS_MAX, &session->client, &err) != 0)
         return fail(L, err.code, err.message);
-    int poll_fd = fcntl(myco_curl_poll_fd(session->client), F_DUPFD_CLOEXEC, 0);
-    if (poll_fd < 0)
-        return fail(L, myco_err_sys(&err, errno, "cannot create an HTTP client"), err.message);
-    lua_pushinteger(L, poll_fd);
+    lua_pushinteger(L, myco_curl_poll_fd(session->client));
     return 2;
 }
 

@@ -1,14 +1,13 @@
 /* Runs the HTTP client (client.h) on a libuv event loop. */
 #include "curl/uv_client.h"
 
-#include <errno.h>
-#include <unistd.h>
-
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "curl/client.h"
+#include "platform/file.h"
+#include "platform/uv_errno.h"
 
 #define CONNECTIONS_MAX 16
 
@@ -71,12 +70,12 @@ static void cancel_request(struct myco_http *http, void *transfer)
 int myco_curl_open(uv_loop_t *loop, const char *ca, struct myco_http **http, struct myco_err *err)
 {
     static const struct myco_http_ops ops = {.send = send_request, .cancel = cancel_request};
-    if (ca != NULL && access(ca, R_OK) != 0)
-        return myco_err_sys(err, errno, "cannot read the CA certificate file %s", ca);
+    int rc = ca != NULL ? myco_os_check_access(ca, MYCO_OS_READ) : 0;
+    if (rc) return myco_err_sys(err, -rc, "cannot read the CA certificate file %s", ca);
     struct uv_client *client = myco_alloc(sizeof *client);
-    int rc = myco_curl_new(CONNECTIONS_MAX, &client->curl, err);
-    if (rc == 0 && (rc = uv_poll_init(loop, &client->poll, myco_curl_poll_fd(client->curl))))
-        rc = myco_err_sys(err, -rc, "cannot create an HTTP client");
+    rc = myco_curl_new(CONNECTIONS_MAX, &client->curl, err);
+    if (rc == 0 && (rc = uv_poll_init_socket(loop, &client->poll, myco_curl_poll_fd(client->curl))))
+        rc = myco_err_sys(err, myco_os_errno_from_uv(rc), "cannot create an HTTP client");
     if (rc) {
         myco_curl_free(client->curl);
         myco_free(client);

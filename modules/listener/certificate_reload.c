@@ -2,20 +2,18 @@
  * longer. */
 #include "listener/certificate_reload.h"
 
-#include <errno.h>
-#include <sys/stat.h>
-
 #include "base/err.h"
 #include "base/mem.h"
+#include "platform/file.h"
 
 #define CHECK_INTERVAL_S 60
 
 static time_t modification_time(const char *path, struct myco_err *err)
 {
-    struct stat info;
-    if (stat(path, &info) == 0) return info.st_mtime;
-    myco_err_sys(err, errno, "%s", path);
-    if (err && errno == ENOENT) err->code = MYCO_ENOTFOUND;
+    struct myco_os_file_info info;
+    int rc = myco_os_path_info(path, &info);
+    if (rc == 0) return (time_t)(info.modified_ns / 1000000000);
+    myco_err_sys(err, -rc, "%s", path);
     return 0;
 }
 

@@ -48,11 +48,16 @@ struct listener_tls *listener_tls_new(
     return NULL;
 }
 
+int listener_tls_renew(struct listener_tls *tls, struct myco_err *err)
+{
+    return http_certificate_renew(&tls->certificate, tls->context, err);
+}
+
 struct listener_tls_session *listener_session_new(struct listener_tls *tls)
 {
     struct myco_err err; /* Ignored: if reloading fails, the old certificate stays in use. */
     struct listener_tls_session *session = myco_alloc(sizeof *session);
-    http_certificate_renew(&tls->certificate, tls->context, &err);
+    listener_tls_renew(tls, &err);
     session->ssl = SSL_new(tls->context);
     session->incoming = BIO_new(BIO_s_mem());
     session->outgoing = BIO_new(BIO_s_mem());
@@ -120,4 +125,12 @@ bool listener_session_send(
     ERR_clear_error();
     drain_output(session, out);
     return ok && sent_bytes == plain.size;
+}
+
+void listener_session_shut_down(struct listener_tls_session *session, struct myco_buf *out)
+{
+    if (!listener_session_is_ready(session)) return;
+    SSL_shutdown(session->ssl);
+    ERR_clear_error();
+    drain_output(session, out);
 }

@@ -11,6 +11,8 @@ struct listener_tls_session;
 struct listener_tls *listener_tls_new(
     const char *certificate, const char *key, const char *clients, struct myco_err *err);
 void listener_tls_free(struct listener_tls *tls);
+/* Reloads changed files, as listener_session_new() also does. Call it first to learn of an error. */
+int listener_tls_renew(struct listener_tls *tls, struct myco_err *err);
 struct listener_tls_session *listener_session_new(struct listener_tls *tls);
 void listener_session_free(struct listener_tls_session *session);
 bool listener_session_is_ready(const struct listener_tls_session *session); /* handshake done */
@@ -19,3 +21,5 @@ bool listener_session_receive(struct listener_tls_session *session, struct myco_
     struct myco_buf *in, struct myco_buf *out);
 bool listener_session_send(
     struct listener_tls_session *session, struct myco_slice plain, struct myco_buf *out);
+/* Appends the alert that ends this side's output to `out`. */
+void listener_session_shut_down(struct listener_tls_session *session, struct myco_buf *out);

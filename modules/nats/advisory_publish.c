@@ -5,22 +5,23 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "base/calendar.h"
 #include "base/json.h"
+#include "platform/clock.h"
 
 struct myco_buf nats_begin_advisory_json(
     const struct nats_server *server, const char *type, struct myco_slice stream)
 {
     struct myco_buf json = {0};
-    struct timespec now;
+    uint64_t now_ns = myco_os_wall_ns();
     struct tm utc;
     char date_time_text[32];
-    timespec_get(&now, TIME_UTC);
-    strftime(
-        date_time_text, sizeof date_time_text, "%Y-%m-%dT%H:%M:%S", gmtime_r(&now.tv_sec, &utc));
+    strftime(date_time_text, sizeof date_time_text, "%Y-%m-%dT%H:%M:%S",
+        myco_utc_fields((int64_t)(now_ns / 1000000000), &utc));
     myco_buf_printf(&json,
         "{\"type\":\"io.nats.jetstream.%s\",\"id\":\"%" PRIx64 "%" PRIx64
-        "\",\"timestamp\":\"%s.%09ldZ\",\"stream\":",
-        type, server->instance_id, uv_hrtime(), date_time_text, now.tv_nsec);
+        "\",\"timestamp\":\"%s.%09uZ\",\"stream\":",
+        type, server->instance_id, uv_hrtime(), date_time_text, (unsigned)(now_ns % 1000000000));
     myco_buf_json(&json, stream.data, stream.size);
     return json;
 }

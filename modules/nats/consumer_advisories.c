@@ -46,15 +46,14 @@ void nats_sample_ack_latency(struct nats_consumer *consumer, uint64_t offset)
         consumer->sequence * percent % 100 >= percent)
         return;
     if (consumer->ack_samples.count == SAMPLES_MAX &&
-        myco_map_next(&consumer->ack_samples, &cursor, &oldest))
-        myco_map_del(&consumer->ack_samples, oldest);
-    myco_map_put(&consumer->ack_samples, offset, (void *)(uintptr_t)uv_hrtime());
+        myco_map_next_u64(&consumer->ack_samples, &cursor, &oldest))
+        myco_map_del_u64(&consumer->ack_samples, oldest);
+    myco_map_put_u64(&consumer->ack_samples, offset, uv_hrtime());
 }
 
 void nats_sample_ack(struct nats_consumer *consumer, const struct nats_ack *ack)
 {
-    uint64_t delivered_ns =
-        (uintptr_t)myco_map_del(&consumer->ack_samples, ack->acknowledgement.offset);
+    uint64_t delivered_ns = myco_map_del_u64(&consumer->ack_samples, ack->acknowledgement.offset);
     if (!delivered_ns) return;
     struct myco_buf json = begin_advisory_json(consumer, ack, "metric.v1.consumer_ack");
     myco_buf_printf(&json, ",\"ack_time\":%" PRIu64, uv_hrtime() - delivered_ns);

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/calendar.h"
 #include "base/err.h"
 #include "base/sha1.h"
 #include "nats/nats.h"
@@ -168,9 +169,8 @@ void nats_write_headers(struct myco_buf *out, const struct myco_msg *msg)
 
 void nats_end_headers(struct myco_buf *out, uint64_t time_ms)
 {
-    time_t seconds = (time_t)(time_ms / 1000);
-    struct tm date = {0};
-    gmtime_r(&seconds, &date);
+    struct tm date;
+    myco_utc_fields((int64_t)(time_ms / 1000), &date);
     myco_buf_printf(out, "Nats-Time-Stamp: %04d-%02d-%02dT%02d:%02d:%02d.%03uZ\r\n\r\n",
         date.tm_year + 1900, date.tm_mon + 1, date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec,
         (unsigned)(time_ms % 1000));

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "nats/subject_transform.h"
+#include "platform/clock.h"
 
 #define NO_HEADERS "NATS/1.0\r\n\r\n"
 
@@ -38,11 +39,9 @@ int nats_republish_send(struct nats_server *server, struct nats_republish *copy,
     struct myco_header headers[MYCO_HEADERS_MAX + 1];
     struct myco_publish_options options = {.size = sizeof options, .headers = headers};
     struct myco_buf encoded_headers = {0};
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
     myco_buf_printf(&copy->headers, "Nats-Stream: %s\r\nNats-Sequence: %llu\r\n", stream,
         (unsigned long long)sequence);
-    nats_end_headers(&copy->headers, (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000);
+    nats_end_headers(&copy->headers, myco_os_wall_ns() / 1000000);
     if (copy->subject.failed || copy->headers.failed || copy->data.failed) return MYCO_ENOMEM;
     int rc = nats_convert_headers(&encoded_headers, myco_buf_as_slice(&copy->headers), NULL, NULL);
     struct myco_msg msg = {.headers = myco_buf_as_slice(&encoded_headers)};

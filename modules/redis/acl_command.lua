@@ -1,6 +1,7 @@
 -- The ACL command, and the ACL categories of commands, which COMMAND INFO and COMMAND LIST also report. The categories
 -- are only for information: permissions come from the node's roles.
 
+local loop <const> = require "mycorrizal.io.loop"
 local reply <const> = require "redis.reply"
 local subcommands <const> = require "redis.subcommands"
 
@@ -92,8 +93,7 @@ end
 function acl_commands.genpass(_, _, argument)
   local bits <const> = subcommands.parse_integer(argument or "256")
   if not bits or bits < 1 or bits > 4096 then return reply.error "ERR ACL GENPASS takes from 1 to 4096 bits" end
-  local source <close> = assert(io.open("/dev/urandom", "rb"))
-  local bytes <const> = assert(source:read((bits + 3) // 4))
+  local bytes <const> = loop.random_bytes((bits + 3) // 4)
   return reply.bytes((bytes:gsub(".", function(byte) return ("%x"):format(byte:byte() & 15) end)))
 end
 

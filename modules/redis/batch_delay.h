@@ -13,7 +13,7 @@
 #define REDIS_DELAY_CLIENTS_MIN 24 /* Sleep only with this many active clients per ms, or more. */
 /* After serving this many clients at once, do not sleep. */
 #define REDIS_DELAY_FULL_BATCH_CLIENTS 4
-#define REDIS_DELAY_SLEEP_NS           1000 /* the requested sleep; Linux adds about 50 µs */
+#define REDIS_DELAY_SLEEP_US           1 /* the requested sleep; Linux adds about 50 µs */
 
 /* The state is private, and starts zero-initialised. */
 struct redis_batch_delay {

@@ -1,5 +1,4 @@
 /* A client connection's socket: accepting, reading, writing and closing. */
-#include <sys/socket.h>
 
 #include "base/mem.h"
 #include "redis/server.h"
@@ -127,7 +126,7 @@ void redis_connection_send(struct redis_connection *connection)
     myco_buf_move(sending, connection->session ? ciphertext : out);
     if (sending->size) {
         /* send() is cheaper in the kernel than the write() that libuv uses. */
-        ssize_t sent = send(connection->fd, sending->data, sending->size, 0);
+        ptrdiff_t sent = myco_os_socket_send(connection->fd, sending->data, sending->size);
         if (sent > 0 && (size_t)sent == sending->size)
             myco_buf_clear(sending);
         else if (sent > 0)
@@ -243,7 +242,7 @@ void redis_connection_accept(struct redis_server *server)
         redis_connection_close(connection);
         return;
     }
-    uv_fileno((uv_handle_t *)&connection->socket, &connection->fd);
+    connection->fd = myco_os_socket_of(&connection->socket);
     uv_tcp_nodelay(&connection->socket, 1);
     uv_tcp_keepalive(&connection->socket, 1, 300);
     store_peer_address(connection);

@@ -2,6 +2,7 @@
  * subscribers from running commands or closing sockets, and batches messages into one write. */
 #include <time.h>
 
+#include "platform/clock.h"
 #include "redis/server.h"
 
 static void run_deferred(struct redis_connection *connection)
@@ -48,7 +49,7 @@ static void on_before_poll(uv_prepare_t *handle)
     if (uv_backend_timeout(server->loop) == 0) return;
     uv_prepare_stop(handle);
     uint64_t start_ns = uv_hrtime();
-    nanosleep(&(struct timespec){.tv_nsec = REDIS_DELAY_SLEEP_NS}, NULL);
+    myco_os_sleep_us(REDIS_DELAY_SLEEP_US);
     redis_delay_record_sleep(&server->batch_delay, uv_hrtime() - start_ns, uv_now(server->loop));
     server->counts.batch_delay_count++;
 }

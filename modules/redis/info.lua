@@ -4,11 +4,14 @@ local databases <const> = require "redis.databases"
 local health <const> = require "redis.health"
 local loop <const> = require "mycorrizal.io.loop"
 local mycorrizal <const> = require "mycorrizal"
+local platform <const> = require "mycorrizal.io.platform"
 local reply <const> = require "redis.reply"
 local shard_listing <const> = require "mycorrizal.mycel.shard_listing"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
+
+local OS_NAMES <const> = { linux = "Linux", macos = "Darwin", windows = "Windows" }
 
 local SECTION_NAMES <const> = {
   "server", "clients", "memory", "persistence", "stats", "replication", "cpu", "commandstats", "errorstats", "cluster",
@@ -81,9 +84,10 @@ function info_sections.server(self)
   return {
     { "redis_version", self.native.version }, { "redis_mode", self.cluster_nodes and "cluster" or "standalone" },
     { "mycorrizal_version", mycorrizal.version },
-    { "node", self.node.name }, { "arch_bits", 64 }, { "tcp_port", self.address:match "%d+$" },
+    { "node", self.node.name }, { "arch_bits", string.packsize "T" * 8 }, { "tcp_port", self.address:match "%d+$" },
     { "uptime_in_seconds", uptime_s }, { "uptime_in_days", uptime_s // 86400 }, { "run_id", self.run_id },
-    { "process_id", self.native.process_id }, { "os", "Linux" }, { "server_time_usec", loop.wall_ms() * 1000 // 1 | 0 },
+    { "process_id", self.native.process_id }, { "os", OS_NAMES[platform.name] or platform.name },
+    { "server_time_usec", loop.wall_ms() * 1000 // 1 | 0 },
   }
 end
 

@@ -16,6 +16,7 @@
 #include "base/list.h"
 #include "bridge/module_calls.h"
 #include "listener/tls.h"
+#include "platform/socket.h"
 #include "redis/batch_delay.h"
 #include "redis/engine/command_table.h"
 #include "redis/engine/run_report.h"
@@ -252,7 +253,7 @@ enum redis_deferred_work {
 
 struct redis_connection {
     uv_tcp_t socket;
-    uv_os_fd_t fd;
+    myco_socket_t fd;
     struct myco_list link, deferred_link, unsent_link;
     unsigned deferred_flags; /* REDIS_DEFER_* flags */
     struct redis_server *server;

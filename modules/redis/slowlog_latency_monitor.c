@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/clock.h"
 #include "redis/server.h"
 
 #define LOGGED_ARGUMENTS_MAX   32  /* per slow log entry, as in Redis */
@@ -14,11 +15,9 @@
 
 #define DASHES_CHECKED_PER_REPLY 4
 
-static uv_timeval64_t wall_clock(void)
+static uint64_t wall_us(void)
 {
-    uv_timeval64_t now = {0};
-    uv_gettimeofday(&now);
-    return now;
+    return myco_os_wall_ns() / 1000;
 }
 
 /* Returns the argument at `index`, or a placeholder if it is a password. */
@@ -75,7 +74,7 @@ static void add_slowlog_entry(struct redis_connection *connection,
     myco_buf_reserve(&log_entry, TYPICAL_ENTRY_SIZE);
     myco_resp_array(&log_entry, 6);
     myco_resp_integer(&log_entry, (int64_t)diagnostics->next_slow_id);
-    myco_resp_integer(&log_entry, wall_clock().tv_sec);
+    myco_resp_integer(&log_entry, (int64_t)(wall_us() / 1000000));
     myco_resp_integer(&log_entry, (int64_t)elapsed_us);
     put_arguments(&log_entry, command);
     myco_resp_bytes(&log_entry, myco_str(connection->address));
@@ -115,7 +114,7 @@ static void add_to_slow_log(
 static void record_latency_spike(struct redis_diagnostics *diagnostics, uint64_t ms)
 {
     struct redis_spike *latency_spikes = diagnostics->spikes;
-    uint64_t second = (uint64_t)wall_clock().tv_sec;
+    uint64_t second = wall_us() / 1000000;
     unsigned spike_count = diagnostics->spike_count;
     if (ms > diagnostics->highest_spike_ms) diagnostics->highest_spike_ms = ms;
     if (spike_count && latency_spikes[spike_count - 1].second == second) {
@@ -260,9 +259,9 @@ void redis_send_to_monitors(struct redis_connection *connection, const char *ori
     if (command == REDIS_DO_config || command == REDIS_DO_latency || command == REDIS_DO_monitor ||
         command == REDIS_DO_slowlog)
         return; /* Redis hides its administrative commands too. */
-    uv_timeval64_t now = wall_clock();
-    myco_buf_printf(&line, "+%lld.%06d [%u %s]", (long long)now.tv_sec, (int)now.tv_usec,
-        server->options.is_cluster ? 0 : connection->db_index, origin);
+    uint64_t now_us = wall_us();
+    myco_buf_printf(&line, "+%lld.%06d [%u %s]", (long long)(now_us / 1000000),
+        (int)(now_us % 1000000), server->options.is_cluster ? 0 : connection->db_index, origin);
     for (uint32_t i = 0; i < count; i++) put_quoted(&line, redact_argument(command, arguments, i));
     myco_buf_bytes(&line, "\r\n", 2);
     MYCO_MAP_EACH (struct redis_connection, monitor, &server->monitor_clients) {

@@ -1,8 +1,6 @@
 /* Runs libs3 on a libuv loop, by calling S3_runonce_request_context() repeatedly. libs3 exposes its
  * sockets only as fd_sets, so each step queries the sets again and creates new polls. The old polls
  * are closed, because a descriptor number may refer to another socket by then. */
-#include <sys/select.h>
-
 #include "base/err.h"
 #include "base/mem.h"
 #include "s3-libs3/private.h"

@@ -6,22 +6,23 @@
  *
  * Instead of keys, a profile may have `credential_process = COMMAND`, which prints them as JSON. */
 #include <ctype.h>
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
-#include <time.h>
 
+#include "base/calendar.h"
 #include "base/err.h"
 #include "base/json_reader.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "env/shell.h"
+#include "platform/file.h"
+#include "platform/process.h"
+#include "platform/shell.h"
 #include "platform/text.h"
 #include "s3/url.h"
 
 #define AWS_PATH_SIZE            4096
+#define FILE_BYTES_MAX           (16 * 1024 * 1024)
 #define PROCESS_OUTPUT_BYTES_MAX (64 * 1024) /* bytes read from a credential process */
 
 static char *trim_whitespace(char *text)
@@ -42,16 +43,39 @@ static bool is_profile_header(char *line, const char *profile)
     return strcmp(name, profile) == 0;
 }
 
+/* Reads a stream to its end, and returns at most about `size_max` bytes of it as a string. */
+static char *read_text(FILE *stream, size_t size_max)
+{
+    struct myco_buf bytes = {0};
+    char chunk[4096];
+    for (size_t size; (size = fread(chunk, 1, sizeof chunk, stream)) > 0;)
+        if (bytes.size < size_max) myco_buf_bytes(&bytes, chunk, size);
+    char *text = myco_alloc(bytes.size + 1);
+    if (bytes.size > 0) memcpy(text, bytes.data, bytes.size);
+    myco_wipe(chunk, sizeof chunk);
+    myco_wipe(bytes.data, bytes.size);
+    myco_buf_free(&bytes);
+    return text;
+}
+
+char *myco_s3_read_file(const char *path)
+{
+    FILE *file = myco_os_fopen(path, "r");
+    if (file == NULL) return NULL;
+    char *text = read_text(file, FILE_BYTES_MAX);
+    fclose(file);
+    return text;
+}
+
 /* Calls `on_setting` for each setting of the profile. Does nothing if the file is unreadable. */
 static void read_profile(const char *path, const char *profile,
     void (*on_setting)(const char *name, const char *value, void *data), void *data)
 {
-    char *line = NULL;
-    size_t line_capacity = 0;
     bool in_profile = false;
-    FILE *file = fopen(path, "re");
-    if (file == NULL) return;
-    while (getline(&line, &line_capacity, file) >= 0) {
+    char *contents = myco_s3_read_file(path), *rest = contents;
+    if (contents == NULL) return;
+    size_t size = strlen(contents);
+    for (char *line; (line = myco_strsep(&rest, "\n")) != NULL;) {
         char *text = trim_whitespace(line);
         if (*text == '[') {
             in_profile = is_profile_header(text, profile);
@@ -62,14 +86,13 @@ static void read_profile(const char *path, const char *profile,
         *value++ = '\0';
         on_setting(trim_whitespace(text), trim_whitespace(value), data);
     }
-    fclose(file);
-    if (line != NULL) myco_wipe(line, line_capacity);
-    free(line);
+    myco_wipe(contents, size);
+    myco_free(contents);
 }
 
 static const char *get_env(const char *name)
 {
-    const char *value = getenv(name);
+    const char *value = myco_os_getenv(name);
     return value != NULL && value[0] ? value : NULL;
 }
 
@@ -82,6 +105,7 @@ static const char *profile_or_default(const char *profile)
 static void aws_file_path(const char *name, const char *file, char path[AWS_PATH_SIZE])
 {
     const char *home = get_env("HOME");
+    if (home == NULL) home = get_env("USERPROFILE"); /* Windows */
     if (get_env(name) != NULL)
         snprintf(path, AWS_PATH_SIZE, "%s", get_env(name));
     else
@@ -215,7 +239,7 @@ int myco_s3_credentials_read(
     const char *json, struct myco_s3_credentials *out, struct myco_err *err)
 {
     struct myco_s3_credentials parsed = {0};
-    struct tm utc = {0};
+    int64_t expires_s;
     char *key_id = find_string_member(json, "AccessKeyId"),
          *secret = find_string_member(json, "SecretAccessKey");
     char *expiry_text = find_string_member(json, "Expiration");
@@ -224,8 +248,8 @@ int myco_s3_credentials_read(
     bool ok = key_id != NULL && secret != NULL &&
               myco_text_copy(parsed.key_id, sizeof(parsed.key_id), key_id) &&
               myco_text_copy(parsed.secret, sizeof(parsed.secret), secret);
-    if (expiry_text != NULL && strptime(expiry_text, "%Y-%m-%dT%H:%M:%S", &utc) != NULL)
-        parsed.expires_ms = (uint64_t)timegm(&utc) * 1000;
+    if (expiry_text != NULL && myco_parse_iso_time(expiry_text, &expires_s) != NULL)
+        parsed.expires_ms = (uint64_t)expires_s * 1000;
     if (secret != NULL) myco_wipe(secret, strlen(secret));
     myco_free(key_id);
     myco_free(secret);
@@ -241,23 +265,19 @@ int myco_s3_credentials_read(
 
 int myco_s3_run_process(const char *command, struct myco_s3_credentials *out, struct myco_err *err)
 {
-    struct myco_buf output = {0};
-    char chunk[4096];
-    size_t chunk_size;
-    FILE *stream;
-    pid_t pid = myco_shell_start(command, "r", &stream);
-    if (pid < 0) return myco_err_sys(err, errno, "credential_process %.100s", command);
-    while ((chunk_size = fread(chunk, 1, sizeof(chunk), stream)) > 0)
-        if (output.size < PROCESS_OUTPUT_BYTES_MAX) myco_buf_bytes(&output, chunk, chunk_size);
-    myco_buf_u8(&output, 0);
-    int status = myco_shell_wait(pid, stream);
-    int rc = status != 0 ? myco_err(err, MYCO_EDENIED,
-                               "the credential_process command exited with status %d",
-                               WIFEXITED(status) ? WEXITSTATUS(status) : status)
-                         : myco_s3_credentials_read((const char *)output.data, out, err);
-    myco_wipe(chunk, sizeof(chunk));
-    myco_wipe(output.data, output.size);
-    myco_buf_free(&output);
+    struct myco_os_shell shell;
+    int rc, error = myco_os_shell_start(&shell, command, "r");
+    if (error) return myco_err_sys(err, error, "credential_process %.100s", command);
+    char *output = read_text(shell.stream, PROCESS_OUTPUT_BYTES_MAX);
+    if ((error = myco_os_shell_wait(&shell)))
+        rc = myco_err_sys(err, error, "cannot wait for the command");
+    else if (shell.status != 0)
+        rc = myco_err(err, MYCO_EDENIED, "the credential_process command exited with status %d",
+            shell.status);
+    else
+        rc = myco_s3_credentials_read(output, out, err);
+    myco_wipe(output, strlen(output));
+    myco_free(output);
     return rc ? myco_err_wrap(err, "credential_process %.100s", command) : 0;
 }
 

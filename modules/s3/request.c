@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/calendar.h"
 #include "base/err.h"
 #include "base/http_proxy_and_retry.h"
 #include "base/mem.h"
@@ -97,9 +98,8 @@ static bool is_credential_error(const struct myco_s3_error *error)
 /* Parses a date such as "Tue, 27 Mar 2007 19:36:42 GMT" to Unix milliseconds, or returns 0. */
 static uint64_t parse_http_date(const char *text)
 {
-    struct tm utc = {0};
-    if (text == NULL || strptime(text, "%a, %d %b %Y %H:%M:%S GMT", &utc) == NULL) return 0;
-    time_t seconds = timegm(&utc);
+    int64_t seconds;
+    if (text == NULL || myco_parse_http_time(text, &seconds) == NULL) return 0;
     return seconds > 0 ? (uint64_t)seconds * 1000 : 0;
 }
 

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/calendar.h"
 
 #define SHA256_SIZE        32
 #define SIGNED_HEADERS_MAX 16
@@ -21,9 +22,8 @@ const struct myco_s3_dialect myco_s3_google = {"GOOG4-HMAC-SHA256", "GOOG4", "st
 
 void myco_s3_format_time(uint64_t time_ms, char text[17])
 {
-    time_t seconds = (time_t)(time_ms / 1000);
     struct tm utc;
-    gmtime_r(&seconds, &utc);
+    myco_utc_fields((int64_t)(time_ms / 1000), &utc);
     if (strftime(text, 17, "%Y%m%dT%H%M%SZ", &utc) != 16) memcpy(text, "19700101T000000Z", 17);
 }
 

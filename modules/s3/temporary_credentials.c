@@ -8,7 +8,6 @@
  * while the process exits. A running credential process is not waited for. */
 #include "s3/temporary_credentials.h"
 
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +16,7 @@
 #include "base/http_proxy_and_retry.h"
 #include "base/mem.h"
 #include "curl/client.h"
+#include "platform/process.h"
 #include "platform/text.h"
 #include "platform/thread.h"
 
@@ -87,7 +87,7 @@ static int request_credentials(struct myco_s3_provider *provider, struct myco_ht
     if (rc == 0 && myco_curl_send(client, request, on_response, &result) == NULL)
         rc = myco_err(err, MYCO_ENOMEM, "libcurl cannot start the request");
     while (rc == 0 && set_uses_curl(provider, true) && myco_curl_step(client) >= 0)
-        poll(&(struct pollfd){myco_curl_poll_fd(client), POLLIN, 0}, 1, CLOSE_POLL_INTERVAL_MS);
+        myco_os_socket_wait(myco_curl_poll_fd(client), MYCO_OS_READABLE, CLOSE_POLL_INTERVAL_MS);
     myco_curl_free(client);
     set_uses_curl(provider, false);
     return rc ? rc : result.code;
@@ -96,24 +96,20 @@ static int request_credentials(struct myco_s3_provider *provider, struct myco_ht
 /* Returns a file's text without trailing white space, or NULL. The caller frees it. */
 static char *read_token_file(const char *path)
 {
-    char *text = NULL;
-    size_t capacity = 0;
-    FILE *file = path != NULL ? fopen(path, "re") : NULL;
-    if (file == NULL) return NULL;
-    ssize_t length = getdelim(&text, &capacity, '\0', file);
-    fclose(file);
+    char *text = path != NULL ? myco_s3_read_file(path) : NULL;
+    size_t length = text != NULL ? strlen(text) : 0;
     while (length > 0 && strchr(" \t\r\n", text[length - 1]) != NULL) text[--length] = '\0';
-    char *token = length > 0 ? myco_strdup(text) : NULL;
-    free(text);
-    return token;
+    if (length > 0) return text;
+    myco_free(text);
+    return NULL;
 }
 
 static int fetch_from_container(
     struct myco_s3_provider *provider, struct myco_s3_credentials *out, struct myco_err *err)
 {
-    const char *uri = getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI");
-    const char *env_token = getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN");
-    char *token = read_token_file(getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
+    const char *uri = myco_os_getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    const char *env_token = myco_os_getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN");
+    char *token = read_token_file(myco_os_getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
     struct myco_http_header authorization = {"Authorization", token != NULL ? token : env_token};
     /* Bypass any proxy: the credential agent is local, and its token must stay secret. */
     struct myco_http_request request = {.method = "GET",
@@ -136,7 +132,7 @@ static int fetch_for_web_identity(struct myco_s3_provider *provider,
     const struct myco_s3_source *source, const char *region, struct myco_s3_credentials *out,
     struct myco_err *err)
 {
-    const char *sts_url = getenv("AWS_ENDPOINT_URL_STS");
+    const char *sts_url = myco_os_getenv("AWS_ENDPOINT_URL_STS");
     char url[256], *token = read_token_file(source->token_file);
     struct myco_buf body = {0};
     if (token == NULL)

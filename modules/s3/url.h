@@ -51,3 +51,6 @@ char *myco_s3_endpoint_find(const char *profile);
 /* Finds the region in the URL, AWS_REGION, AWS_DEFAULT_REGION, or the profile in AWS_CONFIG_FILE or
  * ~/.aws/config. The default is "us-east-1". */
 void myco_s3_region_find(const struct myco_s3_url *url, char *region, size_t size);
+
+/* Returns the text of a configuration or token file, or NULL. The caller frees it. */
+char *myco_s3_read_file(const char *path);

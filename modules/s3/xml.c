@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/calendar.h"
 #include "base/mem.h"
 
 struct xml_document {
@@ -131,12 +132,11 @@ struct listing_reader {
 /* Parses a time such as "2009-10-12T17:50:30.000Z" to Unix milliseconds, or returns 0. */
 static uint64_t parse_iso_time(const char *text)
 {
-    struct tm utc = {0};
-    const char *after_seconds = strptime(text, "%Y-%m-%dT%H:%M:%S", &utc);
+    int64_t seconds;
+    const char *after_seconds = myco_parse_iso_time(text, &seconds);
     if (after_seconds == NULL) return 0;
     unsigned fraction_ms = 0;
     if (*after_seconds == '.') sscanf(after_seconds, ".%3u", &fraction_ms);
-    time_t seconds = timegm(&utc);
     return seconds < 0 ? 0 : (uint64_t)seconds * 1000 + fraction_ms;
 }
 

@@ -1,8 +1,6 @@
-/* Converts network addresses to and from text, the wire format and struct sockaddr. */
+/* Converts network addresses to and from text and the wire format. */
 #include "base/addr.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -41,10 +39,10 @@ static bool parse_ip(struct myco_addr *addr, const char *host, size_t size)
     text[size] = '\0';
 
     addr->family = is_bracketed ? 6 : 4;
-    if (is_bracketed) return inet_pton(AF_INET6, text, addr->ip) == 1;
+    if (is_bracketed) return myco_os_ip_parse(6, text, addr->ip);
     if (size == 0) return true; /* An empty host means 0.0.0.0. */
     if (strcmp(text, "localhost") == 0) return memcpy(addr->ip, "\x7f\0\0\1", 4) != NULL;
-    return inet_pton(AF_INET, text, addr->ip) == 1;
+    return myco_os_ip_parse(4, text, addr->ip);
 }
 
 int myco_addr_parse(struct myco_addr *addr, const char *text, struct myco_err *err)
@@ -71,16 +69,12 @@ int myco_addr_parse(struct myco_addr *addr, const char *text, struct myco_err *e
 
 const char *myco_addr_text(const struct myco_addr *addr, char text[MYCO_ADDR_TEXT_MAX])
 {
-    char ip_text[INET6_ADDRSTRLEN] = "";
-    if (addr->family == 4) {
-        inet_ntop(AF_INET, addr->ip, ip_text, sizeof ip_text);
-        snprintf(text, MYCO_ADDR_TEXT_MAX, "%s:%u", ip_text, addr->port);
-    } else if (addr->family == 6) {
-        inet_ntop(AF_INET6, addr->ip, ip_text, sizeof ip_text);
-        snprintf(text, MYCO_ADDR_TEXT_MAX, "[%s]:%u", ip_text, addr->port);
-    } else {
+    char ip_text[MYCO_OS_IP_TEXT_MAX];
+    if (ip_size(addr->family) == 0)
         snprintf(text, MYCO_ADDR_TEXT_MAX, "none");
-    }
+    else
+        snprintf(text, MYCO_ADDR_TEXT_MAX, addr->family == 4 ? "%s:%u" : "[%s]:%u",
+            myco_os_ip_text(addr->family, addr->ip, ip_text), addr->port);
     return text;
 }
 
@@ -105,56 +99,4 @@ struct myco_addr myco_read_addr(struct myco_reader *reader)
     if (reader->failed) return (struct myco_addr){0};
     memcpy(addr.ip, ip.data, address_size);
     return addr;
-}
-
-size_t myco_addr_to_sockaddr(const struct myco_addr *addr, void *storage)
-{
-    if (addr->family == 4) {
-        struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons(addr->port)};
-        memcpy(&v4.sin_addr, addr->ip, 4);
-        memcpy(storage, &v4, sizeof v4);
-        return sizeof v4;
-    }
-    if (addr->family == 6) {
-        struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = htons(addr->port)};
-        memcpy(&v6.sin6_addr, addr->ip, 16);
-        memcpy(storage, &v6, sizeof v6);
-        return sizeof v6;
-    }
-    return 0;
-}
-
-/* A dual-stack socket reports IPv4 peers as ::ffff:1.2.3.4. Converts that to 1.2.3.4. */
-static void unmap_v4(struct myco_addr *addr)
-{
-    static const uint8_t prefix[12] = {[10] = 0xff, [11] = 0xff};
-    if (memcmp(addr->ip, prefix, sizeof prefix) != 0) return;
-    memmove(addr->ip, addr->ip + 12, 4);
-    memset(addr->ip + 4, 0, 12);
-    addr->family = 4;
-}
-
-bool myco_addr_from_sockaddr(struct myco_addr *addr, const void *sockaddr)
-{
-    *addr = (struct myco_addr){0};
-    sa_family_t family;
-    memcpy(&family, (const char *)sockaddr + offsetof(struct sockaddr, sa_family), sizeof family);
-    if (family == AF_INET) {
-        struct sockaddr_in v4;
-        memcpy(&v4, sockaddr, sizeof v4);
-        addr->family = 4;
-        addr->port = ntohs(v4.sin_port);
-        memcpy(addr->ip, &v4.sin_addr, 4);
-        return true;
-    }
-    if (family == AF_INET6) {
-        struct sockaddr_in6 v6;
-        memcpy(&v6, sockaddr, sizeof v6);
-        addr->family = 6;
-        addr->port = ntohs(v6.sin6_port);
-        memcpy(addr->ip, &v6.sin6_addr, 16);
-        unmap_v4(addr);
-        return true;
-    }
-    return false;
 }

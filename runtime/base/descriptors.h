@@ -16,4 +16,4 @@ int myco_descriptors_check_free(struct myco_err *err);
 
 /* Returns whether a pool that holds `count` optional connections may add `fd`. A pool may use 1/16
  * of the process's descriptor limit, but may not grow once half of the limit is in use. */
-bool myco_connection_pool_may_keep_fd(int fd, size_t count);
+bool myco_connection_pool_may_keep_fd(intptr_t fd, size_t count);

@@ -1,13 +1,14 @@
 /* Which proxy an outgoing HTTP request uses, and which failures are worth a retry. */
 #include "base/http_proxy_and_retry.h"
 
-#include <arpa/inet.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "mycorrizal.h"
+#include "platform/address.h"
+#include "platform/process.h"
 #include "platform/text.h"
 
 #define NO_PROXY_ENTRY_MAX  320 /* A host name has at most 253 bytes. */
@@ -16,8 +17,8 @@
 /* Returns the size of an IP address in bits, or 0 if the string is not an IP address. */
 static unsigned parse_ip(const char *text, uint8_t bytes[16])
 {
-    if (inet_pton(AF_INET, text, bytes) == 1) return 32;
-    return inet_pton(AF_INET6, text, bytes) == 1 ? 128 : 0;
+    if (myco_os_ip_parse(4, text, bytes)) return 32;
+    return myco_os_ip_parse(6, text, bytes) ? 128 : 0;
 }
 
 static void remove_brackets(char *text)
@@ -82,8 +83,8 @@ bool myco_http_bypasses_proxy(const char *list, const char *host, unsigned port)
 
 static const char *get_proxy_env_var(const char *lowercase, const char *uppercase)
 {
-    const char *value = getenv(lowercase);
-    if (value == NULL) value = getenv(uppercase);
+    const char *value = myco_os_getenv(lowercase);
+    if (value == NULL) value = myco_os_getenv(uppercase);
     return value != NULL ? value : "";
 }
 

@@ -2,19 +2,18 @@
  * read for each connection, so a renewed certificate takes effect with the next connection. */
 #include "base/tls_session.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/system_files.h"
 #include "base/tls_listeners.h"
+#include "platform/file.h"
 
 #define READ_CHUNK_SIZE 16384
 
@@ -39,11 +38,9 @@ static int set_file_error(const char *path, struct myco_err *err)
 {
     const char *reason = describe_file_error(ERR_peek_error());
     ERR_clear_error();
-    if (access(path, R_OK) == 0) return myco_err(err, MYCO_EINVAL, "%s: %s", path, reason);
-    int is_missing = errno == ENOENT;
-    myco_err_sys(err, errno, "%s", path);
-    if (is_missing) err->code = MYCO_ENOTFOUND;
-    return err->code;
+    int rc = myco_os_check_access(path, MYCO_OS_READ);
+    if (rc == 0) return myco_err(err, MYCO_EINVAL, "%s: %s", path, reason);
+    return myco_err_sys(err, -rc, "%s", path);
 }
 
 static const char *describe_verify_error(long verify_result)
@@ -102,11 +99,7 @@ static int load_certificate(
 static int load_trusted_cas(SSL_CTX *context, const char *ca, struct myco_err *err)
 {
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    if (!is_path_set(ca) && SSL_CTX_set_default_verify_paths(context) != 1)
-        return myco_err(err, MYCO_EIO, "cannot read the system's CA certificates");
-    char fallback_path[MYCO_INSTALLED_PATH_MAX];
-    if (!is_path_set(ca)) ca = myco_fallback_ca_file(fallback_path);
-    if (!ca) return 0;
+    if (!is_path_set(ca)) return myco_trust_system_cas(context, err);
     return SSL_CTX_load_verify_file(context, ca) == 1 ? 0 : set_file_error(ca, err);
 }
 

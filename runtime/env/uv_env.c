@@ -15,10 +15,12 @@
 #include <uv.h>
 
 #include "base/assert.h"
-#include "base/close_on_fork.h"
 #include "base/mem.h"
 #include "env/quick_clock.h"
 #include "platform/clock.h"
+#include "platform/descriptors.h"
+#include "platform/socket.h"
+#include "platform/uv_errno.h"
 
 #define DATAGRAM_SIZE_MAX  (64 * 1024)
 #define LIBUV_HANDLE_COUNT 4
@@ -163,8 +165,7 @@ static int bind_socket(
     result = uv_udp_getsockname(&self->udp, (struct sockaddr *)&address, &address_size);
     if (result < 0) return result;
 
-    int fd;
-    if (uv_fileno((uv_handle_t *)&self->udp, &fd) == 0) myco_fd_close_on_fork(fd);
+    myco_os_close_on_fork(myco_os_socket_of(&self->udp));
     self->has_udp = true;
     self->udp_ip_version = bind->family;
     if (bound == NULL) return 0;
@@ -208,7 +209,7 @@ int myco_uv_env_open(struct myco_uv_env **uv_env, struct uv_loop_s *loop,
     }
     char text[MYCO_ADDR_TEXT_MAX] = "nowhere";
     if (bind != NULL) myco_addr_text(bind, text);
-    int code = myco_err_sys(err, -result, "cannot bind UDP address %s", text);
+    int code = myco_err_sys(err, myco_os_errno_from_uv(result), "cannot bind UDP address %s", text);
     myco_uv_env_close(self, NULL, NULL);
     return code;
 }

@@ -1,33 +1,28 @@
-/* Wakes an event loop from other threads, through an eventfd. */
+/* Wakes an event loop from other threads. */
 #include "env/wakeup.h"
-
-#include <errno.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "platform/thread.h"
+#include "platform/uv_errno.h"
 
-/* The eventfd is reset first, so that a later send wakes the loop again. */
+/* The flag is cleared first, so that a later send wakes the loop again. */
 static void on_readable(uv_poll_t *poll, int status, int events)
 {
     struct myco_wakeup *wakeup = poll->data;
-    eventfd_t count;
     (void)events;
     MYCO_ASSERT(status == 0);
-    if (eventfd_read(wakeup->fd, &count) == 0) wakeup->on_wakeup(wakeup->data);
+    if (myco_os_wakeup_clear(&wakeup->flag)) wakeup->on_wakeup(wakeup->data);
 }
 
 int myco_wakeup_open(struct myco_wakeup *wakeup, uv_loop_t *loop, void (*on_wakeup)(void *data),
     void *data, struct myco_err *err)
 {
-    *wakeup = (struct myco_wakeup){
-        .fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK), .on_wakeup = on_wakeup, .data = data};
-    int rc = wakeup->fd < 0 ? -errno : uv_poll_init(loop, &wakeup->poll, wakeup->fd);
-    if (rc) {
-        if (wakeup->fd >= 0) close(wakeup->fd);
-        return myco_err_sys(err, -rc, "cannot create an eventfd");
-    }
+    *wakeup = (struct myco_wakeup){.on_wakeup = on_wakeup, .data = data};
+    int rc = myco_os_wakeup_open(&wakeup->flag);
+    if (rc == 0 && (rc = uv_poll_init_socket(loop, &wakeup->poll, wakeup->flag.reader)))
+        myco_os_wakeup_close(&wakeup->flag);
+    if (rc)
+        return myco_err_sys(err, myco_os_errno_from_uv(rc), "cannot create an event loop's wakeup");
     wakeup->poll.data = wakeup;
     rc = uv_poll_start(&wakeup->poll, UV_READABLE, on_readable);
     MYCO_ASSERT(rc == 0);
@@ -37,14 +32,13 @@ int myco_wakeup_open(struct myco_wakeup *wakeup, uv_loop_t *loop, void (*on_wake
 void myco_wakeup_send(const struct myco_wakeup *wakeup)
 {
     MYCO_DEFER_CANCEL();
-    int rc = eventfd_write(wakeup->fd, 1);
-    MYCO_ASSERT(rc == 0);
+    myco_os_wakeup_signal(&wakeup->flag);
 }
 
 static void on_poll_closed(uv_handle_t *handle)
 {
     struct myco_wakeup *wakeup = handle->data;
-    close(wakeup->fd);
+    myco_os_wakeup_close(&wakeup->flag);
     wakeup->on_closed(wakeup->data);
 }
 

@@ -5,10 +5,11 @@
 #include <uv.h>
 
 #include "base/err.h"
+#include "platform/wakeup.h"
 
 struct myco_wakeup {
     uv_poll_t poll; /* Keeps the loop alive, unless the owner calls uv_unref(). */
-    int fd;
+    struct myco_os_wakeup flag;
     void (*on_wakeup)(void *data), (*on_closed)(void *data);
     void *data;
 };

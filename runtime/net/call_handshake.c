@@ -7,6 +7,7 @@
 #include "base/descriptors.h"
 #include "net/calls.h"
 #include "net/net_private.h"
+#include "platform/socket.h"
 #include "wire/feature.h"
 #include "wire/message.h"
 
@@ -51,9 +52,8 @@ bool myco_net_stop_direct_calls_to_peer(struct myco_net *net, uint64_t id)
 static bool can_accept_call_conn(struct myco__conn *conn)
 {
     size_t conn_count = conn->net->call_conns.count;
-    int fd;
-    return conn_count < MYCO_CALLS_INCOMING_MAX && uv_fileno((uv_handle_t *)&conn->tcp, &fd) == 0 &&
-           myco_connection_pool_may_keep_fd(fd, conn_count);
+    return conn_count < MYCO_CALLS_INCOMING_MAX &&
+           myco_connection_pool_may_keep_fd(myco_os_socket_of(&conn->tcp), conn_count);
 }
 
 void myco__calls_accept(struct myco__conn *conn)

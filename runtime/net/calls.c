@@ -1,21 +1,17 @@
 /* The pool of connections on which application threads call other nodes directly (calls.h). The
  * thread that replaces a connection's entry in `idle` by 0 owns the connection. Only the event loop
- * closes descriptors, so it can safely interrupt a caller with shutdown() at any time. */
+ * closes sockets, so it can safely interrupt a caller with a shutdown at any time. */
 #include "net/calls.h"
 
-#include <errno.h>
-#include <poll.h>
-#include <unistd.h>
-
-#include "base/close_on_fork.h"
 #include "base/descriptors.h"
 #include "base/mem.h"
-#include "base/os.h"
 #include "net/net_private.h"
+#include "platform/descriptors.h"
+#include "platform/socket.h"
 #include "wire/message.h"
 
 #define RECEIVE_BUF_SIZE (16 * 1024)
-#define READ_TIMEOUT_MS  10    /* The longest a read blocks before the caller switches to poll(). */
+#define READ_TIMEOUT_MS  10    /* The longest a read blocks before the caller switches to a wait. */
 #define IDLE_TIMEOUT_MS  60000 /* After this time, an idle connection is closed. */
 #define SLOT_MUST_CLOSE  UINT64_MAX /* An `idle` entry whose connection the loop must close. */
 
@@ -26,7 +22,7 @@ struct myco_call_conn {
     struct myco_metrics *metrics;
     uint64_t *idle; /* This connection's entry in the pool's `idle` array. */
     uint64_t peer, tag;
-    int fd;
+    myco_socket_t socket;
     struct myco__tls *tls;
     struct myco_frame_parser frames;
     struct myco_buf request;
@@ -69,7 +65,7 @@ void myco_call_release(struct myco_call_conn *conn)
 {
     if (conn->request.capacity > RECEIVE_BUF_SIZE || conn->request.failed)
         myco_buf_free(&conn->request);
-    if (conn->awaits_reply) shutdown(conn->fd, SHUT_RDWR);
+    if (conn->awaits_reply) myco_os_socket_shutdown(conn->socket);
     STORE_RELEASE(&conn->was_used, true);
     STORE_RELEASE(conn->idle, conn->awaits_reply ? SLOT_MUST_CLOSE : conn->peer);
 }
@@ -84,12 +80,12 @@ struct myco_buf *myco_call_begin_request(struct myco_call_conn *conn, uint64_t *
 }
 
 /* Waits for the socket. Returns false at the deadline. The next read or write reports any error. */
-static bool wait_for_socket(int fd, short event, uint64_t until_ns)
+static bool wait_for_socket(myco_socket_t socket, int event, uint64_t until_ns)
 {
     uint64_t now_ns = uv_hrtime();
     if (now_ns >= until_ns) return false;
     uint64_t left_ms = (until_ns - now_ns + 999999) / 1000000;
-    poll(&(struct pollfd){.fd = fd, .events = event}, 1, left_ms < 1000 ? (int)left_ms : 1000);
+    myco_os_socket_wait(socket, event, left_ms < 1000 ? (int)left_ms : 1000);
     return true;
 }
 
@@ -98,11 +94,11 @@ static bool send_all(const struct myco_call_conn *conn, struct myco_slice bytes,
     MYCO_METRIC_ADD(conn->metrics, FRAMES_OUT, 1);
     MYCO_METRIC_ADD(conn->metrics, BYTES_OUT, bytes.size);
     for (size_t done = 0; done < bytes.size;) {
-        ssize_t sent = myco_os_send(conn->fd, (const char *)bytes.data + done, bytes.size - done);
+        ptrdiff_t sent =
+            myco_os_socket_send(conn->socket, (const char *)bytes.data + done, bytes.size - done);
         if (sent > 0)
             done += (size_t)sent;
-        else if ((errno != EAGAIN && errno != EINTR) ||
-                 !wait_for_socket(conn->fd, POLLOUT, until_ns))
+        else if (sent != UV_EAGAIN || !wait_for_socket(conn->socket, MYCO_OS_WRITABLE, until_ns))
             return false;
     }
     return true;
@@ -157,10 +153,10 @@ int myco_call_receive(struct myco_call_conn *conn, uint64_t until_ns, uint64_t s
         bool should_spin = now_ns < spin_until_ns;
         bool should_block =
             !should_spin && tries == 0 && now_ns + READ_TIMEOUT_MS * UINT64_C(1000000) <= until_ns;
-        ssize_t size =
-            recv(conn->fd, conn->receive_buf, RECEIVE_BUF_SIZE, should_block ? 0 : MSG_DONTWAIT);
-        if (size == 0 || (size < 0 && errno != EAGAIN && errno != EINTR)) return MYCO_ENOTCONN;
-        if (size < 0 && !should_spin && !wait_for_socket(conn->fd, POLLIN, until_ns))
+        ptrdiff_t size =
+            myco_os_socket_receive(conn->socket, conn->receive_buf, RECEIVE_BUF_SIZE, should_block);
+        if (size <= 0 && size != UV_EAGAIN) return MYCO_ENOTCONN;
+        if (size < 0 && !should_spin && !wait_for_socket(conn->socket, MYCO_OS_READABLE, until_ns))
             return MYCO_ETIMEDOUT;
         if (size < 0) continue;
         MYCO_METRIC_ADD(conn->metrics, BYTES_IN, (uint64_t)size);
@@ -184,7 +180,7 @@ struct myco_call_pool *myco_call_pool_new(struct myco_metrics *metrics)
 static void close_conn(struct myco_call_pool *calls, unsigned index)
 {
     struct myco_call_conn *conn = calls->conns[index];
-    close(conn->fd);
+    myco_os_socket_close(conn->socket);
     myco__tls_free(conn->tls);
     myco_frame_parser_free(&conn->frames);
     myco_buf_free(&conn->request);
@@ -219,7 +215,7 @@ bool myco__calls_close_idle(struct myco_call_pool *calls, uint64_t peer, bool in
         STORE_RELEASE(&conn->is_ended, true);
         if (close_if_idle(calls, i)) continue;
         is_busy = true;
-        if (interrupt) shutdown(conn->fd, SHUT_RDWR);
+        if (interrupt) myco_os_socket_shutdown(conn->socket);
     }
     return is_busy;
 }
@@ -246,20 +242,20 @@ uint64_t myco__calls_next_peer_to_dial(struct myco_call_pool *calls)
 bool myco__calls_adopt_connection(struct myco_call_pool *calls, struct myco__conn *from)
 {
     unsigned index = 0;
-    int fd;
-    if (calls->conn_count == MYCO_CALLS_MAX || uv_fileno((uv_handle_t *)&from->tcp, &fd))
+    myco_socket_t socket = myco_os_socket_of(&from->tcp);
+    if (calls->conn_count == MYCO_CALLS_MAX ||
+        !myco_connection_pool_may_keep_fd(socket, calls->conn_count) ||
+        myco_os_socket_allow_blocking(socket, READ_TIMEOUT_MS) ||
+        myco_os_socket_duplicate(socket, &socket))
         return false;
-    if (!myco_connection_pool_may_keep_fd(fd, calls->conn_count)) return false;
-    fd = myco_os_dup_blocking_socket(fd, READ_TIMEOUT_MS);
-    if (fd < 0) return false;
-    myco_fd_close_on_fork(fd);
+    myco_os_close_on_fork(socket);
     while (calls->conns[index]) index++;
     struct myco_call_conn *conn = calls->conns[index] = myco_alloc(sizeof *conn);
     conn->metrics = calls->metrics;
     conn->idle = &calls->idle[index];
     conn->peer = from->id;
     conn->tag = from->call_request_id;
-    conn->fd = fd;
+    conn->socket = socket;
     conn->tls = from->tls;
     conn->frames.version = from->protocol_version;
     conn->was_used = true;

@@ -11,32 +11,31 @@
  *            ── ENROL: token, request ──→  on_enrol
  *            ←─ ENROLLED: certificate ──   myco_net_reply_enrolment() */
 #include <inttypes.h>
-#include <limits.h>
-#include <sys/stat.h>
 #include <time.h>
 
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "net/net_private.h"
+#include "platform/file.h"
+#include "platform/path.h"
 
 #define CRL_RENEW_MARGIN_S (24 * 3600) /* How long before its expiry crl.pem is renewed. */
 
-/* Hashes the inode, size and mtime of the files, so that any replacement or write is detected. */
+/* Hashes the identity, size and mtime of the files, so that any replacement or write is detected. */
 static uint64_t hash_tls_files(const char *dir)
 {
     static const char *const names[] = {
         "ca.pem", "node.pem", "node.key", "crl.pem", "ca.key", "admin.token"};
     uint64_t hash = 1;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        char path[PATH_MAX];
-        struct stat file;
+        char path[MYCO_OS_PATH_MAX];
+        struct myco_os_file_info file;
         snprintf(path, sizeof path, "%s/%s", dir, names[i]);
-        if (stat(path, &file) != 0) continue;
+        if (myco_os_path_info(path, &file) != 0) continue;
         hash = myco_hash_mix(hash, i + 1);
-        hash = myco_hash_mix(hash, (uint64_t)file.st_ino ^ (uint64_t)file.st_size << 40);
-        hash = myco_hash_mix(
-            hash, (uint64_t)file.st_mtim.tv_sec * 1000000000 + (uint64_t)file.st_mtim.tv_nsec);
+        hash = myco_hash_mix(hash, file.id.file ^ file.size << 40);
+        hash = myco_hash_mix(hash, (uint64_t)file.modified_ns);
     }
     return hash;
 }

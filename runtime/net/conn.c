@@ -9,15 +9,14 @@
  * Timeouts count the ticks of a running loop, and not clock time. So a process that was stopped for
  * a minute sees only one tick, reads its sockets, and declares no peer dead. */
 #include <string.h>
-#include <sys/socket.h>
 
 #include "base/assert.h"
-#include "base/close_on_fork.h"
 #include "base/err.h"
 #include "base/fault_injection.h"
 #include "base/mem.h"
-#include "base/os.h"
 #include "net/net_private.h"
+#include "platform/descriptors.h"
+#include "platform/socket.h"
 #include "wire/feature.h"
 #include "wire/message.h"
 
@@ -73,12 +72,11 @@ struct myco__conn *myco__conn_new(struct myco_net *net, bool dialled)
 
 static void set_socket_options(struct myco__conn *conn)
 {
-    int fd;
+    myco_socket_t socket = myco_os_socket_of(&conn->tcp);
     uv_tcp_nodelay(&conn->tcp, 1);
-    if (uv_fileno((uv_handle_t *)&conn->tcp, &fd) != 0) return;
-    myco_fd_close_on_fork(fd);
-    myco_os_limit_unsent_tcp_bytes(fd, NOTSENT_LOWAT); /* Optional: it only improves latency. */
-    myco_os_set_tcp_user_timeout(fd, conn->net->options.timeout_ms);
+    myco_os_close_on_fork(socket);
+    myco_os_tcp_limit_unsent(socket, NOTSENT_LOWAT);
+    myco_os_tcp_set_user_timeout(socket, conn->net->options.timeout_ms);
 }
 
 static void on_alloc(uv_handle_t *handle, size_t hint, uv_buf_t *buf)

@@ -2,11 +2,11 @@
  * Retry delays start at 20 ms and double up to a second. Jitter shortens each by up to half, so
  * that nodes that were disconnected together do not reconnect together. One timer serves all
  * peers. */
-#include <sys/socket.h>
-
-#include "base/close_on_fork.h"
 #include "base/err.h"
 #include "net/net_private.h"
+#include "platform/descriptors.h"
+#include "platform/socket.h"
+#include "platform/uv_errno.h"
 
 #define LISTEN_BACKLOG 128
 
@@ -46,12 +46,11 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
         status = uv_tcp_getsockname(&net->listener, (struct sockaddr *)&address, &address_size);
     char text[MYCO_ADDR_TEXT_MAX];
     if (status != 0) {
-        myco_err(err, myco_err_from_errno(-status), "%s: %s",
+        myco_err(err, myco_err_from_errno(myco_os_errno_from_uv(status)), "%s: %s",
             myco_addr_text(&net->options.listen, text), uv_strerror(status));
         return myco_err_wrap(err, "cannot listen for peers");
     }
-    int fd;
-    if (uv_fileno((uv_handle_t *)&net->listener, &fd) == 0) myco_fd_close_on_fork(fd);
+    myco_os_close_on_fork(myco_os_socket_of(&net->listener));
     myco_addr_from_sockaddr(bound, &address);
     return 0;
 }

@@ -1,41 +1,44 @@
-/* Requests a certificate for a new node, over one blocking TLS connection. See enrol_client.h. */
+/* Requests a certificate for a new node, over one TLS connection. See enrol_client.h. */
 #include "net/enrol_client.h"
 
-#include <errno.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/time.h>
-#include <unistd.h>
+#include <uv.h>
 
 #include "base/certificate_authority.h"
 #include "base/err.h"
-#include "base/os.h"
+#include "platform/socket.h"
+#include "platform/uv_errno.h"
 #include "wire/frame.h"
 
 struct enrol_client {
-    int fd;
+    myco_socket_t socket;
+    unsigned timeout_ms; /* For each wait. */
     SSL_CTX *context;
     SSL *ssl;
 };
 
-static int connect_to(const struct myco_addr *addr, unsigned timeout_ms, struct myco_err *err)
+static int connect_to(
+    struct enrol_client *client, const struct myco_addr *addr, struct myco_err *err)
 {
-    struct sockaddr_storage address = {0};
-    struct timeval timeout = {timeout_ms / 1000, timeout_ms % 1000 * 1000};
     char text[MYCO_ADDR_TEXT_MAX];
-    size_t address_size = myco_addr_to_sockaddr(addr, &address);
-    int fd = myco_os_socket(address.ss_family, SOCK_STREAM);
-    if (fd < 0) return myco_err_sys(err, errno, "cannot open a socket to request a certificate");
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
-    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout); /* Also limits connect(). */
-    if (connect(fd, (struct sockaddr *)&address, (socklen_t)address_size) == 0) return fd;
-    int status = errno;
-    close(fd);
-    return myco_err(err, status == EINPROGRESS ? MYCO_ETIMEDOUT : MYCO_ENOTCONN, "%s: %s",
-        myco_addr_text(addr, text), strerror(status == EINPROGRESS ? ETIMEDOUT : status));
+    int rc = myco_os_tcp_connect(addr, (int)client->timeout_ms, &client->socket);
+    if (rc == 0) return 0;
+    return myco_err(err, rc == UV_ETIMEDOUT ? MYCO_ETIMEDOUT : MYCO_ENOTCONN, "%s: %s",
+        myco_addr_text(addr, text), strerror(myco_os_errno_from_uv(rc)));
+}
+
+/* Takes the result of an OpenSSL call. If the call needs the socket, waits until it is ready.
+ * Returns true if the call should be repeated. */
+static bool wait_to_repeat(const struct enrol_client *client, int result)
+{
+    int error = SSL_get_error(client->ssl, result);
+    if (error != SSL_ERROR_WANT_READ && error != SSL_ERROR_WANT_WRITE) return false;
+    return myco_os_socket_wait(client->socket,
+        error == SSL_ERROR_WANT_READ ? MYCO_OS_READABLE : MYCO_OS_WRITABLE,
+        (int)client->timeout_ms);
 }
 
 /* Does the TLS handshake without verification. verify_server() checks the chain afterwards. */
@@ -47,8 +50,11 @@ static int start_tls(struct enrol_client *client, struct myco_err *err)
     if (!client->ssl) return myco_err(err, MYCO_ENOMEM, "cannot set up TLS: out of memory");
     SSL_set_min_proto_version(client->ssl, TLS1_3_VERSION);
     SSL_set_verify(client->ssl, SSL_VERIFY_NONE, NULL);
-    SSL_set_fd(client->ssl, client->fd);
-    if (SSL_connect(client->ssl) == 1) return 0;
+    SSL_set_fd(client->ssl, (int)client->socket); /* A Windows handle fits in 32 bits. */
+    int result;
+    do result = SSL_connect(client->ssl);
+    while (wait_to_repeat(client, result));
+    if (result == 1) return 0;
     ERR_clear_error();
     return myco_err(err, MYCO_EPROTO, "no node with TLS responds at this address");
 }
@@ -126,10 +132,14 @@ static int request_certificate(struct enrol_client *client, const struct myco_en
     struct myco_buf frame = {0};
     uint8_t bytes[4096];
     myco_link_put_enrol(&frame, enrol);
-    int status = SSL_write(client->ssl, frame.data, (int)frame.size) > 0 ? 0 : -1;
+    int size;
+    do size = SSL_write(client->ssl, frame.data, (int)frame.size);
+    while (wait_to_repeat(client, size));
+    int status = size > 0 ? 0 : -1;
     myco_buf_free(&frame);
     while (status == 0) {
-        int size = SSL_read(client->ssl, bytes, sizeof bytes);
+        do size = SSL_read(client->ssl, bytes, sizeof bytes);
+        while (wait_to_repeat(client, size));
         struct myco_slice input = myco_bytes(bytes, size > 0 ? (size_t)size : 0);
         status = size > 0 ? myco_frame_parser_next(&frames, &input, &message, err) : -1;
     }
@@ -154,13 +164,13 @@ int myco_enrol(const struct myco_addr *addr, const char *token, const char *name
     if (strlen(name) >= sizeof enrol.name)
         return myco_err(err, MYCO_EINVAL, "the node name is too long");
     memcpy(enrol.name, name, strlen(name) + 1);
-    struct enrol_client client = {.fd = connect_to(addr, timeout_ms, err)};
-    if (client.fd < 0) return client.fd;
+    struct enrol_client client = {.timeout_ms = timeout_ms};
+    if ((rc = connect_to(&client, addr, err))) return rc;
     rc = start_tls(&client, err);
     if (rc == 0) rc = verify_server(&client, &ticket, &enrolment->ca, err);
     if (rc == 0) rc = request_certificate(&client, &enrol, enrolment, err);
     SSL_free(client.ssl);
     SSL_CTX_free(client.context);
-    close(client.fd);
+    myco_os_socket_close(client.socket);
     return rc;
 }

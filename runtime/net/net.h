@@ -93,7 +93,7 @@ struct myco_net_options {
 /* Binds and listens. The caller must close `*net`. `bound`, if not NULL, receives the bound
  * address. `events` is copied, and none of its functions may be NULL. No callback runs inside a
  * transport call, and unlinking a peer does not call on_down. The caller must block SIGPIPE on the
- * loop thread (base/sigpipe.h). Fails with EADDRINUSE, EINVAL, EIO or EDENIED, or with ECORRUPT or
+ * loop thread (platform/sigpipe.h). Fails with EADDRINUSE, EINVAL, EIO or EDENIED, or with ECORRUPT or
  * ENOTFOUND for a file in the TLS directory. */
 int myco_net_open(const struct myco_net_options *options,
     const struct myco_transport_events *events, struct myco_net **net, struct myco_addr *bound,

@@ -6,7 +6,6 @@
  * A peer is trusted if its chain ends in ca.pem, which signs only nodes of this cluster, and
  * crl.pem, if it exists, does not list it. The name in its HELLO must also be in its certificate
  * (myco__tls_peer_has_name()). */
-#include <errno.h>
 #include <limits.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -14,13 +13,15 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
+#include "base/calendar.h"
 #include "base/certificate_authority.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "net/net_private.h"
+#include "platform/file.h"
+#include "platform/path.h"
 
 #define OUTPUT_SIZE_MAX (64 * 1024) /* Bytes taken from OpenSSL for one write. */
 /* Records per key. AES-GCM is safe for 24 million full records (RFC 8446, 5.5). */
@@ -45,18 +46,14 @@ static const char *take_openssl_error(char *text, size_t size)
     return text;
 }
 
-static int file_path(char path[PATH_MAX], const char *dir, const char *name, struct myco_err *err)
+static int file_path(
+    char path[MYCO_OS_PATH_MAX], const char *dir, const char *name, struct myco_err *err)
 {
-    int path_size = snprintf(path, PATH_MAX, "%s/%s", dir, name);
-    if (path_size < 0 || path_size >= PATH_MAX)
+    int path_size = snprintf(path, MYCO_OS_PATH_MAX, "%s/%s", dir, name);
+    if (path_size < 0 || path_size >= MYCO_OS_PATH_MAX)
         return myco_err(err, MYCO_EINVAL, "the path of the TLS directory is too long");
-    if (access(path, R_OK) != 0) {
-        int code = errno == ENOENT ? MYCO_ENOTFOUND : myco_err_from_errno(errno);
-        myco_err_sys(err, errno, "cannot read %s", path);
-        if (err != NULL) err->code = code;
-        return code;
-    }
-    return 0;
+    int rc = myco_os_check_access(path, MYCO_OS_READ);
+    return rc ? myco_err_sys(err, -rc, "cannot read %s", path) : 0;
 }
 
 static int pem_file_error(const char *path, struct myco_err *err)
@@ -77,7 +74,7 @@ static int accept_expired_crl(int ok, X509_STORE_CTX *verify_ctx)
 /* Loads crl.pem if it exists, and then checks every peer certificate against it. */
 static int load_crl(SSL_CTX *context, const char *dir, struct myco_err *err)
 {
-    char path[PATH_MAX];
+    char path[MYCO_OS_PATH_MAX];
     if (file_path(path, dir, "crl.pem", NULL) == MYCO_ENOTFOUND) return 0;
     X509_STORE *store = SSL_CTX_get_cert_store(context);
     X509_LOOKUP *lookup = X509_STORE_add_lookup(store, X509_LOOKUP_file());
@@ -114,7 +111,7 @@ int myco__tls_allow_anonymous(void *context, struct myco_err *err)
 
 static int load_certificate_files(SSL_CTX *context, const char *dir, struct myco_err *err)
 {
-    char path[PATH_MAX];
+    char path[MYCO_OS_PATH_MAX];
     int status = file_path(path, dir, "ca.pem", err);
     if (status != 0) return status;
     if (SSL_CTX_load_verify_file(context, path) != 1) return pem_file_error(path, err);
@@ -156,7 +153,7 @@ static uint64_t asn1_to_unix_seconds(const ASN1_TIME *time)
 {
     struct tm fields;
     if (time == NULL || ASN1_TIME_to_tm(time, &fields) != 1) return 0;
-    time_t seconds = timegm(&fields);
+    int64_t seconds = myco_utc_seconds(&fields);
     return seconds > 0 ? (uint64_t)seconds : 0;
 }
 

@@ -13,7 +13,7 @@ int myco_os_resolve(const char *host, struct myco_addr *addrs, int capacity)
     return count;
 }
 
-static int get_local_address(myco_socket socket, struct myco_addr *addr)
+static int get_local_address(myco_socket_t socket, struct myco_addr *addr)
 {
     struct sockaddr_storage address;
     socklen_t size = sizeof address;
@@ -21,19 +21,19 @@ static int get_local_address(myco_socket socket, struct myco_addr *addr)
     return myco_addr_from_sockaddr(addr, &address) ? 0 : UV_EAFNOSUPPORT;
 }
 
-static int open_for(const struct myco_addr *addr, int type, myco_socket *socket)
+static int open_for(const struct myco_addr *addr, int type, myco_socket_t *socket)
 {
     return myco_os_socket_open(addr->family == 6 ? AF_INET6 : AF_INET, type, 0, socket);
 }
 
-static int start_connect(myco_socket socket, const struct myco_addr *addr)
+static int start_connect(myco_socket_t socket, const struct myco_addr *addr)
 {
     struct sockaddr_storage address = {0};
     socklen_t size = (socklen_t)myco_addr_to_sockaddr(addr, &address);
     return connect(socket, (struct sockaddr *)&address, size) ? myco__os_socket_error() : 0;
 }
 
-static int close_if_failed(myco_socket *socket, int rc)
+static int close_if_failed(myco_socket_t *socket, int rc)
 {
     if (rc == 0) return 0;
     myco_os_socket_close(*socket);
@@ -43,7 +43,7 @@ static int close_if_failed(myco_socket *socket, int rc)
 
 int myco_os_source_address(const struct myco_addr *peer, struct myco_addr *source)
 {
-    myco_socket socket;
+    myco_socket_t socket;
     int rc = open_for(peer, SOCK_DGRAM, &socket);
     if (rc) return rc;
     rc = start_connect(socket, peer);
@@ -52,7 +52,7 @@ int myco_os_source_address(const struct myco_addr *peer, struct myco_addr *sourc
     return rc;
 }
 
-int myco_os_tcp_listen(struct myco_addr *addr, int backlog, myco_socket *socket)
+int myco_os_tcp_listen(struct myco_addr *addr, int backlog, myco_socket_t *socket)
 {
     struct sockaddr_storage address = {0};
     struct myco_addr bound = {0};
@@ -67,11 +67,17 @@ int myco_os_tcp_listen(struct myco_addr *addr, int backlog, myco_socket *socket)
     return close_if_failed(socket, rc);
 }
 
-static int finish_connect(myco_socket socket, int timeout_ms)
+bool myco_os_socket_wait(myco_socket_t socket, int events, int timeout_ms)
 {
     uint64_t now_ms = uv_hrtime() / 1000000, deadline_ms = now_ms + (uint64_t)timeout_ms;
-    while (!myco_os_socket_wait(socket, MYCO_OS_WRITABLE, (int)(deadline_ms - now_ms)))
-        if ((now_ms = uv_hrtime() / 1000000) >= deadline_ms) return UV_ETIMEDOUT;
+    while (!myco__os_socket_poll(socket, events, (int)(deadline_ms - now_ms)))
+        if ((now_ms = uv_hrtime() / 1000000) >= deadline_ms) return false;
+    return true;
+}
+
+static int finish_connect(myco_socket_t socket, int timeout_ms)
+{
+    if (!myco_os_socket_wait(socket, MYCO_OS_WRITABLE, timeout_ms)) return UV_ETIMEDOUT;
     int error;
     socklen_t size = sizeof error;
     if (getsockopt(socket, SOL_SOCKET, SO_ERROR, (char *)&error, &size))
@@ -79,7 +85,7 @@ static int finish_connect(myco_socket socket, int timeout_ms)
     return uv_translate_sys_error(error);
 }
 
-int myco_os_tcp_connect(const struct myco_addr *addr, int timeout_ms, myco_socket *socket)
+int myco_os_tcp_connect(const struct myco_addr *addr, int timeout_ms, myco_socket_t *socket)
 {
     int rc = open_for(addr, SOCK_STREAM, socket);
     if (rc) return rc;
@@ -88,8 +94,8 @@ int myco_os_tcp_connect(const struct myco_addr *addr, int timeout_ms, myco_socke
     return close_if_failed(socket, rc);
 }
 
-myco_socket myco_os_socket_of(const void *uv_handle)
+myco_socket_t myco_os_socket_of(const void *uv_handle)
 {
     uv_os_fd_t descriptor;
-    return uv_fileno(uv_handle, &descriptor) ? MYCO_NO_SOCKET : (myco_socket)descriptor;
+    return uv_fileno(uv_handle, &descriptor) ? MYCO_NO_SOCKET : (myco_socket_t)descriptor;
 }

@@ -9,7 +9,7 @@
 struct myco_os_socket_set;
 
 struct myco_os_socket_event {
-    myco_socket socket;
+    myco_socket_t socket;
     int events; /* MYCO_OS_READABLE, which includes failure, and MYCO_OS_WRITABLE */
 };
 
@@ -18,11 +18,11 @@ void myco_os_socket_set_free(struct myco_os_socket_set *set);
 
 /* Returns the descriptor, which the set owns. It becomes readable when a socket is ready, and may
  * stay so until the next call to one of the two functions below. */
-myco_socket myco_os_socket_set_descriptor(const struct myco_os_socket_set *set);
+myco_socket_t myco_os_socket_set_descriptor(const struct myco_os_socket_set *set);
 
 /* Adds a non-blocking socket, or changes its events. With `events` of 0, removes the socket, which
  * cannot fail. Remove a socket before closing it, or else before the next wait. */
-int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket socket, int events);
+int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket_t socket, int events);
 
 /* Stores the sockets that are ready now, and returns their number. */
 size_t myco_os_socket_set_collect(

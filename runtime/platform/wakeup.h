@@ -5,8 +5,8 @@
 #include "platform/socket.h"
 
 struct myco_os_wakeup {
-    myco_socket reader; /* Readable while the flag is set. Use uv_poll_init_socket(). */
-    myco_socket writer; /* A library may set the flag by writing the uint64_t 1 to this. */
+    myco_socket_t reader; /* Readable while the flag is set. Use uv_poll_init_socket(). */
+    myco_socket_t writer; /* A library may set the flag by writing the uint64_t 1 to this. */
 };
 
 int myco_os_wakeup_open(struct myco_os_wakeup *wakeup);

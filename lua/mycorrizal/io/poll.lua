@@ -1,5 +1,5 @@
--- Waits until a file descriptor is readable, so that a C library can then read it. The descriptor must never report
--- poll errors, because luv prints them. An eventfd or an epoll descriptor is suitable.
+-- Waits until a native module's descriptor is readable. The descriptor is that of a wakeup or a socket set (see
+-- runtime/platform/). Those can be polled on every system, and report no poll errors, which luv would print.
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
@@ -9,17 +9,17 @@ local uv <const> = require "luv"
 local M <const> = {}
 
 ---@class myco.io.poll
----@field fd integer
+---@field private copy integer
 ---@field private handle uv.uv_poll_t
 local Poll <const> = {}
 Poll.__index = Poll
 
---- Takes ownership of a descriptor, which close() closes.
----@param fd integer
+--- Polls a copy of a descriptor. The module can thus close its own before or after close() is called.
+---@param descriptor integer
 ---@return myco.io.poll
-function M.open(fd)
-  core.own(fd)
-  return setmetatable({ fd = fd, handle = assert(uv.new_poll(fd)) }, Poll)
+function M.open(descriptor)
+  local copy <const> = assert(core.duplicate_socket(descriptor))
+  return setmetatable({ copy = copy, handle = assert(uv.new_socket_poll(copy)) }, Poll)
 end
 
 --- Waits until the descriptor is readable, or fails with ETIMEDOUT.
@@ -51,7 +51,7 @@ end
 function Poll:close()
   if self.handle:is_closing() then return end
   self.handle:close()
-  uv.fs_close(self.fd)
+  core.close_socket(self.copy)
 end
 Poll.__close = Poll.close
 

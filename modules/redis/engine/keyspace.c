@@ -14,7 +14,7 @@
 
 struct redis_arena_block {
     struct redis_arena_block *next;
-    _Alignas(16) char bytes[];
+    _Alignas(max_align_t) char bytes[];
 };
 
 static char *new_block(struct redis_run *run, size_t size)

@@ -20,13 +20,6 @@
 #define YIELD_INTERVAL_NS     2000000 /* time between the yields of a slow script */
 #define WALL_TIMED_NS         500000 /* A script's first 0.5 ms count as wall time, the rest as CPU. */
 
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
-}
-
 struct redis_engine *engine_of(lua_State *L)
 {
     void *engine;
@@ -37,19 +30,19 @@ struct redis_engine *engine_of(lua_State *L)
 uint64_t engine_job_elapsed_ns(const struct redis_engine *engine)
 {
     if (engine->cpu_start_ns) return WALL_TIMED_NS + myco_thread_cpu_ns() - engine->cpu_start_ns;
-    uint64_t spent_ns = now_ns() - engine->start_ns;
+    uint64_t spent_ns = myco_os_monotonic_ns() - engine->start_ns;
     return spent_ns < WALL_TIMED_NS ? spent_ns : WALL_TIMED_NS;
 }
 
 static void yield_or_check_time_limit(struct redis_engine *engine)
 {
-    uint64_t current_ns = now_ns();
+    uint64_t current_ns = myco_os_monotonic_ns();
     engine->bytes_since_clock_check = 0;
     if (!engine->job || engine->abort_reason) return;
     struct redis_script_host *host = engine->job->host;
     if (host && host->yield && current_ns >= engine->next_yield_ns) {
         if (!host->yield(host)) engine->abort_reason = REDIS_JOB_TIMEOUT;
-        engine->next_yield_ns = now_ns() + YIELD_INTERVAL_NS;
+        engine->next_yield_ns = myco_os_monotonic_ns() + YIELD_INTERVAL_NS;
     }
     if (current_ns < engine->next_check_ns) return;
     if (!engine->cpu_start_ns) engine->cpu_start_ns = myco_thread_cpu_ns();
@@ -113,7 +106,7 @@ void engine_check_limits(lua_State *L)
 void engine_begin_job(struct redis_engine *engine, struct redis_job *job)
 {
     engine->job = job;
-    engine->start_ns = now_ns();
+    engine->start_ns = myco_os_monotonic_ns();
     engine->next_check_ns = engine->start_ns + WALL_TIMED_NS;
     engine->next_yield_ns = engine->start_ns + YIELD_INTERVAL_NS;
     engine->cpu_start_ns = 0;

@@ -34,7 +34,7 @@ struct publish_batch {
 /* One queued message. Moving its memory between CPU caches is the main cost, so most entries hold
  * only the subject and data. A message with other fields is stored as a full struct myco_msg. */
 struct batch_entry {
-    myco_result_cb cb;
+    _Alignas(struct myco_msg) myco_result_cb cb;
     void *data;
     uint32_t size; /* Offset to the next entry */
     uint32_t data_size;

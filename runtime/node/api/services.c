@@ -47,7 +47,8 @@ static int update_health(struct myco *node, void *arg)
 {
     struct myco_service *service = arg;
     (void)node;
-    core_service_set_healthy(service->service, service->is_healthy);
+    core_service_set_healthy(
+        service->service, __atomic_load_n(&service->is_healthy, __ATOMIC_RELAXED));
     return 0;
 }
 

@@ -6,7 +6,7 @@
 
 #include "platform/socket_private.h"
 
-int myco_os_socket_open(int family, int type, int protocol, myco_socket *out)
+int myco_os_socket_open(int family, int type, int protocol, myco_socket_t *out)
 {
     int fd = socket(family, type, protocol);
     *out = MYCO_NO_SOCKET;
@@ -25,7 +25,7 @@ int myco_os_socket_open(int family, int type, int protocol, myco_socket *out)
 
 /* A system without MSG_NOSIGNAL has SO_NOSIGPIPE. libuv sets that on the sockets that it creates,
  * and an accepted socket inherits it. */
-ptrdiff_t myco_os_socket_send(myco_socket socket, const void *bytes, size_t size)
+ptrdiff_t myco_os_socket_send(myco_socket_t socket, const void *bytes, size_t size)
 {
 #if defined(MSG_NOSIGNAL)
     ssize_t sent = send(socket, bytes, size, MSG_NOSIGNAL);
@@ -35,20 +35,20 @@ ptrdiff_t myco_os_socket_send(myco_socket socket, const void *bytes, size_t size
     return sent < 0 ? myco__os_socket_error() : sent;
 }
 
-ptrdiff_t myco_os_socket_receive(myco_socket socket, void *bytes, size_t size, bool may_block)
+ptrdiff_t myco_os_socket_receive(myco_socket_t socket, void *bytes, size_t size, bool may_block)
 {
     (void)may_block;
     ssize_t received = recv(socket, bytes, size, 0);
     return received < 0 ? myco__os_socket_error() : received;
 }
 
-int myco_os_socket_allow_blocking(myco_socket socket, unsigned timeout_ms)
+int myco_os_socket_allow_blocking(myco_socket_t socket, unsigned timeout_ms)
 {
     (void)socket, (void)timeout_ms;
     return 0;
 }
 
-void myco_os_tcp_set_user_timeout(myco_socket socket, unsigned timeout_ms)
+void myco_os_tcp_set_user_timeout(myco_socket_t socket, unsigned timeout_ms)
 {
 #if defined(TCP_RXT_CONNDROPTIME)
     int timeout_s = (int)((timeout_ms + 999) / 1000);
@@ -58,7 +58,7 @@ void myco_os_tcp_set_user_timeout(myco_socket socket, unsigned timeout_ms)
 #endif
 }
 
-size_t myco_os_tcp_unacknowledged(myco_socket socket)
+size_t myco_os_tcp_unacknowledged(myco_socket_t socket)
 {
 #if defined(SO_NWRITE)
     int size;

@@ -93,12 +93,12 @@ void myco_os_socket_set_free(struct myco_os_socket_set *set)
     free(set);
 }
 
-myco_socket myco_os_socket_set_descriptor(const struct myco_os_socket_set *set)
+myco_socket_t myco_os_socket_set_descriptor(const struct myco_os_socket_set *set)
 {
     return set->ready.reader;
 }
 
-int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket socket, int events)
+int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket_t socket, int events)
 {
     struct pollfd entry = {.fd = socket};
     if (events & MYCO_OS_READABLE) entry.events |= POLLIN;

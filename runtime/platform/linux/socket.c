@@ -7,25 +7,25 @@
 
 #include "platform/socket_private.h"
 
-int myco_os_socket_open(int family, int type, int protocol, myco_socket *out)
+int myco_os_socket_open(int family, int type, int protocol, myco_socket_t *out)
 {
     *out = socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol);
     return *out < 0 ? -errno : 0;
 }
 
-ptrdiff_t myco_os_socket_send(myco_socket socket, const void *bytes, size_t size)
+ptrdiff_t myco_os_socket_send(myco_socket_t socket, const void *bytes, size_t size)
 {
     ssize_t sent = send(socket, bytes, size, MSG_DONTWAIT | MSG_NOSIGNAL);
     return sent < 0 ? myco__os_socket_error() : sent;
 }
 
-ptrdiff_t myco_os_socket_receive(myco_socket socket, void *bytes, size_t size, bool may_block)
+ptrdiff_t myco_os_socket_receive(myco_socket_t socket, void *bytes, size_t size, bool may_block)
 {
     ssize_t received = recv(socket, bytes, size, may_block ? 0 : MSG_DONTWAIT);
     return received < 0 ? myco__os_socket_error() : received;
 }
 
-int myco_os_socket_allow_blocking(myco_socket socket, unsigned timeout_ms)
+int myco_os_socket_allow_blocking(myco_socket_t socket, unsigned timeout_ms)
 {
     struct timeval timeout = {.tv_sec = timeout_ms / 1000, .tv_usec = timeout_ms % 1000 * 1000};
     int flags = fcntl(socket, F_GETFL);
@@ -35,12 +35,12 @@ int myco_os_socket_allow_blocking(myco_socket socket, unsigned timeout_ms)
     return 0;
 }
 
-void myco_os_tcp_set_user_timeout(myco_socket socket, unsigned timeout_ms)
+void myco_os_tcp_set_user_timeout(myco_socket_t socket, unsigned timeout_ms)
 {
     setsockopt(socket, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
 }
 
-size_t myco_os_tcp_unacknowledged(myco_socket socket)
+size_t myco_os_tcp_unacknowledged(myco_socket_t socket)
 {
     int size;
     return ioctl(socket, SIOCOUTQ, &size) ? 0 : (size_t)size;

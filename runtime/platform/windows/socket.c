@@ -5,8 +5,12 @@
 
 #include "platform/socket_private.h"
 
+#ifndef TCP_MAXRT
+#define TCP_MAXRT 5 /* Older MinGW headers lack it. */
+#endif
+
 #define SOCKET_FLAGS (WSA_FLAG_OVERLAPPED | WSA_FLAG_NO_HANDLE_INHERIT)
-/* A local shutdown() is not documented to end select(), so a wait is this short at most. */
+/* A local shutdown() is not documented to end select(), so a wait is repeated this often. */
 #define WAIT_MS_MAX 100
 
 static void start_winsock(void)
@@ -27,16 +31,16 @@ int myco__os_socket_error(void)
 }
 
 /* SO_REUSEADDR would let the socket take over a port that is in use. */
-void myco__os_socket_prepare_bind(myco_socket socket, int family)
+void myco__os_socket_prepare_bind(myco_socket_t socket, int family)
 {
     DWORD off = 0;
     if (family == AF_INET6) setsockopt(socket, IPPROTO_IPV6, IPV6_V6ONLY, (char *)&off, sizeof off);
 }
 
 static int open_socket(
-    int family, int type, int protocol, WSAPROTOCOL_INFOW *info, myco_socket *out)
+    int family, int type, int protocol, WSAPROTOCOL_INFOW *info, myco_socket_t *out)
 {
-    *out = (myco_socket)WSASocketW(family, type, protocol, info, 0, SOCKET_FLAGS);
+    *out = (myco_socket_t)WSASocketW(family, type, protocol, info, 0, SOCKET_FLAGS);
     if (*out == MYCO_NO_SOCKET) return myco__os_socket_error();
     if (ioctlsocket(*out, FIONBIO, &(u_long){1}) == 0) return 0;
     int rc = myco__os_socket_error();
@@ -45,13 +49,13 @@ static int open_socket(
     return rc;
 }
 
-int myco_os_socket_open(int family, int type, int protocol, myco_socket *socket)
+int myco_os_socket_open(int family, int type, int protocol, myco_socket_t *socket)
 {
     myco__os_sockets_init();
     return open_socket(family, type, protocol, NULL, socket);
 }
 
-int myco_os_socket_duplicate(myco_socket socket, myco_socket *copy)
+int myco_os_socket_duplicate(myco_socket_t socket, myco_socket_t *copy)
 {
     WSAPROTOCOL_INFOW info;
     *copy = MYCO_NO_SOCKET;
@@ -62,56 +66,57 @@ int myco_os_socket_duplicate(myco_socket socket, myco_socket *copy)
     return rc;
 }
 
-void myco_os_socket_close(myco_socket socket)
+void myco_os_socket_close(myco_socket_t socket)
 {
     closesocket(socket);
 }
 
-void myco_os_socket_shutdown(myco_socket socket)
+void myco_os_socket_shutdown(myco_socket_t socket)
 {
     shutdown(socket, SD_BOTH);
 }
 
 /* Uses select(), because WSAPoll() misses a failed connect before Windows 10 version 2004. */
-bool myco_os_socket_wait(myco_socket socket, int events, int timeout_ms)
+bool myco__os_socket_poll(myco_socket_t socket, int events, int timeout_ms)
 {
     fd_set readable = {events & MYCO_OS_READABLE ? 1 : 0, {socket}};
     fd_set writable = {events & MYCO_OS_WRITABLE ? 1 : 0, {socket}}, failed = {1, {socket}};
     struct timeval timeout = {0, (timeout_ms < WAIT_MS_MAX ? timeout_ms : WAIT_MS_MAX) * 1000};
-    return select(0, &readable, &writable, &failed, &timeout) != 0;
+    if (select(0, &readable, &writable, &failed, &timeout) != 0) return true;
+    return recv(socket, &(char){0}, 1, MSG_PEEK) < 0 && WSAGetLastError() == WSAESHUTDOWN;
 }
 
-ptrdiff_t myco_os_socket_send(myco_socket socket, const void *bytes, size_t size)
+ptrdiff_t myco_os_socket_send(myco_socket_t socket, const void *bytes, size_t size)
 {
     int sent = send(socket, bytes, size < INT_MAX ? (int)size : INT_MAX, 0);
     return sent < 0 ? myco__os_socket_error() : sent;
 }
 
-ptrdiff_t myco_os_socket_receive(myco_socket socket, void *bytes, size_t size, bool may_block)
+ptrdiff_t myco_os_socket_receive(myco_socket_t socket, void *bytes, size_t size, bool may_block)
 {
     (void)may_block;
     int received = recv(socket, bytes, size < INT_MAX ? (int)size : INT_MAX, 0);
     return received < 0 ? myco__os_socket_error() : received;
 }
 
-int myco_os_socket_allow_blocking(myco_socket socket, unsigned timeout_ms)
+int myco_os_socket_allow_blocking(myco_socket_t socket, unsigned timeout_ms)
 {
     (void)socket, (void)timeout_ms;
     return 0;
 }
 
-void myco_os_tcp_set_user_timeout(myco_socket socket, unsigned timeout_ms)
+void myco_os_tcp_set_user_timeout(myco_socket_t socket, unsigned timeout_ms)
 {
     DWORD timeout_s = (timeout_ms + 999) / 1000;
     setsockopt(socket, IPPROTO_TCP, TCP_MAXRT, (char *)&timeout_s, sizeof timeout_s);
 }
 
-void myco_os_tcp_limit_unsent(myco_socket socket, unsigned size)
+void myco_os_tcp_limit_unsent(myco_socket_t socket, unsigned size)
 {
     (void)socket, (void)size;
 }
 
-size_t myco_os_tcp_unacknowledged(myco_socket socket)
+size_t myco_os_tcp_unacknowledged(myco_socket_t socket)
 {
     (void)socket;
     return 0;

@@ -28,7 +28,7 @@ static size_t find_ready(const struct myco_os_socket_set *set, struct myco_os_so
         SOCKET socket = set->all.fd_array[i];
         int events = FD_ISSET(socket, &writable) ? MYCO_OS_WRITABLE : 0;
         if (FD_ISSET(socket, &readable) || FD_ISSET(socket, &failed)) events |= MYCO_OS_READABLE;
-        if (events) ready[count++] = (struct myco_os_socket_event){(myco_socket)socket, events};
+        if (events) ready[count++] = (struct myco_os_socket_event){(myco_socket_t)socket, events};
     }
     return count;
 }
@@ -88,7 +88,7 @@ void myco_os_socket_set_free(struct myco_os_socket_set *set)
     free(set);
 }
 
-myco_socket myco_os_socket_set_descriptor(const struct myco_os_socket_set *set)
+myco_socket_t myco_os_socket_set_descriptor(const struct myco_os_socket_set *set)
 {
     return set->ready.reader;
 }
@@ -103,7 +103,7 @@ static void set_membership(fd_set *sockets, SOCKET socket, bool is_member)
 
 /* A removed socket stays associated with the event, because its handle may have been closed and
  * reused. At worst, it causes a needless update(). */
-int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket socket, int events)
+int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket_t socket, int events)
 {
     struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
     if (events && set->all.fd_count == MYCO_OS_SOCKET_SET_MAX && !FD_ISSET(socket, &set->all))

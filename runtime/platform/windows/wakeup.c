@@ -10,7 +10,7 @@ int myco_os_wakeup_open(struct myco_os_wakeup *wakeup)
     myco__os_sockets_init();
     int rc = uv_socketpair(SOCK_STREAM, 0, ends, UV_NONBLOCK_PIPE, UV_NONBLOCK_PIPE);
     if (rc) return rc;
-    *wakeup = (struct myco_os_wakeup){(myco_socket)ends[0], (myco_socket)ends[1]};
+    *wakeup = (struct myco_os_wakeup){(myco_socket_t)ends[0], (myco_socket_t)ends[1]};
     /* UV_NONBLOCK_PIPE only makes the sockets overlapped. */
     if (ioctlsocket(ends[0], FIONBIO, &(u_long){1}) == 0 &&
         ioctlsocket(ends[1], FIONBIO, &(u_long){1}) == 0 &&

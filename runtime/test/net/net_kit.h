@@ -7,8 +7,8 @@
 #include <uv.h>
 
 #include "base/mem.h"
-#include "base/sigpipe.h"
 #include "net/net.h"
+#include "platform/sigpipe.h"
 #include "tap.h"
 
 #define KIT_LINES_MAX 64
@@ -119,7 +119,7 @@ static inline int kit_try_open(
     node->log = (struct myco_log){.level = MYCO_LOG_DEBUG, .sink = kit_log, .data = node};
     options.log = &node->log;
     options.metrics = &node->metrics;
-    myco_sigpipe_ignore();
+    myco_os_sigpipe_ignore();
     int status = myco_net_open(&options, &events, &node->net, &node->addr, err);
     if (status == 0) node->transport = myco_net_transport(node->net);
     return status;

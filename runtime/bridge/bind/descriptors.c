@@ -1,0 +1,73 @@
+/* Lua bindings for descriptors and resolver settings, which luv does not cover. */
+#include "platform/descriptors.h"
+
+#include <uv.h>
+
+#include "bridge/bind/bind.h"
+#include "platform/resolver.h"
+#include "platform/socket.h"
+
+/* own(descriptor): makes a forked child release the descriptor. Accepts nil. */
+static int mark_close_on_fork(lua_State *L)
+{
+    myco_os_close_on_fork((intptr_t)luaL_optinteger(L, 1, -1));
+    return 0;
+}
+
+/* duplicate_socket(socket): returns a copy, for close_socket() to close, or nil and a message. */
+static int duplicate_socket(lua_State *L)
+{
+    myco_socket_t copy;
+    int rc = myco_os_socket_duplicate((myco_socket_t)luaL_checkinteger(L, 1), &copy);
+    if (rc) {
+        lua_pushnil(L);
+        lua_pushfstring(L, "cannot create a file descriptor: %s", uv_strerror(rc));
+        return 2;
+    }
+    myco_os_close_on_fork(copy);
+    lua_pushinteger(L, copy);
+    return 1;
+}
+
+static int close_socket(lua_State *L)
+{
+    myco_os_socket_close((myco_socket_t)luaL_checkinteger(L, 1));
+    return 0;
+}
+
+static void append_once(lua_State *L, int list, const char *text)
+{
+    lua_Integer count = luaL_len(L, list);
+    lua_pushstring(L, text);
+    for (lua_Integer i = 1; i <= count; i++) {
+        lua_geti(L, list, i);
+        bool is_listed = lua_rawequal(L, -1, -2);
+        lua_pop(L, is_listed ? 2 : 1);
+        if (is_listed) return;
+    }
+    lua_seti(L, list, count + 1);
+}
+
+static void append_server(const char *ip, void *L)
+{
+    append_once(L, 1, ip);
+}
+
+static void append_domain(const char *domain, void *L)
+{
+    append_once(L, 2, domain);
+}
+
+/* name_servers(): returns the lists of DNS servers and search domains that Windows has. */
+static int list_name_servers(lua_State *L)
+{
+    lua_settop(L, 0);
+    lua_newtable(L);
+    lua_newtable(L);
+    int rc = myco_os_each_resolver_setting(append_server, append_domain, L);
+    return rc ? luaL_error(L, "cannot list the system's DNS servers: %s", uv_strerror(rc)) : 2;
+}
+
+const luaL_Reg myco__descriptor_functions[] = {{"own", mark_close_on_fork},
+    {"duplicate_socket", duplicate_socket}, {"close_socket", close_socket},
+    {"name_servers", list_name_servers}, {NULL, NULL}};

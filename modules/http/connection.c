@@ -57,8 +57,7 @@ void http_connection_queue(struct http_connection *connection, struct http_outpu
 
 void http_connection_send_now(struct http_connection *connection, struct http_output *output)
 {
-    if (append_output(connection, output) && !http_connection_write(connection))
-        http_socket_want_write(connection->socket); /* The write callback closes the socket. */
+    if (append_output(connection, output)) http_connection_write(connection);
 }
 
 /* Detaches the current request, and notifies its handler if that has not finished responding. */
@@ -316,24 +315,22 @@ static void pop_sent_output(struct http_connection *connection)
     http_output_free(output);
 }
 
-bool http_connection_write(struct http_connection *connection)
+void http_connection_write(struct http_connection *connection)
 {
     while (connection->output_head && http_socket_is_flushed(connection->socket)) {
         struct http_output *output = connection->output_head;
         size_t size = output->bytes.size - output->sent_bytes;
         if (size > WRITE_SIZE_MAX) size = WRITE_SIZE_MAX;
-        if (size && !http_socket_write(connection->socket,
-                        (struct myco_slice){output->bytes.data + output->sent_bytes, size}))
-            return false;
+        if (size)
+            http_socket_write(
+                connection->socket, myco_bytes(output->bytes.data + output->sent_bytes, size));
         connection->transferred_bytes += size;
         record_sent_bytes(output, size);
         pop_sent_output(connection);
     }
-    if (connection->output_head || !http_socket_is_flushed(connection->socket))
-        http_socket_want_write(connection->socket);
-    else if (connection->phase <= HTTP_PHASE_WEBSOCKET && connection->is_response_queued)
+    if (http_socket_is_flushed(connection->socket) && connection->phase <= HTTP_PHASE_WEBSOCKET &&
+        connection->is_response_queued)
         end_response(connection);
-    return true;
 }
 
 /* Returns true if the client has met the minimum transfer rate, and restarts the timer. */

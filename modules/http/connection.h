@@ -1,5 +1,5 @@
 /* The state machine of one HTTP connection, which handles one request at a time on the server's
- * thread. It does no I/O: thread.c passes it socket events and implements http_socket_*().
+ * thread. It does no I/O: socket.c passes it socket events and implements http_socket_*().
  *
  *     HEAD -> BODY -> RESPONSE -> HEAD, or WEBSOCKET (see websocket.c)
  *
@@ -11,8 +11,7 @@
 #include "http/websocket_frames.h"
 
 struct http_connection {
-    struct http_server *server;           /* NULL until the connection is open */
-    struct http_connection *next, **link; /* The server's list of connections */
+    struct http_server *server; /* NULL until the connection is open */
     void *socket;
     enum {
         HTTP_PHASE_HEAD,
@@ -43,14 +42,13 @@ struct http_connection {
 void http_connection_open(
     struct http_connection *connection, struct http_server *server, void *socket);
 bool http_connection_read(struct http_connection *connection, struct myco_slice bytes);
-/* Writes the queued output. Called when the socket is writable. */
-bool http_connection_write(struct http_connection *connection);
+/* Writes the queued output. Called on request, and whenever a full socket has drained. */
+void http_connection_write(struct http_connection *connection);
 bool http_connection_on_timeout(struct http_connection *connection);
 /* Queues `output` until the socket is writable, and takes ownership of it. */
 void http_connection_queue(struct http_connection *connection, struct http_output *output);
-/* Like http_connection_queue(), but writes immediately if possible, because polling for writability
- * costs time in proportion to the number of connections. Call it only from outside the connection's
- * own callbacks. */
+/* Like http_connection_queue(), but writes immediately if possible. Call it only from outside the
+ * connection's own callbacks. */
 void http_connection_send_now(struct http_connection *connection, struct http_output *output);
 void http_connection_close(struct http_connection *connection);
 bool http_connection_is_idle(const struct http_connection *connection);
@@ -61,7 +59,7 @@ void http_websocket_begin(struct http_connection *connection);
 void http_websocket_parse_input(struct http_connection *connection); /* Parses the buffered input */
 bool http_websocket_on_timeout(struct http_connection *connection);
 
-/* Implemented by the server, in server.c and thread.c. */
+/* Implemented by the server, in server.c and socket.c. */
 
 struct http_limits {
     size_t head_size_max;
@@ -76,8 +74,9 @@ int http_server_route_request(struct http_server *server, struct http_exchange *
     struct http_route *route, struct myco_buf *methods);
 
 void http_socket_want_write(void *socket);
-bool http_socket_write(void *socket, struct myco_slice bytes);
-bool http_socket_is_flushed(void *socket); /* No output is buffered */
+/* Buffers what the kernel does not accept. Call it only if the socket is flushed. */
+void http_socket_write(void *socket, struct myco_slice bytes);
+bool http_socket_is_flushed(void *socket); /* No output is buffered, and no write has failed */
 void http_socket_set_reading(void *socket, bool is_enabled);
 void http_socket_set_timer(void *socket, int ms); /* Replaces the previous timer */
 void http_socket_shutdown_write(void *socket);    /* Half-closes the socket */

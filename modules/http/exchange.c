@@ -2,12 +2,12 @@
 #include "http/exchange.h"
 
 #include <string.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
 
+#include "base/err.h"
 #include "base/mem.h"
 #include "http/server.h"
 #include "platform/thread.h"
+#include "platform/uv_errno.h"
 
 struct http_exchange *http_exchange_new(struct http_server *server, struct myco_slice text)
 {
@@ -103,19 +103,25 @@ void http_output_free(struct http_output *output)
     myco_free(output);
 }
 
-struct http_inbox *http_inbox_new(struct http_server *server, unsigned requests_max)
+struct http_inbox *http_inbox_new(
+    struct http_server *server, unsigned requests_max, struct myco_err *err)
 {
+    struct myco_os_wakeup wakeup;
+    int rc = myco_os_wakeup_open(&wakeup);
+    if (rc) {
+        myco_err_sys(
+            err, myco_os_errno_from_uv(rc), "cannot create a file descriptor for the HTTP server");
+        return NULL;
+    }
     struct http_inbox *inbox = myco_alloc(sizeof *inbox);
     atomic_init(&inbox->refcount, 1);
     myco_mutex_init(&inbox->lock);
     inbox->server = server;
     inbox->requests_max = requests_max;
     inbox->tail = &inbox->head;
-    inbox->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    inbox->wakeup = wakeup;
     http_server_ref(server);
-    if (inbox->event_fd >= 0) return inbox;
-    http_inbox_unref(inbox);
-    return NULL;
+    return inbox;
 }
 
 void http_inbox_ref(struct http_inbox *inbox)
@@ -126,7 +132,7 @@ void http_inbox_ref(struct http_inbox *inbox)
 void http_inbox_unref(struct http_inbox *inbox)
 {
     if (atomic_fetch_sub(&inbox->refcount, 1) != 1) return;
-    if (inbox->event_fd >= 0) close(inbox->event_fd);
+    myco_os_wakeup_close(&inbox->wakeup);
     myco_mutex_destroy(&inbox->lock);
     http_server_unref(inbox->server);
     myco_free(inbox);
@@ -145,9 +151,9 @@ static bool enqueue_event(struct http_inbox *inbox, struct http_event *event)
     myco_mutex_lock(&inbox->lock);
     bool is_open = !inbox->is_closed;
     if (is_open) {
+        if (!inbox->head) myco_os_wakeup_signal(&inbox->wakeup);
         *inbox->tail = event;
         inbox->tail = &event->next;
-        eventfd_write(inbox->event_fd, 1);
     }
     myco_mutex_unlock(&inbox->lock);
     if (!is_open) free_event(event);
@@ -184,14 +190,13 @@ bool http_inbox_post_error(struct http_inbox *inbox, const struct myco_err *err)
 
 bool http_inbox_pop(struct http_inbox *inbox, struct http_event *event)
 {
-    eventfd_t eventfd_value;
     myco_mutex_lock(&inbox->lock);
     struct http_event *first = inbox->head;
     if (first) {
         inbox->head = first->next;
         if (!inbox->head) inbox->tail = &inbox->head;
     } else {
-        eventfd_read(inbox->event_fd, &eventfd_value);
+        myco_os_wakeup_clear(&inbox->wakeup);
     }
     myco_mutex_unlock(&inbox->lock);
     if (!first) return false;

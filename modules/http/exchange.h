@@ -13,6 +13,7 @@
 #include "http/request_body.h"
 #include "http/request_head.h"
 #include "platform/thread.h"
+#include "platform/wakeup.h"
 
 struct http_server;
 struct http_connection;
@@ -92,8 +93,8 @@ struct http_event {
 
 struct http_inbox {
     atomic_uint refcount;
-    struct http_server *server; /* Counted reference */
-    int event_fd;               /* Readable while events are queued */
+    struct http_server *server;   /* Counted reference */
+    struct myco_os_wakeup wakeup; /* Set while events are queued */
     unsigned requests_max;
     atomic_uint pending_requests; /* Requests whose response has not started */
     myco_mutex lock;
@@ -101,7 +102,8 @@ struct http_inbox {
     struct http_event *head, **tail;
 };
 
-struct http_inbox *http_inbox_new(struct http_server *server, unsigned requests_max);
+struct http_inbox *http_inbox_new(
+    struct http_server *server, unsigned requests_max, struct myco_err *err);
 void http_inbox_ref(struct http_inbox *inbox);
 void http_inbox_unref(struct http_inbox *inbox);
 /* The three post functions return false if the inbox is closed. */

@@ -1,6 +1,4 @@
 /* The C part of lua/mycorrizal/http.lua: server inboxes, responses and HMAC verification. */
-#include <errno.h>
-#include <fcntl.h>
 #include <lauxlib.h>
 #include <lua.h>
 #include <openssl/crypto.h>
@@ -248,11 +246,10 @@ static int open_inbox(lua_State *L)
     luaL_setmetatable(L, INBOX_METATABLE);
     struct http_server *server = http_server_open(&options, &err);
     if (!server) return push_error(L, &err);
-    *inbox = http_inbox_new(server, requests_max);
+    *inbox = http_inbox_new(server, requests_max, &err);
     if (*inbox) return 1;
     http_server_close(server, NULL);
-    return luaL_error(
-        L, "cannot create a file descriptor for the HTTP server: %s", strerror(errno));
+    return push_error(L, &err);
 }
 
 /* close(): closes the inbox. Responses in progress are still sent. */
@@ -267,14 +264,10 @@ static int close_inbox(lua_State *L)
     return 0;
 }
 
-/* event(): returns a descriptor that is readable while events are queued. The caller closes it. */
-static int dup_event_fd(lua_State *L)
+/* event(): returns a descriptor that is readable while events are queued. */
+static int push_event_descriptor(lua_State *L)
 {
-    int fd = fcntl(check_inbox(L)->event_fd, F_DUPFD_CLOEXEC, 0);
-    if (fd < 0)
-        return luaL_error(
-            L, "cannot create a file descriptor for the HTTP server: %s", strerror(errno));
-    lua_pushinteger(L, fd);
+    lua_pushinteger(L, check_inbox(L)->wakeup.reader);
     return 1;
 }
 
@@ -379,9 +372,9 @@ static void register_metatable(lua_State *L, const char *name, const luaL_Reg *m
 
 int luaopen_http(lua_State *L)
 {
-    static const luaL_Reg inbox_methods[] = {{"event", dup_event_fd}, {"address", push_address},
-        {"route", add_route}, {"take", pop_event}, {"counts", push_stats}, {"close", close_inbox},
-        {"__gc", close_inbox}, {NULL, NULL}};
+    static const luaL_Reg inbox_methods[] = {{"event", push_event_descriptor},
+        {"address", push_address}, {"route", add_route}, {"take", pop_event},
+        {"counts", push_stats}, {"close", close_inbox}, {"__gc", close_inbox}, {NULL, NULL}};
     static const luaL_Reg exchange_methods[] = {{"request", push_request},
         {"answer", send_response}, {"begin", begin_response}, {"upgrade", upgrade_to_websocket},
         {"took", consume_message}, {"send", send_chunk}, {"finish", finish_response},

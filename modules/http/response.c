@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/calendar.h"
 #include "platform/text.h"
 
 bool http_response_has_body(const struct http_head *head, int status)
@@ -18,8 +19,7 @@ bool http_write_response_head(struct myco_buf *out, const struct http_head *head
 {
     char date[40];
     struct tm now;
-    time_t seconds = time(NULL);
-    strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", gmtime_r(&seconds, &now));
+    strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", myco_utc_fields(time(NULL), &now));
     myco_buf_printf(out, "HTTP/1.1 %d %s\r\nDate: %s\r\n", status, http_status_text(status), date);
     myco_buf_bytes(out, headers.data, headers.size);
     bool can_have_length = status >= 200 && status != 204;

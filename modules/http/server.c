@@ -2,21 +2,14 @@
  * server's lock, and then wake the server's thread (thread.c). */
 #include "http/server.h"
 
-#include <arpa/inet.h>
-#include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "http/response.h"
 #include "http/server_private.h"
 #include "platform/thread.h"
-
-#define LISTEN_BACKLOG   1024
-#define READ_BUFFER_SIZE (32 * 1024)
 
 static myco_mutex open_servers_lock = MYCO_MUTEX_INIT;
 static struct http_server *open_servers;
@@ -32,7 +25,6 @@ void http_server_unref(struct http_server *server)
     myco_mutex_destroy(&server->lock);
     myco_cond_destroy(&server->listener_closed);
     myco_free(server->options);
-    http_certificate_free(&server->certificate);
     myco_free(server);
 }
 
@@ -126,7 +118,7 @@ void http_server_post_output(struct http_server *server, struct http_output *out
         bool is_first = !server->output_head;
         *server->output_tail = output;
         server->output_tail = &output->next;
-        if (is_first) lws_cancel_service(server->context); /* Wakes the server's thread. */
+        if (is_first) myco_wakeup_send(&server->wakeup);
     }
     myco_mutex_unlock(&server->lock);
     if (is_stopped) http_output_free(output);
@@ -139,81 +131,6 @@ void http_send_error(struct http_exchange *exchange, int status, const char *det
         &response, &exchange->head, status, detail, (struct myco_slice){NULL, 0});
     http_server_count_response(exchange->server, status);
     http_exchange_send(exchange, &response, true, false);
-}
-
-/* Returns the descriptor of a new listening socket, or a negative error code. */
-static int open_listen_socket(
-    struct http_server *server, const struct http_options *options, struct myco_err *err)
-{
-    struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = htons((uint16_t)options->port)};
-    struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons((uint16_t)options->port)};
-    bool is_v6 = inet_pton(AF_INET6, options->host, &v6.sin6_addr) == 1;
-    if (!is_v6 && inet_pton(AF_INET, options->host, &v4.sin_addr) != 1)
-        return myco_err(err, MYCO_EINVAL,
-            "cannot listen on '%s': the host must be a numeric IP address", options->host);
-    struct sockaddr *address = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;
-    socklen_t size = is_v6 ? sizeof v6 : sizeof v4;
-    int enable = 1, fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &enable, sizeof enable) == 0 &&
-        bind(fd, address, size) == 0 && listen(fd, LISTEN_BACKLOG) == 0 &&
-        getsockname(fd, address, &size) == 0) {
-        int port = ntohs(is_v6 ? v6.sin6_port : v4.sin_port);
-        snprintf(server->address, sizeof server->address, is_v6 ? "[%s]:%d" : "%s:%d",
-            options->host, port);
-        return fd;
-    }
-    myco_err_sys(err, errno, "cannot listen on %s:%d", options->host, options->port);
-    if (fd >= 0) close(fd);
-    return err->code;
-}
-
-/* Creates the libwebsockets context, and undoes its change to the host's SIGPIPE handler. */
-static struct lws_context *create_lws_context(const struct lws_context_creation_info *info)
-{
-    struct sigaction saved_action;
-    sigaction(SIGPIPE, NULL, &saved_action);
-    struct lws_context *context = lws_create_context(info);
-    sigaction(SIGPIPE, &saved_action, NULL);
-    return context;
-}
-
-static int init_libwebsockets(struct http_server *server, int fd, struct myco_err *err)
-{
-    static const struct lws_protocols protocols[] = {
-        {.name = "http",
-            .callback = http_on_socket_event,
-            .per_session_data_size = sizeof(struct http_connection)},
-        {0}};
-    struct lws_context_creation_info info = {
-        .options = LWS_SERVER_OPTION_EXPLICIT_VHOSTS,
-        .port = CONTEXT_PORT_NO_LISTEN_SERVER,
-        .protocols = protocols,
-        .user = server,
-        .fd_limit_per_thread = 2 * server->connections_max + 1,
-        .pt_serv_buf_size = READ_BUFFER_SIZE,
-        .timeout_secs = (unsigned)(server->limits.timeout_ms + 999) / 1000,
-        .alpn = "http/1.1",
-        .vhost_name = "http",
-    };
-    if (server->certificate.file)
-        info.options |=
-            LWS_SERVER_OPTION_DO_SSL_GLOBAL_INIT | LWS_SERVER_OPTION_CREATE_VHOST_SSL_CTX;
-    server->err = err;
-    lws_set_log_level(0, NULL); /* Relevant errors are reported by return values. */
-    server->context = create_lws_context(&info);
-    if (server->context) server->vhost = lws_create_vhost(server->context, &info);
-    if (server->vhost) server->listener = http_thread_adopt_fd(server, fd, LWS_ADOPT_RAW_FILE_DESC);
-    server->err = NULL;
-    if (server->listener) return 0;
-    if (!err->code) myco_err(err, MYCO_EIO, "cannot initialise libwebsockets for the HTTP server");
-    if (server->context) lws_context_destroy(server->context);
-    close(fd);
-    return err->code;
-}
-
-static char *strdup_or_null(const char *text)
-{
-    return text ? myco_strdup(text) : NULL;
 }
 
 /* Formats the options that all users of a shared server must agree on. The caller frees them. */
@@ -241,17 +158,7 @@ static struct http_server *create_server(const struct http_options *options, str
         options->head_size_max, options->timeout_ms, options->idle_timeout_ms, false};
     server->connections_max = options->connections_max;
     server->buffered_bytes_max = options->buffered_max;
-    server->certificate = (struct http_certificate){.file = strdup_or_null(options->certificate),
-        .key = strdup_or_null(options->key),
-        .clients = strdup_or_null(options->client_ca)};
-    int fd = open_listen_socket(server, options, err);
-    if (fd >= 0 && init_libwebsockets(server, fd, err) == 0) {
-        http_server_ref(server); /* The thread holds its own reference. */
-        if (myco_thread_start(NULL, http_thread_run, server) == 0) return server;
-        myco_err(err, MYCO_EIO, "cannot start the HTTP server's thread");
-        lws_context_destroy(server->context);
-        http_server_unref(server);
-    }
+    if (http_thread_start(server, options, err) == 0) return server;
     http_server_unref(server);
     return NULL;
 }
@@ -302,7 +209,7 @@ static void stop_server(struct http_server *server)
     *link = server->next;
     myco_mutex_lock(&server->lock);
     server->is_closing = true;
-    lws_cancel_service(server->context); /* Wakes the server's thread. */
+    myco_wakeup_send(&server->wakeup);
     while (!server->is_listener_closed) myco_cond_wait(&server->listener_closed, &server->lock);
     myco_mutex_unlock(&server->lock);
 }

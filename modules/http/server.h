@@ -1,5 +1,5 @@
-/* An HTTP server listens on one address and has its own thread, on which libwebsockets handles the
- * sockets and TLS. Several Lua states can add routes to the same server. */
+/* An HTTP server listens on one address, and has its own thread for the sockets and TLS. Several Lua
+ * states can add routes to the same server. */
 #pragma once
 
 #include "http/exchange.h"

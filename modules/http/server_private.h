@@ -1,11 +1,15 @@
-/* The server's state, shared by server.c (its interface) and thread.c (its sockets). */
+/* The server's state, shared by server.c (its interface), thread.c (its event loop) and socket.c. */
 #pragma once
 
-#include <libwebsockets.h>
+#include <uv.h>
 
+#include "base/list.h"
+#include "env/wakeup.h"
 #include "http/connection.h"
-#include "listener/certificate_reload.h"
+#include "listener/tls.h"
 #include "platform/thread.h"
+
+#define HTTP_READ_SIZE (32 * 1024)
 
 struct http_server {
     atomic_uint refcount;
@@ -23,25 +27,43 @@ struct http_server {
     atomic_uint connection_count;
     atomic_ullong request_count, rejected_count;
     atomic_uint status_counts[HTTP_STATUS_COUNT];
+    struct myco_wakeup wakeup; /* Closed once `is_stopped` is set */
 
-    /* Used only on the server's thread. */
-    struct lws_context *context;
-    struct lws_vhost *vhost;
-    struct lws *listener;
-    lws_sorted_usec_list_t close_timer; /* Deadline for the last responses */
-    bool is_close_overdue;
-    struct http_connection *connections;
+    /* Used only on the server's thread, once that runs. */
+    uv_loop_t loop;
+    uv_tcp_t listener;
+    uv_timer_t close_timer;    /* Deadline for the last responses */
+    uv_idle_t deferred_handle; /* Active while there are `deferred_sockets` */
+    struct myco_list sockets, deferred_sockets;
     struct http_limits limits;
     unsigned connections_max;
     size_t buffered_bytes_max;
-    struct http_certificate certificate;
-    SSL_CTX *tls;         /* NULL for plain HTTP */
-    struct myco_err *err; /* Set only while the server is being opened */
+    struct listener_tls *tls; /* NULL for plain HTTP */
+    char read_buffer[HTTP_READ_SIZE];
 };
 
-/* The server thread. Ends once the server is closed and flushed, releasing one reference to it. */
-void *http_thread_run(void *server);
-/* Handles all libwebsockets callbacks. */
-int http_on_socket_event(
-    struct lws *socket, enum lws_callback_reasons reason, void *user, void *in, size_t size);
-struct lws *http_thread_adopt_fd(struct http_server *server, int fd, lws_adoption_type type);
+struct http_socket {
+    struct http_server *server;
+    struct myco_list link, deferred_link;
+    uv_tcp_t tcp;
+    uv_timer_t timer;       /* The connection's timeout */
+    uv_timer_t reset_timer; /* Active while the socket is not read */
+    unsigned handle_count;
+    uv_write_t write;
+    uv_shutdown_t shutdown;
+    struct listener_tls_session *tls;
+    struct myco_buf sending; /* The bytes of `write`, while that is in progress */
+    struct myco_buf queued;  /* Output of TLS that waits for `write` */
+    bool wants_input, is_reading, has_input_ended;
+    struct http_connection connection;
+};
+
+/* Listens, and starts the server's thread. The thread holds a reference to the server until the
+ * server is closed and has sent its last responses. */
+int http_thread_start(
+    struct http_server *server, const struct http_options *options, struct myco_err *err);
+/* Ends the thread if the server is closing and has no sockets. */
+void http_thread_stop_if_drained(struct http_server *server);
+
+void http_socket_accept(struct http_server *server);
+void http_socket_close(struct http_socket *socket);

@@ -12,25 +12,31 @@ set(program COMPONENT mycorrizal)
 # ── The library ────────────────────────────────────────────────────────────────────────────────
 
 if(PROJECT_IS_TOP_LEVEL)
-  install(TARGETS myco_shared EXPORT mycorrizal
+  install(TARGETS myco_shared EXPORT mycorrizal RUNTIME ${library} ARCHIVE ${dev}
     LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} ${library} NAMELINK_COMPONENT mycorrizal_dev)
 else()
-  install(TARGETS myco_shared LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} ${library} NAMELINK_SKIP)
+  install(TARGETS myco_shared RUNTIME ${library} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} ${library} NAMELINK_SKIP)
 endif()
 add_dependencies(myco_installed myco_shared)
 
 # A symbolic link in Lua's module directory (package.cpath) lets `require "mycorrizal"` load the library directly.
-set(soname libmycorrizal.so.${PROJECT_VERSION_MAJOR})
-file(RELATIVE_PATH link /x/lib/lua/5.4 /x/${CMAKE_INSTALL_LIBDIR}/${soname})
-file(CREATE_LINK ${link} ${PROJECT_BINARY_DIR}/mycorrizal.so SYMBOLIC)
-# Older interpreters find the library too, so that it can report that it needs Lua 5.4.
-foreach(lua_version 5.1 5.2 5.3 5.4)
-  file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/lib/lua/${lua_version})
-  file(CREATE_LINK ../../${soname} ${PROJECT_BINARY_DIR}/lib/lua/${lua_version}/mycorrizal.so SYMBOLIC)
-  if(PROJECT_IS_TOP_LEVEL)
-    install(FILES ${PROJECT_BINARY_DIR}/mycorrizal.so DESTINATION lib/lua/${lua_version} ${library})
+# On Windows, Lua searches the directory of lua.exe, which contains the DLL.
+if(NOT WIN32)
+  set(soname libmycorrizal.so.${PROJECT_VERSION_MAJOR})
+  if(APPLE)
+    set(soname libmycorrizal.${PROJECT_VERSION_MAJOR}.dylib)
   endif()
-endforeach()
+  file(RELATIVE_PATH link /x/lib/lua/5.4 /x/${CMAKE_INSTALL_LIBDIR}/${soname})
+  file(CREATE_LINK ${link} ${PROJECT_BINARY_DIR}/mycorrizal.so SYMBOLIC)
+  # Older interpreters find the library too, so that it can report that it needs Lua 5.4.
+  foreach(lua_version 5.1 5.2 5.3 5.4)
+    file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/lib/lua/${lua_version})
+    file(CREATE_LINK ../../${soname} ${PROJECT_BINARY_DIR}/lib/lua/${lua_version}/mycorrizal.so SYMBOLIC)
+    if(PROJECT_IS_TOP_LEVEL)
+      install(FILES ${PROJECT_BINARY_DIR}/mycorrizal.so DESTINATION lib/lua/${lua_version} ${library})
+    endif()
+  endforeach()
+endif()
 # A LuaRocks installation has the library itself under that name, instead of a link (lua/mycorrizal-scm-1.rockspec).
 install(FILES $<TARGET_FILE:myco_shared> DESTINATION lib RENAME mycorrizal.so COMPONENT rock EXCLUDE_FROM_ALL)
 
@@ -93,6 +99,9 @@ endif()
 install(TARGETS myco_static EXPORT mycorrizal-static ARCHIVE ${dev})
 install(DIRECTORY ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR}/ DESTINATION ${MYCO_ALIAS_DIR} ${dev})
 add_dependencies(myco_installed myco_static)
+if(WIN32)
+  install(FILES ${PROJECT_BINARY_DIR}/lib/mycorrizal.def TYPE LIB ${dev})
+endif()
 install(DIRECTORY runtime/include/ TYPE INCLUDE ${dev} FILES_MATCHING PATTERN "*.h")
 install(DIRECTORY runtime/bindings/go/ DESTINATION ${MYCO_GO_DIR} ${dev}
   FILES_MATCHING REGEX "\\.(go|mod|c|h)$" PATTERN "*_test.go" EXCLUDE)
@@ -117,7 +126,7 @@ add_custom_target(uninstall COMMAND ${CMAKE_COMMAND} -DMANIFEST=${PROJECT_BINARY
 
 # ── Tests of the built and installed files ─────────────────────────────────────────────────────
 
-if(MYCO_TESTS)
+if(MYCO_TESTS AND LINUX) # scripts/ports checks the files of the other systems.
   add_test(NAME c/symbols COMMAND ${CMAKE_COMMAND} -DNM=${CMAKE_NM}
     -DLIBRARY=$<TARGET_FILE:myco_shared> -DSYMBOLS=${PROJECT_SOURCE_DIR}/runtime/test/symbols.txt
     -P ${PROJECT_SOURCE_DIR}/runtime/test/symbols.cmake)

@@ -49,14 +49,22 @@ function(myco_module_commands)
   set_property(GLOBAL APPEND PROPERTY MYCO_COMMANDS ${ARGN})
 endfunction()
 
-# The warning flags for all of this project's targets. They are never exported.
+# The warning flags and feature macros for all of this project's targets. They are never exported.
 add_library(myco_warnings INTERFACE)
 target_compile_definitions(myco_warnings INTERFACE _GNU_SOURCE)
+if(WIN32)
+  # MinGW's printf accepts the formats of other systems, such as %Lf.
+  target_compile_definitions(myco_warnings INTERFACE MYCO_BUILD _WIN32_WINNT=0x0A00 WIN32_LEAN_AND_MEAN __USE_MINGW_ANSI_STDIO=1)
+  target_link_options(myco_warnings INTERFACE LINKER:--stack,8388608) # as on Linux and macOS
+elseif(CMAKE_SIZEOF_VOID_P EQUAL 4) # Files above 2 GiB, and dates after 2038.
+  target_compile_definitions(myco_warnings INTERFACE _FILE_OFFSET_BITS=64 _TIME_BITS=64)
+endif()
 target_compile_options(myco_warnings INTERFACE -Wall -Wextra $<$<BOOL:${MYCO_WERROR}>:-Werror> -Wshadow -Wstrict-prototypes
   -Wmissing-prototypes -Wpointer-arith -Wwrite-strings -Wundef -Wvla -Wformat=2
   -Wno-missing-field-initializers -fno-strict-aliasing -fvisibility=hidden
+  -ffp-contract=off # A fused multiply-add would make results differ between CPUs.
   # gcc's -Wformat=2 accepts a function that forwards its va_list, but clang's does not.
-  $<$<C_COMPILER_ID:Clang>:-Wno-format-nonliteral>)
+  $<$<C_COMPILER_ID:Clang,AppleClang>:-Wno-format-nonliteral>)
 
 option(MYCO_FAULTS "Compile in the named fault injection points" OFF)
 if(MYCO_FAULTS)

@@ -37,13 +37,13 @@ set(objects $<TARGET_OBJECTS:myco_builtin_table> $<TARGET_OBJECTS:myco_lua_modul
 set(core_objects "")
 set(libraries "")
 foreach(layer ${layers})
-  list(APPEND objects $<TARGET_OBJECTS:myco_${layer}>)
+  list(APPEND objects $<FILTER:$<TARGET_OBJECTS:myco_${layer}>,EXCLUDE,/no_builtin_modules>)
   if(NOT layer IN_LIST module_layers)
     list(APPEND core_objects $<TARGET_OBJECTS:myco_${layer}>)
   endif()
   get_target_property(needs myco_${layer} INTERFACE_LINK_LIBRARIES)
   foreach(need ${needs})
-    if(need MATCHES "^(PkgConfig|OpenSSL|Threads)::|^(m|dl|rt)$")
+    if(NOT need MATCHES "myco_")
       list(APPEND libraries ${need})
     endif()
   endforeach()
@@ -65,7 +65,8 @@ target_link_libraries(myco_parts PUBLIC ${libraries})
 function(myco_library target type)
   add_library(${target} ${type} ${ARGN})
   set_target_properties(${target} PROPERTIES OUTPUT_NAME mycorrizal LINKER_LANGUAGE C
-    ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
+    ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib
+    RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
   target_include_directories(${target} INTERFACE
     $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/runtime/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 endfunction()
@@ -74,13 +75,21 @@ endfunction()
 
 myco_library(myco_shared SHARED ${core_objects})
 target_link_libraries(myco_shared PRIVATE ${libraries})
-# dlclose() must not unload code that threads, signal handlers and exit handlers still run.
-target_link_options(myco_shared PRIVATE LINKER:--exclude-libs,ALL LINKER:-z,nodelete LINKER:--gc-sections)
-include(CheckLinkerFlag)
-check_linker_flag(C LINKER:-z,pack-relative-relocs,--fatal-warnings MYCO_CAN_PACK_RELOCATIONS)
-target_link_options(myco_shared PRIVATE $<$<BOOL:${MYCO_CAN_PACK_RELOCATIONS}>:LINKER:-z,pack-relative-relocs>)
-if(PROJECT_IS_TOP_LEVEL AND NOT MYCO_SANITIZE)
-  target_link_options(myco_shared PRIVATE LINKER:--no-undefined)
+if(WIN32)
+  # Lua's `require` finds the DLL by this name. MSVC's lib.exe makes its own import library from the .def file.
+  set_target_properties(myco_shared PROPERTIES PREFIX "")
+  target_link_options(myco_shared PRIVATE LINKER:--output-def,${PROJECT_BINARY_DIR}/lib/mycorrizal.def)
+elseif(APPLE)
+  target_link_options(myco_shared PRIVATE LINKER:-dead_strip)
+else()
+  # dlclose() must not unload code that threads, signal handlers and exit handlers still run.
+  target_link_options(myco_shared PRIVATE LINKER:--exclude-libs,ALL LINKER:-z,nodelete LINKER:--gc-sections)
+  include(CheckLinkerFlag)
+  check_linker_flag(C LINKER:-z,pack-relative-relocs,--fatal-warnings MYCO_CAN_PACK_RELOCATIONS)
+  target_link_options(myco_shared PRIVATE $<$<BOOL:${MYCO_CAN_PACK_RELOCATIONS}>:LINKER:-z,pack-relative-relocs>)
+  if(PROJECT_IS_TOP_LEVEL AND NOT MYCO_SANITIZE) # The other systems' linkers always reject undefined symbols.
+    target_link_options(myco_shared PRIVATE LINKER:--no-undefined)
+  endif()
 endif()
 set_target_properties(myco_shared PROPERTIES EXPORT_NAME mycorrizal
   VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR})
@@ -94,7 +103,8 @@ set(static_objects ${objects})
 set(static_libraries ${libraries})
 if(NOT MYCO_SANITIZE)
   set(static_objects ${PROJECT_BINARY_DIR}/lib/mycorrizal.o)
-  set(join ${CMAKE_C_COMPILER} -r -nostdlib)
+  separate_arguments(join NATIVE_COMMAND "${CMAKE_C_COMPILER_ARG1}")
+  set(join ${CMAKE_C_COMPILER} ${join} -r -nostdlib)
   if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
     list(APPEND join -flinker-output=nolto-rel) # With -flto, emit machine code instead of LTO bytecode.
   endif()
@@ -104,12 +114,19 @@ if(NOT MYCO_SANITIZE)
     list(REMOVE_ITEM static_libraries PkgConfig::MYCO_RAFT)
   endif()
   separate_arguments(flags NATIVE_COMMAND "${CMAKE_C_FLAGS}")
+  set(parts -Wl,--whole-archive $<TARGET_FILE:myco_parts> -Wl,--no-whole-archive)
+  set(hide COMMAND ${CMAKE_OBJCOPY} --localize-hidden --wildcard --keep-global-symbol=myco_* --keep-global-symbol=luaopen_mycorrizal
+    ${static_objects})
+  if(WIN32)
+    # .drectve would export the API from the host. The linker must not merge our pointers to symbols with the host's.
+    list(APPEND hide --remove-section=.drectve --set-section-flags=.rdata$.refptr.*=contents,alloc,load,readonly,data)
+  elseif(APPLE) # Apple's linker makes hidden symbols local.
+    set(parts -Wl,-force_load,$<TARGET_FILE:myco_parts>)
+    set(hide "")
+  endif()
   add_custom_command(OUTPUT ${static_objects}
-    COMMAND ${join} ${flags} -o ${static_objects}.all "${embedded_lua_objects}"
-      -Wl,--whole-archive $<TARGET_FILE:myco_parts> -Wl,--no-whole-archive ${raft}
-    COMMAND ${CMAKE_OBJCOPY} --localize-hidden --wildcard --keep-global-symbol=myco_*
-      --keep-global-symbol=luaopen_mycorrizal ${static_objects}.all ${static_objects}
-    COMMAND ${CMAKE_COMMAND} -E rm ${static_objects}.all
+    COMMAND ${join} ${flags} -o ${static_objects} "${embedded_lua_objects}" ${parts} ${raft}
+    ${hide}
     DEPENDS myco_parts myco_lua_modules "${embedded_lua_objects}"
     COMMENT "Linking all layers into one object file" COMMAND_EXPAND_LISTS VERBATIM)
   set_source_files_properties(${static_objects} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
@@ -120,17 +137,36 @@ set_target_properties(myco_static PROPERTIES EXCLUDE_FROM_ALL TRUE EXPORT_NAME s
 # The dependencies are linker flags, so that they work with and without -static, and in a project that does not see our
 # imported targets. An archive must precede those that it uses.
 list(REVERSE static_libraries)
-list(REMOVE_ITEM static_libraries OpenSSL::Crypto Threads::Threads m)
+list(REMOVE_ITEM static_libraries OpenSSL::Crypto Threads::Threads m dl)
 list(TRANSFORM static_libraries REPLACE "OpenSSL::SSL" MYCO_SSL)
 list(TRANSFORM static_libraries REPLACE "PkgConfig::" "")
 set(static_flags "")
+set(built_libraries "")
 set(MYCO_REQUIRES_PRIVATE "")
+set(MYCO_LIBS_PRIVATE "")
 foreach(library ${static_libraries})
-  list(APPEND static_flags ${${library}_STATIC_LDFLAGS})
-  string(APPEND MYCO_REQUIRES_PRIVATE " ${${library}_MODULE_NAME}")
+  set(flags ${${library}_STATIC_LDFLAGS})
+  if(NOT library MATCHES "^MYCO_") # A library of the system.
+    set(flags -l${library})
+    list(APPEND MYCO_LIBS_PRIVATE ${flags})
+  elseif(MYCO_DEPENDENCY_SOURCES AND EXISTS ${MYCO_DEPENDENCY_PREFIX}/lib/pkgconfig/${${library}_MODULE_NAME}.pc)
+    list(FILTER flags EXCLUDE REGEX "^-L") # The library is installed in MYCO_ALIAS_DIR.
+    list(APPEND MYCO_LIBS_PRIVATE ${flags})
+    list(APPEND built_libraries ${${library}_LINK_LIBRARIES})
+  else()
+    string(APPEND MYCO_REQUIRES_PRIVATE " ${${library}_MODULE_NAME}")
+  endif()
+  list(APPEND static_flags ${flags})
 endforeach()
-list(JOIN static_flags " " static_flags)
-target_link_libraries(myco_static INTERFACE "${static_flags} -lm -pthread")
+set(system_flags -lm -pthread)
+if(WIN32)
+  set(system_flags "")
+  set(MYCO_STATIC_CFLAGS -DMYCO_STATIC)
+  target_compile_definitions(myco_static INTERFACE MYCO_STATIC)
+endif()
+string(JOIN " " static_flags ${static_flags} ${system_flags})
+string(JOIN " " MYCO_LIBS_PRIVATE ${MYCO_LIBS_PRIVATE} ${system_flags})
+target_link_libraries(myco_static INTERFACE "${static_flags}")
 
 # Debian 12 has libuv_a.a instead of libuv.a, so -luv fails with -static. A symbolic link supplies the usual name. The
 # linker searches a directory of -Wl,-L last, so a link without -static still gets the shared libuv.
@@ -140,11 +176,21 @@ find_library(MYCO_UV_RENAMED_ARCHIVE libuv_a.a HINTS ${MYCO_UV_LIBRARY_DIRS})
 if(MYCO_UV_RENAMED_ARCHIVE)
   file(CREATE_LINK ${MYCO_UV_RENAMED_ARCHIVE} ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR}/libuv.a SYMBOLIC)
 endif()
+if(built_libraries)
+  list(FILTER built_libraries INCLUDE REGEX "^${MYCO_DEPENDENCY_PREFIX}/")
+  file(COPY ${built_libraries} DESTINATION ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR} FOLLOW_SYMLINK_CHAIN)
+endif()
 target_link_options(myco_static INTERFACE
   "-Wl,-L$<BUILD_INTERFACE:${PROJECT_BINARY_DIR}>$<INSTALL_INTERFACE:$<INSTALL_PREFIX>>/${MYCO_ALIAS_DIR}")
 add_library(mycorrizal::static ALIAS myco_static)
 
 # ── Programs ───────────────────────────────────────────────────────────────────────────────────
+
+if(WIN32) # The manifest makes UTF-8 the code page of the C library, and allows long paths.
+  enable_language(RC)
+  add_library(myco_manifest OBJECT EXCLUDE_FROM_ALL cmake/windows/manifest.rc)
+  list(APPEND objects $<TARGET_OBJECTS:myco_manifest>)
+endif()
 
 # Adds a program that contains the library's objects, and exports their symbols to the modules that it loads.
 function(myco_program target)

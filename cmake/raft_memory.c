@@ -5,6 +5,8 @@
 #include <raft.h>
 #include <stddef.h>
 
+const char *myco__raft_progname = ""; /* See dependencies/raft.cmake. */
+
 int main(void)
 {
     static struct raft raft;

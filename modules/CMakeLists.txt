@@ -12,8 +12,12 @@ function(myco_module name)
     target_include_directories(myco_module_${name} PRIVATE $<TARGET_PROPERTY:myco_record_lua,INTERFACE_INCLUDE_DIRECTORIES>)
   endif()
   target_link_libraries(myco_module_${name} PRIVATE myco_warnings myco_parts ${ARG_LIBS})
-  # Lua unloads its modules when a state closes, but their threads and the exit handlers of their libraries may remain.
-  target_link_options(myco_module_${name} PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed LINKER:-z,nodelete)
+  if(APPLE)
+    target_link_options(myco_module_${name} PRIVATE LINKER:-dead_strip LINKER:-dead_strip_dylibs)
+  elseif(NOT WIN32)
+    # Lua unloads its modules when a state closes, but their threads and the exit handlers of their libraries may remain.
+    target_link_options(myco_module_${name} PRIVATE LINKER:--exclude-libs,ALL LINKER:--as-needed LINKER:-z,nodelete)
+  endif()
   set_target_properties(myco_module_${name} PROPERTIES PREFIX "" OUTPUT_NAME ${name}
     LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib/mycorrizal)
   set(component mycorrizal_library)
@@ -31,7 +35,7 @@ foreach(module ${builtin_modules})
   get_property(layers GLOBAL PROPERTY MYCO_LAYERS_OF_${module})
   list(TRANSFORM layers PREPEND myco_)
   myco_module(${module} LIBS ${layers})
-  if(PROJECT_IS_TOP_LEVEL AND NOT MYCO_SANITIZE) # The link fails if the module pulls in the library's Lua state or node.
+  if(LINUX AND PROJECT_IS_TOP_LEVEL AND NOT MYCO_SANITIZE) # The link fails if the module pulls in the library's Lua state or node.
     target_link_options(myco_module_${module} PRIVATE LINKER:--no-undefined)
   endif()
   add_dependencies(myco_shared myco_module_${module})

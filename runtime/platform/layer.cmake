@@ -2,7 +2,7 @@
 option(MYCO_GENERIC_POSIX "On Linux, use the generic POSIX code that macOS uses, instead of Linux's extensions" OFF)
 if(WIN32)
   set(systems windows)
-  set(system_libraries ws2_32 advapi32 psapi bcrypt crypt32 shell32)
+  set(system_libraries ws2_32 advapi32 psapi bcrypt crypt32 shell32 iphlpapi)
 elseif(APPLE)
   set(systems posix generic darwin)
 elseif(CMAKE_SYSTEM_NAME STREQUAL "Linux" AND NOT MYCO_GENERIC_POSIX)

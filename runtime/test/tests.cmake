@@ -27,7 +27,9 @@ endfunction()
 
 # Nearly every test links the whole library. mold does that many times faster than the default linker.
 include(CheckLinkerFlag)
-check_linker_flag(C -fuse-ld=mold MYCO_HAVE_MOLD)
+if(LINUX)
+  check_linker_flag(C -fuse-ld=mold MYCO_HAVE_MOLD)
+endif()
 
 # Object libraries do not propagate their objects, so this adds those of the layers and their dependencies, once each.
 function(myco_test_objects target)

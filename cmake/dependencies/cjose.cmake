@@ -1,0 +1,11 @@
+library(ARCHIVE cjose NEEDS openssl jansson NOTICES LICENSE)
+set(PACKAGE_VERSION ${version})
+configure_file(${source}/include/cjose/version.h.in ${source}/include/cjose/version.h @ONLY)
+install_files(include/cjose include/cjose/*.h)
+set(libs "")
+if(windows) # It includes this header by a name that only a case-insensitive file system has.
+  file(WRITE ${binary}/Winsock2.h "#include_next <winsock2.h>\n")
+  set(libs -lws2_32)
+endif()
+compile(STATIC cjose FILES src/*.c OPTIONS -I${binary} -DOPENSSL_API_COMPAT=0x10000000L)
+pkg_config(cjose LIBS -lcjose -ljansson -lcrypto ${libs})

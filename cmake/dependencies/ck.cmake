@@ -1,0 +1,18 @@
+# Only the epochs of Concurrency Kit. Its configure script runs programs, so it cannot cross-compile.
+library(ARCHIVE ck NOTICES LICENSE)
+set(RTM_ENABLE CK_MD_RTM_DISABLE)
+set(LSE_ENABLE CK_MD_LSE_DISABLE)
+set(POINTER_PACK_ENABLE CK_MD_POINTER_PACK_DISABLE)
+set(SSE_DISABLE CK_MD_SSE_ENABLE)
+set(PPC32_LWSYNC_ENABLE CK_MD_PPC32_LWSYNC_DISABLE)
+set(VMA_BITS CK_MD_VMA_BITS_UNKNOWN)
+set(DISABLE_DOUBLE CK_PR_ENABLE_DOUBLE)
+set(VERSION ${version})
+set(MM CK_MD_RMO) # The memory model.
+if(PROCESSOR MATCHES "^(x86_64|AMD64)$")
+  set(MM CK_MD_TSO)
+endif()
+configure_file(${source}/include/ck_md.h.in ${source}/include/ck_md.h @ONLY)
+install_files(include include/*.h include/gcc include/spinlock)
+compile(STATIC ck FILES src/ck_epoch.c)
+pkg_config(ck LIBS -lck)

@@ -1,0 +1,21 @@
+library(ARCHIVE "postgresql(-[0-9]+)?" NEEDS openssl NOTICES COPYRIGHT)
+run(${source}/configure ${host} --with-ssl=openssl --without-readline --without-zlib --without-icu --disable-rpath
+  CC=${cc} CFLAGS=${OPTIMIZE} CPPFLAGS=-I${PREFIX}/include LDFLAGS=-L${PREFIX}/lib AR=${CMAKE_AR} RANLIB=${CMAKE_RANLIB} PG_SYSROOT=none)
+run(make -C src/backend generated-headers)
+run(make -j${jobs} -C src/port libpgport_shlib.a)
+run(make -j${jobs} -C src/common libpgcommon_shlib.a)
+install_files(include src/interfaces/libpq/libpq-fe.h src/include/postgres_ext.h ../../binary/src/include/pg_config_ext.h)
+install_files(lib ../../binary/src/*/libpg*_shlib.a)
+
+set(unused "fe-gssapi-common|fe-secure-gssapi|legacy-pqsignal")
+if(windows)
+  set(options -I${source}/src/include/port/win32)
+  set(libs -lsecur32 -lws2_32 -lshell32)
+else()
+  string(APPEND unused "|win32|pthread-win32")
+  set(options -D_GNU_SOURCE)
+  set(libs "")
+endif()
+compile(STATIC pq FILES src/interfaces/libpq/*.c EXCEPT ${unused} OPTIONS -DFRONTEND -DUNSAFE_STAT_OK -fno-strict-aliasing -fwrapv
+  -I${binary}/src/include -I${source}/src/include -I${binary}/src/port -I${source}/src/port -I${source}/src/interfaces/libpq ${options})
+pkg_config(libpq LIBS -lpq -lpgcommon_shlib -lpgport_shlib -lssl -lcrypto ${libs})

@@ -1,0 +1,13 @@
+# The library, and the interpreter for programs that load Mycorrizal with `require`.
+library(ARCHIVE "lua5\\.4|lua" VERSION 5.4 NOTICES doc/readme.html)
+install_files(include/lua5.4 src/lua.h src/luaconf.h src/lualib.h src/lauxlib.h)
+if(windows) # MinGW's printf formats numbers as other systems do.
+  set(options -DLUA_BUILD_AS_DLL -D__USE_MINGW_ANSI_STDIO=1)
+  set(libs "")
+else()
+  set(options -DLUA_USE_POSIX -DLUA_USE_DLOPEN)
+  set(libs m dl)
+endif()
+compile(SHARED lua54 FILES src/*.c EXCEPT "luac?" OPTIONS -DLUA_COMPAT_5_3 ${options} LIBS ${libs})
+compile(PROGRAM lua FILES src/lua.c OPTIONS ${options} LIBS lua54)
+pkg_config(lua5.4 CFLAGS "-I\${prefix}/include/lua5.4" LIBS -llua54)

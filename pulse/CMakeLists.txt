@@ -1,5 +1,9 @@
-myco_program(pulse main.c line_editor.c)
-target_link_libraries(pulse PRIVATE PkgConfig::MYCO_EDIT)
+myco_program(pulse main.c)
+if(TARGET PkgConfig::MYCO_EDIT) # Without libedit, pulse uses the editor in line.lua.
+  target_sources(pulse PRIVATE line_editor.c)
+  target_link_libraries(pulse PRIVATE PkgConfig::MYCO_EDIT)
+  target_compile_definitions(pulse PRIVATE PULSE_HAS_LIBEDIT)
+endif()
 add_dependencies(myco_installed pulse)
 set(component COMPONENT mycorrizal)
 install(TARGETS pulse RUNTIME ${component})

@@ -9,13 +9,13 @@
 #include <histedit.h>
 #include <lauxlib.h>
 #include <limits.h>
-#include <locale.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/ioctl.h>
-#include <unistd.h>
 #include <wchar.h>
+
+#include "platform/terminal.h"
+#include "platform/text.h"
 
 /* In bracketed paste mode, the terminal sends pasted text between two markers. */
 #define PASTE_MODE_ON       "\033[?2004h"
@@ -37,12 +37,6 @@ static struct {
     char prompt[256];
 } editor;
 
-static bool stdin_has_pending_input(void)
-{
-    int pending_bytes = 0;
-    return ioctl(STDIN_FILENO, FIONREAD, &pending_bytes) == 0 && pending_bytes > 0;
-}
-
 static char *get_prompt(EditLine *line)
 {
     (void)line;
@@ -53,7 +47,7 @@ static char *get_prompt(EditLine *line)
 static unsigned char on_tab(EditLine *line, int key)
 {
     (void)key;
-    if (stdin_has_pending_input()) return el_winsertstr(line, L"\t") == 0 ? CC_REFRESH : CC_ERROR;
+    if (myco_os_stdin_has_input()) return el_winsertstr(line, L"\t") == 0 ? CC_REFRESH : CC_ERROR;
     editor.tab = true;
     return CC_NORM;
 }
@@ -100,7 +94,7 @@ static void init_editor(lua_State *L)
 
 static void write_terminal_escape(const char *sequence)
 {
-    if (isatty(STDOUT_FILENO)) fputs(sequence, stdout);
+    if (myco_os_stdout_is_terminal()) fputs(sequence, stdout);
     fflush(stdout);
 }
 
@@ -158,7 +152,7 @@ static int read_paste(lua_State *L)
     lua_pushliteral(L, "paste");
     luaL_buffinit(L, &text);
     char byte = 0;
-    while (editor.pasting && stdin_has_pending_input() && read(STDIN_FILENO, &byte, 1) == 1) {
+    while (editor.pasting && myco_os_stdin_take_byte(&byte)) {
         if (byte != BRACKETED_PASTE_END[editor.end_matched]) {
             luaL_addlstring(&text, BRACKETED_PASTE_END, editor.end_matched);
             editor.end_matched = 0;
@@ -278,11 +272,10 @@ static int line_redisplay(lua_State *L)
 /* size() returns the columns and rows of the terminal on standard output. */
 static int line_terminal_size(lua_State *L)
 {
-    struct winsize size = {0};
-    bool has_size =
-        ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 && size.ws_row > 0;
-    lua_pushinteger(L, has_size ? size.ws_col : 80);
-    lua_pushinteger(L, has_size ? size.ws_row : 24);
+    int columns = 80, rows = 24;
+    myco_os_terminal_size(&columns, &rows);
+    lua_pushinteger(L, columns);
+    lua_pushinteger(L, rows);
     return 2;
 }
 
@@ -328,9 +321,9 @@ static int line_write_history(lua_State *L)
 /* Calls the wrapped function in the terminal's locale, because Lua runs in the C locale. */
 static int call_in_terminal_locale(lua_State *L)
 {
-    locale_t previous = uselocale(LC_GLOBAL_LOCALE);
+    struct myco_locale *previous = myco_os_use_program_locale();
     int result_count = lua_tocfunction(L, lua_upvalueindex(1))(L);
-    uselocale(previous);
+    myco_restore_locale(previous);
     return result_count;
 }
 

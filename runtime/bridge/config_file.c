@@ -9,8 +9,12 @@
 
 #include "base/err.h"
 #include "bridge/bridge.h"
+#include "bridge/file_functions.h"
 #include "bridge/join_option_format.h"
 #include "consensus/state/state.h"
+#include "platform/file.h"
+#include "platform/path.h"
+#include "platform/process.h"
 #include "platform/text.h"
 #include "sandbox/c_strings.h"
 #include "sandbox/lua_values.h"
@@ -34,7 +38,7 @@ struct config_reader {
 
 static int config_getenv(lua_State *L)
 {
-    const char *name = myco__check_text(L, 1), *value = getenv(name);
+    const char *name = myco__check_text(L, 1), *value = myco_os_getenv(name);
     lua_settop(L, 2);
     if (value && *value)
         lua_pushstring(L, value);
@@ -48,12 +52,13 @@ static int config_getenv(lua_State *L)
 static int config_read_secret_file(lua_State *L)
 {
     const char *file = lua_tostring(L, lua_upvalueindex(1)), *name = myco__check_text(L, 1);
-    const char *slash = *name == '/' ? NULL : strrchr(file, '/');
+    size_t directory_size =
+        myco_os_path_root_size(name) ? 0 : (size_t)(myco_os_path_name(file) - file);
     char text[SECRET_SIZE_MAX + 1];
-    lua_pushlstring(L, file, slash ? (size_t)(slash + 1 - file) : 0);
+    lua_pushlstring(L, file, directory_size);
     lua_pushstring(L, name);
     lua_concat(L, 2);
-    FILE *source = fopen(lua_tostring(L, -1), "rbe");
+    FILE *source = myco_os_fopen(lua_tostring(L, -1), "r");
     size_t secret_size = source ? fread(text, 1, sizeof text, source) : 0;
     bool is_read = source && !ferror(source);
     if (source) fclose(source);
@@ -105,7 +110,7 @@ static const char *find_location(const char *file, const char *const names[], ch
 {
     char line[1024];
     int line_number = 0, found = 0;
-    FILE *source = fopen(file, "re");
+    FILE *source = myco_os_fopen(file, "r");
     while (source && *names && fgets(line, sizeof line, source)) {
         line_number++;
         while (*names && line_defines_entry(line, *names)) {
@@ -316,7 +321,7 @@ static int protected_read_config(lua_State *L)
     struct config_reader *reader = lua_touserdata(L, 1);
     size_t key_count;
     luaL_openlibs(L);
-    if (luaL_loadfilex(L, reader->path, "t") != LUA_OK) return lua_error(L);
+    if (myco__load_file(L, reader->path, "t") != LUA_OK) return lua_error(L);
     push_allowed_globals(L, reader->path);
     lua_setupvalue(L, -2, 1);
     lua_call(L, 0, 1);

@@ -4,24 +4,19 @@
  * Nor can a private copy of Lua in this library, which C modules could not find. */
 #include "bridge/lua_conflict.h"
 
-#include <dlfcn.h>
-
 #include "base/err.h"
-
-static bool find_library_of(const char *function, Dl_info *provider)
-{
-    const void *address = dlsym(RTLD_DEFAULT, function);
-    return address && dladdr(address, provider);
-}
+#include "platform/library.h"
+#include "platform/path.h"
 
 int myco_lua_conflict_check(struct myco_err *err)
 {
-    Dl_info first, lua_5_4;
-    if (!find_library_of("lua_gettop", &first) || !find_library_of("lua_newuserdatauv", &lua_5_4) ||
-        first.dli_fbase == lua_5_4.dli_fbase)
+    char path[MYCO_OS_PATH_MAX];
+    const void *first = myco_os_global_symbol("lua_gettop"),
+               *lua_5_4 = myco_os_global_symbol("lua_newuserdatauv");
+    if (!first || !lua_5_4 || myco_os_library_base(first) == myco_os_library_base(lua_5_4))
         return 0;
     return myco_err(err, MYCO_ENOTSUP,
         "cannot start Lua 5.4: it conflicts with another Lua version in %.80s. Link that Lua "
         "statically with -Wl,--exclude-libs,ALL, or set the option no_lua",
-        first.dli_fname);
+        myco_os_image_path(first, path) == 0 ? path : "this program");
 }

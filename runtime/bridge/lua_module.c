@@ -1,13 +1,13 @@
 /* Exposes libmycorrizal as a Lua module. `require "mycorrizal"` works in any Lua 5.4 whose
  * package.cpath finds the library under that name (cmake/Install.cmake installs a link). A host can
  * also pass its own node to Lua with myco_push(). */
-#include <dlfcn.h>
 #include <lauxlib.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "bridge/bind/bind.h"
 #include "mycorrizal_lua.h"
+#include "platform/library.h"
 #include "sandbox/lua_path.h"
 
 MYCO_API int luaopen_mycorrizal(struct lua_State *L);
@@ -25,26 +25,23 @@ static void *record_caller_address(void *data, void *block, size_t old_size, siz
 /* Returns true if `caller` is in the same Lua library that we use. Another Lua version has a
  * different state layout, which our code must not touch. We locate our library by the return
  * address of a callback, because a Lua function's address may be a stub in the executable. */
-static bool is_same_lua_library(const void *caller, Dl_info *caller_info)
+static bool is_same_lua_library(const void *caller)
 {
     const void *our_caller = NULL;
-    Dl_info our_info;
     lua_newstate(record_caller_address, (void *)&our_caller);
-    return !dladdr(caller, caller_info) || !dladdr(our_caller, &our_info) ||
-           caller_info->dli_fbase == our_info.dli_fbase;
+    const void *theirs = myco_os_library_base(caller), *ours = myco_os_library_base(our_caller);
+    return !theirs || !ours || theirs == ours;
 }
 
 /* Reports the wrong Lua version through the caller's own luaL_error(), which every version has. */
-static int raise_version_error(lua_State *L, const Dl_info *caller_info)
+static int raise_version_error(lua_State *L, const void *caller)
 {
     static const char message[] =
         "mycorrizal needs Lua 5.4, but this interpreter is another version. Run programs with "
         "`lua5.4` or `mycorrizal lua`, and run tests with `lua5.4 /usr/bin/busted FILE`";
     int (*raise)(lua_State *, const char *, ...) = NULL;
-    void *lua_library = dlopen(caller_info->dli_fname, RTLD_LAZY | RTLD_NOLOAD);
-    void *address = dlsym(lua_library ? lua_library : RTLD_DEFAULT, "luaL_error");
+    void *address = myco_os_symbol_beside(caller, "luaL_error");
     memcpy(&raise, &address, sizeof raise);
-    if (lua_library) dlclose(lua_library); /* Drops only this function's reference. */
     if (raise) return raise(L, "%s", message);
     fprintf(stderr, "%s\n", message);
     return 0;
@@ -53,9 +50,8 @@ static int raise_version_error(lua_State *L, const Dl_info *caller_info)
 int luaopen_mycorrizal(struct lua_State *L)
 {
     char path[MYCO_LUA_PATH_MAX];
-    Dl_info lua_info;
-    if (!is_same_lua_library(__builtin_return_address(0), &lua_info))
-        return raise_version_error(L, &lua_info);
+    const void *caller = __builtin_return_address(0);
+    if (!is_same_lua_library(caller)) return raise_version_error(L, caller);
     struct myco_err err = {0};
     if (myco_lua_override_dir(NULL, path, &err)) return luaL_error(L, "%s", err.message);
     myco__state_adopt(L, path);

@@ -3,9 +3,9 @@
 #include <lauxlib.h>
 #include <stdio.h>
 
-#include "base/sigpipe.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bridge.h"
+#include "platform/sigpipe.h"
 #include "sandbox/lua_path.h"
 
 struct lua_program {
@@ -85,7 +85,7 @@ static int run_program(struct lua_program *program)
     struct myco_err err = {0};
     uv_loop_t loop;
     program->status = 1;
-    myco_sigpipe_ignore();
+    myco_os_sigpipe_ignore();
     if (myco_lua_override_dir(NULL, lua_path, &err)) return myco_perror(&err);
     if (uv_loop_init(&loop))
         return myco_perror(&(struct myco_err){MYCO_ENOMEM, "cannot create an event loop"});

@@ -1,31 +1,46 @@
-/* os.execute() and io.popen() for Lua states on the library's threads. See env/shell.h. */
+/* Replacements for os.execute() and io.popen(). platform/shell.h explains why. */
+#include <errno.h>
 #include <lauxlib.h>
 #include <string.h>
 
 #include "bridge/state.h"
-#include "env/shell.h"
+#include "platform/shell.h"
 #include "sandbox/lua_values.h"
 
 struct command_pipe {
     luaL_Stream stream;
-    pid_t pid;
+    struct myco_os_shell shell;
 };
+
+/* Pushes what luaL_execresult() does. */
+static int push_result(lua_State *L, int error, const struct myco_os_shell *shell)
+{
+    errno = error;
+    if (error) return luaL_fileresult(L, 0, NULL);
+    if (shell->status == 0)
+        lua_pushboolean(L, true);
+    else
+        luaL_pushfail(L);
+    lua_pushstring(L, shell->is_signaled ? "signal" : "exit");
+    lua_pushinteger(L, shell->status);
+    return 3;
+}
 
 static int os_execute(lua_State *L)
 {
-    FILE *unused_pipe;
+    struct myco_os_shell shell;
     const char *command = luaL_optstring(L, 1, NULL);
-    pid_t pid = myco_shell_start(command ? command : "exit 0", NULL, &unused_pipe);
-    int status = pid < 0 ? -1 : myco_shell_wait(pid, NULL);
-    if (command) return luaL_execresult(L, status);
-    lua_pushboolean(L, status == 0); /* Without a command, report whether a shell exists. */
+    int error = myco_os_shell_start(&shell, command ? command : "exit 0", NULL);
+    if (error == 0) error = myco_os_shell_wait(&shell);
+    if (command) return push_result(L, error, &shell);
+    lua_pushboolean(L, !error && !shell.status); /* Without a command: whether a shell exists. */
     return 1;
 }
 
 static int close_command(lua_State *L)
 {
     struct command_pipe *command = luaL_checkudata(L, 1, LUA_FILEHANDLE);
-    return luaL_execresult(L, myco_shell_wait(command->pid, command->stream.f));
+    return push_result(L, myco_os_shell_wait(&command->shell), &command->shell);
 }
 
 static int io_popen(lua_State *L)
@@ -35,8 +50,9 @@ static int io_popen(lua_State *L)
     struct command_pipe *child_pipe = lua_newuserdatauv(L, sizeof *child_pipe, 0);
     child_pipe->stream.closef = NULL; /* This marks the file as closed. */
     luaL_setmetatable(L, LUA_FILEHANDLE);
-    child_pipe->pid = myco_shell_start(line, mode, &child_pipe->stream.f);
-    if (child_pipe->pid < 0) return luaL_fileresult(L, 0, line);
+    errno = myco_os_shell_start(&child_pipe->shell, line, mode);
+    if (errno) return luaL_fileresult(L, 0, line);
+    child_pipe->stream.f = child_pipe->shell.stream;
     child_pipe->stream.closef = close_command;
     return 1;
 }

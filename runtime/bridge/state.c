@@ -17,7 +17,9 @@
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/bridge.h"
+#include "bridge/file_functions.h"
 #include "bridge/mailbox.h"
+#include "platform/process.h"
 #include "platform/text.h"
 #include "sandbox/msgpack.h"
 
@@ -178,6 +180,10 @@ static int protected_open_state(lua_State *L)
     luv_set_callback(L, on_luv_callback);
     luaL_requiref(L, "luv", luaopen_luv, 0);
     register_modules(L, args->lua_path);
+    if (myco_os_is_windows) {
+        myco__replace_file_functions(L);
+        myco__replace_shell_functions(L);
+    }
     return 0;
 }
 

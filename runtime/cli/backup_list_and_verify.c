@@ -3,10 +3,11 @@
 
 #include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
+#include "base/calendar.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -14,15 +15,15 @@
 #include "cli/backup_internal.h"
 #include "cli/backup_stream_segments.h"
 #include "consensus/state/state.h"
+#include "platform/file.h"
 
 #define LISTED_MANIFESTS_MAX 50
 #define READ_CHUNK_SIZE      (4u * 1024 * 1024)
 
 void backup_format_time(uint64_t ms, char text[32])
 {
-    time_t seconds = (time_t)(ms / 1000);
     struct tm tm;
-    gmtime_r(&seconds, &tm);
+    myco_utc_fields((int64_t)(ms / 1000), &tm);
     size_t text_size = strftime(text, 24, "%Y-%m-%dT%H:%M:%S", &tm);
     snprintf(text + text_size, 32 - text_size, ".%03uZ", (unsigned)(ms % 1000));
 }
@@ -36,29 +37,31 @@ uint64_t backup_wall_ms(struct backup_command *backup)
 /* Reads "Z", "+HH:MM" or "-HH:MM" as the seconds by which the zone is ahead of UTC. */
 static bool parse_zone(const char *text, int64_t *ahead_s)
 {
-    struct tm tm = {0};
     *ahead_s = 0;
     if (strcmp(text, "Z") == 0) return true;
     if (strlen(text) != strlen("+HH:MM") || (*text != '+' && *text != '-')) return false;
-    const char *suffix = strptime(text + 1, "%H:%M", &tm);
-    *ahead_s = (int64_t)(tm.tm_hour * 60 + tm.tm_min) * (*text == '+' ? 60 : -60);
-    return suffix && !*suffix;
+    if (strspn(text + 1, "0123456789") != 2 || text[3] != ':' ||
+        strspn(text + 4, "0123456789") != 2)
+        return false;
+    long hours = strtol(text + 1, NULL, 10), minutes = strtol(text + 4, NULL, 10);
+    *ahead_s = (hours * 60 + minutes) * (*text == '+' ? 60 : -60);
+    return hours < 24 && minutes < 60;
 }
 
 static bool parse_timestamp(const char *text, uint64_t *ms)
 {
-    struct tm tm = {0};
-    int64_t fraction_ms = 0, ahead_s;
-    const char *suffix = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
+    struct tm tm;
+    int64_t seconds, fraction_ms = 0, ahead_s;
+    const char *suffix = myco_parse_iso_time(text, &seconds);
     if (!suffix) return false;
+    if (suffix[-2] == '6') seconds--; /* A leap second counts as second 59. */
+    /* Reject a date such as 30 February, which has become a day of the next month. */
+    if (myco_utc_fields(seconds, &tm)->tm_mon + 1 != strtol(strchr(text, '-') + 1, NULL, 10))
+        return false;
     if (suffix[0] == '.' && isdigit((unsigned char)suffix[1]))
         for (int64_t unit = 100; isdigit((unsigned char)*++suffix); unit /= 10)
             fraction_ms += (*suffix - '0') * unit;
-    int day = tm.tm_mday;
-    if (tm.tm_sec > 59) tm.tm_sec = 59; /* A leap second. */
-    int64_t seconds = timegm(&tm);
-    /* Reject a date such as 30 February, which timegm() has moved into the next month. */
-    if (tm.tm_mday != day || !parse_zone(suffix, &ahead_s)) return false;
+    if (!parse_zone(suffix, &ahead_s)) return false;
     *ms = seconds < ahead_s ? 0 : (uint64_t)((seconds - ahead_s) * 1000 + fraction_ms);
     return true;
 }
@@ -298,7 +301,7 @@ static void check_object(
     struct myco_err err = {0};
     int rc = backup_read_object(backup, manifest, object, NULL, &err);
     if (rc) report_corruption(backup, rc, err.message);
-    if (isatty(2))
+    if (uv_guess_handle(MYCO_OS_STDERR) == UV_TTY)
         fprintf(stderr, "\r%u of %u objects%s", object + 1, manifest->object_count,
             object + 1 == manifest->object_count ? "\n" : "");
 }

@@ -1,18 +1,19 @@
 /* Completes a `mycorrizal` command line from the tables of commands and options. */
 #include "cli/completion.h"
 
-#include <glob.h>
 #include <stdio.h>
 #include <string.h>
+#include <uv.h>
 
 #include "cli/command.h"
+#include "platform/file.h"
 #include "sandbox/lua_files.h"
 
-/* Completes a placeholder from --help (`hint`) with the names of the Lua files in `pattern`. */
-static const struct {
-    const char *hint, *pattern;
+/* Completes a placeholder from --help (`hint`) with the installed files DIRECTORY/NAME + SUFFIX. */
+static const struct value_source {
+    const char *hint, *directory, *suffix;
 } value_sources[] = {
-    {"TOPOLOGY", "mycorrizal/policy/topology/*.lua"}, {"MODULE", "modules/*/init.lua"}};
+    {"TOPOLOGY", "mycorrizal/policy/topology", ".lua"}, {"MODULE", "modules", "/init.lua"}};
 
 struct completion_request {
     const char *partial_word;
@@ -28,21 +29,21 @@ static void offer_candidate(
         printf("%s%s%s\n", candidate, doc ? "\t" : "", doc ? doc : "");
 }
 
-/* Offers the part of each installed file's path that matches the * in `pattern`. */
-static void offer_installed_files(const struct completion_request *completion, const char *pattern)
+static void offer_installed_files(
+    const struct completion_request *completion, const struct value_source *source)
 {
-    char full_pattern[MYCO_LUA_PATH_MAX + 64], lua_path[MYCO_LUA_PATH_MAX];
-    glob_t found = {0};
-    if (!myco_lua_installed_dir(lua_path)) return;
-    snprintf(full_pattern, sizeof full_pattern, "%s/%s", lua_path, pattern);
-    size_t name_offset = strlen(lua_path) + 1 + strcspn(pattern, "*");
-    if (glob(full_pattern, 0, NULL, &found) == 0) {
-        for (size_t i = 0; i < found.gl_pathc; i++) {
-            const char *name = found.gl_pathv[i] + name_offset;
-            offer_candidate(completion, name, (int)strcspn(name, "./"), NULL);
-        }
+    char directory[MYCO_LUA_PATH_MAX + 64], path[sizeof directory + 320];
+    uv_fs_t listing;
+    uv_dirent_t entry;
+    if (!myco_lua_installed_dir(path)) return;
+    snprintf(directory, sizeof directory, "%.*s/%s", MYCO_LUA_PATH_MAX, path, source->directory);
+    uv_fs_scandir(NULL, &listing, directory, 0, NULL); /* It sorts the names. */
+    while (uv_fs_scandir_next(&listing, &entry) == 0) {
+        int size = (int)strcspn(entry.name, ".");
+        snprintf(path, sizeof path, "%s/%.*s%s", directory, size, entry.name, source->suffix);
+        if (myco_os_check_access(path, 0) == 0) offer_candidate(completion, entry.name, size, NULL);
     }
-    globfree(&found);
+    uv_fs_req_cleanup(&listing);
 }
 
 static void offer_value_completions(
@@ -50,7 +51,7 @@ static void offer_value_completions(
 {
     for (size_t i = 0; hint && i < sizeof value_sources / sizeof *value_sources; i++)
         if (strcmp(value_sources[i].hint, hint) == 0)
-            offer_installed_files(completion, value_sources[i].pattern);
+            offer_installed_files(completion, &value_sources[i]);
     if (hint && (strncmp(hint, "FILE", 4) == 0 || strcmp(hint, "DIR") == 0)) printf("/\n");
     for (const char *cursor = choices; cursor && *cursor; cursor += cursor[0] == ',') {
         int size = (int)strcspn(cursor, ",");

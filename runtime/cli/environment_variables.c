@@ -6,10 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+#include <uv.h>
 
 #include "base/aes_gcm.h"
 #include "base/parse_units.h"
+#include "platform/file.h"
+#include "platform/process.h"
 
 #define ENV_PREFIX    "MYCORRIZAL_"
 #define FILE_SIZE_MAX (64 << 10)
@@ -25,7 +27,7 @@ static struct env_variable lookup_variable(const struct myco_option *option, con
     snprintf(variable.name, sizeof variable.name, ENV_PREFIX "%s%s", option->name, suffix);
     for (char *cursor = variable.name; *cursor; cursor++)
         *cursor = (char)toupper((unsigned char)*cursor);
-    const char *value = getenv(variable.name);
+    const char *value = myco_os_getenv(variable.name);
     if (value && *value) variable.value = value;
     return variable;
 }
@@ -33,7 +35,7 @@ static struct env_variable lookup_variable(const struct myco_option *option, con
 /* Reads a file without its trailing whitespace. */
 static int read_text(const char *path, char text[FILE_SIZE_MAX + 1], struct myco_err *err)
 {
-    FILE *file = fopen(path, "re");
+    FILE *file = myco_os_fopen(path, "r");
     if (!file) return myco_err_sys(err, errno, "cannot read %s", path);
     size_t bytes_read = fread(text, 1, FILE_SIZE_MAX + 1, file);
     int rc = ferror(file) ? myco_err_sys(err, errno, "cannot read %s", path) : 0;
@@ -145,11 +147,15 @@ static void warn_if_misspelled(
 
 void myco_environment_warn_about_typos(const struct myco_option *options, struct myco_log *log)
 {
-    for (char **entry = environ; *entry; entry++) {
-        if (strncmp(*entry, ENV_PREFIX, strlen(ENV_PREFIX)) != 0) continue;
-        char name[96];
-        myco_text_copy(name, sizeof name, *entry);
-        name[strcspn(name, "=")] = '\0';
-        if (!is_known_non_option_variable(name)) warn_if_misspelled(options, name, log);
+    uv_env_item_t *variables;
+    int count;
+    if (uv_os_environ(&variables, &count)) return; /* Out of memory; the warnings are optional. */
+    for (int i = 0; i < count; i++) {
+        const char *name = variables[i].name;
+        if (strncmp(name, ENV_PREFIX, strlen(ENV_PREFIX)) != 0) continue;
+        char short_name[96];
+        myco_text_copy(short_name, sizeof short_name, name);
+        if (!is_known_non_option_variable(name)) warn_if_misspelled(options, short_name, log);
     }
+    uv_os_free_environ(variables, count);
 }

@@ -6,7 +6,7 @@
 
 #include <stdio.h>
 #include <time.h>
-#include <unistd.h>
+#include <uv.h>
 
 #include "base/aes_gcm.h"
 #include "base/certificate_authority.h"
@@ -131,10 +131,9 @@ static void print_next_steps(const char *dir, const char *name)
 
 void get_node_name(const char *given_name, char *name, size_t size)
 {
-    if (given_name)
-        myco_text_copy(name, size, given_name);
-    else if (gethostname(name, size - 1) != 0)
-        myco_text_copy(name, size, "node");
+    char host[UV_MAXHOSTNAMESIZE];
+    if (!given_name) given_name = uv_os_gethostname(host, &(size_t){sizeof host}) ? "node" : host;
+    myco_text_copy(name, size, given_name);
 }
 
 static int init_command(int argc, char **argv, struct myco_err *err)

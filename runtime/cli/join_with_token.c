@@ -1,8 +1,7 @@
 /* `run --token` requests a new node's certificate from a node that has the CA key. */
-#include <netdb.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/certificate_authority.h"
 #include "base/mem.h"
@@ -10,10 +9,13 @@
 #include "cli/init_and_token.h"
 #include "net/enrol_client.h"
 #include "node/secret_files.h"
+#include "platform/clock.h"
+#include "platform/socket.h"
 #include "platform/text.h"
 
 #define ENROL_TIMEOUT_MS 5000
 #define ENROL_RETRY_MS   100
+#define ADDRESSES_MAX    64
 
 /* Returns whether a node accepted or rejected the request, so that no other node need be asked. */
 static bool is_final_response(int rc)
@@ -27,20 +29,22 @@ static int enrol_at_endpoint(const char *endpoint, const char *token, const char
 {
     char host[256];
     const char *colon = strrchr(endpoint, ':');
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found, *candidate;
+    struct myco_addr addrs[ADDRESSES_MAX];
     if (!colon || !myco_text_copy(host, sizeof host, endpoint)) return MYCO_ENOTFOUND;
     host[colon - endpoint] = '\0';
     char *hostname = host[0] == '[' ? host + 1 : host;
     hostname[strcspn(hostname, "]")] = '\0';
-    if (getaddrinfo(hostname, colon + 1, &hints, &found) != 0)
+    char *port_end;
+    unsigned long port = strtoul(colon + 1, &port_end, 10);
+    int count =
+        *port_end || port > UINT16_MAX ? 0 : myco_os_resolve(hostname, addrs, ADDRESSES_MAX);
+    if (count <= 0)
         return myco_err(err, MYCO_ENOTFOUND, "cannot resolve %s: host not found", endpoint);
     int rc = MYCO_ENOTFOUND;
-    for (candidate = found; candidate && !is_final_response(rc); candidate = candidate->ai_next) {
-        struct myco_addr addr;
-        if (!myco_addr_from_sockaddr(&addr, candidate->ai_addr)) continue;
-        rc = myco_enrol(&addr, token, name, request, ENROL_TIMEOUT_MS, enrolment, err);
+    for (int i = 0; i < count && !is_final_response(rc); i++) {
+        addrs[i].port = (uint16_t)port;
+        rc = myco_enrol(&addrs[i], token, name, request, ENROL_TIMEOUT_MS, enrolment, err);
     }
-    freeaddrinfo(found);
     return rc;
 }
 
@@ -68,7 +72,7 @@ int myco_request_certificate(const char *join, const char *token, const char *na
     int rc = enrol_at_any_endpoint(join, token, name, request, enrolment, err);
     for (int waited_ms = 0; is_transient_error(rc) && waited_ms < ENROL_TIMEOUT_MS;
          waited_ms += ENROL_RETRY_MS) {
-        usleep(ENROL_RETRY_MS * 1000);
+        myco_os_sleep_us(ENROL_RETRY_MS * 1000);
         rc = enrol_at_any_endpoint(join, token, name, request, enrolment, err);
     }
     return rc;

@@ -4,20 +4,21 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/aes_gcm.h"
+#include "platform/file.h"
 
 int myco_print_secret(const char *secret, struct myco_err *err)
 {
-    struct stat file;
-    bool open_to_others = fstat(STDOUT_FILENO, &file) == 0 && S_ISREG(file.st_mode) &&
-                          (file.st_mode & (S_IRWXG | S_IRWXO)) != 0;
-    if (open_to_others && fchmod(STDOUT_FILENO, file.st_mode & S_IRWXU))
+    struct myco_os_file_info file;
+    bool open_to_others = myco_os_file_info(MYCO_OS_STDOUT, &file) == 0 &&
+                          file.type == MYCO_OS_REGULAR_FILE &&
+                          !myco_os_file_is_private(MYCO_OS_STDOUT);
+    int rc = open_to_others ? myco_os_file_make_private(MYCO_OS_STDOUT) : 0;
+    if (rc)
         return myco_err(err, MYCO_EDENIED,
             "the output file is readable by other users, and its permissions cannot be changed: %s",
-            strerror(errno));
+            strerror(-rc));
     if (printf("%s\n", secret) < 0 || fflush(stdout))
         return myco_err(err, MYCO_EIO, "cannot write the secret: %s", strerror(errno));
     return 0;

@@ -1,6 +1,7 @@
 /* The entry point of the `mycorrizal` program, which dispatches to a subcommand. */
 #include <stdio.h>
 #include <string.h>
+#include <uv.h>
 
 #include "base/descriptors.h"
 #include "bridge/bridge.h"
@@ -9,14 +10,16 @@
 #include "cli/completion.h"
 #include "cli/init_and_token.h"
 #include "cli/keygen.h"
-#include "cli/pid1_reaper.h"
 #include "cli/renew_certificate.h"
 #include "cli/run.h"
 #include "module_commands.h"
 #include "mycorrizal.h"
 
 #if __has_include("sim/sim.h")
+#include "base/err.h"
 #include "cli/recover_quorum_command.h"
+#include "platform/process.h"
+#include "platform/service.h"
 #include "sim/sim.h"
 #define HAS_SIMULATOR 1
 #else
@@ -116,14 +119,44 @@ static int run_help(int count, char **words)
     return report_unknown_command(count, words);
 }
 
+struct service_command {
+    int count;
+    char **words;
+    int status;
+};
+
+static int run_service_command(void *data)
+{
+    struct service_command *command = data;
+    return command->status = dispatch_command(command->count, command->words);
+}
+
+/* Implements `--service LOG_FILE COMMAND…`, with which Windows starts a service. */
+static int run_service(int count, char **words)
+{
+    char error[MYCO_OS_SERVICE_ERROR_MAX];
+    struct service_command command = {count - 1, words + 1, MYCO_EXIT_FAILED};
+    if (count < 2 || (strcmp(words[1], "run") != 0 && strcmp(words[1], "daemon") != 0)) {
+        fputs("usage: mycorrizal --service LOG_FILE run|daemon [OPTION…]\n", stderr);
+        return MYCO_EXIT_USAGE;
+    }
+    if (!myco_os_service_run(words[0], run_service_command, &command, error))
+        fprintf(stderr, "mycorrizal: %s\n", error);
+    return command.status;
+}
+
 int main(int argc, char **argv)
 {
     struct myco_err err;
-    if (myco_reaper_start(&err) || myco_descriptors_ensure_standard(&err)) return myco_perror(&err);
+    int rc = myco_os_program_init(&argc, &argv);
+    if (rc == 0) rc = myco_os_start_reaper();
+    if (rc) myco_err(&err, MYCO_EIO, "cannot start: %s", uv_strerror(rc));
+    if (rc || myco_descriptors_ensure_standard(&err)) return myco_perror(&err);
     if (argc < 2) return print_usage(stderr);
     const char *first_arg = argv[1];
     if (myco_command_is_help(first_arg)) return print_usage(stdout);
     if (strcmp(first_arg, "help") == 0) return run_help(argc - 2, argv + 2);
+    if (strcmp(first_arg, "--service") == 0) return run_service(argc - 2, argv + 2);
     if (strcmp(first_arg, "--complete") == 0) return myco_print_completions(argc - 2, argv + 2);
     if (strcmp(first_arg, "--completion") == 0)
         return myco_print_completion_script(argc > 2 ? argv[2] : "");

@@ -1,16 +1,23 @@
 /* Probes members concurrently over TCP. Only a refused connection proves that one is stopped. */
 #include "cli/recover_probe.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
-#include <sys/socket.h>
-#include <unistd.h>
+#include "base/mem.h"
+#include "platform/process.h"
 
-#include "base/os.h"
+#define CONCURRENT_PROBES 256 /* A process may be limited to 1,024 descriptors. */
 
-#define CONCURRENT_PROBES 256  /* A process may be limited to 1,024 descriptors. */
-#define PROBE_TIMEOUT_MS  1500 /* Allows for one SYN retransmission, after a second. */
+/* Allows for one SYN retransmission, after a second. Windows retries for two seconds even after a
+ * refusal. */
+#define PROBE_TIMEOUT_MS (myco_os_is_windows ? 3000 : 1500)
+
+struct probe_batch {
+    uv_timer_t timeout;
+    size_t count, open_count; /* `open_count` includes the timer. */
+    struct {
+        uv_tcp_t tcp;
+        uv_connect_t request;
+    } attempts[CONCURRENT_PROBES];
+};
 
 const char *recover_probe_result_name(enum recover_probe_result result)
 {
@@ -18,60 +25,64 @@ const char *recover_probe_result_name(enum recover_probe_result result)
     return names[result];
 }
 
-static void finish_probe(struct recover_probe *probe, struct pollfd *pollfd, int error)
+static void on_closed(uv_handle_t *handle)
 {
-    if (error == 0) probe->result = PROBE_CONNECTED;
-    if (error == ECONNREFUSED) probe->result = PROBE_REFUSED;
-    close(pollfd->fd);
-    pollfd->fd = -1; /* poll() ignores negative descriptors. */
+    struct probe_batch *batch = handle->data;
+    if (--batch->open_count == 1 && !uv_is_closing((uv_handle_t *)&batch->timeout))
+        uv_close((uv_handle_t *)&batch->timeout, on_closed);
 }
 
-/* Starts to connect to a member. Returns true if the connection attempt is still in progress. */
-static bool start_probe(struct recover_probe *probe, struct pollfd *pollfd)
+static void close_attempt(uv_tcp_t *tcp)
 {
-    struct sockaddr_storage address = {0};
-    socklen_t size = (socklen_t)myco_addr_to_sockaddr(&probe->member->addr, &address);
-    probe->result = PROBE_TIMED_OUT;
-    pollfd->events = POLLOUT;
-    pollfd->fd = myco_os_socket(address.ss_family, SOCK_STREAM);
-    if (pollfd->fd < 0) return false;
-    fcntl(pollfd->fd, F_SETFL, O_NONBLOCK);
-    int error = connect(pollfd->fd, (struct sockaddr *)&address, size) ? errno : 0;
-    if (error == EINPROGRESS) return true;
-    finish_probe(probe, pollfd, error);
-    return false;
+    if (!uv_is_closing((uv_handle_t *)tcp)) uv_close((uv_handle_t *)tcp, on_closed);
 }
 
-static size_t finish_ready_probes(struct recover_probe *probes, struct pollfd *pollfd, size_t count)
+static void finish_probe(struct recover_probe *probe, uv_tcp_t *tcp, int status)
 {
-    size_t finished_count = 0;
+    if (status == 0) probe->result = PROBE_CONNECTED;
+    if (status == UV_ECONNREFUSED) probe->result = PROBE_REFUSED;
+    close_attempt(tcp);
+}
+
+static void on_connect(uv_connect_t *request, int status)
+{
+    finish_probe(request->data, (uv_tcp_t *)request->handle, status);
+}
+
+static void on_timeout(uv_timer_t *timer)
+{
+    struct probe_batch *batch = timer->data;
+    for (size_t i = 0; i < batch->count; i++) close_attempt(&batch->attempts[i].tcp);
+}
+
+static void probe_concurrently(uv_loop_t *loop, struct recover_probe *probes, size_t count)
+{
+    struct probe_batch *batch = myco_alloc(sizeof *batch);
+    batch->count = count;
+    batch->open_count = count + 1;
+    uv_update_time(loop);
+    uv_timer_init(loop, &batch->timeout);
+    batch->timeout.data = batch;
+    uv_timer_start(&batch->timeout, on_timeout, PROBE_TIMEOUT_MS, 0);
     for (size_t i = 0; i < count; i++) {
-        int error = 0;
-        socklen_t size = sizeof error;
-        if (pollfd[i].fd < 0 || !pollfd[i].revents) continue;
-        if (getsockopt(pollfd[i].fd, SOL_SOCKET, SO_ERROR, &error, &size)) error = errno;
-        finish_probe(&probes[i], &pollfd[i], error);
-        finished_count++;
+        struct sockaddr_storage address = {0};
+        uv_tcp_t *tcp = &batch->attempts[i].tcp;
+        uv_connect_t *request = &batch->attempts[i].request;
+        myco_addr_to_sockaddr(&probes[i].member->addr, &address);
+        probes[i].result = PROBE_TIMED_OUT;
+        uv_tcp_init(loop, tcp);
+        tcp->data = batch;
+        request->data = &probes[i];
+        int rc = uv_tcp_connect(request, tcp, (struct sockaddr *)&address, on_connect);
+        if (rc) finish_probe(&probes[i], tcp, rc);
     }
-    return finished_count;
+    while (batch->open_count > 0) uv_run(loop, UV_RUN_ONCE);
+    myco_free(batch);
 }
 
-static void probe_concurrently(struct myco_env *env, struct recover_probe *probes, size_t count)
-{
-    struct pollfd pollfd[CONCURRENT_PROBES] = {0};
-    size_t pending_count = 0;
-    for (size_t i = 0; i < count; i++) pending_count += start_probe(&probes[i], &pollfd[i]);
-    uint64_t deadline_ms = myco_now_ms(env) + PROBE_TIMEOUT_MS;
-    for (uint64_t now_ms; pending_count && (now_ms = myco_now_ms(env)) < deadline_ms;)
-        if (poll(pollfd, count, (int)(deadline_ms - now_ms)) > 0)
-            pending_count -= finish_ready_probes(probes, pollfd, count);
-    for (size_t i = 0; i < count; i++)
-        if (pollfd[i].fd >= 0) finish_probe(&probes[i], &pollfd[i], ETIMEDOUT);
-}
-
-void recover_probe_members(struct myco_env *env, struct recover_probe *probes, size_t count)
+void recover_probe_members(uv_loop_t *loop, struct recover_probe *probes, size_t count)
 {
     for (size_t first = 0; first < count; first += CONCURRENT_PROBES)
-        probe_concurrently(env, probes + first,
+        probe_concurrently(loop, probes + first,
             count - first < CONCURRENT_PROBES ? count - first : CONCURRENT_PROBES);
 }

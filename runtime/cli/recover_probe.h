@@ -1,8 +1,9 @@
 /* Checks whether a cluster's members may still be running, by connecting to their addresses. */
 #pragma once
 
+#include <uv.h>
+
 #include "consensus/state/state.h"
-#include "env/env.h"
 
 enum recover_probe_result {
     PROBE_TIMED_OUT, /* No response in time: the node is lost, or serves behind a partition. */
@@ -15,6 +16,6 @@ struct recover_probe {
     enum recover_probe_result result;
 };
 
-/* Probes each member and sets its `result`. Blocks for up to 1.5 s per 256 members. */
-void recover_probe_members(struct myco_env *env, struct recover_probe *probes, size_t count);
+/* Probes each member and sets its `result`. Runs `loop` for up to 1.5 s (on Windows 3 s) per 256 members. */
+void recover_probe_members(uv_loop_t *loop, struct recover_probe *probes, size_t count);
 const char *recover_probe_result_name(enum recover_probe_result result);

@@ -5,10 +5,8 @@
  * the operator must confirm with --yes that it is not serving. */
 #include "cli/recover_quorum_command.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 #include <uv.h>
 
 #include "base/err.h"
@@ -19,6 +17,7 @@
 #include "core/core.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
+#include "platform/file.h"
 #include "platform/text.h"
 
 #define LOST_NODES_MAX 32
@@ -109,7 +108,7 @@ static void probe_members(struct recover_context *recover)
     recover->probes = myco_alloc((recover->state->members.count + 1) * sizeof *recover->probes);
     MYCO_MAP_EACH (struct myco_member_record, member, &recover->state->members)
         if (!member->has_left) recover->probes[recover->probe_count++].member = member;
-    recover_probe_members(myco_uv_env(recover->env), recover->probes, recover->probe_count);
+    recover_probe_members(&recover->loop, recover->probes, recover->probe_count);
 }
 
 static bool is_listed_as_lost(const struct recover_context *recover, uint64_t id)
@@ -361,8 +360,8 @@ static int recover_command(int argc, char **argv, struct myco_err *err)
     if (rc == 0) {
         uv_loop_init(&recover->loop);
         myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
-        if (access(recover->data_dir, R_OK | W_OK | X_OK))
-            rc = myco_err(err, MYCO_ENOTFOUND, "%s", strerror(errno));
+        rc = myco_os_check_access(recover->data_dir, MYCO_OS_READ | MYCO_OS_WRITE);
+        if (rc) rc = myco_err(err, MYCO_ENOTFOUND, "%s", strerror(-rc));
         if (rc == 0)
             rc = myco_uv_env_open(&recover->env, &recover->loop, &loopback, &bound, &recover->log,
                 &recover->metrics, err);

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cli/init_and_token.h"
-#include "cli/systemd_notify.h"
+#include "cli/service_status.h"
 #include "node/apply_reload.h"
 #include "node/call.h"
 #include "node/secret_files.h"
@@ -88,15 +88,15 @@ void myco_reload_options(struct myco *node, struct myco_run_options *running,
     struct myco_run_options *new_options, struct myco_err *err)
 {
     struct config_reload reload = {.running = running, .new_options = new_options, .err = err};
-    char status[400] = "STATUS=Reloaded";
+    char status[400] = "Reloaded";
     myco_find_tls_directory(new_options);
     int rc = node_call(node, apply_reload, &reload);
     if (rc) myco_err(err, rc, "%s", myco_strerror(rc));
     if (err->code)
-        snprintf(status, sizeof status, "STATUS=Reload failed: %.*s",
-            (int)strcspn(err->message, "\n"), err->message);
+        snprintf(status, sizeof status, "Reload failed: %.*s", (int)strcspn(err->message, "\n"),
+            err->message);
     else if (*reload.restart_needed)
-        snprintf(status, sizeof status, "STATUS=Reloaded; a restart is needed for: %s",
-            reload.restart_needed);
-    myco_notify_systemd(status);
+        snprintf(
+            status, sizeof status, "Reloaded; a restart is needed for: %s", reload.restart_needed);
+    myco_report_service_status(MYCO_OS_SERVICE_RUNNING, status);
 }

@@ -2,17 +2,18 @@
  * Each certificate gets a new private key, so that renewing also recovers from a leak. */
 #include "cli/renew_certificate.h"
 
-#include <glob.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include "base/aes_gcm.h"
+#include "base/calendar.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "cli/init_and_token.h"
 #include "net/enrol_client.h"
 #include "node/secret_files.h"
+#include "platform/file.h"
 
 #define SECONDS_PER_DAY UINT64_C(86400)
 
@@ -46,21 +47,32 @@ static const struct myco_option renew_option_table[] = {
         .default_help = "825d for a certificate, 365d for a token"},
     {0}};
 
+struct tls_directory_search {
+    const char *file;
+    char found[256];
+};
+
+/* Stops the listing at a second match. */
+static int match_tls_directory(const char *name, void *data)
+{
+    struct tls_directory_search *search = data;
+    const char *extension = strrchr(name, '.');
+    if (*name == '.' || !extension || strcmp(extension, ".tls") != 0 ||
+        !myco_secret_exists(name, search->file))
+        return 0;
+    return *search->found || !myco_text_copy(search->found, sizeof search->found, name);
+}
+
 int myco_choose_tls_directory(char **dir, const char *file, struct myco_err *err)
 {
-    char pattern[64];
-    glob_t found = {0};
-    if (*dir) return 0;
-    snprintf(pattern, sizeof pattern, "*.tls/%s", file);
-    if (glob(pattern, 0, NULL, &found) == 0 && found.gl_pathc == 1) {
-        *dir = myco_strdup(found.gl_pathv[0]);
-        *strrchr(*dir, '/') = '\0';
-    }
-    globfree(&found);
+    struct tls_directory_search search = {.file = file};
+    if (!*dir && myco_os_list(".", match_tls_directory, &search) == 0 && *search.found)
+        *dir = myco_strdup(search.found);
     if (*dir) return 0;
     return myco_err(err, MYCO_EINVAL,
-        "the current directory does not contain exactly one %s: pass the TLS directory as --dir",
-        pattern);
+        "the current directory does not contain exactly one *.tls/%s: pass the TLS directory as "
+        "--dir",
+        file);
 }
 
 static uint64_t lifetime_s(const struct renew_options *options, uint64_t default_days)
@@ -72,8 +84,7 @@ static void print_renewed(const char *dir, const char *file, uint64_t expires_s)
 {
     char expiry_date[32];
     struct tm tm;
-    time_t expires = (time_t)expires_s;
-    strftime(expiry_date, sizeof expiry_date, "%Y-%m-%d", gmtime_r(&expires, &tm));
+    strftime(expiry_date, sizeof expiry_date, "%Y-%m-%d", myco_utc_fields((int64_t)expires_s, &tm));
     printf("Wrote %s/%s, valid until %s.\n", dir, file, expiry_date);
 }
 

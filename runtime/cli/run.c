@@ -1,21 +1,18 @@
 /* Runs a node as a standalone program. This file is also an example of how to embed a node.
  *
- *     read options -> handle signals -> myco_open -> wait until ready, report it on stdout
- *                  -> reload at each SIGHUP, until SIGTERM or SIGINT -> myco_close
+ *     read options -> catch requests -> myco_open -> wait until ready, report it on stdout
+ *                  -> reload at each request, until a stop request -> myco_close
  *
- * The exit status is 0 after a signal, and 1 if the node could not start, could not hand over its
+ * The exit status is 0 after a stop request, and 1 if the node could not start, could not hand over its
  * data, or had a hung disk at shutdown. It is 2 for an invalid option or configuration, and 130 if
- * a second signal arrived during the shutdown. */
+ * a second stop request arrived during the shutdown. */
 #include "cli/run.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <poll.h>
-#include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+#include <uv.h>
 
 #include "base/err.h"
 #include "base/hash.h"
@@ -23,21 +20,22 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "base/sigpipe.h"
 #include "bridge/bridge.h"
 #include "cli/effective_config.h"
 #include "cli/environment_variables.h"
 #include "cli/init_and_token.h"
 #include "cli/options.h"
 #include "cli/reload_option_diff.h"
-#include "cli/systemd_notify.h"
+#include "cli/service_status.h"
 #include "node/node.h"
 #include "node/object_store_open.h"
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
 #include "platform/memory.h"
+#include "platform/sigpipe.h"
+#include "platform/stop_request.h"
 
-#define READY_POLL_MS   100  /* How often signals are checked until the node is ready. */
+#define READY_POLL_MS   100  /* How often requests are checked until the node is ready. */
 #define HEALTH_CHECK_MS 3000 /* The interval between checks of the node's health and memory. */
 
 /* Begins Lua source that runs the config file's `declarations` and stores the resulting table in
@@ -154,78 +152,19 @@ static void reload_config(struct myco *node, struct run_context *program)
     myco_buf_free(&declarations);
 }
 
-static int stop_pipe[2]; /* Becomes readable after SIGTERM or SIGINT. */
-
-static int reload_pipe[2]; /* Non-blocking. It is readable while a reload is pending. */
-
-static void on_sighup(int signal_number)
+static int check_caught(int rc, struct myco_err *err)
 {
-    int saved_errno = errno;
-    (void)signal_number;
-    /* If the pipe is full, a reload is already pending. */
-    ssize_t bytes_written = write(reload_pipe[1], "", 1);
-    (void)bytes_written;
-    errno = saved_errno;
+    if (rc == 0) return 0;
+    return myco_err(err, rc == UV_EMFILE ? MYCO_EMFILE : MYCO_EIO,
+        "cannot set up signal handling: %s", uv_strerror(rc));
 }
 
-/* A SIGHUP that arrives while the node starts is handled once the node is open. */
-static int install_sighup_handler(struct myco_err *err)
+/* Waits up to `wait_ms` for a request, and serves a reload. Returns true for a stop request. */
+static bool should_stop(struct myco *node, struct run_context *program, unsigned wait_ms)
 {
-    struct sigaction action = {.sa_handler = on_sighup, .sa_flags = SA_RESTART};
-    if (pipe(reload_pipe) < 0) return myco_err_sys(err, errno, "cannot set up signal handling");
-    for (int i = 0; i < 2; i++) {
-        fcntl(reload_pipe[i], F_SETFD, FD_CLOEXEC);
-        fcntl(reload_pipe[i], F_SETFL, O_NONBLOCK);
-    }
-    sigaction(SIGHUP, &action, NULL);
-    return 0;
-}
-
-static bool drain_reload_pipe(void)
-{
-    char bytes[256];
-    bool is_requested = false;
-    while (read(reload_pipe[0], bytes, sizeof bytes) > 0) is_requested = true;
-    return is_requested;
-}
-
-static void on_first_stop_signal(int signal_number)
-{
-    int saved_errno = errno;
-    (void)signal_number;
-    if (write(stop_pipe[1], "", 1) < 0) _exit(MYCO_EXIT_INTERRUPTED);
-    errno = saved_errno;
-}
-
-static void on_second_signal(int signal_number)
-{
-    (void)signal_number;
-    _exit(MYCO_EXIT_INTERRUPTED);
-}
-
-static void set_stop_handler(void (*handler)(int signal_number))
-{
-    struct sigaction action = {.sa_handler = handler, .sa_flags = SA_RESTART};
-    sigaction(SIGTERM, &action, NULL);
-    sigaction(SIGINT, &action, NULL);
-}
-
-static int install_stop_handlers(struct myco_err *err)
-{
-    if (pipe(stop_pipe) < 0) return myco_err_sys(err, errno, "cannot set up signal handling");
-    for (int i = 0; i < 2; i++) fcntl(stop_pipe[i], F_SETFD, FD_CLOEXEC);
-    set_stop_handler(on_first_stop_signal);
-    myco_sigpipe_ignore(); /* A peer that disconnects must not kill the process. */
-    return 0;
-}
-
-/* Waits up to `wait_ms` for SIGTERM or SIGINT, and returns early on SIGHUP. A signal that arrives
- * during the wait may be reported only by the next call. */
-static bool wait_for_stop_signal(int wait_ms)
-{
-    struct pollfd events[] = {
-        {.fd = stop_pipe[0], .events = POLLIN}, {.fd = reload_pipe[0], .events = POLLIN}};
-    return poll(events, 2, wait_ms) > 0 && events[0].revents != 0;
+    enum myco_os_request request = myco_os_wait_for_request(wait_ms);
+    if (request == MYCO_OS_REQUEST_RELOAD) reload_config(node, program);
+    return request == MYCO_OS_REQUEST_STOP;
 }
 
 static void append_json_field(struct myco_buf *line, const char *name, const char *value)
@@ -245,26 +184,24 @@ static void print_ready_line(const struct myco *node, const char *cluster)
     append_json_field(&line, "listen", myco_listen_address(node));
     append_json_field(&line, "admin", myco_admin_address(node));
     append_json_field(&line, "socket", myco_socket_path(node));
-    myco_buf_printf(&line, ",\"pid\":%ld}\n", (long)getpid());
+    myco_buf_printf(&line, ",\"pid\":%ld}\n", (long)uv_os_getpid());
     fwrite(line.data, 1, line.size, stdout);
     fflush(stdout);
     myco_buf_free(&line);
 }
 
-static int serve_until_signal(struct myco *node, struct run_context *program)
+static int serve_until_stopped(struct myco *node, struct run_context *program)
 {
     struct myco_err err = {0};
     int result;
-    myco_notify_systemd("STATUS=Waiting for the cluster to become ready");
+    myco_report_service_status(MYCO_OS_SERVICE_RUNNING, "Waiting for the cluster to become ready");
     while ((result = myco_wait_ready(node, READY_POLL_MS, &err)) == MYCO_ETIMEDOUT) {
-        if (wait_for_stop_signal(0)) return MYCO_EXIT_OK;
-        if (drain_reload_pipe()) reload_config(node, program);
+        if (should_stop(node, program, 0)) return MYCO_EXIT_OK;
     }
     if (result < 0) return myco_perror(&err);
     print_ready_line(node, program->options.node.cluster);
-    myco_notify_systemd("READY=1\nSTATUS=Serves");
-    while (!wait_for_stop_signal(HEALTH_CHECK_MS)) {
-        if (drain_reload_pipe()) reload_config(node, program);
+    myco_report_service_status(MYCO_OS_SERVICE_READY, "Serves");
+    while (!should_stop(node, program, HEALTH_CHECK_MS)) {
         result = myco_wait_ready(node, 1, &err);
         if (result < 0 && result != MYCO_ETIMEDOUT) return myco_perror(&err); /* The node failed. */
         myco_trim_resident_memory();
@@ -275,15 +212,14 @@ static int serve_until_signal(struct myco *node, struct run_context *program)
 /* Exits when a hung disk blocks the shutdown. Skips exit handlers, as node threads still run. */
 static void exit_on_hung_disk(void)
 {
-    _exit(MYCO_EXIT_FAILED);
+    _Exit(MYCO_EXIT_FAILED);
 }
 
 static int run_program(struct run_context *program, struct myco_log *log)
 {
     struct myco_run_options *options = &program->options;
     log->level = options->node.log_level;
-    if (options->node.name == NULL) gethostname(log->name, sizeof log->name - 1);
-    if (options->node.name != NULL) myco_text_copy(log->name, sizeof log->name, options->node.name);
+    get_node_name(options->node.name, log->name, sizeof log->name);
     options->node.log =
         options->log_format == MYCO_LOG_FORMAT_JSON ? myco_log_sink_json : myco_log_sink_text;
     options->node.log_data = log;
@@ -293,14 +229,15 @@ static int run_program(struct run_context *program, struct myco_log *log)
 
     struct myco_err err = {0};
     struct myco *node;
-    if (install_stop_handlers(&err) < 0) return myco_perror(&err);
+    if (check_caught(myco_os_catch_stop_requests(), &err)) return myco_perror(&err);
+    myco_os_sigpipe_ignore(); /* A peer that disconnects must not kill the process. */
     if (myco_init_tls(options, &err) < 0) return myco_perror(&err);
     if (node_open_standalone(&node, &options->node, &err) < 0) return myco_perror(&err);
     int status =
         myco_register_options_function(node, options, &err) ? myco_perror(&err) : MYCO_EXIT_OK;
-    if (status == MYCO_EXIT_OK) status = serve_until_signal(node, program);
-    set_stop_handler(on_second_signal); /* Another signal aborts the graceful shutdown. */
-    myco_notify_systemd("STOPPING=1\nSTATUS=Leaving the cluster");
+    if (status == MYCO_EXIT_OK) status = serve_until_stopped(node, program);
+    myco_os_exit_on_stop_request(MYCO_EXIT_INTERRUPTED); /* Aborts the graceful shutdown. */
+    myco_report_service_status(MYCO_OS_SERVICE_STOPPING, "Leaving the cluster");
     myco_ref(node);
     node_close_with_watchdog(node, exit_on_hung_disk);
     if (status == MYCO_EXIT_OK && myco_close_status(node, &err)) status = myco_perror(&err);
@@ -315,7 +252,8 @@ int myco_run_node(int argc, char **argv, bool needs_control, struct myco_err *er
     struct myco_log log = {0};
     struct myco_buf declarations = {0};
     bool is_config_file_error = false;
-    if (install_sighup_handler(err) < 0) return myco_perror(err);
+    /* A reload that is requested while the node starts is served once the node is open. */
+    if (check_caught(myco_os_catch_reload_requests(), err)) return myco_perror(err);
     myco_run_options_init(options);
     int status = load_options(options, &declarations, argc, argv, &is_config_file_error, err);
     if (is_config_file_error) {

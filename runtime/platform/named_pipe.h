@@ -13,13 +13,10 @@ struct myco_os_pipe_listener;
 typedef void (*myco_os_pipe_cb)(int fd_or_error, void *data);
 
 /* Listens on \\.\pipe\NAME, given in full. The pipe rejects remote clients, and only this process's
- * user can open it. If the process is a service, as whose account nobody can log on, administrators
- * can too. Fails with UV_EADDRINUSE if the name exists. */
+ * user can open it. Administrators can too if that is a service account, as which nobody can log
+ * on. Fails with UV_EADDRINUSE if the name exists. */
 int myco_os_pipe_listen(struct myco_os_pipe_listener **listener, struct uv_loop_s *loop,
     const char *name, myco_os_pipe_cb on_connection, void *data);
-
-/* Lets the loop end although the listener is open. */
-void myco_os_pipe_unref(struct myco_os_pipe_listener *listener);
 
 /* Stops the callbacks. The listener is freed in the next iteration of the loop. */
 void myco_os_pipe_close(struct myco_os_pipe_listener *listener);

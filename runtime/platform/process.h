@@ -2,13 +2,14 @@
  * Errors are negative UV_E… codes. */
 #pragma once
 
-/* Returns "linux", "macos", "windows", or "posix" for any other system. */
-const char *myco_os_name(void);
+#include <stdbool.h>
 
-/* Prepares one of the project's own programs; the library never calls this. Returns the arguments
- * in UTF-8, and updates `*argc`. Standard input and output then transfer bytes unchanged, and a
- * terminal displays UTF-8 and ANSI escape sequences. Returns NULL if memory is exhausted. */
-char **myco_os_program_init(int *argc, char **argv);
+extern const bool myco_os_is_windows;
+
+/* Prepares one of the project's own programs; the library never calls this. Converts the arguments
+ * to UTF-8. Standard input and output then transfer bytes unchanged, and a terminal displays UTF-8
+ * and ANSI escape sequences. */
+int myco_os_program_init(int *argc, char ***argv);
 
 /* If stdin or stdout is closed, reserves its descriptor in such a way that I/O on it still fails.
  * A program thus does not report success for output that it discarded. */

@@ -7,14 +7,14 @@
 #define MYCO_OS_SERVICE_ERROR_MAX 512
 
 enum myco_os_service_state {
-    MYCO_OS_SERVICE_WAITING, /* The node is open, and waits for its cluster. */
+    MYCO_OS_SERVICE_RUNNING, /* The node is open. This does not revoke READY. */
     MYCO_OS_SERVICE_READY,
     MYCO_OS_SERVICE_STOPPING,
 };
 
-/* Reports the state to the service manager that started this program, if there is one. */
+/* Reports the state, and one line of text, to the service manager that started this program, if there is one. */
 bool myco_os_service_notify(
-    enum myco_os_service_state state, char error[MYCO_OS_SERVICE_ERROR_MAX]);
+    enum myco_os_service_state state, const char *status, char error[MYCO_OS_SERVICE_ERROR_MAX]);
 
 /* The rest is for Windows, and fails elsewhere: systemd runs ordinary programs from unit files. */
 

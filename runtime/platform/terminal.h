@@ -6,8 +6,8 @@
 
 bool myco_os_stdout_is_terminal(void);
 
-/* Returns false if standard output is not a terminal that knows its size. */
-bool myco_os_terminal_size(int *columns, int *rows);
+/* Changes nothing unless standard output is a terminal that knows its size. */
+void myco_os_terminal_size(int *columns, int *rows);
 
 bool myco_os_stdin_has_input(void);
 

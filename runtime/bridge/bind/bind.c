@@ -1,18 +1,16 @@
 /* Implements the helpers of bind.h, and assembles the module mycorrizal.core. */
 #include "bridge/bind/bind.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "base/close_on_fork.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/option.h"
 #include "base/parse_units.h"
 #include "base/tls_listeners.h"
 #include "bridge/lua_host.h"
+#include "platform/file.h"
 #include "platform/memory.h"
 #include "sandbox/msgpack.h"
 #include "stream/subjects.h"
@@ -190,7 +188,7 @@ struct myco__resource *myco__resource_new(lua_State *L, struct myco *node,
     *userdata = resource;
     resource->userdata = userdata;
     resource->node = node;
-    myco_ref(node);
+    if (node) myco_ref(node);
     resource->callback = callback;
     resource->release = release;
     myco_list_append(&myco__state_of(L)->resources, &resource->link);
@@ -343,13 +341,6 @@ static int find_nearest_name(lua_State *L)
     return 2;
 }
 
-/* own(fd): marks a descriptor so that a forked child does not keep it open. Accepts nil. */
-static int mark_close_on_fork(lua_State *L)
-{
-    myco_fd_close_on_fork((int)luaL_optinteger(L, 1, -1));
-    return 0;
-}
-
 /* spare_memory(): makes the whole process return large freed blocks to the system immediately. */
 static int enable_eager_memory_release(lua_State *L)
 {
@@ -369,11 +360,18 @@ static int trim_library_memory(lua_State *L)
 /* next_data(fd, offset): skips any hole of a sparse file. Returns the data's offset, or nil. */
 static int seek_next_data(lua_State *L)
 {
-    off_t offset = (off_t)luaL_checkinteger(L, 2);
-    off_t found = lseek((int)luaL_checkinteger(L, 1), offset, SEEK_DATA);
-    if (found < 0 && errno == ENXIO) return 0;
-    lua_pushinteger(L, found < 0 ? offset : found); /* Without SEEK_DATA support, skip nothing. */
+    int64_t found = myco_os_file_next_data((int)luaL_checkinteger(L, 1), luaL_checkinteger(L, 2));
+    if (found < 0) return 0;
+    lua_pushinteger(L, found);
     return 1;
+}
+
+/* truncate(fd, size): unlike luv's, it also works on Windows for a file that is open to append. */
+static int truncate_file(lua_State *L)
+{
+    struct myco_err err;
+    int rc = myco_os_file_truncate((int)luaL_checkinteger(L, 1), (uint64_t)luaL_checkinteger(L, 2));
+    return myco__push_status(L, rc ? myco_err_sys(&err, -rc, "cannot truncate the file") : 0, &err);
 }
 
 int myco__open_core(lua_State *L)
@@ -386,7 +384,7 @@ int myco__open_core(lua_State *L)
         {"refused", log_rejected_client}, {"version", push_library_version}, {"size", parse_size},
         {"hash", hash_to_hex}, {"nearest", find_nearest_name}, {"check_subject", check_subject},
         {"spare_memory", enable_eager_memory_release}, {"settle_libraries", trim_library_memory},
-        {"own", mark_close_on_fork}, {"next_data", seek_next_data}, {NULL, NULL}};
+        {"next_data", seek_next_data}, {"truncate", truncate_file}, {NULL, NULL}};
     static const luaL_Reg *const tables[] = {myco__node_functions, myco__key_value_functions,
         myco__key_update_functions, myco__container_functions, myco__watch_functions,
         myco__loader_functions, myco__stream_functions, myco__pubsub_functions,
@@ -394,7 +392,8 @@ int myco__open_core(lua_State *L)
         myco__service_functions, myco__access_functions, myco__cluster_event_functions,
         myco__discovery_functions, myco__json_functions, myco__tls_functions,
         myco__http_rule_functions, myco__runner_functions, myco__native_module_functions,
-        myco__module_call_functions, myco__compression_functions, myco__redis_functions, NULL};
+        myco__module_call_functions, myco__compression_functions, myco__redis_functions,
+        myco__descriptor_functions, myco__windows_functions, NULL};
     luaL_newlib(L, functions);
     for (size_t i = 0; tables[i]; i++) luaL_setfuncs(L, tables[i], 0);
     lua_pushlightuserdata(L, myco_tls_listeners_registry());

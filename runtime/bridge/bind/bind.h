@@ -21,7 +21,8 @@ extern const luaL_Reg myco__node_functions[], myco__key_value_functions[], myco_
     myco__scheduling_functions[], myco__stream_functions[], myco__service_functions[],
     myco__access_functions[], myco__runner_functions[], myco__loader_functions[],
     myco__native_module_functions[], myco__module_call_functions[], myco__redis_functions[],
-    myco__container_functions[], myco__json_functions[];
+    myco__container_functions[], myco__json_functions[], myco__descriptor_functions[],
+    myco__windows_functions[];
 
 #define MYCO_LUA_NODE "mycorrizal.node"
 /* The Lua userdata of a node, opened by Lua or by a host. It holds a reference to the node. */
@@ -54,7 +55,7 @@ struct myco__resource {
     void *handle;
     void (*release)(struct myco__resource *resource); /* Must also release `callback` */
 };
-/* Creates a resource and pushes its userdata. The node must be at stack index 1. */
+/* Creates a resource and pushes its userdata. `node` is NULL, or is at stack index 1. */
 struct myco__resource *myco__resource_new(lua_State *L, struct myco *node,
     struct myco__callback *callback, void (*release)(struct myco__resource *resource));
 /* Frees a resource whose registration has failed, and pushes the error. */

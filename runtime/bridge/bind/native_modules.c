@@ -1,11 +1,10 @@
 /* Lua bindings for loading native modules, and the fault points at which tests kill the process. */
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/fault_injection.h"
 #include "bridge/bind/bind.h"
+#include "platform/process.h"
 #include "platform/thread.h"
 #include "sandbox/module_loader.h"
 
@@ -23,7 +22,7 @@ static int load_module(lua_State *L)
 #ifdef MYCO_FAULTS
 static void arm_kill_fault(void)
 {
-    const char *fault_spec = getenv("MYCO_DIE_AT"),
+    const char *fault_spec = myco_os_getenv("MYCO_DIE_AT"),
                *colon = fault_spec ? strchr(fault_spec, ':') : NULL;
     char name[48];
     if (!fault_spec || !fault_spec[0]) return;
@@ -34,14 +33,14 @@ static void arm_kill_fault(void)
 #endif
 
 /* fault(name): a fault point. With MYCO_DIE_AT=NAME:3 in the environment, the process kills itself
- * with SIGKILL on the third call. Does nothing in a build without fault injection. */
+ * as with SIGKILL on the third call. Does nothing in a build without fault injection. */
 static int fault_point(lua_State *L)
 {
     (void)L;
 #ifdef MYCO_FAULTS
     static myco_once once = MYCO_ONCE_INIT;
     myco_call_once(&once, arm_kill_fault);
-    if (MYCO_FAULT(luaL_checkstring(L, 1))) kill(getpid(), SIGKILL);
+    if (MYCO_FAULT(luaL_checkstring(L, 1))) myco_os_kill_self();
 #endif
     return 0;
 }

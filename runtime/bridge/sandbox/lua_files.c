@@ -8,13 +8,13 @@
 #include <zlib.h>
 
 #include "base/parse_units.h"
+#include "platform/file.h"
 #include "platform/memory.h"
 
 #define GZIP_WINDOW_BITS (16 + MAX_WBITS)
 
 extern const struct myco_lua_archive myco__lua_core;
-/* The address is NULL where the archive is not linked in, as in the shared library. */
-extern const struct myco_lua_archive myco__lua_modules __attribute__((weak, visibility("hidden")));
+extern const struct myco_lua_archive myco__lua_modules; /* Empty in the shared library. */
 
 const struct myco_lua_archive *const myco__lua_archives[] = {
     &myco__lua_core, &myco__lua_modules, NULL};
@@ -69,7 +69,7 @@ int myco_lua_file_read(const char *override, const char *name, struct myco_buf *
     char path[MYCO_LUA_PATH_MAX], struct myco_err *err)
 {
     if (*override && snprintf(path, MYCO_LUA_PATH_MAX, "%s/%s", override, name) > 0) {
-        FILE *file = fopen(path, "rbe");
+        FILE *file = myco_os_fopen(path, "r");
         if (file) {
             int rc = read_to_eof(file, path, source, err);
             fclose(file);

@@ -1,20 +1,19 @@
 /* See module_loader.h. */
 #include "sandbox/module_loader.h"
 
-#include <dlfcn.h>
 #include <string.h>
 
 #include "base/module_init.h"
+#include "platform/library.h"
 #include "sandbox/lua_path.h"
 #include "sandbox/missing_module.h"
 
-/* The modules that are linked in. Its address is NULL in builds without it (the shared library). */
-extern const struct myco_builtin_module myco__builtin_modules[]
-    __attribute__((weak, visibility("hidden")));
+/* The modules that are linked in. The shared library has none. */
+extern const struct myco_builtin_module myco__builtin_modules[];
 
 static void *find_builtin(const char *name, const char *symbol)
 {
-    for (const struct myco_builtin_module *row = myco__builtin_modules; row && row->name; row++) {
+    for (const struct myco_builtin_module *row = myco__builtin_modules; row->name; row++) {
         if (strcmp(row->name, name) == 0 && strcmp(row->symbol_name, symbol) == 0)
             return (void *)row->entry;
     }
@@ -25,28 +24,28 @@ static void share_allocator_with_module(void *library)
 {
     const struct myco_allocator *allocator = myco_host_allocator();
     if (allocator == NULL) return;
-    __typeof__(myco_module_init) *init = dlsym(library, "myco_module_init");
+    __typeof__(myco_module_init) *init = myco_os_library_symbol(library, "myco_module_init");
     if (init != NULL) init(allocator);
 }
 
 void *myco_module_symbol(const char *name, const char *symbol, struct myco_err *err)
 {
-    char path[MYCO_LUA_PATH_MAX];
+    char path[MYCO_LUA_PATH_MAX], error[512];
     void *address = find_builtin(name, symbol);
     if (address != NULL) return address;
     if (!myco_module_path(name, path)) {
         myco_missing_module_error(name, err);
         return NULL;
     }
-    void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
+    void *library = myco_os_library_open(path, error, sizeof error);
     if (library == NULL) {
-        myco_err(err, MYCO_EIO, "%s", dlerror());
+        myco_err(err, MYCO_EIO, "%s", error);
         return NULL;
     }
-    address = dlsym(library, symbol);
+    address = myco_os_library_symbol(library, symbol);
     if (address == NULL) {
         myco_err(err, MYCO_EINVAL, "%s does not define %s", path, symbol);
-        dlclose(library);
+        myco_os_library_close(library);
         return NULL;
     }
     share_allocator_with_module(library);
@@ -56,7 +55,7 @@ void *myco_module_symbol(const char *name, const char *symbol, struct myco_err *
 bool myco_module_exists(const char *name)
 {
     char path[MYCO_LUA_PATH_MAX];
-    for (const struct myco_builtin_module *row = myco__builtin_modules; row && row->name; row++)
+    for (const struct myco_builtin_module *row = myco__builtin_modules; row->name; row++)
         if (strcmp(row->name, name) == 0) return true;
     return myco_module_path(name, path);
 }

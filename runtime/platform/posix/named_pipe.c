@@ -10,11 +10,6 @@ int myco_os_pipe_listen(struct myco_os_pipe_listener **listener, struct uv_loop_
     return UV_ENOTSUP;
 }
 
-void myco_os_pipe_unref(struct myco_os_pipe_listener *listener)
-{
-    (void)listener;
-}
-
 void myco_os_pipe_close(struct myco_os_pipe_listener *listener)
 {
     (void)listener;

@@ -6,21 +6,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-const char *myco_os_name(void)
-{
-#if defined(__linux__)
-    return "linux";
-#elif defined(__APPLE__)
-    return "macos";
-#else
-    return "posix";
-#endif
-}
+const bool myco_os_is_windows = false;
 
-char **myco_os_program_init(int *argc, char **argv)
+int myco_os_program_init(int *argc, char ***argv)
 {
-    (void)argc;
-    return argv;
+    (void)argc, (void)argv;
+    return 0;
 }
 
 /* Fills the descriptor with /dev/null, opened in the wrong direction. */

@@ -30,14 +30,16 @@ static int send_datagram(const char *path, const char *text)
     return error;
 }
 
-bool myco_os_service_notify(enum myco_os_service_state state, char error[MYCO_OS_SERVICE_ERROR_MAX])
+bool myco_os_service_notify(
+    enum myco_os_service_state state, const char *status, char error[MYCO_OS_SERVICE_ERROR_MAX])
 {
-    static const char *const texts[] = {
-        [MYCO_OS_SERVICE_WAITING] = "STATUS=Waiting for the cluster to become ready",
-        [MYCO_OS_SERVICE_READY] = "READY=1\nSTATUS=Serves",
-        [MYCO_OS_SERVICE_STOPPING] = "STOPPING=1\nSTATUS=Leaving the cluster"};
+    static const char *const assignments[] = {[MYCO_OS_SERVICE_RUNNING] = "",
+        [MYCO_OS_SERVICE_READY] = "READY=1\n",
+        [MYCO_OS_SERVICE_STOPPING] = "STOPPING=1\n"};
+    char text[512];
+    snprintf(text, sizeof text, "%sSTATUS=%s", assignments[state], status);
     const char *path = getenv("NOTIFY_SOCKET");
-    int rc = path ? send_datagram(path, texts[state]) : 0;
+    int rc = path ? send_datagram(path, text) : 0;
     if (rc)
         snprintf(error, MYCO_OS_SERVICE_ERROR_MAX, "cannot notify systemd at NOTIFY_SOCKET=%s: %s",
             path, strerror(rc));

@@ -13,14 +13,12 @@ bool myco_os_stdout_is_terminal(void)
     return isatty(STDOUT_FILENO);
 }
 
-bool myco_os_terminal_size(int *columns, int *rows)
+void myco_os_terminal_size(int *columns, int *rows)
 {
     struct winsize size;
-    if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) || size.ws_col == 0 || size.ws_row == 0)
-        return false;
+    if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) || size.ws_col == 0 || size.ws_row == 0) return;
     *columns = size.ws_col;
     *rows = size.ws_row;
-    return true;
 }
 
 bool myco_os_stdin_has_input(void)

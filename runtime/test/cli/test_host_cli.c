@@ -119,6 +119,11 @@ int node_store_check(const char *url, struct myco_err *err)
     return myco_err(err, MYCO_EINVAL, "%s: no", url);
 }
 
+void get_node_name(const char *given_name, char *name, size_t size)
+{
+    snprintf(name, size, "%s", given_name ? given_name : "host");
+}
+
 int myco_init_tls(struct myco_run_options *options, struct myco_err *err)
 {
     (void)options, (void)err;

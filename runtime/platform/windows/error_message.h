@@ -1,0 +1,9 @@
+/* Describes errors of Windows that have no errno value. */
+#pragma once
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* Writes "cannot OPERATION OBJECT: REASON" for an error code of Windows. Returns false. */
+bool myco__os_fail(
+    char *message, size_t size, unsigned long code, const char *operation, const char *object);

@@ -48,11 +48,22 @@ static int64_t ticks_per_second(const struct pq_type *type)
     return type->id == DUCK_TIMESTAMP_MS ? 1000 : 1000000;
 }
 
-static int count_digits(unsigned __int128 digits)
+/* Signed values are in two's complement. */
+
+static struct rec_u128 from_int64(int64_t value)
+{
+    return (struct rec_u128){(uint64_t)value, value < 0 ? UINT64_MAX : 0};
+}
+
+static struct rec_u128 negate_if(bool is_negative, struct rec_u128 value)
+{
+    return is_negative ? rec_u128_subtract(rec_u128(0), value) : value;
+}
+
+static int count_digits(struct rec_u128 digits)
 {
     int digit_count = 0;
-    for (unsigned __int128 limit = 1; digits >= limit && digit_count < 39; limit *= 10)
-        digit_count++;
+    for (; !rec_u128_is_zero(digits); digit_count++) rec_u128_pop_digit(&digits);
     return digit_count;
 }
 
@@ -61,42 +72,49 @@ bool pq_count_digits(struct myco_slice text, int *integer_digits, int *fraction_
     struct rec_number number;
     if (!rec_is_number(text) || !rec_number_read(&number, text)) return false;
     *fraction_digits = number.exponent < 0 ? -number.exponent : 0;
-    *integer_digits = number.digits ? count_digits(number.digits) + number.exponent : 0;
+    *integer_digits =
+        rec_u128_is_zero(number.digits) ? 0 : count_digits(number.digits) + number.exponent;
     if (*integer_digits < 0) *integer_digits = 0;
     return *integer_digits + *fraction_digits <= PQ_DECIMAL_DIGITS_MAX;
 }
 
 /* Sets *value to text × 10^scale. Fails unless that is an integer within `precision` digits. */
-static bool parse_scaled(struct myco_slice text, int precision, int scale, __int128 *value)
+static bool parse_scaled(struct myco_slice text, int precision, int scale, struct rec_u128 *value)
 {
     struct rec_number number;
     if (!rec_is_number(text) || !rec_number_read(&number, text)) return false;
-    int decimal_shift = number.digits ? number.exponent + scale : 0;
-    for (; decimal_shift < 0 && number.digits % 10 == 0; decimal_shift++) number.digits /= 10;
-    if (decimal_shift < 0 || count_digits(number.digits) + decimal_shift > precision) return false;
-    for (; decimal_shift > 0; decimal_shift--) number.digits *= 10;
-    *value = number.is_negative ? -(__int128)number.digits : (__int128)number.digits;
+    int decimal_shift = rec_u128_is_zero(number.digits) ? 0 : number.exponent + scale;
+    for (; decimal_shift < 0; decimal_shift++)
+        if (rec_u128_pop_digit(&number.digits) != 0) return false;
+    if (count_digits(number.digits) + decimal_shift > precision) return false;
+    for (; decimal_shift > 0; decimal_shift--) rec_u128_push_digit(&number.digits, 0);
+    *value = negate_if(number.is_negative, number.digits);
     return true;
 }
 
-static bool parse_integer(const struct pq_type *type, struct myco_slice text, __int128 *value)
+static bool parse_integer(
+    const struct pq_type *type, struct myco_slice text, struct rec_u128 *value)
 {
-    __int128 range = (__int128)1 << 8 * pq_scalar_size(type);
-    __int128 lowest = is_unsigned(type) ? 0 : -range / 2;
-    return parse_scaled(text, 20, 0, value) && *value >= lowest && *value < lowest + range;
+    if (!parse_scaled(text, 20, 0, value)) return false;
+    uint64_t span = UINT64_MAX >> (64 - 8 * pq_scalar_size(type));
+    struct rec_u128 above_lowest =
+        rec_u128_add(*value, rec_u128(is_unsigned(type) ? 0 : span / 2 + 1));
+    return !rec_u128_is_less(rec_u128(span), above_lowest);
 }
 
-static size_t format_scaled_decimal(__int128 value, int scale, char *text)
+static size_t format_scaled_decimal(struct rec_u128 value, int scale, char *text)
 {
-    if (!scale && value == (int64_t)value) return rec_integer_write((int64_t)value, text);
+    int64_t narrow = (int64_t)value.low;
+    if (!scale && value.high == from_int64(narrow).high) return rec_integer_write(narrow, text);
     char digits[48];
     char *end = digits + sizeof digits, *pos = end;
-    unsigned __int128 remaining = value < 0 ? -(unsigned __int128)value : (unsigned __int128)value;
-    for (int count = 0; remaining || count <= scale; count++, remaining /= 10) {
+    bool is_negative = value.high >> 63;
+    struct rec_u128 remaining = negate_if(is_negative, value);
+    for (int count = 0; !rec_u128_is_zero(remaining) || count <= scale; count++) {
         if (count == scale && scale) *--pos = '.';
-        *--pos = (char)('0' + (int)(remaining % 10));
+        *--pos = (char)('0' + rec_u128_pop_digit(&remaining));
     }
-    if (value < 0) *--pos = '-';
+    if (is_negative) *--pos = '-';
     memcpy(text, pos, (size_t)(end - pos));
     return (size_t)(end - pos);
 }
@@ -229,7 +247,7 @@ static bool scan_zone(struct text_scanner *scan, int64_t *offset)
     return true;
 }
 
-static bool parse_datetime(const struct pq_type *type, struct myco_slice text, __int128 *value)
+static bool parse_datetime(const struct pq_type *type, struct myco_slice text, int64_t *value)
 {
     struct text_scanner scan = {.pos = text.data, .end = (const char *)text.data + text.size};
     bool is_time = type->id == DUCK_TIME || type->id == DUCK_TIME_NS;
@@ -244,7 +262,13 @@ static bool parse_datetime(const struct pq_type *type, struct myco_slice text, _
         int64_t nanos = scan_time_of_day_ns(&scan), offset = 0, ticks = ticks_per_second(type);
         if (scan_zone(&scan, &offset) != ((type->flags & PQ_UTC) != 0)) return false;
         if (nanos % (NANOS_PER_SECOND / ticks)) return false;
-        *value = (*value * SECONDS_PER_DAY - offset) * ticks + nanos / (NANOS_PER_SECOND / ticks);
+        int64_t seconds = *value * SECONDS_PER_DAY - offset + nanos / NANOS_PER_SECOND;
+        int64_t fraction = nanos % NANOS_PER_SECOND / (NANOS_PER_SECOND / ticks);
+        /* With equal signs, the product overflows only if the sum does. */
+        if (seconds < 0) seconds++, fraction -= ticks;
+        if (__builtin_mul_overflow(seconds, ticks, value) ||
+            __builtin_add_overflow(*value, fraction, value))
+            return false;
     }
     return !scan.failed && scan.pos == scan.end && *value > -infinity && *value < infinity;
 }
@@ -315,7 +339,7 @@ static size_t format_interval(const void *value, char *text)
     memcpy(&interval, value, sizeof interval);
     size_t text_size = (size_t)snprintf(
         text, PQ_TEXT_MAX, "P%" PRId32 "M%" PRId32 "DT", interval.months, interval.days);
-    text_size += format_scaled_decimal(interval.micros / 1000, 3, text + text_size);
+    text_size += format_scaled_decimal(from_int64(interval.micros / 1000), 3, text + text_size);
     text[text_size] = 'S';
     return text_size + 1;
 }
@@ -324,45 +348,48 @@ static size_t format_interval(const void *value, char *text)
 
 static const char hex_digits[] = "0123456789abcdef";
 static const char uuid_pattern[] = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
-#define HIGHEST_BIT ((unsigned __int128)1 << 127)
+#define HIGHEST_BIT (UINT64_C(1) << 63)
 
-static bool parse_uuid(struct myco_slice text, __int128 *value)
+static bool parse_uuid(struct myco_slice text, struct rec_u128 *value)
 {
     const char *chars = text.data;
-    unsigned __int128 bits = 0;
+    struct rec_u128 bits = {0};
     if (text.size != sizeof uuid_pattern - 1) return false;
     for (size_t i = 0; i < text.size; i++) {
         int c = chars[i] >= 'A' && chars[i] <= 'F' ? chars[i] | 0x20 : chars[i];
         const char *digit = c ? strchr(hex_digits, c) : NULL;
         if (uuid_pattern[i] == '-' ? c != '-' : !digit) return false;
-        if (digit) bits = bits << 4 | (unsigned)(digit - hex_digits);
+        if (!digit) continue;
+        bits.high = bits.high << 4 | bits.low >> 60;
+        bits.low = bits.low << 4 | (unsigned)(digit - hex_digits);
     }
-    *value = (__int128)(bits ^ HIGHEST_BIT);
+    *value = (struct rec_u128){bits.low, bits.high ^ HIGHEST_BIT};
     return true;
 }
 
-static size_t format_uuid(__int128 value, char *text)
+static size_t format_uuid(struct rec_u128 value, char *text)
 {
-    unsigned __int128 bits = (unsigned __int128)value ^ HIGHEST_BIT;
+    struct rec_u128 bits = {value.low, value.high ^ HIGHEST_BIT};
     memcpy(text, uuid_pattern, sizeof uuid_pattern);
     for (size_t i = sizeof uuid_pattern - 1; i-- > 0;) {
         if (text[i] == '-') continue;
-        text[i] = hex_digits[(unsigned)bits & 15];
-        bits >>= 4;
+        text[i] = hex_digits[bits.low & 15];
+        bits = (struct rec_u128){bits.low >> 4 | bits.high << 60, bits.high >> 4};
     }
     return sizeof uuid_pattern - 1;
 }
 
 bool pq_scalar_parse(const struct pq_type *type, struct myco_slice text, void *out)
 {
-    __int128 value = 0;
+    struct rec_u128 value = {0};
+    int64_t ticks = 0;
     bool ok;
     switch (type->id) {
     case DUCK_FLOAT:
     case DUCK_DOUBLE: return parse_float(text, type->id == DUCK_FLOAT, out);
     case DUCK_BOOLEAN:
-        value = rec_text_equals(text, "true");
-        ok = value || rec_text_equals(text, "false");
+        value.low = rec_text_equals(text, "true");
+        ok = value.low || rec_text_equals(text, "false");
         break;
     case DUCK_DECIMAL: ok = parse_scaled(text, type->precision, type->scale, &value); break;
     case DUCK_UUID: ok = parse_uuid(text, &value); break;
@@ -371,7 +398,10 @@ bool pq_scalar_parse(const struct pq_type *type, struct myco_slice text, void *o
     case DUCK_TIME_NS:
     case DUCK_TIMESTAMP:
     case DUCK_TIMESTAMP_MS:
-    case DUCK_TIMESTAMP_NS: ok = parse_datetime(type, text, &value); break;
+    case DUCK_TIMESTAMP_NS:
+        ok = parse_datetime(type, text, &ticks);
+        value = from_int64(ticks);
+        break;
     default:
         ok = type->id >= DUCK_INT8 && type->id <= DUCK_UINT64 && parse_integer(type, text, &value);
     }
@@ -384,7 +414,7 @@ size_t pq_scalar_format(
 {
     size_t value_size = pq_scalar_size(type);
     bool is_negative = !is_unsigned(type) && ((const uint8_t *)value)[value_size - 1] & 0x80;
-    __int128 number = is_negative ? -1 : 0;
+    struct rec_u128 number = from_int64(is_negative ? -1 : 0);
     memcpy(&number, value, value_size);
     *is_string = true;
     switch (type->id) {
@@ -399,14 +429,14 @@ size_t pq_scalar_format(
     case DUCK_INTERVAL: return format_interval(value, text);
     case DUCK_TIME:
     case DUCK_TIME_NS:
-    case DUCK_TIME_ZONED: return format_time(type, (int64_t)number, text, is_string);
+    case DUCK_TIME_ZONED: return format_time(type, (int64_t)number.low, text, is_string);
     case DUCK_DATE:
     case DUCK_TIMESTAMP:
     case DUCK_TIMESTAMP_MS:
-    case DUCK_TIMESTAMP_NS: return format_date(type, (int64_t)number, text);
+    case DUCK_TIMESTAMP_NS: return format_date(type, (int64_t)number.low, text);
     case DUCK_BOOLEAN:
         *is_string = false;
-        return (size_t)(myco_stpcpy(text, number ? "true" : "false") - text);
+        return (size_t)(myco_stpcpy(text, number.low ? "true" : "false") - text);
     default: *is_string = false; return format_scaled_decimal(number, type->scale, text);
     }
 }

@@ -20,8 +20,8 @@ static __attribute__((noinline)) bool grow_array_slow(
 {
     uint64_t new_capacity = *capacity ? (uint64_t)*capacity * 2 : 256;
     while (new_capacity < needed) new_capacity *= 2;
-    void *larger =
-        new_capacity <= UINT32_MAX ? myco_try_realloc(*items, new_capacity * size) : NULL;
+    bool fits = new_capacity <= UINT32_MAX && new_capacity <= SIZE_MAX / size;
+    void *larger = fits ? myco_try_realloc(*items, (size_t)new_capacity * size) : NULL;
     if (!larger) {
         batch->failed = true;
         return false;

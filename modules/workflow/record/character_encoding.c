@@ -231,7 +231,7 @@ static uint8_t *convert_cr_to_lf(
 {
     if (end > out && end[-1] == '\r' && size - *used < 2) {
         end--;
-        *used -= rec_encoded_size(encoding, end, 1);
+        *used -= (size_t)rec_encoded_size(encoding, end, 1);
     }
     for (uint8_t *pos = out; pos < end; pos++)
         if (*pos == '\r' && (pos + 1 == end || pos[1] != '\n')) *pos = '\n';

@@ -56,12 +56,12 @@ static struct rec_cell call_length(struct rec_expr *expr, const struct rec_node 
     struct rec_number length = {0};
     if (value.type == REC_LIST || value.type == REC_MAP) {
         struct rec_json_iter iter = rec_json_iter(expr->batch, &value);
-        while (rec_json_iter_next(&iter)) length.digits++;
+        while (rec_json_iter_next(&iter)) length.digits.low++;
         return rec_cell_from_number(expr->batch, &length);
     }
     value = rec_cell_as_text(expr->batch, value);
     if (rec_is_null(value)) return value;
-    length.digits = rec_utf8_length(rec_cell_text(expr->batch, value));
+    length.digits.low = rec_utf8_length(rec_cell_text(expr->batch, value));
     return rec_cell_from_number(expr->batch, &length);
 }
 
@@ -261,11 +261,12 @@ static struct rec_cell call_round(struct rec_expr *expr, const struct rec_node *
     if (rec_is_null(value) || expr->failed) return value;
     if (!rec_number_read(&number, rec_cell_text(expr->batch, value)))
         return rec_eval_fail(expr, "the number has too many digits to be rounded");
-    if (!rec_is_null(places) && (places.type != REC_INTEGER ||
-                                    !rec_number_read(&digits, rec_cell_text(expr->batch, places)) ||
-                                    digits.is_negative || digits.digits > 30))
+    if (!rec_is_null(places) &&
+        (places.type != REC_INTEGER ||
+            !rec_number_read(&digits, rec_cell_text(expr->batch, places)) || digits.is_negative ||
+            rec_u128_is_less(rec_u128(30), digits.digits)))
         return rec_eval_fail(expr, "round() accepts 0 to 30 decimal places");
-    number = rec_number_round(number, (int)digits.digits);
+    number = rec_number_round(number, (int)digits.digits.low);
     return rec_cell_from_number(expr->batch, &number);
 }
 

@@ -6,9 +6,8 @@
 
 #define EXPONENT_MAX 1000000000000 /* Larger exponents saturate in comparisons. */
 
-typedef unsigned __int128 u128;
-/* Limits a non-terminating quotient to 20 digits. */
-#define QUOTIENT_MAX ((u128)10000000000 * 10000000000)
+/* 10^20, which limits a non-terminating quotient to 20 digits. */
+static const struct rec_u128 quotient_max = {.low = 0x6bc75e2d63100000, .high = 5};
 
 /* The significant digits of a number's text, and the position of its decimal point. */
 struct significand {
@@ -104,18 +103,20 @@ int rec_number_compare(struct myco_slice a, struct myco_slice b)
     return left_negative ? -magnitude_order : magnitude_order;
 }
 
-static bool multiply_by_ten(u128 *digits)
+static void strip_trailing_zeros(struct rec_number *number, int32_t exponent_max)
 {
-    return !__builtin_mul_overflow(*digits, (u128)10, digits);
+    if (rec_u128_is_zero(number->digits)) {
+        number->exponent = 0;
+        return;
+    }
+    for (struct rec_u128 rest = number->digits;
+         number->exponent < exponent_max && rec_u128_pop_digit(&rest) == 0; number->exponent++)
+        number->digits = rest;
 }
 
-static void strip_trailing_zeros(struct rec_number *number)
+void rec_number_normalize(struct rec_number *number)
 {
-    if (number->digits == 0) number->exponent = 0;
-    while (number->exponent < 0 && number->digits % 10 == 0) {
-        number->digits /= 10;
-        number->exponent++;
-    }
+    strip_trailing_zeros(number, INT32_MAX);
 }
 
 bool rec_number_read(struct rec_number *number, struct myco_slice text)
@@ -125,9 +126,7 @@ bool rec_number_read(struct rec_number *number, struct myco_slice text)
     int64_t digit_count = 0;
     for (const char *pos = parsed.pos; pos < parsed.end; pos++) {
         if (*pos == '.') continue;
-        if (!multiply_by_ten(&number->digits) ||
-            __builtin_add_overflow(number->digits, (u128)(*pos - '0'), &number->digits))
-            return false;
+        if (!rec_u128_push_digit(&number->digits, (unsigned)(*pos - '0'))) return false;
         digit_count++;
     }
     int64_t exponent = parsed.point_position - digit_count;
@@ -140,9 +139,9 @@ bool rec_number_read(struct rec_number *number, struct myco_slice text)
 static bool align_exponents(struct rec_number *a, struct rec_number *b)
 {
     struct rec_number *higher = a->exponent > b->exponent ? a : b, *lower = higher == a ? b : a;
-    if (higher->digits == 0) higher->exponent = lower->exponent;
+    if (rec_u128_is_zero(higher->digits)) higher->exponent = lower->exponent;
     while (higher->exponent > lower->exponent) {
-        if (!multiply_by_ten(&higher->digits)) return false;
+        if (!rec_u128_push_digit(&higher->digits, 0)) return false;
         higher->exponent--;
     }
     return true;
@@ -154,11 +153,13 @@ static const char *add_numbers(struct rec_number *result, struct rec_number a, s
 {
     if (!align_exponents(&a, &b)) return overflow_message;
     *result = a;
-    if (a.is_negative == b.is_negative)
-        return __builtin_add_overflow(a.digits, b.digits, &result->digits) ? overflow_message
-                                                                           : NULL;
-    bool is_a_larger = a.digits >= b.digits;
-    result->digits = is_a_larger ? a.digits - b.digits : b.digits - a.digits;
+    if (a.is_negative == b.is_negative) {
+        result->digits = rec_u128_add(a.digits, b.digits);
+        return rec_u128_is_less(result->digits, a.digits) ? overflow_message : NULL;
+    }
+    bool is_a_larger = !rec_u128_is_less(a.digits, b.digits);
+    result->digits =
+        is_a_larger ? rec_u128_subtract(a.digits, b.digits) : rec_u128_subtract(b.digits, a.digits);
     result->is_negative = is_a_larger ? a.is_negative : b.is_negative;
     return NULL;
 }
@@ -168,36 +169,37 @@ static const char *multiply_numbers(
 {
     result->is_negative = a.is_negative != b.is_negative;
     result->exponent = a.exponent + b.exponent;
-    return __builtin_mul_overflow(a.digits, b.digits, &result->digits) ? overflow_message : NULL;
+    return rec_u128_multiply(a.digits, b.digits, &result->digits) ? NULL : overflow_message;
 }
 
 static const char *divide_numbers(
     struct rec_number *result, struct rec_number a, struct rec_number b)
 {
-    if (b.digits == 0) return "cannot be divided by zero";
-    u128 quotient = a.digits / b.digits;
-    while (
-        quotient * b.digits != a.digits && quotient < QUOTIENT_MAX && multiply_by_ten(&a.digits)) {
-        quotient = a.digits / b.digits;
-        a.exponent--;
+    if (rec_u128_is_zero(b.digits)) return "cannot be divided by zero";
+    struct rec_u128 quotient;
+    bool is_exact;
+    for (;; a.exponent--) {
+        quotient = a.digits;
+        is_exact = rec_u128_is_zero(rec_u128_divide(&quotient, b.digits));
+        if (is_exact || !rec_u128_is_less(quotient, quotient_max)) break;
+        if (!rec_u128_push_digit(&a.digits, 0)) break;
     }
     *result = (struct rec_number){.digits = quotient,
         .exponent = a.exponent - b.exponent,
         .is_negative = a.is_negative != b.is_negative};
-    if (quotient * b.digits != a.digits)
-        while (result->digits >= QUOTIENT_MAX)
-            *result = rec_number_round(*result, -result->exponent - 1);
-    strip_trailing_zeros(result);
+    while (!is_exact && !rec_u128_is_less(result->digits, quotient_max))
+        *result = rec_number_round(*result, -result->exponent - 1);
+    strip_trailing_zeros(result, 0);
     return NULL;
 }
 
 static const char *modulo_numbers(
     struct rec_number *result, struct rec_number a, struct rec_number b)
 {
-    if (b.digits == 0) return "cannot be divided by zero";
+    if (rec_u128_is_zero(b.digits)) return "cannot be divided by zero";
     if (!align_exponents(&a, &b)) return overflow_message;
     *result = a;
-    result->digits = a.digits % b.digits;
+    result->digits = rec_u128_divide(&a.digits, b.digits);
     return NULL;
 }
 
@@ -218,11 +220,10 @@ struct rec_number rec_number_round(struct rec_number number, int places)
     if (-number.exponent <= places) return number;
     unsigned dropped_digit = 0;
     while (-number.exponent > places) {
-        dropped_digit = (unsigned)(number.digits % 10);
-        number.digits /= 10;
+        dropped_digit = rec_u128_pop_digit(&number.digits);
         number.exponent++;
     }
-    number.digits += dropped_digit >= 5;
+    number.digits = rec_u128_add(number.digits, rec_u128(dropped_digit >= 5));
     return number;
 }
 
@@ -230,11 +231,14 @@ size_t rec_number_write(const struct rec_number *number, char text[REC_NUMBER_TE
 {
     char digits[48];
     int digit_count = 0, exponent = number->exponent;
-    for (u128 remaining = number->digits; remaining || digit_count == 0; remaining /= 10)
-        digits[sizeof digits - (size_t)++digit_count] = (char)('0' + (int)(remaining % 10));
+    struct rec_u128 remaining = number->digits;
+    do {
+        digits[sizeof digits - (size_t)++digit_count] =
+            (char)('0' + rec_u128_pop_digit(&remaining));
+    } while (!rec_u128_is_zero(remaining));
     const char *first_digit = digits + sizeof digits - digit_count;
     char *dest = text;
-    if (number->is_negative && number->digits) *dest++ = '-';
+    if (number->is_negative && !rec_u128_is_zero(number->digits)) *dest++ = '-';
     if (exponent > 40 || exponent < -70) {
         memcpy(dest, first_digit, (size_t)digit_count);
         dest += digit_count;

@@ -6,6 +6,7 @@
 
 #include "base/buf.h"
 #include "platform/bytes.h"
+#include "record/uint128.h"
 
 static inline bool rec_is_digit(int byte)
 {
@@ -98,7 +99,7 @@ static inline bool rec_small_number_compare(
 
 /* A decimal number: digits * 10^exponent. */
 struct rec_number {
-    unsigned __int128 digits;
+    struct rec_u128 digits;
     int32_t exponent;
     bool is_negative;
 };
@@ -109,6 +110,8 @@ bool rec_number_read(struct rec_number *number, struct myco_slice text);
  * success, or else a phrase that completes an error message, such as "is divided by 0". */
 const char *rec_number_calculate(
     struct rec_number *result, char operation, struct rec_number a, struct rec_number b);
+/* Removes the trailing zeros of the digits, so that equal numbers are written identically. */
+void rec_number_normalize(struct rec_number *number);
 /* Rounds to `places` decimal places, with halves away from zero. */
 struct rec_number rec_number_round(struct rec_number number, int places);
 /* Formats a number, and returns the length. */

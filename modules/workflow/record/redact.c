@@ -1,10 +1,10 @@
 /* Masks email addresses, payment card numbers and IP addresses in strings. See redact.h. */
 #include "record/redact.h"
 
-#include <arpa/inet.h>
 #include <ctype.h>
 #include <string.h>
 
+#include "platform/address.h"
 #include "record/simd_scan.h"
 
 /* Each mask_*() function checks for one kind of data at `pos`. If it matches, the function writes
@@ -88,9 +88,9 @@ static size_t mask_card(const uint8_t *pos, const uint8_t *end, uint8_t **out)
 /* Masks 192.168.1.7 as 192.168.1.0, and 2001:db8:1:2::7 as 2001:db8:1::. */
 static size_t mask_ip(const uint8_t *pos, const uint8_t *end, uint8_t **out)
 {
-    char text[INET6_ADDRSTRLEN + 1];
+    char text[MYCO_OS_IP_TEXT_MAX + 1];
     size_t match_size = 0;
-    while (pos + match_size < end && match_size < INET6_ADDRSTRLEN &&
+    while (pos + match_size < end && match_size < MYCO_OS_IP_TEXT_MAX &&
            (isxdigit(pos[match_size]) || pos[match_size] == ':' || pos[match_size] == '.'))
         match_size++;
     if (pos + match_size < end && isalnum(pos[match_size])) return 0;
@@ -101,13 +101,13 @@ static size_t mask_ip(const uint8_t *pos, const uint8_t *end, uint8_t **out)
     memcpy(text, pos, match_size);
     text[match_size] = '\0';
     uint8_t address[16];
-    int family = match_size && memchr(text, ':', match_size) ? AF_INET6 : AF_INET;
-    if (match_size < 3 || inet_pton(family, text, address) != 1) return 0;
-    if (family == AF_INET)
+    int family = match_size && memchr(text, ':', match_size) ? 6 : 4;
+    if (match_size < 3 || !myco_os_ip_parse(family, text, address)) return 0;
+    if (family == 4)
         address[3] = 0;
     else
         memset(address + 6, 0, 10);
-    inet_ntop(family, address, text, sizeof text);
+    myco_os_ip_text(family, address, text);
     memcpy(*out, text, strlen(text));
     *out += strlen(text);
     return match_size;

@@ -25,8 +25,7 @@ static void put_number(struct myco_buf *out, struct myco_slice text)
         }
         if (text.size == 2 && memcmp(digits, "-0", 2) == 0) text = myco_str("0");
     } else if (rec_number_read(&number, text)) {
-        if (!number.digits) number.exponent = 0;
-        for (; number.digits && number.digits % 10 == 0; number.digits /= 10) number.exponent++;
+        rec_number_normalize(&number);
         text = (struct myco_slice){number_text, rec_number_write(&number, number_text)};
     }
     myco_buf_bytes(out, text.data, text.size);

@@ -15,8 +15,7 @@ static bool append_number(struct myco_buf *out, struct myco_slice text)
     struct rec_number number;
     char number_text[REC_NUMBER_TEXT_MAX];
     if (!rec_is_number(text) || !rec_number_read(&number, text)) return false;
-    for (; number.digits && number.digits % 10 == 0; number.digits /= 10) number.exponent++;
-    if (!number.digits) number.exponent = 0;
+    rec_number_normalize(&number);
     myco_buf_bytes(out, number_text, rec_number_write(&number, number_text));
     return true;
 }

@@ -1,13 +1,11 @@
 /* Runs the calls of a blocking library on a separate thread. See worker_thread.h. */
 #include "connectors/worker_thread.h"
 
-#include <sys/eventfd.h>
-#include <time.h>
-#include <unistd.h>
-
 #include "base/assert.h"
 #include "platform/clock.h"
 #include "platform/thread.h"
+#include "platform/uv_errno.h"
+#include <errno.h>
 
 /* Unlocks `worker->lock`, which the caller holds, and frees the worker if `is_last`. Both the
  * thread and worker_close() call this, and the later of the two passes true. */
@@ -15,7 +13,7 @@ static void unlock_and_release(struct worker *worker, bool is_last)
 {
     myco_mutex_unlock(&worker->lock);
     if (!is_last) return;
-    close(worker->event_fd);
+    myco_os_wakeup_close(&worker->wakeup);
     myco_cond_destroy(&worker->state_changed);
     myco_mutex_destroy(&worker->lock);
     worker->ops->free(worker);
@@ -35,7 +33,7 @@ static void *run_thread(void *data)
         myco_mutex_lock(&worker->lock);
         worker->has_request = false;
         worker->has_result = true;
-        eventfd_write(worker->event_fd, 1);
+        myco_os_wakeup_signal(&worker->wakeup);
     }
     myco_mutex_unlock(&worker->lock);
     worker->ops->cleanup(worker);
@@ -49,12 +47,17 @@ static void *run_thread(void *data)
 bool worker_start(struct worker *worker, const struct worker_ops *ops)
 {
     *worker = (struct worker){.has_request = true, .ops = ops};
-    worker->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (worker->event_fd < 0) return false;
+    int rc = myco_os_wakeup_open(&worker->wakeup);
+    if (rc) {
+        errno = myco_os_errno_from_uv(rc);
+        return false;
+    }
     myco_mutex_init(&worker->lock);
     myco_cond_init(&worker->state_changed);
-    if (myco_thread_start(NULL, run_thread, worker) == 0) return true;
-    close(worker->event_fd);
+    int error = myco_thread_start(NULL, run_thread, worker);
+    if (!error) return true;
+    myco_os_wakeup_close(&worker->wakeup);
+    errno = error;
     return false;
 }
 
@@ -70,11 +73,10 @@ void worker_submit(struct worker *worker)
 
 bool worker_has_result(struct worker *worker)
 {
-    eventfd_t eventfd_value;
+    myco_os_wakeup_clear(&worker->wakeup);
     myco_mutex_lock(&worker->lock);
     bool has_result = worker->has_result;
     myco_mutex_unlock(&worker->lock);
-    if (has_result) eventfd_read(worker->event_fd, &eventfd_value);
     return has_result;
 }
 

@@ -1,12 +1,14 @@
 /* Finds and loads libduckdb, and opens its databases. */
 #include "duckdb_api.h"
 
-#include <dlfcn.h>
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "platform/conventions.h"
+#include "platform/file.h"
+#include "platform/library.h"
+#include "platform/path.h"
+#include "platform/process.h"
 #include "platform/thread.h"
 
 struct duck_api duck;
@@ -28,7 +30,7 @@ static const char *load_duckdb_symbols(void *library)
 #undef DUCK_ENTRY
     };
     for (size_t i = 0; i < sizeof functions / sizeof *functions; i++) {
-        void *address = dlsym(library, functions[i].name);
+        void *address = myco_os_library_symbol(library, functions[i].name);
         if (!address) return functions[i].name;
         memcpy(functions[i].member, (const void *)&address, sizeof address);
     }
@@ -37,26 +39,28 @@ static const char *load_duckdb_symbols(void *library)
 
 static bool load_duckdb_library(struct pq_failure *failure)
 {
-    char prefix[PATH_MAX] = "duckdb", bundled_path[PATH_MAX + 32];
-    Dl_info module_info;
-    const char *slash = dladdr(&duck, &module_info) ? strrchr(module_info.dli_fname, '/') : NULL;
-    if (slash)
-        snprintf(prefix, sizeof prefix, "%.*s/duckdb", (int)(slash - module_info.dli_fname),
-            module_info.dli_fname);
-    snprintf(bundled_path, sizeof bundled_path, "%s/lib/libduckdb.so", prefix);
-    const char *path = secure_getenv("MYCORRIZAL_DUCKDB");
-    if (!path || !*path) path = access(bundled_path, F_OK) == 0 ? bundled_path : "libduckdb.so";
+    if (!MYCO_OS_DESCRIPTOR_DIRECTORY[0]) /* DuckDB could not open our files by descriptor. */
+        return pq_fail(failure, "ENOTSUP",
+            "Parquet is not supported on Windows: use another format, or run the workflow on Linux "
+            "or macOS");
+    const char *name = "libduckdb" MYCO_OS_LIBRARY_SUFFIX;
+    char module[MYCO_OS_PATH_MAX],
+        prefix[MYCO_OS_PATH_MAX + 8] = "duckdb", bundled_path[MYCO_OS_PATH_MAX + 32], error[300];
+    if (myco_os_image_path(&duck, module) == 0)
+        snprintf(
+            prefix, sizeof prefix, "%.*sduckdb", (int)(myco_os_path_name(module) - module), module);
+    snprintf(bundled_path, sizeof bundled_path, "%s/lib/%s", prefix, name);
+    const char *path = myco_os_secure_getenv("MYCORRIZAL_DUCKDB");
+    if (!path || !*path) path = myco_os_check_access(bundled_path, 0) == 0 ? bundled_path : name;
 
-    void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
-    const char *error = library ? NULL : dlerror();
-    if (library && (load_duckdb_symbols(library) || !is_supported_version(duck.library_version())))
-        error = "the library that was found is not a supported version";
-    if (!error) return true;
+    void *library = myco_os_library_open(path, error, sizeof error);
+    if (library && !load_duckdb_symbols(library) && is_supported_version(duck.library_version()))
+        return true;
     return pq_fail(failure, "ENOTSUP",
-        "Parquet needs the library libduckdb 1.5, which cannot be loaded (%.300s). Install it with "
+        "Parquet needs the library libduckdb 1.5, which cannot be loaded (%s). Install it with "
         "`micromamba create -p %.300s -c conda-forge libduckdb=1.5.1`, or set MYCORRIZAL_DUCKDB to "
-        "the path of libduckdb.so",
-        error, prefix);
+        "the path of %s",
+        library ? "the library that was found is not a supported version" : error, prefix, name);
 }
 
 bool duck_load(struct pq_failure *failure)

@@ -2,13 +2,11 @@
  * field numbers are those of the Parquet format specification. */
 #include "footer.h"
 
-#include <errno.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "platform/bytes.h"
+#include "platform/file.h"
 #include "platform/text.h"
 
 enum { FOOTER_MAX = 256 << 20, ELEMENTS_MAX = 20000, NESTING_MAX = 32 };
@@ -43,6 +41,12 @@ static uint64_t read_varint(struct myco_reader *in)
     }
     in->failed = true;
     return 0;
+}
+
+static struct myco_slice read_binary(struct myco_reader *in)
+{
+    uint64_t size = read_varint(in);
+    return myco_read_bytes(in, size < SIZE_MAX ? (size_t)size : SIZE_MAX);
 }
 
 static int64_t read_integer(struct myco_reader *in)
@@ -80,7 +84,7 @@ static void skip_value(struct myco_reader *in, uint8_t type, int depth)
         for (uint64_t count = read_list_header(in, &type); count && !in->failed; count--)
             skip_value(in, type <= THRIFT_FALSE ? THRIFT_BYTE : type, depth + 1);
     } else if (type == THRIFT_BINARY) {
-        myco_read_bytes(in, read_varint(in));
+        read_binary(in);
     } else if (type == THRIFT_BYTE || type == THRIFT_DOUBLE) {
         myco_read_bytes(in, type == THRIFT_BYTE ? 1 : 8);
     } else if (type > THRIFT_FALSE) {
@@ -126,7 +130,7 @@ static void read_element(struct myco_reader *in, struct pq_schema_element *eleme
     enum { INT96 = 3, TIMESTAMP_MILLIS = 9, TIMESTAMP_MICROS = 10 };
     for (struct thrift_field field = {0}; next_field(in, &field);) {
         if (field.id == 4 && field.type == THRIFT_BINARY) {
-            element->name = myco_read_bytes(in, read_varint(in));
+            element->name = read_binary(in);
         } else if (field.id == 10 && field.type == THRIFT_STRUCT) {
             read_logical_type(in, element, end);
         } else if (field.type == THRIFT_I32) {
@@ -155,7 +159,7 @@ static void read_schema(struct myco_reader *in, struct pq_footer *footer, uint64
         return;
     }
     struct pq_schema_element *elements = footer->elements =
-        myco_alloc(element_count * sizeof *elements);
+        myco_alloc((size_t)element_count * sizeof *elements);
     footer->element_count = (uint32_t)element_count;
     for (uint32_t i = 0, parent = 0; i < element_count && !in->failed; i++) {
         read_element(in, &elements[i], end);
@@ -204,21 +208,23 @@ static void find_data_end(
 
 static bool read_at(int fd, void *to, size_t size, uint64_t offset, struct pq_failure *failure)
 {
-    ssize_t read_size = pread(fd, to, size, (off_t)offset);
-    if (read_size < 0) return pq_fail(failure, "EIO", "cannot read the file: %s", strerror(errno));
+    int64_t read_size = myco_os_file_read_at(fd, to, size, offset);
+    if (read_size < 0)
+        return pq_fail(failure, "EIO", "cannot read the file: %s", strerror((int)-read_size));
     return (size_t)read_size == size || pq_fail(failure, "EUNAVAILABLE", "the file was truncated");
 }
 
 bool pq_footer_read(struct pq_footer *footer, int fd, struct pq_failure *failure)
 {
-    struct stat status;
+    struct myco_os_file_info info;
     struct {
         uint32_t size;
         char magic[4];
     } trailer = {0};
-    if (fstat(fd, &status)) return pq_fail(failure, "EIO", "cannot read: %s", strerror(errno));
-    uint64_t footer_end = (uint64_t)status.st_size - sizeof trailer;
-    if (status.st_size >= 12 && !read_at(fd, &trailer, sizeof trailer, footer_end, failure))
+    int rc = myco_os_file_info(fd, &info);
+    if (rc) return pq_fail(failure, "EIO", "cannot read: %s", strerror(-rc));
+    uint64_t footer_end = info.size - sizeof trailer;
+    if (info.size >= 12 && !read_at(fd, &trailer, sizeof trailer, footer_end, failure))
         return false;
     if (memcmp(trailer.magic, "PARE", 4) == 0)
         return pq_fail(failure, "ECORRUPT", "encrypted Parquet files are not supported");
@@ -291,8 +297,8 @@ static bool patch_byte(int fd, uint64_t offset, uint8_t byte, struct pq_failure 
     if (!offset)
         return pq_fail(
             failure, "ECORRUPT", "the type of a time column has an unsupported encoding");
-    if (pwrite(fd, &byte, 1, (off_t)offset) == 1) return true;
-    return pq_fail(failure, "EIO", "cannot write a Parquet footer: %s", strerror(errno));
+    int rc = myco_os_file_write_at(fd, &byte, 1, offset);
+    return rc == 0 || pq_fail(failure, "EIO", "cannot write a Parquet footer: %s", strerror(-rc));
 }
 
 bool pq_footer_set_utc_flag(

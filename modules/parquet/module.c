@@ -1,9 +1,7 @@
 /* The Lua interface of the Parquet module. Each use of DuckDB is a job with its own thread. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "base/utf8.h"
@@ -12,6 +10,8 @@
 #include "connectors/worker_thread.h"
 #include "json_output.h"
 #include "mycorrizal.h"
+#include "platform/clock.h"
+#include "platform/file.h"
 #include "reader.h"
 #include "writer.h"
 
@@ -26,7 +26,7 @@ enum job_action { JOB_LOAD, JOB_OPEN, JOB_READ, JOB_CONVERT };
 struct parquet_job {
     struct worker worker;
     enum job_action action;
-    int input_fd, output_fd; /* Owned descriptors, or -1. */
+    int input_fd, output_fd; /* Owned descriptors, or negative. */
     atomic_bool is_cancelled;
     struct pq_reader reader;
     struct myco_buf result, warnings;
@@ -63,8 +63,8 @@ static void close_job_files(struct worker *worker)
 {
     struct parquet_job *job = (struct parquet_job *)worker;
     if (job->action == JOB_READ) pq_reader_close(&job->reader);
-    if (job->input_fd >= 0) close(job->input_fd);
-    if (job->output_fd >= 0) close(job->output_fd);
+    if (job->input_fd >= 0) myco_os_file_close(job->input_fd);
+    if (job->output_fd >= 0) myco_os_file_close(job->output_fd);
     if (job->is_cancelled) closing_count--;
 }
 
@@ -85,7 +85,7 @@ static int push_failure(lua_State *L, const struct pq_failure *failure)
 }
 
 /* start("load"), start("read", input) or start("convert", spool, output). Returns the job, and a
- * descriptor that is readable when the job has a result. The caller closes that descriptor. */
+ * descriptor, for io/poll.lua, that is readable when the job has a result. */
 static int start_job(lua_State *L)
 {
     static const struct worker_ops ops = {run_job, close_job_files, free_job};
@@ -98,21 +98,20 @@ static int start_job(lua_State *L)
 
     struct parquet_job *job = myco_alloc(sizeof *job);
     job->action = action;
-    job->input_fd = input_fd < 0 ? -1 : fcntl(input_fd, F_DUPFD_CLOEXEC, 0);
-    job->output_fd = output_fd < 0 ? -1 : fcntl(output_fd, F_DUPFD_CLOEXEC, 0);
-    bool has_files = (input_fd < 0 || job->input_fd >= 0) && (output_fd < 0 || job->output_fd >= 0);
-    if (has_files && worker_start(&job->worker, &ops)) *handle = job;
-    int event_fd = *handle ? fcntl(job->worker.event_fd, F_DUPFD_CLOEXEC, 0) : -1;
-    if (event_fd >= 0) {
-        lua_pushinteger(L, event_fd);
+    job->input_fd = input_fd < 0 ? -1 : myco_os_file_duplicate(input_fd);
+    job->output_fd = output_fd < 0 ? -1 : myco_os_file_duplicate(output_fd);
+    int error = input_fd >= 0 && job->input_fd < 0 ? -job->input_fd : 0;
+    if (output_fd >= 0 && job->output_fd < 0) error = -job->output_fd;
+    if (!error && worker_start(&job->worker, &ops)) {
+        *handle = job;
+        lua_pushinteger(L, job->worker.wakeup.reader);
         return 2;
     }
     struct pq_failure failure = {0};
-    pq_fail(&failure, "EBUSY", "cannot start a thread for a Parquet file: %s", strerror(errno));
-    if (!*handle) {
-        close_job_files(&job->worker);
-        free_job(&job->worker);
-    }
+    pq_fail(&failure, "EBUSY", "cannot start a thread for a Parquet file: %s",
+        strerror(error ? error : errno));
+    close_job_files(&job->worker);
+    free_job(&job->worker);
     return push_failure(L, &failure);
 }
 
@@ -142,7 +141,7 @@ static int take_result(lua_State *L)
 /* Runs at exit, so that libduckdb's destructors do not run while a thread still uses it. */
 static void wait_for_closing_jobs(void)
 {
-    for (int i = 0; closing_count > 0 && i < EXIT_TIMEOUT_MS; i++) usleep(1000);
+    for (int i = 0; closing_count > 0 && i < EXIT_TIMEOUT_MS; i++) myco_os_sleep_us(1000);
 }
 
 /* job:close() cancels the job, without waiting for its thread. */
@@ -243,7 +242,7 @@ static int restore_types(lua_State *L)
 static int open_temporary_file(lua_State *L)
 {
     struct pq_failure failure = {0};
-    int fd = pq_open_temporary_file(lua_toboolean(L, 1) ? O_APPEND : 0, &failure);
+    int fd = pq_open_temporary_file(lua_toboolean(L, 1) ? MYCO_OS_APPEND : 0, &failure);
     if (fd < 0) return push_failure(L, &failure);
     lua_pushinteger(L, fd);
     return 1;

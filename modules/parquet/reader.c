@@ -1,16 +1,15 @@
 /* See reader.h. DuckDB opens the file by descriptor, so no statement contains a file name. */
 #include "reader.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sendfile.h>
-#include <unistd.h>
 
+#include "base/mem.h"
 #include "footer.h"
 #include "json_output.h"
+#include "platform/conventions.h"
+#include "platform/file.h"
+#include "platform/path.h"
 #include "platform/text.h"
 
 enum { READ_CHUNK_SIZE = 256 << 10, ROW_SIZE_MAX = 32 << 20 };
@@ -19,17 +18,13 @@ static const char corrupt_message[] = "the Parquet file is corrupt or unsupporte
 
 int pq_open_temporary_file(int flags, struct pq_failure *failure)
 {
-    const char *directory = secure_getenv("TMPDIR");
-    char path[PATH_MAX];
-    if (!directory || !*directory) directory = "/tmp";
-    snprintf(path, sizeof path, "%s/mycorrizal-XXXXXX", directory);
-    int fd = mkostemp(path, O_CLOEXEC | flags);
-    if (fd >= 0)
-        unlink(path);
-    else
-        pq_fail(failure, "EIO", "cannot create a temporary file in %s: %s. Set TMPDIR", directory,
-            strerror(errno));
-    return fd;
+    char directory[MYCO_OS_PATH_MAX] = "";
+    int fd = myco_os_file_open_temporary(flags);
+    if (fd >= 0) return fd;
+    myco_os_temp_dir(directory);
+    pq_fail(failure, "EIO", "cannot create a temporary file in %.500s: %s. Set TMPDIR", directory,
+        strerror(-fd));
+    return -1;
 }
 
 static bool is_same_name(const struct pq_schema_element *a, const struct pq_schema_element *b)
@@ -72,12 +67,19 @@ static bool copy_to_temporary_file(struct pq_reader *reader, int fd, struct pq_f
     reader->patched_copy_fd = pq_open_temporary_file(0, failure);
     reader->has_copy = reader->patched_copy_fd >= 0;
     if (!reader->has_copy) return false;
-    ssize_t copied_size;
-    for (off_t offset = 0;
-         (copied_size = sendfile(reader->patched_copy_fd, fd, &offset, 1 << 26)) > 0;)
-        continue;
-    return copied_size == 0 ||
-           pq_fail(failure, "EIO", "cannot make a temporary copy of the file: %s", strerror(errno));
+    uint8_t *chunk = myco_alloc(READ_CHUNK_SIZE);
+    int64_t size;
+    int rc;
+    uint64_t offset = 0;
+    do {
+        size = myco_os_file_read_at(fd, chunk, READ_CHUNK_SIZE, offset);
+        rc =
+            size < 0 ? (int)size : myco_os_file_write(reader->patched_copy_fd, chunk, (size_t)size);
+        offset += READ_CHUNK_SIZE;
+    } while (rc == 0 && size == READ_CHUNK_SIZE);
+    myco_free(chunk);
+    return rc == 0 ||
+           pq_fail(failure, "EIO", "cannot make a temporary copy of the file: %s", strerror(-rc));
 }
 
 /* Changes the types of nanosecond columns in a copy of the file, or DuckDB would truncate them. */
@@ -102,8 +104,8 @@ static bool start_query(struct pq_reader *reader, int fd, struct pq_failure *fai
     void *connection = reader->session.connection;
     if (duck.query(connection, "SET enable_geoparquet_conversion = false", NULL))
         return pq_fail(failure, "ENOTSUP", "this build of libduckdb has no Parquet support");
-    snprintf(sql, sizeof sql,
-        "SELECT * FROM read_parquet('/proc/self/fd/%d', hive_partitioning = false)", fd);
+    snprintf(sql, sizeof sql, "SELECT * FROM read_parquet('%s/%d', hive_partitioning = false)",
+        MYCO_OS_DESCRIPTOR_DIRECTORY, fd);
     if (duck.prepare(connection, sql, &reader->statement))
         return duck_fail(
             failure, "ECORRUPT", corrupt_message, duck.prepare_error(reader->statement));
@@ -201,7 +203,7 @@ void pq_reader_close(struct pq_reader *reader)
     if (reader->has_result) duck.destroy_result(&reader->result);
     if (reader->statement) duck.destroy_prepare(&reader->statement);
     duck_close(&reader->session);
-    if (reader->has_copy) close(reader->patched_copy_fd);
+    if (reader->has_copy) myco_os_file_close(reader->patched_copy_fd);
     rec_batch_free(&reader->scratch);
     rec_keys_free(&reader->keys);
     pq_type_free(&reader->root);

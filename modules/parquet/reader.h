@@ -24,5 +24,5 @@ bool pq_reader_open(
 bool pq_reader_next(struct pq_reader *reader, struct myco_buf *out, struct pq_failure *failure);
 void pq_reader_close(struct pq_reader *reader);
 
-/* Returns the descriptor of a temporary file that has no name, or -1. `flags` is 0 or O_APPEND. */
+/* Returns the descriptor of a temporary file that has no name, or -1. `flags` is 0 or MYCO_OS_APPEND. */
 int pq_open_temporary_file(int flags, struct pq_failure *failure);

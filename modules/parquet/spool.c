@@ -1,12 +1,11 @@
 /* Writes and reads the entries of a spool, and the values in its rows. */
 #include "spool.h"
 
-#include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "platform/bytes.h"
+#include "platform/file.h"
 #include "record/json_string.h"
 
 enum { HEADER_SIZE = 5, READ_CHUNK_SIZE = 256 << 10, ENTRY_SIZE_MAX = 1 << 30 };
@@ -120,10 +119,11 @@ static bool fill_buffer(struct pq_spool *spool, size_t size)
         spool->consumed_bytes = 0;
         if (!myco_buf_reserve(buffer, READ_CHUNK_SIZE + REC_PAD))
             return pq_fail(spool->failure, "ENOMEM", "out of memory for a record");
-        ssize_t count =
-            pread(spool->fd, buffer->data + buffer->size, READ_CHUNK_SIZE, (off_t)spool->offset);
+        int64_t count = myco_os_file_read_at(
+            spool->fd, buffer->data + buffer->size, READ_CHUNK_SIZE, spool->offset);
         if (count < 0)
-            return pq_fail(spool->failure, "EIO", "cannot read the records: %s", strerror(errno));
+            return pq_fail(
+                spool->failure, "EIO", "cannot read the records: %s", strerror((int)-count));
         if (count == 0)
             return buffer->size &&
                    pq_fail(spool->failure, "ECORRUPT", "the last record is cut off");

@@ -6,6 +6,7 @@
 
 #include "footer.h"
 #include "infer_schema.h"
+#include "platform/conventions.h"
 #include "platform/text.h"
 #include "scalar.h"
 
@@ -189,10 +190,10 @@ static bool copy_rows(struct parquet_writer *writer, int fd, struct pq_failure *
     uint32_t dictionary_size = DICTIONARIES_BYTES / (leaf_count < 32 ? 32 : leaf_count);
     char sql[320];
     snprintf(sql, sizeof sql,
-        "COPY (SELECT * FROM spool()) TO '/proc/self/fd/%d' (FORMAT parquet, COMPRESSION snappy, "
+        "COPY (SELECT * FROM spool()) TO '%s/%d' (FORMAT parquet, COMPRESSION snappy, "
         "ROW_GROUP_SIZE_BYTES '32MiB', STRING_DICTIONARY_PAGE_SIZE_LIMIT %u, "
         "DICTIONARY_SIZE_LIMIT %u, USE_TMP_FILE false)",
-        fd, dictionary_size, dictionary_size / 64);
+        MYCO_OS_DESCRIPTOR_DIRECTORY, fd, dictionary_size, dictionary_size / 64);
     if (duck_open(&session, failure)) {
         void *function = duck.create_table_function();
         duck.table_function_set_name(function, "spool");

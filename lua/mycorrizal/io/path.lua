@@ -3,6 +3,10 @@
 -- Lua code separates names with "/" on every system, which Windows accepts. Pass a path from a user or from the system
 -- through normalize() or resolve() before you match it with a pattern. The other functions accept both separators.
 
+local uv <const> = require "luv"
+
+local WINDOWS_DIRECTORY_MAX <const> = 247 -- MAX_PATH, less the room that Windows reserves for a short file name
+
 ---@class myco.path
 ---@field posix myco.path The same functions with the rules of Linux and macOS.
 ---@field windows myco.path The same functions with the rules of Windows.
@@ -87,6 +91,31 @@ local function new(is_windows)
   function M.is_valid_name(name)
     if name == "" or name == "." or name == ".." or name:find "[/\0]" then return false end
     return not (is_windows and (name:find '[\1-\31<>:"\\|?*]' or name:find "[. ]$" or is_device_name(name)))
+  end
+
+  --- Returns a string that is equal for names that the system treats as one. It folds only ASCII letters.
+  ---@param path string
+  ---@return string
+  function M.fold_case(path) return is_windows and path:lower() or path end
+
+  --- Returns the path to pass to luv or a C library. Windows accepts a long path only if it is absolute, has the prefix
+  --- \\?\, and has no "." or "..". A bare drive, such as the "C:" of "C:/a", stands for the drive's root.
+  ---@param path string
+  ---@param working_directory string? (default: that of the process)
+  ---@return string
+  function M.for_system(path, working_directory)
+    if not is_windows then return path end
+    working_directory = working_directory or uv.cwd() or "."
+    if path:find "^%a:$" then path = path .. "/" end
+    local absolute <const> = M.resolve(working_directory, path)
+    if #absolute <= WINDOWS_DIRECTORY_MAX then return M.native(path) end
+    local root, rest = M.split_root(absolute)
+    if root == "/" then root = M.split_root(working_directory) end
+    local names <const> = {}
+    for name in rest:gmatch "[^/]+" do
+      if name == ".." then table.remove(names) elseif name ~= "." then names[#names + 1] = name end
+    end
+    return M.native(("//?/%s/%s"):format(root:gsub("/$", ""):gsub("^//", "UNC/"), table.concat(names, "/")))
   end
 
   --- Splits a list of directories, such as the value of PATH. Empty entries are omitted.

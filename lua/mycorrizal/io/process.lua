@@ -1,6 +1,5 @@
 -- Other programs: started, fed, listened to, awaited.
 
-local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local platform <const> = require "mycorrizal.io.platform"
 local task <const> = require "mycorrizal.task"
@@ -172,7 +171,7 @@ end
 --- from a program of Mycorrizal, and terminates any other program.
 ---@param signal string such as "sigterm"
 function Process:kill(signal)
-  if self.status or platform.is_windows and signal == "sigterm" and core.request_stop(self.pid) then return end
+  if self.status or signal == "sigterm" and platform.request_stop(self.pid) then return end
   self.handle:kill(signal)
 end
 

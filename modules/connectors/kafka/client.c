@@ -1,13 +1,13 @@
 /* Wraps a librdkafka handle, and runs its blocking calls on a worker thread. See kafka.h. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/eventfd.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "connectors/kafka/client.h"
+#include "platform/clock.h"
 #include "platform/thread.h"
+#include "platform/uv_errno.h"
 
 #define POLL_INTERVAL_MS       200  /* how often to check whether the client is closing */
 #define ERROR_REPORT_DELAY_MS  2000 /* wait before reporting; another address may work */
@@ -78,9 +78,7 @@ static void on_delivery_report(rd_kafka_t *handle, const rd_kafka_message_t *mes
 
 static int64_t now_ms(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return (int64_t)(myco_os_monotonic_ns() / 1000000);
 }
 
 static bool is_not_closing(struct ka_client *client)
@@ -235,8 +233,8 @@ static void start_consuming(struct ka_client *client, struct myco_reader *args)
         partition->topic = rd_kafka_topic_new(client->handle, name, NULL);
         partition->queue = rd_kafka_queue_new(client->handle);
         partition->id = (int32_t)myco_read_u32(args);
-        rd_kafka_queue_io_event_enable(
-            partition->queue, client->message_fd, &event_increment, sizeof event_increment);
+        rd_kafka_queue_io_event_enable(partition->queue, (int)client->arrival.writer,
+            &event_increment, sizeof event_increment);
         if (rd_kafka_consume_start_queue(partition->topic, partition->id,
                 (int64_t)myco_read_u64(args), partition->queue) != 0)
             fail_request(client, rd_kafka_last_error());
@@ -290,7 +288,7 @@ static void retry_transaction_call(
         bool is_retriable = rd_kafka_error_is_retriable(error) != 0;
         if (!is_retriable || !should_retry(client, RD_KAFKA_RESP_ERR__TIMED_OUT, start_ms)) break;
         if (rd_kafka_error_code(error) != RD_KAFKA_RESP_ERR__TIMED_OUT)
-            nanosleep(&(struct timespec){.tv_nsec = POLL_INTERVAL_MS / 4 * 1000000L}, NULL);
+            myco_os_sleep_us(POLL_INTERVAL_MS / 4 * 1000);
         rd_kafka_error_destroy(error);
     }
     if (!error) return;
@@ -384,7 +382,7 @@ static void create_librdkafka_client(struct ka_client *client)
     client->conf = NULL; /* The handle owns it now. */
     rd_kafka_queue_t *queue = rd_kafka_queue_get_main(client->handle);
     rd_kafka_queue_io_event_enable(
-        queue, client->message_fd, &event_increment, sizeof event_increment);
+        queue, (int)client->arrival.writer, &event_increment, sizeof event_increment);
     rd_kafka_queue_destroy(queue);
 }
 
@@ -453,7 +451,7 @@ static void free_client(struct worker *worker)
 {
     struct ka_client *client = (struct ka_client *)worker;
     if (client->conf) rd_kafka_conf_destroy(client->conf);
-    if (client->message_fd >= 0) close(client->message_fd);
+    if (client->has_arrival) myco_os_wakeup_close(&client->arrival);
     myco_buf_free(&client->request_args);
     myco_buf_free(&client->response.encoded_items);
     myco_free(client->partitions);
@@ -475,20 +473,22 @@ struct ka_client *ka_open(rd_kafka_conf_t *conf, bool is_producer, unsigned time
         rd_kafka_conf_set_dr_msg_cb(conf, on_delivery_report);
     else
         rd_kafka_conf_set(conf, "fetch.queue.backoff.ms", "10", NULL, 0); /* ignored if unknown */
-    client->message_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (client->message_fd >= 0 && worker_start(&client->worker, &ops)) return client;
+    int rc = myco_os_wakeup_open(&client->arrival);
+    client->has_arrival = rc == 0;
+    if (rc) errno = myco_os_errno_from_uv(rc);
+    if (!rc && worker_start(&client->worker, &ops)) return client;
     free_client(&client->worker);
     return NULL;
 }
 
-int ka_response_fd(const struct ka_client *client)
+myco_socket_t ka_response_wakeup(const struct ka_client *client)
 {
-    return client->worker.event_fd;
+    return client->worker.wakeup.reader;
 }
 
-int ka_message_ready_eventfd(const struct ka_client *client)
+myco_socket_t ka_arrival_wakeup(const struct ka_client *client)
 {
-    return client->message_fd;
+    return client->arrival.reader;
 }
 
 void ka_submit(struct ka_client *client, enum ka_request_type type, struct myco_buf *args)
@@ -506,8 +506,7 @@ struct ka_response *ka_response(struct ka_client *client)
 
 struct ka_error ka_error(struct ka_client *client)
 {
-    eventfd_t eventfd_value;
-    eventfd_read(client->message_fd, &eventfd_value); /* Reset first, so that no signal is lost. */
+    myco_os_wakeup_clear(&client->arrival); /* Reset first, so that no signal is lost. */
     rd_kafka_poll(client->handle, 0);
     struct ka_error error = client->async_error;
     client->async_error.code = 0;

@@ -13,7 +13,8 @@ struct ka_client {
     rd_kafka_t *handle;
     bool is_producer;
     unsigned timeout_ms;
-    int message_fd;
+    struct myco_os_wakeup arrival; /* librdkafka sets it when messages or errors arrive. */
+    bool has_arrival;
     struct ka_error async_error;  /* set on the thread that polls: the worker or the loop */
     atomic_int certificate_error; /* OpenSSL's X509_V_ERR_* code for the server, or 0 */
     enum ka_request_type request_type;

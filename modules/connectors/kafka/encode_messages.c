@@ -1,10 +1,9 @@
 /* Encodes records as Kafka messages. See encode_messages.h. */
 #include "connectors/kafka/encode_messages.h"
 
-#include <time.h>
-
 #include "connectors/batch.h"
 #include "connectors/kafka/debezium.h"
+#include "platform/clock.h"
 #include "record/nested_json.h"
 #include "record/value.h"
 #include "record/writer.h"
@@ -190,9 +189,7 @@ int ka_draft_messages(lua_State *L)
     draft.value_field = ka_get_string(L, OPTIONS, "value");
     draft.headers_field = ka_get_string(L, OPTIONS, "headers");
     bool is_debezium = ka_text_equals(ka_get_string(L, OPTIONS, "as"), "debezium");
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    draft.now_ms = (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    draft.now_ms = (int64_t)(myco_os_wall_ns() / 1000000);
     myco_buf_clear(&self->transaction_messages);
     lua_settop(L, ROUTES);
     lua_newtable(L);

@@ -12,6 +12,7 @@
 #include <stdbool.h>
 
 #include "base/buf.h"
+#include "platform/socket.h"
 
 enum ka_request_type {  /* Format: arguments -> response items. "…" marks a repeated item. */
     KA_GET_PARTITIONS,  /* topic -> (partition, first offset, end offset)… */
@@ -48,9 +49,9 @@ struct ka_client;
 /* Starts a client, and takes ownership of `conf`. The first response reports whether librdkafka
  * accepted the configuration. Returns NULL if the thread cannot start. */
 struct ka_client *ka_open(rd_kafka_conf_t *conf, bool is_producer, unsigned timeout_ms);
-/* The client's eventfds. The first signals a response, and the second new messages or an error. */
-int ka_response_fd(const struct ka_client *client);
-int ka_message_ready_eventfd(const struct ka_client *client);
+/* Descriptors to poll. The first signals a response, and the second new messages or an error. */
+myco_socket_t ka_response_wakeup(const struct ka_client *client);
+myco_socket_t ka_arrival_wakeup(const struct ka_client *client);
 /* Starts a request. Takes ownership of the contents of `args`. */
 void ka_submit(struct ka_client *client, enum ka_request_type type, struct myco_buf *args);
 /* Returns the response, which is valid until the next request, or NULL if it is not ready. */

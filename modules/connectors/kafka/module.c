@@ -1,12 +1,12 @@
 /* Lua bindings of the Kafka client. The connector's Lua code submits requests and awaits them. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/system_files.h"
 #include "connectors/kafka/lua_client.h"
 #include "connectors/lua_type.h"
+#include "platform/process.h"
 
 MYCO_API int luaopen_kafka(lua_State *L);
 
@@ -34,7 +34,8 @@ static int close_client(lua_State *L)
 static void set_default_ca(lua_State *L, int settings, rd_kafka_conf_t *conf)
 {
     char path_buffer[MYCO_INSTALLED_PATH_MAX];
-    bool has_ca = lua_getfield(L, settings, "ssl.ca.pem") != LUA_TNIL || getenv("SSL_CERT_DIR");
+    bool has_ca =
+        lua_getfield(L, settings, "ssl.ca.pem") != LUA_TNIL || myco_os_getenv("SSL_CERT_DIR");
     lua_pop(L, 1);
     const char *ca_file = has_ca ? NULL : myco_fallback_ca_file(path_buffer);
     if (ca_file) rd_kafka_conf_set(conf, "ssl.ca.location", ca_file, NULL, 0);
@@ -76,26 +77,18 @@ static int open_client(lua_State *L)
     return 1;
 }
 
-static int push_duplicate_fd(lua_State *L, int fd)
-{
-    fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    if (fd < 0)
-        return luaL_error(
-            L, "cannot create a file descriptor for the Kafka client: %s", strerror(errno));
-    lua_pushinteger(L, fd);
-    return 1;
-}
-
-/* event(): returns a descriptor that is readable when a response is ready. The caller closes it. */
+/* event(): returns a descriptor, for io/poll.lua, that is readable when a response is ready. */
 static int push_response_fd(lua_State *L)
 {
-    return push_duplicate_fd(L, ka_response_fd(ka_check_client(L)->client));
+    lua_pushinteger(L, ka_response_wakeup(ka_check_client(L)->client));
+    return 1;
 }
 
 /* arrived(): returns a descriptor that is readable when messages or asynchronous errors arrive. */
 static int push_message_fd(lua_State *L)
 {
-    return push_duplicate_fd(L, ka_message_ready_eventfd(ka_check_client(L)->client));
+    lua_pushinteger(L, ka_arrival_wakeup(ka_check_client(L)->client));
+    return 1;
 }
 
 static void append_string_arg(lua_State *L, struct myco_buf *args, int index)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/calendar.h"
 #include "base/utf8.h"
 #include "connectors/mysql/binlog.h"
 #include "record/float.h"
@@ -208,10 +209,10 @@ static bool print_datetime(struct myco_buf *out, struct myco_reader *in, unsigne
 
 static bool print_timestamp(struct myco_buf *out, struct myco_reader *in, unsigned scale)
 {
-    time_t seconds = (time_t)binlog_read_big_endian(in, 4);
+    int64_t seconds = (int64_t)binlog_read_big_endian(in, 4);
     uint64_t fraction = binlog_read_big_endian(in, (scale + 1) / 2);
     struct tm utc = {.tm_year = -1900, .tm_mon = -1}; /* 0 stands for 0000-00-00 00:00:00. */
-    if ((seconds || fraction) && !gmtime_r(&seconds, &utc)) return false;
+    if (seconds || fraction) myco_utc_fields(seconds, &utc);
     int year = utc.tm_year + 1900, month = utc.tm_mon + 1;
     print_date(out, (uint64_t)year, (uint64_t)month, (uint64_t)utc.tm_mday);
     print_time_of_day(out, ' ', (uint64_t)(utc.tm_hour << 12 | utc.tm_min << 6 | utc.tm_sec));

@@ -1,6 +1,5 @@
 /* Lua bindings of MySQL sessions. Lua code submits a request and waits for its response. */
 #include <errno.h>
-#include <fcntl.h>
 #include <mysql.h>
 #include <string.h>
 
@@ -68,14 +67,10 @@ static int open_session(lua_State *L)
     return 1;
 }
 
-/* event(): returns a descriptor that is readable when a response is ready. The caller closes it. */
-static int dup_event_fd(lua_State *L)
+/* event(): returns a descriptor, for io/poll.lua, that is readable when a response is ready. */
+static int push_wakeup(lua_State *L)
 {
-    int fd = fcntl(my_event_fd(check_session(L)), F_DUPFD_CLOEXEC, 0);
-    if (fd < 0)
-        return luaL_error(
-            L, "cannot create a file descriptor for the MySQL session: %s", strerror(errno));
-    lua_pushinteger(L, fd);
+    lua_pushinteger(L, my_response_wakeup(check_session(L)));
     return 1;
 }
 
@@ -268,7 +263,7 @@ static void init_library(void)
 int luaopen_mysql(lua_State *L)
 {
     static myco_once once = MYCO_ONCE_INIT;
-    static const luaL_Reg methods[] = {{"event", dup_event_fd}, {"is_closed", is_disconnected},
+    static const luaL_Reg methods[] = {{"event", push_wakeup}, {"is_closed", is_disconnected},
         {"query", execute_sql}, {"write", write_rows}, {"page", request_page}, {"fill", fill_batch},
         {"columns", list_columns}, {"take", take_query_result}, {"request_events", request_events},
         {"take_events", pop_binlog_events}, {"close", close_session}, {"__gc", close_session},

@@ -5,6 +5,7 @@
 
 #include "connectors/batch.h"
 #include "connectors/sql/rows.h"
+#include "platform/socket.h"
 
 /* A column's type, which selects its encoding. Below, `size` means rows_column.type_modifier. */
 enum my_column_kind {
@@ -69,7 +70,7 @@ struct my_session;
  * `server`. Returns NULL if the thread cannot start. */
 struct my_session *my_session_open(const struct my_server_config *server);
 /* Returns an eventfd that is readable while a response is ready. The session owns it. */
-int my_event_fd(const struct my_session *session);
+myco_socket_t my_response_wakeup(const struct my_session *session);
 enum my_request {
     MY_REQUEST_SQL,    /* Runs semicolon-separated statements, and stops at the first failure. */
     MY_REQUEST_PAGE,   /* Runs one query, and reads a page of its rows. */

@@ -1,16 +1,15 @@
 /* A MySQL session, which runs libmariadb's blocking calls on a worker thread. See mysql.h. */
 #include <errmsg.h>
 #include <mysql.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 
 #include "base/mem.h"
 #include "base/system_files.h"
 #include "connectors/mysql/mysql.h"
 #include "connectors/worker_thread.h"
+#include "platform/process.h"
 #include "platform/thread.h"
 
 #define CONNECT_TIMEOUT_S 10
@@ -20,7 +19,7 @@ struct my_session {
     struct worker worker; /* Must be first. */
     struct my_server_config server;
     MYSQL *handle;
-    int socket; /* Guarded by the worker's lock: my_session_close() shuts it down. */
+    myco_socket_t socket; /* Guarded by the worker's lock: my_session_close() shuts it down. */
     struct myco_buf sql;
     enum my_request request;
     size_t page_size;
@@ -52,7 +51,8 @@ static void set_options(MYSQL *handle, const struct my_server_config *server)
     if (myco_bundled_path("mariadb", path)) mysql_options(handle, MYSQL_PLUGIN_DIR, path);
     if (!encrypt || server->socket) return;
     const char *ca_file = server->ca_file;
-    if (!ca_file && verify && !getenv("SSL_CERT_DIR")) ca_file = myco_fallback_ca_file(path);
+    if (!ca_file && verify && !myco_os_getenv("SSL_CERT_DIR"))
+        ca_file = myco_fallback_ca_file(path);
     mysql_ssl_set(handle, server->certificate, server->certificate, ca_file, NULL, NULL);
     mysql_options(handle, MYSQL_OPT_SSL_ENFORCE,
         &encrypt); /* This still allows plaintext, unless the certificate is verified too. */
@@ -75,7 +75,7 @@ static void connect_to_server(struct my_session *session)
         return;
     }
     myco_mutex_lock(&session->worker.lock);
-    session->socket = (int)mysql_get_socket(session->handle);
+    session->socket = (myco_socket_t)mysql_get_socket(session->handle);
     myco_mutex_unlock(&session->worker.lock);
 }
 
@@ -183,9 +183,8 @@ static void fetch_page(struct my_session *session)
 static bool next_event_may_block(const struct my_session *session, uint8_t type)
 {
     static const uint8_t mid_transaction_types[] = {19, 23, 24, 25, 29, 30, 31, 32, 33, 160, 162};
-    struct pollfd socket = {.fd = session->socket, .events = POLLIN};
     return !memchr(mid_transaction_types, type, sizeof mid_transaction_types) &&
-           poll(&socket, 1, 0) == 0;
+           !myco_os_socket_wait(session->socket, MYCO_OS_READABLE, 0);
 }
 
 /* Reads binary log events as raw packets, because libmariadb's API lacks MySQL's GTID request. */
@@ -246,7 +245,7 @@ static void close_connection(struct worker *worker)
     struct my_session *session = (struct my_session *)worker;
     mysql_free_result(session->response.rows);
     if (session->cursor) { /* Without the shutdown, freeing the cursor would read all its rows. */
-        shutdown(session->socket, SHUT_RDWR);
+        myco_os_socket_shutdown(session->socket);
         mysql_free_result(session->cursor);
     }
     if (session->handle) mysql_close(session->handle);
@@ -273,15 +272,15 @@ struct my_session *my_session_open(const struct my_server_config *server)
     static const struct worker_ops ops = {
         .work = run_request, .cleanup = close_connection, .free = free_session};
     struct my_session *session = myco_alloc(sizeof *session);
-    *session = (struct my_session){.server = *server, .socket = -1};
+    *session = (struct my_session){.server = *server, .socket = MYCO_NO_SOCKET};
     if (worker_start(&session->worker, &ops)) return session;
     free_session(&session->worker);
     return NULL;
 }
 
-int my_event_fd(const struct my_session *session)
+myco_socket_t my_response_wakeup(const struct my_session *session)
 {
-    return session->worker.event_fd;
+    return session->worker.wakeup.reader;
 }
 
 void my_submit_request(
@@ -301,15 +300,15 @@ struct my_response *my_response(struct my_session *session)
 
 bool my_is_disconnected(const struct my_session *session)
 {
-    struct pollfd socket = {.fd = session->socket, .events = POLLIN};
-    return poll(&socket, 1, 0) != 0;
+    return session->socket != MYCO_NO_SOCKET &&
+           myco_os_socket_wait(session->socket, MYCO_OS_READABLE, 0);
 }
 
 void my_session_close(struct my_session *session)
 {
     myco_mutex_lock(&session->worker.lock);
     bool is_busy = session->worker.has_request;
-    if (is_busy && session->socket >= 0) shutdown(session->socket, SHUT_RDWR);
+    if (is_busy && session->socket != MYCO_NO_SOCKET) myco_os_socket_shutdown(session->socket);
     myco_mutex_unlock(&session->worker.lock);
     worker_close(&session->worker, CLOSE_TIMEOUT_MS);
 }

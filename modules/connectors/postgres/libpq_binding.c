@@ -3,15 +3,14 @@
  * Call connect(), and then step() until it returns "ready". Run a query with send() and flush(),
  * and call take() until it returns nil. If take() returns "copy", send the rows with put(),
  * put_end() and flush(), and then continue with take(). */
-#include <errno.h>
 #include <libpq-fe.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/epoll.h>
-#include <time.h>
 
 #include "connectors/lua_type.h"
+#include "platform/clock.h"
+#include "platform/socket_set.h"
+#include "platform/uv_errno.h"
 #include "postgres.h"
 
 #define SESSION_TYPE        "mycorrizal.postgres.session"
@@ -21,7 +20,9 @@
 
 struct session {
     PGconn *conn;
-    PGresult *result; /* Kept here so that a Lua error does not leak it. */
+    struct myco_os_socket_set *sockets;
+    myco_socket_t watched; /* The socket in the set, or MYCO_NO_SOCKET. */
+    PGresult *result;      /* Kept here so that a Lua error does not leak it. */
 };
 
 static void clear_result(struct session *session)
@@ -30,10 +31,25 @@ static void clear_result(struct session *session)
     session->result = NULL;
 }
 
+static void unwatch_socket(struct session *session)
+{
+    if (session->watched != MYCO_NO_SOCKET)
+        myco_os_socket_set_watch(session->sockets, session->watched, 0);
+    session->watched = MYCO_NO_SOCKET;
+}
+
+static int raise_poll_error(lua_State *L, int uv_error)
+{
+    return luaL_error(L, "cannot poll the PostgreSQL session's socket: %s",
+        strerror(myco_os_errno_from_uv(uv_error)));
+}
+
 static int close_session(lua_State *L)
 {
     struct session *session = luaL_checkudata(L, 1, SESSION_TYPE);
     clear_result(session);
+    if (session->sockets) myco_os_socket_set_free(session->sockets);
+    session->sockets = NULL;
     PQfinish(session->conn);
     session->conn = NULL;
     return 0;
@@ -76,6 +92,9 @@ static int connect_start(lua_State *L)
         values[param_count++] = lua_tostring(L, -1);
     }
     struct session *session = record_new_userdata(L, sizeof *session, SESSION_TYPE, 0);
+    session->watched = MYCO_NO_SOCKET;
+    int rc = myco_os_socket_set_new(&session->sockets);
+    if (rc) return raise_poll_error(L, rc);
     session->conn = PQconnectStartParams(names, values, 0);
     if (!session->conn) return luaL_error(L, "out of memory while opening a PostgreSQL session");
     if (PQstatus(session->conn) == CONNECTION_BAD) return push_libpq_error(L, session);
@@ -90,6 +109,7 @@ static int connect_start(lua_State *L)
 static int connect_step(lua_State *L)
 {
     struct session *session = check_session(L);
+    unwatch_socket(session); /* libpq may close it now. */
     switch (PQconnectPoll(session->conn)) {
     case PGRES_POLLING_READING: lua_pushliteral(L, "read"); return 1;
     case PGRES_POLLING_WRITING: lua_pushliteral(L, "write"); return 1;
@@ -101,21 +121,22 @@ static int connect_step(lua_State *L)
     return 1;
 }
 
-/* watch(fd or nil, write): returns an epoll descriptor that is readable when the socket is readable
- * or, with `write`, writable. The caller closes it. The socket itself cannot be used, because libpq
- * replaces it when it tries the next host. */
+/* event(): returns a descriptor, for io/poll.lua, that is readable once watch() is satisfied. The
+ * socket itself cannot be polled, because libpq replaces it when it tries the next host. */
+static int push_descriptor(lua_State *L)
+{
+    lua_pushinteger(L, myco_os_socket_set_descriptor(check_session(L)->sockets));
+    return 1;
+}
+
+/* watch(write): call it before each wait until the socket is readable or, with `write`, writable. */
 static int watch_socket(lua_State *L)
 {
     struct session *session = check_session(L);
-    struct epoll_event event = {.events = EPOLLIN | (lua_toboolean(L, 3) ? EPOLLOUT : 0)};
-    int fd = (int)luaL_optinteger(L, 2, -1), socket = PQsocket(session->conn);
-    if (fd < 0) fd = epoll_create1(EPOLL_CLOEXEC);
-    int rc = epoll_ctl(fd, EPOLL_CTL_MOD, socket, &event);
-    if (rc && errno == ENOENT) rc = epoll_ctl(fd, EPOLL_CTL_ADD, socket, &event);
-    if (rc)
-        return luaL_error(L, "cannot poll the PostgreSQL session's socket: %s", strerror(errno));
-    lua_pushinteger(L, fd);
-    return 1;
+    int events = MYCO_OS_READABLE | (lua_toboolean(L, 2) ? MYCO_OS_WRITABLE : 0);
+    session->watched = PQsocket(session->conn);
+    int rc = myco_os_socket_set_watch(session->sockets, session->watched, events);
+    return rc ? raise_poll_error(L, rc) : 0;
 }
 
 static int send_query(lua_State *L)
@@ -136,13 +157,6 @@ static int flush_output(lua_State *L)
     return 1;
 }
 
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
-}
-
 /* read(is_bulk): consumes the available input. The server sends a large result in 8 KiB chunks, and
  * returning to the event loop for each costs more than parsing it. With `is_bulk`, this therefore
  * also consumes the chunks that follow immediately. */
@@ -150,10 +164,9 @@ static int consume_input(lua_State *L)
 {
     struct session *session = check_session(L);
     if (!PQconsumeInput(session->conn)) return push_libpq_error(L, session);
-    struct pollfd input = {.fd = PQsocket(session->conn), .events = POLLIN};
-    uint64_t deadline_ns = lua_toboolean(L, 2) ? now_ns() + BULK_READ_BUDGET_NS : 0;
-    while (
-        deadline_ns && PQisBusy(session->conn) && now_ns() < deadline_ns && poll(&input, 1, 1) > 0)
+    uint64_t deadline_ns = lua_toboolean(L, 2) ? myco_os_monotonic_ns() + BULK_READ_BUDGET_NS : 0;
+    while (deadline_ns && PQisBusy(session->conn) && myco_os_monotonic_ns() < deadline_ns &&
+           myco_os_socket_wait(PQsocket(session->conn), MYCO_OS_READABLE, 1))
         if (!PQconsumeInput(session->conn)) return push_libpq_error(L, session);
     lua_pushboolean(L, 1);
     return 1;
@@ -373,13 +386,13 @@ struct pg_result *pg_take_result(lua_State *L, int index)
 
 void pg_register_session(lua_State *L)
 {
-    static const luaL_Reg methods[] = {{"step", connect_step}, {"watch", watch_socket},
-        {"send", send_query}, {"flush", flush_output}, {"read", consume_input},
-        {"take", take_result}, {"columns", describe_columns}, {"put", put_copy_data},
-        {"put_end", end_copy}, {"send_message", send_replication_message}, {"name", quote_sql_name},
-        {"text", quote_sql_literal}, {"version", server_version}, {"pid", backend_pid},
-        {"is_idle", is_outside_transaction}, {"close", close_session}, {"__gc", close_session},
-        {"__close", close_session}, {NULL, NULL}};
+    static const luaL_Reg methods[] = {{"step", connect_step}, {"event", push_descriptor},
+        {"watch", watch_socket}, {"send", send_query}, {"flush", flush_output},
+        {"read", consume_input}, {"take", take_result}, {"columns", describe_columns},
+        {"put", put_copy_data}, {"put_end", end_copy}, {"send_message", send_replication_message},
+        {"name", quote_sql_name}, {"text", quote_sql_literal}, {"version", server_version},
+        {"pid", backend_pid}, {"is_idle", is_outside_transaction}, {"close", close_session},
+        {"__gc", close_session}, {"__close", close_session}, {NULL, NULL}};
     connector_define_type(L, SESSION_TYPE, methods);
     lua_pushcfunction(L, connect_start);
     lua_setfield(L, -2, "connect");

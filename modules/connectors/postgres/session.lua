@@ -90,7 +90,7 @@ end
 local function connect_until_ready(self, deadline_ms)
   local status, message = self.pq:step()
   while status and status ~= "ready" do
-    self.pq:watch(self.poll.fd, status == "write")
+    self.pq:watch(status == "write")
     if not self.poll:wait(math.max(1, deadline_ms - loop.now_ms())) then
       return nil, "the server did not respond in time"
     end
@@ -138,7 +138,7 @@ function M.open(parameters, timeout_s, settings)
   pq, message = native_lib.connect(connect_params)
   if not pq then return nil, errors.explain_connect_error(message) end
   local self = setmetatable({
-    pq = pq, poll = poll.open(pq:watch()), timeout_ms = timeout_s * 1000, closed = false, local_settings = {},
+    pq = pq, poll = poll.open(pq:event()), timeout_ms = timeout_s * 1000, closed = false, local_settings = {},
     skipped_results = 0,
   }, Session)
   local ok, is_open
@@ -166,7 +166,7 @@ local function close_as_lost(self, message)
 end
 
 local function wait_for_socket(self, for_writing)
-  self.pq:watch(self.poll.fd, for_writing)
+  self.pq:watch(for_writing)
   return self.poll:wait(self.timeout_ms)
 end
 
@@ -254,7 +254,7 @@ end
 function Session:wait_for_data(ms)
   if self.closed then return nil, "the database connection was closed", "ENOTCONN" end
   local is_flushed = self.pq:flush()
-  self.pq:watch(self.poll.fd, is_flushed == false)
+  self.pq:watch(is_flushed == false)
   local is_ready, message, code = self.poll:wait(ms)
   if not is_ready then return nil, message, code end
   if self.closed then return nil, "the database connection was closed", "ENOTCONN" end

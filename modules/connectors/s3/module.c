@@ -1,6 +1,5 @@
 /* Lua bindings of the S3 worker. The connector's Lua code submits requests and awaits them. */
 #include <errno.h>
-#include <fcntl.h>
 #include <lauxlib.h>
 #include <string.h>
 
@@ -44,14 +43,10 @@ static int open_worker(lua_State *L)
     return 1;
 }
 
-/* event(): returns a descriptor that is readable when a response is ready. The caller closes it. */
-static int push_event_fd(lua_State *L)
+/* event(): returns a descriptor, for io/poll.lua, that is readable when a response is ready. */
+static int push_wakeup(lua_State *L)
 {
-    int fd = fcntl(s3_worker_event_fd(check_worker(L)), F_DUPFD_CLOEXEC, 0);
-    if (fd < 0)
-        return luaL_error(
-            L, "cannot create a file descriptor for the S3 client: %s", strerror(errno));
-    lua_pushinteger(L, fd);
+    lua_pushinteger(L, s3_worker_wakeup(check_worker(L)));
     return 1;
 }
 
@@ -92,7 +87,8 @@ static struct s3_body *check_body(lua_State *L, int index)
 static int new_body(lua_State *L)
 {
     lua_Integer size = luaL_checkinteger(L, 1);
-    luaL_argcheck(L, size > 0, 1, "the size of an S3 request body must be positive");
+    luaL_argcheck(L, size > 0 && (uint64_t)size <= SIZE_MAX, 1,
+        "the size of an S3 request body must be positive and fit in memory");
     struct s3_body **body = lua_newuserdatauv(L, sizeof *body, 0);
     *body = NULL;
     luaL_setmetatable(L, BODY_METATABLE);
@@ -238,7 +234,7 @@ static int find_elements(lua_State *L)
 
 int luaopen_bucket(lua_State *L)
 {
-    static const luaL_Reg worker_methods[] = {{"event", push_event_fd}, {"submit", submit_request},
+    static const luaL_Reg worker_methods[] = {{"event", push_wakeup}, {"submit", submit_request},
         {"take", take_response}, {"close", close_worker}, {"__gc", close_worker},
         {"__close", close_worker}, {NULL, NULL}};
     static const luaL_Reg body_methods[] = {{"add", add_to_body}, {"size", push_body_size},

@@ -1,11 +1,9 @@
 /* The S3 worker thread, which runs the client of modules/s3 on its own libuv loop. */
 #include "request_thread.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/eventfd.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -14,6 +12,8 @@
 #include "env/uv_env.h"
 #include "platform/clock.h"
 #include "platform/thread.h"
+#include "platform/uv_errno.h"
+#include "platform/wakeup.h"
 #include "s3/temporary_credentials.h"
 #include "s3/url.h"
 
@@ -25,7 +25,7 @@ struct s3_worker {
     struct myco_list submitted, completed;
     unsigned ref_count; /* one for the thread and one for the caller of s3_worker_open() */
     bool is_closing;
-    int event_fd;
+    struct myco_os_wakeup completion; /* Set when a job has completed. */
     uv_async_t wakeup_async;
 
     /* Only the worker thread uses the remaining fields. */
@@ -82,7 +82,7 @@ static void free_worker(struct s3_worker *worker)
 {
     free_jobs(&worker->submitted);
     free_jobs(&worker->completed);
-    close(worker->event_fd);
+    myco_os_wakeup_close(&worker->completion);
     myco_cond_destroy(&worker->thread_exited);
     myco_mutex_destroy(&worker->lock);
     myco_s3_credentials_free(&worker->static_keys);
@@ -105,7 +105,7 @@ static void complete_job(struct s3_worker *worker, struct s3_job *job)
     myco_mutex_lock(&worker->lock);
     myco_list_append(&worker->completed, &job->link);
     myco_mutex_unlock(&worker->lock);
-    eventfd_write(worker->event_fd, 1);
+    myco_os_wakeup_signal(&worker->completion);
 }
 
 static void on_log(
@@ -276,7 +276,14 @@ static void *run_thread(void *data)
 
 struct s3_worker *s3_worker_open(const char *url, const char *key_id, const char *secret)
 {
+    struct myco_os_wakeup completion;
+    int rc = myco_os_wakeup_open(&completion);
+    if (rc) {
+        errno = myco_os_errno_from_uv(rc);
+        return NULL;
+    }
     struct s3_worker *worker = myco_alloc(sizeof *worker);
+    worker->completion = completion;
     myco_mutex_init(&worker->lock);
     myco_cond_init(&worker->thread_exited);
     myco_list_init(&worker->submitted);
@@ -289,8 +296,7 @@ struct s3_worker *s3_worker_open(const char *url, const char *key_id, const char
         myco_text_copy(worker->static_keys.key_id, sizeof worker->static_keys.key_id, key_id);
     if (secret != NULL)
         myco_text_copy(worker->static_keys.secret, sizeof worker->static_keys.secret, secret);
-    worker->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (worker->event_fd >= 0 && uv_loop_init(&worker->loop) == 0) {
+    if (uv_loop_init(&worker->loop) == 0) {
         uv_async_init(&worker->loop, &worker->wakeup_async, on_wake);
         worker->wakeup_async.data = worker;
         if (myco_thread_start(NULL, run_thread, worker) == 0) return worker;
@@ -302,9 +308,9 @@ struct s3_worker *s3_worker_open(const char *url, const char *key_id, const char
     return NULL;
 }
 
-int s3_worker_event_fd(const struct s3_worker *worker)
+myco_socket_t s3_worker_wakeup(const struct s3_worker *worker)
 {
-    return worker->event_fd;
+    return worker->completion.reader;
 }
 
 void s3_worker_submit(struct s3_worker *worker, struct s3_job *job)
@@ -317,10 +323,9 @@ void s3_worker_submit(struct s3_worker *worker, struct s3_job *job)
 
 struct s3_job *s3_worker_pop_completed_job(struct s3_worker *worker)
 {
-    eventfd_t eventfd_value;
     myco_mutex_lock(&worker->lock);
     struct myco_list *link = myco_list_pop(&worker->completed);
-    if (link == NULL) eventfd_read(worker->event_fd, &eventfd_value);
+    if (link == NULL) myco_os_wakeup_clear(&worker->completion);
     myco_mutex_unlock(&worker->lock);
     return link != NULL ? MYCO_CONTAINER(link, struct s3_job, link) : NULL;
 }

@@ -3,9 +3,10 @@
  *
  *     event loop                            worker thread
  *     s3_worker_submit() ── submitted ────> signs, sends and retries (modules/s3/request.c)
- *     s3_worker_pop_completed_job()   <─ completed, event fd ─┘ */
+ *     s3_worker_pop_completed_job()   <─ completed, wakeup ───┘ */
 #pragma once
 
+#include "platform/socket.h"
 #include "s3/private.h"
 
 /* The IDs of jobs that the worker creates itself: the result of opening, and log messages. */
@@ -51,8 +52,8 @@ struct s3_worker;
 /* Starts a worker for s3://BUCKET?…, or returns NULL. Without a key ID, it uses the AWS credential
  * chain. The first completed job, S3_JOB_ID_OPEN, reports whether the client opened. */
 struct s3_worker *s3_worker_open(const char *url, const char *key_id, const char *secret);
-/* Returns an eventfd, owned by the worker, that is readable when a job has completed. */
-int s3_worker_event_fd(const struct s3_worker *worker);
+/* Returns a descriptor, owned by the worker, that is readable when a job has completed. */
+myco_socket_t s3_worker_wakeup(const struct s3_worker *worker);
 void s3_worker_submit(struct s3_worker *worker, struct s3_job *job); /* Takes ownership of `job`. */
 struct s3_job *s3_worker_pop_completed_job(
     struct s3_worker *worker); /* NULL if none; the caller frees it */

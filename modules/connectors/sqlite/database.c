@@ -240,9 +240,9 @@ struct sq_database *sq_open(const char *path, int flags, int busy_timeout_ms)
     return NULL;
 }
 
-int sq_event_fd(const struct sq_database *database)
+myco_socket_t sq_response_wakeup(const struct sq_database *database)
 {
-    return database->worker.event_fd;
+    return database->worker.wakeup.reader;
 }
 
 static void submit_request(struct sq_database *database, const char *sql)

@@ -1,6 +1,5 @@
 /* Lua bindings of SQLite databases. Lua code submits a request and waits for its response. */
 #include <errno.h>
-#include <fcntl.h>
 #include <sqlite3.h>
 #include <string.h>
 
@@ -43,14 +42,10 @@ static int open_database(lua_State *L)
     return 1;
 }
 
-/* event(): returns a descriptor, for the caller to close, that signals a ready response. */
-static int dup_event_fd(lua_State *L)
+/* event(): returns a descriptor, for io/poll.lua, that is readable when a response is ready. */
+static int push_wakeup(lua_State *L)
 {
-    int fd = fcntl(sq_event_fd(check_database(L)), F_DUPFD_CLOEXEC, 0);
-    if (fd < 0)
-        return luaL_error(
-            L, "cannot create a file descriptor for the SQLite database: %s", strerror(errno));
-    lua_pushinteger(L, fd);
+    lua_pushinteger(L, sq_response_wakeup(check_database(L)));
     return 1;
 }
 
@@ -175,7 +170,7 @@ static int take_response(lua_State *L)
 
 int luaopen_sqlite(lua_State *L)
 {
-    static const luaL_Reg methods[] = {{"event", dup_event_fd}, {"query", execute_sql},
+    static const luaL_Reg methods[] = {{"event", push_wakeup}, {"query", execute_sql},
         {"write", write_rows}, {"page", request_row_page}, {"fill", fill_batch},
         {"columns", push_columns}, {"take", take_response}, {"close", close_database},
         {"__gc", close_database}, {"__close", close_database}, {NULL, NULL}};

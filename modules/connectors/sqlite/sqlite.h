@@ -5,6 +5,7 @@
 
 #include "connectors/batch.h"
 #include "connectors/sql/rows.h"
+#include "platform/socket.h"
 
 /* A column's type affinity, which determines how SQLite converts values. */
 enum sq_affinity { SQ_TEXT, SQ_INTEGER, SQ_REAL, SQ_NUMERIC, SQ_BLOB, SQ_JSON };
@@ -48,7 +49,7 @@ struct sq_database;
 /* Opens a file with the `flags` of sqlite3_open_v2(). The first response reports the outcome. */
 struct sq_database *sq_open(const char *path, int flags, int busy_timeout_ms);
 /* Returns an eventfd that is readable while a response is ready. The database owns it. */
-int sq_event_fd(const struct sq_database *database);
+myco_socket_t sq_response_wakeup(const struct sq_database *database);
 /* Runs one or more statements if `page_size` is 0. Otherwise runs one query, and reads about that
  * many bytes of its rows. The statement and its transaction then end, because an open reader would
  * keep SQLite from resetting the write-ahead log. */

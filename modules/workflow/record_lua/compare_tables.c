@@ -249,7 +249,7 @@ static int new_comparison(lua_State *L)
         "moment", "time", "json", NULL};
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checktype(L, 2, LUA_TTABLE);
-    size_t memory_max = (size_t)luaL_checkinteger(L, 3);
+    size_t memory_max = record_size_limit(luaL_checkinteger(L, 3));
     uint32_t column_count = (uint32_t)lua_rawlen(L, 1), key_count = (uint32_t)lua_rawlen(L, 2);
     struct table_comparison *self =
         lua_newuserdatauv(L, sizeof *self + column_count * sizeof(struct column), 0);

@@ -4,19 +4,20 @@
  * written with the next batch. Bytes that could not be written stay in the buffer, and are
  * retried. */
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/lua_host.h"
+#include "platform/file.h"
+#include "platform/uv_errno.h"
 #include "record_lua/bindings.h"
 
 #define BULK_METATABLE "mycorrizal.record.bulk"
 
 enum {
+    WRITE_MAX = 1 << 30,
     DISK_BLOCK_SIZE = 4096,       /* Disks with larger blocks fall back to buffered writes. */
     SMALL_BATCH_SIZE = 256 * 1024 /* Smaller batches also write their incomplete last block. */
 };
@@ -29,7 +30,7 @@ struct bulk_writer {
     uint64_t file_size;
     int fd;    /* A duplicate, because the original may be closed during a write. */
     int error; /* The errno of the last attempt. */
-    bool is_writing, is_buffered /* no O_DIRECT here */;
+    bool is_writing, is_buffered /* no direct I/O here */;
     uv_sem_t finished_semaphore;         /* Posted when the thread has finished. */
     struct myco__lua_state *state;       /* The Lua state that owns it; NULL once closed. */
     struct myco__callback *waiting_call; /* The waiting Lua call, or NULL. */
@@ -37,7 +38,7 @@ struct bulk_writer {
 
 static void free_bulk_writer(struct bulk_writer *bulk)
 {
-    close(bulk->fd);
+    myco_os_file_close(bulk->fd);
     uv_sem_destroy(&bulk->finished_semaphore);
     myco_buf_free(&bulk->write_buffer);
     myco_free(bulk);
@@ -45,23 +46,28 @@ static void free_bulk_writer(struct bulk_writer *bulk)
 
 /* Functions that run on a worker thread */
 
+/* Advances *from, also if it then fails. Returns 0 or an errno value. */
 static int write_all(int fd, const uint8_t **from, const uint8_t *end)
 {
     while (*from < end) {
-        ssize_t count = write(fd, *from, (size_t)(end - *from));
-        if (count < 0 && errno != EINTR) return errno;
-        if (count > 0) *from += count;
+        uv_fs_t request;
+        uv_buf_t part = uv_buf_init(
+            (char *)*from, end - *from < WRITE_MAX ? (unsigned)(end - *from) : WRITE_MAX);
+        int count = uv_fs_write(NULL, &request, fd, &part, 1, -1, NULL);
+        uv_fs_req_cleanup(&request);
+        if (count < 0) return myco_os_errno_from_uv(count);
+        *from += count;
     }
     return 0;
 }
 
-/* Writes whole blocks with O_DIRECT, or with a normal write if the file system rejects that. */
+/* Writes whole blocks directly, or with a normal write if the system rejects that. */
 static int write_blocks(struct bulk_writer *bulk, const uint8_t **from, const uint8_t *end)
 {
-    int flags = fcntl(bulk->fd, F_GETFL), error = 0;
-    if (*from < end && !bulk->is_buffered && fcntl(bulk->fd, F_SETFL, flags | O_DIRECT) == 0) {
+    int error = 0;
+    if (*from < end && !bulk->is_buffered && myco_os_file_set_direct(bulk->fd, true)) {
         error = write_all(bulk->fd, from, end);
-        fcntl(bulk->fd, F_SETFL, flags);
+        myco_os_file_set_direct(bulk->fd, false);
     }
     if (error && error != EINVAL) return error;
     bulk->is_buffered = *from < end;
@@ -83,7 +89,7 @@ static int flush_write_buffer(struct bulk_writer *bulk)
 
 static int truncate_file(const struct bulk_writer *bulk)
 {
-    return ftruncate(bulk->fd, (off_t)bulk->file_size) ? errno : 0;
+    return -myco_os_file_truncate(bulk->fd, bulk->file_size);
 }
 
 static void on_write_work(uv_work_t *work)
@@ -226,10 +232,10 @@ static int new_bulk_writer(lua_State *L)
     luaL_argcheck(L, size >= 0, 2, "the size in bytes is out of range");
     struct bulk_writer **handle = lua_newuserdatauv(L, sizeof(struct bulk_writer *), 0);
     *handle = NULL;
-    int own_fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    int own_fd = myco_os_file_duplicate(fd);
     if (own_fd < 0) {
         struct myco_err err = {0};
-        myco_err_sys(&err, errno, "cannot prepare the file for bulk writes");
+        myco_err_sys(&err, -own_fd, "cannot prepare the file for bulk writes");
         return myco__push_err(L, &err);
     }
     struct bulk_writer *bulk = *handle = myco_alloc(sizeof *bulk);

@@ -1,7 +1,4 @@
 /* Reads files into batches and writes batches to files, without intermediate Lua strings. */
-#include <errno.h>
-#include <sys/uio.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/err.h"
@@ -9,6 +6,9 @@
 #include "bridge/bind/bind.h"
 #include "bridge/bind/decompress.h"
 #include "bridge/lua_host.h"
+#include "platform/file.h"
+#include "platform/page_cache.h"
+#include "platform/uv_errno.h"
 #include "record/columns.h"
 #include "record/writer.h"
 #include "record_lua/bindings.h"
@@ -35,7 +35,7 @@ static void finish_io_call(
         myco__record_host->callback_finish(call, push_count, &count);
         return;
     }
-    myco_err_sys(&err, (int)-result, "%s", operation);
+    myco_err_sys(&err, myco_os_errno_from_uv((int)result), "%s", operation);
     myco__record_host->callback_finish(call, push_error, &err);
 }
 
@@ -44,7 +44,7 @@ static int abort_call(lua_State *L, struct myco__callback *call, int result, con
 {
     struct myco_err err = {0};
     myco__record_host->callback_release(call);
-    myco_err_sys(&err, -result, "%s", operation);
+    myco_err_sys(&err, myco_os_errno_from_uv(result), "%s", operation);
     return myco__push_err(L, &err);
 }
 
@@ -107,8 +107,7 @@ int myco__batch_read_from_page_cache(lua_State *L)
     myco__check_batch_has_no_rows(L, batch);
     uint8_t *buffer = rec_batch_input_buffer(batch, (uint32_t)size);
     if (!buffer) return 0;
-    struct iovec to = {buffer, (size_t)size};
-    ssize_t bytes_read = preadv2(fd, &to, 1, (off_t)offset, RWF_NOWAIT);
+    int64_t bytes_read = myco_os_read_cached(fd, buffer, (size_t)size, (uint64_t)offset);
     if (bytes_read < 0) return 0;
     rec_batch_commit_input(batch, (uint32_t)bytes_read);
     lua_pushinteger(L, (lua_Integer)bytes_read);
@@ -347,14 +346,11 @@ int myco__batch_write_blocking(lua_State *L)
     myco_buf_clear(out);
     myco__write_batch(L, 3, 0, &lua_batch->batch, out);
     if (out->failed) return luaL_error(L, "out of memory while encoding records");
-    for (size_t written = 0; written < out->size;) {
-        ssize_t count = write(fd, out->data + written, out->size - written);
-        if (count < 0 && errno != EINTR) {
-            struct myco_err err = {0};
-            myco_err_sys(&err, errno, "write");
-            return myco__push_err(L, &err);
-        }
-        if (count > 0) written += (size_t)count;
+    int rc = myco_os_file_write(fd, out->data, out->size);
+    if (rc) {
+        struct myco_err err = {0};
+        myco_err_sys(&err, -rc, "write");
+        return myco__push_err(L, &err);
     }
     lua_pushinteger(L, (lua_Integer)out->size);
     return 1;

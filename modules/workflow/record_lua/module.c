@@ -46,7 +46,7 @@ static int new_engine(lua_State *L)
     }
     struct record_engine *engine = lua_newuserdatauv(L, sizeof *engine, 1);
     memset(engine, 0, sizeof *engine);
-    engine->memory_max = (size_t)memory_max_bytes;
+    engine->memory_max = record_size_limit(memory_max_bytes);
     engine->batch_time_limit_ms = (unsigned)batch_ms;
     if (rec_keys_init(&engine->keys))
         return luaL_error(L, "out of memory while creating a record engine");
@@ -153,7 +153,7 @@ static void bind_host_library(lua_State *L)
         myco__record_host = host;
     else
         luaL_error(L,
-            "the module record.so needs version %s of the library: install matching versions, and "
+            "the module record needs version %s of the library: install matching versions, and "
             "restart the program",
             myco_version());
     lua_pop(L, 1);
@@ -179,6 +179,8 @@ int luaopen_record(lua_State *L)
     luaL_setfuncs(L, functions, 0);
     myco__define_bulk_writer(L);
     lua_setfield(L, -2, "bulk");
+    myco__define_process_tree(L);
+    lua_setfield(L, -2, "process_tree");
     myco__define_format_sniffer(L);
     lua_setfield(L, -2, "sniff");
     myco__push_comparison_function(L);

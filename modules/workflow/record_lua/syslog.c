@@ -14,7 +14,7 @@ int myco__syslog_frames_to_lines(lua_State *L)
         L, year > 0 && year < 9999, 3, "the year is out of range: it must be from 1 to 9998");
     luaL_argcheck(
         L, month >= 1 && month <= 12, 4, "the month is out of range: it must be from 1 to 12");
-    struct rec_syslog_framing framing = {(size_t)size_max, (int)year, (int)month, zone};
+    struct rec_syslog_framing framing = {record_size_limit(size_max), (int)year, (int)month, zone};
     struct myco_buf out = {0};
     size_t bytes_used = rec_syslog_frames_to_lines(&out, input, &framing);
     bool failed = out.failed;

@@ -5,6 +5,13 @@
 #include "bridge/state.h"
 #include "tap.h"
 
+#ifdef _WIN32 /* Aligned memory has its own functions there. */
+#include <malloc.h>
+#define posix_memalign(memory, alignment, size) (!(*(memory) = _aligned_malloc(size, alignment)))
+#define realloc(memory, size)                   _aligned_realloc(memory, size, 16)
+#define free(memory)                            _aligned_free(memory)
+#endif
+
 static size_t largest_block;
 
 static void *resize(void *memory, size_t size, void *data)

@@ -21,13 +21,16 @@ static struct {
 
 /* Interrupts overdue Lua code in two consecutive calls. The first sets `is_overdue`, which makes
  * code that frees Lua call frames take the lock, and the second installs the hook. lua_sethook() is
- * safe to call during execution, as from a signal handler. */
+ * safe to call during execution, as from a signal handler. Each later call sets the hook again,
+ * because on a CPU that reorders stores, Lua may have missed it. */
 static bool check_deadline(struct myco__watchdog_entry *watched, uint64_t now)
 {
     uint64_t deadline_ns = atomic_load(&watched->deadline_ns);
     bool is_overdue = deadline_ns && now > deadline_ns;
-    if (is_overdue && atomic_load(&watched->is_overdue) && !lua_gethook(watched->L))
-        lua_sethook(watched->L, watched->hook, LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
+    if (is_overdue && atomic_load(&watched->is_overdue)) {
+        int count = lua_gethook(watched->L) ? lua_gethookcount(watched->L) : HOOK_INSTRUCTIONS;
+        lua_sethook(watched->L, watched->hook, LUA_MASKCOUNT, count);
+    }
     atomic_store(&watched->is_overdue, is_overdue);
     return deadline_ns != 0;
 }

@@ -2,7 +2,10 @@
 -- one line for each on its standard output. Its standard error is copied to the log.
 
 local json <const> = require "mycorrizal.json"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 local process <const> = require "mycorrizal.io.process"
+local record <const> = require "mycorrizal.record"
 local stdin <const> = require "mycorrizal.io.stdin"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
@@ -29,9 +32,12 @@ local MEMORY_LIMIT_SCRIPT <const> = 'ulimit -d "$1" && shift && exec "$@"'
 ---@field confirms boolean? After a crash or timeout, request() verifies the earlier replies by sending the lines again.
 ---@field log fun(level: string, message: string)
 
+---@class myco.workflow.subprocess.child: myco.process
+---@field tree myco.record.process_tree
+
 ---@class myco.workflow.subprocess
 ---@field private options myco.workflow.subprocess.options
----@field process myco.process? nil unless the program is running
+---@field process myco.workflow.subprocess.child? nil unless the program is running
 ---@field out myco.io.input the program's standard output
 ---@field private partial_line string the start of an output line whose newline has not arrived
 ---@field private has_replied boolean? the program has replied at least once, in any of its runs
@@ -45,17 +51,37 @@ local Subprocess <const> = {}
 Subprocess.__index = Subprocess
 
 local function build_environment(extra_variables)
-  local environment = { "PYTHONUNBUFFERED=1" } -- Otherwise, Python buffers its replies until it exits.
-  for name, value in pairs(uv.os_environ()) do
-    if not (extra_variables or {})[name] then environment[#environment + 1] = name .. "=" .. value end
+  local environment <const>, is_overridden <const> = { "PYTHONUNBUFFERED=1" }, {} -- Python would buffer its replies.
+  if platform.is_windows then table.insert(environment, "PYTHONUTF8=1") end -- Python would use the ANSI code page.
+  for name, value in pairs(extra_variables or {}) do
+    environment[#environment + 1], is_overridden[paths.fold_case(name)] = name .. "=" .. value, true
   end
-  for name, value in pairs(extra_variables or {}) do environment[#environment + 1] = name .. "=" .. value end
+  for name, value in pairs(uv.os_environ()) do
+    if not is_overridden[paths.fold_case(name)] then environment[#environment + 1] = name .. "=" .. value end
+  end
   return environment
 end
 
--- Sends a signal to the program's process group, so that its child processes also receive it.
+-- Starts the program, with its child processes in `child.tree`. macOS has no way to limit a program's memory.
+local function spawn(options, stdout, stderr)
+  local argv <const> = platform.name == "linux"
+    and { "/bin/sh", "-c", MEMORY_LIMIT_SCRIPT, "sh", tostring(options.memory // 1024) } or {}
+  table.move(options.command, 1, #options.command, #argv + 1, argv)
+  local child <const>, message, code = process.spawn(argv, {
+    talk = true, folder = options.folder, environment = build_environment(options.environment), out = stdout,
+    err = stderr, detached = not platform.is_windows, -- There, a detached program would outlive a crash of ours.
+  })
+  if not child then return nil, message, code end
+  ---@cast child myco.workflow.subprocess.child
+  child.tree, message, code = record.process_tree(child.pid, options.memory)
+  if child.tree then return child end
+  child:kill "sigkill"
+  return nil, ("%s: %s"):format(options.command[1], message), code
+end
+
+-- Sends a signal to the program, and to the programs that it has started.
 local function kill_group(child, signal)
-  if not child.status then uv.kill(-child.pid, signal) end
+  if not child.status then child.tree:stop(signal == "sigkill") end
 end
 
 -- Returns an iterator over the complete lines, and the unfinished last line. That line is split off first, because
@@ -96,14 +122,8 @@ end
 ---@return string? code
 function Subprocess:start()
   if self.process then return true end
-  local options <const> = self.options
-  local argv = { "/bin/sh", "-c", MEMORY_LIMIT_SCRIPT, "sh", tostring(options.memory // 1024) }
-  table.move(options.command, 1, #options.command, #argv + 1, argv)
   local stdout_pipe, stderr_pipe = assert(uv.pipe({ nonblock = true }, {})), assert(uv.pipe({ nonblock = true }, {}))
-  local child, message, code = process.spawn(argv, {
-    talk = true, detached = true, folder = options.folder, environment = build_environment(options.environment),
-    out = stdout_pipe.write, err = stderr_pipe.write,
-  })
+  local child, message, code = spawn(self.options, stdout_pipe.write, stderr_pipe.write)
   uv.fs_close(stdout_pipe.write)
   uv.fs_close(stderr_pipe.write)
   if not child then
@@ -123,7 +143,8 @@ function Subprocess:describe_exit()
   -- Kill the program if it has closed its output but does not exit in time.
   if not task.deadline(SIGKILL_DELAY, self.process.wait_end, self.process) then kill_group(self.process, "sigkill") end
   local status = self.process:wait_end()
-  local exit_cause = status > 128 and ("on signal %d"):format(status - 128) or ("with status %d"):format(status)
+  local exit_cause = status > 128 and not platform.is_windows and ("on signal %d"):format(status - 128)
+    or ("with status %d"):format(status)
   self.stderr_task:join()
   return ("%s exited %s%s"):format(self.options.command[1], exit_cause,
     self.last_stderr_line and ": " .. self.last_stderr_line or "")
@@ -346,6 +367,7 @@ function Subprocess:stop()
   child:hang_up()
   self.out:close()
   task.shield(wait_or_kill, child)
+  child.tree:close()
 end
 
 -- Aliases for names from earlier releases, which third-party connectors may still use.

@@ -2,10 +2,14 @@
 
 local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
 local M <const> = {}
+
+local for_system <const> = paths.for_system
 
 local ERROR_CODE_BY_ERRNO <const> = {
   ENOENT = "ENOTFOUND", ENOTDIR = "ENOTFOUND", EEXIST = "EEXISTS", EACCES = "EDENIED", EPERM = "EDENIED",
@@ -17,12 +21,13 @@ local MESSAGE_BY_ERRNO <const> = {
   EISDIR = "the path is a directory", EROFS = "the file system is read-only", ENOSPC = "the disk is full",
   EDQUOT = "the disk quota is exceeded",
   EMFILE = "too many files are open", ENFILE = "too many files are open",
+  EBUSY = platform.is_windows and "another program has locked the file" or nil,
 }
 
--- Converts a luv error, such as "ENOENT: no such file or directory: /the/path", to nil, message, code.
+-- Converts a luv error, such as "ENOENT: no such file or directory: /the/path", to nil, message, code, errno.
 local function convert_uv_error(operation, message)
   local name = tostring(message):match("^(%u+)")
-  return nil, ("%s: %s"):format(operation, MESSAGE_BY_ERRNO[name] or message), ERROR_CODE_BY_ERRNO[name] or "EIO"
+  return nil, ("%s: %s"):format(operation, MESSAGE_BY_ERRNO[name] or message), ERROR_CODE_BY_ERRNO[name] or "EIO", name
 end
 
 -- Calls fn(..., callback) and waits for the callback. Returns its result, or nil and luv's error message.
@@ -36,16 +41,17 @@ local function await_fs(fn, ...)
   return value
 end
 
---- Opens a file.
+--- Opens a file. Other programs can still write, rename and delete it.
 ---@param path string
 ---@param flags string "r", "r+", "w", "wx" or "a", as for io.open()
 ---@param mode integer? permissions of a new file (default: 0644)
 ---@return integer? descriptor
 ---@return string? message
 ---@return string? code
+---@return string? errno EBUSY if another program has opened the file without sharing it, as is possible on Windows.
 function M.open(path, flags, mode)
   -- The task cannot be cancelled during this call (task.shield), because that would leak the descriptor.
-  local descriptor, message = task.shield(await_fs, uv.fs_open, path, flags, mode or 420) -- 0644
+  local descriptor, message = task.shield(await_fs, uv.fs_open, for_system(path), flags, mode or 420) -- 0644
   if not descriptor then return convert_uv_error("cannot open " .. path, message) end
   return descriptor
 end
@@ -63,6 +69,7 @@ end
 ---@return string? bytes
 ---@return string? message
 ---@return string? code
+---@return string? errno EBUSY if another program has locked these bytes, as is possible on Windows.
 function M.read(descriptor, size, offset)
   local bytes, message = await_fs(uv.fs_read, descriptor, size, offset)
   if not bytes then return convert_uv_error("read", message) end
@@ -104,12 +111,14 @@ function M.sync(descriptor)
   return true
 end
 
---- Waits until the entries of a directory are on disk (fsync).
+--- Waits until the entries of a directory are on disk (fsync). Windows has no such call: NTFS logs changes to names in
+--- order, and the next sync of a file commits them.
 ---@param directory string
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.sync_directory(directory)
+  if platform.is_windows then return true end
   local descriptor, message, code = M.open(directory, "r")
   if not descriptor then return nil, message, code end
   local ok, err = await_fs(uv.fs_fsync, descriptor)
@@ -125,19 +134,20 @@ end
 ---@return string? message
 ---@return string? code
 function M.truncate(descriptor, size)
+  if platform.is_windows then return core.truncate(descriptor, size) end -- libuv cannot truncate a file opened with "a".
   local ok, message = await_fs(uv.fs_ftruncate, descriptor, size)
   if not ok then return convert_uv_error("cannot truncate a file", message) end
   return true
 end
 
---- Renames a file, replacing any existing file at `to`.
+--- Renames a file, replacing any existing file at `to`. On Windows, that file must not be open.
 ---@param from string
 ---@param to string
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.rename(from, to)
-  local ok, message = await_fs(uv.fs_rename, from, to)
+  local ok, message = await_fs(uv.fs_rename, for_system(from), for_system(to))
   if not ok then return convert_uv_error(("cannot rename %s to %s"):format(from, to), message) end
   return true
 end
@@ -148,7 +158,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.remove(path)
-  local ok, message = await_fs(uv.fs_unlink, path)
+  local ok, message = await_fs(uv.fs_unlink, for_system(path))
   if not ok then return convert_uv_error("cannot remove " .. path, message) end
   return true
 end
@@ -173,30 +183,39 @@ end
 ---@class myco.io.stat
 ---@field type string "file", "directory", "fifo", …
 ---@field dev integer
----@field ino integer
+---@field ino integer The inode, or the file ID on Windows. It uses all 64 bits, and so may be negative.
 ---@field size integer
 ---@field links integer The number of hard links. It is 0 for a deleted file that is still open.
 ---@field changed number When the content last changed (mtime), in Unix seconds.
 ---@field touched number When the content, name or permissions last changed (ctime), in Unix seconds.
 ---@field born number? When the file was created, in Unix seconds, if the file system records that.
 
+local HAS_32_BIT_TIMES <const> = string.packsize "l" == 4 -- libuv stores the seconds in a C `long`.
+
+local function to_seconds(time)
+  return (HAS_32_BIT_TIMES and time.sec & 0xffffffff or time.sec) + time.nsec / 1e9
+end
+
 local has_birth_times ---@type boolean?
 
 -- Returns the file's creation time, if known. Without the statx system call, libuv wrongly reports the ctime as the
--- creation time. To detect that, it checks /proc/self, which should have none.
+-- creation time. To detect that, it checks /proc/self, which should have none. On Windows, the time does not identify
+-- a file: one that takes a recently vacated name, as in a log rotation, inherits the former file's time ("tunnelling").
 local function birth_time(stat)
   if has_birth_times == nil then
     local proc_stat <const> = uv.fs_stat "/proc/self"
-    has_birth_times = not proc_stat or proc_stat.birthtime.sec == 0
+    has_birth_times = not platform.is_windows and (not proc_stat or proc_stat.birthtime.sec == 0)
   end
-  return has_birth_times and stat.birthtime.sec > 0 and stat.birthtime.sec + stat.birthtime.nsec / 1e9 or nil
+  return has_birth_times and to_seconds(stat.birthtime) >= 1 and to_seconds(stat.birthtime) or nil
 end
+
+-- Depending on the call, Windows reports a volume's whole serial number or only its low half.
+local DEVICE_MASK <const> = platform.is_windows and 0xffffffff or -1
 
 local function convert_stat(stat)
   return {
-    type = stat.type, dev = stat.dev, ino = stat.ino, size = stat.size, links = stat.nlink,
-    changed = stat.mtime.sec + stat.mtime.nsec / 1e9, touched = stat.ctime.sec + stat.ctime.nsec / 1e9,
-    born = birth_time(stat),
+    type = stat.type, dev = stat.dev & DEVICE_MASK, ino = stat.ino, size = stat.size, links = stat.nlink,
+    changed = to_seconds(stat.mtime), touched = to_seconds(stat.ctime), born = birth_time(stat),
   }
 end
 
@@ -207,7 +226,7 @@ end
 ---@return string? code
 ---@return string? errno The system's name for the error, such as ELOOP.
 function M.stat(path)
-  local stat, uv_error, errno = uv.fs_stat(path)
+  local stat, uv_error, errno = uv.fs_stat(for_system(path))
   if stat then return convert_stat(stat) end
   local _, message, code = convert_uv_error("cannot stat " .. path, uv_error)
   return nil, message, code, errno
@@ -217,22 +236,28 @@ end
 ---@param path string
 ---@param mode string Any of the letters "R" (read), "W" (write) and "X" (execute or search).
 ---@return boolean
-function M.has_access(path, mode) return uv.fs_access(path, mode) == true end
+function M.has_access(path, mode) return uv.fs_access(for_system(path), mode) == true end
 
 --- Returns the absolute path without symbolic links, or nil if nothing exists at the path.
 ---@param path string
 ---@return string?
-function M.real_path(path) return (uv.fs_realpath(path)) end
+function M.real_path(path)
+  local real_path <const> = uv.fs_realpath(for_system(path))
+  return real_path and paths.normalize(real_path)
+end
 
 --- Returns whether the last component of a path is a symbolic link.
 ---@param path string
 ---@return boolean
-function M.is_link(path) return uv.fs_readlink(path) ~= nil end
+function M.is_link(path) return M.link_target(path) ~= nil end
 
 --- Returns the text of a symbolic link, or nil if the path is not a link. The link's target need not exist.
 ---@param path string
 ---@return string?
-function M.link_target(path) return (uv.fs_readlink(path)) end
+function M.link_target(path)
+  local target <const> = uv.fs_readlink(for_system(path))
+  return target and paths.normalize(target)
+end
 
 --- Like stat(), for an open file.
 ---@param descriptor integer
@@ -250,13 +275,19 @@ end
 ---@param on_error fun(message: string)? Called if the directory exists but cannot be listed.
 ---@return fun(): string?, string?
 function M.entries(directory, on_error)
-  local scan_handle, uv_error = uv.fs_scandir(directory)
+  local scan_handle, uv_error = uv.fs_scandir(for_system(directory))
   if not scan_handle and on_error then
     local _, message, code = convert_uv_error("cannot list the directory " .. directory, uv_error)
     if code ~= "ENOTFOUND" then on_error(message) end
   end
   return function()
-    if scan_handle then return uv.fs_scandir_next(scan_handle) end
+    if not scan_handle then return nil end
+    local name <const>, kind <const> = uv.fs_scandir_next(scan_handle)
+    -- libuv reports every reparse point as a link, including the ordinary files and directories of OneDrive.
+    if kind == "link" and platform.is_windows and not M.is_link(paths.join(directory, name)) then
+      return name, (M.stat(paths.join(directory, name)) or { type = kind }).type
+    end
+    return name, kind
   end
 end
 

@@ -5,6 +5,7 @@ local confinement <const> = require "mycorrizal.connector.confinement"
 local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
 local output_names <const> = require "mycorrizal.connector.output_names"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local writable_path <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
@@ -24,7 +25,7 @@ M.options = {
 }
 
 function M.open(options, context)
-  local directory <const> = options.path:sub(1, 1) == "/" and options.path or context.base .. "/" .. options.path
+  local directory <const> = relative_path(options.path, context)
   return {
     options = options, directory = directory, unsynced_dirs = {},
     confinement = confinement.new({ directory }, options.follow_links == true, context, true),

@@ -8,6 +8,7 @@ local directory_watch <const> = require "mycorrizal.io.directory_watch"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
 
@@ -84,7 +85,7 @@ end
 function M.open(options, context)
   local patterns = {}
   for i, pattern in ipairs(options.path) do
-    patterns[i] = pattern:sub(1, 1) == "/" and pattern or context.base .. "/" .. pattern
+    patterns[i] = relative_path(pattern, context)
   end
   local self = {
     options = options, context = context, patterns = patterns, watch = directory_watch.new(), positions_by_path = {},

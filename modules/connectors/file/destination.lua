@@ -18,6 +18,8 @@ local output_paths <const> = require "connectors.file.output_paths"
 local parquet <const> = require "mycorrizal.io.parquet"
 local parquet_output <const> = require "connectors.file.parquet_output"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
+local paths <const> = require "mycorrizal.io.path"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local writable_path <const> = require "mycorrizal.connector.writable_path"
 local xlsx_output <const> = require "connectors.file.xlsx_output"
 
@@ -212,7 +214,7 @@ end
 local writers_by_path <const> = {}
 
 local function check_output_path(path, directory, allows_wildcards)
-  local other_writer, stat = writers_by_path[path], file.stat(directory)
+  local other_writer, stat = writers_by_path[paths.fold_case(path)], file.stat(directory)
   if other_writer then
     return nil, ("%s is already being written by workflow %s: give each destination its own file")
       :format(path, other_writer.name), "EINVAL"
@@ -241,7 +243,7 @@ local function recover_output(self, checkpoint)
 end
 
 local function resolve_path(options, context)
-  local path = options.path:sub(1, 1) == "/" and options.path or context.base .. "/" .. options.path
+  local path = relative_path(options.path, context) --[[@as string]]
   return path, path:match("^(.*)/[^/]*$")
 end
 
@@ -299,7 +301,7 @@ function M.open_at_path(path, journal_path, checkpoint, options, context)
   }
   ok, message, code = recover_output(self, checkpoint)
   if not ok then return nil, message, code end
-  writers_by_path[path] = context
+  writers_by_path[paths.fold_case(path)] = context
   return self
 end
 
@@ -365,6 +367,11 @@ function M.flush(self, is_end)
   return self.mark and { file = self.mark, finished = finished_files, layout = self.layout, path = self.path }
 end
 
+--- Returns whether the destination's current file is the one that `stat` describes.
+function M.is_writing(self, stat)
+  return self.output ~= nil and self.output.inode == stat.ino and self.output.device == stat.dev
+end
+
 -- Returns whether a flush is needed to rotate the file, usually because of its age.
 function M.due(self)
   return self.output ~= nil and is_full(self)
@@ -383,7 +390,8 @@ function M.stored(self, checkpoint)
 end
 
 function M.close(self)
-  if writers_by_path[self.path] == self.context then writers_by_path[self.path] = nil end
+  local key <const> = paths.fold_case(self.path)
+  if writers_by_path[key] == self.context then writers_by_path[key] = nil end
   if self.output then self.output:close() end
 end
 

@@ -3,7 +3,6 @@
 
 local copytruncate_detection <const> = require "connectors.file.copytruncate_detection"
 local file <const> = require "mycorrizal.io.file"
-local file_listing <const> = require "connectors.file.listing"
 local file_tail <const> = require "connectors.file.tail"
 local identity <const> = require "connectors.file.identity"
 local link_targets <const> = require "connectors.file.link_targets"
@@ -158,7 +157,7 @@ local function rotated_paths(self, scan, family, is_changed)
   local real_dirs <const> = { [log_dir] = true }
   family.dirs[log_dir] = true
   for _, directory in ipairs(self.rotated_to) do
-    local real_dir <const> = dirname(file_listing.real_path(directory .. "/.", scan.dirs))
+    local real_dir <const> = (file.real_path(directory) or directory):gsub("/$", "")
     family.has_gap = not self.listing:check_readable(real_dir) or family.has_gap
     real_dirs[real_dir], family.dirs[real_dir] = true, family.dirs[real_dir] or not scan.by_name[family.name][2] or nil
   end

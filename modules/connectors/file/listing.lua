@@ -3,6 +3,8 @@
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 local rotated_names <const> = require "connectors.file.rotated_names"
 local task <const> = require "mycorrizal.task"
 local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
@@ -38,6 +40,9 @@ local CACHE_MIN_AGE_SECONDS <const> = 3 -- Directories changed more recently are
 local Listing <const> = {}
 Listing.__index = Listing
 
+-- Excel creates such a file beside each workbook that is open. It holds only the name of the user.
+local function is_excel_lock_file(path) return path:find "/~%$[^/]*%.[xX][lL]%a+$" ~= nil end
+
 local function remove_dot_segments(path) return (path:gsub("/%.%f[/]", "")) end
 
 ---@param patterns string[] absolute
@@ -49,7 +54,7 @@ local function remove_dot_segments(path) return (path:gsub("/%.%f[/]", "")) end
 function M.new(patterns, excludes, watch, confinement, is_output)
   local matchers <const> = {}
   for i, pattern in ipairs(excludes) do
-    matchers[i] = glob.path_matcher((remove_dot_segments(pattern):gsub("/%*%*$", "/**/*")))
+    matchers[i] = glob.path_matcher(remove_dot_segments(pattern):gsub("/%*%*$", "/**/*"), paths)
   end
   return setmetatable({
     patterns = patterns, excludes = matchers, watch = watch, confinement = confinement, directories = {},
@@ -61,7 +66,7 @@ local function is_excluded(self, path)
   for _, matches in ipairs(self.excludes) do
     if matches(remove_dot_segments(path)) then return true end
   end
-  return false
+  return is_excel_lock_file(path)
 end
 
 --- Returns the regular file at a path, if the source may read it.
@@ -71,16 +76,21 @@ function Listing:stat_file(path)
   local stat <const>, _, code = self.unreadable:stat(path)
   if code == "ENOTFOUND" and not file.is_link(path) then self.is_unstable = true end
   if not stat or stat.type ~= "file" or self.is_output(path) or not self.confinement:admits(path) then return nil end
+  if platform.is_windows and (stat.ino == 0 or stat.ino == -1) then -- All such files would count as one.
+    self.unreadable.reasons[path] = ("cannot follow %s, because its file system has no file IDs. Move the file to an "
+      .. "NTFS volume or share, or use the `documents` source"):format(path)
+    return nil
+  end
   return { path = path, file = path, stat = stat, key = rotated_names.file_key(stat.dev, stat.ino) }
 end
 
---- Returns a path without symbolic links. The file need not exist.
+--- Returns a path without symbolic links, and spelled as on disk where case is ignored. The file need not exist.
 ---@param path string
 ---@param real_dirs table<string, string> caches the real paths of directories
 ---@return string
 function M.real_path(path, real_dirs)
-  local link_target <const> = file.is_link(path) and file.real_path(path)
-  if link_target then return link_target end
+  local resolved <const> = (platform.name ~= "linux" or file.is_link(path)) and file.real_path(path)
+  if resolved then return resolved end
   local dir_path <const> = rotated_names.dirname(path)
   real_dirs[dir_path] = real_dirs[dir_path] or (file.real_path(dir_path) or dir_path):gsub("/$", "")
   return real_dirs[dir_path] .. "/" .. rotated_names.basename(path)
@@ -126,7 +136,9 @@ local function read_directory(self, dir_path)
     directory.touched, directory.rotated, directory.children = cached_dir.touched, cached_dir.rotated,
       cached_dir.children
   elseif stat then
-    directory.touched = loop.wall_ms() / 1000 - stat.touched > CACHE_MIN_AGE_SECONDS and stat.touched or nil
+    local is_cacheable <const> = not platform.is_windows -- FAT volumes do not update the times of a directory.
+      and loop.wall_ms() / 1000 - stat.touched > CACHE_MIN_AGE_SECONDS
+    directory.touched = is_cacheable and stat.touched or nil
     local entry_count = 0
     local function on_error(message) directory.problem, directory.touched = message, nil end
     for name, kind in file.entries(dir_path .. "/", on_error) do
@@ -170,8 +182,8 @@ function Listing:find_rotated_in_subdirs(dir_path, name)
   if not directory.rotated_in_subdirs then
     directory.rotated_in_subdirs = {}
     for _, child in ipairs(directory.children) do
-      for log_name, paths in pairs(read_directory(self, child).rotated) do
-        for _, path in ipairs(paths) do append_path_by_name(directory.rotated_in_subdirs, log_name, path) end
+      for log_name, rotated in pairs(read_directory(self, child).rotated) do
+        for _, path in ipairs(rotated) do append_path_by_name(directory.rotated_in_subdirs, log_name, path) end
       end
     end
   end

@@ -45,7 +45,7 @@ function M.is_derived_from(path, target)
   local stem <const>, extension = split_name(target)
   if path:sub(1, #stem) == stem and path:sub(#path - #extension + 1) == extension then
     local time_suffix <const> = path:sub(#stem + 1, #path - #extension)
-    if time_suffix:find "^%-%d%d%d%d%d%d%d%dT%d%d%d%d%d%d%-?%d*$" then return true end
+    if time_suffix:find "^%-%d%d%d%d%d%d%d%d[Tt]%d%d%d%d%d%d%-?%d*$" then return true end
   end
   path = path:gsub("%.part%.new$", ".part") -- A Parquet file has this name while it is converted.
   return path:sub(-5) == ".part" and path:gsub("/%.([^/]*)%.%x+%-%x+%.part$", "/%1") == target

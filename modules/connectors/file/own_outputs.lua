@@ -5,11 +5,14 @@
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local output_paths <const> = require "connectors.file.output_paths"
+local paths <const> = require "mycorrizal.io.path"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
 
 local M <const> = {}
 
 local LINK_DEPTH_MAX <const> = 40
+
+local fold <const> = paths.fold_case
 
 -- Returns a path without symbolic links. Neither the path nor the target of a link needs to exist.
 local function resolve(path, depth)
@@ -41,10 +44,12 @@ function M.new_output_matcher(patterns, context)
     if not step.options.template then
       local path <const> = relative_path(step.options.path, context)
       local directory <const>, name = path:match "^(.*)/([^/]*)$"
-      local output <const> = { step = step.name, real = resolve(path), named = resolve(directory) .. "/" .. name }
+      local output <const> = {
+        step = step.name, real = fold(resolve(path)), named = fold(resolve(directory) .. "/" .. name),
+      }
       outputs[#outputs + 1] = output
       for _, pattern in ipairs(patterns) do
-        if resolve(pattern) == output.real then
+        if fold(resolve(pattern)) == output.real then
           return nil, ("%s is also the output of step %s, so the workflow would read its own records forever. Write "
             .. "to another file"):format(pattern, step.name)
         end
@@ -53,7 +58,7 @@ function M.new_output_matcher(patterns, context)
   end
   return function(path)
     for _, output in ipairs(outputs) do
-      if path == output.real or output_paths.is_derived_from(path, output.named) then
+      if fold(path) == output.real or output_paths.is_derived_from(fold(path), output.named) then
         if not output.is_logged then
           context.log("info", ("skipping %s, because step %s of this workflow writes it"):format(path, output.step))
         end
@@ -67,8 +72,8 @@ end
 
 local function is_excluded(step, path, context)
   for _, pattern in ipairs(step.options.exclude or {}) do
-    local full_pattern <const> = pattern:find("/", 1, true) and relative_path(pattern, context) or pattern
-    local matches_path <const> = glob.path_matcher((full_pattern:gsub("/%.%f[/]", ""):gsub("/%*%*$", "/**/*")))
+    local full_pattern <const> = paths.name(pattern) ~= pattern and relative_path(pattern, context) or pattern
+    local matches_path <const> = glob.path_matcher(full_pattern:gsub("/%.%f[/]", ""):gsub("/%*%*$", "/**/*"), paths)
     if matches_path((path:gsub("/%.%f[/]", ""))) then return true end
   end
   return false
@@ -77,7 +82,8 @@ end
 -- Returns a function that tells whether a source's glob pattern matches a resolved path, directly or through links.
 local function new_path_matcher(step, pattern, context)
   local glob_root <const>, link_targets <const> = glob.base_directory(pattern):gsub("/$", ""), {}
-  local real_root <const>, matches <const> = resolve(glob_root) .. "/", glob.path_matcher(pattern:sub(#glob_root + 1))
+  local real_root <const> = resolve(glob_root) .. "/"
+  local matches <const> = glob.path_matcher(pattern:sub(#glob_root + 1), paths)
   for _, path in ipairs(glob.find(file, pattern)) do
     local real_path <const> = resolve(path)
     if real_path ~= real_root .. path:sub(#glob_root + 2) and not is_excluded(step, path, context) then

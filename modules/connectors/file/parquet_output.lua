@@ -39,6 +39,20 @@ local function write_parquet(spool, path, log)
   return nil, message, code
 end
 
+-- Writes the Parquet file beside the spool. Returns false if the file at `path` is not a spool.
+local function convert_to_new_file(path, target, log)
+  local spool_fd <const>, reason, open_code = file.open(path, "r")
+  if not spool_fd then return nil, reason, open_code end
+  local _ <close> = close_at_scope_exit(spool_fd)
+  local header_bytes <const>, err, err_code = file.read(spool_fd, #parquet_spool.HEADER, 0)
+  if not header_bytes then return nil, err, err_code end
+  if header_bytes ~= parquet_spool.HEADER then return false end
+  local ok <const>, message, code =
+    write_parquet(spool_fd, path .. ".new", function(level, text) log(level, ("%s: %s"):format(target, text)) end)
+  if not ok then return nil, ("cannot convert the records in %s to Parquet: %s"):format(path, message), code end
+  return true
+end
+
 --- Converts a finished temporary file of records to Parquet, in place. Does nothing to a file in another format.
 ---@param path string The hidden file.
 ---@param target string The destination's path, for messages.
@@ -47,15 +61,8 @@ end
 ---@return string? message
 ---@return string? code
 function M.convert_spool(path, target, log)
-  local spool_fd <const>, reason, open_code = file.open(path, "r")
-  if not spool_fd then return nil, reason, open_code end
-  local _ <close> = close_at_scope_exit(spool_fd)
-  local header_bytes <const>, err, err_code = file.read(spool_fd, #parquet_spool.HEADER, 0)
-  if not header_bytes then return nil, err, err_code end
-  if header_bytes ~= parquet_spool.HEADER then return true end
-  local ok, message, code =
-    write_parquet(spool_fd, path .. ".new", function(level, text) log(level, ("%s: %s"):format(target, text)) end)
-  if not ok then return nil, ("cannot convert the records in %s to Parquet: %s"):format(path, message), code end
+  local ok, message, code = convert_to_new_file(path, target, log) -- Closes the spool: Windows replaces no open file.
+  if not ok then return ok == false or nil, message, code end
   core.fault "parquet.converted"
   ok, message, code = file.rename(path .. ".new", path)
   core.fault "parquet.replaced"

@@ -59,9 +59,11 @@ function M.resume_by_inode(tracked, tail)
     tail.is_read, tail.is_compressed = true, true
     setmetatable(tail, tail.settings.compressed_class)
   elseif not (is_unchanged and digest and position.size == tail.size) and tail:open() then
-    -- Compare the content now. A file that cannot be opened skips this, and keeps its position until it is readable.
+    -- Compare the content now. A file that is locked or cannot be opened keeps its position until it is readable.
     digest = identity.verify_prefix(tail, position)
-    if not digest then
+    if not digest and tail.locked_since_ms then
+      digest = position.digest
+    elseif not digest then
       tracked:release_idle(tail)
       return false
     end

@@ -11,7 +11,9 @@ local listing_failures <const> = require "connectors.file.listing_failures"
 local loop <const> = require "mycorrizal.io.loop"
 local own_outputs <const> = require "connectors.file.own_outputs"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
+local paths <const> = require "mycorrizal.io.path"
 local record <const> = require "mycorrizal.record"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local tracked_files <const> = require "connectors.file.tracked_files"
 local whole_files <const> = require "connectors.file.whole_files"
 
@@ -24,6 +26,7 @@ local IDLE_SCAN_PAUSE_FACTOR <const> = 50 -- Replaces SCAN_PAUSE_FACTOR while no
 local TIME_SLICE_MS <const> = 250 -- A file with a backlog lets the other files be read after this time.
 local PENDING_SCAN_INTERVAL_MS <const> = 50 -- the delay between scans while a rotation or an upload is in progress
 local READ_RETRY_MS <const> = 5000 -- the delay between attempts to read a file that has failed
+local LOCK_GRACE_MS <const> = 2000 -- A file counts as failed once another program has locked it for this long.
 local READ_DEFERRALS_MAX <const> = 3 -- how many scans may postpone the first read of a file that keeps changing
 local FILE_COMPLETE_AFTER_IDLE_MS <const> = 300000 -- idle time after which a file that is not a growing log is complete
 -- A file that grew for longer than this is a log. Its writer may pause mid-line, so being idle does not complete it.
@@ -49,7 +52,7 @@ local GROWING_LOG_THRESHOLD_SECONDS <const> = 60
 ---@field private listing_failures connectors.file.listing_failures
 ---@field private decompressing connectors.file.tail? the compressed file that was paused to let other files be read
 ---@field private current connectors.file.tail? the file that is currently being read
----@field private deferred table<connectors.file.tail, true> the files whose first read waits for the next scan
+---@field private deferred table<connectors.file.tail, true> the files whose next read waits for the next scan
 ---@field private has_stale boolean some file cannot be read further until the next scan has identified it again
 ---@field private slice_end_ms number when the current file's time slice ends
 ---@field private format_options table the user's options that describe the format of the files
@@ -64,8 +67,12 @@ local GROWING_LOG_THRESHOLD_SECONDS <const> = 60
 
 local function scan_files(self)
   local start_ms = loop.now_ms()
+  local deferred <const> = self.deferred
   self.has_stale, self.deferred = false, {}
   self.finder:scan()
+  for tail in pairs(deferred) do
+    if tail.locked_since_ms then self.tracked:enqueue(tail) end
+  end
   self.listing_failures:record_unreadable(self.listing.unreadable.reasons)
   local now_ms = loop.now_ms()
   self.needs_scan = self.finder.is_pending
@@ -86,11 +93,10 @@ local function on_watch_events(self, changed_paths, needs_listing, is_tick)
   end
 end
 
-local function absolute_paths(paths, context, keep_bare_names)
+local function absolute_paths(patterns, context, keep_bare_names)
   local resolved_paths <const> = {}
-  for i, path in ipairs(paths or {}) do
-    local needs_no_prefix <const> = path:sub(1, 1) == "/" or keep_bare_names and not path:find("/", 1, true)
-    resolved_paths[i] = needs_no_prefix and path or context.base .. "/" .. path
+  for i, path in ipairs(patterns or {}) do
+    resolved_paths[i] = keep_bare_names and paths.name(path) == path and path or relative_path(path, context)
   end
   return resolved_paths
 end
@@ -118,6 +124,7 @@ function M.open(options, context)
     context = context, format_options = format_options, batch = context.engine:batch(), watch = watcher,
     next_scan_ms = 0, slice_end_ms = 0, patterns = table.concat(options.path, " or "), tracked = tracked,
     partial_lines = {}, failures = {}, listing = file_lister, listing_failures = listing_failures.new(context),
+    deferred = {},
     finder = settings.is_whole_mode and whole_files.new(tracked, file_lister, settings, context, options.min_age)
       or discovery.new(tracked, file_lister, settings, context, rotation_directories),
   }
@@ -280,6 +287,13 @@ local function wait_for_scan(self)
   self.tracked:release_idle(self.tracked:pop_queued())
 end
 
+-- Loggers, editors and virus scanners on Windows lock files briefly, which is not worth a failed record.
+local function wait_for_unlock(self, tail)
+  self.deferred[tail] = true
+  self.next_scan_ms = math.max(self.next_scan_ms, loop.now_ms() + PENDING_SCAN_INTERVAL_MS)
+  wait_for_scan(self)
+end
+
 -- Reads once from `tail`, the first file of the queue. Returns a batch, nothing, or nil with a message and a code.
 local function read_next_batch(self, tail)
   if tail.is_skipped then
@@ -292,7 +306,7 @@ local function read_next_batch(self, tail)
   if is_open and not self.context.once and must_wait_for_scan(self, tail) then return wait_for_scan(self) end
   local status
   if is_open and not tail.is_stale then status, message, code = read_batch(self, tail) end
-  if status then self.failures[tail] = nil end
+  if status then self.failures[tail], tail.locked_since_ms = nil, nil end
   if status == "records" or status == "failed" then
     self.slice_end_ms = math.min(self.slice_end_ms, loop.now_ms() + TIME_SLICE_MS)
     return status == "records" and self.batch or failed_batch(self, message)
@@ -305,6 +319,8 @@ local function read_next_batch(self, tail)
     return wait_for_scan(self)
   elseif code == "EBUSY" then -- The process has too many open files, which is not a fault of this file.
     return nil, message, code
+  elseif tail.locked_since_ms and loop.now_ms() - tail.locked_since_ms < LOCK_GRACE_MS then
+    return wait_for_unlock(self, tail)
   end
   return report_read_error(self, tail, message)
 end

@@ -17,6 +17,9 @@ local output_format <const> = require "connectors.file.output_format"
 local output_journal <const> = require "connectors.file.output_journal"
 local output_names <const> = require "mycorrizal.connector.output_names"
 local own_outputs <const> = require "connectors.file.own_outputs"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local writable_path <const> = require "mycorrizal.connector.writable_path"
 
 local M <const> = {}
@@ -31,12 +34,13 @@ local M <const> = {}
 
 -- Creates the part of the destination's state that a dry run also needs.
 local function new_destination(options, context)
-  local path_template <const>, message, code = field_template.compile(options.path, "path", context.engine)
+  local path_template <const>, message, code =
+    field_template.compile(paths.normalize(options.path), "path", context.engine)
   if not path_template then return nil, "path: " .. message, code end
   local _, problem <const> = output_format.layout_from_name(options.path, options)
   if problem then return nil, problem, "EINVAL" end
   local fixed_dir <const> = path_template.prefix:match "^.*/" or ""
-  local root_dir <const> = (fixed_dir:find "^/" and fixed_dir or context.base .. "/" .. fixed_dir):sub(1, -2)
+  local root_dir <const> = relative_path(fixed_dir, context):sub(1, -2)
   if (file.stat(root_dir .. "/") or {}).type ~= "directory" then
     return nil, ("the directory %s does not exist: create it, or change `path`"):format(root_dir), "ENOTFOUND"
   end
@@ -205,8 +209,21 @@ local function write_rows(self, path, rows)
   return destination.write(target.handle, rows, self.pending.at)
 end
 
+-- Windows and macOS ignore case, so the values "EU" and "eu" select the same file, which must have only one writer.
+local function path_of_open_file(self, path)
+  if platform.name == "linux" then return path end
+  local stat <const> = file.stat(path)
+  for open_path, target in pairs(stat and self.open or {}) do
+    if destination.is_writing(target.handle, stat) then return open_path end
+  end
+  for open_path in pairs(self.open) do
+    if paths.fold_case(open_path) == paths.fold_case(path) then return open_path end
+  end
+  return path
+end
+
 local function write_group(self, batch, row_group, failures)
-  local path <const> = path_of(self, row_group)
+  local path <const> = path_of_open_file(self, path_of(self, row_group))
   local problem <const> = not self.open[path] and check_group_path(self, row_group)
   if problem then
     reject_group(row_group, problem, failures)

@@ -2,10 +2,10 @@
 -- log's rotated files are linked from oldest to newest. A file enters the queue only once its predecessor has been read
 -- up to the size that it had when they were linked.
 
-local file <const> = require "mycorrizal.io.file"
 local file_tail <const> = require "connectors.file.tail"
 local identity <const> = require "connectors.file.identity"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local platform <const> = require "mycorrizal.io.platform"
 local position_slots <const> = require "connectors.file.position_slots"
 
 local M <const> = {}
@@ -14,11 +14,7 @@ local ALWAYS_OPEN_MAX <const> = 256 -- A source with no more files than this lea
 
 -- Returns the limit on open source files: half the descriptor limit. An open file stays readable after its deletion.
 local function open_files_limit()
-  local descriptor <const> = file.open("/proc/self/limits", "r")
-  if not descriptor then return ALWAYS_OPEN_MAX end
-  local limits_text <const> = file.read(descriptor, 4096, 0) or ""
-  file.close(descriptor)
-  return (tonumber(limits_text:match "Max open files +(%d+)") or (2 * ALWAYS_OPEN_MAX)) // 2
+  return (select(2, platform.open_files()) or 2 * ALWAYS_OPEN_MAX) // 2
 end
 
 ---@class connectors.file.tracked_files
@@ -77,10 +73,11 @@ local function is_at_open_limit(self)
   return true
 end
 
---- Closes a file that has no new records, if there are too many files to leave open.
+--- Closes a file that has no new records, if there are too many files to leave open. On Windows it is always closed:
+--- while a file is open, its writer can neither open it exclusively nor rename another file over it.
 ---@param tail connectors.file.tail
 function TrackedFiles:release_idle(tail)
-  if tail.is_read or is_at_open_limit(self) then return tail:close() end
+  if tail.is_read or platform.is_windows or is_at_open_limit(self) then return tail:close() end
   if self.count > ALWAYS_OPEN_MAX then tail.parser = nil end
 end
 

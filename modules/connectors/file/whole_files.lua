@@ -43,7 +43,7 @@ local function hash_file(tail)
   if not tail:open() then return nil end
   local hash = identity.EMPTY_HASH
   for offset = 0, tail.size - 1, READ_CHUNK_BYTES do
-    local bytes <const> = file.read(tail.descriptor, math.min(READ_CHUNK_BYTES, tail.size - offset), offset)
+    local bytes <const> = tail:read_stored(math.min(READ_CHUNK_BYTES, tail.size - offset), offset)
     if not bytes then return nil end
     hash = core.hash(hash .. core.hash(bytes))
   end
@@ -86,6 +86,12 @@ local function identify_file(self, tail, latest_by_path)
   local slot <const> = find_stored_position_slot(self, tail, latest_by_path)
   if select(2, tail:refresh_stat()) then
     self.is_pending = true
+    return tail:close()
+  end
+  -- Without its hash, a workbook that Excel has merely opened would look changed, and be delivered again.
+  if not tail.content and tail.locked_since_ms then
+    self.listing.unreadable.reasons[tail.path] =
+      ("cannot open %s: another program has locked the file"):format(tail.file)
     return tail:close()
   end
   if not slot then

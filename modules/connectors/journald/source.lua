@@ -7,6 +7,7 @@ local boots <const> = require "connectors.journald.boots"
 local journalctl <const> = require "connectors.journald.journalctl"
 local journald_cursor <const> = require "connectors.journald.cursor"
 local loop <const> = require "mycorrizal.io.loop"
+local platform <const> = require "mycorrizal.io.platform"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
 local task <const> = require "mycorrizal.task"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
@@ -65,6 +66,9 @@ local function new_journalctl(options, context)
 end
 
 function M.open(options, context)
+  if platform.name ~= "linux" then
+    return nil, "the journald connector works only on Linux: run this workflow there, or use `syslog` or `file`", "EINVAL"
+  end
   local _, problem = check_options(options)
   if problem then return nil, problem, "EINVAL" end
   local journal <const>, stored_position <const> = new_journalctl(options, context), context.positions[PARTITION_NAME]

@@ -3,6 +3,8 @@
 
 local file <const> = require "mycorrizal.io.file"
 local json <const> = require "mycorrizal.json"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 local subprocess <const> = require "mycorrizal.connector.subprocess"
 
 local M <const> = {}
@@ -44,11 +46,14 @@ M.unchecked = "whether the program accepts the records, because a dry run does n
 --- For a dry run: looks for the program as the shell does, without starting it.
 function M.would(options, context)
   local program <const> = tostring(options.command[1])
-  local search_path <const> = program:find("/", 1, true) and "" or os.getenv "PATH" or "/usr/local/bin:/usr/bin:/bin"
-  for directory in (search_path .. ":"):gmatch "([^:]*):" do
-    local path = directory == "" and program or directory .. "/" .. program
-    if not path:find "^/" then path = context.base .. "/" .. path end
-    if (file.stat(path) or {}).type == "file" and file.has_access(path, "X") then return {} end
+  local search_path <const> = paths.name(program) == program and (os.getenv "PATH" or "/usr/local/bin:/usr/bin:/bin")
+  local directories <const> = search_path and paths.split_list(search_path) or { "" }
+  if search_path and platform.is_windows then table.insert(directories, ".") end
+  for _, directory in ipairs(directories) do
+    for _, extension in ipairs(platform.is_windows and { "", ".com", ".exe" } or { "" }) do
+      local path <const> = paths.resolve(context.base, paths.join(directory, program .. extension))
+      if (file.stat(path) or {}).type == "file" and file.has_access(path, "X") then return {} end
+    end
   end
   return nil, ("cannot run %s: the program does not exist or is not executable. Install it, or change `command`")
     :format(program)

@@ -1,6 +1,7 @@
 -- An SQLite connection. Calls run on a thread of their own, and suspend only the calling task.
 
 local native <const> = require "mycorrizal.modules.native"
+local paths <const> = require "mycorrizal.io.path"
 local poll <const> = require "mycorrizal.io.poll"
 
 local M <const> = {}
@@ -12,6 +13,9 @@ local M <const> = {}
 ---@field private busy boolean? A call is in progress.
 local Session <const> = {}
 Session.__index = Session
+
+-- On macOS, only `fullfsync` makes a commit survive a power failure. Other systems ignore it.
+local DURABILITY_SQL <const> = "pragma synchronous = full; pragma fullfsync = on; "
 
 -- The message format and our error code for each of SQLite's primary result codes.
 local KNOWN_ERRORS <const> = {
@@ -66,7 +70,7 @@ end
 function M.open(path, timeout_s, mode)
   local native_lib, message, code = native.load("sqlite")
   if not native_lib then return nil, message, code end
-  local database = native_lib.open(path, timeout_s * 1000 // 1, mode or "write")
+  local database = native_lib.open(paths.for_system(path), timeout_s * 1000 // 1, mode or "write")
   local self = setmetatable({ database = database, poll = poll.open(database:event()), closed = false }, Session)
   local is_open
   local _ <close> = setmetatable({}, { __close = function() -- This also runs if the task is cancelled.
@@ -75,7 +79,7 @@ function M.open(path, timeout_s, mode)
   local ok
   ok, message, code = await_result(self)
   -- Run a query to check that the file is a database, because SQLite does not read it when opening it.
-  if ok then ok, message, code = self:query("pragma synchronous = full; select count(*) from sqlite_schema") end
+  if ok then ok, message, code = self:query(DURABILITY_SQL .. "select count(*) from sqlite_schema") end
   if not ok then return nil, ("%s: %s"):format(path, message), code end
   is_open = true
   return self

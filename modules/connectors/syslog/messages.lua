@@ -49,8 +49,12 @@ end
 ---@param seconds integer?
 ---@return connectors.syslog.now
 function M.local_date_and_zone(seconds)
-  local year, month, zone = os.date("%Y %m %z", seconds):match("^(%d+) (%d+) (.*)$")
-  return { year = math.tointeger(year), month = math.tointeger(month), zone = (zone:gsub("^(...)", "%1:")) }
+  seconds = seconds or os.time()
+  local here <const>, utc <const> = os.date("*t", seconds), os.date("!*t", seconds) -- "%z" is a name on Windows.
+  local days_ahead <const> = here.year ~= utc.year and here.year - utc.year or here.yday - utc.yday
+  local offset_minutes <const> = (days_ahead * 24 + here.hour - utc.hour) * 60 + here.min - utc.min
+  local sign <const>, minutes <const> = offset_minutes < 0 and "-" or "+", math.abs(offset_minutes)
+  return { year = here.year, month = here.month, zone = ("%s%02d:%02d"):format(sign, minutes // 60, minutes % 60) }
 end
 
 --- Adds the nearest year to a timestamp that has none. A date that does not exist in that year is left unchanged.

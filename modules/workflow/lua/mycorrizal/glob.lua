@@ -1,4 +1,7 @@
 -- Shell-style path patterns: * and ? within a name, [a-z] and [!a-z], ** for any number of directories, and {a,b}.
+-- Patterns and paths are normalized (see io/path.lua). On Windows, patterns for files ignore the case of ASCII letters.
+
+local paths <const> = require "mycorrizal.io.path"
 
 local M <const> = {}
 
@@ -67,10 +70,10 @@ local function to_lua_pattern(name)
 end
 
 -- Returns a predicate for one path component. As in a shell, wildcards do not match a leading dot.
-local function name_matcher(pattern)
-  local lua_pattern, has_leading_dot = to_lua_pattern(pattern), pattern:sub(1, 1) == "."
+local function name_matcher(pattern, rules)
+  local lua_pattern, has_leading_dot = to_lua_pattern(rules.fold_case(pattern)), pattern:sub(1, 1) == "."
   return function(name)
-    return (has_leading_dot or name:sub(1, 1) ~= ".") and name:find(lua_pattern) ~= nil
+    return (has_leading_dot or name:sub(1, 1) ~= ".") and rules.fold_case(name):find(lua_pattern) ~= nil
   end
 end
 
@@ -79,7 +82,7 @@ end
 ---@param name string
 ---@return boolean
 function M.matches_name(pattern, name)
-  return name_matcher(pattern)(name)
+  return name_matcher(pattern, paths.posix)(name)
 end
 
 -- Returns whether the remaining path components match the remaining matchers. The matcher `true` stands for **.
@@ -95,15 +98,18 @@ local function match_names(matchers, matcher_index, names, at)
   return names[at] ~= nil and matches_name(names[at]) and match_names(matchers, matcher_index + 1, names, at + 1)
 end
 
---- Returns a predicate for paths that are not on disk, such as object keys. A pattern that contains a slash is matched
---- against the whole path, and any other pattern against the last component.
+--- Returns a predicate that does not access the disk. A pattern that contains a slash is matched against the whole
+--- path, and any other pattern against the last component.
 ---@param pattern string
+---@param rules myco.path? Pass mycorrizal.io.path to match files. (default: case matters, as in object keys)
 ---@return fun(path: string): boolean
-function M.path_matcher(pattern)
+function M.path_matcher(pattern, rules)
   local alternatives, is_path = {}, pattern:find("/", 1, true) ~= nil
   for i, expanded in ipairs(expand_braces(pattern, {})) do
     alternatives[i] = {}
-    for name in expanded:gmatch("[^/]+") do table.insert(alternatives[i], name == "**" or name_matcher(name)) end
+    for name in expanded:gmatch("[^/]+") do
+      table.insert(alternatives[i], name == "**" or name_matcher(name, rules or paths.posix))
+    end
   end
   return function(path)
     local names = {}
@@ -116,7 +122,7 @@ function M.path_matcher(pattern)
 end
 
 local function join_path(directory, name)
-  return directory == "" and name or directory == "/" and directory .. name or directory .. "/" .. name
+  return directory == "" and name or directory:sub(-1) == "/" and directory .. name or directory .. "/" .. name
 end
 
 local function report_error(search, operation, path, message, base_path, at, errno)
@@ -158,7 +164,7 @@ local function collect_matches(search, directory, at)
     local path = join_path(directory, name)
     if stat_path(search, path, at + 1) then collect_matches(search, path, at + 1) end
   else
-    local matches_name = name_matcher(name)
+    local matches_name = name_matcher(name, paths)
     for entry in list_entries(search, directory, at) do
       local path = matches_name(entry) and join_path(directory, entry)
       if path and (at == #search.names or is_directory(search, path, at + 1)) then
@@ -178,15 +184,14 @@ function M.find(disk, pattern, on_error)
   if disk.stat(pattern) then return { pattern } end
   local match_set = {}
   for _, expanded in ipairs(M.expand(pattern)) do
-    local names = {}
-    for name in expanded:gmatch("[^/]+") do names[#names + 1] = name end
-    collect_matches({ disk = disk, names = names, found = match_set, on_error = on_error },
-      expanded:sub(1, 1) == "/" and "/" or "", 1)
+    local names <const>, root <const>, rest <const> = {}, paths.split_root(expanded)
+    for name in rest:gmatch("[^/]+") do names[#names + 1] = name end
+    collect_matches({ disk = disk, names = names, found = match_set, on_error = on_error }, root, 1)
   end
-  local paths = {}
-  for path in pairs(match_set) do paths[#paths + 1] = path end
-  table.sort(paths)
-  return paths
+  local matches <const> = {}
+  for path in pairs(match_set) do matches[#matches + 1] = path end
+  table.sort(matches)
+  return matches
 end
 
 return M

@@ -5,6 +5,7 @@ local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
 local definition_published <const> = require "mycorrizal.workflow.definition.published"
 local diff <const> = require "mycorrizal.util.diff"
 local inline_secrets <const> = require "mycorrizal.workflow.definition.inline_secrets"
+local paths <const> = require "mycorrizal.io.path"
 local text <const> = require "mycorrizal.text"
 
 local JSON <const> = require("mycorrizal.command.flags").json
@@ -149,7 +150,7 @@ local function check_file(context, args)
   local source = file and file:read "a"
   if not source then return nil, message or args.path .. ": cannot read the file", "EINVAL" end
   local reply, err, code = context.client:request {
-    op = "command", name = "workflow check", args = { path = args.path:match "[^/]+$" .. "\n" .. source }, flags = {},
+    op = "command", name = "workflow check", args = { path = paths.name(args.path) .. "\n" .. source }, flags = {},
   }
   if not reply then return nil, err, code end
   return reply.result

@@ -2,6 +2,7 @@
 
 local definition_published <const> = require "mycorrizal.workflow.definition.published"
 local node_requests <const> = require "mycorrizal.workflow.dry_run.node_requests"
+local paths <const> = require "mycorrizal.io.path"
 local workflow_location <const> = require "mycorrizal.command.workflow_location"
 local format_record_trace <const> = require("mycorrizal.workflow.cli.try").format_trace
 
@@ -13,7 +14,7 @@ local function request_from_file(path)
   local file <close>, message = io.open(path, "rb")
   local source = file and file:read "a"
   if not source then return nil, message or path .. ": cannot read the file", "ENOTFOUND" end
-  return { file = path, source = source, directory = path:match "^(.*)/[^/]*$" or "." }
+  return { file = path, source = source, directory = paths.normalize(path):match "^(.*)/[^/]*$" or "." }
 end
 
 --- Returns a dry-run request. `target` is a definition's text, or the name of a configured or published workflow.

@@ -4,6 +4,9 @@
 -- Braces are legal in paths, URLs and headers. An option that also accepts plain text must therefore be treated as a
 -- template only if the step sets `template = true` (see M.OPTION).
 
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
+
 local M <const> = {}
 
 --- The option `template`. `address = true` stops a step from making a named connection's address a template.
@@ -50,10 +53,18 @@ local function escape_path_segment(value, field)
   return utf8.len(escaped) and escaped or (escaped:gsub("[\128-\255]", PERCENT_ESCAPE_BY_CHAR))
 end
 
+-- Also escapes the characters that Windows forbids, a final dot or space, and the first letter of a name such as NUL.
+local function escape_windows_name(value, field)
+  local escaped, problem = escape_path_segment(value, field)
+  if not escaped then return nil, problem end
+  escaped = escaped:gsub('[<>:"|?*]', PERCENT_ESCAPE_BY_CHAR):gsub("[. ]$", PERCENT_ESCAPE_BY_CHAR)
+  return (field.time or paths.is_valid_name(escaped)) and escaped or (escaped:gsub("^.", PERCENT_ESCAPE_BY_CHAR))
+end
+
 -- Each function returns the escaped value, or nil and a phrase for the error message, such as "is empty".
 ---@type table<string, fun(value: string, field: myco.field_template.field): string?, string?>
 local ESCAPERS_BY_KIND <const> = {
-  path = escape_path_segment,
+  path = platform.is_windows and escape_windows_name or escape_path_segment,
   key = escape_path_segment,
   url = function(value, field)
     -- Reject "", "." and "..": servers and proxies remove such path segments, even if percent-encoded.

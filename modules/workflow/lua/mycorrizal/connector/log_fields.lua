@@ -26,7 +26,7 @@ local cached_time_text, cached_seconds
 local function parse_epoch_seconds(date_time, zone)
   if date_time .. zone == cached_time_text then return cached_seconds end
   local utc_ms <const> = text.read_time(date_time)
-  local is_valid <const> = utc_ms and os.date("!%Y-%m-%dT%H:%M:%S", utc_ms // 1000) == date_time:gsub(" ", "T")
+  local is_valid <const> = utc_ms and text.show_time(utc_ms) == date_time:gsub(" ", "T") .. "Z"
   local epoch_ms <const> = is_valid
     and (zone:find "^Z?$" or zone:find "^[+-][01]%d:?[0-5]%d$" or zone:find "^[+-][01]%d$")
     and text.read_time(date_time .. zone)

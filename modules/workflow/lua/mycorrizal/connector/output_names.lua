@@ -1,6 +1,8 @@
 -- Checks and prepares the paths of files whose names come from records. A bad name must fail only its own record.
 
 local file <const> = require "mycorrizal.io.file"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 local uv <const> = require "luv"
 
 local M <const> = {}
@@ -16,10 +18,13 @@ function M.problem(root, name)
   local path = root
   for component, component_end in name:gmatch "([^/]+)()" do
     if #component > NAME_MAX then return ("a name in the path is longer than %d bytes"):format(NAME_MAX) end
+    if platform.is_windows and component ~= "." and not paths.is_valid_name(component) then
+      return ("Windows does not allow the file name '%s'"):format(component)
+    end
     path = path .. "/" .. component
-    local stat <const>, _, code = uv.fs_stat(path)
+    local stat <const>, _, _, errno = file.stat(path)
     local is_last_component <const> = component_end > #name
-    if code == "ENAMETOOLONG" then return "a name in the path is too long for the file system" end
+    if errno == "ENAMETOOLONG" then return "a name in the path is too long for the file system" end
     if stat and is_last_component and stat.type == "directory" and not file.is_link(path) then
       return ("cannot write the file %s, because a directory has that name"):format(path)
     elseif stat and not is_last_component and stat.type ~= "directory" then
@@ -39,7 +44,7 @@ function M.make_directory(path, unsynced_dirs)
   local parent_dir <const> = path:match "^(.*)/" or "."
   local ok <const>, reason, err_code = M.make_directory(parent_dir, unsynced_dirs)
   if not ok then return nil, reason, err_code end
-  local _, message, code = uv.fs_mkdir(path, tonumber("755", 8))
+  local _, message, code = uv.fs_mkdir(paths.for_system(path), tonumber("755", 8))
   if code and code ~= "EEXIST" then
     local is_denied <const> = code == "EACCES" or code == "EPERM" or code == "EROFS"
     return nil, ("cannot create the directory %s: %s"):format(path, message), is_denied and "EDENIED" or "EIO"

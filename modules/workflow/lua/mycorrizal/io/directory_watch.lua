@@ -1,6 +1,7 @@
 -- Watches directories. Wakes a waiting task on each event, and every second, as network file systems send no events.
 
 local loop <const> = require "mycorrizal.io.loop"
+local paths <const> = require "mycorrizal.io.path"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
@@ -46,7 +47,7 @@ function Watch:add(directory)
   if self.handles[directory] then return end
   local handle = assert(uv.new_fs_event())
   local prefix = directory == "/" and directory or directory .. "/"
-  local is_started = handle:start(directory, {}, function(message, name, events)
+  local is_started = handle:start(paths.for_system(directory), {}, function(message, name, events)
     if message or not name or events.rename then self.listing_changed = true end
     if name then self.changed[prefix .. name] = true end
     wake_waiter(self)

@@ -3,6 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local platform <const> = require "mycorrizal.io.platform"
 local socket <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
@@ -21,7 +22,7 @@ local DRAIN_TIMEOUT_MS <const> = 1000
 ---@field private size integer
 ---@field private size_max integer
 ---@field private has_received boolean?
----@field private proc_path string The file under /proc/net that lists this socket.
+---@field private proc_path string? On Linux, the file under /proc/net that lists this socket.
 ---@field private inode string
 ---@field private dropped integer The drop counter that was last read from that file.
 ---@field private waiting fun(event: true)?
@@ -74,8 +75,10 @@ function M.open(host_port)
   handle:recv_buffer_size(SOCKET_BUFFER_SIZE)
   core.own(handle:fileno())
   self.address = socket.format_address(handle:getsockname())
-  self.proc_path = address.host:find(":", 1, true) and "/proc/net/udp6" or "/proc/net/udp"
-  self.inode = tostring(uv.fs_fstat(handle:fileno()).ino)
+  if platform.name == "linux" then
+    self.proc_path = address.host:find(":", 1, true) and "/proc/net/udp6" or "/proc/net/udp"
+    self.inode = tostring(uv.fs_fstat(handle:fileno()).ino)
+  end
   return self
 end
 
@@ -101,9 +104,10 @@ function Receiver:take()
 end
 
 --- Returns the number of datagrams that the kernel has dropped since the last call because its buffer was full.
+--- Only Linux reports that.
 ---@return integer
 function Receiver:count_dropped()
-  local file <close> = io.open(self.proc_path)
+  local file <close> = self.proc_path and io.open(self.proc_path)
   for line in file and file:lines() or function() end do
     local inode, dropped = line:match("(%d+) %d+ %x+ (%d+)%s*$")
     if inode == self.inode then

@@ -2,6 +2,7 @@
 -- Dates are written as 2026-12-24, durations as 38:30:00, and errors as their text, such as #N/A.
 
 local json <const> = require "mycorrizal.json"
+local text_format <const> = require "mycorrizal.text"
 local xlsx_header <const> = require "mycorrizal.io.xlsx_header"
 local xlsx_package <const> = require "mycorrizal.io.xlsx_package"
 
@@ -70,7 +71,7 @@ local function format_date(serial_days, format, is_1904)
   local days, time_ms = total_ms // day_ms, total_ms % day_ms
   if days == 0 then return format_clock_time(time_ms) end
   if days < 60 and not is_1904 then days = days + 1 end -- Excel counts 29 February 1900, which did not exist.
-  local date_text <const> = os.date("!%Y-%m-%d", (days + (is_1904 and EPOCH_1904 or EPOCH_1900)) * DAY_SECONDS)
+  local date_text <const> = text_format.show_time((days + (is_1904 and EPOCH_1904 or EPOCH_1900)) * day_ms):sub(1, -11)
   return time_ms == 0 and date_text or ("%sT%s"):format(date_text, format_clock_time(time_ms))
 end
 

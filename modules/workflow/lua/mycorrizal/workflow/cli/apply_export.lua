@@ -11,6 +11,7 @@
 local access <const> = require "mycorrizal.access"
 local io_directory <const> = require "mycorrizal.io.directory"
 local json <const> = require "mycorrizal.json"
+local paths <const> = require "mycorrizal.io.path"
 
 local M <const> = {}
 
@@ -39,7 +40,7 @@ local function read_definitions(path)
       local file_path = names and path .. "/" .. name or path
       local source, message, code = read_file(file_path)
       if not source then return nil, message, code end
-      texts[#texts + 1] = ("%s\n%s"):format(file_path:match "[^/]+$", source)
+      texts[#texts + 1] = ("%s\n%s"):format(paths.name(file_path), source)
     end
   end
   return texts
@@ -308,7 +309,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.export(context, args)
-  local self = { context = context, path = args.path:gsub("/+$", ""), rows = {}, used_names = {} }
+  local self = { context = context, path = paths.normalize(args.path):gsub("/+$", ""), rows = {}, used_names = {} }
   local parent_dir = self.path:match "^(.*)/[^/]*$" or "."
   if parent_dir ~= "" and not io_directory.exists(parent_dir) then
     return nil, ("the directory %s does not exist"):format(parent_dir), "EINVAL"

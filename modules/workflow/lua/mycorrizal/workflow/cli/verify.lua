@@ -3,6 +3,7 @@
 local data_directory <const> = require "mycorrizal.workflow.cli.data_directory"
 local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
 local json <const> = require "mycorrizal.json"
+local platform <const> = require "mycorrizal.io.platform"
 local text <const> = require "mycorrizal.text"
 local verify_run <const> = require "mycorrizal.workflow.verify.run"
 
@@ -41,6 +42,7 @@ local function print_result(result, show_destination)
 end
 
 local function shell_quote(word)
+  if platform.is_windows then return platform.quote(word) end
   return word:find "^[%w_./][%w_./-]*$" and word or ("'%s'"):format(word:gsub("'", "'\\''"))
 end
 

@@ -13,6 +13,7 @@
 
 local json <const> = require "mycorrizal.json"
 local line_numbers <const> = require "mycorrizal.workflow.definition.line_numbers"
+local paths <const> = require "mycorrizal.io.path"
 
 local M <const> = {}
 
@@ -74,7 +75,7 @@ local function new_environment(directory)
     return default
   end
   function environment.secret(path)
-    local full_path = path:sub(1, 1) == "/" and path or directory .. "/" .. path
+    local full_path = paths.resolve(directory, path)
     local file <close> = io.open(full_path, "rb") or error(("cannot open the secret file %s"):format(full_path), 2)
     return (file:read("a"):gsub("%s+$", ""))
   end
@@ -101,6 +102,11 @@ local function read_lua(file, source, directory)
   return content
 end
 
+--- Returns the default name of the workflow in a file: the file's name without its extension.
+---@param file string
+---@return string
+function M.name_of(file) return paths.name(file):match "(.+)%.%w+$" or paths.name(file) end
+
 --- Evaluates a definition's text. The steps are not validated yet.
 ---@param file string The file name.
 ---@param source string
@@ -122,7 +128,7 @@ function M.parse(file, source, directory)
       file, content == nil and "nothing" or "a " .. type(content)), "EINVAL"
   end
   return {
-    file = file, name = file:match("([^/]+)%.%w+$") or file:match("([^/]+)$"), directory = directory or ".",
+    file = file, name = M.name_of(file), directory = directory or ".",
     source = source, content = content, line_numbers = not is_json and line_numbers.of_returned_table(source) or nil,
   }
 end
@@ -139,7 +145,7 @@ function M.read(file)
     local reason = (open_error or "not a regular file"):gsub("^.*: ", "")
     return nil, ("cannot read %s: %s"):format(file, reason), "EINVAL"
   end
-  return M.parse(file, source, file:match("^(.*)/[^/]*$") or ".")
+  return M.parse(file, source, paths.normalize(file):match("^(.*)/[^/]*$") or ".")
 end
 
 --- Returns the location of an entry, such as "orders.lua:5", given the keys that lead to it.

@@ -30,7 +30,7 @@ local M <const> = {}
 ---@return myco.workflow.origin
 function M.from_file(file)
   return {
-    name = file:match("([^/]+)%.%w+$") or file, file = file, read = function() return definition_load.read(file) end,
+    name = definition_load.name_of(file), file = file, read = function() return definition_load.read(file) end,
     watch = function(on_change) return directory.watch(file, on_change) end,
   }
 end

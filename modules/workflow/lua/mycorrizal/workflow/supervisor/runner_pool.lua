@@ -8,6 +8,7 @@
 -- ("connections"), all of them ("any"), or none ("none", the default).
 
 local core <const> = require "mycorrizal.core"
+local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local loop <const> = require "mycorrizal.io.loop"
 local named_connections <const> = require "mycorrizal.workflow.definition.named_connections"
 local task <const> = require "mycorrizal.task"
@@ -79,7 +80,7 @@ function M.parse_config(config)
   if settings.stalled_after_ms <= 0 then return config_error("stalled_after must be greater than 0") end
   local names = {}
   for i, file in ipairs(config) do
-    local name = file:match("([^/]+)%.%w+$") or file
+    local name = definition_load.name_of(file)
     if names[name] then return config_error("%s and %s define workflows with the same name", names[name], file) end
     names[name], settings.files[i] = file, file
   end

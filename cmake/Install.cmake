@@ -82,6 +82,27 @@ endif()
 # `mycorrizal daemon install` derives its systemd unit from the node's unit.
 file(CREATE_LINK ${PROJECT_SOURCE_DIR}/cmake/package ${PROJECT_BINARY_DIR}/share/mycorrizal/service SYMBOLIC)
 
+# ── Time zones ─────────────────────────────────────────────────────────────────────────────────
+
+# Windows has no tz database, so the installation includes that of the build machine, with copies instead of links.
+if(WIN32)
+  set(MYCO_ZONEINFO /usr/share/zoneinfo CACHE PATH "The compiled tz database to install")
+  set(zoneinfo ${PROJECT_BINARY_DIR}/lib/mycorrizal-deps/zoneinfo)
+  if(NOT EXISTS ${MYCO_ZONEINFO}/UTC)
+    message(FATAL_ERROR "${MYCO_ZONEINFO} is not a tz database. Install tzdata, or set MYCO_ZONEINFO.")
+  elseif(${MYCO_ZONEINFO} IS_NEWER_THAN ${zoneinfo})
+    file(GLOB_RECURSE zones RELATIVE ${MYCO_ZONEINFO} ${MYCO_ZONEINFO}/*)
+    list(FILTER zones INCLUDE REGEX "^[A-Z]")
+    file(REMOVE_RECURSE ${zoneinfo})
+    foreach(zone ${zones})
+      cmake_path(GET zone PARENT_PATH directory)
+      file(MAKE_DIRECTORY ${zoneinfo}/${directory})
+      file(COPY_FILE ${MYCO_ZONEINFO}/${zone} ${zoneinfo}/${zone})
+    endforeach()
+  endif()
+  install(DIRECTORY ${zoneinfo} DESTINATION lib/mycorrizal-deps ${library})
+endif()
+
 # ── The programs ───────────────────────────────────────────────────────────────────────────────
 
 if(MYCO_PROGRAMS)

@@ -10,6 +10,7 @@
 #include "base/parse_units.h"
 #include "base/tls_listeners.h"
 #include "bridge/lua_host.h"
+#include "platform/clock.h"
 #include "platform/file.h"
 #include "platform/memory.h"
 #include "sandbox/msgpack.h"
@@ -374,6 +375,15 @@ static int truncate_file(lua_State *L)
     return myco__push_status(L, rc ? myco_err_sys(&err, -rc, "cannot truncate the file") : 0, &err);
 }
 
+/* wall_ms(): returns the milliseconds since 1970, with a fraction. luv's clock fails after 2038 on
+ * 32-bit systems. */
+static int push_wall_ms(lua_State *L)
+{
+    uint64_t wall_us = myco_os_wall_ns() / 1000;
+    lua_pushnumber(L, (lua_Number)wall_us / 1000);
+    return 1;
+}
+
 int myco__open_core(lua_State *L)
 {
     if (luaL_newmetatable(L, MYCO_LUA_NODE)) myco__set_function_field(L, "__gc", myco__node_gc);
@@ -384,7 +394,8 @@ int myco__open_core(lua_State *L)
         {"refused", log_rejected_client}, {"version", push_library_version}, {"size", parse_size},
         {"hash", hash_to_hex}, {"nearest", find_nearest_name}, {"check_subject", check_subject},
         {"spare_memory", enable_eager_memory_release}, {"settle_libraries", trim_library_memory},
-        {"next_data", seek_next_data}, {"truncate", truncate_file}, {NULL, NULL}};
+        {"next_data", seek_next_data}, {"truncate", truncate_file}, {"wall_ms", push_wall_ms},
+        {NULL, NULL}};
     static const luaL_Reg *const tables[] = {myco__node_functions, myco__key_value_functions,
         myco__key_update_functions, myco__container_functions, myco__watch_functions,
         myco__loader_functions, myco__stream_functions, myco__pubsub_functions,
@@ -393,7 +404,7 @@ int myco__open_core(lua_State *L)
         myco__discovery_functions, myco__json_functions, myco__tls_functions,
         myco__http_rule_functions, myco__runner_functions, myco__native_module_functions,
         myco__module_call_functions, myco__compression_functions, myco__redis_functions,
-        myco__descriptor_functions, myco__windows_functions, NULL};
+        myco__descriptor_functions, myco__process_tree_functions, myco__windows_functions, NULL};
     luaL_newlib(L, functions);
     for (size_t i = 0; tables[i]; i++) luaL_setfuncs(L, tables[i], 0);
     lua_pushlightuserdata(L, myco_tls_listeners_registry());

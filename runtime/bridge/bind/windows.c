@@ -69,10 +69,11 @@ static int check_pipe_owner(lua_State *L)
     return push_uv_status(L, myco_os_pipe_check_owner((intptr_t)luaL_checkinteger(L, 1)));
 }
 
-/* make_private(fd): makes an open file accessible only to its owner. */
+/* make_private(fd or path): makes a file or directory accessible only to its owner. */
 static int make_private(lua_State *L)
 {
-    errno = -myco_os_file_make_private((int)luaL_checkinteger(L, 1));
+    errno = lua_isinteger(L, 1) ? -myco_os_file_make_private((int)lua_tointeger(L, 1))
+                                : -myco_os_path_make_private(myco__check_text(L, 1));
     return luaL_fileresult(L, errno == 0, NULL);
 }
 

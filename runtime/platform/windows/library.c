@@ -8,6 +8,15 @@
 
 const char myco_os_module_suffix[] = ".dll";
 
+/* Keeps this library loaded, as `-z nodelete` does on Linux. Its threads may outlive the host's
+ * FreeLibrary(), which a Lua interpreter calls when it closes its state. */
+__attribute__((constructor)) static void pin_this_library(void)
+{
+    HMODULE module;
+    GetModuleHandleExW(GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS | GET_MODULE_HANDLE_EX_FLAG_PIN,
+        (const void *)myco_os_module_suffix, &module);
+}
+
 /* A library's dependencies are searched for in its own directory, then in the program's, and then
  * in the system's. Libraries that are already loaded, such as Lua, are found by name. */
 void *myco_os_library_open(const char *path, char *error, size_t error_size)

@@ -159,8 +159,10 @@ int myco_err_from_errno(int errnum)
     case EEXIST: return MYCO_EEXISTS;
     case EFBIG:
     case EMSGSIZE: return MYCO_ETOOBIG;
-    case ENOSPC:
-    case EDQUOT: return MYCO_ENOSPC;
+#ifdef EDQUOT /* Not every C library has it. */
+    case EDQUOT:
+#endif
+    case ENOSPC: return MYCO_ENOSPC;
     case EADDRINUSE: return MYCO_EADDRINUSE;
     case EACCES:
     case EPERM:

@@ -5,6 +5,7 @@
 
 #define MEAN_ITEMS_CHECKED_PER_CALL 16
 
+#pragma GCC diagnostic ignored "-Wattributes" /* Windows has no symbol visibility. */
 #ifdef MYCO_FAULTS
 bool myco__checks_invariants = true;
 #else

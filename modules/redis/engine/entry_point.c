@@ -6,6 +6,7 @@
 #include "redis/engine/script_cache.h"
 #include "redis/engine/subscriber_counts.h"
 
+#pragma GCC diagnostic ignored "-Wattributes" /* Windows has no symbol visibility. */
 struct core_engine_imports redis_core;
 
 static void *open_instance(const struct core_engine_host *host)

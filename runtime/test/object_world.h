@@ -11,6 +11,7 @@
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
 #include "object/object.h"
+#include "os_kit.h"
 #include "tap.h"
 
 struct object_world {
@@ -22,7 +23,7 @@ struct object_world {
     uv_loop_t loop;
     struct myco_uv_env *uv_env;
     struct myco_metrics metrics;
-    char root[64];
+    char root[160];
 };
 
 static inline void object_world_sim(struct object_world *world, uint64_t seed, unsigned hosts)
@@ -41,9 +42,8 @@ static inline void object_world_uv(struct object_world *world)
 {
     memset(world, 0, sizeof(*world));
     world->name = "libuv";
-    strcpy(world->root, "/tmp/myco-test-object-XXXXXX");
-    if (mkdtemp(world->root) == NULL || uv_loop_init(&world->loop) != 0)
-        bail_out("no folder or loop");
+    kit_path("objects", world->root);
+    if (uv_loop_init(&world->loop) != 0) bail_out("no folder or loop");
     struct myco_err err;
     if (myco_uv_env_open(&world->uv_env, &world->loop, NULL, NULL, NULL, &world->metrics, &err) !=
             0 ||
@@ -86,7 +86,5 @@ static inline void object_world_close(struct object_world *world)
     myco_uv_env_close(world->uv_env, NULL, NULL);
     uv_run(&world->loop, UV_RUN_DEFAULT);
     if (uv_loop_close(&world->loop) != 0) bail_out("something is still open");
-    char command[128];
-    snprintf(command, sizeof(command), "rm -rf '%s'", world->root);
-    if (system(command) != 0) note("%s was left behind", world->root);
+    kit_remove_tree(world->root);
 }

@@ -18,9 +18,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Not platform/text.h's macro, because tests of the installed library cannot include that. */
+#if defined(__MINGW32__) && !defined(__clang__)
+#define TAP_PRINTF(format_at, first_at) __attribute__((format(gnu_printf, format_at, first_at)))
+#else
+#define TAP_PRINTF(format_at, first_at) __attribute__((format(printf, format_at, first_at)))
+#endif
+
 static int tap_count, tap_failed;
 
-__attribute__((format(printf, 4, 0))) static inline bool tap_report(
+TAP_PRINTF(4, 0)
+static inline bool tap_report(
     bool pass, const char *file, int line, const char *format, va_list args)
 {
     tap_count++;
@@ -35,8 +43,8 @@ __attribute__((format(printf, 4, 0))) static inline bool tap_report(
     return pass;
 }
 
-__attribute__((format(printf, 4, 5))) static inline bool tap_ok(
-    bool pass, const char *file, int line, const char *format, ...)
+TAP_PRINTF(4, 5)
+static inline bool tap_ok(bool pass, const char *file, int line, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -45,7 +53,8 @@ __attribute__((format(printf, 4, 5))) static inline bool tap_ok(
     return pass;
 }
 
-__attribute__((format(printf, 5, 6))) static inline bool tap_is_int(
+TAP_PRINTF(5, 6)
+static inline bool tap_is_int(
     long long got, long long want, const char *file, int line, const char *format, ...)
 {
     va_list args;
@@ -56,7 +65,8 @@ __attribute__((format(printf, 5, 6))) static inline bool tap_is_int(
     return pass;
 }
 
-__attribute__((format(printf, 5, 6))) static inline bool tap_is_str(
+TAP_PRINTF(5, 6)
+static inline bool tap_is_str(
     const char *got, const char *want, const char *file, int line, const char *format, ...)
 {
     bool same = got != NULL && want != NULL ? strcmp(got, want) == 0 : got == want;
@@ -77,7 +87,7 @@ __attribute__((format(printf, 5, 6))) static inline bool tap_is_str(
 #define is_str(got, want, ...) tap_is_str((got), (want), __FILE__, __LINE__, __VA_ARGS__)
 
 /* One thing that can't be checked here, and why. */
-__attribute__((format(printf, 1, 2))) static inline void skip(const char *format, ...)
+TAP_PRINTF(1, 2) static inline void skip(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -88,7 +98,7 @@ __attribute__((format(printf, 1, 2))) static inline void skip(const char *format
 }
 
 /* A line for whoever reads the output. */
-__attribute__((format(printf, 1, 2))) static inline void note(const char *format, ...)
+TAP_PRINTF(1, 2) static inline void note(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -99,7 +109,7 @@ __attribute__((format(printf, 1, 2))) static inline void note(const char *format
 }
 
 /* For what the rest of the test stands on. */
-__attribute__((format(printf, 1, 2), noreturn)) static inline void bail_out(const char *format, ...)
+TAP_PRINTF(1, 2) _Noreturn static inline void bail_out(const char *format, ...)
 {
     va_list args;
     va_start(args, format);

@@ -1,7 +1,13 @@
 # Each test is a program that prints TAP. myco_test(name LAYERS …) builds test_<name>.c in the caller's directory, and
-# links it with the named layers and their dependencies.
+# links it with the named layers and their dependencies. POSIX_ONLY and LINUX_ONLY give the reason why other systems skip
+# the test. LINUX_ONLY also excludes MYCO_GENERIC_POSIX.
 function(myco_test name)
-  cmake_parse_arguments(ARG "" "" "LAYERS;LIBS;SOURCES" ${ARGN})
+  cmake_parse_arguments(ARG "" "POSIX_ONLY;LINUX_ONLY" "LAYERS;LIBS;SOURCES" ${ARGN})
+  if((ARG_POSIX_ONLY AND WIN32) OR (ARG_LINUX_ONLY AND (MYCO_GENERIC_POSIX OR NOT CMAKE_SYSTEM_NAME STREQUAL "Linux")))
+    add_test(NAME c/${name} COMMAND ${CMAKE_COMMAND} -E echo "1..0 # SKIP ${ARG_POSIX_ONLY}${ARG_LINUX_ONLY}")
+    set_tests_properties(c/${name} PROPERTIES SKIP_REGULAR_EXPRESSION "SKIP")
+    return()
+  endif()
   foreach(layer ${ARG_LAYERS})          # Skip the test if one of its layers is not built.
     if(NOT TARGET myco_${layer})
       return()

@@ -1,26 +1,26 @@
 /* Catches: a log line that outside bytes can forge or make invalid JSON, a level that is
  * ignored. */
 #include "base/log_ring.h"
+#include "os_kit.h"
 
-#include <fcntl.h>
 #include <unistd.h>
-
-#include "tap.h"
 
 static char captured[4096];
 
-/* Runs one write with stderr turned into a pipe. */
+/* Runs one write with stderr redirected to a file. */
 static const char *line_of(struct myco_log *log, const char *message, const char *value)
 {
-    int ends[2], saved = dup(STDERR_FILENO);
-    if (pipe(ends) != 0 || saved < 0) bail_out("no pipe");
-    dup2(ends[1], STDERR_FILENO);
+    char path[160];
+    int saved = dup(MYCO_OS_STDERR);
+    int fd =
+        myco_os_file_open(kit_write_file(kit_path("log", path), ""), MYCO_OS_READ | MYCO_OS_WRITE);
+    if (fd < 0 || saved < 0) bail_out("cannot redirect stderr");
+    dup2(fd, MYCO_OS_STDERR);
     MYCO_WARN(log, "gossip", message, "from=%s size=%d", value, 12);
-    dup2(saved, STDERR_FILENO);
+    dup2(saved, MYCO_OS_STDERR);
     close(saved);
-    close(ends[1]);
-    ssize_t size = read(ends[0], captured, sizeof captured - 1);
-    close(ends[0]);
+    int64_t size = myco_os_file_read_at(fd, captured, sizeof captured - 1, 0);
+    close(fd);
     captured[size > 0 ? size : 0] = '\0';
     return captured;
 }

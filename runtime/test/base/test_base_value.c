@@ -1,10 +1,9 @@
 /* Catches: a value that is not what was given, that shares its memory with another, or whose buffer
  * goes to a list that it doesn't fit in; buffers lost when a thread ends (LeakSanitizer tells). */
-#include <pthread.h>
 
 #include "base/buf.h"
 #include "base/mem.h"
-#include "tap.h"
+#include "os_kit.h"
 
 #define SIZE_MAX_TRIED 1200
 #define MANY           20000 /* more than a thread keeps */
@@ -53,11 +52,11 @@ static void test_many(void)
     struct myco_value *values = myco_alloc(MANY * sizeof *values);
     bool good = true;
     for (int round = 0; round < 2; round++) {
-        pthread_t thread;
+        myco_thread thread;
         for (int i = 0; i < MANY; i++) good = give(&values[i], 100, (char)(i % 100)) && good;
         for (int i = 0; i < MANY; i++) good = good && holds(&values[i], 100, (char)(i % 100));
-        pthread_create(&thread, NULL, release_all, values);
-        pthread_join(thread, NULL);
+        thread = kit_thread(release_all, values);
+        myco_thread_join(thread);
     }
     ok(good, "%d at once, released by another thread", MANY);
     myco_free(values);

@@ -7,6 +7,7 @@
 #include "consensus/raft/log.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
+#include "os_kit.h"
 #include "tap.h"
 
 #define COMMANDS 3000
@@ -118,9 +119,8 @@ static void run_until(struct node *node, uint64_t applied)
 int main(void)
 {
     static struct node node;
-    char folder[] = "/tmp/test_log_uv.XXXXXX", command[64];
+    const char *folder = kit_folder();
     struct myco_err err = {0};
-    if (mkdtemp(folder) == NULL) bail_out("no folder");
     if (!open_node(&node, folder)) return plan_done();
     struct myco_raft_server self = {.id = 42, .role = MYCO_ROLE_VOTER};
     is_int(myco_raft_log_bootstrap(node.log, &self, 1, &err), 0, "one voter");
@@ -147,7 +147,5 @@ int main(void)
     ok(node.applied >= COMMANDS && node.sum >= sum, "it comes back with all of it");
     is_int(node.failed, 0, "nothing failed");
     close_node(&node);
-    snprintf(command, sizeof command, "rm -r %s", folder);
-    ok(system(command) == 0, "the folder is removed");
     return plan_done();
 }

@@ -1,9 +1,9 @@
 /* Lua placement policies on three simulated nodes. */
-#include <sched.h>
 
 #include "core/member/idle_sleep.h"
 #include "core/shards/shards_internal.h"
 #include "core_kit.h"
+#include "platform/thread.h"
 #include "sandbox/policies.h"
 
 #define LIMIT_MS      30000
@@ -42,7 +42,7 @@ static int start_in_background(int kind, struct myco_slice world, void *data)
     if (status) bail_out("cannot start an evaluation: %s", myco_strerror(status));
     while ((background.status = background.port.finish(
                 kind, &background.answer, &background.err, data)) == MYCO_EBUSY)
-        sched_yield();
+        myco_thread_yield();
     return 0;
 }
 

@@ -3,19 +3,16 @@
  * failed sync that is forgotten, a callback that never comes, a disk that waits for the host. */
 #include "env/uv_disk.h"
 
-#include <pthread.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <unistd.h>
 #include <uv.h>
 
 #include "base/fault_injection.h"
 #include "base/mem.h"
-#include "tap.h"
+#include "os_kit.h"
 
 static uv_loop_t loop;
 static struct myco_disk *disk;
-static char root[] = "/tmp/myco-test-disk-XXXXXX";
+static char root[160];
 static int status_seen, calls;
 static struct myco_buf got;
 static char listing[512];
@@ -127,14 +124,18 @@ static void test_paths(void)
     }
     is_int(put(large, "x", 0), MYCO_EINVAL, "a path of 1,199 bytes is refused");
     is_int(put(name, "x", 0), MYCO_EINVAL, "a name of 299 bytes is refused");
-    is_int(put("..x/...", "x", 0), 0, "two dots in a name are a name");
+    is_int(put("..x/..y", "x", 0), 0, "two dots in a name are a name");
+    disk->ops->remove(disk, "..x/..y");
 
-    char link[100];
+#ifndef _WIN32
+    char link[200];
+    uv_fs_t request;
     snprintf(link, sizeof link, "%s/link", root);
-    if (symlink("/etc", link) != 0) bail_out("no symlink");
+    if (uv_fs_symlink(NULL, &request, "/etc", link, 0, NULL) != 0) bail_out("no symlink");
+    uv_fs_req_cleanup(&request);
     is_str(get("link/passwd", 0, 100), "ENOTFOUND", "a link out of the folder is not followed");
-    unlink(link);
-    disk->ops->remove(disk, "..x/...");
+    myco_os_remove(link);
+#endif
 }
 
 #define WRITES 200
@@ -287,13 +288,13 @@ static void test_two_disks(void)
 
 #define HOST_JOBS 8 /* twice as many as there are workers */
 
-static pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
+static myco_mutex gate = MYCO_MUTEX_INIT;
 
 static void be_long(uv_work_t *work)
 {
     (void)work;
-    pthread_mutex_lock(&gate);
-    pthread_mutex_unlock(&gate);
+    myco_mutex_lock(&gate);
+    myco_mutex_unlock(&gate);
 }
 
 static void on_late(uv_timer_t *timer)
@@ -307,7 +308,7 @@ static void test_busy_host(void)
     uv_timer_t timer;
     bool late = false;
     struct myco_file *file;
-    pthread_mutex_lock(&gate);
+    myco_mutex_lock(&gate);
     for (int i = 0; i < HOST_JOBS; i++) uv_queue_work(&loop, &works[i], be_long, NULL);
     uv_timer_init(&loop, &timer);
     timer.data = &late;
@@ -319,7 +320,7 @@ static void test_busy_host(void)
     ok(calls == 2 && !late, "what is written gets to the disk");
     calls = 0;
     uv_close((uv_handle_t *)&timer, NULL);
-    pthread_mutex_unlock(&gate);
+    myco_mutex_unlock(&gate);
     uv_run(&loop, UV_RUN_DEFAULT);
     calls = 0;
     disk->ops->close(file);
@@ -329,9 +330,12 @@ static void test_busy_host(void)
 static uint64_t kept(const char *path)
 {
     char whole[200];
-    struct stat stat_;
-    snprintf(whole, sizeof whole, "%s/%s", root, path);
-    return stat(whole, &stat_) == 0 ? (uint64_t)stat_.st_blocks * 512 : 0;
+    uv_fs_t request;
+    snprintf(whole, sizeof whole, "%s/%.30s", root, path);
+    uint64_t size =
+        uv_fs_stat(NULL, &request, whole, NULL) == 0 ? request.statbuf.st_blocks * 512 : 0;
+    uv_fs_req_cleanup(&request);
+    return size;
 }
 
 /* Catches: a log that can't take another entry as soon as the disk is full. */
@@ -360,19 +364,17 @@ int main(void)
     struct myco_err err;
     bool closed = false;
     uv_loop_init(&loop);
-    if (mkdtemp(root) == NULL) bail_out("no folder");
-    char below[100];
-    snprintf(below, sizeof below, "%s/to/be/made", root);
-    is_int(myco_uv_disk_open(&loop, below, &disk, &err), 0, "open makes the folder");
+    char path[160];
+    is_int(myco_uv_disk_open(&loop, kit_path("to/be/made", path), &disk, &err), 0,
+        "open makes the folder");
     myco_uv_disk_close(disk, NULL, NULL);
-    is_int(
-        myco_uv_disk_open(&loop, "/proc/none/x", &disk, &err), MYCO_ENOTFOUND, "%s", err.message);
-    is_int(rmdir(below), 0, "an unused disk leaves its folder empty");
-    snprintf(below, sizeof below, "%s/to/be", root);
-    rmdir(below);
-    snprintf(below, sizeof below, "%s/to", root);
-    rmdir(below);
+    uv_run(&loop, UV_RUN_DEFAULT);
+    is_int(myco_os_remove(path), 0, "an unused disk leaves its folder empty");
+    kit_write_file(path, "");
+    is_int(myco_uv_disk_open(&loop, kit_path("to/be/made/x", path), &disk, &err), MYCO_ENOTFOUND,
+        "%s", err.message);
 
+    kit_path("disk", root);
     is_int(myco_uv_disk_open(&loop, root, &disk, &err), 0, "open");
     test_whole_files();
     test_paths();
@@ -388,8 +390,5 @@ int main(void)
     ok(closed && calls == 1 && status_seen == 0, "close waits for what is under way");
     is_int(uv_loop_close(&loop), 0, "no handle is left");
     myco_buf_free(&got);
-    char command[100];
-    snprintf(command, sizeof command, "rm -r %s", root);
-    is_int(system(command), 0, "clean");
     return plan_done();
 }

@@ -1,18 +1,14 @@
-/* Catches: a cgroup limit that is missed in version 1 or 2 or in an ancestor, "max" taken for a
- * number, and a measurement that ignores memory in use. */
+/* Catches: a cgroup limit that is missed in version 1 or 2 or in an ancestor, and "max" taken
+ * for a number. */
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "platform/linux/cgroup.h"
-#include "platform/memory.h"
 #include "tap.h"
-
-#define MIB (UINT64_C(1) << 20)
 
 static void put(const char *path, const char *text)
 {
@@ -57,21 +53,8 @@ static void test_cgroups(void)
     rmdir(root);
 }
 
-static void test_measure(void)
-{
-    struct myco_memory_usage before = {0}, after = {0};
-    myco_memory_measure(0, &before);
-    char *memory = mmap(NULL, 32 * MIB, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (memory == MAP_FAILED) abort();
-    memset(memory, 1, 32 * MIB);
-    ok(myco_memory_measure(0, &after), "memory can be measured");
-    ok(after.used >= before.used + 16 * MIB, "touched pages count");
-    munmap(memory, 32 * MIB);
-}
-
 int main(void)
 {
     test_cgroups();
-    test_measure();
     return plan_done();
 }

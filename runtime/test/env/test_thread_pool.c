@@ -2,8 +2,10 @@
  * move between threads, and a leaked or unavailable file descriptor. */
 #include "env/thread_pool.h"
 
+#ifndef _WIN32
 #include <fcntl.h>
 #include <sys/resource.h>
+#endif
 
 #include "tap.h"
 
@@ -11,7 +13,7 @@
 
 struct job {
     struct myco_pool_job base; /* first */
-    pthread_t thread;
+    myco_thread thread;
     int repeats, worked, done, moves;
 };
 
@@ -22,8 +24,8 @@ static uv_sem_t started, released;
 static void work(struct myco_pool_job *base)
 {
     struct job *job = (struct job *)base;
-    if (job->worked++ && !pthread_equal(job->thread, pthread_self())) job->moves++;
-    job->thread = pthread_self();
+    if (job->worked++ && !myco_thread_is_current(job->thread)) job->moves++;
+    job->thread = myco_thread_self();
 }
 
 static void block(struct myco_pool_job *base)
@@ -82,13 +84,17 @@ static void test_concurrent_jobs(void)
 
 static void test_no_descriptor(void)
 {
+#ifdef _WIN32
+    skip("Windows has no limit on sockets");
+#else
     struct rlimit limit;
     struct myco_err err = {0};
     getrlimit(RLIMIT_NOFILE, &limit);
     setrlimit(RLIMIT_NOFILE, &(struct rlimit){0, limit.rlim_max});
     int rc = myco_thread_pool_open(&crew, &loop, &err);
     setrlimit(RLIMIT_NOFILE, &limit);
-    ok(rc < 0 && strstr(err.message, "eventfd"), "opening can fail: %s", err.message);
+    ok(rc < 0 && strstr(err.message, "wakeup"), "opening can fail: %s", err.message);
+#endif
 }
 
 static void on_closed(void *closed)
@@ -106,9 +112,15 @@ int main(void)
     test_all_threads_busy(); /* Wakes them. */
     test_consecutive_jobs();
     test_concurrent_jobs();
+#ifndef _WIN32
+    int descriptor = (int)crew.wakeup.flag.reader;
+#endif
     myco_thread_pool_close(&crew, on_closed, &closed);
     uv_run(&loop, UV_RUN_DEFAULT);
-    ok(closed && fcntl(crew.wakeup.fd, F_GETFD) < 0, "closing releases the eventfd");
+    ok(closed, "the pool closes");
+#ifndef _WIN32
+    ok(fcntl(descriptor, F_GETFD) < 0, "closing releases its descriptor");
+#endif
     is_int(uv_loop_close(&loop), 0, "no handle is left");
     uv_sem_destroy(&started);
     uv_sem_destroy(&released);

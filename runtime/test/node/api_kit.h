@@ -3,48 +3,13 @@
  * time (30 seconds is when it gives up). */
 #pragma once
 
-#include <ftw.h>
 #include <msgpack.h>
-#include <pthread.h>
-#include <sys/stat.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "mycorrizal.h"
-#include "tap.h"
+#include "os_kit.h"
+#include "platform/text.h"
 
-#define KIT_WAIT_MS 30000
-#define KIT_NODES   3
-
-/* ── folders ── */
-
-static char kit_root[64];
-
-static int kit_remove(const char *path, const struct stat *info, int flag, struct FTW *walk)
-{
-    (void)info, (void)flag, (void)walk;
-    return remove(path);
-}
-
-static void kit_clean(void)
-{
-    if (kit_root[0]) nftw(kit_root, kit_remove, 16, FTW_DEPTH | FTW_PHYS);
-}
-
-static inline const char *kit_folder(void)
-{
-    if (kit_root[0]) return kit_root;
-    strcpy(kit_root, "/tmp/mycorrizal-api-XXXXXX");
-    if (!mkdtemp(kit_root)) bail_out("no folder for test data");
-    atexit(kit_clean);
-    return kit_root;
-}
-
-static inline const char *kit_path(const char *name, char path[160])
-{
-    snprintf(path, 160, "%s/%.80s", kit_folder(), name);
-    return path;
-}
+#define KIT_NODES 3
 
 /* ── the log ── the last lines, shown when a test gives up; KIT_LOG=1: all of them, at once */
 
@@ -126,48 +91,42 @@ static inline struct myco_septum *kit_septum(struct myco *node, const char *name
 
 /* ── waiting ── */
 
-static inline uint64_t kit_now_ms(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
+static myco_mutex kit_mutex = MYCO_MUTEX_INIT;
+static myco_cond kit_changed;
 
-static pthread_mutex_t kit_mutex = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t kit_changed = PTHREAD_COND_INITIALIZER;
+__attribute__((constructor)) static void kit_init(void)
+{
+    myco_cond_init(&kit_changed);
+}
 
 /* Held while a callback writes down what it saw, and while a test looks at it. */
 static inline void kit_lock(void)
 {
-    pthread_mutex_lock(&kit_mutex);
+    myco_mutex_lock(&kit_mutex);
 }
 
 static inline void kit_unlock(void)
 {
-    pthread_cond_broadcast(&kit_changed);
-    pthread_mutex_unlock(&kit_mutex);
+    myco_cond_broadcast(&kit_changed);
+    myco_mutex_unlock(&kit_mutex);
 }
 
 /* Until `holds` (asked with the lock held), or within_ms passed. */
 static inline bool kit_wait(bool (*holds)(void *data), void *data, unsigned within_ms)
 {
-    struct timespec until;
+    uint64_t until_ns = myco_os_monotonic_ns() + (uint64_t)within_ms * 1000000;
     bool held;
-    clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += within_ms / 1000;
-    until.tv_nsec += (long)(within_ms % 1000) * 1000000;
-    if (until.tv_nsec >= 1000000000) until.tv_sec++, until.tv_nsec -= 1000000000;
-    pthread_mutex_lock(&kit_mutex);
-    while (!(held = holds(data)) && !pthread_cond_timedwait(&kit_changed, &kit_mutex, &until)) {
+    myco_mutex_lock(&kit_mutex);
+    while (!(held = holds(data)) && myco_cond_wait_until(&kit_changed, &kit_mutex, until_ns)) {
     }
-    pthread_mutex_unlock(&kit_mutex);
+    myco_mutex_unlock(&kit_mutex);
     return held;
 }
 
 /* Asked again and again, for what has no callback. */
 static inline bool kit_poll(bool (*holds)(void *data), void *data, unsigned within_ms)
 {
-    for (uint64_t until = kit_now_ms() + within_ms; !holds(data); usleep(5000))
+    for (uint64_t until = kit_now_ms() + within_ms; !holds(data); kit_sleep_ms(5))
         if (kit_now_ms() >= until) return false;
     return true;
 }

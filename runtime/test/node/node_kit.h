@@ -11,173 +11,9 @@
  *     primaries NODE, metric NAME, leaders, flush MS, persist EVERY_MS, close */
 #pragma once
 
-#include <errno.h>
-#include <fcntl.h>
-#include <inttypes.h>
-#include <poll.h>
-#include <signal.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
-
 #include "api_kit.h"
-
-/* ── a process ── */
-
-struct proc {
-    pid_t pid;
-    int in, out;
-    char name[32], log[200]; /* path of its standard error */
-    char buffer[4096], line[1024];
-    size_t size;
-    char listen[64], id[24]; /* of its ready line */
-};
-
-#define PROC_LIVE_MAX 16
-static pid_t proc_live[PROC_LIVE_MAX];
-
-static void proc_kill_all(void)
-{
-    for (int i = 0; i < PROC_LIVE_MAX; i++)
-        if (proc_live[i] > 0) kill(proc_live[i], SIGKILL);
-}
-
-static inline void proc_remember(pid_t was, pid_t is)
-{
-    for (int i = 0; i < PROC_LIVE_MAX; i++) {
-        if (proc_live[i] != was) continue;
-        proc_live[i] = is;
-        return;
-    }
-    bail_out("too many processes");
-}
-
-static inline void proc_start(struct proc *proc, const char *name, const char *const argv[])
-{
-    static bool watched;
-    int in[2], out[2];
-    if (!watched) atexit(proc_kill_all);
-    watched = true;
-    memset(proc, 0, sizeof *proc);
-    snprintf(proc->name, sizeof proc->name, "%s", name);
-    snprintf(proc->log, sizeof proc->log, "%s/%s.log", kit_folder(), name);
-    if (pipe2(in, O_CLOEXEC) || pipe2(out, O_CLOEXEC)) bail_out("no pipe");
-    int log = open(proc->log, O_CREAT | O_TRUNC | O_APPEND | O_WRONLY | O_CLOEXEC, 0600);
-    fflush(stdout);
-    pid_t parent = getpid();
-    proc->pid = fork();
-    if (proc->pid == 0) {
-        prctl(PR_SET_PDEATHSIG, SIGKILL);
-        if (getppid() != parent) _exit(127);
-        dup2(in[0], STDIN_FILENO);
-        dup2(out[1], STDOUT_FILENO);
-        dup2(log, STDERR_FILENO);
-        execv(argv[0], (char **)(uintptr_t)argv);
-        _exit(127);
-    }
-    proc_remember(0, proc->pid);
-    close(in[0]);
-    close(out[1]);
-    close(log);
-    proc->in = in[1];
-    proc->out = out[0];
-}
-
-/* What it wrote to its standard error since it was started. Lent until the next call. */
-static inline const char *proc_log(const struct proc *proc)
-{
-    static char text[1 << 18];
-    int fd = open(proc->log, O_RDONLY | O_CLOEXEC);
-    off_t end = lseek(fd, 0, SEEK_END);
-    off_t from = end > (off_t)sizeof text - 1 ? end - (off_t)sizeof text + 1 : 0;
-    ssize_t size = pread(fd, text, sizeof text - 1, from);
-    text[size > 0 ? size : 0] = 0;
-    close(fd);
-    return text;
-}
-
-/* The first line of it with both in it, or NULL. Lent until the next call. */
-static inline const char *proc_says(const struct proc *proc, const char *one, const char *two)
-{
-    static char line[1024];
-    for (const char *at = proc_log(proc); *at; at += strcspn(at, "\n"), at += *at == '\n') {
-        snprintf(line, sizeof line, "%.*s", (int)strcspn(at, "\n"), at);
-        if (strstr(line, one) && strstr(line, two)) return line;
-    }
-    return NULL;
-}
-
-/* The next line, or NULL: it ended, or nothing came in time. */
-static inline const char *proc_line(struct proc *proc, unsigned within_ms)
-{
-    for (uint64_t until = kit_now_ms() + within_ms;;) {
-        char *end = memchr(proc->buffer, '\n', proc->size);
-        if (end) {
-            size_t size = (size_t)(end - proc->buffer);
-            size_t kept = size < sizeof proc->line ? size : sizeof proc->line - 1;
-            memcpy(proc->line, proc->buffer, kept);
-            proc->line[kept] = 0;
-            proc->size -= size + 1;
-            memmove(proc->buffer, end + 1, proc->size);
-            return proc->line;
-        }
-        uint64_t now = kit_now_ms();
-        struct pollfd wait = {.fd = proc->out, .events = POLLIN};
-        if (now >= until || poll(&wait, 1, (int)(until - now)) <= 0) return NULL;
-        ssize_t got = read(proc->out, proc->buffer + proc->size, sizeof proc->buffer - proc->size);
-        if (got <= 0) return NULL;
-        proc->size += (size_t)got;
-    }
-}
-
-/* Lines until one begins with `word`; what follows the word. */
-static inline const char *proc_await(struct proc *proc, const char *word)
-{
-    const char *line;
-    while ((line = proc_line(proc, KIT_WAIT_MS)))
-        if (strncmp(line, word, strlen(word)) == 0) return line + strlen(word);
-    fprintf(stderr, "%s", proc_log(proc));
-    bail_out("%s never said \"%s\"", proc->name, word);
-}
-
-__attribute__((format(printf, 2, 3))) static inline void proc_tell(
-    struct proc *proc, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    vdprintf(proc->in, format, args);
-    va_end(args);
-    if (write(proc->in, "\n", 1) != 1) note("%s does not listen", proc->name);
-}
-
-/* Its exit status, or minus the signal that ended it. */
-static inline int proc_end(struct proc *proc)
-{
-    int status = 0;
-    for (uint64_t until = kit_now_ms() + KIT_WAIT_MS; !waitpid(proc->pid, &status, WNOHANG);) {
-        if (kit_now_ms() > until) bail_out("%s does not end", proc->name);
-        usleep(2000);
-    }
-    proc_remember(proc->pid, 0);
-    close(proc->in);
-    close(proc->out);
-    proc->pid = 0;
-    return WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
-}
-
-static inline void proc_kill(struct proc *proc)
-{
-    kill(proc->pid, SIGKILL);
-    proc_end(proc);
-}
-
-/* Behind kill() its threads may run on for a while; behind this none does. */
-static inline void proc_pause(struct proc *proc)
-{
-    int status;
-    if (kill(proc->pid, SIGSTOP) || waitpid(proc->pid, &status, WUNTRACED) != proc->pid ||
-        !WIFSTOPPED(status))
-        bail_out("%s does not stand still: %s", proc->name, proc_log(proc));
-}
+#include "platform/process.h"
+#include "proc_kit.h"
 
 /* ── this program as a node ── */
 
@@ -187,7 +23,7 @@ static inline void node_begin(struct proc *proc, const char *name, const char *d
 {
     char number[16];
     snprintf(number, sizeof number, "%u", expect);
-    const char *const argv[] = {"/proc/self/exe", "--node", name, data, join, number, store, NULL};
+    const char *const argv[] = {proc_self(), "--node", name, data, join, number, store, NULL};
     proc_start(proc, name, argv);
 }
 
@@ -464,17 +300,20 @@ static inline void node_log(
     int level, const char *subsystem, const char *message, const char *fields, void *data)
 {
     static const char *const levels[] = {"trace", "debug", "info", "warn", "error"};
+    char line[2048];
     (void)data;
-    fprintf(stderr, "%s %s: %s %s\n", levels[level], subsystem, message, fields);
+    snprintf(line, sizeof line, "%s %s: %s %s\n", levels[level], subsystem, message, fields);
+    myco_os_file_write(MYCO_OS_STDERR, line, strlen(line));
 }
 
 /* 0: it was closed; 1: it could not open, or takes no part any more, and said why. */
-static inline int node_main(char **argv)
+static inline int node_main(int argc, char **argv)
 {
     struct myco_options options = MYCO_OPTIONS_INIT;
     struct myco *node;
     struct myco_err err;
     char line[256];
+    if (myco_os_program_init(&argc, &argv)) return 1;
     options.name = argv[2];
     options.data = argv[3];
     options.join = argv[4];
@@ -484,7 +323,7 @@ static inline int node_main(char **argv)
     options.lua_path = MYCO_LUA_DIR;
     options.admin = "127.0.0.1:0";
     options.log = node_log;
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, NULL, _IONBF, 0); /* Windows has no line buffering. */
     if (myco_open(&node, &options, &err)) return myco_perror(&err);
     printf("open %s %s %s\n", myco_listen_address(node), myco_admin_address(node),
         myco_socket_path(node));

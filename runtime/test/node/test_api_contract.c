@@ -8,6 +8,10 @@
 #include "mycorrizal_relay.h"
 #include "mycorrizal_uv.h"
 
+#undef OPTIONAL /* <windows.h> defines these three. */
+#undef OUT
+#undef TEXT
+
 #define SEPTUM_SPEC "kind=cache hyphae=1 types=yes"
 
 /* Handles and results: those that all rows share, or those that one call returned. */
@@ -215,7 +219,7 @@ static char activity[160];
 
 static void on_crash(int number)
 {
-    if (write(STDOUT_FILENO, activity, strlen(activity)) < 0) _exit(1);
+    myco_os_file_write(MYCO_OS_STDOUT, activity, strlen(activity));
     signal(number, SIG_DFL);
     raise(number);
 }
@@ -369,13 +373,13 @@ static void check_handle_comes_first(const struct row *row)
 {
     struct run *run = new_run(row, (struct variant){"while the event loop is busy"});
     struct kit_hold hold;
-    pthread_t thread;
+    myco_thread thread;
     kit_hold(live.septum, &hold);
-    if (pthread_create(&thread, NULL, call, run)) bail_out("cannot start a thread");
+    thread = kit_thread(call, run);
     ok(kit_poll(handle_appears, run, KIT_WAIT_MS), "%s stores its handle before a callback can run",
         row->name);
     kit_go_on(&hold);
-    pthread_join(thread, NULL);
+    myco_thread_join(thread);
     finish(run);
 }
 

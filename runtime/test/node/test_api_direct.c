@@ -3,10 +3,12 @@
  * holds up the node; an increment that is lost when a node leaves; a replica that answers with an
  * old value. */
 #include <limits.h>
+#ifndef _WIN32
 #include <poll.h>
 #include <signal.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#endif
 
 #include "api_kit.h"
 #include "mycorrizal_ffi.h"
@@ -59,15 +61,15 @@ static int64_t number_at(struct myco_septum *septum, struct myco_slice key)
 static struct myco_change random_change(unsigned *seed, char key[16], char value[2000])
 {
     struct myco_change change = {
-        .kind = (enum myco_change_kind)(MYCO_CHANGE_PUT + rand_r(seed) % 9),
-        .key = key_of((unsigned)rand_r(seed) % KEYS, key),
-        .delta = rand_r(seed) % 7 - 3,
-        .ttl_ms = rand_r(seed) % 4 ? 0 : 7200000,
-        .keep_ttl = rand_r(seed) % 8 == 0};
-    int condition = rand_r(seed) % 10;
+        .kind = (enum myco_change_kind)(MYCO_CHANGE_PUT + kit_random(seed) % 9),
+        .key = key_of((unsigned)kit_random(seed) % KEYS, key),
+        .delta = kit_random(seed) % 7 - 3,
+        .ttl_ms = kit_random(seed) % 4 ? 0 : 7200000,
+        .keep_ttl = kit_random(seed) % 8 == 0};
+    int condition = kit_random(seed) % 10;
     change.if_absent = condition == 0;
     change.if_present = condition == 1;
-    snprintf(value, 2000, "%0*d", rand_r(seed) % 5 ? 1 : 1500, rand_r(seed) % 1000);
+    snprintf(value, 2000, "%0*d", kit_random(seed) % 5 ? 1 : 1500, kit_random(seed) % 1000);
     if (change.kind == MYCO_CHANGE_PUT || change.kind == MYCO_CHANGE_SWAP ||
         change.kind == MYCO_CHANGE_APPEND)
         change.value = myco_str(value);
@@ -209,7 +211,7 @@ static void test_expiry_events(struct myco_septum *septum)
     if (myco_watch(septum, myco_str(""), myco_str(""), on_counters, is_present, &watch, &err))
         bail_out("watch: %s", err.message);
     for (unsigned i = 0; i < count; i++) {
-        char key = (char)('a' + rand_r(&seed) % 26);
+        char key = (char)('a' + kit_random(&seed) % 26);
         struct myco_change change = {
             .kind = MYCO_CHANGE_INCR, .key = myco_bytes(&key, 1), .delta = 1, .ttl_ms = 1};
         if (myco_change(septum, &change, NULL, NULL, &err)) bail_out("incr: %s", err.message);
@@ -237,7 +239,7 @@ static void test_limits(struct myco *node)
 }
 
 struct counter {
-    pthread_t thread;
+    myco_thread thread;
     struct myco_septum *septum;
     uint64_t added, failed;
     bool stops;
@@ -256,7 +258,7 @@ static void *count_up(void *data)
 static void start_counting(struct counter *counter, struct myco_septum *septum)
 {
     *counter = (struct counter){.septum = septum};
-    pthread_create(&counter->thread, NULL, count_up, counter);
+    counter->thread = kit_thread(count_up, counter);
 }
 
 /* Returns the increments that failed, or that the septum lacks or has too many. */
@@ -266,7 +268,7 @@ static int64_t stop_counting(struct counter *counters, unsigned count)
     char key[16];
     for (unsigned i = 0; i < count; i++) {
         __atomic_store_n(&counters[i].stops, true, __ATOMIC_RELAXED);
-        pthread_join(counters[i].thread, NULL);
+        myco_thread_join(counters[i].thread);
         difference += (int64_t)counters[i].added;
         failed += (int64_t)counters[i].failed;
     }
@@ -274,6 +276,13 @@ static int64_t stop_counting(struct counter *counters, unsigned count)
     return llabs(difference) + failed;
 }
 
+#ifdef _WIN32
+static void test_suspended_caller(struct myco *node)
+{
+    (void)node;
+    skip("Windows has no signal with which to suspend a caller");
+}
+#else
 static int suspended;
 
 static void suspend(int signal)
@@ -289,12 +298,13 @@ static void test_suspended_caller(struct myco *node)
     struct counter counter;
     unsigned served = 0, tries = 40;
     signal(SIGUSR1, suspend);
-    start_counting(&counter, septum);
+    counter = (struct counter){.septum = septum};
+    pthread_create(&counter.thread, NULL, count_up, &counter); /* kit_thread() blocks signals. */
     for (unsigned i = 0; i < tries; i++) {
         struct kit_result put = {0};
-        nanosleep(&(struct timespec){.tv_nsec = 2000000}, NULL);
+        kit_sleep_ms(2);
         pthread_kill(counter.thread, SIGUSR1);
-        while (!__atomic_load_n(&suspended, __ATOMIC_SEQ_CST)) sched_yield();
+        while (!__atomic_load_n(&suspended, __ATOMIC_SEQ_CST)) myco_thread_yield();
         myco_put_async(septum, myco_str("other"), myco_str("1"), NULL, kit_done, &put);
         served += kit_wait(kit_called, &put, 2000) && put.status == 0;
         __atomic_store_n(&suspended, 0, __ATOMIC_SEQ_CST);
@@ -303,6 +313,7 @@ static void test_suspended_caller(struct myco *node)
     is_int(served, tries, "the loop writes to a shard while a caller is suspended at any point");
     is_int(stop_counting(&counter, 1), 0, "and no increment is lost");
 }
+#endif
 
 /* ── Three nodes ── */
 
@@ -394,6 +405,10 @@ static void test_interruptible(struct myco *nodes[])
 /* The three nodes share this process's limit, and each has an outgoing and an incoming pool. */
 static void test_few_descriptors(struct myco *nodes[])
 {
+#ifdef _WIN32
+    (void)nodes;
+    skip("Windows has no limit on sockets");
+#else
     struct counter counters[60];
     struct rlimit limit;
     int lowest = dup(STDIN_FILENO), highest = 0;
@@ -403,7 +418,7 @@ static void test_few_descriptors(struct myco *nodes[])
     for (unsigned i = 0; i < 60; i++)
         start_counting(&counters[i], kit_septum(nodes[i % KIT_NODES], "few", "kind=durable"));
     for (unsigned ms = 0; ms < 500; ms += 5) {
-        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+        kit_sleep_ms(5);
         int fd = dup(STDIN_FILENO);
         if (fd < 0 || fd > highest) highest = fd < 0 ? INT_MAX : fd;
         if (fd >= 0) close(fd);
@@ -412,6 +427,7 @@ static void test_few_descriptors(struct myco *nodes[])
     is_int(stop_counting(counters, 60), 0, "many threads work with a low limit on open files");
     ok(highest < lowest + 50, "and leave descriptors for the host: %d of 60 used",
         highest - lowest);
+#endif
 }
 
 struct write_goal {

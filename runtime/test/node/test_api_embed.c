@@ -1,7 +1,9 @@
 /* Catches: a host's allocator that is passed by, or does not get back what it gave; calls on a node
  * of another process that wait for ever, or that answer. */
-#include <pthread.h>
+#ifndef _WIN32
 #include <sys/wait.h>
+#include <unistd.h>
+#endif
 
 #include "api_kit.h"
 
@@ -13,6 +15,7 @@ static struct myco_err err;
 
 struct header {
     size_t size;
+    void *start;
     unsigned alignment, mark;
 };
 
@@ -27,14 +30,15 @@ static struct header *header_of(void *memory)
 
 static void *allocate(size_t alignment, size_t size, void *data)
 {
-    if (alignment < sizeof(struct header) || data != &given) return NULL;
-    char *start = aligned_alloc(alignment, (size + 2 * alignment - 1) / alignment * alignment);
+    if (alignment < 2 * sizeof(void *) || data != &given) return NULL;
+    char *start = malloc(sizeof(struct header) + alignment + size);
     if (!start) return NULL;
-    struct header *header = (struct header *)(start + alignment) - 1;
-    *header = (struct header){size, (unsigned)alignment, MARK};
+    char *memory = start + sizeof(struct header);
+    memory += -(uintptr_t)memory % alignment;
+    ((struct header *)memory)[-1] = (struct header){size, start, (unsigned)alignment, MARK};
     __atomic_add_fetch(&given, 1, __ATOMIC_RELAXED);
     __atomic_add_fetch(&held, 1, __ATOMIC_RELAXED);
-    return start + alignment;
+    return memory;
 }
 
 static void release(void *memory, void *data)
@@ -43,7 +47,7 @@ static void release(void *memory, void *data)
     (void)data;
     header->mark = 0;
     __atomic_sub_fetch(&held, 1, __ATOMIC_RELAXED);
-    free((char *)memory - header->alignment);
+    free(header->start);
 }
 
 static void *resize(void *memory, size_t size, void *data)
@@ -75,12 +79,12 @@ static void *use_node(void *data)
 static void test_allocator(void)
 {
     struct myco_allocator allocator = {allocate, resize, NULL, &given};
-    pthread_t thread;
+    myco_thread thread;
     ok(myco_set_allocator(&allocator) == MYCO_EINVAL, "an allocator without release is refused");
     allocator.release = release;
     ok(myco_set_allocator(&allocator) == 0, "an allocator is taken before the first call");
-    pthread_create(&thread, NULL, use_node, NULL);
-    pthread_join(thread, NULL);
+    thread = kit_thread(use_node, NULL);
+    myco_thread_join(thread);
     ok(given > 1000, "it gave memory %ld times", given);
     ok(held == 0, "it got all of it back");
     if (held) note("%ld are missing", held);
@@ -88,6 +92,8 @@ static void test_allocator(void)
 }
 
 /* ── a process that was forked off ── */
+
+#ifndef _WIN32
 
 static void nobody(const struct myco_msg *msg, void *data)
 {
@@ -194,10 +200,16 @@ static void test_helper(void)
     close(ends[0]);
 }
 
+#endif
+
 int main(void)
 {
     test_allocator();
+#ifdef _WIN32
+    skip("Windows has no fork()");
+#else
     test_fork();
     test_helper();
+#endif
     return plan_done();
 }

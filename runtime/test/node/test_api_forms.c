@@ -23,7 +23,7 @@ static void on_last(const struct myco_result *results, size_t count, void *data)
 /* Releases the value. */
 static bool contains(struct myco_value *value, const char *text)
 {
-    bool found = memmem(value->data, value->size, text, strlen(text)) != NULL;
+    bool found = myco_memmem(value->data, value->size, text, strlen(text)) != NULL;
     myco_value_release(value);
     return found;
 }

@@ -88,7 +88,7 @@ static void test_job(struct myco *node)
         .size = sizeof take, .verb = MYCO_SCHEDULE_TAKE, .queue = "resize"};
     is_int(myco_schedule(node, &push, NULL, &err), 0, "a job is pushed");
     int rc;
-    while ((rc = myco_schedule(node, &take, &answer, &err)) == MYCO_ENOTFOUND) usleep(1000);
+    while ((rc = myco_schedule(node, &take, &answer, &err)) == MYCO_ENOTFOUND) kit_sleep_ms(1);
     is_int(rc, 0, "and taken");
     if (!myco_job_decode(myco_bytes(answer.data, answer.size), &job)) bail_out("no job");
     ok(job.id.size == 5 && memcmp(job.id.data, "img/7", 5) == 0 && job.attempts == 1 &&
@@ -107,7 +107,7 @@ static void test_job(struct myco *node)
     is_int(myco_schedule(node, &done, NULL, &err), 0, "this one is done");
     myco_value_release(&answer);
     myco_schedule(node, &push, NULL, &err);
-    while ((rc = work_once(node, "resize", &err)) == MYCO_ENOTFOUND) usleep(1000);
+    while ((rc = work_once(node, "resize", &err)) == MYCO_ENOTFOUND) kit_sleep_ms(1);
     is_int(rc, 0, "the same id may be pushed again");
 }
 

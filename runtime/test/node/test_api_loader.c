@@ -71,12 +71,9 @@ static void *fetch(void *data)
 
 static void on_load_by_thread(struct myco_load *load, void *data)
 {
-    pthread_t thread;
     (void)data;
-    if (pthread_create(&thread, NULL, fetch, load))
+    if (myco_thread_start(NULL, fetch, load))
         myco_load_failed(load, MYCO_EUNAVAILABLE, "no thread for it");
-    else
-        pthread_detach(thread);
 }
 
 static void test_example(struct myco_septum *septum)

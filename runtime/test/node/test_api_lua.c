@@ -3,6 +3,7 @@
  * when they are closed in either order with calls under way. Made for the sanitizers. */
 #include <lauxlib.h>
 #include <lualib.h>
+#include <uv.h>
 
 #include "api_kit.h"
 #include "mycorrizal_lua.h"
@@ -46,18 +47,18 @@ static void *run(void *data)
     return NULL;
 }
 
-static void run_all(struct program *programs, pthread_t *threads, const char *source)
+static void run_all(struct program *programs, myco_thread *threads, const char *source)
 {
     for (int i = 0; i < THREADS; i++) {
         programs[i] = (struct program){.source = source, .number = i, .node = node};
-        if (pthread_create(&threads[i], NULL, run, &programs[i])) bail_out("no thread");
+        threads[i] = kit_thread(run, &programs[i]);
     }
 }
 
-static void join_all(const struct program *programs, const pthread_t *threads, const char *want)
+static void join_all(const struct program *programs, const myco_thread *threads, const char *want)
 {
     for (int i = 0; i < THREADS; i++) {
-        pthread_join(threads[i], NULL);
+        myco_thread_join(threads[i]);
         is_str(programs[i].said, want, "program %d", i);
     }
 }
@@ -125,8 +126,8 @@ static int64_t sum_of(const char *key)
 int main(void)
 {
     struct program programs[THREADS];
-    pthread_t threads[THREADS];
-    setenv("MYCORRIZAL_LUA", MYCO_LUA_DIR, 1);
+    myco_thread threads[THREADS];
+    uv_os_setenv("MYCORRIZAL_LUA", MYCO_LUA_DIR);
     node = kit_single("host");
 
     run_all(programs, threads, work);
@@ -135,13 +136,13 @@ int main(void)
 
     for (int i = 0; i < ROUNDS; i++) {
         run_all(programs, threads, leave);
-        for (int j = 0; j < THREADS; j++) pthread_join(threads[j], NULL);
+        for (int j = 0; j < THREADS; j++) myco_thread_join(threads[j]);
     }
     is_str(programs[0].said, "left", "states are closed in the midst of what they began");
     is_int(sum_of("sum"), THREADS * 50, "and the node goes on");
 
     run_all(programs, threads, until_closed);
-    while (sum_of("at it") < THREADS) usleep(1000);
+    while (sum_of("at it") < THREADS) kit_sleep_ms(1);
     myco_close(node);
     join_all(programs, threads, "ECLOSED");
     return plan_done();

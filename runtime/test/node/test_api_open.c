@@ -1,50 +1,30 @@
 /* Catches: a node that opens on what it can't have (a port, a folder, a store, another cluster's
  * data), does not say which it was, or leaves something behind when it could not be opened; nodes
  * of two clusters that take each other for one. */
-#include <fcntl.h>
-#include <limits.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
-#include <sys/wait.h>
+#include <uv.h>
 
 #include "api_kit.h"
+#include "platform/socket.h"
+#include "proc_kit.h"
 
 static struct myco_err err;
 
-/* ── a folder that another process has ── forked before this one has threads */
+/* ── a folder that another process has ── */
 
-static pid_t other;
-
-static void hold_folder(const struct myco_options *options, int ready, int end)
-{
-    struct myco *node;
-    char byte = 0;
-    kit_root[0] = 0; /* not this process's to remove */
-    if (myco_open(&node, options, &err)) _exit(1);
-    if (myco_wait_ready(node, KIT_WAIT_MS, &err) || write(ready, "r", 1) != 1) _exit(1);
-    if (read(end, &byte, 1) < 0) _exit(1);
-    myco_close(node);
-    _exit(0);
-}
-
-static int start_other(void)
+/* Runs a node in `data` until a line arrives. */
+static int hold_folder(const char *data)
 {
     struct myco_options options;
-    char path[160], byte;
-    int ready[2], end[2];
+    char path[160];
     kit_options(&options, "held", path);
-    if (pipe(ready) || pipe(end)) bail_out("no pipe");
+    options.data = data;
+    struct myco *node = kit_open(&options);
+    kit_ready(node);
+    printf("ready\n");
     fflush(stdout);
-    other = fork();
-    if (other == 0) {
-        close(end[1]);
-        hold_folder(&options, ready[1], end[0]);
-    }
-    close(ready[1]);
-    close(end[0]);
-    if (read(ready[0], &byte, 1) != 1) bail_out("the other process has no node");
-    close(ready[0]);
-    return end[1];
+    getchar();
+    myco_close(node);
+    return 0;
 }
 
 /* ── a host that has another name than before ── */
@@ -60,9 +40,9 @@ static void hear_name(
 static void test_renamed(void)
 {
     struct myco_options options;
-    char path[160], former[PATH_MAX];
+    char path[160], former[MYCO_OS_PATH_MAX];
     int heard = 0;
-    if (!getcwd(former, sizeof former)) bail_out("no folder");
+    if (myco_os_absolute_path("", former)) bail_out("no folder");
     kit_options(&options, "before.myco", path);
     options.name = "before";
     myco_close(kit_open(&options));
@@ -70,12 +50,12 @@ static void test_renamed(void)
     options.log = hear_name;
     options.log_level = 3; /* warnings */
     options.log_data = &heard;
-    if (chdir(kit_folder())) bail_out("no way there");
+    if (uv_chdir(kit_folder())) bail_out("no way there");
     myco_close(kit_open(&options));
     is_int(heard, 1, "a new node beside the data of a former name is warned of");
     myco_close(kit_open(&options));
     is_int(heard, 1, "once: then it has data of its own");
-    if (chdir(former)) bail_out("no way back");
+    if (uv_chdir(former)) bail_out("no way back");
 }
 
 /* ── what can't be opened ── */
@@ -91,31 +71,35 @@ static void refused(const struct myco_options *options, int code, const char *sa
     if (rc == 0) myco_close(node);
 }
 
-static void test_folder_in_use(int end)
+static void test_folder_in_use(void)
 {
     struct myco_options options;
     char path[160];
     kit_options(&options, "held", path);
+    struct proc other;
+    proc_start(&other, "other", (const char *const[]){proc_self(), "--hold", path, NULL});
+    proc_await(&other, "ready");
     refused(&options, MYCO_EBUSY, path);
-    close(end);
-    int status;
-    waitpid(other, &status, 0);
-    ok(WIFEXITED(status) && WEXITSTATUS(status) == 0, "the other node did not mind");
+    proc_tell(&other, "close");
+    is_int(proc_end(&other), 0, "the other node did not mind");
     struct myco *node = kit_open(&options);
     kit_ready(node);
     refused(&options, MYCO_EBUSY, path); /* the same process is no better */
     myco_close(node);
 }
 
-static int occupy(int type, char text[32])
+static myco_socket_t occupy(int type, char text[32])
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t size = sizeof address;
-    int fd = socket(AF_INET, type, 0);
-    if (bind(fd, (struct sockaddr *)&address, size)) bail_out("no port");
+    struct myco_addr addr = {.ip = {127, 0, 0, 1}, .family = 4};
+    struct sockaddr_storage address;
+    socklen_t size = (socklen_t)myco_addr_to_sockaddr(&addr, &address);
+    myco_socket_t fd;
+    if (myco_os_socket_open(AF_INET, type, 0, &fd) || bind(fd, (struct sockaddr *)&address, size))
+        bail_out("no port");
     if (type == SOCK_STREAM) listen(fd, 1);
     getsockname(fd, (struct sockaddr *)&address, &size);
-    snprintf(text, 32, "127.0.0.1:%u", ntohs(address.sin_port));
+    myco_addr_from_sockaddr(&addr, &address);
+    snprintf(text, 32, "127.0.0.1:%u", addr.port);
     return fd;
 }
 
@@ -132,16 +116,16 @@ static void test_addresses(void)
         if (myco_sync(node, KIT_WAIT_MS, &err)) bail_out("%s", err.message);
     myco_close(node);
     for (int i = 0; i < 2; i++) {
-        int fd = occupy(types[i], taken);
+        myco_socket_t fd = occupy(types[i], taken);
         options.listen = taken;
         refused(&options, MYCO_EADDRINUSE, taken);
-        close(fd);
+        myco_os_socket_close(fd);
     }
-    int fd = occupy(SOCK_STREAM, taken);
+    myco_socket_t fd = occupy(SOCK_STREAM, taken);
     options.listen = NULL;
     options.admin = taken;
     refused(&options, MYCO_EADDRINUSE, taken);
-    close(fd);
+    myco_os_socket_close(fd);
     options.admin = "nowhere";
     refused(&options, MYCO_EINVAL, "nowhere");
     options.admin = NULL;
@@ -174,19 +158,20 @@ static void test_folders(void)
     struct myco_options options;
     char path[160], file[160], inside[170], store[180];
     kit_options(&options, "plain", path);
-    int fd = open(kit_path("file", file), O_CREAT | O_WRONLY, 0600);
-    close(fd);
+    kit_write_file(kit_path("file", file), "");
     snprintf(inside, sizeof inside, "%s/data", file);
     options.data = file;
     refused(&options, MYCO_ENOTFOUND, file);
     options.data = inside;
     refused(&options, MYCO_ENOTFOUND, inside);
     options.data = kit_path("locked", file);
-    mkdir(file, 0500);
-    if (geteuid() != 0)
+    uv_fs_t request;
+    uv_fs_mkdir(NULL, &request, file, 0500, NULL);
+    uv_fs_req_cleanup(&request);
+    if (myco_os_check_access(file, MYCO_OS_WRITE) != 0)
         refused(&options, MYCO_EDENIED, file);
     else
-        skip("root may write into any folder");
+        skip("a directory's mode does not restrict root, and does not exist on Windows");
     options.data = path;
     options.store = "gopher:hole";
     refused(&options, MYCO_EINVAL, "gopher:hole");
@@ -231,7 +216,7 @@ static void test_words(void)
             atoi(myco_listen_address(node) + 10) > 0,
         "a port was picked: %s", myco_listen_address(node));
     is_str(myco_admin_address(node), "", "no TCP address for pulse, unless it is asked for");
-    ok(access(myco_socket_path(node), F_OK) == 0, "but a socket: %s", myco_socket_path(node));
+    ok(kit_exists(myco_socket_path(node)), "but a socket: %s", myco_socket_path(node));
     ok(myco_id(node) != 0 && myco_ready(node), "id, ready");
     uint64_t id = myco_id(node);
     myco_close(node);
@@ -376,7 +361,7 @@ static void test_stop_all(void)
 {
     struct myco_options options;
     struct myco *nodes[KIT_NODES];
-    pthread_t threads[KIT_NODES];
+    myco_thread threads[KIT_NODES];
     char path[160];
     unsigned changes = 0;
     for (int i = 0; i < KIT_NODES; i++) {
@@ -392,8 +377,8 @@ static void test_stop_all(void)
     ok(kit_poll(three_vote, nodes[0], KIT_WAIT_MS), "three vote");
     __atomic_store_n(&changes, 0, __ATOMIC_SEQ_CST);
     uint64_t from_ms = kit_now_ms();
-    for (int i = 0; i < KIT_NODES; i++) pthread_create(&threads[i], NULL, close_node, nodes[i]);
-    for (int i = 0; i < KIT_NODES; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < KIT_NODES; i++) threads[i] = kit_thread(close_node, nodes[i]);
+    for (int i = 0; i < KIT_NODES; i++) myco_thread_join(threads[i]);
     ok(changes <= 20, "stopped together, they do not hand the lead round: %u changes in %u ms",
         changes, (unsigned)(kit_now_ms() - from_ms));
 }
@@ -418,7 +403,7 @@ static void test_nobody_answers(void)
     struct myco_options options;
     char path[160], taken[32];
     bool heard = false;
-    int fd = occupy(SOCK_DGRAM, taken); /* ours, and silent */
+    myco_socket_t fd = occupy(SOCK_DGRAM, taken); /* ours, and silent */
     kit_options(&options, "silence", path);
     options.join = taken;
     options.log = hear_alone;
@@ -428,7 +413,7 @@ static void test_nobody_answers(void)
     ok(kit_poll(is_heard, &heard, KIT_WAIT_MS),
         "a node that nobody answers says so, and whom it asks");
     myco_close(node);
-    close(fd);
+    myco_os_socket_close(fd);
 }
 
 static void test_two_clusters(void)
@@ -483,10 +468,10 @@ static void test_errors(void)
         "what is no error has some too: %s", myco_strerror(-9999));
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
-    int end = start_other();
-    test_folder_in_use(end);
+    if (argc > 2 && strcmp(argv[1], "--hold") == 0) return hold_folder(argv[2]);
+    test_folder_in_use();
     test_addresses();
     test_renamed();
     test_folders();

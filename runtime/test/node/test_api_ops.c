@@ -312,7 +312,7 @@ static void test_processors(struct myco *node, struct myco_septum *septum)
 #define ROUNDS  40
 
 struct adder {
-    pthread_t thread;
+    myco_thread thread;
     struct myco_septum *septum;
     int failed;
 };
@@ -336,10 +336,10 @@ static void test_at_once(struct myco *nodes[])
     kit_septum(nodes[0], "busy", "kind=durable replicas=1 hyphae=2");
     for (int i = 0; i < THREADS; i++) {
         adders[i] = (struct adder){.septum = kit_septum(nodes[i % KIT_NODES], "busy", NULL)};
-        pthread_create(&adders[i].thread, NULL, add, &adders[i]);
+        adders[i].thread = kit_thread(add, &adders[i]);
     }
     for (int i = 0; i < THREADS; i++) {
-        pthread_join(adders[i].thread, NULL);
+        myco_thread_join(adders[i].thread);
         failed += adders[i].failed;
     }
     is_int(failed, 0, "no change conflicts with another");

@@ -174,7 +174,7 @@ static struct {
 } world;
 
 struct worker {
-    pthread_t thread;
+    myco_thread thread;
     struct myco_septum *septum;
     unsigned number;
     bool stop; /* atomic */
@@ -222,7 +222,7 @@ static void *read_on(void *data)
     struct worker *worker = data;
     for (unsigned i = worker->number; !__atomic_load_n(&worker->stop, __ATOMIC_RELAXED); i++) {
         read_once(worker->septum, i * 7 % KEYS);
-        if (i % 64 == 0) usleep(1000);
+        if (i % 64 == 0) kit_sleep_ms(1);
     }
     return NULL;
 }
@@ -246,13 +246,13 @@ static void *write_on(void *data)
 static void begin(struct worker *worker, struct myco *node, unsigned number, void *(*run)(void *))
 {
     *worker = (struct worker){.septum = kit_septum(node, "shared", NULL), .number = number};
-    pthread_create(&worker->thread, NULL, run, worker);
+    worker->thread = kit_thread(run, worker);
 }
 
 static void end(struct worker *worker)
 {
     __atomic_store_n(&worker->stop, true, __ATOMIC_RELAXED);
-    pthread_join(worker->thread, NULL);
+    myco_thread_join(worker->thread);
 }
 
 static bool has_primaries(void *node)

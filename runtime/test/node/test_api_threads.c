@@ -14,7 +14,7 @@ static struct myco_err err;
 /* ── counters, raised by compare-and-set ── */
 
 struct worker {
-    pthread_t thread;
+    myco_thread thread;
     struct myco_septum *septum;
     unsigned number, done, conflicts, failed;
 };
@@ -62,10 +62,10 @@ static void test_counters(const char *spec)
     for (unsigned i = 0; i < KIT_NODES * THREADS; i++) {
         workers[i].septum = kit_septum(nodes[i % KIT_NODES], spec, NULL);
         workers[i].number = i;
-        pthread_create(&workers[i].thread, NULL, work, &workers[i]);
+        workers[i].thread = kit_thread(work, &workers[i]);
     }
     for (unsigned i = 0; i < KIT_NODES * THREADS; i++) {
-        pthread_join(workers[i].thread, NULL);
+        myco_thread_join(workers[i].thread);
         done += workers[i].done;
         failed += workers[i].failed;
         conflicts += workers[i].conflicts;
@@ -184,12 +184,15 @@ static void close_busy(struct myco *node, struct myco_septum *septum, const char
         (unsigned long long)(kit_now_ms() - before));
 }
 
+static int waited_status;
+
 /* A call that waits in another thread when its node closes. */
 static void *wait_inside(void *data)
 {
     struct myco_septum *septum;
     struct myco_err local;
-    return (void *)(intptr_t)myco_septum(data, "never", "kind=cache", &septum, &local);
+    waited_status = myco_septum(data, "never", "kind=cache", &septum, &local);
+    return NULL;
 }
 
 static bool has_begun(void *data)
@@ -205,17 +208,16 @@ static void test_waiting(void)
 {
     struct myco_options options;
     char path[160];
-    pthread_t thread;
-    void *rc = NULL;
+    myco_thread thread;
     kit_options(&options, "waiting", path);
     options.expect = 3; /* never ready */
     options.timeout_ms = 60000;
     struct myco *node = kit_open(&options);
-    pthread_create(&thread, NULL, wait_inside, node);
+    thread = kit_thread(wait_inside, node);
     kit_poll(has_begun, node, KIT_WAIT_MS);
     myco_close(node);
-    pthread_join(thread, &rc);
-    is_int((intptr_t)rc, MYCO_ECLOSED, "a call that waits in another thread ends");
+    myco_thread_join(thread);
+    is_int(waited_status, MYCO_ECLOSED, "a call that waits in another thread ends");
 }
 
 /* ── messages posted by several threads, to one who lets them wait ── */
@@ -296,14 +298,14 @@ static void test_posted(struct myco *node)
     struct myco_sub_options options = {
         .window = 500, .slow = MYCO_SLOW_BLOCK, .waiting_max = 64 * 1024};
     struct myco_sub *sub;
-    pthread_t threads[THREADS];
+    myco_thread threads[THREADS];
     talk.node = node;
     for (int i = 0; i < THREADS; i++) talk.last[i] = -1;
     if (myco_subscribe(node, "said", &options, on_said, NULL, &sub, &err))
         bail_out("subscribe: %s", err.message);
-    for (int i = 0; i < THREADS; i++) pthread_create(&threads[i], NULL, say, (void *)(intptr_t)i);
+    for (int i = 0; i < THREADS; i++) threads[i] = kit_thread(say, (void *)(intptr_t)i);
     ok(kit_poll(all_said, sub, KIT_WAIT_MS), "a subscriber that blocks hears all");
-    for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < THREADS; i++) myco_thread_join(threads[i]);
     is_int(talk.disorder, 0, "those of each thread in order, whether it waited or not");
     ok(kit_wait(all_done, NULL, KIT_WAIT_MS) && talk.done == talk.posted,
         "each that was posted is answered for once (%u)", talk.posted);
@@ -354,13 +356,13 @@ static void test_blocked(struct myco *node)
  * those under way. Would catch a large batch that is begun for each. */
 #define BETWEEN 3000
 
-static pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
+static myco_mutex gate = MYCO_MUTEX_INIT;
 
 static void stand_at_gate(const struct myco_msg *msg, void *data)
 {
     (void)msg;
-    pthread_mutex_lock(&gate);
-    pthread_mutex_unlock(&gate);
+    myco_mutex_lock(&gate);
+    myco_mutex_unlock(&gate);
     __atomic_store_n((bool *)data, true, __ATOMIC_SEQ_CST);
 }
 
@@ -376,14 +378,14 @@ static void test_between(struct myco *node)
     unsigned full = 0;
     if (myco_subscribe(node, "gate", NULL, stand_at_gate, &passed, &sub, &err))
         bail_out("%s", err.message);
-    pthread_mutex_lock(&gate);
+    myco_mutex_lock(&gate);
     if (myco_publish_async(node, "gate", myco_str("x"), NULL, NULL, NULL)) bail_out("gate");
     for (unsigned i = 0; i < BETWEEN; i++) {
         for (unsigned k = 0; k < 2; k++)
             full += myco_publish_async(node, "small", myco_str("x"), NULL, NULL, NULL) != 0;
         if (myco_cancel(node, &passed)) bail_out("cancel");
     }
-    pthread_mutex_unlock(&gate);
+    myco_mutex_unlock(&gate);
     is_int(full, 0, "small messages between other calls are all taken");
     ok(kit_poll(has_passed, &passed, KIT_WAIT_MS), "and the loop goes on");
     myco_unsubscribe(sub, NULL, NULL);

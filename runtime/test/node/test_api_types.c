@@ -129,7 +129,7 @@ static struct myco_septum *typed_septum(struct myco *node)
     uint64_t until_ms = kit_now_ms() + KIT_WAIT_MS;
     while (myco_septum(node, "boxes", "kind=durable hyphae=4 types=yes", &septum, &err)) {
         if (err.code != MYCO_EVERSION || kit_now_ms() > until_ms) bail_out("%s", err.message);
-        usleep(10000);
+        kit_sleep_ms(10);
     }
     return septum;
 }

@@ -1,13 +1,16 @@
 /* Catches: a node that keeps its host's loop alive, frees too early, calls back inside a call, or
  * needs a thread of its own, or changes what the host's programs do. The whole life of two nodes on
  * one loop that this program runs. */
+#ifndef _WIN32
 #include <errno.h>
 #include <signal.h>
 #include <sys/wait.h>
+#include <unistd.h>
+#endif
 
 #include "api_kit.h"
-#include "base/sigpipe.h"
 #include "mycorrizal_uv.h"
+#include "platform/sigpipe.h"
 
 static uv_loop_t loop;
 static struct myco *nodes[2];
@@ -108,7 +111,7 @@ static void test_ready(void)
 /* ── another thread ── */
 
 struct guest {
-    pthread_t thread;
+    myco_thread thread;
     bool done;
     int codes[4];
 };
@@ -136,15 +139,21 @@ static bool guest_done(void *data)
 static void test_thread(void)
 {
     struct guest guest = {0};
-    pthread_create(&guest.thread, NULL, visit, &guest);
+    guest.thread = kit_thread(visit, &guest);
     ok(run_until(guest_done, &guest), "another thread waits while we run the loop");
-    pthread_join(guest.thread, NULL);
+    myco_thread_join(guest.thread);
     ok(!guest.codes[0] && !guest.codes[1] && !guest.codes[2] && !guest.codes[3],
         "its calls succeed");
 }
 
 /* ── signals ── SIGPIPE is number 13: bit 12 of what /proc says of a process */
 
+#ifdef _WIN32
+static void test_sigpipe(void)
+{
+    skip("Windows has no SIGPIPE");
+}
+#else
 static unsigned long long childs_signals(const char *which)
 {
     char command[80], line[80] = "";
@@ -172,10 +181,10 @@ static void threads_after_fork(int end)
     int status = 0;
     pid_t child = fork();
     if (child == 0) {
-        pthread_t thread;
-        myco_sigpipe_protect_thread();
+        myco_thread thread;
+        myco_os_sigpipe_protect_thread();
         pthread_create(&thread, NULL, write_to_nobody, &end);
-        pthread_join(thread, NULL);
+        myco_thread_join(thread);
         _exit(0);
     }
     waitpid(child, &status, 0);
@@ -200,6 +209,7 @@ static void test_sigpipe(void)
     threads_after_fork(ends[1]);
     close(ends[1]);
 }
+#endif
 
 /* ── opening and closing ── */
 
@@ -318,7 +328,7 @@ static void test_now(void)
     struct myco_sub *sub;
     unsigned heard = 0;
     size_t receivers = 7;
-    pthread_t thread;
+    myco_thread thread;
     int result = 0;
     is_int(myco_try_publish(nodes[0], &msg, &receivers, &err), 0, "nobody subscribes");
     is_int((int)receivers, 0, "and that is told");
@@ -327,8 +337,8 @@ static void test_now(void)
     is_int(myco_try_publish(nodes[0], &msg, &receivers, &err), 0, "somebody does");
     ok(receivers == 1 && heard == 1, "and has heard it when the call returns");
     myco_unsubscribe(sub, NULL, NULL);
-    pthread_create(&thread, NULL, publish_elsewhere, &result);
-    pthread_join(thread, NULL);
+    thread = kit_thread(publish_elsewhere, &result);
+    myco_thread_join(thread);
     is_int(result, MYCO_EINVAL, "it is for the loop's thread");
 }
 

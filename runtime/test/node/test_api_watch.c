@@ -8,7 +8,7 @@
 static struct myco_err err;
 
 struct seen {
-    pthread_mutex_t mutex;
+    myco_mutex mutex;
     int last[KEYS]; /* value of the last put of each key */
     int puts, dels, expired, wrong, compacted, ended, status;
     bool ready, full; /* full: takes nothing more */
@@ -17,7 +17,7 @@ struct seen {
 static bool on_page(const struct myco_watch_page *page, void *data)
 {
     struct seen *seen = data;
-    pthread_mutex_lock(&seen->mutex);
+    myco_mutex_lock(&seen->mutex);
     seen->ready = seen->ready || page->ready;
     if (page->status == MYCO_ECOMPACTED)
         seen->compacted++;
@@ -38,7 +38,7 @@ static bool on_page(const struct myco_watch_page *page, void *data)
         seen->last[key] = value;
     }
     bool more = !seen->full;
-    pthread_mutex_unlock(&seen->mutex);
+    myco_mutex_unlock(&seen->mutex);
     return more;
 }
 
@@ -46,7 +46,7 @@ static struct myco_watch *watch(
     struct myco_septum *septum, struct myco_slice token, struct seen *seen)
 {
     struct myco_watch *made = NULL;
-    pthread_mutex_init(&seen->mutex, NULL);
+    myco_mutex_init(&seen->mutex);
     if (myco_watch(septum, myco_str("w:"), token, on_page, seen, &made, &err))
         printf("# watch: %s\n", err.message);
     return made;
@@ -55,9 +55,9 @@ static struct myco_watch *watch(
 static bool is_ready(void *data)
 {
     struct seen *seen = data;
-    pthread_mutex_lock(&seen->mutex);
+    myco_mutex_lock(&seen->mutex);
     bool ready = seen->ready;
-    pthread_mutex_unlock(&seen->mutex);
+    myco_mutex_unlock(&seen->mutex);
     return ready;
 }
 
@@ -66,18 +66,18 @@ static int want_puts, want_expired, want_dels;
 static bool has_seen(void *data)
 {
     struct seen *seen = data;
-    pthread_mutex_lock(&seen->mutex);
+    myco_mutex_lock(&seen->mutex);
     bool all = seen->puts >= want_puts && seen->expired >= want_expired && seen->dels >= want_dels;
-    pthread_mutex_unlock(&seen->mutex);
+    myco_mutex_unlock(&seen->mutex);
     return all;
 }
 
 static bool is_compacted(void *data)
 {
     struct seen *seen = data;
-    pthread_mutex_lock(&seen->mutex);
+    myco_mutex_lock(&seen->mutex);
     bool compacted = seen->compacted > 0;
-    pthread_mutex_unlock(&seen->mutex);
+    myco_mutex_unlock(&seen->mutex);
     return compacted;
 }
 
@@ -156,10 +156,10 @@ static void test_slow(struct myco *node, struct myco *other)
     ok(kit_poll(is_ready, &seen, KIT_WAIT_MS), "a slow watcher");
     for (int i = 0; i < 20; i++)
         myco_put(septum, myco_str("w:large"), myco_bytes(large, 100000), NULL, NULL, &err);
-    pthread_mutex_lock(&seen.mutex);
+    myco_mutex_lock(&seen.mutex);
     ok(seen.puts <= 3, "gets no more than it takes: %d", seen.puts);
     seen.full = false;
-    pthread_mutex_unlock(&seen.mutex);
+    myco_mutex_unlock(&seen.mutex);
     myco_watch_resume(made);
     ok(kit_poll(is_compacted, &seen, KIT_WAIT_MS), "and is told that it missed some");
     myco_unwatch(made, NULL, NULL);

@@ -122,7 +122,7 @@ static void start(struct proc *proc, const char *name, const char *data, const c
 static void test_ready(void)
 {
     struct proc proc;
-    char data[160], line[1024], listen[200], value[200];
+    char data[160], never[160], line[1024], listen[200], value[200];
     start(&proc, "solo", kit_path("solo", data), "", "1", line);
     ok(is_json(line), "JSON: %s", line);
     is_str(field(line, "name", value), "solo", "name");
@@ -131,21 +131,23 @@ static void test_ready(void)
         "listen, as bound");
     ok(strncmp(field(line, "admin", value), "127.0.0.1:", 10) == 0 && atoi(value + 10) > 0,
         "admin, as bound");
-    ok(access(field(line, "socket", value), F_OK) == 0, "the socket is there");
-    fails(RUN("run", "--name", "second", "--data", "/tmp/never", "--listen", listen), 1,
+    ok(kit_exists(field(line, "socket", value)), "the socket is there");
+    fails(RUN("run", "--name", "second", "--data", kit_path("never", never), "--listen", listen), 1,
         "EADDRINUSE", listen);
     fails(RUN("run", "--name", "second", "--data", data), 1, "EBUSY", data);
-    kill(proc.pid, SIGTERM);
+    proc_request_stop(&proc);
     is_int(proc_end(&proc), 0, "SIGTERM: it leaves");
-    ok(access(value, F_OK) != 0, "and takes its socket along");
+    ok(!kit_exists(value), "and takes its socket along");
     fails(RUN("run", "--name", "solo", "--cluster", "other", "--data", data), 1, "EWRONGCLUSTER",
         data);
+#ifndef _WIN32 /* Ctrl-C would go to every process on the console. */
     start(&proc, "solo", data, "", "1", line);
     kill(proc.pid, SIGINT);
     is_int(proc_end(&proc), 0, "so it does on SIGINT");
+#endif
     start(&proc, "early", kit_path("early", data), "", "3", NULL);
-    while (access(kit_path("early/pulse.sock", data), F_OK) != 0) usleep(2000);
-    kill(proc.pid, SIGTERM);
+    while (!kit_exists(kit_path("early/pulse.sock", data))) kit_sleep_ms(2);
+    proc_request_stop(&proc);
     is_int(proc_end(&proc), 0, "and before it was ready");
     ok(!proc_line(&proc, 0), "nothing was said to be ready");
 }
@@ -185,7 +187,7 @@ static void test_leaving(void)
         snprintf(at, sizeof at, "at %d", from + 100);
         proc_await(&writer, at);
         uint64_t before = kit_now_ms();
-        kill(others[i].pid, SIGTERM);
+        proc_request_stop(&others[i]);
         is_int(proc_end(&others[i]), 0, "%s leaves, with status 0", names[i]);
         uint64_t took = kit_now_ms() - before;
         int longest = atoi(proc_await(&writer, "filled "));
@@ -201,7 +203,7 @@ static void test_leaving(void)
     ok(true, "who left comes back");
     proc_tell(&writer, "close");
     is_int(proc_end(&writer), 0, "and the first one leaves it alone");
-    kill(others[0].pid, SIGTERM);
+    proc_request_stop(&others[0]);
     is_int(proc_end(&others[0]), 0, "the last one turns out the light");
 }
 
@@ -225,13 +227,12 @@ static void test_second_signal(void)
     proc_pause(&trio.of[0]);
     int status = 0, signals = 0;
     uint64_t before = kit_now_ms();
-    while (!waitpid(proc.pid, &status, WNOHANG) && kit_now_ms() - before < KIT_WAIT_MS) {
-        kill(proc.pid, SIGTERM);
+    while (!proc_has_ended(&proc, &status) && kit_now_ms() - before < KIT_WAIT_MS) {
+        proc_request_stop(&proc);
         signals++;
-        usleep(20000);
+        kit_sleep_ms(20);
     }
-    proc_remember(proc.pid, 0);
-    ok(WIFEXITED(status) && WEXITSTATUS(status) == 130 && signals >= 2,
+    ok(status == 130 && signals >= 2,
         "a second signal ends it at once, with status 130: %d signals, %d ms", signals,
         (int)(kit_now_ms() - before));
     for (int i = 0; i < KIT_NODES; i++) proc_kill(&trio.of[i]);
@@ -239,7 +240,7 @@ static void test_second_signal(void)
 
 int main(int argc, char **argv)
 {
-    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argv);
+    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argc, argv);
     test_words();
     test_config();
     test_ready();

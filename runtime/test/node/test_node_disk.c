@@ -2,8 +2,6 @@
  * file that keeps a node from starting; damage in the midst of one that is believed, that a node
  * does not get over by itself, or that makes it give up data nobody else has; a septum that does
  * not come back from the object store alone. Nodes are processes, ended by SIGKILL. */
-#include <dirent.h>
-
 #include "node_kit.h"
 
 static int ask(struct proc *proc, const char *answer, const char *question)
@@ -14,44 +12,63 @@ static int ask(struct proc *proc, const char *answer, const char *question)
 
 /* ── damage ── */
 
+struct search {
+    const char *directory, *part; /* Looks for the names that contain `part`. */
+    int count;
+    int64_t largest_size;
+    char *largest_path;
+};
+
+static int consider_file(const char *name, void *data)
+{
+    struct search *search = data;
+    struct myco_os_file_info info;
+    char path[400];
+    snprintf(path, sizeof path, "%.300s/%.80s", search->directory, name);
+    if (!strstr(name, search->part) || myco_os_path_info(path, &info) < 0) return 0;
+    if (search->count++ == 0 || (int64_t)info.size > search->largest_size) {
+        search->largest_size = (int64_t)info.size;
+        strcpy(search->largest_path, path);
+    }
+    return 0;
+}
+
 /* The largest file in DATA/FOLDER whose name has `part` in it. */
-static off_t find_file(const char *data, const char *folder, const char *part, char path[400])
+static int64_t find_file(const char *data, const char *folder, const char *part, char path[400])
 {
     char place[300];
-    off_t largest = -1;
+    struct search search = {place, part, .largest_path = path};
     snprintf(place, sizeof place, "%s/%s", data, folder);
-    DIR *list = opendir(place);
-    for (struct dirent *entry; list && (entry = readdir(list));) {
-        struct stat info;
-        char name[400];
-        snprintf(name, sizeof name, "%s/%.80s", place, entry->d_name);
-        if (!strstr(entry->d_name, part) || stat(name, &info) || info.st_size <= largest) continue;
-        largest = info.st_size;
-        snprintf(path, 400, "%s", name);
-    }
-    if (list) closedir(list);
-    if (largest < 0) bail_out("no file like %s in %s", part, place);
-    return largest;
+    myco_os_list(place, consider_file, &search);
+    if (search.count == 0) bail_out("no file like %s in %s", part, place);
+    return search.largest_size;
+}
+
+static int open_file(const char *path)
+{
+    int fd = myco_os_file_open(path, MYCO_OS_READ | MYCO_OS_WRITE);
+    if (fd < 0) bail_out("can't open %s", path);
+    return fd;
 }
 
 /* What is written ends where the zeros begin. */
-static off_t written(const char *path, off_t size)
+static int64_t written(const char *path, int64_t size)
 {
-    int fd = open(path, O_RDONLY);
+    int fd = open_file(path);
     for (char byte = 0; size > 0 && byte == 0; size -= byte == 0)
-        if (pread(fd, &byte, 1, size - 1) != 1) break;
-    close(fd);
+        if (myco_os_file_read_at(fd, &byte, 1, (uint64_t)size - 1) != 1) break;
+    myco_os_file_close(fd);
     return size;
 }
 
-static void flip(const char *path, off_t at)
+static void flip(const char *path, int64_t at)
 {
     char byte;
-    int fd = open(path, O_RDWR);
-    if (pread(fd, &byte, 1, at) != 1) bail_out("can't read %s", path);
+    int fd = open_file(path);
+    if (myco_os_file_read_at(fd, &byte, 1, (uint64_t)at) != 1) bail_out("can't read %s", path);
     byte ^= 0x20;
-    if (pwrite(fd, &byte, 1, at) != 1) bail_out("can't write %s", path);
-    close(fd);
+    if (myco_os_file_write_at(fd, &byte, 1, (uint64_t)at)) bail_out("can't write %s", path);
+    myco_os_file_close(fd);
 }
 
 /* What the journal got last is a watermark: everything before it is known to have been whole. After
@@ -59,12 +76,11 @@ static void flip(const char *path, off_t at)
 static bool has_marked(void *data)
 {
     char path[400], end[64] = "";
-    off_t size = written(path, find_file(data, "journal", ".log", path));
-    int fd = open(path, O_RDONLY);
-    ssize_t got =
-        pread(fd, end, sizeof end, size > (off_t)sizeof end ? size - (off_t)sizeof end : 0);
-    close(fd);
-    return got > 0 && memmem(end, (size_t)got, "MYCOMARK", 8) != NULL;
+    int64_t size = written(path, find_file(data, "journal", ".log", path));
+    int fd = open_file(path);
+    int64_t got = myco_os_file_read_at(fd, end, sizeof end, size > 64 ? (uint64_t)size - 64 : 0);
+    myco_os_file_close(fd);
+    return got > 0 && myco_memmem(end, (size_t)got, "MYCOMARK", 8) != NULL;
 }
 
 static void kill_at_rest(struct trio *trio, int i)
@@ -120,24 +136,24 @@ static void test_all_killed(struct trio *trio)
     ok(longest < 5000, "and writes go on");
 }
 
-static void refuses(struct trio *trio, int i, const char *file, off_t at)
+static void refuses(struct trio *trio, int i, const char *file, int64_t at)
 {
     struct proc *proc = &trio->of[i];
     const char *name = strrchr(file, '/') + 1;
-    const char *const argv[] = {"/proc/self/exe", "--node", kit_names[i], trio->data[i],
-        trio->seeds, "3", "", "no_rejoin", NULL};
+    const char *const argv[] = {proc_self(), "--node", kit_names[i], trio->data[i], trio->seeds,
+        "3", "", "no_rejoin", NULL};
     proc_start(proc, kit_names[i], argv);
     is_int(proc_end(proc), 1, "damage in the midst of %s: it does not start", name);
     const char *complaint = proc_says(proc, "(ECORRUPT)", name), *digits = complaint;
     ok(complaint != NULL, "but says ECORRUPT, and names the file");
-    bool near = false; /* what the byte is in begins there, or a little before */
+    bool is_near = false; /* what the byte is in begins there, or a little before */
     while (digits && (digits = strpbrk(digits, "0123456789"))) {
         char *end;
         long long number = strtoll(digits, &end, 10);
-        near |= number > 0 && number <= at && number > at - 600;
+        is_near |= number > 0 && number <= at && number > at - 600;
         digits = end;
     }
-    ok(near, "and where: the byte was %lld", (long long)at);
+    ok(is_near, "and where: the byte was %lld", (long long)at);
     note("%s", complaint ? complaint : proc_log(proc));
 }
 
@@ -148,8 +164,8 @@ static void test_damage(struct trio *trio)
     kill_at_rest(trio, 1);
     for (int i = 0; i < 2; i++) {
         char path[400];
-        off_t size = find_file(trio->data[1], places[i][0], places[i][1], path);
-        off_t at = written(path, size) / 2;
+        int64_t size = find_file(trio->data[1], places[i][0], places[i][1], path);
+        int64_t at = written(path, size) / 2;
         flip(path, at);
         refuses(trio, 1, path, at);
         int longest = ask(&trio->of[0], "filled ", i ? "fill s 720 740" : "fill s 740 760");
@@ -160,30 +176,20 @@ static void test_damage(struct trio *trio)
     node_ready(&trio->of[1]);
 }
 
-/* The folders beside DATA whose names go on with `suffix`; the last one's path. */
+/* The folders beside DATA whose names go on with `suffix`; the path of one. */
 static int count_beside(const char *data, const char *suffix, char path[400])
 {
-    const char *name = strrchr(data, '/') + 1;
-    char folder[160];
-    int count = 0;
-    snprintf(folder, sizeof folder, "%.*s", (int)(name - data), data);
-    DIR *list = opendir(folder);
-    for (struct dirent *entry; list && (entry = readdir(list));) {
-        size_t size = strlen(name);
-        if (strncmp(entry->d_name, name, size) != 0 ||
-            strncmp(entry->d_name + size, suffix, strlen(suffix)) != 0)
-            continue;
-        snprintf(path, 400, "%s%.80s", folder, entry->d_name);
-        count++;
-    }
-    if (list) closedir(list);
-    return count;
+    char part[200];
+    struct search search = {kit_folder(), part, .largest_path = path};
+    snprintf(part, sizeof part, "%s%s", myco_os_path_name(data), suffix);
+    myco_os_list(kit_folder(), consider_file, &search);
+    return search.count;
 }
 
 /* In the midst of such a file: where. */
-static off_t damage(const char *data, const char *folder, const char *part, char path[400])
+static int64_t damage(const char *data, const char *folder, const char *part, char path[400])
 {
-    off_t at = written(path, find_file(data, folder, part, path)) / 2;
+    int64_t at = written(path, find_file(data, folder, part, path)) / 2;
     flip(path, at);
     return at;
 }
@@ -207,10 +213,19 @@ static void test_rejoin(struct trio *trio)
         if (!anew) note("%s", proc_log(victim));
         is_int(ask(victim, "right ", "check s 0 760"), 760, "and reads all there is");
         ok(kit_poll(holds_some, victim, KIT_WAIT_MS), "and holds hyphae");
+        const char *said = "rejoined as a new node";
+#ifdef _WIN32 /* A directory that is in use cannot be renamed, so that waits for the next start. */
+        ok(proc_says(victim, said, trio->data[1]) != NULL, "and it says that it rejoined");
+        strcpy(id, victim->id);
+        proc_kill(victim);
+        trio_begin(trio, 1);
+        node_ready(victim);
+        is_str(victim->id, id, "it keeps its new identity");
+        said = "moved the corrupted data directory aside";
+#endif
         is_int(count_beside(trio->data[1], ".damaged", aside), i + 1, "its old folder is kept");
         is_int(count_beside(trio->data[1], ".anew", aside), 0, "the new one took its place");
-        ok(proc_says(victim, "rejoined as a new node", ".damaged-") != NULL,
-            "and it says where the old one is");
+        ok(proc_says(victim, said, ".damaged-") != NULL, "and it says where the old one is");
     }
 }
 
@@ -222,7 +237,7 @@ static void test_half_renamed(struct trio *trio)
     strcpy(id, victim->id);
     proc_kill(victim);
     snprintf(anew, sizeof anew, "%s.anew", trio->data[1]);
-    if (rename(trio->data[1], anew)) bail_out("rename %s", anew);
+    if (myco_os_rename(trio->data[1], anew, 0)) bail_out("rename %s", anew);
     trio_begin(trio, 1);
     node_ready(victim);
     is_str(victim->id, id, "a new folder that was not renamed yet is found");
@@ -232,7 +247,7 @@ static void test_half_renamed(struct trio *trio)
 static void test_most_damaged(struct trio *trio)
 {
     char paths[2][400], none[400];
-    off_t at[2];
+    int64_t at[2];
     for (int i = 0; i < KIT_NODES; i++) proc_kill(&trio->of[i]);
     for (int i = 0; i < 2; i++) at[i] = damage(trio->data[i], "consensus", "log-", paths[i]);
     int aside = count_beside(trio->data[1], ".damaged", none);
@@ -263,8 +278,10 @@ static void test_torn(void)
     ask(&node, "filled ", "fill s 0 100");
     for (int i = 0; i < 2; i++) {
         proc_kill(&node);
-        off_t end = written(path, find_file(data, places[i][0], places[i][1], path));
-        if (truncate(path, end - 5)) bail_out("truncate");
+        int64_t end = written(path, find_file(data, places[i][0], places[i][1], path));
+        int fd = open_file(path);
+        if (myco_os_file_truncate(fd, (uint64_t)end - 5)) bail_out("truncate");
+        myco_os_file_close(fd);
         node_begin(&node, "torn", data, "", 1, "");
         node_ready(&node);
         int right = ask(&node, "right ", "check s 0 100");
@@ -308,7 +325,7 @@ static void test_store(void)
     ok(kit_poll(all_saved, &trio, KIT_WAIT_MS), "the store has it all");
     for (int i = 0; i < KIT_NODES; i++) {
         proc_kill(&trio.of[i]);
-        nftw(trio.data[i], kit_remove, 16, FTW_DEPTH | FTW_PHYS);
+        kit_remove_tree(trio.data[i]);
     }
     trio_start(&later, "second", store);
     is_int(ask(&later.of[2], "right ", "check s 0 400"), 400,
@@ -321,7 +338,7 @@ static void test_store(void)
 int main(int argc, char **argv)
 {
     static struct trio trio;
-    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argv);
+    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argc, argv);
     trio_start(&trio, "crash", "");
     test_one_killed(&trio);
     test_all_killed(&trio);

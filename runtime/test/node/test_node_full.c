@@ -1,6 +1,9 @@
 /* Catches: a node that dies of a full disk, hangs on it, acknowledges what it can't keep, stops
  * reading, or stays refusing when there is space again. Needs to be allowed to mount a tmpfs. */
+#include <errno.h>
+#include <fcntl.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 
 #include "node_kit.h"
 
@@ -53,7 +56,7 @@ int main(int argc, char **argv)
 {
     struct proc node;
     char code[64], message[300];
-    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argv);
+    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argc, argv);
     if (!mounted()) {
         skip("a tmpfs can't be mounted: %s", strerror(errno));
         return plan_done();

@@ -1,7 +1,10 @@
 /* Catches: writes that stay refused because one node's disk is full, though other nodes have copies
  * and room; a node that stops answering then, or stays without primaries when it has space again.
  * Needs to be allowed to mount a tmpfs. */
+#include <errno.h>
+#include <fcntl.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 
 #include "node_kit.h"
 
@@ -94,7 +97,7 @@ static void fill_one(struct trio *trio, int full, const char *who)
 int main(int argc, char **argv)
 {
     static struct trio trio;
-    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argv);
+    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argc, argv);
     if (!mounted()) {
         skip("a tmpfs can't be mounted: %s", strerror(errno));
         return plan_done();

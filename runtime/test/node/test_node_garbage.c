@@ -1,14 +1,15 @@
 /* Catches: a node that falls over, hangs, grows, or says nothing when somebody who is no peer and
  * no pulse talks to it: random bytes, HTTP, an unknown version, frames of four GiB, on every socket
  * that it has. */
-#include <arpa/inet.h>
-#include <netinet/in.h>
-#include <sys/un.h>
+#include <uv.h>
 
 #include "node_kit.h"
+#include "platform/sigpipe.h"
+#include "platform/socket.h"
 #include "platform/text.h"
 #include "wire/frame.h"
 
+static uv_loop_t loop;
 static struct proc node;
 static char listen_at[64], admin_at[64], socket_at[200];
 
@@ -16,51 +17,86 @@ static char listen_at[64], admin_at[64], socket_at[200];
 
 static struct sockaddr_in address_of(const char *text)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET};
-    char host[64];
-    snprintf(host, sizeof host, "%.*s", (int)strcspn(text, ":"), text);
-    inet_pton(AF_INET, host, &address.sin_addr);
-    address.sin_port = htons((uint16_t)atoi(strchr(text, ':') + 1));
+    struct sockaddr_in address;
+    uv_ip4_addr("127.0.0.1", atoi(strchr(text, ':') + 1), &address);
     return address;
 }
 
-static int dial(const char *where)
+struct client {
+    union uv_any_handle socket; /* must be the first member */
+    bool has_ended;
+    char chunk[256], *answer;
+    size_t answer_size, answer_capacity;
+};
+
+static void on_connect(uv_connect_t *request, int status)
 {
-    struct sockaddr_un local = {.sun_family = AF_UNIX};
-    int fd, rc;
-    if (*where == '/') {
-        snprintf(local.sun_path, sizeof local.sun_path, "%s", where);
-        fd = socket(AF_UNIX, SOCK_STREAM, 0);
-        rc = connect(fd, (struct sockaddr *)&local, sizeof local);
+    (void)request;
+    if (status) bail_out("can't connect: %s", uv_strerror(status));
+}
+
+static void dial(struct client *client, const char *where)
+{
+    uv_connect_t request;
+    if (myco_os_path_is_absolute(where)) {
+#ifdef _WIN32 /* The file contains the name of a pipe. */
+        char name[200] = "";
+        FILE *file = myco_os_fopen(where, "r");
+        if (!file || fscanf(file, "%199s", name) != 1) bail_out("can't read %s", where);
+        fclose(file);
+        where = name;
+#endif
+        uv_pipe_init(&loop, &client->socket.pipe, 0);
+        uv_pipe_connect(&request, &client->socket.pipe, where, on_connect);
     } else {
         struct sockaddr_in address = address_of(where);
-        fd = socket(AF_INET, SOCK_STREAM, 0);
-        rc = connect(fd, (struct sockaddr *)&address, sizeof address);
+        uv_tcp_init(&loop, &client->socket.tcp);
+        if (uv_tcp_connect(&request, &client->socket.tcp, (struct sockaddr *)&address, on_connect))
+            bail_out("can't connect to %s", where);
     }
-    if (rc) bail_out("can't connect to %s", where);
-    return fd;
+    uv_run(&loop, UV_RUN_DEFAULT);
+}
+
+static void hang_up(struct client *client)
+{
+    uv_close(&client->socket.handle, NULL);
+    uv_run(&loop, UV_RUN_DEFAULT);
+}
+
+static void on_alloc(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
+{
+    struct client *client = (struct client *)handle;
+    (void)size;
+    *buffer = uv_buf_init(client->chunk, sizeof client->chunk);
+}
+
+static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer)
+{
+    struct client *client = (struct client *)stream;
+    client->has_ended |= size < 0;
+    for (ssize_t i = 0; i < size && client->answer_size < client->answer_capacity; i++)
+        client->answer[client->answer_size++] = buffer->base[i];
+}
+
+static bool has_ended(void *client)
+{
+    uv_run(&loop, UV_RUN_NOWAIT);
+    return ((struct client *)client)->has_ended;
 }
 
 /* Says it, and reads until the other side hangs up. */
 static bool hangs_up(const char *where, const void *bytes, size_t size, char *answer, size_t most)
 {
-    int fd = dial(where);
-    size_t got = 0;
-    if (send(fd, bytes, size, MSG_NOSIGNAL) < 0) note("it hung up early");
-    for (;;) {
-        char rest[256];
-        struct pollfd wait = {.fd = fd, .events = POLLIN};
-        if (poll(&wait, 1, KIT_WAIT_MS) != 1) break;
-        ssize_t more = recv(fd, rest, sizeof rest, 0);
-        if (more <= 0) {
-            close(fd);
-            return true;
-        }
-        for (ssize_t i = 0; i < more && got + 1 < most; i++) answer[got++] = rest[i];
-        if (most) answer[got] = 0;
-    }
-    close(fd);
-    return false;
+    struct client client = {.answer = answer, .answer_capacity = most};
+    uv_write_t request;
+    uv_buf_t buffer = uv_buf_init((char *)(uintptr_t)bytes, (unsigned)size);
+    if (most) memset(answer, 0, most);
+    dial(&client, where);
+    uv_read_start(&client.socket.stream, on_alloc, on_read);
+    if (uv_write(&request, &client.socket.stream, &buffer, 1, NULL)) note("it hung up early");
+    bool did_end = kit_poll(has_ended, &client, KIT_WAIT_MS);
+    hang_up(&client);
+    return did_end;
 }
 
 static uint64_t metric(const char *name)
@@ -127,10 +163,11 @@ static void test_peers(void)
     const char *line = proc_says(&node, "warn net:", "addr=");
     ok(line != NULL, "and has said so");
     note("%s", line ? line : proc_log(&node));
-    int silent = dial(listen_at); /* says nothing, and stays for a while */
+    struct client silent = {0};
+    dial(&silent, listen_at); /* says nothing, and stays for a while */
     proc_tell(&node, "check s 0 50");
     is_int(atoi(proc_await(&node, "right ")), 50, "it serves on");
-    close(silent);
+    hang_up(&silent);
 }
 
 static void test_admin(const char *where, const char *what)
@@ -173,15 +210,16 @@ static bool datagrams_counted(void *data)
 static void test_datagrams(void)
 {
     struct sockaddr_in address = address_of(listen_at);
-    int fd = socket(AF_INET, SOCK_DGRAM, 0);
+    myco_socket_t fd;
+    if (myco_os_socket_open(AF_INET, SOCK_DGRAM, 0, &fd)) bail_out("no socket");
     uint64_t want = metric("mycorrizal_gossip_refused_total") + 40;
     for (int i = 0; i < 50; i++) {
         uint8_t bytes[1400];
         size_t size = (size_t)(i * 53 % 1400);
         disorder(bytes, size, (uint64_t)i + 100);
-        sendto(fd, bytes, size, 0, (struct sockaddr *)&address, sizeof address);
+        sendto(fd, (char *)bytes, size, 0, (struct sockaddr *)&address, sizeof address);
     }
-    close(fd);
+    myco_os_socket_close(fd);
     ok(kit_poll(datagrams_counted, &want, KIT_WAIT_MS), "datagrams of nonsense are counted");
     const char *line = proc_says(&node, "warn gossip:", "rejected");
     ok(line != NULL, "and it has said so");
@@ -191,7 +229,9 @@ static void test_datagrams(void)
 int main(int argc, char **argv)
 {
     char data[160];
-    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argv);
+    if (argc > 6 && strcmp(argv[1], "--node") == 0) return node_main(argc, argv);
+    myco_os_sigpipe_ignore();
+    uv_loop_init(&loop);
     prepare();
     node_begin(&node, "target", kit_path("target", data), "", 1, "");
     if (sscanf(proc_await(&node, "open "), "%63s %63s %199s", listen_at, admin_at, socket_at) != 3)
@@ -209,5 +249,6 @@ int main(int argc, char **argv)
     is_int(atoi(proc_await(&node, "right ")), 50, "after all of it, it serves on");
     proc_tell(&node, "close");
     is_int(proc_end(&node), 0, "and closes as ever");
+    uv_loop_close(&loop);
     return plan_done();
 }

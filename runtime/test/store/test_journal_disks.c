@@ -2,16 +2,14 @@
  * fails. Catches what a made-up disk would not: calls in an order that these don't allow, a close
  * that never ends, memory lent for too short a time, a recovery that the simulator's torn writes
  * break. */
-#include <dirent.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <unistd.h>
 #include <uv.h>
 
 #include "env/sim/sim.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
+#include "os_kit.h"
 #include "store/journal.h"
 #include "tap.h"
 
@@ -116,20 +114,6 @@ static int open_journal(
 
 /* ── libuv ───────────────────────────────────────────────────────────────────────────────────── */
 
-static void remove_tree(const char *path)
-{
-    DIR *folder = opendir(path);
-    struct dirent *entry;
-    while (folder != NULL && (entry = readdir(folder)) != NULL) {
-        char below[600];
-        if (entry->d_name[0] == '.') continue;
-        snprintf(below, sizeof(below), "%s/%s", path, entry->d_name);
-        if (unlink(below) != 0) remove_tree(below);
-    }
-    if (folder != NULL) closedir(folder);
-    rmdir(path);
-}
-
 struct real {
     uv_loop_t loop;
     struct myco_disk *disk;
@@ -167,10 +151,9 @@ static void real_close(struct real *real)
 
 static void test_uv(void)
 {
-    char root[] = "/tmp/journal_XXXXXX";
+    const char *root = kit_folder();
     struct real real;
     struct owner o;
-    if (mkdtemp(root) == NULL) bail_out("mkdtemp");
     real_open(&real, &o, root);
     o.goal = 1000;
     append(&o, 0);
@@ -186,7 +169,6 @@ static void test_uv(void)
     ok(memcmp(before.position, o.position, sizeof(o.position)) == 0, "to the last record");
     is_int(o.snapshots, STREAMS - 1 + (before.wanted > 0), "with its snapshots");
     real_close(&real);
-    remove_tree(root);
 }
 
 /* ── The simulator ───────────────────────────────────────────────────────────────────────────── */

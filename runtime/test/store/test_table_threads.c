@@ -4,11 +4,10 @@
  * that outlives its domain or its thread in the wrong way; memory that another thread prepared and
  * is not what it should be. */
 #include <limits.h>
-#include <pthread.h>
-#include <sched.h>
-#include <unistd.h>
+#include <uv.h>
 
 #include "base/hash.h"
+#include "os_kit.h"
 #include "store/table_internal.h"
 #include "tap.h"
 
@@ -25,7 +24,7 @@ struct fixture {
 
 struct reader {
     struct fixture *f;
-    pthread_t thread;
+    myco_thread thread;
     unsigned long reads, missed, torn, found_passing;
 };
 
@@ -119,14 +118,14 @@ static void start(struct reader *readers, struct fixture *f)
     __atomic_store_n(&f->stop, false, __ATOMIC_RELAXED);
     for (int i = 0; i < READERS; i++) {
         readers[i].f = f;
-        pthread_create(&readers[i].thread, NULL, read_loop, &readers[i]);
+        readers[i].thread = kit_thread(read_loop, &readers[i]);
     }
 }
 
 static void stop(struct reader *readers, struct fixture *f)
 {
     __atomic_store_n(&f->stop, true, __ATOMIC_RELAXED);
-    for (int i = 0; i < READERS; i++) pthread_join(readers[i].thread, NULL);
+    for (int i = 0; i < READERS; i++) myco_thread_join(readers[i].thread);
 }
 
 /* Enough reads on a busy machine too, where a round may end before its readers began. */
@@ -204,35 +203,32 @@ static void test_grace_period(void)
 /* Threads and domains end in any order. */
 struct visitor {
     struct fixture *f;
-    int wake[2], done[2];
+    uv_sem_t wake, done;
 };
 
 static void *visit(void *data)
 {
     struct visitor *visitor = data;
-    char byte;
-    while (read(visitor->wake[0], &byte, 1) == 1 && byte == 'r') {
+    for (uv_sem_wait(&visitor->wake); visitor->f; uv_sem_wait(&visitor->wake)) {
         struct reader reader = {.f = visitor->f};
         read_one(&reader, 1);
-        if (write(visitor->done[1], &byte, 1) != 1) break;
+        uv_sem_post(&visitor->done);
     }
     return NULL;
 }
 
 static void visitor_read(struct visitor *visitor)
 {
-    char byte = 'r';
-    if (write(visitor->wake[1], &byte, 1) != 1 || read(visitor->done[0], &byte, 1) != 1) {
-        bail_out("pipe");
-    }
+    uv_sem_post(&visitor->wake);
+    uv_sem_wait(&visitor->done);
 }
 
 static void test_ends(void)
 {
     struct visitor visitor;
-    pthread_t thread;
-    if (pipe(visitor.wake) != 0 || pipe(visitor.done) != 0) bail_out("pipe");
-    pthread_create(&thread, NULL, visit, &visitor);
+    myco_thread thread;
+    if (uv_sem_init(&visitor.wake, 0) || uv_sem_init(&visitor.done, 0)) bail_out("no semaphore");
+    thread = kit_thread(visit, &visitor);
     for (int i = 0; i < 20; i++) { /* the thread outlives its domains */
         struct fixture f = {.domain = myco_domain_new()}, other = {.domain = myco_domain_new()};
         f.table = myco_table_new(f.domain);
@@ -248,12 +244,12 @@ static void test_ends(void)
         myco_domain_free(f.domain);
         myco_domain_free(other.domain);
     }
-    close(visitor.wake[1]);
-    pthread_join(thread, NULL);
+    visitor.f = NULL;
+    uv_sem_post(&visitor.wake);
+    myco_thread_join(thread);
     ok(true, "a thread outlived twenty pairs of domains");
-    close(visitor.wake[0]);
-    close(visitor.done[0]);
-    close(visitor.done[1]);
+    uv_sem_destroy(&visitor.wake);
+    uv_sem_destroy(&visitor.done);
 }
 
 /* Where a table is large, a thread prepares the memory that comes next. */
@@ -264,7 +260,8 @@ static void test_large(void)
     const struct myco__slabs *slabs = myco__domain_slabs(f.domain);
     uint32_t count = 0, found = 0, key;
     while (!slabs->spare_arena.started && count < 1000000) put(&f, count++, 199);
-    while (slabs->spare_arena.started && !MYCO__LOAD(&slabs->spare_arena.ready)) sched_yield();
+    while (slabs->spare_arena.started && !MYCO__LOAD(&slabs->spare_arena.ready))
+        myco_thread_yield();
     const uint8_t *prepared = slabs->spare_arena.base;
     unsigned there = 0;
     for (int i = 0; i < 60000; i++) put(&f, count++, 199);

@@ -1,14 +1,12 @@
 /* Would catch: an increment that is lost or counted twice, a version that is given twice, a reader
  * that sees a counter go back, and a ticket that is still valid after the loop has written. Run it
  * under the thread sanitizer. */
-#include <pthread.h>
-#include <sched.h>
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "os_kit.h"
 #include "store/table_lookup.h"
 #include "store/write_buffer.h"
-#include "tap.h"
 
 enum { THREADS = 4, KEYS = 5, INCREMENTS = 30000 };
 
@@ -53,12 +51,12 @@ static void *increment(void *data)
                  count = latest(key_of(done % KEYS));
         if (count < seen[done % KEYS]) __atomic_fetch_add(&regressions, 1, __ATOMIC_RELAXED);
         seen[done % KEYS] = count++;
-        if (done % 1000 == 0) sched_yield();
+        if (done % 1000 == 0) myco_thread_yield();
         if (ticket &&
             add(visitor, ticket, key_of(done % KEYS), myco_bytes(&count, sizeof count)) == 0)
             seen[done++ % KEYS] = count;
         myco_domain_leave(visitor);
-        if (!ticket) sched_yield();
+        if (!ticket) myco_thread_yield();
     }
     __atomic_fetch_sub(&running, 1, __ATOMIC_RELEASE);
     return data;
@@ -86,13 +84,13 @@ static void reopen(uint32_t count_max)
 
 static void test_threads(void)
 {
-    pthread_t threads[THREADS];
+    myco_thread threads[THREADS];
     uint64_t own = 0, sum = 0;
     reopen(MYCO_BUFFER_SLOTS - 2);
-    for (int i = 0; i < THREADS; i++) pthread_create(&threads[i], NULL, increment, NULL);
+    for (int i = 0; i < THREADS; i++) threads[i] = kit_thread(increment, NULL);
     for (unsigned turn = 0; __atomic_load_n(&running, __ATOMIC_ACQUIRE); turn++) {
         drain();
-        sched_yield();
+        myco_thread_yield();
         if (turn % 7) continue;
         myco_write_buffer_close(buffer);
         drain();
@@ -101,7 +99,7 @@ static void test_threads(void)
         own++;
         reopen(turn % 2 ? 3 : MYCO_BUFFER_SLOTS - 2);
     }
-    for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < THREADS; i++) myco_thread_join(threads[i]);
     drain();
     for (unsigned i = 0; i < KEYS; i++) sum += latest(key_of(i));
     is_int(

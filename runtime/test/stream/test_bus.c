@@ -3,9 +3,11 @@
  * subscription ended; a queue group that gives one message to two or to none; interest that does
  * not reach a peer that came late or came back; a flush that ends too early or never; a full peer
  * that keeps others from theirs. */
-#include <malloc.h>
-
 #include "bus_world.h"
+
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
 
 static void test_local(void)
 {
@@ -522,14 +524,18 @@ static void test_plain(void)
     char large[4000]; /* small blocks come back as they were freed */
     memset(large, 'x', sizeof large);
     large[sizeof large - 1] = '\0';
+#ifdef __GLIBC__
     mallopt(M_PERTURB, 0x5a); /* new memory is never zero by chance */
+#endif
     if (myco_bus_subscribe(
             world->nodes[0].bus, myco_str("a"), myco_str(NULL), on_plain, &plain, &sub, NULL))
         bail_out("subscribe");
     say(world, 0, "a", large, NULL);
     pump(world);
     ok(plain, "a plain message has no id, fence, headers or reply");
+#ifdef __GLIBC__
     mallopt(M_PERTURB, 0);
+#endif
     bus_world_free(world);
 }
 

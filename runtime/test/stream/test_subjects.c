@@ -2,7 +2,13 @@
  * Would catch: a malformed subject that passes, a pattern that matches what it should not, a value
  * that the trie misses, finds twice or gives out of order, nodes that are pruned too early or
  * never. */
+#include <stdlib.h>
+#ifdef __GLIBC__
 #include <malloc.h>
+#define HEAP_IN_USE() mallinfo2().uordblks
+#else
+#define HEAP_IN_USE() 0
+#endif
 #include <stdint.h>
 
 #include "stream/subjects.h"
@@ -233,7 +239,7 @@ static void test_memory(void)
 {
     struct myco_trie *trie = myco_trie_new();
     char pattern[64];
-    size_t before = mallinfo2().uordblks;
+    size_t before = HEAP_IN_USE();
     if (before == 0) {
         skip("this allocator does not say what is in use");
         myco_trie_free(trie);
@@ -244,7 +250,7 @@ static void test_memory(void)
         myco_trie_add(trie, myco_str(pattern), trie);
         myco_trie_remove(trie, myco_str(pattern), trie);
     }
-    size_t after = mallinfo2().uordblks;
+    size_t after = HEAP_IN_USE();
     ok(after < before + 20000, "what is removed leaves nothing behind (%zu bytes)", after - before);
     myco_trie_free(trie);
 }

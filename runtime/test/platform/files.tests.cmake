@@ -1,0 +1,3 @@
+myco_test(platform_file LAYERS platform)
+myco_test(platform_path LAYERS platform)
+myco_test(platform_tree LAYERS platform)

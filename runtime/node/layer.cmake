@@ -11,6 +11,7 @@ set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${public_headers}
 set(constants "")
 foreach(header ${public_headers})
   file(READ ${header} text)
+  string(REGEX REPLACE "\n#define MYCO_[A-Z0-9_]+ +\"" "\n" text "${text}") # Strings are not numeric.
   string(REGEX MATCHALL "\n(#define MYCO_[A-Z0-9_]+ |    MYCO_[A-Z0-9_]+[ ,])" names "${text}")
   list(TRANSFORM names REPLACE "^.*[ ](MYCO_[A-Z0-9_]+).$" "CONSTANT(\\1)\n")
   list(FILTER names EXCLUDE REGEX "(_INIT|MYCO_API)\\)")

@@ -151,8 +151,3 @@ void myco_sha256(struct myco_slice bytes, uint8_t digest[32])
     int digest_status = EVP_Digest(bytes.data, bytes.size, digest, NULL, EVP_sha256(), NULL);
     MYCO_ASSERT(digest_status == 1);
 }
-
-void myco_wipe(void *bytes, size_t size)
-{
-    OPENSSL_cleanse(bytes, size);
-}

@@ -5,6 +5,7 @@
 #include <lauxlib.h>
 #include <limits.h>
 
+#include "base/clamp_size.h"
 #include "base/err.h"
 #include "curl/client.h"
 
@@ -96,8 +97,7 @@ static int start_request(lua_State *L)
     request.ca_file = request_string_field(L, "ca", NULL);
     request.certificate = request_string_field(L, "certificate", NULL);
     request.key = request_string_field(L, "key", NULL);
-    uint64_t response_max = (uint64_t)integer_field(L, "response_max");
-    request.response_max = response_max < SIZE_MAX ? (size_t)response_max : SIZE_MAX;
+    request.response_max = myco_clamp_size(integer_field(L, "response_max"));
     lua_Integer timeout_ms = integer_field(L, "timeout_ms");
     request.total_timeout_ms = timeout_ms < INT_MAX ? (unsigned)timeout_ms : INT_MAX;
     request.body.data = request_string_field(L, "body", &request.body.size);

@@ -6,6 +6,7 @@
 #include <openssl/hmac.h>
 #include <string.h>
 
+#include "base/clamp_size.h"
 #include "base/mem.h"
 #include "http/listeners.h"
 #include "http/lua_arguments.h"
@@ -235,8 +236,8 @@ static int open_inbox(lua_State *L)
         .key = module_string_option(L, "key"),
         .client_ca = module_string_option(L, "clients"),
         .connections_max = (unsigned)module_integer_option(L, "connections"),
-        .head_size_max = (size_t)module_integer_option(L, "head"),
-        .buffered_max = (size_t)module_integer_option(L, "held"),
+        .head_size_max = myco_clamp_size(module_integer_option(L, "head")),
+        .buffered_max = myco_clamp_size(module_integer_option(L, "held")),
         .timeout_ms = (int)module_integer_option(L, "patience"),
         .idle_timeout_ms = (int)module_integer_option(L, "idle"),
     };
@@ -283,7 +284,7 @@ static int add_route(lua_State *L)
     struct http_inbox *inbox = check_inbox(L);
     unsigned id = (unsigned)luaL_checkinteger(L, 2);
     const char *method = luaL_checkstring(L, 3), *pattern = luaL_checkstring(L, 4);
-    size_t body_max = (size_t)luaL_checkinteger(L, 5);
+    size_t body_max = myco_clamp_size(luaL_checkinteger(L, 5));
     int timeout_ms = (int)luaL_checkinteger(L, 6);
     struct http_route *route = myco_alloc(sizeof *route);
     http_inbox_ref(inbox);

@@ -3,6 +3,7 @@
 #include <lua.h>
 
 #include "base/assert.h"
+#include "base/clamp_size.h"
 #include "base/mem.h"
 #include "http/listeners.h"
 #include "listener/file_limit.h"
@@ -186,8 +187,8 @@ static int open_server(lua_State *L)
         .greets_before_tls = true};
     struct nats_options options = {.calls = get_pointer_field(L, "calls"),
         .node = get_pointer_field(L, "node"),
-        .payload_max = (size_t)module_integer_option(L, "payload"),
-        .unread_bytes_max = (size_t)module_integer_option(L, "unread"),
+        .payload_max = myco_clamp_size(module_integer_option(L, "payload")),
+        .unread_bytes_max = myco_clamp_size(module_integer_option(L, "unread")),
         .subscriptions_max = (unsigned)module_integer_option(L, "subscriptions"),
         .ping_interval_ms = (unsigned)module_integer_option(L, "ping"),
         .stall_timeout_ms = (unsigned)module_integer_option(L, "stall")};

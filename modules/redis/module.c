@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/clamp_size.h"
 #include "base/mem.h"
 #include "http/listeners.h"
 #include "redis/lua_server.h"
@@ -150,7 +151,7 @@ static int open_server(lua_State *L)
         .value_size_max = (unsigned)get_integer_field(L, "value"),
         .primary_wait_ms = (unsigned)get_integer_field(L, "timeout"),
         .send_timeout_ms = (unsigned)get_integer_field(L, "patience"),
-        .unsent_bytes_max = (size_t)get_integer_field(L, "unread")};
+        .unsent_bytes_max = myco_clamp_size(get_integer_field(L, "unread"))};
     luaL_argcheck(
         L, options.database_count && options.database_count <= REDIS_DATABASES_MAX, 1, "databases");
     const struct myco_module_calls *calls = get_pointer_field(L, "calls");

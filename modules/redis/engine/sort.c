@@ -1,6 +1,7 @@
 /* SORT, which orders a list, set or sorted set by its elements or by the values of other keys. */
 #include <string.h>
 
+#include "base/clamp_size.h"
 #include "platform/text.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/hash_expiry.h"
@@ -167,9 +168,10 @@ static void output_value(
 static void output_sorted_items(const struct sort_state *sort, struct myco_buf *edits)
 {
     struct redis_call *call = sort->call;
-    size_t start_index = sort->offset > 0 ? (size_t)sort->offset : 0;
+    size_t start_index = sort->offset > 0 ? myco_clamp_size(sort->offset) : 0;
     size_t output_count = start_index < sort->item_count ? sort->item_count - start_index : 0;
-    if (sort->limit >= 0 && (size_t)sort->limit < output_count) output_count = (size_t)sort->limit;
+    if (sort->limit >= 0 && (uint64_t)sort->limit < output_count)
+        output_count = (size_t)sort->limit;
     if (!edits) myco_resp_array(call->out, output_count * (sort->get_count ? sort->get_count : 1));
     for (size_t i = start_index; i < start_index + output_count && !call->run->status; i++) {
         struct myco_slice element =

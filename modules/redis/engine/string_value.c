@@ -74,7 +74,7 @@ bool redis_string_open(struct redis_call *call, struct myco_slice key, struct re
     return true;
 }
 
-bool redis_string_check_size(const struct redis_call *call, size_t size)
+bool redis_string_check_size(const struct redis_call *call, uint64_t size)
 {
     uint32_t size_max = call->run->host->value_size_max;
     if (size <= size_max) return true;
@@ -151,10 +151,10 @@ static bool write_changed_bytes(
 }
 
 bool redis_string_write(
-    struct redis_call *call, struct redis_string *string, size_t offset, struct myco_slice bytes)
+    struct redis_call *call, struct redis_string *string, uint64_t offset, struct myco_slice bytes)
 {
-    size_t end_offset = offset + bytes.size,
-           size = end_offset > string->size ? end_offset : string->size;
+    uint64_t end_offset = offset + bytes.size,
+             size = end_offset > string->size ? end_offset : string->size;
     if (!redis_string_check_size(call, size)) return false;
     size_t written_bytes = end_offset - (offset < string->size ? offset : string->size);
     if (should_patch(call->run, string, written_bytes, size))

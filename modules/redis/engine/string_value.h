@@ -36,11 +36,11 @@ struct redis_string {
 
 /* The functions below return false after an error reply, or if execution cannot continue. */
 bool redis_string_open(struct redis_call *call, struct myco_slice key, struct redis_string *string);
-bool redis_string_check_size(const struct redis_call *call, size_t size);
+bool redis_string_check_size(const struct redis_call *call, uint64_t size);
 /* Overwrites bytes from `offset`, padding with zeros if that is past the end. Creates a missing key
  * and keeps the TTL of an existing one. `bytes` is copied. */
 bool redis_string_write(
-    struct redis_call *call, struct redis_string *string, size_t offset, struct myco_slice bytes);
+    struct redis_call *call, struct redis_string *string, uint64_t offset, struct myco_slice bytes);
 /* Replaces the whole value with a copy of `value`, and keeps the TTL of an existing key. */
 bool redis_string_replace(
     struct redis_call *call, struct redis_string *string, struct myco_slice value);

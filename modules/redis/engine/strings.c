@@ -260,7 +260,7 @@ void redis_do_setrange(struct redis_call *call)
         return;
     }
     if (!redis_string_open(call, call->arguments[1], &string)) return;
-    if (bytes.size && !redis_string_write(call, &string, (size_t)offset, bytes)) return;
+    if (bytes.size && !redis_string_write(call, &string, (uint64_t)offset, bytes)) return;
     myco_resp_integer(call->out, (int64_t)string.size);
 }
 

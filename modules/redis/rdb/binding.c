@@ -1,5 +1,6 @@
 /* The native Lua module `rdb`, which parses RDB files. It splits each value into parts of about 128
  * KiB, which Lua passes to the command `restorepart` as opaque bytes. */
+#include "base/clamp_size.h"
 #include "redis/formats/rdb.h"
 
 #include <lauxlib.h>
@@ -36,7 +37,7 @@ static int close_reader(lua_State *L)
 /* reader(string_size_max, version): reads a DUMP payload, or an RDB file if `version` is nil. */
 static int new_reader(lua_State *L)
 {
-    size_t string_size_max = (size_t)luaL_checkinteger(L, 1);
+    size_t string_size_max = myco_clamp_size(luaL_checkinteger(L, 1));
     lua_Integer version = luaL_optinteger(L, 2, -1);
     struct lua_rdb_reader *reader = lua_newuserdatauv(L, sizeof *reader, 0);
     *reader = (struct lua_rdb_reader){0};

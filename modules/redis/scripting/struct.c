@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <string.h>
 
+#include "base/clamp_size.h"
 #include "redis/scripting/engine.h"
 
 #define INTEGER_SIZE_MAX 32
@@ -31,12 +32,12 @@ static struct format check_format(lua_State *L)
 
 static size_t read_size(struct format *format, size_t default_size)
 {
-    size_t field_size = isdigit((unsigned char)*format->cursor) ? 0 : default_size;
+    uint64_t field_size = isdigit((unsigned char)*format->cursor) ? 0 : default_size;
     while (isdigit((unsigned char)*format->cursor)) {
         field_size = field_size * 10 + (size_t)(*format->cursor++ - '0');
         if (field_size > INT_MAX) luaL_error(format->L, "integral size overflow");
     }
-    return field_size;
+    return (size_t)field_size;
 }
 
 static void read_layout_option(struct format *format, char letter)
@@ -133,7 +134,7 @@ static size_t pop_previous_size(lua_State *L, int results)
     if (!results || !lua_isnumber(L, -1)) luaL_error(L, "format 'c0' needs a previous size");
     int64_t size = engine_to_int64(lua_tonumber(L, -1));
     lua_pop(L, 1);
-    return size < 0 ? SIZE_MAX : (size_t)size;
+    return myco_clamp_size((uint64_t)size);
 }
 
 /* unpack(format, bytes, from): returns the values, and the position after them. */

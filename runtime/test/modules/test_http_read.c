@@ -1,15 +1,13 @@
 /* Catches: a request that a proxy in front may understand in another way, a body whose end is
  * missed, a path that goes to the wrong route, a renewed certificate that is not shown. */
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "http/request_body.h"
 #include "http/route.h"
 #include "http/server.h"
 #include "listener/certificate_reload.h"
+#include "net/certificate_kit.h"
 #include "tap.h"
 
 /* ── What the server would do ── */
@@ -199,17 +197,6 @@ static void narrow_paths(void)
     myco_buf_free(&methods);
 }
 
-static void make(const char *folder, const char *name)
-{
-    char command[500];
-    snprintf(command, sizeof command,
-        "cd %s && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days "
-        "2 "
-        "-subj /CN=%s -keyout key.pem -out cert.pem 2>openssl.log",
-        folder, name);
-    if (system(command) != 0) bail_out("openssl made no certificate: see %s/openssl.log", folder);
-}
-
 static void is_shown(SSL_CTX *tls, const char *name)
 {
     char found[80] = "";
@@ -220,33 +207,32 @@ static void is_shown(SSL_CTX *tls, const char *name)
 
 static void certificates(void)
 {
-    char folder[] = "/tmp/http-XXXXXX", file[80], key[80], command[80];
+    char file[160], key[160];
     struct myco_err err = {0};
-    if (!mkdtemp(folder)) bail_out("no folder");
-    snprintf(file, sizeof file, "%s/cert.pem", folder);
-    snprintf(key, sizeof key, "%s/key.pem", folder);
+    struct kit_ca ca;
+    kit_ca_open(&ca);
+    kit_path("tls/node.pem", file);
+    kit_path("tls/node.key", key);
     struct http_certificate certificate = {.file = file, .key = key};
     SSL_CTX *tls = SSL_CTX_new(TLS_server_method());
     is_int(http_certificate_load(&certificate, tls, &err), MYCO_ENOTFOUND, "%s", err.message);
-    make(folder, "one");
+    kit_install_new("tls", &ca, "one");
     is_int(http_certificate_load(&certificate, tls, &err), 0, "a certificate");
     is_shown(tls, "one");
-    make(folder, "two");
+    kit_install_new("tls", &ca, "two");
     certificate.modified_s--; /* as if it had been made a second ago */
     is_int(http_certificate_renew(&certificate, tls, &err), 0, "it was looked at a moment ago");
     is_shown(tls, "one");
     certificate.last_check_time_s = 0;
     is_int(http_certificate_renew(&certificate, tls, &err), 0, "a minute later");
     is_shown(tls, "two");
-    FILE *half = fopen(key, "w");
-    fclose(half);
+    kit_write_file(key, "");
     certificate.last_check_time_s = 0;
     certificate.modified_s--;
     is_int(http_certificate_renew(&certificate, tls, &err), MYCO_EINVAL, "%s", err.message);
     is_shown(tls, "two");
     SSL_CTX_free(tls);
-    snprintf(command, sizeof command, "rm -r %s", folder);
-    if (system(command) != 0) bail_out("%s stays", folder);
+    kit_ca_close(&ca);
 }
 
 int main(void)

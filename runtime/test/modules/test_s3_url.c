@@ -1,12 +1,18 @@
 /* Catches: a URL that is misread, a mistake in it that is not named, credentials that are looked
  * for elsewhere than the tools of AWS look. */
 #include <stdlib.h>
-#include <unistd.h>
+#include <uv.h>
 
 #include "base/buf.h"
 #include "base/mem.h"
+#include "os_kit.h"
 #include "s3/url.h"
-#include "tap.h"
+
+#ifdef _WIN32
+#define QUOTE "" /* The echo of cmd.exe prints its arguments as they are. */
+#else
+#define QUOTE "'"
+#endif
 
 static void urls(void)
 {
@@ -38,13 +44,6 @@ static void urls(void)
     }
 }
 
-static void write_file(const char *path, const char *text)
-{
-    FILE *file = fopen(path, "w");
-    if (file == NULL || fputs(text, file) < 0 || fclose(file) != 0)
-        bail_out("can't write %s", path);
-}
-
 /* Keys in the file of configuration, and a process that prints them. */
 static void elsewhere(const char *config)
 {
@@ -55,12 +54,13 @@ static void elsewhere(const char *config)
     myco_buf_printf(&text, "aws_session_token=");
     for (int i = 0; i < 20000; i++) myco_buf_u8(&text, 'T');
     myco_buf_printf(&text,
-        "\n[profile run]\ncredential_process = echo '{\"Version\": 1, \"AccessKeyId\" : \"A6\", "
+        "\n[profile run]\ncredential_process = echo " QUOTE
+        "{\"Version\": 1, \"AccessKeyId\" : \"A6\", "
         "\"SecretAccessKey\": \"S\\/6\", \"SessionToken\":\"T6\", \"Expiration\": "
-        "\"2030-01-01T00:00:00Z\"}'\n[profile fails]\ncredential_process = exit 3\n"
+        "\"2030-01-01T00:00:00Z\"}" QUOTE "\n[profile fails]\ncredential_process = exit 3\n"
         "[profile talks]\ncredential_process = echo hello\n");
     myco_buf_u8(&text, 0);
-    write_file(config, (const char *)text.data);
+    kit_write_file(config, (const char *)text.data);
     myco_buf_free(&text);
     is_int(myco_s3_credentials_find("keys", &found, &err), 0, "keys in the file of configuration");
     ok(strcmp(found.key_id, "A5") == 0 && strlen(found.token) == 20000,
@@ -80,16 +80,16 @@ static void elsewhere(const char *config)
 
 static void endpoints(const char *config)
 {
-    write_file(config, "[default]\nendpoint_url = http://one:9000/\n[profile two]\nregion=r\n");
+    kit_write_file(config, "[default]\nendpoint_url = http://one:9000/\n[profile two]\nregion=r\n");
     char *endpoint = myco_s3_endpoint_find("default");
     is_str(endpoint, "http://one:9000", "the endpoint of a profile, without its slash");
     myco_free(endpoint);
     ok(myco_s3_endpoint_find("two") == NULL, "none is Amazon's");
-    setenv("AWS_ENDPOINT_URL", "http://three", 1);
+    uv_os_setenv("AWS_ENDPOINT_URL", "http://three");
     endpoint = myco_s3_endpoint_find("default");
     is_str(endpoint, "http://three", "the environment goes before it");
     myco_free(endpoint);
-    setenv("AWS_ENDPOINT_URL_S3", "http://four", 1);
+    uv_os_setenv("AWS_ENDPOINT_URL_S3", "http://four");
     endpoint = myco_s3_endpoint_find("default");
     is_str(endpoint, "http://four", "and what is for S3 before what is for all");
     myco_free(endpoint);
@@ -101,9 +101,9 @@ static void web_identity(void)
     struct myco_s3_source source;
     struct myco_s3_credentials found;
     struct myco_err err;
-    unsetenv("AWS_ACCESS_KEY_ID");
-    setenv("AWS_ROLE_ARN", "arn:aws:iam::1:role/r", 1);
-    setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "/var/run/token", 1);
+    uv_os_unsetenv("AWS_ACCESS_KEY_ID");
+    uv_os_setenv("AWS_ROLE_ARN", "arn:aws:iam::1:role/r");
+    uv_os_setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "/var/run/token");
     is_int(myco_s3_source_find(NULL, &source, &err), 0, "a role for a web identity");
     ok(source.kind == MYCO_S3_WEB_IDENTITY && strcmp(source.token_file, "/var/run/token") == 0,
         "by the variables that say so");
@@ -128,33 +128,33 @@ static void credentials(void)
         "AWS_CONTAINER_CREDENTIALS_FULL_URI"};
     struct myco_s3_credentials found;
     struct myco_err err;
-    char folder[] = "/tmp/myco-test-s3-XXXXXX", file[64], config[64], region[64];
-    if (mkdtemp(folder) == NULL) bail_out("no folder");
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) unsetenv(names[i]);
-    snprintf(file, sizeof file, "%s/credentials", folder);
-    snprintf(config, sizeof config, "%s/config", folder);
-    setenv("AWS_SHARED_CREDENTIALS_FILE", file, 1);
-    setenv("AWS_CONFIG_FILE", config, 1);
+    char file[160], config[160], region[64];
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) uv_os_unsetenv(names[i]);
+    kit_path("credentials", file);
+    kit_path("config", config);
+    uv_os_setenv("AWS_SHARED_CREDENTIALS_FILE", file);
+    uv_os_setenv("AWS_CONFIG_FILE", config);
     is_int(myco_s3_credentials_find(NULL, &found, &err), MYCO_EDENIED, "none: EDENIED");
     ok(strstr(err.message, file) != NULL && strstr(err.message, "AWS_ACCESS_KEY_ID") != NULL,
         "says where they should be: %s", err.message);
-    write_file(file, "# mine\n[default]\naws_access_key_id = A1\naws_secret_access_key=S1 \n\n"
-                     "[ other ]\naws_access_key_id=A2\naws_secret_access_key=S2\n"
-                     "aws_session_token = T2=\n");
-    write_file(config, "[default]\nregion = r1\n[profile other]\nregion = r2\n");
+    kit_write_file(file,
+        "# mine\n[default]\naws_access_key_id = A1\naws_secret_access_key=S1 \r\n\n"
+        "[ other ]\naws_access_key_id=A2\naws_secret_access_key=S2\n"
+        "aws_session_token = T2=\n");
+    kit_write_file(config, "[default]\nregion = r1\n[profile other]\nregion = r2\n");
     is_int(myco_s3_credentials_find(NULL, &found, &err), 0, "of the file");
     ok(strcmp(found.key_id, "A1") == 0 && strcmp(found.secret, "S1") == 0 && found.token == NULL,
         "the default profile");
-    setenv("AWS_PROFILE", "other", 1);
+    uv_os_setenv("AWS_PROFILE", "other");
     is_int(myco_s3_credentials_find(NULL, &found, &err), 0, "of AWS_PROFILE");
     ok(strcmp(found.key_id, "A2") == 0 && strcmp(found.token, "T2=") == 0, "with its token");
     myco_s3_credentials_free(&found);
     struct myco_s3_url url = {0};
     myco_s3_region_find(&url, region, sizeof region);
     is_str(region, "r2", "its region");
-    setenv("AWS_ACCESS_KEY_ID", "A3", 1);
-    setenv("AWS_SECRET_ACCESS_KEY", "S3", 1);
-    setenv("AWS_REGION", "r3", 1);
+    uv_os_setenv("AWS_ACCESS_KEY_ID", "A3");
+    uv_os_setenv("AWS_SECRET_ACCESS_KEY", "S3");
+    uv_os_setenv("AWS_REGION", "r3");
     is_int(myco_s3_credentials_find(NULL, &found, &err), 0, "of the environment");
     is_str(found.key_id, "A3", "which goes before the file");
     myco_s3_region_find(&url, region, sizeof region);
@@ -168,9 +168,6 @@ static void credentials(void)
     elsewhere(config);
     endpoints(config);
     web_identity();
-    unlink(file);
-    unlink(config);
-    rmdir(folder);
 }
 
 int main(void)

@@ -1,12 +1,8 @@
 myco_test(net_link LAYERS net)
 myco_test(net_flow LAYERS net)
-myco_test(net_calls LAYERS net)
+myco_test(net_calls LAYERS net LIBS OpenSSL::Crypto)
 myco_test(net_refuse LAYERS net)
-myco_test(net_tls LAYERS net)
-if(TARGET test_net_tls)
-  target_compile_definitions(test_net_calls PRIVATE MYCO_SCRIPTS="${PROJECT_SOURCE_DIR}/scripts")
-  target_compile_definitions(test_net_tls PRIVATE MYCO_SCRIPTS="${PROJECT_SOURCE_DIR}/scripts")
-endif()
+myco_test(net_tls LAYERS net LIBS OpenSSL::Crypto)
 
 # Not a test: scripts/bench/transport builds and runs it.
 if(TARGET myco_net AND TARGET myco_env)

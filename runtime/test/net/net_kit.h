@@ -3,12 +3,12 @@
  */
 #pragma once
 
-#include <sys/socket.h>
 #include <uv.h>
 
 #include "base/mem.h"
 #include "net/net.h"
 #include "platform/sigpipe.h"
+#include "platform/socket.h"
 #include "tap.h"
 
 #define KIT_LINES_MAX 64
@@ -207,13 +207,12 @@ static inline void kit_done(uv_loop_t *loop)
 /* Breaks all connections of a loop's TCP handles from below, as a cable or a kernel would. */
 static inline void kit_break_one(uv_handle_t *handle, void *data)
 {
-    int fd;
     struct sockaddr_storage peer;
     int size = sizeof peer;
     (void)data;
     if (handle->type != UV_TCP || uv_is_closing(handle)) return;
     if (uv_tcp_getpeername((uv_tcp_t *)handle, (struct sockaddr *)&peer, &size) != 0) return;
-    if (uv_fileno(handle, &fd) == 0) shutdown(fd, SHUT_RDWR);
+    myco_os_socket_shutdown(myco_os_socket_of(handle));
 }
 
 static inline void kit_break_all(uv_loop_t *loop)

@@ -1,9 +1,7 @@
 /* Would catch: a reply that reaches the wrong caller or is garbled, with or without TLS; a late
  * reply that is taken for the next one; a caller that sleeps on after its peer is lost. Run it
  * under the thread sanitizer. */
-#include <limits.h>
-#include <pthread.h>
-
+#include "certificate_kit.h"
 #include "net/calls.h"
 #include "net_kit.h"
 #include "wire/feature.h"
@@ -14,10 +12,9 @@ enum { THREADS = 3, CALLS = 300, PEER = 2, UNANSWERED = 0 };
 static uv_loop_t loop;
 static struct kit_node a, b;
 static struct myco_call_pool *calls;
-static char folder[] = "/tmp/myco-test-calls-XXXXXX";
 
 struct caller {
-    pthread_t thread;
+    myco_thread thread;
     uint8_t number;
     unsigned right;
     int status;
@@ -95,8 +92,8 @@ static void on_tick(uv_timer_t *timer)
 static void open_node(struct kit_node *node, uint64_t id, const char *name, bool has_tls)
 {
     struct myco_net_options options = kit_options(&loop, id);
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%s", folder, name);
+    char path[160];
+    kit_path(name, path);
     options.features = MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS);
     options.name = name;
     options.tls_dir = has_tls ? path : NULL;
@@ -122,21 +119,21 @@ static void test_calls(bool has_tls)
     kit_until(&loop, a.up && b.up, "two nodes are connected %s TLS", has_tls ? "with" : "without");
     for (int i = 0; i < THREADS; i++) {
         callers[i].number = (uint8_t)(i + 1);
-        pthread_create(&callers[i].thread, NULL, call_often, &callers[i]);
+        callers[i].thread = kit_thread(call_often, &callers[i]);
     }
     for (int i = 0; i < THREADS; i++) {
         kit_until(&loop, __atomic_load_n(&callers[i].is_done, __ATOMIC_ACQUIRE), "a thread calls");
-        pthread_join(callers[i].thread, NULL);
+        myco_thread_join(callers[i].thread);
         is_int(callers[i].right, CALLS, "and gets its own replies, also after it has given up");
     }
     is_int(a.up + a.down + a.failed + b.down + b.failed, 1, "the main connection is undisturbed");
 
-    pthread_create(&waiter.thread, NULL, call_in_vain, &waiter);
+    waiter.thread = kit_thread(call_in_vain, &waiter);
     kit_until(&loop, __atomic_load_n(&waiter.number, __ATOMIC_ACQUIRE), "a call is not answered");
     ok(myco_net_stop_direct_calls_to_peer(a.net, PEER), "it counts as in flight");
     ok(!myco_call_conn_acquire(calls, PEER), "and no other can begin");
     a.transport->ops->unlink(a.transport, PEER);
-    pthread_join(waiter.thread, NULL);
+    myco_thread_join(waiter.thread);
     ok(waiter.right && waiter.status == MYCO_ENOTCONN, "losing the peer wakes the caller");
     ok(!myco_net_stop_direct_calls_to_peer(a.net, PEER), "then no call is in flight");
 
@@ -149,13 +146,12 @@ static void test_calls(bool has_tls)
 
 int main(void)
 {
-    char command[2 * PATH_MAX];
-    if (!mkdtemp(folder)) bail_out("mkdtemp");
-    snprintf(command, sizeof command, "%s/certs %s a b", MYCO_SCRIPTS, folder);
-    if (system(command)) bail_out("cannot create certificates");
+    struct kit_ca ca;
+    kit_ca_open(&ca);
+    kit_install_new("a", &ca, "a");
+    kit_install_new("b", &ca, "b");
+    kit_ca_close(&ca);
     test_calls(false);
     test_calls(true);
-    snprintf(command, sizeof command, "rm -r %s", folder);
-    if (system(command)) bail_out("cannot remove the certificates");
     return plan_done();
 }

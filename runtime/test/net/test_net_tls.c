@@ -2,43 +2,42 @@
  * it, or was taken back; that loses or mixes bytes, or keeps a key for
  * ever; holds urgent messages up, or does not say what
  * is wrong with a certificate or a file. */
+#include "certificate_kit.h"
 #include "net_kit.h"
 
-#include <limits.h>
-#include <unistd.h>
-
 static uv_loop_t loop;
-static char folder[] = "/tmp/myco-test-tls-XXXXXX";
-
-__attribute__((format(printf, 1, 2))) static void shell(const char *format, ...)
-{
-    char command[4096];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(command, sizeof command, format, args);
-    va_end(args);
-    if (system(command) != 0) bail_out("failed: %s", command);
-}
-
-/* ours/a, ours/b: good. mixed: our CA to judge others by, but a certificate of another one. */
-static void make_certificates(void)
-{
-    if (mkdtemp(folder) == NULL) bail_out("mkdtemp");
-    shell("%s/certs %s/ours a b c", MYCO_SCRIPTS, folder);
-    shell("%s/certs %s/other mallory", MYCO_SCRIPTS, folder);
-    shell("cp -r %s/other/mallory %s/mixed && cp %s/ours/ca.pem %s/mixed", folder, folder, folder,
-        folder);
-    shell("cp -r %s/ours/a %s/broken && echo broken > %s/broken/node.pem", folder, folder, folder);
-    shell("cp -r %s/ours/a %s/keyless && rm %s/keyless/node.key", folder, folder, folder);
-    shell("cp -r %s/ours/a %s/swapped && cp %s/ours/b/node.key %s/swapped", folder, folder, folder,
-        folder);
-}
+static struct kit_ca our_ca;
+static struct kit_identity identity_a, identity_b;
 
 static const char *path(const char *name)
 {
-    static char text[PATH_MAX];
-    snprintf(text, sizeof text, "%s/%s", folder, name);
-    return text;
+    static char text[160];
+    return kit_path(name, text);
+}
+
+/* ours/a, b and c are valid. mixed trusts our CA, but has a certificate from another CA. */
+static void make_certificates(void)
+{
+    struct kit_ca other_ca;
+    kit_ca_open(&our_ca);
+    kit_ca_open(&other_ca);
+    struct kit_identity mallory = kit_issue(&other_ca, "mallory");
+    identity_a = kit_issue(&our_ca, "a");
+    identity_b = kit_issue(&our_ca, "b");
+    myco_os_make_directory(path("ours"), 0);
+    myco_os_make_directory(path("other"), 0);
+    kit_install("ours/a", &our_ca, &identity_a);
+    kit_install("ours/b", &our_ca, &identity_b);
+    kit_install_new("ours/c", &our_ca, "c");
+    kit_install("other/mallory", &other_ca, &mallory);
+    kit_install("mixed", &our_ca, &mallory);
+    kit_install("broken", &our_ca, &identity_a);
+    kit_write_file(path("broken/node.pem"), "broken\n");
+    kit_install("keyless", &our_ca, &identity_a);
+    myco_os_remove(path("keyless/node.key"));
+    kit_install("swapped", &our_ca, &(struct kit_identity){identity_b.key, identity_a.certificate});
+    kit_identity_free(&mallory);
+    kit_ca_close(&other_ca);
 }
 
 /* Under the name that is in the folder's certificate. */
@@ -160,7 +159,7 @@ static void test_revoked(void)
 {
     struct kit_node a, b;
     uv_loop_init(&loop);
-    shell("cp -r %s/ours/a %s/live", folder, folder);
+    kit_install("live", &our_ca, &identity_a);
     struct myco_net_options options = kit_options(&loop, 1);
     options.tls_dir = path("live");
     options.name = "a";
@@ -170,13 +169,7 @@ static void test_revoked(void)
     kit_link(&a, &b);
     kit_link(&b, &a);
     kit_until(&loop, a.up && b.up, "two nodes are linked");
-    shell(
-        "cd %s/ours && touch index && printf '[ca]\\ndefault_ca=d\\n[d]\\ndatabase=index\\n"
-        "default_md=sha256\\ndefault_crl_days=9\\n' >ca.conf && "
-        "openssl ca -config ca.conf -keyfile ca.key -cert ca.pem -revoke b/node.pem 2>/dev/null && "
-        "openssl ca -config ca.conf -keyfile ca.key -cert ca.pem -gencrl -out ../live/crl.pem "
-        "2>/dev/null",
-        folder);
+    kit_revoke("live", &our_ca, &identity_b, "20990101000000Z");
     kit_until(&loop, a.down == 1, "once crl.pem names the certificate of one, the link is ended");
     unsigned failed = b.failed;
     kit_until(&loop, b.failed > failed + 1, "and it does not come back");
@@ -192,16 +185,14 @@ static void test_old_list(void)
 {
     struct kit_node a, b, c;
     uv_loop_init(&loop);
-    shell("cp -r %s/ours/a %s/late && cd %s/ours && openssl ca -config ca.conf -keyfile ca.key "
-          "-cert ca.pem -gencrl -crl_lastupdate 20200101000000Z -crl_nextupdate 20200109000000Z "
-          "-out ../late/crl.pem 2>/dev/null",
-        folder, folder, folder);
+    kit_install("late", &our_ca, &identity_a);
+    kit_revoke("late", &our_ca, &identity_b, "20200109000000Z");
     struct myco_net_options options = kit_options(&loop, 1);
     options.tls_dir = path("late");
     options.name = "a";
     kit_open(&a, options);
     open_tls(&c, 3, "ours/c");
-    open_tls(&b, 2, "ours/b"); /* test_revoked() took it back */
+    open_tls(&b, 2, "ours/b");
     kit_link(&a, &c);
     kit_link(&c, &a);
     kit_until(&loop, a.up && c.up, "a list that ended long ago refuses nobody who is not on it");
@@ -234,22 +225,20 @@ static void test_chatty(void)
     enum { RECORD = 16 * 1024, HEADER = 5 };
     static uint8_t record[HEADER + RECORD] = {0x16, 3, 1, RECORD >> 8, 0};
     struct kit_node node;
-    struct sockaddr_storage address;
+    myco_socket_t client;
     uv_loop_init(&loop);
     open_tls(&node, 1, "ours/a");
-    myco_addr_to_sockaddr(&node.addr, &address);
-    int fd = socket(AF_INET, SOCK_STREAM, 0);
-    if (connect(fd, (struct sockaddr *)&address, sizeof(struct sockaddr_in))) bail_out("connect");
+    if (myco_os_tcp_connect(&node.addr, KIT_WAIT_MS, &client)) bail_out("cannot connect");
     for (int i = 0; i < 3; i++) {
         static const uint8_t client_hello[] = {1, 1, 0, 0}; /* of 64 KiB */
         memset(record + HEADER, 0, RECORD);
         if (i == 0) memcpy(record + HEADER, client_hello, sizeof client_hello);
-        if (send(fd, record, sizeof record, MSG_NOSIGNAL) < 0) note("it hung up");
+        if (myco_os_socket_send(client, record, sizeof record) < 0) note("it hung up");
     }
     kit_until(&loop, node.metrics.values[MYCO_METRIC_STRANGERS_CHATTY] == 1,
         "who says too much before it says who it is is refused, and counted");
     is_int(myco_net_refusal_count(node.net, MYCO_NET_REFUSED_OVERSIZED), 1, "as OVERSIZED");
-    close(fd);
+    myco_os_socket_close(client);
     kit_close(&node);
     kit_done(&loop);
 }
@@ -270,6 +259,8 @@ int main(void)
     test_bad_folder("keyless", MYCO_ENOTFOUND);
     test_bad_folder("broken", MYCO_ECORRUPT);
     test_bad_folder("swapped", MYCO_ECORRUPT);
-    shell("rm -r %s", folder);
+    kit_identity_free(&identity_a);
+    kit_identity_free(&identity_b);
+    kit_ca_close(&our_ca);
     return plan_done();
 }

@@ -1,0 +1,1 @@
+myco_test(platform_sockets LAYERS platform)

@@ -1,0 +1,184 @@
+/* Tests sockets, wakeups and socket sets. Catches a lost or stuck wakeup, a send that blocks or
+ * raises SIGPIPE, and a set that reports a socket too early or never. */
+#include <errno.h>
+#include <uv.h>
+
+#include "os_kit.h"
+#include "platform/socket_set.h"
+#include "platform/uv_errno.h"
+#include "platform/wakeup.h"
+
+#define QUIET_MS 50 /* How long a test waits for something that must not happen. */
+
+static const struct myco_addr loopback = {.ip = {127, 0, 0, 1}, .family = 4};
+
+struct pair {
+    myco_socket_t client, server;
+};
+
+static bool becomes_readable(myco_socket_t socket)
+{
+    return myco_os_socket_wait(socket, MYCO_OS_READABLE, KIT_WAIT_MS);
+}
+
+static bool stays_quiet(myco_socket_t socket)
+{
+    return !myco_os_socket_wait(socket, MYCO_OS_READABLE, QUIET_MS);
+}
+
+static struct pair connect_pair(void)
+{
+    struct myco_addr addr = loopback;
+    struct pair pair;
+    myco_socket_t listener;
+    if (myco_os_tcp_listen(&addr, 1, &listener) ||
+        myco_os_tcp_connect(&addr, KIT_WAIT_MS, &pair.client) || !becomes_readable(listener))
+        bail_out("cannot connect on the loopback interface");
+    pair.server = (myco_socket_t)accept(listener, NULL, NULL);
+    myco_os_socket_close(listener);
+    return pair;
+}
+
+static void close_pair(struct pair pair)
+{
+    myco_os_socket_close(pair.client);
+    myco_os_socket_close(pair.server);
+}
+
+static void test_addresses(void)
+{
+    uint8_t ip[16];
+    char text[MYCO_OS_IP_TEXT_MAX];
+    struct myco_addr found[4], peer = loopback;
+    ok(myco_os_ip_parse(6, "2001:DB8:0:0::1", ip), "an IPv6 address is parsed");
+    is_str(myco_os_ip_text(6, ip, text), "2001:db8::1", "and printed in its short form");
+    ok(!myco_os_ip_parse(6, "fe80::1%1", ip), "a zone is rejected");
+    ok(!myco_os_ip_parse(4, "127.1", ip) && !myco_os_ip_parse(4, "010.0.0.1", ip),
+        "abbreviated and octal IPv4 addresses are rejected");
+    is_int(myco_os_resolve("127.0.0.1", found, 4), 1, "a numeric host resolves to one address");
+    ok(found[0].family == 4 && memcmp(found[0].ip, loopback.ip, 4) == 0, "which is that host");
+    peer.port = 9;
+    ok(myco_os_source_address(&peer, found) == 0 && memcmp(found[0].ip, loopback.ip, 4) == 0,
+        "the loopback address is reached from itself");
+}
+
+static void test_listen_and_connect(void)
+{
+    struct myco_addr addr = loopback;
+    myco_socket_t listener, other;
+    ok(myco_os_tcp_listen(&addr, 1, &listener) == 0 && addr.port != 0, "port 0 selects a port");
+    int rc = myco_os_tcp_listen(&addr, 1, &other);
+    is_int(rc, UV_EADDRINUSE, "a second listener cannot take that port");
+    is_int(myco_os_errno_from_uv(rc), EADDRINUSE, "and the error has its errno value");
+    myco_os_socket_close(listener);
+    is_int(myco_os_tcp_connect(&addr, KIT_WAIT_MS, &other), UV_ECONNREFUSED,
+        "a closed port refuses connections");
+}
+
+static void test_transfers(void)
+{
+    static char bytes[64 * 1024];
+    struct pair pair = connect_pair();
+    myco_socket_t copy;
+    is_int(myco_os_socket_allow_blocking(pair.client, 10), 0, "a socket may allow blocking");
+    is_int(myco_os_socket_duplicate(pair.client, &copy), 0, "a socket is duplicated");
+    myco_os_socket_close(pair.client);
+    is_int(myco_os_socket_receive(copy, bytes, 1, true), UV_EAGAIN, "a receive does not hang");
+    myco_os_socket_send(pair.server, "abc", 3);
+    ok(becomes_readable(copy) && myco_os_socket_receive(copy, bytes, sizeof bytes, false) == 3,
+        "the copy receives after the original is closed");
+    ptrdiff_t rc;
+    while ((rc = myco_os_socket_send(copy, bytes, sizeof bytes)) > 0) continue;
+    is_int(rc, UV_EAGAIN, "a send to a full socket does not block");
+    myco_os_socket_close(pair.server);
+    becomes_readable(copy);
+    ok(myco_os_socket_send(copy, "x", 1) < 0 && (rc = myco_os_socket_send(copy, "x", 1)) < 0 &&
+            rc != UV_EAGAIN,
+        "sends to a reset connection fail, without a signal");
+    myco_os_socket_close(copy);
+}
+
+static void *shut_down_soon(void *socket)
+{
+    kit_sleep_ms(QUIET_MS);
+    myco_os_socket_shutdown(*(myco_socket_t *)socket);
+    return NULL;
+}
+
+static void test_shutdown(void)
+{
+    struct pair pair = connect_pair();
+    myco_thread thread = kit_thread(shut_down_soon, &pair.client);
+    ok(becomes_readable(pair.client), "a shutdown ends another thread's wait, with a silent peer");
+    myco_thread_join(thread);
+    close_pair(pair);
+}
+
+static void test_wakeup(void)
+{
+    struct myco_os_wakeup wakeup;
+    is_int(myco_os_wakeup_open(&wakeup), 0, "a wakeup opens");
+    ok(!myco_os_wakeup_clear(&wakeup) && stays_quiet(wakeup.reader), "it starts clear");
+    for (int i = 0; i < 5000; i++) myco_os_wakeup_signal(&wakeup);
+    ok(becomes_readable(wakeup.reader), "signals make it readable");
+    kit_sleep_ms(QUIET_MS);
+    ok(myco_os_wakeup_clear(&wakeup) && stays_quiet(wakeup.reader), "one call clears them all");
+    myco_os_wakeup_signal(&wakeup);
+    ok(becomes_readable(wakeup.reader), "it can be set again");
+    myco_os_wakeup_close(&wakeup);
+}
+
+static bool reports(struct myco_os_socket_set *set, myco_socket_t socket, int events)
+{
+    struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
+    return becomes_readable(myco_os_socket_set_descriptor(set)) &&
+           myco_os_socket_set_collect(set, ready) == 1 && ready[0].socket == socket &&
+           ready[0].events == events;
+}
+
+static bool reports_nothing(struct myco_os_socket_set *set)
+{
+    struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
+    return myco_os_socket_set_collect(set, ready) == 0 &&
+           stays_quiet(myco_os_socket_set_descriptor(set));
+}
+
+static void test_socket_set(void)
+{
+    struct myco_os_socket_set *set;
+    struct pair a = connect_pair(), b = connect_pair();
+    char byte;
+    is_int(myco_os_socket_set_new(&set), 0, "a set is created");
+    myco_os_socket_set_watch(set, a.client, MYCO_OS_READABLE);
+    myco_os_socket_set_watch(set, b.client, MYCO_OS_READABLE);
+    ok(reports_nothing(set), "idle sockets are not reported");
+    myco_os_socket_send(b.server, "xy", 2);
+    ok(reports(set, b.client, MYCO_OS_READABLE), "the socket with data is reported");
+    myco_os_socket_receive(b.client, &byte, 1, false);
+    ok(reports(set, b.client, MYCO_OS_READABLE), "and again while data remains");
+    myco_os_socket_receive(b.client, &byte, 1, false);
+    ok(reports_nothing(set), "but not once it is drained");
+    myco_os_socket_set_watch(set, a.client, MYCO_OS_READABLE | MYCO_OS_WRITABLE);
+    ok(reports(set, a.client, MYCO_OS_WRITABLE), "a socket's events can change");
+    myco_os_socket_set_watch(set, a.client, 0);
+    myco_os_socket_send(a.server, "x", 1);
+    ok(reports_nothing(set), "a removed socket is not reported");
+    myco_os_socket_shutdown(b.server);
+    ok(reports(set, b.client, MYCO_OS_READABLE), "the end of a stream is reported");
+    close_pair(b);
+    myco_os_socket_set_watch(set, b.client, 0);
+    ok(reports_nothing(set), "a socket can be removed after it is closed");
+    myco_os_socket_set_free(set);
+    close_pair(a);
+}
+
+int main(void)
+{
+    test_addresses();
+    test_listen_and_connect();
+    test_transfers();
+    test_shutdown();
+    test_wakeup();
+    test_socket_set();
+    return plan_done();
+}

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/clamp_size.h"
 #include "base/mem.h"
 #include "platform/bytes.h"
 #include "platform/file.h"
@@ -45,8 +46,7 @@ static uint64_t read_varint(struct myco_reader *in)
 
 static struct myco_slice read_binary(struct myco_reader *in)
 {
-    uint64_t size = read_varint(in);
-    return myco_read_bytes(in, size < SIZE_MAX ? (size_t)size : SIZE_MAX);
+    return myco_read_bytes(in, myco_clamp_size(read_varint(in)));
 }
 
 static int64_t read_integer(struct myco_reader *in)

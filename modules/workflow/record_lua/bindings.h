@@ -105,7 +105,6 @@ void myco__define_format_sniffer(lua_State *L);
 
 /* compare_tables.c: pushes the module's function comparison(). */
 void myco__push_comparison_function(lua_State *L);
-void myco__define_process_tree(lua_State *L); /* Pushes the function that creates one. */
 
 void myco__register_text_functions(lua_State *L); /* Adds text.c's functions to the table on top. */
 int myco__syslog_frames_to_lines(lua_State *L);
@@ -120,12 +119,6 @@ void myco__define_empty_map_lua_type(lua_State *L);
 
 int myco__engine_create_steps(lua_State *L); /* engine:steps(list) */
 int myco__engine_new_writer(lua_State *L);   /* engine:writer(format [, options]) */
-
-/* Converts a limit in bytes, which may exceed the address space of a 32-bit CPU. */
-static inline size_t record_size_limit(lua_Integer bytes)
-{
-    return (uint64_t)bytes < SIZE_MAX ? (size_t)bytes : SIZE_MAX;
-}
 
 /* Pushes a zeroed userdata. It keeps the value at stack index `owner` alive, unless that is 0. */
 static inline void *record_new_userdata(lua_State *L, size_t size, const char *type, int owner)

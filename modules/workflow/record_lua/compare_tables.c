@@ -14,6 +14,7 @@
  * the key. */
 #include <string.h>
 
+#include "base/clamp_size.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "record/value_hash.h"
@@ -249,7 +250,7 @@ static int new_comparison(lua_State *L)
         "moment", "time", "json", NULL};
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checktype(L, 2, LUA_TTABLE);
-    size_t memory_max = record_size_limit(luaL_checkinteger(L, 3));
+    size_t memory_max = myco_clamp_size((uint64_t)luaL_checkinteger(L, 3));
     uint32_t column_count = (uint32_t)lua_rawlen(L, 1), key_count = (uint32_t)lua_rawlen(L, 2);
     struct table_comparison *self =
         lua_newuserdatauv(L, sizeof *self + column_count * sizeof(struct column), 0);

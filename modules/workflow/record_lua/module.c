@@ -2,6 +2,7 @@
 #include "bridge/lua_host.h"
 #include "record_lua/bindings.h"
 
+#include "base/clamp_size.h"
 #include "base/err.h"
 #include "bridge/bind/bind.h"
 #include "record/parser.h"
@@ -46,7 +47,7 @@ static int new_engine(lua_State *L)
     }
     struct record_engine *engine = lua_newuserdatauv(L, sizeof *engine, 1);
     memset(engine, 0, sizeof *engine);
-    engine->memory_max = record_size_limit(memory_max_bytes);
+    engine->memory_max = myco_clamp_size((uint64_t)memory_max_bytes);
     engine->batch_time_limit_ms = (unsigned)batch_ms;
     if (rec_keys_init(&engine->keys))
         return luaL_error(L, "out of memory while creating a record engine");
@@ -179,8 +180,6 @@ int luaopen_record(lua_State *L)
     luaL_setfuncs(L, functions, 0);
     myco__define_bulk_writer(L);
     lua_setfield(L, -2, "bulk");
-    myco__define_process_tree(L);
-    lua_setfield(L, -2, "process_tree");
     myco__define_format_sniffer(L);
     lua_setfield(L, -2, "sniff");
     myco__push_comparison_function(L);

@@ -1,4 +1,5 @@
 /* The Lua binding of record/syslog_frames.h. */
+#include "base/clamp_size.h"
 #include "bridge/bind/bind.h"
 #include "record/syslog_frames.h"
 #include "record_lua/bindings.h"
@@ -14,7 +15,8 @@ int myco__syslog_frames_to_lines(lua_State *L)
         L, year > 0 && year < 9999, 3, "the year is out of range: it must be from 1 to 9998");
     luaL_argcheck(
         L, month >= 1 && month <= 12, 4, "the month is out of range: it must be from 1 to 12");
-    struct rec_syslog_framing framing = {record_size_limit(size_max), (int)year, (int)month, zone};
+    struct rec_syslog_framing framing = {
+        myco_clamp_size((uint64_t)size_max), (int)year, (int)month, zone};
     struct myco_buf out = {0};
     size_t bytes_used = rec_syslog_frames_to_lines(&out, input, &framing);
     bool failed = out.failed;

@@ -11,7 +11,7 @@ static bool has_exited(HANDLE process)
 int myco_os_process_tree_open(int pid, uint64_t memory_max, myco_os_process_tree *tree)
 {
     JOBOBJECT_EXTENDED_LIMIT_INFORMATION limits = {
-        .BasicLimitInformation.LimitFlags = JOB_OBJECT_LIMIT_PROCESS_MEMORY,
+        .BasicLimitInformation.LimitFlags = memory_max ? JOB_OBJECT_LIMIT_PROCESS_MEMORY : 0,
         .ProcessMemoryLimit = (SIZE_T)memory_max};
     HANDLE process =
         OpenProcess(PROCESS_SET_QUOTA | PROCESS_TERMINATE | SYNCHRONIZE, FALSE, (DWORD)pid);

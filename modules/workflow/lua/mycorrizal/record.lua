@@ -18,13 +18,6 @@ function record.engine(limits) end
 ---@return myco.record.bulk?, string? message, string? code
 function record.bulk(fd, size) end
 
---- Takes control of a program that has just been started, and of the programs that it starts. On POSIX systems, the
---- program must have been started as `detached`.
----@param pid integer The program's process ID.
----@param memory_max integer On Windows, the memory limit of each process, in bytes.
----@return myco.record.process_tree?, string? message, string? code
-function record.process_tree(pid, memory_max) end
-
 --- Compiles a regular expression. The syntax is that of the input format `pattern`. Matching takes linear time.
 ---@param pattern string The regular expression to compile.
 ---@return myco.record.regex?, string? message, string? code An invalid pattern gives the code EINVAL.
@@ -337,17 +330,6 @@ function bulk:finish() end
 
 --- Closes the writer, and discards any data that has not been written yet.
 function bulk:close() end
-
---- A program, together with the programs that it has started.
----@class myco.record.process_tree
-local process_tree <const> = {}
-
---- Sends SIGTERM or SIGKILL to all its processes. Windows terminates them in both cases.
----@param is_forced boolean Send SIGKILL.
-function process_tree:stop(is_forced) end
-
---- Releases the tree, and leaves its processes running.
-function process_tree:close() end
 
 --- A record that could not be parsed, or that a step rejected.
 ---@class myco.record.failure

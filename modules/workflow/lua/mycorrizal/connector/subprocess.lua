@@ -1,11 +1,11 @@
 -- Runs an external program for a workflow. The program receives records as JSON Lines on its standard input, and writes
 -- one line for each on its standard output. Its standard error is copied to the log.
 
+local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local paths <const> = require "mycorrizal.io.path"
 local platform <const> = require "mycorrizal.io.platform"
 local process <const> = require "mycorrizal.io.process"
-local record <const> = require "mycorrizal.record"
 local stdin <const> = require "mycorrizal.io.stdin"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
@@ -33,7 +33,7 @@ local MEMORY_LIMIT_SCRIPT <const> = 'ulimit -d "$1" && shift && exec "$@"'
 ---@field log fun(level: string, message: string)
 
 ---@class myco.workflow.subprocess.child: myco.process
----@field tree myco.record.process_tree
+---@field tree { stop: fun(self, is_forced: boolean), close: fun(self) }
 
 ---@class myco.workflow.subprocess
 ---@field private options myco.workflow.subprocess.options
@@ -73,7 +73,7 @@ local function spawn(options, stdout, stderr)
   })
   if not child then return nil, message, code end
   ---@cast child myco.workflow.subprocess.child
-  child.tree, message, code = record.process_tree(child.pid, options.memory)
+  child.tree, message, code = core.process_tree(child.pid, options.memory)
   if child.tree then return child end
   child:kill "sigkill"
   return nil, ("%s: %s"):format(options.command[1], message), code

@@ -50,4 +50,3 @@ bool myco_cipher_key_parse(struct myco_cipher_key *key, struct myco_slice text);
 bool myco_hash_password(struct myco_slice secret, struct myco_slice salt, uint8_t hash[32]);
 bool myco_constant_time_equal(const void *a, const void *b, size_t size);
 void myco_sha256(struct myco_slice bytes, uint8_t digest[32]);
-void myco_wipe(void *bytes, size_t size); /* not optimised away */

@@ -1,6 +1,5 @@
 /* The standard simulator run: a cluster forms, works under faults, heals and idles, and its
  * replicas are compared. Then all nodes lose their disks and must restore from the object store. */
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,6 +9,7 @@
 #include "base/mem.h"
 #include "core/engine/engine.h"
 #include "object/object.h"
+#include "platform/abort.h"
 #include "sandbox/module_loader.h"
 #include "sim/scale_in.h"
 #include "sim/swarm/swarm.h"
@@ -300,7 +300,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     sim_options.log_level = options->trace ? MYCO_LOG_DEBUG : MYCO_LOG_INFO;
     world->sim = myco_sim_new(&sim_options);
     current_world = world;
-    signal(SIGABRT, on_abort);
+    myco_os_on_abort(on_abort);
     myco_invariants_enable();
     for (unsigned i = 0; i < options->nodes; i++) {
         world->nodes[i] = (struct sim_node){.world = world, .host = i};
@@ -324,7 +324,7 @@ void *sim_alloc(struct sim_world *world, size_t size)
 void sim_world_free(struct sim_world *world)
 {
     world->is_closing = true;
-    signal(SIGABRT, SIG_DFL);
+    myco_os_on_abort(NULL);
     myco_sim_free(world->sim);
     sim_actors_close(world);
     sim_invariants_free(world->invariants);

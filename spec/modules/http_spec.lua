@@ -225,6 +225,37 @@ describe("the HTTP server", function()
       connection:close()
       helper.wait_until("the end", 20, function() return result == nil end)
     end)
+
+    it("is notified of a closed connection after one further write", function()
+      local send_again, has_left
+      serve():route("GET", "/quiet", function()
+        return { body = function(send)
+          send "first"
+          helper.wait_until("the client to close", 10, function() return send_again end)
+          send "second"
+          task.sleep "1s"
+          has_left = not send "third"
+        end }
+      end)
+      local connection <const> = assert(stream.connect(server.address))
+      connection:write "GET /quiet HTTP/1.1\r\nHost: x\r\n\r\n"
+      repeat until assert(connection:read()):find "first"
+      connection:close()
+      send_again = true
+      helper.wait_until("the handler to end", 20, function() return has_left ~= nil end)
+      assert.is_true(has_left)
+    end)
+
+    it("responds to all requests of a client that has closed only its sending side", function()
+      serve():route("GET", "/slow", function()
+        task.sleep "300ms"
+        return { body = "slow" }
+      end)
+      local connection <close> = assert(stream.connect(server.address))
+      connection:write(("GET /slow HTTP/1.1\r\nHost: x\r\n\r\n"):rep(2))
+      assert(connection.handle:shutdown())
+      assert.same({ 200, 200 }, statuses(read_all(connection)))
+    end)
   end)
 
   describe("a limit", function()

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "platform/text.h"
 
 struct myco_cipher {
     EVP_CIPHER_CTX *encrypt, *decrypt;

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "node/store_key_file.h"
 #include "object/cluster_marker.h"
+#include "platform/text.h"
 
 struct store_response {
     bool done;

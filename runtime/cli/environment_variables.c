@@ -12,6 +12,7 @@
 #include "base/parse_units.h"
 #include "platform/file.h"
 #include "platform/process.h"
+#include "platform/text.h"
 
 #define ENV_PREFIX    "MYCORRIZAL_"
 #define FILE_SIZE_MAX (64 << 10)

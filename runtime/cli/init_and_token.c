@@ -15,6 +15,7 @@
 #include "cli/keygen.h"
 #include "cli/renew_certificate.h"
 #include "node/secret_files.h"
+#include "platform/text.h"
 
 #define DEFAULT_TOKEN_TTL "1h"
 

@@ -14,6 +14,7 @@
 #include "net/enrol_client.h"
 #include "node/secret_files.h"
 #include "platform/file.h"
+#include "platform/text.h"
 
 #define SECONDS_PER_DAY UINT64_C(86400)
 

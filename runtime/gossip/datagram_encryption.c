@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "platform/text.h"
 
 #define ENCRYPTED_MAGIC     0x5343594du /* "MYCS" */
 #define FORMAT_VERSION      1

@@ -10,6 +10,7 @@
 #include "base/aes_gcm.h"
 #include "base/parse_units.h"
 #include "net/net_private.h"
+#include "platform/text.h"
 
 void myco_net_request_gossip_keys(struct myco_net *net, const struct myco_addr *addr)
 {

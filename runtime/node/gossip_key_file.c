@@ -6,6 +6,7 @@
 #include "node/secret_files.h"
 #include "platform/file.h"
 #include "platform/path.h"
+#include "platform/text.h"
 
 /* Copies the key file to NAME.orig, unless that exists: the operator may need the original. */
 static int back_up_key_file(const char *directory, const char *name, struct myco_err *err)

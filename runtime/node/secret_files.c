@@ -12,6 +12,7 @@
 #include "platform/clock.h"
 #include "platform/file.h"
 #include "platform/path.h"
+#include "platform/text.h"
 
 #define SECRET_FILE_SIZE_MAX (64 * 1024)
 

@@ -6,6 +6,7 @@
 #include "core/member/gossip_key_rotation.h"
 #include "core/member/member.h"
 #include "node/token_enrolment.h"
+#include "platform/text.h"
 #include "wire/frame.h"
 
 static const char *const mode_names[] = {

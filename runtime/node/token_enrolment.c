@@ -12,6 +12,7 @@
 #include "base/parse_units.h"
 #include "core/election/users_and_roles.h"
 #include "node/secret_files.h"
+#include "platform/text.h"
 #include "wire/frame.h"
 
 #define COMMIT_TIMEOUT_MS 4000 /* Must be below 5 s, after which the client is disconnected */

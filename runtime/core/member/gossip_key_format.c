@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "platform/file.h"
+#include "platform/text.h"
 
 const struct myco_cipher_key *myco_keys_find(const struct myco_keys *keys, uint64_t fingerprint)
 {

@@ -22,6 +22,7 @@
 #include "consensus/leader/command_submission.h"
 #include "core/inspect/event_log.h"
 #include "core/member/member_internal.h"
+#include "platform/text.h"
 
 #define KEY_FILE_NAME             "keys"
 #define KEY_FILE_SIZE_MAX         4096

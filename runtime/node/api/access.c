@@ -10,6 +10,7 @@
 #include "node/api/blocking.h"
 #include "node/password_hashing.h"
 #include "node/token_enrolment.h"
+#include "platform/text.h"
 
 #define DENIED_MESSAGE "the credential is invalid, expired or revoked"
 

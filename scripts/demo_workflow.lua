@@ -9,6 +9,7 @@ package.path = "scripts/?.lua;" .. package.path
 
 local cluster <const> = require "cluster"
 local loop <const> = require "mycorrizal.io.loop"
+local processes <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
 
 local FOLDER <const>, BIN <const> = arg[1], arg[2]
@@ -134,6 +135,10 @@ out:close()
 ]]
 
 local function beside()
+  local probe <const> = processes.spawn { "lua5.4", "-e", "require 'cjson'" }
+  if not probe or probe:wait_end() ~= 0 then
+    return say("the comparison with a plain Lua script is omitted, because lua5.4 or lua-cjson is not installed")
+  end
   sql("truncate orders")
   local began = loop.now_ms()
   run(FOLDER .. "/orders.lua", "--from", "start", "--yes")

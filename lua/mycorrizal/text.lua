@@ -80,8 +80,7 @@ function M.parse_time(value, now_ms)
   if year and hour then
     local days = days_of(tonumber(year), tonumber(month), tonumber(day))
     local ms = ((days * 24 + tonumber(hour)) * 60 + tonumber(minute)) * 60000 + tonumber(second) * 1000
-    if os.date("!%Y-%m-%d %H:%M:%S", ms // 1000) == ("%s-%s-%s %s:%s:%s"):format(year, month, day, hour, minute, second)
-    then
+    if M.show_time(ms) == ("%s-%s-%sT%s:%s:%sZ"):format(year, month, day, hour, minute, second) then
       if ms < now_ms + 1000 then return ms end
       return nil, ("the time %s is in the future"):format(value), "EINVAL"
     end
@@ -90,10 +89,17 @@ function M.parse_time(value, now_ms)
     :format(value), "EINVAL"
 end
 
+local SECONDS_IN_400_YEARS <const> = 146097 * 86400
+
 --- A time as people read it: "2026-12-24T10:00:00Z".
 ---@param ms number since 1970
 ---@return string
-function M.show_time(ms) return os.date("!%Y-%m-%dT%H:%M:%SZ", ms // 1000) --[[@as string]] end
+function M.show_time(ms)
+  -- On Windows, os.date() rejects times before 1970 and after 3000. The calendar repeats every 400 years.
+  local seconds <const> = math.floor(ms // 1000)
+  local date <const> = os.date("!%Y-%m-%dT%H:%M:%SZ", seconds % SECONDS_IN_400_YEARS) --[[@as string]]
+  return tonumber(date:sub(1, 4)) + seconds // SECONDS_IN_400_YEARS * 400 .. date:sub(5)
+end
 
 --- Milliseconds as people say them: "350ms", "12s", "5m", "3h", "2d".
 ---@param ms number

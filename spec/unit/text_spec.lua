@@ -42,6 +42,8 @@ describe("times", function()
       assert.equal(ms, text.parse_time(given, now_ms), given)
     end
     assert.equal("2026-12-24T10:00:00Z", text.show_time(now_ms))
+    assert.equal("1899-12-31T23:59:59Z", text.show_time(-2208988800001))
+    assert.equal("9999-12-31T23:59:59Z", text.show_time(253402300799000.5))
     for _, wrong in ipairs { "monday", "", "-", "7", "2026-02-29", "2026-12-24T25:00:00Z", "2026-12-24 10:00" } do
       assert.matches("is not a valid time: use", select(2, text.parse_time(wrong, now_ms)), 1, true)
     end

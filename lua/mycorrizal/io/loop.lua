@@ -1,5 +1,6 @@
 -- The loop: later turns, timers, time, and what is still open. Only files of this folder require luv.
 
+local core <const> = require "mycorrizal.core"
 local uv <const> = require "luv"
 
 local M <const> = {}
@@ -56,8 +57,7 @@ end
 --- Milliseconds of the wall clock, since 1970.
 ---@return number
 function M.wall_ms()
-  local seconds, microseconds = uv.gettimeofday()
-  return seconds * 1000 + microseconds / 1000
+  return core.wall_ms()
 end
 
 --- Bytes of memory that the process holds. Without /proc, the most that it has held.

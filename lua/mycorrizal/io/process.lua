@@ -1,5 +1,6 @@
 -- Other programs: started, fed, listened to, awaited.
 
+local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local platform <const> = require "mycorrizal.io.platform"
 local task <const> = require "mycorrizal.task"
@@ -13,6 +14,7 @@ local M <const> = {}
 ---@field err string the same of stderr, unless that goes to a file
 ---@field status integer? once it ended: its exit status, or 128 + signal
 ---@field private handle uv.uv_process_t
+---@field private job table? On Windows, the job object of the processes that run() has started.
 ---@field private stdin uv.uv_pipe_t?
 ---@field private waiting fun(event: true)[]
 ---@field private open integer pipes that may still bring something
@@ -126,6 +128,7 @@ function M.run(argv, environment, on_end, input)
   }, function(code, signal)
     self.status = signal ~= 0 and 128 + signal or code
     handle:close()
+    if self.job then self.job:close() end
     wake(self)
     loop.defer(on_end)
   end)
@@ -135,7 +138,13 @@ function M.run(argv, environment, on_end, input)
   end
   if stdin then feed(stdin, input) end
   self.pid, self.handle = pid, handle
-  return self
+  if not platform.is_windows then return self end
+  -- cmd.exe cannot replace itself with its command, so kill() must terminate its children too.
+  local tree <const>, message <const>, code <const> = core.process_tree(pid)
+  self.job = tree
+  if tree then return self end
+  self:kill "sigkill"
+  return nil, ("%s: %s"):format(argv[1], message), code
 end
 
 --- Writes to its stdin, when it was started with `talk`; nothing when it ended.
@@ -172,7 +181,7 @@ end
 ---@param signal string such as "sigterm"
 function Process:kill(signal)
   if self.status or signal == "sigterm" and platform.request_stop(self.pid) then return end
-  self.handle:kill(signal)
+  if self.job then self.job:stop(signal == "sigkill") else self.handle:kill(signal) end
 end
 
 return M

@@ -13,7 +13,6 @@ local DEBIAN_PACKAGES <const> = {
   ["liblzma.so.5"] = "liblzma5", ["libbz2.so.1.0"] = "libbz2-1.0", ["libcjose.so.0"] = "libcjose0",
   ["libcurl.so.4"] = "libcurl4",
   ["libexpat.so.1"] = "libexpat1",
-  ["libwebsockets.so.17"] = "libwebsockets17", ["libwebsockets.so.19"] = "libwebsockets19t64",
 }
 
 local function describe_load_error(name, message)

@@ -11,6 +11,7 @@ local LASTING <const> = {
   "mycorrizal.modules.manifests", "spec.support.helper",
 }
 for _, name in ipairs(LASTING) do require(name) end
+if require("mycorrizal.io.platform").is_windows then package.loaded.system = require "spec.support.system" end
 
 local FOLDERS <const> = {
   "spec/unit", "spec/lua_api", "spec/modules", "spec/connectors", "spec/control", "spec/pulse", "spec/end_to_end",

@@ -49,8 +49,8 @@ function LIST.install(add) add("install", "scripts/install-test", "tap", RELEASE
 
 function LIST.specs(add)
   for _, path in ipairs(shell.glob "spec/*/*_spec.lua") do
-    -- scripts/install-test runs the examples, and each page is a job of its own.
-    if not path:find "^spec/examples/" and path ~= "spec/docs/pages_spec.lua" then
+    -- scripts/install-test runs the examples, the group `ports` runs spec/ports/, and each page is a job of its own.
+    if not path:find "^spec/examples/" and not path:find "^spec/ports/" and path ~= "spec/docs/pages_spec.lua" then
       add(path, DEBUG .. "scripts/spec " .. path, "tap", path:find "/archive_spec" and BOTH or PROGRAMS)
     end
   end

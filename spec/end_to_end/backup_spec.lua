@@ -13,8 +13,7 @@ describe("a backup", function()
     folder = helper.new_folder()
     store = "file:" .. folder .. "/store"
     key = folder .. "/store.key"
-    helper.write(key, helper.run({ "keygen" }).out)
-    assert(os.execute("chmod 600 " .. key))
+    helper.write_private(key, helper.run({ "keygen" }).out)
   end)
   after_each(function() helper.remove(folder) end)
 
@@ -51,8 +50,7 @@ describe("a backup", function()
   end
 
   local function some_object()
-    local files = io.popen("find " .. folder .. "/store/d -type f"):read("a")
-    return files:match("[^\n]+")
+    return folder .. "/store/d/" .. helper.files_below(folder .. "/store/d")[1]
   end
 
   it("brings back a point in time, without what came later", function()
@@ -100,7 +98,9 @@ describe("a backup", function()
     end)
     pulse(node, "put", "carts", "k", "a-secret-to-look-for")
     kill(node)
-    assert.equal("", io.popen("grep -rl a-secret-to-look-for " .. folder .. "/store"):read("a"))
+    for _, path in ipairs(helper.files_below(folder .. "/store")) do
+      assert.is_nil(helper.read(folder .. "/store/" .. path):find("a-secret-to-look-for", 1, true), path)
+    end
 
     local without = helper.run { "backup", "verify", "--store", store }
     assert.equal(1, without.status)
@@ -183,11 +183,10 @@ describe("a backup", function()
     assert.equal(COUNT, seen)
     node:close()
 
-    local function segment(number) -- its key
-      local by_first_offset = ("cd %s/store && find t -type f | sort -t- -k3n"):format(folder)
-      return io.popen(("%s | sed -n %dp"):format(by_first_offset, number)):read("l")
-    end
-    local bad, lost = segment(1), segment(2)
+    local segments = helper.files_below(folder .. "/store/t")
+    local function first_offset(name) return tonumber(name:match "^[^-]*%-[^-]*%-(%d+)") end
+    table.sort(segments, function(a, b) return first_offset(a) < first_offset(b) end)
+    local bad, lost = "t/" .. segments[1], "t/" .. segments[2]
     flip_bit(folder .. "/store/" .. bad, 5000)
     assert(os.remove(folder .. "/store/" .. lost))
     local damaged, after = verify()
@@ -208,12 +207,12 @@ describe("a backup", function()
       local done = helper.run(words)
       assert.equal(1, done.status)
       assert.matches("the directory does not exist", done.err)
-      assert.is_nil(io.open(folder .. "/store"))
+      assert.is_nil(uv.fs_stat(folder .. "/store"))
     end
   end)
 
   it("says what is wrong with how it is asked", function()
-    assert(os.execute("mkdir " .. folder .. "/store"))
+    assert(uv.fs_mkdir(folder .. "/store", 448))
     assert.equal(2, helper.run({ "backup", "verify" }).status)
     assert.equal(2, helper.run({ "restore", "--store", store }).status)
     for _, words in ipairs { { "restore" }, { "backup", "verify" } } do

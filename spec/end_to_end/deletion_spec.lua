@@ -10,7 +10,7 @@ describe("what was deleted", function()
 
   teardown(function() cluster:close() end)
 
-  it("does not come back with a node that was away", function()
+  it("does not come back with a node that was away #unix_tools", function()
     cluster = cluster_module.new({ "n1", "n2", "n3" }, { expect = 3 })
     cluster:start({ "n1", "n2", "n3" })
     local function run(name, ...)

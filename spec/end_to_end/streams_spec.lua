@@ -97,10 +97,10 @@ end)
 describe("the example of an effect that happens once", function()
   it("counts each payment once, though a tenth of them comes twice", function()
     local folder = helper.new_folder()
-    local program = assert(uv.fs_realpath(helper.build .. "/bin/mycorrizal"))
+    local program = assert(uv.fs_realpath(helper.build)) .. "/bin/mycorrizal"
     local example = assert(uv.fs_realpath "scripts/examples/exactly-once.lua")
     for _ = 1, 2 do -- the second time with what the first one left
-      local process = helper.spawn { "sh", "-c", 'cd "$0" && exec "$1" lua "$2"', folder, program, example }
+      local process = helper.spawn({ program, "lua", example }, { folder = folder })
       assert.equal(0, task.deadline(60, function() return process:wait_end() end))
       assert.equal("10 deaths, sum 5050\n", process.out)
     end

@@ -1,6 +1,7 @@
 local client = require "pulse.client"
 local frame = require "mycorrizal.io.admin_frame"
 local helper = require "spec.support.helper"
+local platform = require "mycorrizal.io.platform"
 local stream = require "mycorrizal.io.socket"
 local task = require "mycorrizal.task"
 local uv = require "luv"
@@ -24,10 +25,31 @@ describe("the admin server", function()
   end
 
   it("listens on a socket that only its user may open, and on TCP", function()
-    assert.equal(tonumber("600", 8), uv.fs_stat(node.socket).mode & 511)
+    -- A named pipe has an ACL instead of a mode, which the C tests check.
+    if not platform.is_windows then assert.equal(tonumber("600", 8), uv.fs_stat(node.socket).mode & 511) end
     local connected = assert(client.connect(node.admin))
     assert.equal("here", assert(connected:request({ op = "hello" })).name)
     connected:close()
+  end)
+
+  it("does not take a TCP client for a local one if it resets its connection before that is accepted", function()
+    local from
+    local listener = assert(stream.listen("127.0.0.1:0", function(accepted)
+      from = accepted.from
+      accepted:close()
+    end))
+    finally(function() listener:close() end)
+    -- The client is another process, so that this loop cannot accept the connection until the client has exited.
+    local script = helper.write(folder .. "/reset.lua", ([[
+      local tcp = require("luv").new_tcp()
+      require("mycorrizal.task").await(tcp.connect, tcp, "127.0.0.1", %s)
+      assert(tcp:close_reset())
+      io.open(arg[1], "w"):close()]]):format(listener.address:match "%d+$"))
+    local resetting = helper.spawn { helper.build .. "/bin/mycorrizal", "lua", script, folder .. "/reset" }
+    local deadline = os.time() + 30
+    while not uv.fs_stat(folder .. "/reset") and os.time() < deadline do uv.sleep(10) end
+    assert.equal(0, resetting:wait_end(), resetting.err)
+    assert.not_equal("socket", helper.wait_until("the connection", 10, function() return from end))
   end)
 
   it("evaluates expressions and statements, with what they printed", function()

@@ -11,8 +11,7 @@ describe("a backup, by way of pulse,", function()
   setup(function()
     folder = helper.new_folder()
     store, key = "file:" .. folder .. "/store", folder .. "/store.key"
-    helper.write(key, helper.run({ "keygen" }).out)
-    assert(os.execute("chmod 600 " .. key))
+    helper.write_private(key, helper.run({ "keygen" }).out)
     node = helper.start_node(folder, "--store", store, "--store-key", key)
     helper.wait_until("the septum", 10, function()
       return helper.pulse(node, { "septum", "create", "carts", "--level", "object", "--hyphae", "4" }).status == 0
@@ -81,7 +80,7 @@ describe("a backup, by way of pulse,", function()
     pulse("put", "carts", "k", "third") -- it goes on
   end)
 
-  it("tells damage, and what is wrong with how it is asked", function()
+  it("tells damage, and what is wrong with how it is asked #unix_tools", function()
     pulse("put", "carts", "damaged", "x")
     local broken = folder .. "/broken"
     helper.pause(node.process) -- cp fails if a file disappears.

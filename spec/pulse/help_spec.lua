@@ -54,7 +54,7 @@ describe("pulse, for people,", function()
     assert.equal(2, helper.pulse(node, { "--color", "pink", "nodes" }).status)
   end)
 
-  it("turns pages, and goes on after them", function()
+  it("turns pages, and goes on after them #unix_tools", function()
     begin("pulse")
     terminal:await("api-1>")
     terminal:type_line(":hyphae")
@@ -70,7 +70,7 @@ describe("pulse, for people,", function()
     terminal:await("status 0")
   end)
 
-  it("completes commands, names in quotes, and nodes", function()
+  it("completes commands, names in quotes, and nodes #unix_tools", function()
     begin("pulse")
     terminal:await("api-1>")
     for _, case in ipairs {

@@ -5,9 +5,19 @@ local clusters = require "spec.support.cluster"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local myco = require "mycorrizal"
+local paths = require "mycorrizal.io.path"
+local platform = require "mycorrizal.io.platform"
 local task = require "mycorrizal.task"
 
 local NAMES <const> = { "a", "b", "c" }
+
+-- Returns the command for this system's shell.
+local function by_shell(sh, cmd) return platform.is_windows and cmd or sh end
+
+local SLEEP <const> = by_shell("exec sleep 60", "ping -n 60 127.0.0.1 >NUL")
+
+-- Returns the words that run a command in the shell.
+local function in_shell(command) return by_shell("sh", "cmd"), by_shell("-c", "/c"), command end
 
 local function start_three()
   local cluster = clusters.new(NAMES,
@@ -48,7 +58,7 @@ local function await_out(process, pattern, seconds)
 end
 
 describe("pulse transfer nodosum", function()
-  it("succeeds if the voter lags for longer than an election timeout", function()
+  it("succeeds if the voter lags for longer than an election timeout #unix_tools", function()
     local cluster, nodes = start_three()
     finally(function() cluster:close() end)
     local leader <const> = nodes[rows(nodes.a, "voters").leader]
@@ -241,26 +251,38 @@ describe("pulse on three nodes", function()
 
   it("runs a command under the election, and has its exit status", function()
     local ran = helper.pulse(nodes.a, {
-      "campaign", "job", "--exec", "echo $MYCO_NODE leads $MYCO_ELECTION in $MYCO_EPOCH; exit 7",
+      "campaign", "job", "--exec", by_shell("echo $MYCO_NODE leads $MYCO_ELECTION in $MYCO_EPOCH; exit 7",
+        "echo %MYCO_NODE% leads %MYCO_ELECTION% in %MYCO_EPOCH%& exit 7"),
     })
     assert.equal(7, ran.status, ran.err)
-    assert.matches("^a leads job in %d+\n$", ran.out)
+    assert.matches("^a leads job in %d+\r?\n$", ran.out)
     assert.matches("gained job, epoch", ran.err)
   end)
 
   it("runs a command under a lock, and another waits for it", function()
-    local first = start_pulse(nodes.a, "lock", "import", "--", "sh", "-c", "echo first $MYCO_EPOCH; exec sleep 60")
+    local first = start_pulse(nodes.a, "lock", "import", "--",
+      in_shell(by_shell("echo first $MYCO_EPOCH; ", "echo first %MYCO_EPOCH%& ") .. SLEEP))
     await_out(first, "first %d+")
     local ran = helper.pulse(nodes.b, { "lock", "import", "--timeout", "200ms", "--", "echo", "never" })
     assert.same({ 1, "" }, { ran.status, ran.out })
-    local second = start_pulse(nodes.b, "lock", "import", "--", "sh", "-c", "echo second; exit 5")
+    local second = start_pulse(nodes.b, "lock", "import", "--", in_shell "echo second&& exit 5")
     first:kill("sigterm")
     assert.equal(143, (task.deadline(10, first.wait_end, first)))
     assert.equal(5, (task.deadline(10, second.wait_end, second)))
-    assert.equal("second\n", second.out)
+    assert.matches("^second\r?\n$", second.out)
   end)
 
-  it("waits while another leads, and takes over when that one's pulse is killed", function()
+  it("terminates the program that the shell has started, and not only the shell", function()
+    local script = helper.write(nodes.a.data .. ".lua",
+      'print "begun" io.stdout:flush() require("mycorrizal.task").sleep(60)')
+    local program = platform.quote(paths.native(helper.build .. "/bin/mycorrizal"))
+    local holder = start_pulse(nodes.a, "campaign", "tree", "--exec",
+      ("%s%s lua %s"):format(by_shell("exec ", ""), program, platform.quote(script)))
+    await_out(holder, "begun")
+    assert.equal(143, finish(holder, "sigterm")) -- It waits until no process has pulse's output open.
+  end)
+
+  it("waits while another leads, and takes over when that one's pulse is killed #unix_tools", function()
     local first = start_pulse(nodes.a, "campaign", "shift")
     await_out(first, "gained shift")
     local ran = helper.pulse(nodes.b, { "campaign", "shift", "--timeout", "2s" })
@@ -284,7 +306,7 @@ describe("pulse events --follow", function()
     local following = start_pulse(nodes.c, "events", "--follow", "--all", "--kind", "member,election")
     for _, name in ipairs(NAMES) do await_out(following, name .. " +member.joined") end
     local node = start_pulse(nodes.a, "events", "--follow", "--kind", "member,quorum")
-    local under = start_pulse(nodes.c, "campaign", "held", "--exec", "echo begun; exec sleep 60")
+    local under = start_pulse(nodes.c, "campaign", "held", "--exec", "echo begun&& " .. SLEEP)
     await_out(under, "begun")
     cluster:stop("c", "sigkill")
     await_out(node, "member.dead +c is dead: ")
@@ -307,7 +329,7 @@ describe("pulse events --follow", function()
 end)
 
 describe("pulse events on a terminal", function()
-  it("follows until Ctrl-C", function()
+  it("follows until Ctrl-C #unix_tools", function()
     local folder = helper.new_folder()
     local node = helper.start_node(folder)
     local name = "myco-spec-events-" .. node.pid

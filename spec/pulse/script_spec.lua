@@ -39,7 +39,7 @@ describe("pulse", function()
     assert.matches("the variable 'p' has no value", ran.err)
   end)
 
-  it("fails when its standard output or input is closed", function()
+  it("fails when its standard output or input is closed #unix_tools", function()
     for words, message in pairs {
       ["-e 'print(1)' >&-"] = "cannot write to standard output", ["nodes >&-"] = "cannot write to standard output",
       ["- <&-"] = "cannot read the script",

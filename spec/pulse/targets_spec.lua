@@ -70,7 +70,7 @@ describe("pulse on several nodes", function()
 end)
 
 describe("pulse with @all", function()
-  it("reports a member that stops responding, and then one that is dead", function()
+  it("reports a member that stops responding, and then one that is dead #unix_tools", function()
     local cluster = clusters.new({ "a", "b", "c" }, { expect = 3 })
     finally(function()
       cluster:stop("c", "sigkill")

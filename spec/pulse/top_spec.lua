@@ -3,6 +3,7 @@
 
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
+local port = require "spec.support.port"
 local terminals = require "spec.support.terminal"
 
 describe("pulse top", function()
@@ -27,7 +28,7 @@ describe("pulse top", function()
     assert.equal(2, helper.pulse(node, { "top", "nonsense" }).status)
   end)
 
-  it("takes the screen, keys and another size, and gives the terminal back", function()
+  it("takes the screen, keys and another size, and gives the terminal back #unix_tools", function()
     local terminal = terminals.start("top" .. node.pid, ("%s/bin/pulse --connect %s top; echo left with $?; sleep 60")
       :format(helper.build, node.socket))
     local _ <close> = setmetatable({}, { __close = function() terminal:close() end })
@@ -46,13 +47,13 @@ describe("pulse top", function()
     terminal:await("left with 0")
   end)
 
-  it("begins with the view that was named, and gives the terminal back when it is told to end", function()
+  it("begins with the view that was named, and gives the terminal back when it is told to end #unix_tools", function()
     local terminal = terminals.start("term" .. node.pid,
       ("sh -c 'echo $$ >%s/pid; exec %s/bin/pulse --connect %s top hyphae'; stty -a; echo left with $?; sleep 60")
         :format(folder, helper.build, node.socket))
     local _ <close> = setmetatable({}, { __close = function() terminal:close() end })
     terminal:await("carts/1")
-    assert(os.execute(("kill $(cat %s/pid)"):format(folder)))
+    assert(os.execute(("kill -%s $(cat %s/pid)"):format(port.is_windows and "INT" or "TERM", folder)))
     terminal:await("left with 0")
     assert.matches(" icanon.* echo ", terminal:screen())
   end)

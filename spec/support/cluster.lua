@@ -95,7 +95,7 @@ function Cluster:wait_ready(name)
     return json.decode(node.process.out:match("^[^\n]*"))
   end)
   if not ready then error(("%s did not become ready:\n%s"):format(name, self:log(name)), 2) end
-  node.id = ready.id
+  node.id, node.admin = ready.id, ready.admin
   return node
 end
 

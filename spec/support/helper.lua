@@ -95,6 +95,39 @@ function M.write(path, content)
   return path
 end
 
+--- Writes a file that only its owner can read, as a key file must be, and returns its path.
+---@param path string
+---@param content string
+---@return string
+function M.write_private(path, content)
+  local descriptor <const> = assert(uv.fs_open(M.write(path, content), "r+", 0))
+  assert(platform.make_private(descriptor))
+  uv.fs_close(descriptor)
+  return path
+end
+
+--- Returns the content of a file.
+---@param path string
+---@return string
+function M.read(path)
+  local file <close> = assert(io.open(path, "rb"))
+  return file:read "a"
+end
+
+--- Returns the paths of all files below a directory, relative to it.
+---@param directory string
+---@return string[]
+function M.files_below(directory)
+  local paths <const> = {}
+  for name, kind in uv.fs_scandir_next, assert(uv.fs_scandir(directory)) do
+    for _, below in ipairs(kind == "directory" and M.files_below(directory .. "/" .. name) or {}) do
+      paths[#paths + 1] = name .. "/" .. below
+    end
+    if kind ~= "directory" then paths[#paths + 1] = name end
+  end
+  return paths
+end
+
 -- ── Nodes ──
 
 --- A node in this process that is ready.

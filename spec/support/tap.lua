@@ -1,10 +1,13 @@
 -- An output handler of busted: TAP as the specs go, and the counts in the last line.
 
+local loop = require "mycorrizal.io.loop"
+local platform = require "mycorrizal.io.platform"
 local uv = require "luv"
 
--- The CPU time of this process, and of its children that have exited.
+-- The CPU time of this process, and on Linux of its children that have exited.
 local function cpu_seconds()
-  local stat <close> = assert(io.open "/proc/self/stat")
+  local stat <close> = io.open "/proc/self/stat"
+  if not stat or platform.is_windows then return loop.cpu_ms() / 1000 end -- Wine has the /proc of its host.
   local user, system = stat:read("a"):match(".*%)" .. (" %S+"):rep(13) .. " (%d+) (%d+)")
   return os.clock() + (user + system) / 100
 end

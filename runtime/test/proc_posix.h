@@ -16,6 +16,18 @@ static inline void proc_pipe(int ends[2])
         bail_out("cannot create a pipe");
 }
 
+/* Under qemu-user, a program for the same CPU needs the emulator too. TEST_EMULATOR is its command. */
+static inline void proc_exec(const char *const argv[])
+{
+    const char *words[64] = {"/bin/sh", "-c", "exec $TEST_EMULATOR \"$@\"", "sh"};
+    if (getenv("TEST_EMULATOR")) {
+        for (size_t i = 0; argv[i] && i + 5 < sizeof words / sizeof *words; i++)
+            words[i + 4] = argv[i];
+        argv = words;
+    }
+    execv(argv[0], (char **)(uintptr_t)argv);
+}
+
 static inline void proc_spawn(struct proc *proc, const char *const argv[], const int stdio[3])
 {
     pid_t parent = getpid();
@@ -27,7 +39,7 @@ static inline void proc_spawn(struct proc *proc, const char *const argv[], const
 #endif
     if (getppid() != parent) _exit(127);
     for (int i = 0; i < 3; i++) dup2(stdio[i], i);
-    execv(argv[0], (char **)(uintptr_t)argv);
+    proc_exec(argv);
     _exit(127);
 }
 

@@ -134,15 +134,16 @@ int myco_inspect(
         &waiter, myco_inspect_async(node, topic, node_waiter_wake, &waiter), "inspect");
 }
 
-static void unlock_mutex(void *mutex)
+static void unlock_node(void *data)
 {
-    myco_mutex_unlock(mutex);
+    struct myco *node = data;
+    myco_mutex_unlock(&node->mutex);
 }
 
 /* Waits until the node is ready. Call it with the mutex held; thread cancellation unlocks it. */
 static void await_ready(struct myco *node, unsigned timeout_ms)
 {
-    MYCO_CLEANUP_PUSH(unlock_mutex, &node->mutex);
+    MYCO_CLEANUP_PUSH(unlock_node, node);
     uint64_t until_ns = timeout_ms ? uv_hrtime() + timeout_ms * UINT64_C(1000000) : 0;
     while (!node->ready && !node->failed &&
            node_cond_wait(&node->state_changed, &node->mutex, until_ns))

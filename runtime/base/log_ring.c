@@ -2,9 +2,9 @@
 #include "base/log_ring.h"
 
 #include <string.h>
-#include <time.h>
 
 #include "base/mem.h"
+#include "platform/clock.h"
 #include "platform/thread.h"
 
 struct myco_log_entry {
@@ -37,12 +37,10 @@ static const char *copy_text_and_advance(char **at, const char *text)
 static struct myco_log_entry *new_entry(
     int level, const char *subsystem, const char *message, const char *fields)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
     struct myco_log_entry *entry =
         myco_alloc(sizeof *entry + strlen(subsystem) + strlen(message) + strlen(fields) + 3);
     char *text_pos = entry->text_storage;
-    entry->line.time_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    entry->line.time_ms = myco_os_wall_ns() / 1000000;
     entry->line.level = level;
     entry->line.subsystem = copy_text_and_advance(&text_pos, subsystem);
     entry->line.message = copy_text_and_advance(&text_pos, message);

@@ -67,9 +67,9 @@ int myco_os_real_path(const char *path, char real[MYCO_OS_PATH_MAX])
     int result = myco__os_open_existing_utf8(path, FILE_READ_ATTRIBUTES, &handle);
     if (result < 0) return result;
     DWORD size = GetFinalPathNameByHandleW(handle, wide, MYCO__WIDE_PATH_MAX, VOLUME_NAME_DOS);
-    result = convert_result(size, wide, real);
     CloseHandle(handle);
-    return result;
+    /* Some file systems, such as RAM disks, cannot tell. Links then stay unresolved. */
+    return size == 0 ? myco_os_absolute_path(path, real) : convert_result(size, wide, real);
 }
 
 int myco_os_temp_dir(char path[MYCO_OS_PATH_MAX])

@@ -237,7 +237,7 @@ static struct redis_engine *open_engine(size_t size_max, uint64_t seed)
 {
     struct redis_engine *engine = myco_alloc(sizeof *engine);
     engine->size_max = engine->scratch.size_max = engine->reply.size_max = size_max;
-    memcpy(engine->rng_state, &seed, sizeof engine->rng_state);
+    engine->rng_state = seed;
     engine->L = lua_newstate(engine_allocate, engine);
     if (engine->L && lua_cpcall(engine->L, init_state, NULL) == 0) return engine;
     close_engine(engine);

@@ -36,7 +36,7 @@ struct redis_engine {
     uint64_t start_ns, cpu_start_ns, next_check_ns, next_yield_ns;
     bool is_loading;       /* A library is loading, and may only register functions. */
     unsigned resp_version; /* the RESP version of the replies that the script receives */
-    unsigned short rng_state[3];
+    uint64_t rng_state;
     struct engine_cjson_settings json;
     struct myco_buf scratch; /* temporary output of one C function, which must not call Lua */
     struct myco_buf reply;   /* the job's result */

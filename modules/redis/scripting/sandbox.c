@@ -188,11 +188,18 @@ static int sandbox_sort(lua_State *L)
     return call_original(L);
 }
 
+/* The generator of POSIX's lrand48(), so that a seed gives the same numbers as in Redis. */
+static uint32_t next_random(uint64_t *state)
+{
+    *state = *state * 0x5deece66d + 0xb;
+    return *state >> 17 & INT32_MAX;
+}
+
 /* Implements math.random() without rand(), whose state belongs to the host program. */
 static int random_number(lua_State *L)
 {
     int argc = lua_gettop(L);
-    double fraction = (double)(nrand48(engine_of(L)->rng_state) % INT32_MAX) / INT32_MAX;
+    double fraction = (double)(next_random(&engine_of(L)->rng_state) % INT32_MAX) / INT32_MAX;
     if (argc > 2) return luaL_error(L, "wrong number of arguments");
     double low = argc == 2 ? luaL_checkint(L, 1) : 1, high = argc ? luaL_checkint(L, argc) : 1;
     luaL_argcheck(L, low <= high, argc, "interval is empty");
@@ -203,10 +210,7 @@ static int random_number(lua_State *L)
 static int random_seed(lua_State *L)
 {
     uint32_t seed = (uint32_t)luaL_checkint(L, 1);
-    unsigned short *state = engine_of(L)->rng_state;
-    state[0] = 0x330e; /* as in srand48() */
-    state[1] = (unsigned short)seed;
-    state[2] = (unsigned short)(seed >> 16);
+    engine_of(L)->rng_state = (uint64_t)seed << 16 | 0x330e; /* as in srand48() */
     return 0;
 }
 

@@ -241,9 +241,12 @@ return {
     },
   },
   {
-    name = "ports", minutes = 5, about = "Builds with clang and for 64-bit ARM, with a sample of the C tests",
-    covers = "scripts/ports",
+    name = "ports", minutes = 15, about = "A short form of the ports to other systems, and the demo without GNU's tools",
+    covers = "scripts/ports spec/ports/ scripts/demo scripts/lib.sh runtime/platform/ lua/mycorrizal/io/",
+    setup = "scripts/setup --ports",
     commands = {
+      { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
+      { "scripts/ports --short windows" },
       { "scripts/ports --short clang" },
       { "scripts/ports --short arm64" },
     },

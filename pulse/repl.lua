@@ -267,7 +267,7 @@ local function next_event(state)
   local stop
   local event = task.await(function(callback)
     state.interrupt = function() callback("interrupt") end
-    stop = tty.watch_input(function() callback("input") end)
+    stop = (line.watch_input or tty.watch_input)(function() callback("input") end)
     return true
   end)
   state.interrupt = nil
@@ -301,12 +301,13 @@ local function read_line(state, prompt)
   while true do
     local pasted = take_pasted(state)
     if pasted then return pasted end
-    if next_event(state) == "interrupt" then
+    local event, text, is_last = next_event(state), nil, nil
+    if event == "input" then event, text, is_last = line.read() end
+    if event == "interrupt" then
       line.stop()
       io.stdout:write("^C\n")
       return false
     end
-    local event, text, is_last = line.read()
     if event == "paste" then parts[#parts + 1] = text end
     if is_last then state.pasted, parts = split_pasted(table.concat(parts)), {} end
     if event == "line" then return text end

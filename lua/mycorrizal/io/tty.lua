@@ -49,6 +49,52 @@ end
 
 M.watch_signals = platform.watch_signals
 
+local function release(terminal)
+  if not platform.is_windows then terminal:set_blocking(true) end -- libuv has changed standard input itself.
+  terminal:close()
+end
+
+--- Returns the size of the terminal, or 80 by 24 if it is unknown.
+---@return integer columns
+---@return integer rows
+function M.size()
+  local descriptor <const> = platform.is_windows and 1 or 0 -- A console's input has no size.
+  local terminal <const> = M.is_terminal(descriptor) and uv.new_tty(descriptor, descriptor == 0)
+  if not terminal then return 80, 24 end
+  local columns <const>, rows <const> = terminal:get_winsize()
+  release(terminal)
+  if not columns or columns == 0 then return 80, 24 end
+  return columns, rows --[[@as integer]]
+end
+
+---@class myco.keyboard
+---@field private input uv.uv_tty_t
+local Keyboard <const> = {}
+Keyboard.__index = Keyboard
+
+--- Makes the terminal deliver each key when it is pressed, Ctrl-C included, without echo. Close it to undo that.
+---@return myco.keyboard?
+---@return string? message
+function M.keyboard()
+  local input <const>, message <const> = uv.new_tty(0, true)
+  if not input then return nil, message end
+  assert(input:set_mode(1))
+  return (setmetatable({ input = input }, Keyboard))
+end
+
+--- Calls on_keys(bytes) with the keys that are pressed, and with nil if the terminal has closed.
+---@param on_keys fun(bytes: string?)
+---@return fun() stop
+function Keyboard:watch(on_keys)
+  assert(self.input:read_start(function(_, bytes) on_keys(bytes) end))
+  return function() self.input:read_stop() end
+end
+
+function Keyboard:close()
+  self.input:set_mode(0)
+  release(self.input)
+end
+
 ---@class myco.screen
 ---@field private input uv.uv_tty_t
 ---@field private output uv.uv_tty_t

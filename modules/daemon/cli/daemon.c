@@ -41,7 +41,7 @@ static const struct myco_option install_options[] = {
         .doc = "name of this daemon, unique within the control plane",
         .default_help = "the host name"},
     {"user", MYCO_OPTION_TEXT, OPTION_AT(user), .value_hint = "USER",
-        .doc = "system user that runs the daemon; created if it does not exist",
+        .doc = "system user that runs the daemon; created if it does not exist (Linux only)",
         .default_help = "the user 'mycorrizal', or the current user if you are not root"},
     {"print", MYCO_OPTION_BOOL, OPTION_AT(print_only),
         .doc = "print the files instead of installing them"},
@@ -54,9 +54,10 @@ static int install_command(int argc, char **argv, struct myco_err *err)
 
 const struct myco_command myco_daemon_install_command = {.name = "daemon install",
     .usage = "--control URL --token TOKEN [OPTION…]",
-    .summary = "install a daemon as a systemd service",
-    .doc = "Writes a configuration file and a systemd unit for a daemon, starts the service, and "
-           "enables it at boot. Workflows on this daemon can use the named connections that its "
+    .summary = "install a daemon as a systemd or Windows service",
+    .doc = "Writes a configuration file for a daemon, creates a systemd unit or a Windows service, "
+           "starts it, and enables it at boot. Workflows on this daemon can use the named "
+           "connections that its "
            "configuration file declares.",
     .options = install_options,
     .run = install_command};
@@ -71,7 +72,7 @@ static int uninstall_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_daemon_uninstall_command = {.name = "daemon uninstall",
     .usage = "",
     .summary = "remove the daemon's service, and list leftover data",
-    .doc = "Stops the service that `daemon install` created and removes its systemd unit. Lists "
+    .doc = "Stops the service that `daemon install` created and removes it. Lists "
            "what remains on this machine and elsewhere, such as data and replication slots, and "
            "how to remove it.",
     .options = no_options,

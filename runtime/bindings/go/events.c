@@ -3,15 +3,14 @@
  * events. */
 #include "events.h"
 
-#include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdio.h>
-#include <unistd.h>
+
+#include "system.h"
 
 struct mygo_queue {
-    pthread_mutex_t mutex;
-    int wake_fd;
+    struct mygo_mutex *mutex;
+    uintptr_t wake_pipe;
     char *bytes;
     size_t size, capacity;
     size_t event_start; /* The offset of the event that is being written. */
@@ -27,29 +26,30 @@ static void require(bool succeeded)
     abort();
 }
 
-struct mygo_queue *mygo_queue_new(int wake_fd)
+struct mygo_queue *mygo_queue_new(uintptr_t wake_pipe)
 {
     struct mygo_queue *queue = calloc(1, sizeof *queue);
     require(queue != NULL);
-    pthread_mutex_init(&queue->mutex, NULL);
-    queue->wake_fd = wake_fd;
+    queue->mutex = mygo_mutex_new();
+    require(queue->mutex != NULL);
+    queue->wake_pipe = wake_pipe;
     return queue;
 }
 
 void mygo_queue_free(struct mygo_queue *queue)
 {
-    pthread_mutex_destroy(&queue->mutex);
+    mygo_mutex_free(queue->mutex);
     free(queue->bytes);
     free(queue);
 }
 
 struct myco_slice mygo_queue_take(struct mygo_queue *queue)
 {
-    pthread_mutex_lock(&queue->mutex);
+    mygo_mutex_lock(queue->mutex);
     struct myco_slice events = {queue->bytes, queue->size};
     queue->bytes = NULL;
     queue->size = queue->capacity = 0;
-    pthread_mutex_unlock(&queue->mutex);
+    mygo_mutex_unlock(queue->mutex);
     return events;
 }
 
@@ -87,7 +87,7 @@ static void add_status(struct mygo_queue *queue, int status, const char *message
 static struct mygo_queue *begin(const struct mygo_target *target, int status, const char *message)
 {
     struct mygo_queue *queue = target->queue;
-    pthread_mutex_lock(&queue->mutex);
+    mygo_mutex_lock(queue->mutex);
     queue->event_start = queue->size;
     add_number(queue, target->receiver);
     add_number(queue, 0); /* end() fills in the length. */
@@ -100,9 +100,9 @@ static void end(struct mygo_queue *queue)
     size_t start = queue->event_start;
     uint64_t length = queue->size - start - 2 * sizeof length;
     memcpy(queue->bytes + start + sizeof length, &length, sizeof length);
-    pthread_mutex_unlock(&queue->mutex);
+    mygo_mutex_unlock(queue->mutex);
     if (start > 0) return;
-    while (write(queue->wake_fd, "", 1) < 0) require(errno == EINTR);
+    require(mygo_write_byte(queue->wake_pipe));
 }
 
 /* ── Results and handles ── */

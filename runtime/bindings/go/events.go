@@ -87,7 +87,7 @@ func newDispatcher() (*dispatcher, error) {
 		return nil, err
 	}
 	d := &dispatcher{
-		queue:     C.mygo_queue_new(C.int(w.Fd())),
+		queue:     C.mygo_queue_new(C.uintptr_t(w.Fd())),
 		wake:      w,
 		stopped:   make(chan struct{}),
 		receivers: map[uint64]*receiver{},

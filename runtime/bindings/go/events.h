@@ -23,8 +23,8 @@ struct mygo_target {
     struct myco_watch *watch; /* Only for mygo_on_changes(). */
 };
 
-/* The queue writes a byte to `wake_fd` whenever it stops being empty. */
-struct mygo_queue *mygo_queue_new(int wake_fd);
+/* The queue writes a byte to `wake_pipe` whenever it stops being empty. */
+struct mygo_queue *mygo_queue_new(uintptr_t wake_pipe);
 void mygo_queue_free(struct mygo_queue *queue);
 
 /* Removes all events. The caller frees the result's `data`. */

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 )
 
@@ -39,7 +38,7 @@ func spawn(t *testing.T, name string, peers ...string) *process {
 			p.reports[kind] = append(p.reports[kind], value)
 			p.mu.Unlock()
 		}
-		if err := p.Wait(); p.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		if err := p.Wait(); !p.wasKilled() {
 			t.Errorf("%s ended before it was killed: %v", name, err)
 		}
 	}()
@@ -56,18 +55,6 @@ func (p *process) kill() {
 	_ = p.Process.Kill() // It may have ended already.
 	<-p.exited
 }
-
-// pause returns when all threads of the process have stopped.
-func (p *process) pause(t *testing.T) {
-	check(p.Process.Signal(syscall.SIGSTOP))
-	eventually(t, "the process to stop", func() bool {
-		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(p.Process.Pid, &status, syscall.WUNTRACED|syscall.WNOHANG, nil)
-		return err == nil && pid != 0 && status.Stopped()
-	})
-}
-
-func (p *process) resume() { check(p.Process.Signal(syscall.SIGCONT)) }
 
 type cluster []*process
 

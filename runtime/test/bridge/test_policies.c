@@ -2,12 +2,12 @@
  * and is taken all the same; a refusal that does not say why; a refused policy that replaces the
  * good one; answers that differ from run to run. */
 #include <lauxlib.h>
-#include <locale.h>
 #include <lualib.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "base/buf.h"
+#include "german_locale.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/policies.h"
 #include "sandbox/sandbox.h"
@@ -409,15 +409,9 @@ static void test_time(void)
     accepted_body(PLAN, "what is quick goes on");
 }
 
-/* A host may speak German, where "a" comes before "B" and 1.5 is 1,5. */
 static void test_locale(void)
 {
-    char folder[] = "/tmp/myco-locale-XXXXXX", command[256];
-    bool made = mkdtemp(folder) != NULL;
-    snprintf(command, sizeof command, "localedef -i de_DE -f UTF-8 %s/de_DE.UTF-8 >/dev/null 2>&1",
-        folder);
-    made = made && system(command) == 0 && setenv("LOCPATH", folder, 1) == 0 &&
-           setlocale(LC_ALL, "de_DE.UTF-8") != NULL;
+    bool made = use_german_locale();
     if (!made)
         skip("no other locale can be made here");
     else
@@ -427,8 +421,6 @@ static void test_locale(void)
         "a policy is asked alike on all hosts");
     if (made) ok(strcoll("a", "B") < 0, "and the host goes on in its own way");
     setlocale(LC_ALL, "C");
-    snprintf(command, sizeof command, "rm -rf %s", folder);
-    if (system(command)) note("%s stays", folder);
 }
 
 static void test_long_source(void)

@@ -7,3 +7,7 @@ if(TARGET myco_node AND TARGET myco_bridge)
   target_include_directories(test_host_cli PRIVATE
     $<TARGET_PROPERTY:myco_cli,INTERFACE_INCLUDE_DIRECTORIES>)
 endif()
+
+if(WIN32)
+  myco_test(named_pipe LAYERS base)
+endif()

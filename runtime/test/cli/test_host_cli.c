@@ -1,10 +1,7 @@
 /* Catches: a program that does not say what is wrong, says it is ready when it is not, does not end
  * on a signal, or lets the configuration go before the command line. The node is a fake. */
-#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -19,7 +16,8 @@
 #include "node/node.h"
 #include "node/object_store_open.h"
 #include "node/shutdown_watchdog.h"
-#include "tap.h"
+#include "platform/process.h"
+#include "proc_kit.h"
 
 /* ── The fake ───────────────────────────────────────────────────────────────────────────────── */
 
@@ -51,7 +49,7 @@ int node_open_standalone(
 int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err)
 {
     (void)node;
-    usleep(timeout_ms * 100);
+    myco_os_sleep_us(timeout_ms * 100);
     return fake.ready_after >= 0 && slices++ >= fake.ready_after
                ? 0
                : myco_err(err, MYCO_ETIMEDOUT, "not yet");
@@ -62,7 +60,7 @@ void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
     (void)on_hung;
     (void)node;
     fprintf(stderr, "close\n");
-    while (fake.hang_in_close) pause();
+    while (fake.hang_in_close) kit_sleep_ms(1000);
 }
 
 int myco_close_status(struct myco *node, struct myco_err *err)
@@ -162,132 +160,126 @@ const struct myco_command *const myco_commands[] = {&myco_run_command, &myco_che
 
 /* ── Running it ─────────────────────────────────────────────────────────────────────────────── */
 
-static char out[4096], said[4096]; /* stdout, stderr */
-static int ends[2];
+static struct proc child;
 
-static pid_t start(const struct myco_command *command, const char *const *words)
+/* The child's arguments are the three fields of `fake`, and then the command line. */
+static int run_as_child(int argc, char **argv)
 {
-    int argc = 0, errors = open("/tmp", O_TMPFILE | O_RDWR, 0600);
-    while (words[argc] != NULL) argc++;
-    if (pipe(ends) != 0 || errors < 0) bail_out("no pipe");
-    fflush(stdout);
-    pid_t pid = fork();
-    if (pid == 0) {
-        dup2(ends[1], STDOUT_FILENO);
-        dup2(errors, STDERR_FILENO);
-        int status = myco_command_run(command, argc, (char **)(uintptr_t)words);
-        fflush(stdout);
-        _exit(status);
-    }
-    close(ends[1]);
-    ends[1] = errors;
-    return pid;
+    int words_used;
+    if (myco_os_program_init(&argc, &argv)) return 99;
+    fake.open_result = (int)strtol(argv[1], NULL, 10);
+    fake.ready_after = (int)strtol(argv[2], NULL, 10);
+    fake.hang_in_close = *argv[3] == '1';
+    return myco_command_run(myco_command_find(1, argv + 4, &words_used), argc - 5, argv + 5);
 }
 
-/* Until the line is there, or the end. */
+static void start(const char *const *words)
+{
+    char open_result[16], ready_after[16];
+    const char *argv[16] = {proc_self(), open_result, ready_after, fake.hang_in_close ? "1" : "0"};
+    snprintf(open_result, sizeof open_result, "%d", fake.open_result);
+    snprintf(ready_after, sizeof ready_after, "%d", fake.ready_after);
+    for (size_t i = 0; words[i]; i++) argv[4 + i] = words[i];
+    proc_start(&child, "child", argv);
+}
+
+#define START(...) start((const char *const[]){__VA_ARGS__, NULL})
+
 static const char *read_line(void)
 {
-    size_t size = 0;
-    ssize_t got = 0;
-    while (size < sizeof out - 1 && (got = read(ends[0], out + size, sizeof out - 1 - size)) > 0) {
-        size += (size_t)got;
-        if (out[size - 1] == '\n') break;
-    }
-    out[size] = '\0';
-    return out;
+    const char *line = proc_line(&child, KIT_WAIT_MS);
+    return line ? line : "";
 }
 
-static int finish(pid_t pid)
+static void await_log(const char *text)
 {
-    int status;
-    waitpid(pid, &status, 0);
-    ssize_t size = pread(ends[1], said, sizeof said - 1, 0);
-    said[size > 0 ? size : 0] = '\0';
-    close(ends[0]);
-    close(ends[1]);
-    return WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
+    for (uint64_t until = kit_now_ms() + KIT_WAIT_MS; !strstr(proc_log(&child), text);
+         kit_sleep_ms(1))
+        if (kit_now_ms() > until) bail_out("the child never logged %s", text);
 }
-
-#define START(command, ...) start(command, (const char *const[]){__VA_ARGS__, NULL})
 
 static int run_wrong(const char *first, const char *second)
 {
-    pid_t pid = START(&myco_run_command, first, second);
-    read_line();
-    return finish(pid);
+    START("run", first, second);
+    return proc_end(&child);
 }
 
-/* What /proc says of a process: which signals programs inherit that it starts. */
-static unsigned long long signals_of(pid_t pid, const char *which)
+#ifdef __linux__
+/* Reads a set of the child's signals, which the programs that it starts would inherit. */
+static unsigned long long signals_of_child(const char *which)
 {
     char path[64], line[256], *found = NULL;
-    snprintf(path, sizeof path, "/proc/%ld/status", (long)pid);
+    snprintf(path, sizeof path, "/proc/%d/status", child.pid);
     FILE *file = fopen(path, "r");
     while (file != NULL && found == NULL && fgets(line, sizeof line, file) != NULL)
         if (strncmp(line, which, strlen(which)) == 0) found = line + strlen(which);
     if (file != NULL) fclose(file);
     return found != NULL ? strtoull(found, NULL, 16) : UINT64_MAX;
 }
+#endif
 
 static void test_life(void)
 {
     fake.ready_after = 3;
-    pid_t pid = START(
-        &myco_run_command, "--name", "api-1", "--cluster=shop", "--listen", ":0", "--log", "warn");
+    START("run", "--name", "api-1", "--cluster=shop", "--listen", ":0", "--log", "warn");
     char want[300];
     snprintf(want, sizeof want,
         "{\"event\":\"ready\",\"name\":\"a\\\"b\",\"id\":\"0000000000000abc\",\"cluster\":\"shop\","
         "\"listen\":"
-        "\"127.0.0.1:4711\",\"admin\":\"\",\"socket\":\"/x/pulse\",\"pid\":%ld}\n",
-        (long)pid);
+        "\"127.0.0.1:4711\",\"admin\":\"\",\"socket\":\"/x/pulse\",\"pid\":%d}",
+        child.pid);
     is_str(read_line(), want, "the line on stdout");
-    is_int(signals_of(pid, "SigBlk:\t"), 0, "what a node starts can be ended by any signal");
-    is_int(signals_of(pid, "SigIgn:\t") >> (SIGPIPE - 1) & 1, 0, "SIGPIPE, too");
-    kill(pid, SIGTERM);
-    is_int(finish(pid), 0, "SIGTERM ends it");
-    is_str(said, "open name=api-1 listen=:0 join= timeout=0 log=3\nclose\n", "by closing the node");
+#ifdef __linux__
+    is_int(signals_of_child("SigBlk:\t"), 0, "what a node starts can be ended by any signal");
+    is_int(signals_of_child("SigIgn:\t") >> (SIGPIPE - 1) & 1, 0, "SIGPIPE, too");
+#endif
+    proc_request_stop(&child);
+    is_int(proc_end(&child), 0, "SIGTERM ends it");
+    is_str(proc_log(&child), "open name=api-1 listen=:0 join= timeout=0 log=3\nclose\n",
+        "by closing the node");
 
-    pid = START(&myco_run_command, "--config", "good.lua", "--join=127.0.0.1:9", "--module",
-        "metrics", "--module=s3");
+    START(
+        "run", "--config", "good.lua", "--join=127.0.0.1:9", "--module", "metrics", "--module=s3");
     read_line();
-    kill(pid, SIGINT);
-    is_int(finish(pid), 0, "so does SIGINT");
-    ok(strstr(said, "listen=127.0.0.1:1 join=127.0.0.1:9 timeout=1000") != NULL,
+#ifdef _WIN32 /* Ctrl-C would reach this process too. spec/ports/ tests it. */
+    proc_request_stop(&child);
+#else
+    kill(child.pid, SIGINT);
+#endif
+    is_int(proc_end(&child), 0, "so does SIGINT");
+    ok(strstr(proc_log(&child), "listen=127.0.0.1:1 join=127.0.0.1:9 timeout=1000") != NULL,
         "the command line goes before the configuration, that before defaults");
-    ok(strstr(said, "return { modules = { \"resp\" } }\n") != NULL &&
-            strstr(said, "table.insert(declared.modules, \"metrics\")\n") != NULL &&
-            strstr(said, "table.insert(declared.modules, \"s3\")\nreturn declared\n") != NULL,
+    ok(strstr(proc_log(&child), "return { modules = { \"resp\" } }\n") != NULL &&
+            strstr(proc_log(&child), "table.insert(declared.modules, \"metrics\")\n") != NULL &&
+            strstr(proc_log(&child), "table.insert(declared.modules, \"s3\")\nreturn declared\n") !=
+                NULL,
         "modules join the declarations");
 
     fake.ready_after = -1;
-    pid = START(&myco_run_command, "--name", "x");
-    kill(pid,
-        SIGTERM); /* may come before it listens to them: then it ends by it, which is right too */
-    int status = finish(pid);
-    ok(status == 0 || status == -SIGTERM, "a signal is heard before the node is ready");
+    START("run", "--name", "x");
+    await_log("open ");
+    proc_request_stop(&child);
+    is_str(read_line(), "", "a node that is not ready prints nothing");
+    is_int(proc_end(&child), 0, "and a stop request ends the wait");
     fake.ready_after = 0;
 }
 
 static void test_second_signal(void)
 {
     fake.hang_in_close = true;
-    pid_t pid = START(&myco_run_command, "--name", "x");
+    START("run", "--name", "x");
     read_line();
-    kill(pid, SIGTERM);
-    do { /* until it is in close */
-        usleep(1000);
-        ssize_t size = pread(ends[1], said, sizeof said - 1, 0);
-        said[size > 0 ? size : 0] = '\0';
-    } while (strstr(said, "close\n") == NULL);
-    kill(pid, SIGTERM);
-    is_int(finish(pid), 130, "a second signal ends it at once");
+    proc_request_stop(&child);
+    await_log("close\n");
+    proc_request_stop(&child);
+    is_int(proc_end(&child), 130, "a second signal ends it at once");
     fake.hang_in_close = false;
 }
 
 static void test_wrong(void)
 {
     is_int(run_wrong("--lissten", ":0"), 2, "an unknown option");
-    is_str(said,
+    is_str(proc_log(&child),
         "mycorrizal run: unknown option --lissten: did you mean --listen? (see mycorrizal run "
         "--help)\n",
         "and what was meant");
@@ -297,14 +289,14 @@ static void test_wrong(void)
         {"--join", "a,,b"}};
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         is_int(run_wrong(wrong[i][0], wrong[i][1]), 2, "%s", wrong[i][0]);
-        note("%.*s", (int)strcspn(said, "\n"), said);
+        note("%.*s", (int)strcspn(proc_log(&child), "\n"), proc_log(&child));
     }
     is_int(run_wrong("--config", "bad.lua"), 2, "a wrong configuration");
-    is_str(
-        said, "bad.lua:3: unknown option tymeout: did you mean timeout?\n", "names file and line");
+    is_str(proc_log(&child), "bad.lua:3: unknown option tymeout: did you mean timeout?\n",
+        "names file and line");
     fake.open_result = MYCO_EADDRINUSE;
     is_int(run_wrong("--listen", "127.0.0.1:1"), 1, "a node that can't start");
-    is_str(said, "mycorrizal: listen on 127.0.0.1:1: no (EADDRINUSE)\n", "says why");
+    is_str(proc_log(&child), "mycorrizal: listen on 127.0.0.1:1: no (EADDRINUSE)\n", "says why");
     fake.open_result = 0;
 
     struct myco_run_options options;
@@ -320,25 +312,24 @@ static void test_wrong(void)
 
 static void test_check_and_help(void)
 {
-    pid_t pid = START(&myco_check_command, "--config", "good.lua");
-    is_str(read_line(), "good.lua: ok\n", "check");
-    is_int(finish(pid), 0, "of what is right");
-    pid = START(&myco_check_command, "good.lua");
-    is_str(read_line(), "good.lua: ok\n", "check, of a file alone");
-    is_int(finish(pid), 0, "is the same");
-    pid = START(&myco_check_command, "--config", "bad.lua");
+    START("check", "--config", "good.lua");
+    is_str(read_line(), "good.lua: ok", "check");
+    is_int(proc_end(&child), 0, "of what is right");
+    START("check", "good.lua");
+    is_str(read_line(), "good.lua: ok", "check, of a file alone");
+    is_int(proc_end(&child), 0, "is the same");
+    START("check", "--config", "bad.lua");
     read_line();
-    is_int(finish(pid), 2, "of what is wrong");
-    pid = START(&myco_check_command, "bad.lua");
+    is_int(proc_end(&child), 2, "of what is wrong");
+    START("check", "bad.lua");
     read_line();
-    is_int(finish(pid), 2, "without --config");
-    pid = START(&myco_run_command, "--help");
-    waitpid(pid, NULL, WNOHANG);
+    is_int(proc_end(&child), 2, "without --config");
+    START("run", "--help");
+    static char help[16384];
     size_t size = 0;
-    static char help[8192];
-    for (ssize_t got; (got = read(ends[0], help + size, sizeof help - 1 - size)) > 0;)
-        size += (size_t)got;
-    finish(pid);
+    for (const char *line; size < sizeof help && (line = proc_line(&child, KIT_WAIT_MS));)
+        size += (size_t)snprintf(help + size, sizeof help - size, "%s\n", line);
+    proc_end(&child);
     size_t missing = 0;
     for (const struct myco_option *option = myco_run_options; option->name != NULL; option++) {
         char name[64] = "\n  --", *at = name;
@@ -349,8 +340,9 @@ static void test_check_and_help(void)
     is_int(missing, 0, "--help shows every option");
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
+    if (argc > 4) return run_as_child(argc, argv);
     test_life();
     test_second_signal();
     test_wrong();

@@ -1,5 +1,5 @@
 # Programs that use the shared library as a user's program would. Each run gets an empty data directory.
-if(CMAKE_CROSSCOMPILING OR MYCO_SANITIZE)
+if(CMAKE_CROSSCOMPILING OR MYCO_SANITIZE OR NOT LINUX) # scripts/ports has hosts for Windows.
   return() # These hosts use libraries and interpreters of the build machine, without a sanitizer.
 endif()
 
@@ -35,7 +35,9 @@ endforeach()
 
 myco_host(host_threads threads_host.c PkgConfig::MYCO_MSGPACK Threads::Threads)
 myco_host(host_process process_host.c PkgConfig::MYCO_MSGPACK Threads::Threads OpenSSL::Crypto)
-foreach(test test_host_threads test_host_process)
+foreach(test test_host_threads test_host_process) # Their subjects, pthread_cancel() and fork(), are POSIX's.
+  target_link_libraries(${test} PRIVATE myco_platform)
+  myco_test_objects(${test} platform)
   target_compile_definitions(${test} PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua" MYCO_PROGRAM="$<TARGET_FILE:mycorrizal>")
 endforeach()
 add_dependencies(test_host_process mycorrizal)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "platform/fopen_mode.h"
 #include "platform/path.h"
 #include "platform/posix/file_internal.h"
 
@@ -19,22 +20,31 @@ _Static_assert(sizeof(off_t) == 8, "32-bit systems need -D_FILE_OFFSET_BITS=64")
 #define TRANSFER_SIZE_MAX ((size_t)1 << 30)
 #define AT_POSITION       (-1) /* as an offset: the descriptor's own position */
 
-FILE *myco_os_fopen(const char *path, const char *mode)
+static int to_posix_flags(int flags)
 {
-    char close_on_exec_mode[4];
-    snprintf(close_on_exec_mode, 4, "%c%se", mode[0], strchr(mode, '+') ? "+" : "");
-    return fopen(path, close_on_exec_mode);
-}
-
-int myco__os_open_at(int dir_fd, const char *path, int flags, int posix_flags)
-{
+    int posix_flags = O_CLOEXEC;
     if (flags & MYCO_OS_WRITE) posix_flags |= flags & MYCO_OS_READ ? O_RDWR : O_WRONLY;
     if (flags & MYCO_OS_APPEND) posix_flags |= O_APPEND;
     if (flags & MYCO_OS_TRUNCATE) posix_flags |= O_TRUNC;
     if (flags & MYCO_OS_CREATE) posix_flags |= O_CREAT;
     if (flags & MYCO_OS_EXCLUSIVE) posix_flags |= O_EXCL;
-    return myco__os_result(
-        openat(dir_fd, path, posix_flags | O_CLOEXEC, flags & MYCO_OS_PRIVATE ? 0600 : 0640));
+    return posix_flags;
+}
+
+/* Not fopen(), because macOS ignores the letter "e" (close on exec) in its mode. */
+FILE *myco_os_fopen(const char *path, const char *mode)
+{
+    const char plain_mode[] = {mode[0], strchr(mode, '+') ? '+' : '\0', '\0'};
+    int fd = open(path, to_posix_flags(myco__os_mode_flags(mode)), 0666);
+    FILE *stream = fd < 0 ? NULL : fdopen(fd, plain_mode);
+    if (!stream && fd >= 0) close(fd);
+    return stream;
+}
+
+int myco__os_open_at(int dir_fd, const char *path, int flags, int posix_flags)
+{
+    mode_t mode = flags & MYCO_OS_PRIVATE ? 0600 : 0640;
+    return myco__os_result(openat(dir_fd, path, to_posix_flags(flags) | posix_flags, mode));
 }
 
 int myco_os_file_open(const char *path, int flags)

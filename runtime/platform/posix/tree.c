@@ -9,6 +9,9 @@
 #include <sys/file.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#if defined(__APPLE__)
+#include <sys/mount.h>
+#endif
 
 #include "platform/descriptors.h"
 #include "platform/path.h"
@@ -49,9 +52,15 @@ int myco_os_tree_lock(struct myco_os_tree *tree, const char *lock_path, int *hol
 
 uint64_t myco_os_tree_free_space(const struct myco_os_tree *tree)
 {
+#if defined(__APPLE__) /* Its fstatvfs() truncates the counts of blocks to 32 bits. */
+    struct statfs status;
+    if (fstatfs(tree->fd, &status) < 0 || status.f_blocks == 0) return UINT64_MAX;
+    return status.f_bavail * status.f_bsize;
+#else
     struct statvfs status;
     if (fstatvfs(tree->fd, &status) < 0 || status.f_blocks == 0) return UINT64_MAX;
     return (uint64_t)status.f_bavail * status.f_frsize;
+#endif
 }
 
 /* Opens a subdirectory. With MYCO_OS_CREATE, durably creates a missing one. */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "platform/clock.h"
+#include "platform/fopen_mode.h"
 #include "platform/windows/file_internal.h"
 
 #define TRANSFER_SIZE_MAX ((DWORD)16 << 20) /* Network drives can reject much larger transfers. */
@@ -79,11 +80,7 @@ int myco_os_file_open(const char *path, int flags)
 FILE *myco_os_fopen(const char *path, const char *mode)
 {
     const char binary_mode[] = {mode[0], 'b', strchr(mode, '+') ? '+' : '\0', '\0'};
-    int flags = mode[0] == 'r' ? MYCO_OS_READ : MYCO_OS_WRITE | MYCO_OS_CREATE;
-    if (mode[0] == 'w') flags |= MYCO_OS_TRUNCATE;
-    if (mode[0] == 'a') flags |= MYCO_OS_APPEND;
-    if (strchr(mode, '+')) flags |= MYCO_OS_READ | MYCO_OS_WRITE;
-    int fd = myco_os_file_open(path, flags);
+    int fd = myco_os_file_open(path, myco__os_mode_flags(mode));
     FILE *stream = fd < 0 ? NULL : _fdopen(fd, binary_mode);
     if (stream) return stream;
     if (fd >= 0) _close(fd);

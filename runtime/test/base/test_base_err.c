@@ -19,7 +19,9 @@ static void test_err(void)
     is_int(myco_err_sys(&err, ENOENT, "open"), MYCO_ENOTFOUND, "ENOENT is ENOTFOUND");
     is_str(err.message, "open: No such file or directory", "with the system's sentence");
     is_int(myco_err(NULL, MYCO_EFULL, "x"), MYCO_EFULL, "err may be NULL");
+#ifdef EDQUOT /* not on Windows */
     is_int(myco_err_sys(NULL, EDQUOT, "x"), MYCO_ENOSPC, "also with errno: EDQUOT is ENOSPC");
+#endif
     is_int(myco_err_from_errno(12345), MYCO_EIO, "what is unknown is EIO");
     is_int(myco_err_from_errno(EADDRINUSE), MYCO_EADDRINUSE, "EADDRINUSE");
 

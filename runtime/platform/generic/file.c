@@ -16,6 +16,13 @@ bool myco_os_file_set_direct(int fd, bool is_direct)
     return false;
 }
 
+/* SEEK_DATA is not used, because on macOS it can skip data. */
+int64_t myco_os_file_next_data(int fd, int64_t offset)
+{
+    (void)fd;
+    return offset;
+}
+
 /* Misses a directory that is mounted from its parent's file system. Renaming it fails instead. */
 bool myco_os_is_mount(const char *path)
 {

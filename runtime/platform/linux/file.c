@@ -32,6 +32,12 @@ bool myco_os_file_set_direct(int fd, bool is_direct)
     return flags >= 0 && fcntl(fd, F_SETFL, is_direct ? flags | O_DIRECT : flags & ~O_DIRECT) == 0;
 }
 
+int64_t myco_os_file_next_data(int fd, int64_t offset)
+{
+    off_t found = lseek(fd, offset, SEEK_DATA);
+    return found >= 0 ? found : errno == ENXIO ? -1 : offset;
+}
+
 bool myco_os_is_mount(const char *path)
 {
     struct statx info;

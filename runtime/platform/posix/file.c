@@ -127,12 +127,6 @@ int myco_os_file_truncate(int fd, uint64_t size)
     return myco__os_result(ftruncate(fd, (off_t)size));
 }
 
-int64_t myco_os_file_next_data(int fd, int64_t offset)
-{
-    off_t found = lseek(fd, offset, SEEK_DATA);
-    return found >= 0 ? found : errno == ENXIO ? -1 : offset;
-}
-
 void myco__os_convert_stat(const struct stat *status, struct myco_os_file_info *info)
 {
     *info = (struct myco_os_file_info){

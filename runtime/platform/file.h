@@ -114,5 +114,6 @@ int myco_os_file_make_private(int fd);
 int myco_os_path_make_private(const char *path);
 /* Prepares a new private file in `directory` to replace `path`: gives it the owner and permissions
  * of `path`. Otherwise, a service could not read what an administrator wrote for it. If `path` is
- * missing, a file that root creates gets the owner of `directory`. */
+ * missing, a file that root creates gets the owner of `directory`; on Windows, the file inherits
+ * the ACL of a private `directory`. */
 int myco_os_file_inherit_owner(int fd, const char *directory, const char *path);

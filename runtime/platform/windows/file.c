@@ -9,11 +9,34 @@
 
 #include "platform/clock.h"
 #include "platform/fopen_mode.h"
+#include "platform/thread.h"
 #include "platform/windows/file_internal.h"
 
 #define TRANSFER_SIZE_MAX ((DWORD)16 << 20) /* Network drives can reject much larger transfers. */
 #define AT_POSITION       UINT64_MAX        /* as an offset: the handle's own position */
 #define UNIX_EPOCH_100NS  UINT64_C(116444736000000000) /* Windows counts from 1601. */
+#define NT_DELETE_PENDING ((LONG)0xC0000056)
+
+static LONG(WINAPI *last_nt_status)(void);
+
+static void find_last_nt_status(void)
+{
+    FARPROC function = GetProcAddress(GetModuleHandleW(L"ntdll.dll"), "RtlGetLastNtStatus");
+    last_nt_status = (LONG(WINAPI *)(void))(void (*)(void))function;
+}
+
+/* CreateFileW() denies access to a file that is being deleted. Only the kernel's status tells that
+ * from a lack of permission. */
+static int create_file(const wchar_t *path, DWORD access, SECURITY_ATTRIBUTES *security,
+    DWORD disposition, DWORD attributes, HANDLE *handle)
+{
+    static myco_once once = MYCO_ONCE_INIT;
+    myco_call_once(&once, find_last_nt_status);
+    *handle = CreateFileW(path, access, MYCO__SHARE_ALL, security, disposition, attributes, NULL);
+    int result = myco__os_result(*handle != INVALID_HANDLE_VALUE);
+    bool is_deleted = result == -EACCES && last_nt_status && last_nt_status() == NT_DELETE_PENDING;
+    return is_deleted ? -ENOENT : result;
+}
 
 /* Takes ownership of `handle`. */
 static int to_descriptor(HANDLE handle, int flags)
@@ -51,9 +74,9 @@ int myco__os_open(const wchar_t *path, int flags, DWORD attributes)
     SECURITY_ATTRIBUTES security;
     int result = myco__os_security_attributes(flags, &security);
     if (result < 0) return result;
-    HANDLE handle = CreateFileW(path, access_rights(flags), MYCO__SHARE_ALL, &security,
-        creation_disposition(flags), attributes, NULL);
-    result = myco__os_result(handle != INVALID_HANDLE_VALUE);
+    HANDLE handle;
+    result = create_file(
+        path, access_rights(flags), &security, creation_disposition(flags), attributes, &handle);
     LocalFree(security.lpSecurityDescriptor);
     if (result < 0) return result == -EACCES && is_directory(path) ? -EISDIR : result;
 
@@ -230,9 +253,8 @@ int64_t myco_os_file_next_data(int fd, int64_t offset)
 
 int myco__os_open_existing(const wchar_t *path, DWORD access, DWORD attributes, HANDLE *handle)
 {
-    *handle = CreateFileW(path, access, MYCO__SHARE_ALL, NULL, OPEN_EXISTING,
-        attributes | FILE_FLAG_BACKUP_SEMANTICS, NULL);
-    return myco__os_result(*handle != INVALID_HANDLE_VALUE);
+    return create_file(
+        path, access, NULL, OPEN_EXISTING, attributes | FILE_FLAG_BACKUP_SEMANTICS, handle);
 }
 
 int myco__os_open_existing_utf8(const char *path, DWORD access, HANDLE *handle)

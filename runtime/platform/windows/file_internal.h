@@ -31,6 +31,7 @@ int myco__os_open(const wchar_t *path, int flags, DWORD attributes);
 int myco__os_path_info(const wchar_t *path, struct myco_os_file_info *info);
 int myco__os_rename(const wchar_t *from, const wchar_t *to, int flags);
 int myco__os_remove(const wchar_t *path);
+int myco__os_sync_names(const wchar_t *directory);
 /* During each visit, `path` is extended to the path of the entry. */
 typedef int (*myco__os_visit)(const char *name, const WIN32_FIND_DATAW *entry, void *data);
 int myco__os_list(wchar_t path[MYCO__WIDE_PATH_MAX], myco__os_visit visit, void *data);

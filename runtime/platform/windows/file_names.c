@@ -4,7 +4,8 @@
  * open file cannot be replaced, and a deleted one keeps its name until it is closed. On any file
  * system, a program such as a virus scanner can hold a file open in a way that prevents both.
  *
- * A directory cannot be synced. Instead, names are changed through write-through handles. */
+ * Names are changed through write-through handles, because only some file systems can flush a
+ * directory. */
 #include <errno.h>
 #include <string.h>
 #include <wchar.h>
@@ -145,10 +146,22 @@ int myco_os_make_directory(const char *path, int flags)
                                                                                     : result;
 }
 
+/* A write-through change can still be in the drive's cache. This flushes that too. */
+int myco__os_sync_names(const wchar_t *directory)
+{
+    HANDLE handle;
+    int result = myco__os_open_existing(directory, FILE_APPEND_DATA, 0, &handle);
+    if (result < 0) return result;
+    result = myco__os_result(FlushFileBuffers(handle));
+    CloseHandle(handle);
+    return result == -ENOSYS || result == -EINVAL ? 0 : result; /* as on network drives */
+}
+
 int myco_os_sync_names(const char *directory)
 {
-    (void)directory;
-    return 0;
+    wchar_t wide[MYCO__WIDE_PATH_MAX];
+    int result = myco__os_wide_path(directory, wide);
+    return result < 0 ? result : myco__os_sync_names(wide);
 }
 
 static bool is_listed(const wchar_t *name)

@@ -1,6 +1,8 @@
 /* Private files. Their access control list (ACL) inherits nothing, and admits only the user who
- * created them, and the accounts that correspond to root: SYSTEM and the administrators. */
+ * created them, and the accounts that correspond to root: SYSTEM and the administrators. A file is
+ * still private if an administrator has admitted the account of a service. */
 #include <errno.h>
+#include <string.h>
 #include <wchar.h>
 
 #include "platform/windows/file_internal.h"
@@ -52,37 +54,54 @@ static int acl_result(DWORD error)
     return myco__os_result(error == ERROR_SUCCESS);
 }
 
+/* Returns whether `sid` is NT SERVICE\NAME. The group of all services has a shorter one. */
+static bool is_one_service(PSID sid)
+{
+    static const SID_IDENTIFIER_AUTHORITY nt = {SECURITY_NT_AUTHORITY};
+    return memcmp(GetSidIdentifierAuthority(sid), &nt, sizeof nt) == 0 &&
+           *GetSidSubAuthorityCount(sid) == SECURITY_SERVICE_ID_RID_COUNT &&
+           *GetSidSubAuthority(sid, 0) == SECURITY_SERVICE_ID_BASE_RID;
+}
+
 static bool admits_other_user(ACL *acl, PSID owner, PSID user)
 {
     ACCESS_ALLOWED_ACE *entry;
     for (DWORD i = 0; GetAce(acl, i, (void **)&entry); i++) {
         PSID sid = &entry->SidStart;
-        if (entry->Header.AceType != ACCESS_ALLOWED_ACE_TYPE ||
-            (entry->Header.AceFlags & INHERIT_ONLY_ACE) || !(entry->Mask & CONTENT_ACCESS))
+        if (entry->Header.AceType != ACCESS_ALLOWED_ACE_TYPE || !(entry->Mask & CONTENT_ACCESS))
             continue;
         if (!(owner && EqualSid(sid, owner)) && !EqualSid(sid, user) &&
             !IsWellKnownSid(sid, WinLocalSystemSid) &&
             !IsWellKnownSid(sid, WinBuiltinAdministratorsSid) &&
-            !IsWellKnownSid(sid, WinCreatorOwnerRightsSid))
+            !IsWellKnownSid(sid, WinCreatorOwnerSid) &&
+            !IsWellKnownSid(sid, WinCreatorOwnerRightsSid) && !is_one_service(sid))
             return true;
     }
     return false;
 }
 
-bool myco_os_file_is_private(int fd)
+static int check_private(HANDLE handle, bool *is_private)
 {
     union user user;
     PSECURITY_DESCRIPTOR descriptor;
     PSID owner;
     ACL *acl;
-    if (get_current_user(&user) < 0 || GetSecurityInfo(myco__os_handle(fd), SE_FILE_OBJECT,
-                                           OWNER_SECURITY_INFORMATION | DACL_SECURITY_INFORMATION,
-                                           &owner, NULL, &acl, NULL, &descriptor) != ERROR_SUCCESS)
-        return true;
+    int result = get_current_user(&user);
+    if (result == 0)
+        result = acl_result(GetSecurityInfo(handle, SE_FILE_OBJECT,
+            OWNER_SECURITY_INFORMATION | DACL_SECURITY_INFORMATION, &owner, NULL, &acl, NULL,
+            &descriptor));
+    if (result < 0) return result;
     /* A file without an ACL, as on FAT, admits everyone. */
-    bool is_private = acl && !admits_other_user(acl, owner, user.token.User.Sid);
+    *is_private = acl && !admits_other_user(acl, owner, user.token.User.Sid);
     LocalFree(descriptor);
-    return is_private;
+    return 0;
+}
+
+bool myco_os_file_is_private(int fd)
+{
+    bool is_private;
+    return check_private(myco__os_handle(fd), &is_private) < 0 || is_private;
 }
 
 /* Gives a file the ACL of `descriptor`, which it frees. */
@@ -138,27 +157,40 @@ int myco_os_path_make_private(const char *path)
     return result;
 }
 
-static int copy_acl(HANDLE from, int to_fd)
+/* Lets a private file inherit from its directory too, provided that it then stays private. */
+static int inherit_if_private(HANDLE file, HANDLE directory)
+{
+    SECURITY_ATTRIBUTES security;
+    bool is_private;
+    int result = check_private(directory, &is_private);
+    if (result < 0 || !is_private) return result;
+    result = myco__os_security_attributes(MYCO_OS_PRIVATE, &security);
+    if (result < 0) return result;
+    SetSecurityDescriptorControl(security.lpSecurityDescriptor, SE_DACL_PROTECTED, 0);
+    return set_acl(file, security.lpSecurityDescriptor);
+}
+
+static int copy_acl(HANDLE file, HANDLE old)
 {
     PSECURITY_DESCRIPTOR descriptor;
-    HANDLE to;
-    int result = reopen_for_acl(to_fd, &to);
-    if (result < 0) return result;
-    result = acl_result(GetSecurityInfo(
-        from, SE_FILE_OBJECT, DACL_SECURITY_INFORMATION, NULL, NULL, NULL, NULL, &descriptor));
-    if (result == 0) result = set_acl(to, descriptor);
-    CloseHandle(to);
-    return result;
+    int result = acl_result(GetSecurityInfo(
+        old, SE_FILE_OBJECT, DACL_SECURITY_INFORMATION, NULL, NULL, NULL, NULL, &descriptor));
+    return result < 0 ? result : set_acl(file, descriptor);
 }
 
 /* The ACL alone decides who can read a file, so the owner is left as it is. */
 int myco_os_file_inherit_owner(int fd, const char *directory, const char *path)
 {
-    HANDLE old;
-    (void)directory;
-    int result = myco__os_open_existing_utf8(path, READ_CONTROL, &old);
-    if (result < 0) return result == -ENOENT ? 0 : result;
-    result = copy_acl(old, fd);
-    CloseHandle(old);
+    HANDLE file, model;
+    int result = myco__os_open_existing_utf8(path, READ_CONTROL, &model);
+    bool is_new = result == -ENOENT;
+    if (is_new) result = myco__os_open_existing_utf8(directory, READ_CONTROL, &model);
+    if (result < 0) return result;
+    result = reopen_for_acl(fd, &file);
+    if (result == 0) {
+        result = is_new ? inherit_if_private(file, model) : copy_acl(file, model);
+        CloseHandle(file);
+    }
+    CloseHandle(model);
     return result;
 }

@@ -157,6 +157,13 @@ int myco_os_tree_open_file(const struct myco_os_tree *tree, const char *path, in
     return result < 0 ? result : create_durably(wide, flags);
 }
 
+/* Overwrites `path`. */
+static int sync_parent(wchar_t *path)
+{
+    wcsrchr(path, L'\\')[1] = L'\0';
+    return myco__os_sync_names(path);
+}
+
 int myco_os_tree_rename(
     const struct myco_os_tree *tree, const char *from, const char *to, int flags)
 {
@@ -164,15 +171,16 @@ int myco_os_tree_rename(
     int result = resolve(tree, from, wide_from);
     if (result == 0) result = resolve(tree, to, wide_to);
     if (result == 0 && (flags & MYCO_OS_CREATE)) result = make_parents(tree, wide_to);
-    return result < 0 ? result : myco__os_rename(wide_from, wide_to, flags);
+    if (result == 0) result = myco__os_rename(wide_from, wide_to, flags);
+    return result < 0 ? result : sync_parent(wide_to);
 }
 
 int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags)
 {
     wchar_t wide[MYCO__WIDE_PATH_MAX];
     int result = resolve(tree, path, wide);
-    (void)flags;
-    return result < 0 ? result : myco__os_remove(wide);
+    if (result == 0) result = myco__os_remove(wide);
+    return result < 0 || (flags & MYCO_OS_TEMPORARY) ? result : sync_parent(wide);
 }
 
 int myco_os_tree_info(

@@ -119,6 +119,7 @@ static void test_open_files(void)
     is_int(myco_os_rename(kit_write_file(first, "newer"), second, 0), 0,
         "a file is replaced although it is being read");
     myco_thread_join(closer);
+    is_int(myco_os_sync_names(kit_folder()), 0, "durably");
     is_str(contents(second), "newer", "by the new one");
 
 #ifdef _WIN32
@@ -176,6 +177,8 @@ static void test_private_files(void)
 
     let_everyone_read(key);
     fd = myco_os_file_open(kit_path("next", next), flags);
+    ok(myco_os_file_inherit_owner(fd, kit_folder(), "missing") == 0 && is_private(next),
+        "a file that replaces nothing stays private");
     ok(myco_os_file_inherit_owner(fd, kit_folder(), key) == 0 && !is_private(next),
         "a replacement keeps the access that the old file granted");
     myco_os_file_close(fd);

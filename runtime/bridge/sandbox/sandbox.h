@@ -35,7 +35,7 @@ struct myco__sandbox {
 };
 
 /* Creates the Lua state. `*sandbox` must not move until it is closed. `cpu_ns` is a clock from
- * env/cpu_clock.h, or NULL. Returns 0 or MYCO_ENOMEM. */
+ * platform/clock.h, or NULL. Returns 0 or MYCO_ENOMEM. */
 int myco__sandbox_open(
     struct myco__sandbox *sandbox, uint64_t (*cpu_ns)(void), struct myco_err *err);
 void myco__sandbox_close(struct myco__sandbox *sandbox);

@@ -249,6 +249,7 @@ return {
       { "scripts/ports --short windows" },
       { "scripts/ports --short clang" },
       { "scripts/ports --short arm64" },
+      { "scripts/ports --short armhf" },
     },
   },
   {

@@ -105,7 +105,8 @@ describe("a data directory with septa, a stream and a file: backup", function()
     for _, system in ipairs { linux, ported } do
       add()
       pulse("backup", "now")
-      pulse("backup", "verify")
+      -- This makes the node start its own program, which qemu-user cannot do.
+      if port.is_windows or node.program == linux.program then pulse("backup", "verify") end
       stop "sigkill"
       helper.remove(directory .. "/n1.myco")
       local verified <const> = helper.run_program { system.program, "backup", "verify", "--store", store_url(system) }

@@ -79,9 +79,9 @@ describe("the port", function()
   end)
 
   it("creates certificates when the clock is past 2038", function()
-    run(in_2040 { port.program "mycorrizal", "init", "--name", "n1", "--tls", folder .. "/tls" })
-    run { "openssl", "verify", "-attime", tostring(YEAR_2040_S + 2 * 86400), "-CAfile", folder .. "/tls/ca.crt",
-      folder .. "/tls/node.crt" }
+    run(in_2040 { port.program "mycorrizal", "init", "--name", "n1", "--dir", folder .. "/tls" })
+    run { "openssl", "verify", "-attime", tostring(YEAR_2040_S + 2 * 86400), "-CAfile", folder .. "/tls/ca.pem",
+      folder .. "/tls/node.pem" }
   end)
 
   it("expires keys and recovers the others when the clock is past 2038", function()

@@ -2,6 +2,7 @@
 -- have left the first line incomplete, and a truncated log has no header and may start within a line.
 
 local format_detection <const> = require "mycorrizal.connector.format_detection"
+local identity <const> = require "connectors.file.identity"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local rotated_names <const> = require "connectors.file.rotated_names"
 
@@ -92,13 +93,23 @@ function M.detect(tail, format_options, previous, is_last, waits_for_newline)
   return detection, message, code
 end
 
+-- Returns whether the file `current` was read before, and `tail` has been written since.
+local function is_written_after_truncated_log(family, tail, current)
+  for _, slot in ipairs(family.slots) do
+    local position <const> = slot.position
+    if position.inode == current.inode and not identity.is_earlier(tail.changed, position.changed) then return true end
+  end
+  return false
+end
+
 -- Returns whether `tail` is a copy that log rotation made of `current`. Unlike a renamed file, a copy is newer.
 local function is_rotated_copy(family, tail, current)
   local name <const> = rotated_names.basename(tail.file)
   local is_rotated <const> = (tail.is_unmatched or name:sub(1, #family.name) == family.name)
     and rotated_names.relation(name, family.name) ~= "renamed" -- A backup (export.csv.bak) is not a rotated copy.
-  return tail ~= current and is_rotated and tail.born ~= nil and current.born ~= nil and tail.born > current.born
-    and tail.changed >= current.born
+  if tail == current or not is_rotated then return false end
+  if not tail.born or not current.born then return is_written_after_truncated_log(family, tail, current) end
+  return tail.born > current.born and tail.changed >= current.born
 end
 
 --- After a copytruncate rotation, makes the log's unread files use its earlier format, as they may lack a header.

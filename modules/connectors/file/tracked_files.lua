@@ -73,11 +73,12 @@ local function is_at_open_limit(self)
   return true
 end
 
---- Closes a file that has no new records, if there are too many files to leave open. On Windows it is always closed:
---- while a file is open, its writer can neither open it exclusively nor rename another file over it.
+--- Closes a file if there are too many files to leave open. On Windows, only files that wait to be read stay open,
+--- because a writer can neither open such a file exclusively nor rename another file over it.
 ---@param tail connectors.file.tail
 function TrackedFiles:release_idle(tail)
-  if tail.is_read or platform.is_windows or is_at_open_limit(self) then return tail:close() end
+  local is_in_the_way <const> = platform.is_windows and not tail.is_queued and not tail.predecessor
+  if tail.is_read or is_in_the_way or is_at_open_limit(self) then return tail:close() end
   if self.count > ALWAYS_OPEN_MAX then tail.parser = nil end
 end
 
@@ -251,8 +252,8 @@ function TrackedFiles:requeue_first()
   if tail.successor and not tail.is_compressed and tail.offset >= tail.handover_offset and not tail.is_unsaved then
     unblock_next_file(self, tail)
   end
-  if not tail.is_compressed then self:release_idle(tail) end
   self:enqueue(tail)
+  if not tail.is_compressed then self:release_idle(tail) end
 end
 
 return M

@@ -7,12 +7,18 @@
 #if defined(_WIN32)
 
 #include <malloc.h>
+#include <string.h>
 
 #define myco_os_malloc(size)                   _aligned_malloc(size, 16)
-#define myco_os_calloc(size)                   _aligned_recalloc(NULL, 1, size, 16)
 #define myco_os_realloc(block, size)           _aligned_realloc(block, size, 16)
 #define myco_os_aligned_alloc(alignment, size) _aligned_malloc(size, alignment)
 #define myco_os_free(block)                    _aligned_free(block)
+
+static inline void *myco_os_calloc(size_t size)
+{
+    void *block = myco_os_malloc(size); /* Wine lacks _aligned_recalloc(). */
+    return block ? memset(block, 0, size) : NULL;
+}
 
 #else
 

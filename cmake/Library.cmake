@@ -127,7 +127,7 @@ if(NOT MYCO_SANITIZE)
   add_custom_command(OUTPUT ${static_objects}
     COMMAND ${join} ${flags} -o ${static_objects} "${embedded_lua_objects}" ${parts} ${raft}
     ${hide}
-    DEPENDS myco_parts myco_lua_modules "${embedded_lua_objects}"
+    DEPENDS myco_parts myco_lua_modules "${embedded_lua_objects}" ${raft}
     COMMENT "Linking all layers into one object file" COMMAND_EXPAND_LISTS VERBATIM)
   set_source_files_properties(${static_objects} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
 endif()

@@ -79,6 +79,13 @@ function(install_files directory)
   file(COPY ${files} DESTINATION ${PREFIX}/${directory})
 endfunction()
 
+# Replaces the matches of a regular expression in a source file. A later release may have none.
+function(patch file pattern replacement)
+  file(READ ${source}/${file} text)
+  string(REGEX REPLACE "${pattern}" "${replacement}" text "${text}")
+  file(WRITE ${source}/${file} "${text}")
+endfunction()
+
 # Writes `package`.pc. LIBS includes what a static library needs, because most are installed in one form only.
 function(pkg_config package)
   cmake_parse_arguments(ARG "" "" "CFLAGS;LIBS" ${ARGN})

@@ -7,10 +7,9 @@ set(core byte client configuration convert election entry err heap membership me
   replication state timeout tracing trail)
 list(TRANSFORM core REPLACE ".+" "src/\\0.c")
 set(options "")
-if(windows) # Windows has no aligned_alloc(), which only the back end uses.
-  file(READ ${source}/src/heap.c text)
-  string(REPLACE "return aligned_alloc(alignment, size);" "return NULL;" text "${text}")
-  file(WRITE ${source}/src/heap.c "${text}")
+if(windows)
+  patch(src/heap.c "return aligned_alloc[^;]*" "return NULL") # Only the back end calls this function.
+  patch(src/tracing.c "clock_gettime[^;]*" "timespec_get(&ts, TIME_UTC)")
   set(options -D__USE_MINGW_ANSI_STDIO=1 -include sys/param.h) # for BYTE_ORDER
 endif()
 # consensus/raft/libc.c defines the replacement of __progname.

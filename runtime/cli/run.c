@@ -10,7 +10,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <uv.h>
 
@@ -32,6 +31,7 @@
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
 #include "platform/memory.h"
+#include "platform/process.h"
 #include "platform/sigpipe.h"
 #include "platform/stop_request.h"
 
@@ -212,7 +212,7 @@ static int serve_until_stopped(struct myco *node, struct run_context *program)
 /* Exits when a hung disk blocks the shutdown. Skips exit handlers, as node threads still run. */
 static void exit_on_hung_disk(void)
 {
-    _Exit(MYCO_EXIT_FAILED);
+    myco_os_exit_now(MYCO_EXIT_FAILED);
 }
 
 static int run_program(struct run_context *program, struct myco_log *log)

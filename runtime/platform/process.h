@@ -8,7 +8,7 @@ extern const bool myco_os_is_windows;
 
 /* Prepares one of the project's own programs; the library never calls this. Converts the arguments
  * to UTF-8. Standard input and output then transfer bytes unchanged, and a terminal displays UTF-8
- * and ANSI escape sequences. */
+ * and ANSI escape sequences. On macOS, it raises the limit of 256 open files. */
 int myco_os_program_init(int *argc, char ***argv);
 
 /* If stdin or stdout is closed, reserves its descriptor in such a way that I/O on it still fails.
@@ -21,6 +21,10 @@ const char *myco_os_getenv(const char *name);
 /* Like myco_os_getenv(), but returns NULL in a program that has more privileges than its caller
  * (setuid). Use it for variables that select code to load. */
 const char *myco_os_secure_getenv(const char *name);
+
+/* Exits without running exit handlers, or the cleanup of libraries, which on Windows _Exit() does
+ * run. Those could wait for a lock that a stuck thread holds. */
+_Noreturn void myco_os_exit_now(int status);
 
 /* Terminates the process as SIGKILL does: without exit handlers, and without flushing anything. */
 _Noreturn void myco_os_kill_self(void);

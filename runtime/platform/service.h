@@ -25,7 +25,7 @@ bool myco_os_service_run(const char *log_path, int (*run)(void *data), void *dat
     char error[MYCO_OS_SERVICE_ERROR_MAX]);
 
 /* Creates a directory that only the service `name`, administrators and the system can access. An
- * existing directory must belong to administrators or the system, and gets the same permissions. */
+ * existing directory must belong to administrators or the system, and inherit no permissions. */
 bool myco_os_service_create_directory(
     const char *name, const char *path, char error[MYCO_OS_SERVICE_ERROR_MAX]);
 

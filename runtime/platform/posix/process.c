@@ -6,11 +6,16 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "platform/descriptors.h"
+
 const bool myco_os_is_windows = false;
 
 int myco_os_program_init(int *argc, char ***argv)
 {
     (void)argc, (void)argv;
+#if defined(__APPLE__)
+    myco_os_raise_descriptor_limit(4096);
+#endif
     return 0;
 }
 
@@ -36,6 +41,11 @@ const char *myco_os_secure_getenv(const char *name)
 #else
     return issetugid() ? NULL : getenv(name);
 #endif
+}
+
+void myco_os_exit_now(int status)
+{
+    _exit(status);
 }
 
 void myco_os_kill_self(void)

@@ -85,9 +85,14 @@ void myco_os_reserve_closed_stdio(void)
     /* The C library reserves descriptors 0 to 2, even if they have no handle. */
 }
 
+void myco_os_exit_now(int status)
+{
+    for (;;) TerminateProcess(GetCurrentProcess(), (UINT)status);
+}
+
 void myco_os_kill_self(void)
 {
-    for (;;) TerminateProcess(GetCurrentProcess(), KILLED_STATUS);
+    myco_os_exit_now(KILLED_STATUS);
 }
 
 int myco_os_start_reaper(void)

@@ -48,19 +48,22 @@ static DWORD describe_permissions(const char *name, PSECURITY_DESCRIPTOR *descri
         text, SDDL_REVISION_1, descriptor, NULL));
 }
 
-/* Any user can create a directory in ProgramData, and plant a configuration in it. */
-static DWORD adopt_directory(HANDLE directory, PSECURITY_DESCRIPTOR wanted)
+/* Any user can create a directory in ProgramData, and can add files to one that inherits its
+ * permissions. Such a directory may contain a planted configuration or data. */
+static DWORD check_existing_directory(HANDLE directory)
 {
     PSID owner;
     PSECURITY_DESCRIPTOR found;
-    DWORD code = GetSecurityInfo(
-        directory, SE_FILE_OBJECT, OWNER_SECURITY_INFORMATION, &owner, NULL, NULL, NULL, &found);
+    SECURITY_DESCRIPTOR_CONTROL control = 0;
+    DWORD code = GetSecurityInfo(directory, SE_FILE_OBJECT,
+        OWNER_SECURITY_INFORMATION | DACL_SECURITY_INFORMATION, &owner, NULL, NULL, NULL, &found);
     if (code) return code;
-    bool is_trusted = owner && (IsWellKnownSid(owner, WinBuiltinAdministratorsSid) ||
-                                   IsWellKnownSid(owner, WinLocalSystemSid));
+    GetSecurityDescriptorControl(found, &control, &(DWORD){0});
+    bool is_trusted = (control & SE_DACL_PROTECTED) && owner &&
+                      (IsWellKnownSid(owner, WinBuiltinAdministratorsSid) ||
+                          IsWellKnownSid(owner, WinLocalSystemSid));
     LocalFree(found);
-    if (!is_trusted) return ERROR_ALREADY_EXISTS;
-    return error_unless(SetKernelObjectSecurity(directory, DACL_SECURITY_INFORMATION, wanted));
+    return is_trusted ? ERROR_SUCCESS : ERROR_ALREADY_EXISTS;
 }
 
 static DWORD create_directory(const char *path, PSECURITY_DESCRIPTOR descriptor)
@@ -70,11 +73,11 @@ static DWORD create_directory(const char *path, PSECURITY_DESCRIPTOR descriptor)
     if (myco__os_wide_path(path, wide)) return ERROR_INVALID_NAME;
     DWORD code = error_unless(CreateDirectoryW(wide, &attributes));
     if (code != ERROR_ALREADY_EXISTS) return code;
-    HANDLE directory = CreateFileW(wide, READ_CONTROL | WRITE_DAC,
-        FILE_SHARE_READ | FILE_SHARE_WRITE | FILE_SHARE_DELETE, NULL, OPEN_EXISTING,
-        FILE_FLAG_BACKUP_SEMANTICS | FILE_FLAG_OPEN_REPARSE_POINT, NULL);
+    HANDLE directory =
+        CreateFileW(wide, READ_CONTROL, FILE_SHARE_READ | FILE_SHARE_WRITE | FILE_SHARE_DELETE,
+            NULL, OPEN_EXISTING, FILE_FLAG_BACKUP_SEMANTICS | FILE_FLAG_OPEN_REPARSE_POINT, NULL);
     if (directory == INVALID_HANDLE_VALUE) return GetLastError();
-    code = adopt_directory(directory, descriptor);
+    code = check_existing_directory(directory);
     CloseHandle(directory);
     return code;
 }
@@ -88,7 +91,8 @@ bool myco_os_service_create_directory(
     LocalFree(descriptor);
     if (code != ERROR_ALREADY_EXISTS) return check(code, "create the directory", path, error);
     snprintf(error, MYCO_OS_SERVICE_ERROR_MAX,
-        "the directory %s exists and does not belong to the administrators: move it away", path);
+        "the directory %s already exists, and other users may have written to it: move it away",
+        path);
     return false;
 }
 

@@ -10,6 +10,7 @@
 #include <uv.h>
 #include <wchar.h>
 
+#include "platform/process.h"
 #include "platform/thread.h"
 #include "platform/windows/program_internal.h"
 
@@ -21,7 +22,7 @@ void myco__os_deliver_request(enum myco_os_request request)
     if (request == MYCO_OS_REQUEST_RELOAD) {
         if (reload_event) SetEvent(reload_event);
     } else if (exit_status >= 0 || !stop_event) {
-        _Exit(exit_status >= 0 ? exit_status : EXIT_FAILURE);
+        myco_os_exit_now(exit_status >= 0 ? exit_status : EXIT_FAILURE);
     } else {
         SetEvent(stop_event);
     }

@@ -4,7 +4,6 @@
 #include <lauxlib.h>
 #include <lualib.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/buf.h"
 #include "german_locale.h"
@@ -295,9 +294,7 @@ static void test_order(void)
 
 static double seconds(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+    return (double)myco_thread_cpu_ns() / 1e9;
 }
 
 static void cut(const char *body, const char *reason)

@@ -77,16 +77,29 @@ static void test_foreign_owner(void)
     CloseHandle(server);
 }
 
+static void test_second_listener(uv_loop_t *loop)
+{
+    struct myco_os_pipe_listener *second;
+    HANDLE probe = CreateNamedPipeA(name, PIPE_ACCESS_DUPLEX | FILE_FLAG_FIRST_PIPE_INSTANCE, 0,
+        PIPE_UNLIMITED_INSTANCES, 0, 0, 0, NULL);
+    if (probe != INVALID_HANDLE_VALUE) {
+        CloseHandle(probe);
+        skip("this system ignores FILE_FLAG_FIRST_PIPE_INSTANCE, as Wine 8 does");
+        return;
+    }
+    is_int(myco_os_pipe_listen(&second, loop, name, on_connection, NULL), UV_EADDRINUSE,
+        "a second listener cannot share the name");
+}
+
 int main(void)
 {
-    struct myco_os_pipe_listener *listener, *second;
+    struct myco_os_pipe_listener *listener;
     HANDLE clients[CLIENTS];
     uv_loop_t loop;
     uv_loop_init(&loop);
     snprintf(name, sizeof name, "\\\\.\\pipe\\mycorrizal-test-%d", uv_os_getpid());
     if (myco_os_pipe_listen(&listener, &loop, name, on_connection, NULL)) bail_out("cannot listen");
-    is_int(myco_os_pipe_listen(&second, &loop, name, on_connection, NULL), UV_EADDRINUSE,
-        "a second listener cannot share the name");
+    test_second_listener(&loop);
     for (int i = 0; i < CLIENTS; i++) clients[i] = connect_client(&loop);
     test_permissions(clients[CLIENTS - 1]);
 

@@ -8,6 +8,8 @@ cmake_minimum_required(VERSION 3.25)
 set(recipes ${CMAKE_CURRENT_LIST_DIR})
 string(COMPARE EQUAL ${SYSTEM} Windows windows)
 string(COMPARE EQUAL ${SYSTEM} Darwin darwin)
+# On Windows, any user can create a directory such as \usr\local, so a library must not look for its files there.
+set(program_files "C:/Program Files")
 cmake_host_system_information(RESULT jobs QUERY NUMBER_OF_LOGICAL_CORES)
 
 # The compiler, for the libraries that do not use CMake.

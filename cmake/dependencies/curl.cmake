@@ -1,7 +1,7 @@
 library(ARCHIVE curl NEEDS openssl zlib NOTICES COPYING)
 set(options "")
 if(darwin)
-  set(options -DCURL_CA_BUNDLE=/etc/ssl/cert.pem -DCURL_CA_PATH=none)
+  set(options -DCURL_CA_BUNDLE=/etc/ssl/cert.pem -DCURL_CA_PATH=none -DHAVE_PIPE2=OFF) # pipe2() needs macOS 27.
   if(NOT CMAKE_HOST_APPLE) # IPv6 needs Apple's framework SystemConfiguration.
     list(APPEND options -DENABLE_IPV6=OFF)
   endif()

@@ -9,6 +9,7 @@ install_files(lib ../../binary/src/*/libpg*_shlib.a)
 
 set(unused "fe-gssapi-common|fe-secure-gssapi|legacy-pqsignal")
 if(windows)
+  patch(../../binary/src/port/pg_config_paths.h /usr/local/pgsql "${program_files}/PostgreSQL")
   set(options -I${source}/src/include/port/win32)
   set(libs -lsecur32 -lws2_32 -lshell32)
 else()

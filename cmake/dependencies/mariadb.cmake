@@ -3,6 +3,8 @@ library(ARCHIVE "mariadb(-connector-c)?" NEEDS openssl zlib NOTICES COPYING.LIB 
 if(EXISTS ${source}/libmariadb/libmariadb)
   string(APPEND source /libmariadb)
 endif()
+# On Windows, it would look in the working directory for a plugin that the server names.
+patch(libmariadb/ma_client_plugin.c.in [[p \? p : "", p \? ("[^"]*") : ""]] "p ? p : \"${program_files}/MariaDB/lib/plugin\", \\1")
 set(built_in CACHING_SHA2_PASSWORD SHA256_PASSWORD CLIENT_ED25519 MYSQL_CLEAR_PASSWORD PVIO_SHMEM)
 list(TRANSFORM built_in REPLACE ".+" "-DCLIENT_PLUGIN_\\0=STATIC")
 set(unused DIALOG PARSEC AUTH_GSSAPI_CLIENT REMOTE_IO ZSTD)

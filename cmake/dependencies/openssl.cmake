@@ -9,19 +9,16 @@ endif()
 set(unused afalgeng aria bf blake2 camellia capieng cast cmac cmp cms comp ct dsa dso dtls ec2m engine idea legacy md4 mdc2
   module ocb rc2 rc4 rfc3779 rmd160 seed siphash siv sm2 sm3 sm4 srp srtp ssl-trace tests ts whirlpool)
 list(TRANSFORM unused PREPEND no-)
-# OpenSSL reads its configuration from --openssldir. Only administrators must be able to write there.
-set(directory /etc/ssl)
-if(windows)
-  set(directory "C:/Program Files/Common Files/SSL")
-endif()
-run(perl ${source}/Configure ${target} shared ${unused} --prefix=${PREFIX} --libdir=lib --openssldir=${directory}
+run(perl ${source}/Configure ${target} shared ${unused} --prefix=${PREFIX} --libdir=lib --openssldir=/etc/ssl
   CC=${cc} CFLAGS=${OPTIMIZE} AR=${CMAKE_AR} RANLIB=${CMAKE_RANLIB})
 run(make -j${jobs} build_generated)
 install_files(include/openssl include/openssl/*.h ../../binary/include/openssl/*.h)
 
 # The target build_libs would compile everything a second time, for the static libraries.
 if(windows)
-  run(make -j${jobs} libssl.dll.a)
+  # OpenSSL reads its configuration and CAs from here. Configure would take a path with a drive for a relative one.
+  set(directory "${program_files}/Common Files/SSL")
+  run(make -j${jobs} libssl.dll.a OPENSSLDIR=${directory} ENGINESDIR=${directory} MODULESDIR=${directory})
   install_files(bin ../../binary/*.dll)
   install_files(lib ../../binary/*.dll.a)
 elseif(darwin)

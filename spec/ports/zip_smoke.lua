@@ -8,7 +8,7 @@ os.exit(myco.run(function(data, ...)
   local module, message = native.load "kafka"
   assert(not module and message:find "kafka is not available on Windows", message)
 
-  local zone = assert(require("mycorrizal.core").cron_zone_path "CRON_TZ=Europe/Paris 0 9 * * *")
+  local zone = assert(require("mycorrizal.core").cron_zone "0 9 * * * Europe/Paris")
   assert(zone:find("mycorrizal-deps", 1, true), zone)
 
   local node <close> = assert(myco.open { name = "zip", data = data })

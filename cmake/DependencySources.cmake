@@ -67,5 +67,9 @@ list(REMOVE_ITEM of_core ${of_modules})
 list(APPEND of_core ${MYCO_DEPENDENCY_PREFIX}/bin/lua.exe)
 file(COPY ${of_core} DESTINATION ${PROJECT_BINARY_DIR}/bin)
 file(COPY ${of_modules} DESTINATION ${PROJECT_BINARY_DIR}/lib/mycorrizal)
+# A host that shares its event loop or its Lua state with the library must use the same libuv and Lua.
+install(DIRECTORY ${MYCO_DEPENDENCY_PREFIX}/include/uv ${MYCO_DEPENDENCY_PREFIX}/include/luv ${MYCO_DEPENDENCY_PREFIX}/include/lua5.4/
+  DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/mycorrizal-deps COMPONENT mycorrizal_dev)
+install(FILES ${MYCO_DEPENDENCY_PREFIX}/include/uv.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/mycorrizal-deps COMPONENT mycorrizal_dev)
 install(PROGRAMS ${of_core} TYPE BIN ${component})
 install(PROGRAMS ${of_modules} DESTINATION ${CMAKE_INSTALL_LIBDIR}/mycorrizal ${component})

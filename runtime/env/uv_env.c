@@ -130,7 +130,7 @@ static int datagram_send(struct myco_env *env, const struct myco_addr *to, struc
     uv_buf_t buf = uv_buf_init((char *)(uintptr_t)bytes.data, (unsigned)bytes.size);
     int result = uv_udp_try_send(&self->udp, &buf, 1, (const struct sockaddr *)&address);
     if (result >= 0) return 0;
-    return result == UV_EAGAIN ? MYCO_EFULL : myco_err_from_errno(-result);
+    return result == UV_EAGAIN ? MYCO_EFULL : myco_err_from_errno(myco_os_errno_from_uv(result));
 }
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)

@@ -4,7 +4,8 @@
  * no such signal. */
 #pragma once
 
-/* Protects only the calling thread from SIGPIPE, unless the host already handles or ignores it. */
+/* Protects the calling thread from SIGPIPE, unless the host already handles or ignores it. On macOS,
+ * that protects all threads. */
 void myco_os_sigpipe_protect_thread(void);
 /* Protects all threads from SIGPIPE. Only the project's own programs call this. */
 void myco_os_sigpipe_ignore(void);

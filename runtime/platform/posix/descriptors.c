@@ -13,8 +13,9 @@
 
 #define LOOP_FD_COUNT   8     /* An event loop of libuv needs six, and two are spare. */
 #define TRACKED_FDS_MAX 65536 /* Higher descriptors stay open in a forked child. */
+#define HASH_FACTOR     0x9e3779b97f4a7c15
 
-/* Per descriptor, a hash of its device and inode, or 0. Atomic. Unused pages cost no memory. */
+/* Per descriptor, its file_identity(), or 0. Atomic. Unused pages cost no memory. */
 static uint64_t identities[TRACKED_FDS_MAX];
 static int highest_fd; /* atomic */
 static void (*fork_callback)(void);
@@ -42,23 +43,29 @@ bool myco_os_has_descriptors_for_loop(void)
 
 uint64_t myco_os_raise_descriptor_limit(unsigned increase)
 {
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) || limit.rlim_cur == RLIM_INFINITY)
-        return MYCO_OS_DESCRIPTORS_UNLIMITED;
-    rlim_t headroom = limit.rlim_max - limit.rlim_cur;
-    /* macOS reports no hard limit, but rejects a soft limit above its own maximum. */
+    struct rlimit limit = {0};
+    rlim_t headroom =
+        increase && getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_max - limit.rlim_cur : 0;
+    /* macOS has a maximum of its own. Older versions reject a higher limit. Newer ones accept it,
+     * and only getdtablesize() shows what they enforce. */
     for (rlim_t step = headroom < increase ? headroom : increase; step > 0; step /= 2) {
         struct rlimit raised = {limit.rlim_cur + step, limit.rlim_max};
-        if (setrlimit(RLIMIT_NOFILE, &raised) == 0) return raised.rlim_cur;
+        if (setrlimit(RLIMIT_NOFILE, &raised) == 0) break;
     }
-    return limit.rlim_cur;
+    return (uint64_t)getdtablesize();
 }
 
+/* IP sockets have no inode on macOS. The registered ones are bound, so their address is used. */
 static uint64_t file_identity(int fd)
 {
     struct stat file;
+    uint64_t address[4] = {0}; /* Fits a struct sockaddr_in6. */
+    socklen_t size = sizeof address;
     if (fstat(fd, &file) != 0) return 0;
-    return ((uint64_t)file.st_dev * 0x9e3779b97f4a7c15 + (uint64_t)file.st_ino) << 1 | 1;
+    if (file.st_ino == 0 && getsockname(fd, (struct sockaddr *)address, &size) != 0) return 0;
+    uint64_t hash = (uint64_t)file.st_dev * HASH_FACTOR + (uint64_t)file.st_ino;
+    for (size_t i = 0; i < 4; i++) hash = hash * HASH_FACTOR + address[i];
+    return hash << 1 | 1;
 }
 
 void myco_os_close_on_fork(intptr_t descriptor)

@@ -1,9 +1,15 @@
-/* See sigpipe.h. SIGPIPE goes to the writing thread, so the handler can ignore it per thread. */
+/* See sigpipe.h. Where SIGPIPE goes to the writing thread, the handler can ignore it per thread. */
 #include "platform/sigpipe.h"
 
 #include <signal.h>
 #include <stdbool.h>
 #include <stddef.h>
+
+#if defined(__APPLE__)
+#define GOES_TO_WRITER false /* It goes to any thread of the process. */
+#else
+#define GOES_TO_WRITER true
+#endif
 
 /* The initial-exec model makes this thread-local variable safe to read in a signal handler. */
 static _Thread_local
@@ -34,7 +40,7 @@ void myco_os_sigpipe_protect_thread(void)
     struct sigaction current;
     thread_ignores_sigpipe = true;
     if (sigaction(SIGPIPE, NULL, &current) == 0 && current.sa_handler == SIG_DFL)
-        install_handler(on_sigpipe_per_thread);
+        install_handler(GOES_TO_WRITER ? on_sigpipe_per_thread : on_sigpipe_ignore);
 }
 
 void myco_os_sigpipe_ignore(void)

@@ -79,10 +79,11 @@ void myco_os_socket_shutdown(myco_socket_t socket)
 /* Uses select(), because WSAPoll() misses a failed connect before Windows 10 version 2004. */
 bool myco__os_socket_poll(myco_socket_t socket, int events, int timeout_ms)
 {
-    fd_set readable = {events & MYCO_OS_READABLE ? 1 : 0, {socket}};
-    fd_set writable = {events & MYCO_OS_WRITABLE ? 1 : 0, {socket}}, failed = {1, {socket}};
+    fd_set readable = {1, {socket}}, writable = readable, failed = readable;
     struct timeval timeout = {0, (timeout_ms < WAIT_MS_MAX ? timeout_ms : WAIT_MS_MAX) * 1000};
-    if (select(0, &readable, &writable, &failed, &timeout) != 0) return true;
+    if (select(0, events & MYCO_OS_READABLE ? &readable : NULL,
+            events & MYCO_OS_WRITABLE ? &writable : NULL, &failed, &timeout) != 0)
+        return true;
     return recv(socket, &(char){0}, 1, MSG_PEEK) < 0 && WSAGetLastError() == WSAESHUTDOWN;
 }
 

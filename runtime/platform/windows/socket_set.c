@@ -18,12 +18,19 @@ struct myco_os_socket_set {
     bool is_reported;
 };
 
+static fd_set *null_if_empty(fd_set *sockets)
+{
+    return sockets->fd_count ? sockets : NULL;
+}
+
 /* Stores the sockets that are ready. A failed connect is reported only among the exceptions. */
 static size_t find_ready(const struct myco_os_socket_set *set, struct myco_os_socket_event *ready)
 {
     fd_set readable = set->readers, writable = set->writers, failed = set->all;
     size_t count = 0;
-    if (select(0, &readable, &writable, &failed, &(struct timeval){0}) <= 0) return 0;
+    if (failed.fd_count == 0 || select(0, null_if_empty(&readable), null_if_empty(&writable),
+                                    &failed, &(struct timeval){0}) <= 0)
+        return 0;
     for (u_int i = 0; i < set->all.fd_count; i++) {
         SOCKET socket = set->all.fd_array[i];
         int events = FD_ISSET(socket, &writable) ? MYCO_OS_WRITABLE : 0;
@@ -43,20 +50,30 @@ static size_t update(struct myco_os_socket_set *set, struct myco_os_socket_event
     return count;
 }
 
+/* Only a send re-enables FD_WRITE, and the library's last one may have just filled the buffer. */
+static size_t rearm_and_update(struct myco_os_socket_set *set, struct myco_os_socket_event *ready)
+{
+    for (u_int i = 0; i < set->writers.fd_count; i++) send(set->writers.fd_array[i], "", 0, 0);
+    return update(set, ready);
+}
+
 size_t myco_os_socket_set_collect(
     struct myco_os_socket_set *set, struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX])
 {
     AcquireSRWLockExclusive(&set->lock);
-    size_t count = update(set, ready);
+    size_t count = rearm_and_update(set, ready);
     ReleaseSRWLockExclusive(&set->lock);
     return count;
 }
 
-static void CALLBACK on_event(void *set, BOOLEAN timed_out)
+static void CALLBACK on_event(void *data, BOOLEAN timed_out)
 {
+    struct myco_os_socket_set *set = data;
     struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
     (void)timed_out;
-    myco_os_socket_set_collect(set, ready);
+    AcquireSRWLockExclusive(&set->lock);
+    update(set, ready);
+    ReleaseSRWLockExclusive(&set->lock);
 }
 
 int myco_os_socket_set_new(struct myco_os_socket_set **out)
@@ -114,7 +131,7 @@ int myco_os_socket_set_watch(struct myco_os_socket_set *set, myco_socket_t socke
     set_membership(&set->all, socket, events);
     set_membership(&set->readers, socket, events & MYCO_OS_READABLE);
     set_membership(&set->writers, socket, events & MYCO_OS_WRITABLE);
-    update(set, ready);
+    rearm_and_update(set, ready);
     ReleaseSRWLockExclusive(&set->lock);
     return 0;
 }

@@ -53,6 +53,11 @@ static void open_tls(struct kit_node *node, uint64_t id, const char *tls)
 /* ── What works ─────────────────────────────────────────────────────────────────────────────── */
 
 #define LARGE_SIZE (4u * 1024 * 1024)
+#ifdef _WIN32
+#define ROUND_TRIPS_MIN 1 /* Windows cannot limit the unsent bytes behind which a message waits. */
+#else
+#define ROUND_TRIPS_MIN 5
+#endif
 
 struct talk {
     struct kit_node *other;
@@ -95,7 +100,7 @@ static void test_good(void)
     kit_send(&a, &b, MYCO_LANE_CONTROL, 1, "ping", 4);
     kit_until(&loop, talk_a.intact == 3 && talk_b.intact == 3, "large messages arrive, both ways");
     note("%u control messages meanwhile", talk_a.pings + talk_b.pings);
-    ok(talk_a.pings > 4, "and urgent ones overtake them");
+    ok(talk_a.pings >= ROUND_TRIPS_MIN, "and urgent ones overtake them");
     ok(a.metrics.values[MYCO_METRIC_TLS_KEYS] > 2 && b.metrics.values[MYCO_METRIC_TLS_KEYS] > 2,
         "keys are renewed under way: %d and %d times", (int)a.metrics.values[MYCO_METRIC_TLS_KEYS],
         (int)b.metrics.values[MYCO_METRIC_TLS_KEYS]);

@@ -172,6 +172,25 @@ static void test_socket_set(void)
     close_pair(a);
 }
 
+static void test_full_socket_in_set(void)
+{
+    static char bytes[64 * 1024];
+    struct myco_os_socket_set *set;
+    struct pair pair = connect_pair();
+    size_t unread = 0;
+    ptrdiff_t size;
+    if (myco_os_socket_set_new(&set)) bail_out("cannot create a set");
+    while (myco_os_socket_wait(pair.client, MYCO_OS_WRITABLE, 10 * QUIET_MS))
+        if ((size = myco_os_socket_send(pair.client, bytes, sizeof bytes)) > 0) unread += size;
+    myco_os_socket_set_watch(set, pair.client, MYCO_OS_WRITABLE);
+    ok(reports_nothing(set), "a full socket is not reported");
+    while (unread && (size = myco_os_socket_receive(pair.server, bytes, sizeof bytes, true)) != 0)
+        unread -= size > 0 ? size : 0;
+    ok(reports(set, pair.client, MYCO_OS_WRITABLE), "until its peer has read");
+    myco_os_socket_set_free(set);
+    close_pair(pair);
+}
+
 int main(void)
 {
     test_addresses();
@@ -180,5 +199,6 @@ int main(void)
     test_shutdown();
     test_wakeup();
     test_socket_set();
+    test_full_socket_in_set();
     return plan_done();
 }

@@ -14,6 +14,15 @@ static int mark_close_on_fork(lua_State *L)
     return 0;
 }
 
+/* descriptor_limit(): returns how many descriptors may be open, or nothing if there is no limit. */
+static int push_descriptor_limit(lua_State *L)
+{
+    uint64_t limit = myco_os_raise_descriptor_limit(0);
+    if (limit == MYCO_OS_DESCRIPTORS_UNLIMITED) return 0;
+    lua_pushinteger(L, (lua_Integer)limit);
+    return 1;
+}
+
 /* duplicate_socket(socket): returns a copy, for close_socket() to close, or nil and a message. */
 static int duplicate_socket(lua_State *L)
 {
@@ -69,5 +78,5 @@ static int list_name_servers(lua_State *L)
 }
 
 const luaL_Reg myco__descriptor_functions[] = {{"own", mark_close_on_fork},
-    {"duplicate_socket", duplicate_socket}, {"close_socket", close_socket},
-    {"name_servers", list_name_servers}, {NULL, NULL}};
+    {"descriptor_limit", push_descriptor_limit}, {"duplicate_socket", duplicate_socket},
+    {"close_socket", close_socket}, {"name_servers", list_name_servers}, {NULL, NULL}};

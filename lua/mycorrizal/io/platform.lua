@@ -90,9 +90,10 @@ end
 function M.quote(word)
   if word:find(M.is_windows and "^[%w_./:@+\\-]+$" or "^[%w_./:@+=,-]+$") then return word end
   if not M.is_windows then return "'" .. word:gsub("'", [['\'']]) .. "'" end
-  -- The program's C library needs the quotes and backslashes. The carets hide special characters from cmd.exe.
-  local quoted <const> = '"' .. word:gsub('(\\*)"', '%1%1\\"'):gsub("(\\+)$", "%1%1") .. '"'
-  return quoted:find '^"[^"%%]*"$' and quoted or (quoted:gsub('[()%%!^"<>&|]', "^%0"))
+  -- The program's C library needs the quotes and backslashes. cmd.exe expands %NAME% even within quotes, but finds no
+  -- variable if the name includes quotes. It does not understand \", so then carets must hide its special characters.
+  local quoted <const> = '"' .. word:gsub('(\\*)"', '%1%1\\"'):gsub("(\\*)%%", '%1%1"%%"'):gsub("\\+$", "%0%0") .. '"'
+  return word:find '"' and quoted:gsub('[()%%!^"<>&|]', "^%0") or quoted
 end
 
 -- ── Signals ──

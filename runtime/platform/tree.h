@@ -2,7 +2,8 @@
  * names are durable when a call returns. Errors, flags and descriptors are as in file.h.
  *
  * Paths are relative to the root, have '/' as their only separator, and contain no "." or "..".
- * Windows rejects with EINVAL the names that it cannot store, such as "a:b", "nul" and "a.". */
+ * Windows escapes the names that it cannot store, such as "a:b", "nul" and "a.". Windows and macOS
+ * take names that differ only in case for the same. */
 #pragma once
 
 #include "platform/file.h"

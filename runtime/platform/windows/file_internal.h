@@ -8,6 +8,7 @@
 #include "platform/windows/wide.h"
 
 #define MYCO__SHARE_ALL (FILE_SHARE_READ | FILE_SHARE_WRITE | FILE_SHARE_DELETE)
+#define MYCO__NAME_SIZE (MAX_PATH * 3) /* enough for the name of any entry, in UTF-8 */
 
 static inline HANDLE myco__os_handle(int fd)
 {
@@ -33,7 +34,7 @@ int myco__os_rename(const wchar_t *from, const wchar_t *to, int flags);
 int myco__os_remove(const wchar_t *path);
 int myco__os_sync_names(const wchar_t *directory);
 /* During each visit, `path` is extended to the path of the entry. */
-typedef int (*myco__os_visit)(const char *name, const WIN32_FIND_DATAW *entry, void *data);
+typedef int (*myco__os_visit)(const WIN32_FIND_DATAW *entry, void *data);
 int myco__os_list(wchar_t path[MYCO__WIDE_PATH_MAX], myco__os_visit visit, void *data);
 
 /* Sets up the attributes with which to create something that has the flags of file.h. The caller

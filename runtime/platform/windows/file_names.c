@@ -183,11 +183,9 @@ int myco__os_list(wchar_t path[MYCO__WIDE_PATH_MAX], myco__os_visit visit, void 
         return GetLastError() == ERROR_FILE_NOT_FOUND ? 0 : myco__os_last_error();
     int result = 0;
     do {
-        char name[MAX_PATH * 3];
         if (!is_listed(entry.cFileName)) continue;
         wcscpy(path + size, entry.cFileName);
-        result = myco__os_from_wide(entry.cFileName, name, sizeof name);
-        if (result == 0) result = visit(name, &entry, data);
+        result = visit(&entry, data);
     } while (result == 0 && FindNextFileW(search, &entry));
     if (result == 0 && GetLastError() != ERROR_NO_MORE_FILES) result = myco__os_last_error();
     FindClose(search);
@@ -199,11 +197,12 @@ struct listing {
     void *data;
 };
 
-static int visit_name(const char *name, const WIN32_FIND_DATAW *entry, void *data)
+static int visit_name(const WIN32_FIND_DATAW *entry, void *data)
 {
     const struct listing *listing = data;
-    (void)entry;
-    return listing->visit(name, listing->data);
+    char name[MYCO__NAME_SIZE];
+    int result = myco__os_from_wide(entry->cFileName, name, sizeof name);
+    return result < 0 ? result : listing->visit(name, listing->data);
 }
 
 int myco_os_list(const char *directory, int (*visit)(const char *name, void *data), void *data)

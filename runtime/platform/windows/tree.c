@@ -4,15 +4,16 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 #include <wchar.h>
 
-#include "platform/text.h"
 #include "platform/windows/file_internal.h"
 
 /* The lock file starts with the holder's process ID. Locked bytes cannot be read, so the lock is on
  * a byte past the end. */
 #define LOCK_OFFSET 4096
+/* Added to a character that Windows forbids. The result is in Unicode's private use area, where WSL
+ * and Cygwin put such characters too. */
+#define ESCAPE 0xF000
 
 struct myco_os_tree {
     HANDLE root, lock;                 /* `lock` is NULL unless the tree is locked. */
@@ -53,39 +54,43 @@ void myco_os_tree_close(struct myco_os_tree *tree)
 }
 
 /* Returns whether a name is that of a device, such as "nul" or "COM1.txt". */
-static bool is_device_name(const char *name)
+static bool is_device_name(const wchar_t *name)
 {
-    static const char *const devices[] = {"con", "prn", "aux", "nul", "com", "lpt"};
+    static const wchar_t *const devices[] = {L"con", L"prn", L"aux", L"nul", L"com", L"lpt"};
     for (size_t i = 0; i < sizeof devices / sizeof *devices; i++) {
-        if (myco_strncasecmp(name, devices[i], 3) != 0) continue;
-        size_t size = strcspn(name, "./");
-        return i < 4 ? size == 3 : size == 4 && name[3] >= '1' && name[3] <= '9';
+        if (_wcsnicmp(name, devices[i], 3) != 0) continue;
+        size_t size = wcscspn(name, L"./");
+        return i < 4 ? size == 3 : size == 4 && name[3] >= L'1' && name[3] <= L'9';
     }
     return false;
 }
 
 /* Windows rejects some names, and gives others a second meaning: "a:b" is a stream of the file "a",
  * and most programs take "a." for "a". */
-static bool is_storable(const char *path)
+static bool needs_escape(const wchar_t *at)
 {
-    for (const char *at = path; *at; at++) {
-        bool is_first = at == path || at[-1] == '/', is_last = at[1] == '\0' || at[1] == '/';
-        if ((unsigned char)*at < ' ' || strchr("<>:\"\\|?*", *at) ||
-            (is_first && is_device_name(at)) || (is_last && (*at == '.' || *at == ' ')))
-            return false;
-    }
-    return true;
+    bool is_first = at[-1] == L'\\', is_last = at[1] == L'\0' || at[1] == L'/';
+    return *at < L' ' || wcschr(L"<>:\"\\|?*", *at) || (is_first && is_device_name(at)) ||
+           (is_last && (*at == L'.' || *at == L' '));
 }
 
 static int resolve(
     const struct myco_os_tree *tree, const char *path, wchar_t wide[MYCO__WIDE_PATH_MAX])
 {
     size_t root_size = wcslen(tree->path);
-    if (!is_storable(path)) return -EINVAL;
-    wchar_t *relative = wcscpy(wide, tree->path) + root_size;
-    int result = myco__os_to_wide(path, relative, MYCO__WIDE_PATH_MAX - root_size);
-    while (result == 0 && (relative = wcschr(relative, L'/'))) *relative = L'\\';
+    wchar_t *at = wcscpy(wide, tree->path) + root_size;
+    int result = myco__os_to_wide(path, at, MYCO__WIDE_PATH_MAX - root_size);
+    for (; result == 0 && *at; at++)
+        *at = *at == L'/' ? L'\\' : needs_escape(at) ? ESCAPE + *at : *at;
     return result;
+}
+
+static int unescape(const wchar_t *stored, char *name, size_t size)
+{
+    wchar_t wide[MAX_PATH];
+    for (wchar_t *at = wcscpy(wide, stored); *at; at++)
+        if (*at > ESCAPE && *at < ESCAPE + 0x80 && *at != ESCAPE + L'/') *at -= ESCAPE;
+    return myco__os_from_wide(wide, name, size);
 }
 
 /* NTFS logs changes in order, so the directories are durable once something in them is. */
@@ -199,7 +204,7 @@ struct listing {
 };
 
 /* Opens each file, because the size in a directory entry can lag behind that of the file. */
-static int visit_entry(const char *name, const WIN32_FIND_DATAW *entry, void *data)
+static int visit_entry(const WIN32_FIND_DATAW *entry, void *data)
 {
     const struct listing *listing = data;
     struct myco_os_file_info info = {.type = MYCO_OS_SPECIAL_FILE};
@@ -207,7 +212,9 @@ static int visit_entry(const char *name, const WIN32_FIND_DATAW *entry, void *da
                    IsReparseTagNameSurrogate(entry->dwReserved0);
     int result = is_link ? 0 : myco__os_path_info(listing->path, &info);
     if (result < 0) return result == -ENOENT ? 0 : result;
-    return listing->visit(name, &info, listing->data);
+    char name[MYCO__NAME_SIZE];
+    result = unescape(entry->cFileName, name, sizeof name);
+    return result < 0 ? result : listing->visit(name, &info, listing->data);
 }
 
 int myco_os_tree_list(

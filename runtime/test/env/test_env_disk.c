@@ -124,8 +124,8 @@ static void test_paths(void)
     }
     is_int(put(large, "x", 0), MYCO_EINVAL, "a path of 1,199 bytes is refused");
     is_int(put(name, "x", 0), MYCO_EINVAL, "a name of 299 bytes is refused");
-    is_int(put("..x/..y", "x", 0), 0, "two dots in a name are a name");
-    disk->ops->remove(disk, "..x/..y");
+    is_int(put("..x/...", "x", 0), 0, "two dots in a name are a name");
+    disk->ops->remove(disk, "..x/...");
 
 #ifndef _WIN32
     char link[200];

@@ -75,19 +75,20 @@ static void test_files(const struct myco_os_tree *tree)
 
 static void test_names(const struct myco_os_tree *tree)
 {
-    static const char *const unportable[] = {"a:b", "a\\b", "x?", "dot./x", "nul", "d/COM1.txt"};
-    for (size_t i = 0; i < sizeof unportable / sizeof *unportable; i++) {
-        int fd = myco_os_tree_open_file(tree, unportable[i], CREATE);
-#ifdef _WIN32
-        is_int(fd, -EINVAL, "Windows rejects the name %s", unportable[i]);
-#else
-        ok(fd >= 0, "the name %s is allowed", unportable[i]);
-#endif
+    static const char *const names[] = {"a:b", "a\\b", "x?*", "dot.", "nul", "COM1.txt", "null"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        char path[40], listed[40];
+        snprintf(path, sizeof path, "odd/%s", names[i]);
+        snprintf(listed, sizeof listed, "%s:0 ", names[i]);
+        int fd = myco_os_tree_open_file(tree, path, CREATE);
         if (fd >= 0) myco_os_file_close(fd);
+        is_str(list(tree, "odd"), listed, "a file can be named %s", names[i]);
+#ifdef _WIN32
+        char plain[160];
+        if (i == 0) ok(kit_exists(kit_path("odd/a\uF03Ab", plain)), "it is stored as WSL would");
+#endif
+        myco_os_tree_remove(tree, path, 0);
     }
-    int fd = myco_os_tree_open_file(tree, "consensus/com/null", CREATE);
-    ok(fd >= 0, "names that only resemble those of devices are allowed");
-    myco_os_file_close(fd);
 }
 
 int main(int argc, char **argv)

@@ -26,11 +26,15 @@ end
 
 M.size = tty.size
 
+-- Erases the row without an escape sequence, which not every console understands.
+local function erase(columns) return "\r" .. (" "):rep(columns - 1) .. "\r" end
+
 --- Draws the prompt and the line. Writing the start again places the cursor, whatever the characters' widths.
 function M.redisplay()
   if not keyboard then return end
-  local before <const>, after <const> = buffer:view(math.max(M.size() - #prompt - 1, 1))
-  write("\r", prompt, before, after, "\27[K", after ~= "" and "\r" .. prompt .. before or "")
+  local columns <const> = M.size()
+  local before <const>, after <const> = buffer:view(math.max(columns - #prompt - 1, 1))
+  write(erase(columns), prompt, before, after, after ~= "" and "\r" .. prompt .. before or "")
 end
 
 --- Shows the prompt, and puts the terminal into editing mode.
@@ -61,7 +65,7 @@ function M.watch_input(on_input)
 end
 
 local function finish(event)
-  write("\r", prompt, line_buffer.printable(buffer:text()), "\27[K", event == "line" and "\r\n" or "")
+  write(erase(M.size()), prompt, line_buffer.printable(buffer:text()), event == "line" and "\r\n" or "")
   M.stop()
   return event, buffer:text()
 end

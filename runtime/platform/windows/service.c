@@ -4,11 +4,13 @@
 
 #include <errno.h>
 #include <io.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "platform/file.h"
 #include "platform/path.h"
+#include "platform/process.h"
 #include "platform/thread.h"
 #include "platform/windows/error_message.h"
 #include "platform/windows/program_internal.h"
@@ -21,6 +23,7 @@ static struct {
     SERVICE_STATUS_HANDLE handle; /* NULL unless this program is a service */
     myco_mutex mutex;             /* guards `state` */
     DWORD state;
+    atomic_bool has_started, is_stop_requested;
     const char *log_path;
     int (*run)(void *data);
     void *data;
@@ -56,6 +59,7 @@ bool myco_os_service_notify(
 {
     /* The service runs even before the node is ready, because a starting one cannot be stopped. */
     DWORD reported = state == MYCO_OS_SERVICE_STOPPING ? SERVICE_STOP_PENDING : SERVICE_RUNNING;
+    service.has_started = true;
     return !service.handle || report(reported, 0) ||
            myco__os_fail(error, MYCO_OS_SERVICE_ERROR_MAX, GetLastError(),
                "report the service's status", status);
@@ -67,6 +71,7 @@ static DWORD WINAPI on_control(DWORD control, DWORD event, void *event_data, voi
     switch (control) {
     case SERVICE_CONTROL_STOP:
     case SERVICE_CONTROL_PRESHUTDOWN:
+        service.is_stop_requested = true;
         report(SERVICE_STOP_PENDING, 0);
         myco__os_deliver_request(MYCO_OS_REQUEST_STOP);
         return NO_ERROR;
@@ -87,7 +92,7 @@ static int open_log(void)
     if (fd < 0) return fd;
     int targets[] = {MYCO_OS_STDOUT, MYCO_OS_STDERR, _fileno(stdout), _fileno(stderr)}, rc = 0;
     for (size_t i = 0; rc == 0 && i < ARRAYSIZE(targets); i++)
-        if (_dup2(fd, targets[i])) rc = -errno;
+        if (targets[i] >= 0 && _dup2(fd, targets[i])) rc = -errno;
     myco_os_file_close(fd);
     return rc;
 }
@@ -104,14 +109,15 @@ static void CALLBACK rotate_log(void *data, BOOLEAN is_timer)
     if (rc) fprintf(stderr, "mycorrizal: cannot rotate %s: %s\n", service.log_path, strerror(-rc));
 }
 
-/* A service starts without standard handles, so its streams have no descriptors yet. */
+/* A service starts without standard handles, so its streams have no descriptors yet. Wine 8 cannot
+ * reopen such streams. The node's log, which is written to the descriptor, works regardless. */
 static bool start_log(void)
 {
     HANDLE timer;
-    return freopen("NUL", "wb", stdout) && freopen("NUL", "wb", stderr) &&
-           setvbuf(stderr, NULL, _IONBF, 0) == 0 && open_log() == 0 &&
-           CreateTimerQueueTimer(
-               &timer, NULL, rotate_log, NULL, 0, LOG_CHECK_MS, WT_EXECUTEDEFAULT);
+    if (freopen("NUL", "wb", stdout)) setvbuf(stdout, NULL, _IONBF, 0);
+    if (freopen("NUL", "wb", stderr)) setvbuf(stderr, NULL, _IONBF, 0);
+    return open_log() == 0 && CreateTimerQueueTimer(&timer, NULL, rotate_log, NULL, 0, LOG_CHECK_MS,
+                                  WT_EXECUTEDEFAULT);
 }
 
 /* ── The service ── */
@@ -123,7 +129,8 @@ static void WINAPI service_main(DWORD argc, wchar_t **argv)
     if (!service.handle) ExitProcess(GetLastError());
     report(SERVICE_START_PENDING, 0);
     int status = start_log() ? service.run(service.data) : ERROR_CANNOT_MAKE;
-    fflush(NULL);
+    /* The manager restarts a service whose process exits without having reported its stop. */
+    if (status != 0 && service.has_started && !service.is_stop_requested) myco_os_exit_now(status);
     report(SERVICE_STOPPED, status);
 }
 

@@ -103,14 +103,11 @@ static DWORD configure(SC_HANDLE service, wchar_t *description)
     SC_ACTION restart = {SC_ACTION_RESTART, RESTART_DELAY_MS}; /* The last action is repeated. */
     SERVICE_FAILURE_ACTIONSW actions = {
         .dwResetPeriod = INFINITE, .cActions = 1, .lpsaActions = &restart};
-    SERVICE_FAILURE_ACTIONS_FLAG after_any_error = {TRUE};
     SERVICE_PRESHUTDOWN_INFO shutdown = {PENDING_MS_MAX};
     SERVICE_DESCRIPTIONW text = {description};
-    return error_unless(
-        ChangeServiceConfig2W(service, SERVICE_CONFIG_DESCRIPTION, &text) &&
-        ChangeServiceConfig2W(service, SERVICE_CONFIG_FAILURE_ACTIONS, &actions) &&
-        ChangeServiceConfig2W(service, SERVICE_CONFIG_FAILURE_ACTIONS_FLAG, &after_any_error) &&
-        ChangeServiceConfig2W(service, SERVICE_CONFIG_PRESHUTDOWN_INFO, &shutdown));
+    return error_unless(ChangeServiceConfig2W(service, SERVICE_CONFIG_DESCRIPTION, &text) &&
+                        ChangeServiceConfig2W(service, SERVICE_CONFIG_FAILURE_ACTIONS, &actions) &&
+                        ChangeServiceConfig2W(service, SERVICE_CONFIG_PRESHUTDOWN_INFO, &shutdown));
 }
 
 static DWORD create_service(

@@ -68,6 +68,18 @@ describe("the servers of a node of the port", function()
     assert.equal("1\n2", redis("sort", "list", "limit", "0", "4294967297"))
   end)
 
+  it("export Redis data to an RDB file, and import it again", function()
+    local path <const> = folder .. "/dump.rdb"
+    redis("set", "exported", "a\r\nb\26c")
+    local exported <const> = cluster:pulse("port", "export", port.path(path))
+    assert.equal(0, exported.status, exported.err)
+    run("redis-check-rdb", path)
+    redis "flushall"
+    local imported <const> = cluster:pulse("port", "import", port.path(path))
+    assert.equal(0, imported.status, imported.err)
+    assert.equal("a\r\nb\26c", redis("get", "exported"))
+  end)
+
   it("serve 50 clients of redis-benchmark", function()
     run("redis-benchmark", "-p", addresses.redis:match "%d+$", "-c", "50", "-n", "2000", "-q", "incr", "hits")
     assert.equal("2000", redis("get", "hits"))

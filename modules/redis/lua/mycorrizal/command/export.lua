@@ -3,6 +3,8 @@
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local file <const> = require "mycorrizal.io.file"
 local native <const> = require "mycorrizal.modules.native"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
 
 local STOP_SIGNALS <const> = { sigint = true, sigterm = true }
 local RDB_VERSION_MIN <const> = 9
@@ -50,10 +52,11 @@ local function finish_file(self)
   write_bytes(self, ("<i8"):pack(crc))
   fatal_error.check(file.sync(self.descriptor))
   fatal_error.check(file.rename(self.temporary, self.path))
-  fatal_error.check(file.sync_directory(self.path:match "^.*/" or "."))
+  fatal_error.check(file.sync_directory(paths.parent(self.path)))
 end
 
 local function write_rdb_file(self, context, is_cluster)
+  fatal_error.check(platform.make_private(self.descriptor)) -- Windows ignores OWNER_ONLY_MODE.
   local keyspaces <const> = fatal_error.check(self.client:request { op = "keyspaces" })
   local databases <const>, lines <const> = {}, {}
   if is_cluster and not keyspaces.cluster[1] then

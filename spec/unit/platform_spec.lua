@@ -1,5 +1,6 @@
 -- Paths by the rules of both kinds of system, and the shell, signals and local sockets of this one.
 
+local file <const> = require "mycorrizal.io.file"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local path <const> = require "mycorrizal.io.path"
@@ -72,6 +73,19 @@ describe("the platform layer", function()
     helper.wait_until("the program", 30, function() return child.out ~= "" or child.status end)
     child:kill "sigterm"
     assert.equal(7, child:wait_end(), child.err)
+  end)
+
+  it("renames and syncs files, and reports why it cannot", function()
+    local from <const>, to <const> = helper.write(folder .. "/é", "new"), helper.write(folder .. "/木", "old")
+    local descriptor <const> = assert(file.open(from, "a"))
+    assert(file.sync(descriptor))
+    assert(file.rename(from, to))
+    file.close(descriptor)
+    assert(file.sync_directory(folder))
+    assert.equal("new", helper.read(to))
+    assert.same({ nil, ("cannot rename %s to %s: no such file or directory"):format(from, to), "ENOTFOUND", "ENOENT" },
+      { file.rename(from, to) })
+    assert.equal("ENOTFOUND", (select(3, file.sync_directory(from))))
   end)
 
   it("replaces the socket that a server on Windows has left, and removes its own", function()

@@ -100,29 +100,24 @@ function M.append(descriptor, bytes)
   return true
 end
 
---- Waits until the written data is on disk (fdatasync).
+--- Waits until the written data is on disk.
 ---@param descriptor integer
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.sync(descriptor)
-  local ok, message = await_fs(uv.fs_fdatasync, descriptor)
+  local ok, message = await_fs(core.sync_file, descriptor)
   if not ok then return convert_uv_error("sync", message) end
   return true
 end
 
---- Waits until the entries of a directory are on disk (fsync). Windows has no such call: NTFS logs changes to names in
---- order, and the next sync of a file commits them.
+--- Waits until the entries of a directory are on disk.
 ---@param directory string
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.sync_directory(directory)
-  if platform.is_windows then return true end
-  local descriptor, message, code = M.open(directory, "r")
-  if not descriptor then return nil, message, code end
-  local ok, err = await_fs(uv.fs_fsync, descriptor)
-  M.close(descriptor)
+  local ok, err = await_fs(core.sync_directory, directory)
   if not ok then return convert_uv_error("cannot sync " .. directory, err) end
   return true
 end
@@ -134,20 +129,21 @@ end
 ---@return string? message
 ---@return string? code
 function M.truncate(descriptor, size)
-  if platform.is_windows then return core.truncate(descriptor, size) end -- libuv cannot truncate a file opened with "a".
+  -- On Windows, libuv cannot truncate a file that was opened with "a".
+  if platform.is_windows then return core.truncate(descriptor, size) end
   local ok, message = await_fs(uv.fs_ftruncate, descriptor, size)
   if not ok then return convert_uv_error("cannot truncate a file", message) end
   return true
 end
 
---- Renames a file, replacing any existing file at `to`. On Windows, that file must not be open.
+--- Renames a file, replacing any existing file at `to`.
 ---@param from string
 ---@param to string
 ---@return true?
 ---@return string? message
 ---@return string? code
 function M.rename(from, to)
-  local ok, message = await_fs(uv.fs_rename, for_system(from), for_system(to))
+  local ok, message = await_fs(core.rename_file, from, to)
   if not ok then return convert_uv_error(("cannot rename %s to %s"):format(from, to), message) end
   return true
 end

@@ -53,11 +53,12 @@ end
 ---@return integer? count
 ---@return integer? limit
 function M.open_files()
-  local limits <close> = M.name == "linux" and io.open "/proc/self/limits" or nil
-  if not limits then return end
+  local limit <const> = core.descriptor_limit()
+  local entries <const> = limit and uv.fs_scandir(M.name == "linux" and "/proc/self/fd" or "/dev/fd")
+  if not entries then return end
   local count = 0
-  for _ in uv.fs_scandir_next, assert(uv.fs_scandir "/proc/self/fd") do count = count + 1 end
-  return count, math.tointeger(tonumber(limits:read "a":match "Max open files%s+(%d+)"))
+  for _ in uv.fs_scandir_next, entries do count = count + 1 end
+  return count, limit
 end
 
 -- ── Name resolution ──

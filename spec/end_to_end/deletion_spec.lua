@@ -8,7 +8,7 @@ local terminals = require "spec.support.terminal"
 describe("what was deleted", function()
   local cluster
 
-  teardown(function() cluster:close() end)
+  after_each(function() cluster:close() end)
 
   it("does not come back with a node that was away #unix_tools", function()
     cluster = cluster_module.new({ "n1", "n2", "n3" }, { expect = 3 })

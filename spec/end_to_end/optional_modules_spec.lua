@@ -3,26 +3,44 @@
 
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local paths <const> = require "mycorrizal.io.path"
+local platform <const> = require "mycorrizal.io.platform"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
 
 local REMEDY <const> = "modules are not installed: install a build without MYCO_CORE_ONLY"
-local INSTALL <const> = [[
-  cd "$1" && mkdir -p bin lib share/mycorrizal/lua/mycorrizal
-  cp "$(command -v lua5.4)" bin/ && cp -L "$2/lib/libmycorrizal.so" lib/mycorrizal.so]]
-local ADD_MODULES <const> = [[
-  cd "$1" && cp -rL "$2/share/mycorrizal/lua/mycorrizal" share/mycorrizal/lua/
-  mkdir lib/mycorrizal && cp "$2/lib/mycorrizal/record.so" lib/mycorrizal/]]
+local BUILD <const> = assert(uv.fs_realpath(helper.build))
+local LIBRARY_SUFFIX <const> = platform.is_windows and ".dll" or ".so"
+
+-- Copies a file or a directory, and follows symbolic links.
+local function copy(from, to)
+  local missing <const> = {}
+  local parent = paths.parent(to)
+  while not uv.fs_stat(parent) do parent, missing[#missing + 1] = paths.parent(parent), parent end
+  for i = #missing, 1, -1 do assert(uv.fs_mkdir(missing[i], 448)) end
+  if assert(uv.fs_stat(from)).type ~= "directory" then return assert(uv.fs_copyfile(from, to)) end
+  for name in uv.fs_scandir_next, assert(uv.fs_scandir(from)) do copy(from .. "/" .. name, to .. "/" .. name) end
+end
 
 describe("the shared library", function()
-  local prefix
+  local prefix, interpreter
 
-  local function install(script)
-    local ran <const> = helper.run_program { "sh", "-ec", script, "sh", prefix, helper.build }
-    assert.equal(0, ran.status, ran.err)
-  end
+  local function install(path) copy(BUILD .. "/" .. path, prefix .. "/" .. path) end
 
   before_each(function()
     prefix = helper.new_folder()
-    install(INSTALL)
+    interpreter = prefix .. (platform.is_windows and "/bin/lua.exe" or "/bin/lua5.4")
+    if platform.is_windows then
+      for _, name in ipairs(helper.files_below(BUILD .. "/bin")) do
+        if name == "lua.exe" or name:find "%.dll$" then install("bin/" .. name) end
+      end
+    else
+      copy(helper.run_program { "sh", "-c", "command -v lua5.4" }.out:match "[^\n]+", interpreter)
+      copy(BUILD .. "/lib/libmycorrizal.so", prefix .. "/lib/mycorrizal.so")
+    end
+    for _, path in ipairs { "share", "share/mycorrizal", "share/mycorrizal/lua", "share/mycorrizal/lua/mycorrizal" } do
+      assert(uv.fs_mkdir(prefix .. "/" .. path, 448))
+    end
   end)
 
   after_each(function() helper.remove(prefix) end)
@@ -36,10 +54,9 @@ describe("the shared library", function()
         return myco.open(options)
       end
       print(require("mycorrizal.json").encode { myco.run(function() %s end) })]]):format(body))
-    local ran <const> = helper.run_program {
-      "env", "MYCORRIZAL_LUA=", ("LUA_CPATH=%s/lib/?.so;;"):format(prefix), prefix .. "/bin/lua5.4", program,
-      prefix .. "/n.myco",
-    }
+    local environment <const> = { ("LUA_CPATH=%s/lib/?.so;;"):format(prefix) }
+    local ran <const> = helper.spawn({ interpreter, program, prefix .. "/n.myco" }, { environment = environment })
+    if not task.deadline(60, ran.wait_end, ran) then ran:kill "sigkill" end
     assert.equal(0, ran.status, ran.err)
     return table.unpack(json.decode(ran.out))
   end
@@ -92,7 +109,8 @@ describe("the shared library", function()
   end)
 
   it("reads the installed files of #modules, and ignores stale files that have old names", function()
-    install(ADD_MODULES)
+    install "share/mycorrizal/lua/mycorrizal"
+    install("lib/mycorrizal/record" .. LIBRARY_SUFFIX)
     for _, stale in ipairs { "later", "mycel", "workflow/fit" } do
       helper.write(("%s/share/mycorrizal/lua/mycorrizal/%s.lua"):format(prefix, stale), "error 'stale'")
     end

@@ -45,7 +45,7 @@ describe("pulse", function()
   end)
 
   it("does not call other functions", function()
-    assert.matches("^function: 0x%x+\n$", pulse("-e", "function() print 'called' end").out)
+    assert.matches("^function: 0x?%x+\n$", pulse("-e", "function() print 'called' end").out)
     assert.matches("^function: ", pulse("-e", "hypha:events { follow = true }").out)
   end)
 

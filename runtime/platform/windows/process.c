@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <io.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uv.h>
@@ -76,6 +77,7 @@ int myco_os_program_init(int *argc, char ***argv)
     if (uv_guess_handle(0) != UV_TTY) _setmode(0, _O_BINARY);
     _setmode(1, _O_BINARY);
     _setmode(2, _O_BINARY);
+    setvbuf(stderr, NULL, _IONBF, 0); /* The C library may buffer it if it is redirected. */
     prepare_console();
     return convert_arguments(argc, argv);
 }

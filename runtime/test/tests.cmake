@@ -51,6 +51,8 @@ function(myco_test_objects target)
       target_sources(${target} PRIVATE $<TARGET_OBJECTS:myco_${layer}>)
       if(layer STREQUAL "env") # Tests may use either implementation of env.
         list(APPEND todo env_sim)
+      elseif(layer STREQUAL "redis_engine")
+        target_compile_definitions(${target} PRIVATE WITH_REDIS_ENGINE)
       endif()
       get_target_property(libs myco_${layer} INTERFACE_LINK_LIBRARIES)
       foreach(lib ${libs})

@@ -14,12 +14,16 @@ struct core_kit {
 };
 
 /* This is NULL unless the test is linked with the layer redis_engine. */
-extern core_engine_entry redis_engine_entry __attribute__((weak));
+#ifdef WITH_REDIS_ENGINE
+extern core_engine_entry redis_engine_entry;
+static core_engine_entry *kit_engine = redis_engine_entry;
+#else
+static core_engine_entry *kit_engine;
+#endif
 
 static inline void *core_kit_load_module(const char *name, const char *symbol, struct myco_err *err)
 {
-    if (redis_engine_entry && strcmp(symbol, CORE_ENGINE_ENTRY_SYMBOL) == 0)
-        return redis_engine_entry;
+    if (kit_engine && strcmp(symbol, CORE_ENGINE_ENTRY_SYMBOL) == 0) return kit_engine;
     myco_err(err, MYCO_ENOTFOUND, "the test is not linked with the module %s", name);
     return NULL;
 }

@@ -34,14 +34,13 @@ static void test_keys(void)
     struct myco_core *node = lose_replica("s");
     put(node, &written);
     start_commit(node, "s", put_of("t"), &(struct myco_outbox_item){.queue = "q"}, 1, NULL);
-    if (redis_engine_entry)
+    if (kit_engine)
         myco_core_run_redis(node, id_at(node, "s"), myco_str("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n"), 0,
             20000, backup_kit_on_reply, &counted);
     is_int(backup_kit_wait(&written), MYCO_EUNKNOWN, "a put in flight is not acknowledged");
     ok(strstr(written.message, "min_in_sync"), "the error names the cause: %s", written.message);
     is_int(backup_kit_wait(&last), MYCO_EUNKNOWN, "nor is a transaction");
-    if (redis_engine_entry)
-        is_int(backup_kit_wait(&counted), MYCO_EUNKNOWN, "nor is a Redis command");
+    if (kit_engine) is_int(backup_kit_wait(&counted), MYCO_EUNKNOWN, "nor is a Redis command");
     myco_core_get(node, id_at(node, "s"), myco_str("k"), 100, backup_kit_on_reply, &read);
     is_int(backup_kit_wait(&read), 0, "reads do not wait for a replica");
     myco_sim_repair_all_links(kit.sim);

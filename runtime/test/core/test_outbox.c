@@ -334,7 +334,7 @@ int main(void)
     test_uncommitted();
     test_resharding();
     test_forgetting();
-    if (redis_engine_entry) test_redis();
+    if (kit_engine) test_redis();
     test_upgrade();
     return plan_done();
 }

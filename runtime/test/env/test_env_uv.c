@@ -91,6 +91,22 @@ static void test_timer_precision(void)
     ok(myco_random_u64(env) != myco_random_u64(env), "random");
 }
 
+static void test_foreign_address(void)
+{
+    struct myco_uv_env *none;
+    struct myco_addr elsewhere;
+    struct myco_err err = {0};
+#ifdef _WIN32
+    if (GetProcAddress(GetModuleHandleW(L"ntdll.dll"), "wine_get_version")) {
+        skip("Wine binds a UDP socket to any address");
+        return;
+    }
+#endif
+    myco_addr_parse(&elsewhere, "192.0.2.1:0", NULL);
+    ok(myco_uv_env_open(&none, &loop, &elsewhere, NULL, NULL, &metrics, &err) < 0, "%s",
+        err.message);
+}
+
 int main(void)
 {
     struct myco_err err;
@@ -105,10 +121,7 @@ int main(void)
     is_int(myco_uv_env_open(&none, &loop, &bound_a, NULL, NULL, &metrics, &err), MYCO_EADDRINUSE,
         "a port that is taken");
     ok(strstr(err.message, "127.0.0.1") != NULL, "%s", err.message);
-    struct myco_addr elsewhere;
-    myco_addr_parse(&elsewhere, "192.0.2.1:0", NULL);
-    ok(myco_uv_env_open(&none, &loop, &elsewhere, NULL, NULL, &metrics, &err) < 0, "%s",
-        err.message);
+    test_foreign_address();
 
     test_datagrams(&bound_b);
     ok(myco_addr_equal(&last_from, &bound_a), "the sender's address is the one it bound");

@@ -134,7 +134,7 @@ void http_socket_shutdown_write(void *data)
 /* ── Reading ──
  *
  * Most clients send nothing while they wait for a response. So when the connection wants no input,
- * reading stops only once some arrives, which saves two system calls per request. */
+ * reading continues until it has some in its buffer, which saves two system calls per request. */
 
 /* A socket that is neither read nor written reports no errors, but an empty send does. */
 static void check_for_reset(uv_timer_t *timer)
@@ -193,6 +193,7 @@ void http_socket_set_reading(void *data, bool is_enabled)
 {
     struct http_socket *socket = data;
     socket->wants_input = is_enabled;
+    if (!is_enabled && socket->is_reading && socket->connection.input.size) stop_reading(socket);
     if (!is_enabled || socket->is_reading || is_closing(socket)) return;
     if (socket->has_input_ended) {
         defer_resume(socket); /* The connection may first find another request in its buffer. */

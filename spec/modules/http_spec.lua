@@ -280,6 +280,15 @@ describe("the HTTP server", function()
       assert.equal(200, curl("--data", ("x"):rep(1500), url .. "/echo").status)
     end)
 
+    it("of pipelined requests, which are read only as fast as they are served", function()
+      local REQUEST <const>, MIB <const> = "GET /missing HTTP/1.1\r\nHost: x\r\n\r\n", 1 << 20
+      local connection <close> = assert(stream.connect(serve().address))
+      assert(connection.handle:write(REQUEST:rep(48 * MIB // #REQUEST)))
+      local count = 0
+      while count < 1500 do count = count + #statuses(assert(connection:read())) end
+      assert.is_true(connection.handle:get_write_queue_size() > 24 * MIB)
+    end)
+
     it("of requests that wait for an answer", function()
       local was_refused
       serve({ requests = 1 }):route("GET", "/slow", function()

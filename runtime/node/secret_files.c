@@ -57,7 +57,7 @@ static int write_atomically(const char *directory, const char *name, const char 
     size_t path_size = strlen(path);
     if (!myco_text_copy(path + path_size, sizeof path - path_size, suffix)) result = -ENAMETOOLONG;
     if (result == 0) result = myco_os_file_write(fd, bytes.data, bytes.size);
-    if (result == 0) result = myco_os_file_sync(fd);
+    if (result == 0) result = myco_os_file_sync_all(fd);
     myco_os_file_close(fd);
     if (result == 0) result = myco_os_rename(temp_path, path, flags);
     if (result < 0) myco_os_remove(temp_path);

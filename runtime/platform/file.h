@@ -67,6 +67,8 @@ int myco_os_file_write_at(int fd, const void *bytes, size_t size, uint64_t offse
 int myco_os_file_truncate(int fd, uint64_t size);
 /* Makes the file's data and size survive a power failure. */
 int myco_os_file_sync(int fd);
+/* Also includes the rest of its metadata, such as its owner and permissions. */
+int myco_os_file_sync_all(int fd);
 /* Reserves disk space without changing the file's size. Does nothing where that is unsupported. */
 int myco_os_file_preallocate(int fd, uint64_t offset, uint64_t size);
 /* Makes writes bypass the page cache, or stops that. Such writes must be aligned to the disk's

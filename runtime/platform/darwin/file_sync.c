@@ -16,7 +16,7 @@ int myco_os_file_sync(int fd)
     return 0;
 }
 
-int myco__os_sync_all(int fd)
+int myco_os_file_sync_all(int fd)
 {
     return myco_os_file_sync(fd);
 }

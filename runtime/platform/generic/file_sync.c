@@ -7,7 +7,7 @@ int myco_os_file_sync(int fd)
     return myco__os_result(fdatasync(fd));
 }
 
-int myco__os_sync_all(int fd)
+int myco_os_file_sync_all(int fd)
 {
     return myco__os_result(fsync(fd));
 }

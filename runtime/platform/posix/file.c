@@ -191,7 +191,7 @@ int myco_os_sync_names(const char *directory)
 {
     int fd = myco__os_open_at(AT_FDCWD, directory, MYCO_OS_READ, O_DIRECTORY);
     if (fd < 0) return fd;
-    int result = myco__os_sync_all(fd);
+    int result = myco_os_file_sync_all(fd);
     close(fd);
     return result == -EINVAL ? 0 : result; /* Some file systems cannot sync a directory. */
 }

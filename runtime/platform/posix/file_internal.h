@@ -21,9 +21,5 @@ int myco__os_rename_at(int from_fd, const char *from, int to_fd, const char *to,
 int myco__os_list_fd(int fd, int (*visit)(const char *name, void *data), void *data);
 void myco__os_convert_stat(const struct stat *status, struct myco_os_file_info *info);
 
-/* The following differ between POSIX systems. */
-
-/* Like myco_os_file_sync(), but includes all metadata, and also works on a directory. */
-int myco__os_sync_all(int fd);
 /* Returns the process that holds the flock(2) lock of a file, or 0 if it is unknown. */
 int myco__os_lock_holder(int fd);

@@ -221,6 +221,11 @@ int myco_os_file_sync(int fd)
     return myco__os_result(FlushFileBuffers(myco__os_handle(fd)));
 }
 
+int myco_os_file_sync_all(int fd)
+{
+    return myco_os_file_sync(fd);
+}
+
 int myco_os_file_preallocate(int fd, uint64_t offset, uint64_t size)
 {
     HANDLE handle = myco__os_handle(fd);

@@ -241,6 +241,18 @@ static void test_half_renamed(struct trio *trio)
     trio_begin(trio, 1);
     node_ready(victim);
     is_str(victim->id, id, "a new folder that was not renamed yet is found");
+
+    char marker[220], aside[400];
+    int before = count_beside(trio->data[1], ".damaged", aside);
+    proc_kill(victim);
+    snprintf(marker, sizeof marker, "%s/admitted", anew);
+    if (myco_os_rename(trio->data[1], anew, 0) || myco_os_make_directory(trio->data[1], 0))
+        bail_out("rename %s", anew);
+    kit_write_file(marker, "");
+    trio_begin(trio, 1);
+    node_ready(victim);
+    is_str(victim->id, id, "renames that failed while the node ran are done at its next start");
+    is_int(count_beside(trio->data[1], ".damaged", aside), before + 1, "the old folder is kept");
 }
 
 /* Two of three: nobody can take them in, and what they have may be all there is. */

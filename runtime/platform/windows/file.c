@@ -274,6 +274,12 @@ static uint64_t join_halves(DWORD high, DWORD low)
     return (uint64_t)high << 32 | low;
 }
 
+int64_t myco__os_unix_ns(FILETIME time)
+{
+    return (
+        int64_t)((join_halves(time.dwHighDateTime, time.dwLowDateTime) - UNIX_EPOCH_100NS) * 100);
+}
+
 /* The 64-bit file index is not unique on ReFS, but other file systems may have nothing else. */
 static struct myco_os_file_id file_id(HANDLE handle, const BY_HANDLE_FILE_INFORMATION *file)
 {
@@ -291,13 +297,11 @@ int myco__os_handle_info(HANDLE handle, struct myco_os_file_info *info)
     *info = (struct myco_os_file_info){.type = MYCO_OS_SPECIAL_FILE};
     if (type == FILE_TYPE_CHAR || type == FILE_TYPE_PIPE) return 0;
     if (!GetFileInformationByHandle(handle, &file)) return myco__os_last_error();
-    uint64_t modified =
-        join_halves(file.ftLastWriteTime.dwHighDateTime, file.ftLastWriteTime.dwLowDateTime);
     bool is_file = !(file.dwFileAttributes & FILE_ATTRIBUTE_DIRECTORY);
     info->type = is_file ? MYCO_OS_REGULAR_FILE : MYCO_OS_DIRECTORY;
     info->id = file_id(handle, &file);
     info->size = join_halves(file.nFileSizeHigh, file.nFileSizeLow);
-    info->modified_ns = (int64_t)((modified - UNIX_EPOCH_100NS) * 100);
+    info->modified_ns = myco__os_unix_ns(file.ftLastWriteTime);
     info->is_read_only = is_file && (file.dwFileAttributes & FILE_ATTRIBUTE_READONLY);
     return 0;
 }

@@ -25,6 +25,7 @@ static inline int myco__os_result(BOOL succeeded)
 int myco__os_open_existing(const wchar_t *path, DWORD access, DWORD attributes, HANDLE *handle);
 int myco__os_open_existing_utf8(const char *path, DWORD access, HANDLE *handle);
 int myco__os_handle_info(HANDLE handle, struct myco_os_file_info *info);
+int64_t myco__os_unix_ns(FILETIME time);
 
 /* These are the functions of file.h, for wide paths. */
 

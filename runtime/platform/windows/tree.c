@@ -203,6 +203,14 @@ struct listing {
     void *data;
 };
 
+static void describe_entry(const WIN32_FIND_DATAW *entry, struct myco_os_file_info *info)
+{
+    bool is_directory = entry->dwFileAttributes & FILE_ATTRIBUTE_DIRECTORY;
+    info->type = is_directory ? MYCO_OS_DIRECTORY : MYCO_OS_REGULAR_FILE;
+    info->size = (uint64_t)entry->nFileSizeHigh << 32 | entry->nFileSizeLow;
+    info->modified_ns = myco__os_unix_ns(entry->ftLastWriteTime);
+}
+
 /* Opens each file, because the size in a directory entry can lag behind that of the file. */
 static int visit_entry(const WIN32_FIND_DATAW *entry, void *data)
 {
@@ -211,7 +219,9 @@ static int visit_entry(const WIN32_FIND_DATAW *entry, void *data)
     bool is_link = (entry->dwFileAttributes & FILE_ATTRIBUTE_REPARSE_POINT) &&
                    IsReparseTagNameSurrogate(entry->dwReserved0);
     int result = is_link ? 0 : myco__os_path_info(listing->path, &info);
-    if (result < 0) return result == -ENOENT ? 0 : result;
+    if (result == -ENOENT) return 0;
+    /* An entry that cannot be opened, such as another system's socket, fails only when used. */
+    if (result < 0) describe_entry(entry, &info);
     char name[MYCO__NAME_SIZE];
     result = unescape(entry->cFileName, name, sizeof name);
     return result < 0 ? result : listing->visit(name, &info, listing->data);

@@ -1,6 +1,7 @@
 -- Catches: help that knows nothing of a function, answers that scroll away, colours in a pipe.
 
 local helper = require "spec.support.helper"
+local port = require "spec.support.port"
 local terminals = require "spec.support.terminal"
 
 describe("pulse, for people,", function()
@@ -23,6 +24,7 @@ describe("pulse, for people,", function()
   end)
 
   local function begin(command)
+    if port.is_windows then command = "NO_COLOR=1 " .. command end -- Wine's console shows escape sequences as text.
     terminal = terminals.start("help" .. node.pid, ("cd %s; PATH=%s/bin:$PATH PULSE_CONNECT=%s PULSE_HISTORY= %s")
       :format(folder, helper.build, node.socket, command))
   end
@@ -55,6 +57,7 @@ describe("pulse, for people,", function()
   end)
 
   it("turns pages, and goes on after them #unix_tools", function()
+    if port.is_windows then return pending "Windows has no less" end
     begin("pulse")
     terminal:await("api-1>")
     terminal:type_line(":hyphae")
@@ -68,6 +71,11 @@ describe("pulse, for people,", function()
     begin("sh -c 'pulse --no-pager hyphae; echo status $?; sleep 60'")
     terminal:await("carts   63")
     terminal:await("status 0")
+  end)
+
+  it("gives a long answer to the command in PAGER #unix_tools", function()
+    begin("PAGER='echo shown by the pager' sh -c 'pulse hyphae; echo status $?; sleep 60'")
+    terminal:await("shown by the pager\nstatus 0")
   end)
 
   it("completes commands, names in quotes, and nodes #unix_tools", function()

@@ -4,6 +4,16 @@
 #include "base/err.h"
 #include "base/system_files.h"
 #include "os_kit.h"
+#include "platform/system_data.h"
+
+#ifdef _WIN32
+static void count_root(const unsigned char *der, size_t size, void *count)
+{
+    X509 *root = d2i_X509(NULL, &der, (long)size);
+    *(int *)count += root != NULL;
+    X509_free(root);
+}
+#endif
 
 int main(void)
 {
@@ -22,5 +32,10 @@ int main(void)
     int count = sk_X509_OBJECT_num(X509_STORE_get0_objects(SSL_CTX_get_cert_store(context)));
     ok(count > 0, "there are %d", count);
     SSL_CTX_free(context);
+#ifdef _WIN32
+    count = 0;
+    ok(myco_os_list_root_certificates(count_root, &count) == 0 && count > 0,
+        "Windows' store has roots for servers");
+#endif
     return plan_done();
 }

@@ -28,7 +28,7 @@ struct value_buffer {
         struct value_buffer *next; /* while on a free list */
         size_t size_class;         /* while a caller holds the buffer */
     };
-    _Alignas(16) char bytes[];
+    _Alignas(max_align_t) char bytes[];
 };
 
 static __thread struct {

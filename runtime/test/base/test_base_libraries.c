@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/sha1.h"
+#include "emulator.h"
 #include "platform/memory.h"
 #include "tap.h"
 
@@ -47,6 +48,10 @@ static void test_release(void)
 
 int main(void)
 {
+    if (is_emulated()) {
+        skip("under qemu-user, /proc describes the emulator, and madvise() has no effect on files");
+        return plan_done();
+    }
     check_digest("before");
     long before = shared(), least = before;
     for (int i = 0; i < 5; i++) {

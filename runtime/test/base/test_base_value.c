@@ -11,7 +11,8 @@
 static bool holds(const struct myco_value *value, size_t size, char letter)
 {
     const char *at = value->data;
-    bool good = value->size == size && at[size] == '\0' && (uintptr_t)at % 16 == 0;
+    bool good =
+        value->size == size && at[size] == '\0' && (uintptr_t)at % _Alignof(max_align_t) == 0;
     for (size_t i = 0; i < size; i++) good = good && at[i] == letter;
     return good;
 }

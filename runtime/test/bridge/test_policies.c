@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/buf.h"
+#include "emulator.h"
 #include "german_locale.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/policies.h"
@@ -302,7 +303,7 @@ static void cut(const char *body, const char *reason)
     double start = seconds();
     refused_body(body, reason);
     double taken = seconds() - start;
-    ok(taken < 2.0, "within %.3f s", taken);
+    ok(taken < 2.0 * emulator_slowdown(), "within %.3f s", taken);
 }
 
 static void test_runaways(void)
@@ -384,7 +385,8 @@ static void test_time(void)
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
     double limit = 2;
 #else
-    double limit = 0.1; /* 5 ms; the rest is for machines that are slow, or busy */
+    double limit =
+        0.1 * emulator_slowdown(); /* 5 ms; the rest is for machines that are slow, or busy */
 #endif
     static const char *const slow[] = {"while true do end",
         "local a = ('\\0'):rep(16000) local b = a .. 'b' while true do local _ = a <= b end",

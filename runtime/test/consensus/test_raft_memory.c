@@ -23,11 +23,14 @@ static int step_of_later(struct raft *raft, struct raft_event *event, struct raf
     return code;
 }
 
-#define main as_released
+#define main                as_released
+#define myco__raft_progname unused_name_of_released
 #include "../../../cmake/raft_memory.c" /* NOLINT(bugprone-suspicious-include): a program, twice */
 #undef main
-#define main      as_built_later
-#define raft_step step_of_later
+#undef myco__raft_progname
+#define myco__raft_progname unused_name_of_later
+#define main                as_built_later
+#define raft_step           step_of_later
 #include "../../../cmake/raft_memory.c" /* NOLINT(bugprone-suspicious-include): a program, twice */
 #undef main
 #undef raft_step

@@ -6,6 +6,7 @@
 #include <uv.h>
 
 #include "base/mem.h"
+#include "emulator.h"
 #include "net/net.h"
 #include "platform/sigpipe.h"
 #include "platform/socket.h"
@@ -166,7 +167,7 @@ static inline int kit_send(struct kit_node *from, const struct kit_node *to, enu
 
 static inline void kit_too_late(uv_timer_t *timer)
 {
-    bail_out("ten seconds passed, waiting for: %s", (const char *)timer->data);
+    bail_out("timed out waiting for: %s", (const char *)timer->data);
 }
 
 static inline uv_timer_t *kit_deadline(uv_loop_t *loop, const char *what)
@@ -174,7 +175,7 @@ static inline uv_timer_t *kit_deadline(uv_loop_t *loop, const char *what)
     static uv_timer_t timer; /* one at a time */
     uv_timer_init(loop, &timer);
     timer.data = (void *)(uintptr_t)what;
-    uv_timer_start(&timer, kit_too_late, 10000, 0);
+    uv_timer_start(&timer, kit_too_late, 10000 * emulator_slowdown(), 0);
     return &timer;
 }
 

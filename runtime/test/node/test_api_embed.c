@@ -6,6 +6,7 @@
 #endif
 
 #include "api_kit.h"
+#include "emulator.h"
 
 static struct myco_err err;
 
@@ -135,6 +136,7 @@ static void be_child(struct myco *node, struct myco_septum *septum)
     char path[160];
     alarm(KIT_WAIT_MS / 1000);
     try_all(node, septum);
+    if (is_emulated()) _exit(failures);
     kit_options(&options, "child", path);
     want("open", myco_open(&node, &options, &err), 0);
     want("wait_ready of its own", myco_wait_ready(node, KIT_WAIT_MS, &err), 0);
@@ -163,6 +165,7 @@ static void test_fork(void)
     ok(WIFEXITED(status) && WEXITSTATUS(status) == 0,
         "a process that was forked off is told so by every call, and may open a node");
     if (status) note("it ended with %d", status);
+    if (is_emulated()) skip("a node in the child: " EMULATOR_FORK_LIMIT);
     ok(myco_put(septum, myco_str("k"), myco_str("w"), NULL, NULL, &err) == 0,
         "the node goes on in the process that opened it");
     myco_close(node);

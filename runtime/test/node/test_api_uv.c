@@ -9,6 +9,7 @@
 #endif
 
 #include "api_kit.h"
+#include "emulator.h"
 #include "mycorrizal_uv.h"
 #include "platform/sigpipe.h"
 
@@ -178,6 +179,10 @@ static void *write_to_nobody(void *data)
 
 static void threads_after_fork(int end)
 {
+    if (is_emulated()) {
+        skip(EMULATOR_FORK_LIMIT);
+        return;
+    }
     int status = 0;
     pid_t child = fork();
     if (child == 0) {

@@ -8,7 +8,7 @@ local uv <const> = require "luv"
 
 local M <const> = {}
 
-local READY_WAIT <const> = "20s"
+local READY_WAIT <const> = "60s" -- A restore first waits 9 s, to confirm that the old cluster has stopped.
 local POLL <const> = "20ms"
 
 -- ── Processes ──

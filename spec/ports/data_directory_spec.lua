@@ -2,8 +2,9 @@
 -- the system, a stored path, a file name that one system cannot use, and a socket that one system leaves to the other.
 
 local helper <const> = require "spec.support.helper"
-local port <const> = require "spec.support.port"
 local json <const> = require "mycorrizal.json"
+local local_socket <const> = require "mycorrizal.io.local_socket"
+local port <const> = require "spec.support.port"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
@@ -55,6 +56,9 @@ describe("a data directory with septa, a stream and a file: backup", function()
     local moved <const> = ("%s/été 木 %d"):format(folder, moves)
     assert(uv.fs_rename(directory, moved))
     directory = moved
+    -- No copy to Windows contains a Unix socket, and Wine cannot remove one.
+    local socket <const> = directory .. "/n1.myco/pulse.sock"
+    if system == ported and port.is_windows and local_socket.exists(socket) then assert(uv.fs_unlink(socket)) end
     local process <const> = helper.spawn({
       system.program, "run", "--name", "n1", "--data", system.path(directory .. "/n1.myco"),
       "--store", store_url(system),

@@ -89,7 +89,9 @@ function windows.connect(pipe, path, callback)
 end
 
 local function write_pipe_name(path, name)
-  uv.fs_unlink(path) -- It may be the socket of a server on another system, which cannot be opened.
+  -- The file that is there may be the socket of a server on another system, which cannot be opened.
+  local is_removed <const>, reason <const>, errno <const> = uv.fs_unlink(path)
+  if not is_removed and errno ~= "ENOENT" then return nil, "cannot remove the old file: " .. reason end
   local descriptor <const>, message <const> = uv.fs_open(path, "wx", 384)
   if not descriptor then return nil, message end
   local size <const>, write_error <const> = uv.fs_write(descriptor, name, 0)

@@ -40,6 +40,14 @@ static size_t find_ready(const struct myco_os_socket_set *set, struct myco_os_so
     return count;
 }
 
+/* Discards the recorded changes. While one remains, Wine sets the event again at each select(). */
+static void acknowledge_changes(const struct myco_os_socket_set *set)
+{
+    WSANETWORKEVENTS changes;
+    for (u_int i = 0; i < set->all.fd_count; i++)
+        WSAEnumNetworkEvents(set->all.fd_array[i], NULL, &changes);
+}
+
 /* Makes `ready` show whether a socket is ready, and returns what find_ready() does. */
 static size_t update(struct myco_os_socket_set *set, struct myco_os_socket_event *ready)
 {
@@ -72,6 +80,7 @@ static void CALLBACK on_event(void *data, BOOLEAN timed_out)
     struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
     (void)timed_out;
     AcquireSRWLockExclusive(&set->lock);
+    acknowledge_changes(set);
     update(set, ready);
     ReleaseSRWLockExclusive(&set->lock);
 }

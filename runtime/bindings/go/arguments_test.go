@@ -23,7 +23,7 @@ func TestInvalidArgumentsAreNotIgnored(t *testing.T) {
 		"unknown ordering":   failure(s.Consume(ctx, "", &ConsumeOptions{Ordering: -1})),
 		"unknown overflow":   failure(node.Subscribe(ctx, "x", &SubscribeOptions{Overflow: -1})),
 		"comma in a label":   failure(node.Campaign(ctx, "e", &CampaignOptions{Labels: []string{"a=b,c=d"}})),
-		"empty peer":         failure(Open(Options{DataDir: t.TempDir(), Join: []string{""}})),
+		"empty peer":         failure(Open(Options{DataDir: tempDir(t), Join: []string{""}})),
 		"long backoff":       failure(q.Push(ctx, nil, &JobOptions{Backoff: 1000 * time.Hour})),
 	} {
 		t.Run(name, func(t *testing.T) { is(t, err, ErrInvalid) })

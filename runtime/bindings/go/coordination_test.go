@@ -33,7 +33,7 @@ func TestReleaseWaitsForTheCommit(t *testing.T) {
 	var nodes []*Node
 	var peers []string
 	for i := range 3 {
-		node := must(Open(Options{Name: fmt.Sprint("n", i), DataDir: t.TempDir(), Join: peers, Expect: 3,
+		node := must(Open(Options{Name: fmt.Sprint("n", i), DataDir: tempDir(t), Join: peers, Expect: 3,
 			Timeout: limit, Lease: 30 * time.Second}))
 		defer node.Close()
 		nodes, peers = append(nodes, node), append(peers, node.Addr())

@@ -89,7 +89,7 @@ func startRemote(t *testing.T) (context.Context, *Bucket, *process) {
 	eventually(t, "an address", func() bool { return cluster{primary}.reported("listening") != nil })
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	t.Cleanup(cancel)
-	node := must(Open(Options{Name: "n2", DataDir: t.TempDir(), Join: cluster{primary}.reported("listening"), Timeout: limit}))
+	node := must(Open(Options{Name: "n2", DataDir: tempDir(t), Join: cluster{primary}.reported("listening"), Timeout: limit}))
 	t.Cleanup(func() { _ = node.Close() }) // The primary may be gone.
 	check(node.WaitReady(ctx))
 	return ctx, must(node.Bucket(ctx, "remote", "hyphae=1 replicas=0")), primary

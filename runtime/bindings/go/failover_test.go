@@ -24,7 +24,7 @@ type process struct {
 
 func spawn(t *testing.T, name string, peers ...string) *process {
 	p := &process{exited: make(chan struct{}), reports: map[string][]string{}}
-	p.Cmd = exec.Command(os.Args[0], append([]string{"member", name, t.TempDir()}, peers...)...)
+	p.Cmd = exec.Command(os.Args[0], append([]string{"member", name, tempDir(t)}, peers...)...)
 	var log strings.Builder
 	p.Env, p.Stderr = append(os.Environ(), "GORACE=halt_on_error=1 atexit_sleep_ms=0"), &log
 	p.input = must(p.StdinPipe())

@@ -14,8 +14,8 @@ import (
 
 func TestOpenFailures(t *testing.T) {
 	_, node := start(t)
-	is(t, failure(Open(Options{DataDir: t.TempDir(), Expect: -1})), ErrInvalid)
-	err := failure(Open(Options{DataDir: t.TempDir(), Listen: node.Addr()}))
+	is(t, failure(Open(Options{DataDir: tempDir(t), Expect: -1})), ErrInvalid)
+	err := failure(Open(Options{DataDir: tempDir(t), Listen: node.Addr()}))
 	var code Code
 	if !errors.As(err, &code) || code != ErrAddressInUse || !strings.Contains(err.Error(), node.Addr()) {
 		t.Fatalf("got %v", err)
@@ -24,7 +24,7 @@ func TestOpenFailures(t *testing.T) {
 
 func TestLogger(t *testing.T) {
 	var log bytes.Buffer
-	node := must(Open(Options{DataDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+	node := must(Open(Options{DataDir: tempDir(t), Logger: slog.New(slog.NewTextHandler(&log, nil))}))
 	check(node.WaitReady(context.Background()))
 	check(node.Close())
 	if !strings.Contains(log.String(), "level=INFO") {
@@ -33,7 +33,7 @@ func TestLogger(t *testing.T) {
 }
 
 func TestCallsWithoutQuorumObeyTheirContext(t *testing.T) {
-	node := must(Open(Options{DataDir: t.TempDir(), Expect: 3, Timeout: limit}))
+	node := must(Open(Options{DataDir: tempDir(t), Expect: 3, Timeout: limit}))
 	defer node.Close()
 	is(t, failure(node.Lock(briefly(t), "l", nil)), context.DeadlineExceeded)
 	is(t, failure(node.Campaign(briefly(t), "e", nil)), context.DeadlineExceeded)

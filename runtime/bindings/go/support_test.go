@@ -32,7 +32,7 @@ func start(t *testing.T) (context.Context, *Node) { return startWith(t, nil) }
 func startWith(t *testing.T, logger *slog.Logger) (context.Context, *Node) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	t.Cleanup(cancel)
-	node := must(Open(Options{Name: "n1", DataDir: t.TempDir(), Timeout: limit, Lease: 30 * time.Second, Logger: logger}))
+	node := must(Open(Options{Name: "n1", DataDir: tempDir(t), Timeout: limit, Lease: 30 * time.Second, Logger: logger}))
 	t.Cleanup(func() { is(t, node.Close(), nil) })
 	check(node.WaitReady(ctx))
 	return ctx, node

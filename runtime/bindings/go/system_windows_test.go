@@ -2,6 +2,8 @@ package mycorrizal
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 )
@@ -20,3 +22,18 @@ func (p *process) callNtdll(function string) {
 
 func (p *process) pause(*testing.T) { p.callNtdll("NtSuspendProcess") }
 func (p *process) resume()          { p.callNtdll("NtResumeProcess") }
+
+// tempDir removes its directory itself, because os.RemoveAll needs a call that Wine 8 lacks.
+func tempDir(t *testing.T) string {
+	dir := t.TempDir()
+	t.Cleanup(func() { removeTree(dir) })
+	return dir
+}
+
+func removeTree(path string) {
+	entries, _ := os.ReadDir(path) // A file has none.
+	for _, entry := range entries {
+		removeTree(filepath.Join(path, entry.Name()))
+	}
+	check(os.Remove(path))
+}

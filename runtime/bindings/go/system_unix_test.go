@@ -22,3 +22,5 @@ func (p *process) pause(t *testing.T) {
 }
 
 func (p *process) resume() { check(p.Process.Signal(syscall.SIGCONT)) }
+
+func tempDir(t *testing.T) string { return t.TempDir() }

@@ -1,6 +1,9 @@
 /* socket_set.h on WSAEventSelect(). All sockets signal one event, for which the system's thread
  * pool waits. The event only reports changes, so select() decides whether a socket is ready, both
- * after the event and in each of the owner's calls. */
+ * after the event and in each of the owner's calls.
+ *
+ * FD_WRITE is promised only after a send has failed with WSAEWOULDBLOCK, but a library also waits
+ * after a successful send that filled the buffer. So a timer repeats the check for such sockets. */
 #include "platform/socket_set.h"
 
 #include <stdlib.h>
@@ -8,11 +11,14 @@
 #include "platform/socket_private.h"
 #include "platform/wakeup.h"
 
+#define WRITE_CHECK_MS 10
+
 _Static_assert(MYCO_OS_SOCKET_SET_MAX <= FD_SETSIZE, "select() must be able to take a whole set");
 
 struct myco_os_socket_set {
     struct myco_os_wakeup ready;
     HANDLE event, wait;
+    TP_TIMER *write_timer;
     SRWLOCK lock; /* Guards the fields below, and the setting of `ready`. */
     fd_set all, readers, writers;
     bool is_reported;
@@ -55,10 +61,14 @@ static size_t update(struct myco_os_socket_set *set, struct myco_os_socket_event
     if (count == 0) myco_os_wakeup_clear(&set->ready);
     if (count > 0 && !set->is_reported) myco_os_wakeup_signal(&set->ready);
     set->is_reported = count > 0;
+    if (count == 0 && set->writers.fd_count > 0) {
+        FILETIME delay = {(DWORD)(-10000 * WRITE_CHECK_MS), MAXDWORD}; /* Negative, in 100 ns. */
+        SetThreadpoolTimer(set->write_timer, &delay, 0, 0);
+    }
     return count;
 }
 
-/* Only a send re-enables FD_WRITE, and the library's last one may have just filled the buffer. */
+/* An empty send usually re-enables FD_WRITE, which is then faster than the timer. */
 static size_t rearm_and_update(struct myco_os_socket_set *set, struct myco_os_socket_event *ready)
 {
     for (u_int i = 0; i < set->writers.fd_count; i++) send(set->writers.fd_array[i], "", 0, 0);
@@ -85,6 +95,13 @@ static void CALLBACK on_event(void *data, BOOLEAN timed_out)
     ReleaseSRWLockExclusive(&set->lock);
 }
 
+static void CALLBACK on_write_timer(TP_CALLBACK_INSTANCE *instance, void *data, TP_TIMER *timer)
+{
+    const struct myco_os_socket_set *set = data;
+    (void)instance, (void)timer;
+    SetEvent(set->event);
+}
+
 int myco_os_socket_set_new(struct myco_os_socket_set **out)
 {
     struct myco_os_socket_set *set = calloc(1, sizeof *set);
@@ -93,12 +110,14 @@ int myco_os_socket_set_new(struct myco_os_socket_set **out)
     int rc = myco_os_wakeup_open(&set->ready);
     if (rc == 0) {
         set->event = CreateEventW(NULL, FALSE, FALSE, NULL);
-        if (set->event && RegisterWaitForSingleObject(&set->wait, set->event, on_event, set,
-                              INFINITE, WT_EXECUTEINWAITTHREAD)) {
+        if (set->event) set->write_timer = CreateThreadpoolTimer(on_write_timer, set, NULL);
+        if (set->write_timer && RegisterWaitForSingleObject(&set->wait, set->event, on_event, set,
+                                    INFINITE, WT_EXECUTEINWAITTHREAD)) {
             *out = set;
             return 0;
         }
         rc = uv_translate_sys_error((int)GetLastError());
+        if (set->write_timer) CloseThreadpoolTimer(set->write_timer);
         if (set->event) CloseHandle(set->event);
         myco_os_wakeup_close(&set->ready);
     }
@@ -109,6 +128,9 @@ int myco_os_socket_set_new(struct myco_os_socket_set **out)
 void myco_os_socket_set_free(struct myco_os_socket_set *set)
 {
     UnregisterWaitEx(set->wait, INVALID_HANDLE_VALUE); /* Waits for a running on_event(). */
+    SetThreadpoolTimer(set->write_timer, NULL, 0, 0);
+    WaitForThreadpoolTimerCallbacks(set->write_timer, TRUE);
+    CloseThreadpoolTimer(set->write_timer);
     CloseHandle(set->event);
     myco_os_wakeup_close(&set->ready);
     free(set);

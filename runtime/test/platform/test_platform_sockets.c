@@ -191,6 +191,34 @@ static void test_full_socket_in_set(void)
     close_pair(pair);
 }
 
+static int64_t process_cpu_ms(void)
+{
+    uv_rusage_t usage;
+    if (uv_getrusage(&usage)) bail_out("cannot read the CPU time");
+    return (int64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000 +
+           (usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1000;
+}
+
+static void test_idle_set(void)
+{
+    struct myco_os_socket_set *idle, *active;
+    struct pair a = connect_pair(), b = connect_pair();
+    if (myco_os_socket_set_new(&idle) || myco_os_socket_set_new(&active))
+        bail_out("cannot create a set");
+    myco_os_socket_set_watch(idle, a.client, MYCO_OS_READABLE);
+    myco_os_socket_set_watch(active, b.client, MYCO_OS_READABLE);
+    int64_t before_ms = process_cpu_ms();
+    kit_sleep_ms(1000);
+    int used_ms = (int)(process_cpu_ms() - before_ms);
+    ok(used_ms < 50, "idle sets use no CPU time: %d ms", used_ms);
+    myco_os_socket_send(b.server, "x", 1);
+    ok(reports(active, b.client, MYCO_OS_READABLE), "an idle set does not delay another set");
+    myco_os_socket_set_free(idle);
+    myco_os_socket_set_free(active);
+    close_pair(a);
+    close_pair(b);
+}
+
 int main(void)
 {
     test_addresses();
@@ -200,5 +228,6 @@ int main(void)
     test_wakeup();
     test_socket_set();
     test_full_socket_in_set();
+    test_idle_set();
     return plan_done();
 }

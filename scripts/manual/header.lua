@@ -29,7 +29,7 @@ end
 local function last_line_of(lines, at)
   local first <const> = lines[at]
   local function is_last(line)
-    if first:find("^#ifdef") then return line == "#endif" end
+    if first:find("^#if") then return line == "#endif" end
     if first:find("^#") then return not line:find("\\$") end
     if first:find("^static inline") then return line == "}" end
     if first:find("^%a+ [%w_]+ {") then return line:find("^%S") and line:find("};") end

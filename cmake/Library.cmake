@@ -85,7 +85,7 @@ else()
   # dlclose() must not unload code that threads, signal handlers and exit handlers still run.
   target_link_options(myco_shared PRIVATE LINKER:--exclude-libs,ALL LINKER:-z,nodelete LINKER:--gc-sections)
   include(CheckLinkerFlag)
-  check_linker_flag(C LINKER:-z,pack-relative-relocs,--fatal-warnings MYCO_CAN_PACK_RELOCATIONS)
+  check_linker_flag(C LINKER:--fatal-warnings,-z,pack-relative-relocs MYCO_CAN_PACK_RELOCATIONS)
   target_link_options(myco_shared PRIVATE $<$<BOOL:${MYCO_CAN_PACK_RELOCATIONS}>:LINKER:-z,pack-relative-relocs>)
   if(PROJECT_IS_TOP_LEVEL AND NOT MYCO_SANITIZE) # The other systems' linkers always reject undefined symbols.
     target_link_options(myco_shared PRIVATE LINKER:--no-undefined)

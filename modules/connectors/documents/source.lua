@@ -65,20 +65,25 @@ M.options = {
 
 -- Returns the files that match the patterns, without duplicates, and watches their directories.
 local function list_files(patterns, watcher, allowed_paths)
-  local files, seen, unreadable = {}, {}, unreadable_paths.new()
+  local files, seen, unreadable, watched = {}, {}, unreadable_paths.new(), {}
+  local function watch(directory)
+    watched[directory] = true
+    watcher:add(directory)
+  end
   for _, pattern in ipairs(patterns) do
     local pattern_stat <const> = file.stat(pattern)
     if pattern_stat and pattern_stat.type == "directory" then pattern = pattern .. "/**/*" end
     local glob_root <const> = glob.base_directory(pattern)
-    watcher:add(glob_root)
+    watch(glob_root)
     for _, path in ipairs(unreadable:find(pattern)) do
       local stat = not seen[path] and unreadable:stat(path)
       if stat and stat.type == "file" and allowed_paths:admits(path) then
         seen[path], files[#files + 1] = true, { path = path, name = path:sub(#glob_root + 2), stat = stat }
-        watcher:add(path:match "^(.*)/")
+        watch(path:match "^(.*)/")
       end
     end
   end
+  watcher:unwatch_all_except(watched)
   return files, unreadable
 end
 

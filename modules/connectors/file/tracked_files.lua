@@ -63,7 +63,7 @@ function TrackedFiles:update_path(tail, path, real_path)
 end
 
 local function is_at_open_limit(self)
-  if self.count <= ALWAYS_OPEN_MAX or file_tail.open_count < self.open_max then return false end
+  if self.count <= math.min(ALWAYS_OPEN_MAX, self.open_max) or file_tail.open_count < self.open_max then return false end
   if self.log then
     self.log("warn", ("the source can hold only %d files open, so it loses the last lines of any other file that is "
       .. "deleted before they are read. Raise the limit on open files (ulimit -n, or LimitNOFILE in systemd) to twice "

@@ -69,7 +69,7 @@ struct my_session;
 /* Starts to connect; the first response reports the outcome. Takes ownership of the strings in
  * `server`. Returns NULL if the thread cannot start. */
 struct my_session *my_session_open(const struct my_server_config *server);
-/* Returns an eventfd that is readable while a response is ready. The session owns it. */
+/* Returns a descriptor that becomes readable when a response is ready. The session owns it. */
 myco_socket_t my_response_wakeup(const struct my_session *session);
 enum my_request {
     MY_REQUEST_SQL,    /* Runs semicolon-separated statements, and stops at the first failure. */

@@ -1,6 +1,6 @@
 /* Internal interface of the SQLite connector. Each database has its own worker thread, because
  * SQLite blocks on the disk and on other writers. It runs one request at a time: the event loop
- * submits it, as with sq_execute(), waits on the eventfd, and calls sq_response(). */
+ * submits it, as with sq_execute(), waits for the wakeup, and calls sq_response(). */
 #pragma once
 
 #include "connectors/batch.h"
@@ -48,7 +48,7 @@ struct sq_database;
 
 /* Opens a file with the `flags` of sqlite3_open_v2(). The first response reports the outcome. */
 struct sq_database *sq_open(const char *path, int flags, int busy_timeout_ms);
-/* Returns an eventfd that is readable while a response is ready. The database owns it. */
+/* Returns a descriptor that becomes readable when a response is ready. The database owns it. */
 myco_socket_t sq_response_wakeup(const struct sq_database *database);
 /* Runs one or more statements if `page_size` is 0. Otherwise runs one query, and reads about that
  * many bytes of its rows. The statement and its transaction then end, because an open reader would

@@ -41,6 +41,11 @@ function M.new()
   return self
 end
 
+local function stop_watching(self, directory)
+  if self.handles[directory] then self.handles[directory]:close() end
+  self.handles[directory] = nil
+end
+
 --- Adds a directory to the watch. If the system cannot deliver events for it, only the poll timer applies.
 ---@param directory string
 function Watch:add(directory)
@@ -50,6 +55,8 @@ function Watch:add(directory)
   local is_started = handle:start(paths.for_system(directory), {}, function(message, name, events)
     if message or not name or events.rename then self.listing_changed = true end
     if name then self.changed[prefix .. name] = true end
+    -- Once the directory is deleted, libuv on Windows reports an error or its absolute path, in an endless loop.
+    if message or name and paths.is_absolute(name) then stop_watching(self, directory) end
     wake_waiter(self)
   end)
   if not is_started then return handle:close() end
@@ -59,11 +66,8 @@ end
 --- Stops watching all directories except these.
 ---@param directories table<string, true>
 function Watch:unwatch_all_except(directories)
-  for directory, handle in pairs(self.handles) do
-    if not directories[directory] then
-      handle:close()
-      self.handles[directory] = nil
-    end
+  for directory in pairs(self.handles) do
+    if not directories[directory] then stop_watching(self, directory) end
   end
 end
 

@@ -10,7 +10,7 @@ local uv <const> = require "luv"
 
 local KILLS <const> = 8
 local WORKBOOK_ROWS <const> = 4000
-local LINES_PER_WRITE <const>, WRITES_PER_ROTATION <const> = 50, 20
+local LINES_PER_WRITE <const> = 50
 local PATIENCE_SECONDS <const> = 180
 
 local CONFIG <const> = [[return { connections = {
@@ -67,22 +67,22 @@ describe("a daemon of the port", function()
   end
 
   local function write_log(lines)
-    local path <const> = input .. "/app.log"
-    for writes = 1, math.maxinteger do
-      local log <const> = assert(io.open(path, "a"))
+    while true do
+      local log <const> = assert(io.open(input .. "/app.log", "a"))
       for id = #lines + 1, #lines + LINES_PER_WRITE do
         lines[id] = ("%d|request %x"):format(id, id * 7919)
         log:write(('{"id":%d,"message":"request %x"}\r\n'):format(id, id * 7919))
       end
       log:close()
       task.sleep "50ms"
-      if writes % WRITES_PER_ROTATION == 0 and count "lines" > 0 then
-        for number = writes // WRITES_PER_ROTATION, 1, -1 do
-          os.rename(("%s.%d"):format(path, number), ("%s.%d"):format(path, number + 1))
-        end
-        assert(os.rename(path, path .. ".1"))
-      end
     end
+  end
+
+  local function rotate_log()
+    local path <const> = input .. "/app.log"
+    helper.wait_until("the next log", 20, function() return uv.fs_stat(path) end)
+    for number = 2 * KILLS, 1, -1 do os.rename(("%s.%d"):format(path, number), ("%s.%d"):format(path, number + 1)) end
+    assert(os.rename(path, path .. ".1"))
   end
 
   local function add_workbook(rows)
@@ -110,10 +110,12 @@ describe("a daemon of the port", function()
     fleet:apply("invoices", WORKFLOW:format("workbooks", "invoices"))
     for _ = 1, KILLS do
       wait_for_rows("lines", count "lines" + 1)
+      rotate_log()
       add_workbook(invoices)
       wait_for_rows("invoices", count "invoices" + 1)
       task.sleep(math.random() * 0.1)
       fleet:kill "office"
+      rotate_log()
       start_daemon "none"
     end
     writer:cancel()
@@ -123,7 +125,6 @@ describe("a daemon of the port", function()
     fleet.daemons.office:kill "sigterm"
     assert.equal(0, fleet.daemons.office:wait_end(), fleet:log_of "office")
 
-    assert.truthy(uv.fs_stat(input .. "/app.log.3"), "the log was hardly rotated")
     assert_rows("lines", lines)
     assert_rows("invoices", invoices)
   end)

@@ -180,8 +180,12 @@ if(built_libraries)
   list(FILTER built_libraries INCLUDE REGEX "^${MYCO_DEPENDENCY_PREFIX}/")
   file(COPY ${built_libraries} DESTINATION ${PROJECT_BINARY_DIR}/${MYCO_ALIAS_DIR} FOLLOW_SYMLINK_CHAIN)
 endif()
+set(MYCO_ALIAS_FLAG -L)
+if(LINUX)
+  set(MYCO_ALIAS_FLAG -Wl,-L)
+endif()
 target_link_options(myco_static INTERFACE
-  "-Wl,-L$<BUILD_INTERFACE:${PROJECT_BINARY_DIR}>$<INSTALL_INTERFACE:$<INSTALL_PREFIX>>/${MYCO_ALIAS_DIR}")
+  "${MYCO_ALIAS_FLAG}$<BUILD_INTERFACE:${PROJECT_BINARY_DIR}>$<INSTALL_INTERFACE:$<INSTALL_PREFIX>>/${MYCO_ALIAS_DIR}")
 add_library(mycorrizal::static ALIAS myco_static)
 
 # ── Programs ───────────────────────────────────────────────────────────────────────────────────

@@ -6,7 +6,7 @@ find_program(MYCO_ZIG zig HINTS ${CMAKE_CURRENT_LIST_DIR}/../../build/zig/ziglan
 string(REPLACE arm64 aarch64 cpu ${CMAKE_SYSTEM_PROCESSOR})
 set(CMAKE_C_COMPILER ${MYCO_ZIG} cc --target=${cpu}-macos.13.0)
 set(CMAKE_C_FLAGS_INIT "-g0 -fno-sanitize=undefined") # zig enables both by default.
-set(CMAKE_MODULE_LINKER_FLAGS_INIT -shared)         # zig ignores -bundle. dlopen() loads both kinds of file.
+set(CMAKE_USER_MAKE_RULES_OVERRIDE_C ${CMAKE_CURRENT_LIST_DIR}/zig-macos-rules.cmake)
 set(CMAKE_AR llvm-ar)
 set(CMAKE_RANLIB llvm-ranlib)
 find_program(CMAKE_INSTALL_NAME_TOOL NAMES llvm-install-name-tool llvm-install-name-tool-14 llvm-install-name-tool-19 REQUIRED)

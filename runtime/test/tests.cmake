@@ -23,6 +23,7 @@ function(myco_test name)
   if(MYCO_SANITIZE STREQUAL "thread")
     target_sources(test_${name} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/test/tsan_close.c)
   endif()
+  add_dependencies(c_tests test_${name})
   add_test(NAME c/${name} COMMAND test_${name})
   set(seconds 360) # This only detects hangs. A sanitizer build on a busy machine is several times slower.
   if(CMAKE_CROSSCOMPILING_EMULATOR) # An emulator is twenty times slower.
@@ -30,6 +31,8 @@ function(myco_test name)
   endif()
   set_tests_properties(c/${name} PROPERTIES TIMEOUT ${seconds})
 endfunction()
+
+add_custom_target(c_tests) # Builds the programs of all myco_test() calls.
 
 # Nearly every test links the whole library. mold does that many times faster than the default linker.
 include(CheckLinkerFlag)

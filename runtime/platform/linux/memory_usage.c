@@ -71,7 +71,9 @@ uint64_t myco_os_available_memory(void)
 {
     uint64_t physical_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t cgroup_limit = myco_memory_cgroup_limit("/proc/self/cgroup", "/sys/fs/cgroup");
-    return cgroup_limit < physical_bytes ? cgroup_limit : physical_bytes;
+    uint64_t bytes = cgroup_limit < physical_bytes ? cgroup_limit : physical_bytes;
+    /* A 32-bit process has about 3 GiB of addresses, and code and thread stacks use some of them. */
+    return bytes < PTRDIFF_MAX ? bytes : PTRDIFF_MAX;
 }
 
 static void update_if_closer_to_limit(

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "platform/linux/cgroup.h"
+#include "platform/memory.h"
 #include "tap.h"
 
 static void put(const char *path, const char *text)
@@ -56,5 +57,6 @@ static void test_cgroups(void)
 int main(void)
 {
     test_cgroups();
+    ok(myco_os_available_memory() <= SIZE_MAX / 2, "the available memory fits the address space");
     return plan_done();
 }

@@ -6,6 +6,7 @@ local port <const> = require "spec.support.port"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
+local MYCORRIZAL <const> = port.program "mycorrizal"
 local HOLE_BYTES <const> = 5 << 30
 local YEAR_2040_S <const> = 2208988800
 
@@ -41,7 +42,7 @@ describe("the port", function()
   end
 
   local function workflow_command(...)
-    return { port.program "mycorrizal", "workflow", "run", folder .. "/copy.lua", "--data", folder .. "/data", "--once", ... }
+    return { MYCORRIZAL, "workflow", "run", folder .. "/copy.lua", "--data", folder .. "/data", "--once", ... }
   end
 
   -- Only the emulator's wall clock changes. Its monotonic clock and the times of files do not.
@@ -79,7 +80,7 @@ describe("the port", function()
   end)
 
   it("creates certificates when the clock is past 2038", function()
-    run(in_2040 { port.program "mycorrizal", "init", "--name", "n1", "--dir", folder .. "/tls" })
+    run(in_2040 { MYCORRIZAL, "init", "--name", "n1", "--dir", folder .. "/tls" })
     run { "openssl", "verify", "-attime", tostring(YEAR_2040_S + 2 * 86400), "-CAfile", folder .. "/tls/ca.pem",
       folder .. "/tls/node.pem" }
   end)
@@ -89,7 +90,7 @@ describe("the port", function()
     local process
     finally(function() process:kill "sigkill" end)
     local function start()
-      process = helper.spawn(in_2040 { port.program "mycorrizal", "run", "--name", "n1", "--data", folder .. "/n1.myco" },
+      process = helper.spawn(in_2040 { MYCORRIZAL, "run", "--name", "n1", "--data", folder .. "/n1.myco" },
         { log = folder .. "/log" })
       helper.wait_until("the node", 90, function() return process.out:find "\n" or process.status end)
       assert.is_nil(process.status, helper.read(folder .. "/log"))

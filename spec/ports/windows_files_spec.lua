@@ -7,7 +7,7 @@ local port <const> = require "spec.support.port"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
--- Opens a file without sharing it (UV_FS_O_EXLOCK), appends to it, and holds it until the file arg[3] exists, or briefly.
+-- Opens a file without sharing it (UV_FS_O_EXLOCK), appends to it, and holds it briefly, or until arg[3] exists.
 local LOCK_SCRIPT <const> = [[
 local uv = require "luv"
 local descriptor
@@ -53,7 +53,8 @@ describe("a workflow on Windows", function()
 
   local function lock(name, appended)
     local signal <const> = folder .. "/unlock"
-    local holder <const> = start_script(LOCK_SCRIPT, port.path(folder .. "/" .. name), appended or "", port.path(signal))
+    local holder <const> =
+      start_script(LOCK_SCRIPT, port.path(folder .. "/" .. name), appended or "", port.path(signal))
     helper.wait_until("the lock", 60, function() return holder.out:find "locked" end)
     return function()
       helper.write(signal, "")
@@ -142,9 +143,11 @@ describe("a workflow on Windows", function()
     assert.same({ 1 }, ids(helper.read(deep .. "/out.jsonl")))
   end)
 
-  it("escapes field values that are not valid file names, and writes one file for values that differ in case", function()
+  it("escapes field values that are not valid names, and writes one file for values that differ in case", function()
     local lines <const> = {}
-    for id, key in ipairs { "EU", "eu", "a:b?", "nul", [[..\up]], "Eu" } do lines[id] = json.encode { id = id, key = key } end
+    for id, key in ipairs { "EU", "eu", "a:b?", "nul", [[..\up]], "Eu" } do
+      lines[id] = json.encode { id = id, key = key }
+    end
     helper.write(folder .. "/rows.jsonl", table.concat(lines, "\n") .. "\n")
     assert(uv.fs_mkdir(folder .. "/out", 448))
     local workflow <const> =
@@ -179,7 +182,8 @@ describe("a workflow on Windows", function()
   end)
 
   for name, steps in pairs {
-    journald = '{ "journald" }, { "stdout" }', kafka = '{ "kafka", brokers = "127.0.0.1:1", topic = "t" }, { "stdout" }',
+    journald = '{ "journald" }, { "stdout" }',
+    kafka = '{ "kafka", brokers = "127.0.0.1:1", topic = "t" }, { "stdout" }',
     parquet = '{ "generate", count = 1 }, { "file", path = "out.parquet" }',
   } do
     it("refuses " .. name .. " by name", function()

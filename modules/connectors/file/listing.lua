@@ -5,6 +5,7 @@ local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
 local paths <const> = require "mycorrizal.io.path"
 local platform <const> = require "mycorrizal.io.platform"
+local relative_path <const> = require "mycorrizal.connector.relative_path"
 local rotated_names <const> = require "connectors.file.rotated_names"
 local task <const> = require "mycorrizal.task"
 local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
@@ -44,6 +45,19 @@ Listing.__index = Listing
 local function is_excel_lock_file(path) return path:find "/~%$[^/]*%.[xX][lL]%a+$" ~= nil end
 
 local function remove_dot_segments(path) return (path:gsub("/%.%f[/]", "")) end
+
+--- Resolves the paths or patterns of an option against the workflow's directory.
+---@param patterns string[]?
+---@param context table the connector's context
+---@param keep_bare_names boolean? leave a pattern without a directory unchanged
+---@return string[]
+function M.absolute_paths(patterns, context, keep_bare_names)
+  local resolved_paths <const> = {}
+  for i, path in ipairs(patterns or {}) do
+    resolved_paths[i] = keep_bare_names and paths.name(path) == path and path or relative_path(path, context)
+  end
+  return resolved_paths
+end
 
 ---@param patterns string[] absolute
 ---@param excludes string[] names, or absolute patterns

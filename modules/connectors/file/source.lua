@@ -8,12 +8,11 @@ local format_detection <const> = require "mycorrizal.connector.format_detection"
 local input_format <const> = require "connectors.file.input_format"
 local listing <const> = require "connectors.file.listing"
 local listing_failures <const> = require "connectors.file.listing_failures"
+local locks <const> = require "connectors.file.locks"
 local loop <const> = require "mycorrizal.io.loop"
 local own_outputs <const> = require "connectors.file.own_outputs"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
-local paths <const> = require "mycorrizal.io.path"
 local record <const> = require "mycorrizal.record"
-local relative_path <const> = require "mycorrizal.connector.relative_path"
 local tracked_files <const> = require "connectors.file.tracked_files"
 local whole_files <const> = require "connectors.file.whole_files"
 
@@ -26,7 +25,6 @@ local IDLE_SCAN_PAUSE_FACTOR <const> = 50 -- Replaces SCAN_PAUSE_FACTOR while no
 local TIME_SLICE_MS <const> = 250 -- A file with a backlog lets the other files be read after this time.
 local PENDING_SCAN_INTERVAL_MS <const> = 50 -- the delay between scans while a rotation or an upload is in progress
 local READ_RETRY_MS <const> = 5000 -- the delay between attempts to read a file that has failed
-local LOCK_GRACE_MS <const> = 2000 -- A file counts as failed once another program has locked it for this long.
 local READ_DEFERRALS_MAX <const> = 3 -- how many scans may postpone the first read of a file that keeps changing
 local FILE_COMPLETE_AFTER_IDLE_MS <const> = 300000 -- idle time after which a file that is not a growing log is complete
 -- A file that grew for longer than this is a log. Its writer may pause mid-line, so being idle does not complete it.
@@ -93,21 +91,13 @@ local function on_watch_events(self, changed_paths, needs_listing, is_tick)
   end
 end
 
-local function absolute_paths(patterns, context, keep_bare_names)
-  local resolved_paths <const> = {}
-  for i, path in ipairs(patterns or {}) do
-    resolved_paths[i] = keep_bare_names and paths.name(path) == path and path or relative_path(path, context)
-  end
-  return resolved_paths
-end
-
 function M.open(options, context)
   local format_options <const>, library_error, err_code = format_detection.format_options_with_parquet(options)
   if not format_options then return nil, library_error, err_code end
   local detector, message, code = record.sniff { options = format_options }
   if not detector then return nil, message, code end
-  local patterns <const> = absolute_paths(options.path, context)
-  local rotation_directories <const> = absolute_paths(options.rotated_to, context)
+  local patterns <const> = listing.absolute_paths(options.path, context)
+  local rotation_directories <const> = listing.absolute_paths(options.rotated_to, context)
   local is_output <const>, problem = own_outputs.new_output_matcher(patterns, context)
   if not is_output then return nil, problem, "EINVAL" end
   local allowed_patterns <const> = table.move(patterns, 1, #patterns, 1, {})
@@ -118,8 +108,8 @@ function M.open(options, context)
     sheet = options.sheet, is_whole_mode = options.mode == "whole", compressed_class = compressed_tail,
   }
   local watcher <const>, tracked <const> = directory_watch.new(), tracked_files.new(context)
-  local file_lister <const> =
-    listing.new(patterns, absolute_paths(options.exclude, context, true), watcher, settings.confinement, is_output)
+  local excludes <const> = listing.absolute_paths(options.exclude, context, true)
+  local file_lister <const> = listing.new(patterns, excludes, watcher, settings.confinement, is_output)
   local self = {
     context = context, format_options = format_options, batch = context.engine:batch(), watch = watcher,
     next_scan_ms = 0, slice_end_ms = 0, patterns = table.concat(options.path, " or "), tracked = tracked,
@@ -287,13 +277,6 @@ local function wait_for_scan(self)
   self.tracked:release_idle(self.tracked:pop_queued())
 end
 
--- Loggers, editors and virus scanners on Windows lock files briefly, which is not worth a failed record.
-local function wait_for_unlock(self, tail)
-  self.deferred[tail] = true
-  self.next_scan_ms = math.max(self.next_scan_ms, loop.now_ms() + PENDING_SCAN_INTERVAL_MS)
-  wait_for_scan(self)
-end
-
 -- Reads once from `tail`, the first file of the queue. Returns a batch, nothing, or nil with a message and a code.
 local function read_next_batch(self, tail)
   if tail.is_skipped then
@@ -319,8 +302,9 @@ local function read_next_batch(self, tail)
     return wait_for_scan(self)
   elseif code == "EBUSY" then -- The process has too many open files, which is not a fault of this file.
     return nil, message, code
-  elseif tail.locked_since_ms and loop.now_ms() - tail.locked_since_ms < LOCK_GRACE_MS then
-    return wait_for_unlock(self, tail)
+  elseif locks.is_recent(tail) then
+    self.deferred[tail], self.next_scan_ms = true, math.max(self.next_scan_ms, loop.now_ms() + PENDING_SCAN_INTERVAL_MS)
+    return wait_for_scan(self)
   end
   return report_read_error(self, tail, message)
 end

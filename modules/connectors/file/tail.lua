@@ -10,7 +10,7 @@ local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
 local identity <const> = require "connectors.file.identity"
-local loop <const> = require "mycorrizal.io.loop"
+local locks <const> = require "connectors.file.locks"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -127,25 +127,11 @@ function Tail:is_deleted()
   return stat ~= nil and stat.links == 0
 end
 
--- Passes on the results of file.open() or file.read(), and records whether the call failed because of a lock.
-local function note_lock(self, result, message, code, errno)
-  if errno == "EBUSY" then self.locked_since_ms = self.locked_since_ms or loop.now_ms() end
-  return result, message, code
-end
-
---- Reads from the open file as it is stored, without decompressing it.
----@param size integer
----@param offset integer
----@return string?
----@return string? message
----@return string? code
-function Tail:read_stored(size, offset) return note_lock(self, file.read(self.descriptor, size, offset)) end
-
 local function open_descriptor(self)
   -- Checks the path again, because a link that leads outside the allowed directories may have replaced the file.
   local is_path_allowed <const>, escape_error, escape_code = self.settings.confinement:check(self.file)
   if not is_path_allowed then return nil, escape_error, escape_code end
-  local descriptor, message, code = note_lock(self, file.open(self.file, "r"))
+  local descriptor, message, code = locks.open(self)
   if not descriptor then return nil, message, code end
   local stat <const> = file.stat_open(descriptor)
   if not stat or stat.ino ~= self.inode or stat.dev ~= self.device or not identity.is_same_time(stat.born, self.born)
@@ -159,7 +145,7 @@ end
 
 -- Detects compression from the file's first bytes. If found, changes the class of `self` to compressed_tail.lua's.
 local function detect_compression(self)
-  local head <const>, message, code = self:read_stored(format_detection.PACKING_BYTES, 0)
+  local head <const>, message, code = locks.read(self, format_detection.PACKING_BYTES, 0)
   if not head then return nil, message, code end
   self.kind = self.settings.is_parquet and head ~= "" and "parquet" or format_detection.packing(head, self.file)
   self.is_probed, self.is_compressed = #head == format_detection.PACKING_BYTES or self.offset > 0, self.kind ~= nil
@@ -198,7 +184,7 @@ function Tail:read_bytes(size, offset)
   local ok <const>, message, code = self:open()
   if not ok then return nil, message, code end
   if self.is_compressed then return self:read_bytes(size, offset) end -- open() has replaced this method: no recursion.
-  return self:read_stored(size, offset)
+  return locks.read(self, size, offset)
 end
 
 --- Returns the bytes that end at an offset, up to identity.WINDOW_BYTES of them.

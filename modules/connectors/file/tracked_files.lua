@@ -63,7 +63,8 @@ function TrackedFiles:update_path(tail, path, real_path)
 end
 
 local function is_at_open_limit(self)
-  if self.count <= math.min(ALWAYS_OPEN_MAX, self.open_max) or file_tail.open_count < self.open_max then return false end
+  local is_few <const> = self.count <= math.min(ALWAYS_OPEN_MAX, self.open_max)
+  if is_few or file_tail.open_count < self.open_max then return false end
   if self.log then
     self.log("warn", ("the source can hold only %d files open, so it loses the last lines of any other file that is "
       .. "deleted before they are read. Raise the limit on open files (ulimit -n, or LimitNOFILE in systemd) to twice "
@@ -211,9 +212,10 @@ end
 ---@param tails connectors.file.tail[] the oldest first
 function TrackedFiles:order_rotated_files(tails)
   local previous_tail
-  for _, tail in ipairs(tails) do
-    -- Queue open files too, as lines that the source has not noticed yet may have been appended to them.
-    if tail.is_queued or tail.predecessor or tail.successor or tail.descriptor then
+  for i, tail in ipairs(tails) do
+    -- Queue open files and the newest one too, as lines that the source has not noticed yet may be appended to them.
+    local may_grow <const> = tail.descriptor or i == #tails and not tail.is_compressed
+    if tail.is_queued or tail.predecessor or tail.successor or may_grow then
       tail.predecessor, tail.successor, tail.handover_offset = previous_tail, nil, tail.size
       if previous_tail then previous_tail.successor = tail else self:enqueue(tail) end
       previous_tail = tail

@@ -5,6 +5,7 @@ local discovery <const> = require "connectors.file.discovery"
 local file <const> = require "mycorrizal.io.file"
 local file_tail <const> = require "connectors.file.tail"
 local identity <const> = require "connectors.file.identity"
+local locks <const> = require "connectors.file.locks"
 local loop <const> = require "mycorrizal.io.loop"
 local rotated_names <const> = require "connectors.file.rotated_names"
 
@@ -43,7 +44,7 @@ local function hash_file(tail)
   if not tail:open() then return nil end
   local hash = identity.EMPTY_HASH
   for offset = 0, tail.size - 1, READ_CHUNK_BYTES do
-    local bytes <const> = tail:read_stored(math.min(READ_CHUNK_BYTES, tail.size - offset), offset)
+    local bytes <const> = locks.read(tail, math.min(READ_CHUNK_BYTES, tail.size - offset), offset)
     if not bytes then return nil end
     hash = core.hash(hash .. core.hash(bytes))
   end

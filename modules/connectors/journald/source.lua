@@ -67,7 +67,7 @@ end
 
 function M.open(options, context)
   if platform.name ~= "linux" then
-    return nil, "the journald connector works only on Linux: run this workflow there, or use `syslog` or `file`", "EINVAL"
+    return nil, "the journald connector works only on Linux: run the workflow there, or use `file`", "EINVAL"
   end
   local _, problem = check_options(options)
   if problem then return nil, problem, "EINVAL" end

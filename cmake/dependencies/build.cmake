@@ -152,7 +152,7 @@ endfunction()
 
 function(build name)
   file(LOCK ${PREFIX}/stamps/${name}.lock GUARD FUNCTION) # Several build directories can share the prefix.
-  set(work ${PREFIX}/work/${name})
+  set(work ${PREFIX}/unpacked/${name})
   set(binary ${work}/binary)
   unset(source)
   include(${recipes}/${name}.cmake)

@@ -241,16 +241,31 @@ return {
     },
   },
   {
-    name = "ports", minutes = 15, about = "A short form of the ports to other systems, and the demo without GNU's tools",
-    covers = "scripts/ports spec/ports/ scripts/demo scripts/lib.sh runtime/platform/ lua/mycorrizal/io/",
+    name = "ports", minutes = 5, about = "Builds with clang and the generic POSIX code, and the demo without GNU tools",
+    covers = "scripts/ports scripts/demo scripts/lib.sh runtime/platform/",
     setup = "scripts/setup --ports",
     commands = {
       { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
-      { "scripts/ports --short windows" },
-      { "scripts/ports --short clang" },
-      { "scripts/ports --short arm64" },
-      { "scripts/ports --short armhf" },
+      { "scripts/ports --short clang generic" },
     },
+  },
+  {
+    name = "windows", minutes = 12, about = "The Windows build, and a sample of its tests under Wine",
+    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/ lua/mycorrizal/io/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short windows" } },
+  },
+  {
+    name = "arm", minutes = 9, about = "The builds for ARM64 and armhf, and a sample of their tests under qemu-user",
+    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short arm64" }, { "scripts/ports --short armhf" } },
+  },
+  {
+    name = "macos", minutes = 12, about = "Cross-compiles and links the build for macOS on ARM64",
+    covers = "scripts/ports.d/macos cmake/ runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short macos-arm64" } },
   },
   {
     name = "tools", minutes = 4, about = "A short form of the mutation tests and of the release procedure",

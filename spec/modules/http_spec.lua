@@ -1,6 +1,6 @@
--- Catches: requests that are read wrongly or not answered, clients that bring the server to an end by being slow, large
--- or many, and answers that are lost when it closes.
+-- Catches requests that are read wrongly or not answered, and responses that are lost when the server closes.
 
+local raw <const> = require "spec.support.raw_http"
 local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
@@ -8,27 +8,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
-local function curl(...)
-  local ran = helper.run_program { "curl", "-sS", "-i", "--max-time", "20", ... }
-  local status, head, body = ran.out:gsub("^HTTP/1.1 100 Continue\r\n\r\n", "")
-    :match("^HTTP/1%.1 (%d%d%d) [^\r\n]+(\r\n.-\r\n)\r\n(.*)$")
-  return { status = tonumber(status), head = head, body = body, err = ran.err }
-end
-
--- All that comes until the server closes the connection.
-local function read_all(connection)
-  local parts = {}
-  task.deadline("10s", function()
-    for bytes in function() return connection:read() end do parts[#parts + 1] = bytes end
-  end)
-  return table.concat(parts)
-end
-
-local function statuses(answers)
-  local found = {}
-  for status in answers:gmatch("HTTP/1%.1 (%d%d%d)") do found[#found + 1] = tonumber(status) end
-  return found
-end
+local curl <const>, read_all <const>, statuses <const> = raw.curl, raw.read_all, raw.statuses
 
 describe("the HTTP server", function()
   local server, url, folder
@@ -255,95 +235,6 @@ describe("the HTTP server", function()
       connection:write(("GET /slow HTTP/1.1\r\nHost: x\r\n\r\n"):rep(2))
       assert(connection.handle:shutdown())
       assert.same({ 200, 200 }, statuses(read_all(connection)))
-    end)
-  end)
-
-  describe("a limit", function()
-    it("of a body is told before it comes, or when it was passed", function()
-      serve():route("POST", "/small", { body = 1000 }, function() return {} end)
-      local body = "@" .. helper.write(folder .. "/body", ("x"):rep(1 << 21))
-      assert.equal(413, curl("--data-binary", body, url .. "/small").status)
-      assert.equal(413, curl("-H", "Transfer-Encoding: chunked", "--data-binary", body, url .. "/small").status)
-      assert.equal(204, curl("--data", "x", url .. "/small").status)
-    end)
-
-    it("of all that is under way", function()
-      serve { held = 3000 }
-      local held <close> = assert(stream.connect(server.address))
-      held:write("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 2000\r\n\r\n" .. ("x"):rep(1999))
-      helper.wait_until("the first body", 20, function() return server:counts().held == 1999 end)
-      local refused = curl("--data", ("x"):rep(1500), url .. "/echo")
-      assert.equal(503, refused.status)
-      assert.matches("\r\nRetry%-After: 1\r\n", refused.head)
-      held:write "x"
-      assert.same({ 200 }, statuses(held:read()))
-      assert.equal(200, curl("--data", ("x"):rep(1500), url .. "/echo").status)
-    end)
-
-    it("of pipelined requests, which are read only as fast as they are served", function()
-      local REQUEST <const>, MIB <const> = "GET /missing HTTP/1.1\r\nHost: x\r\n\r\n", 1 << 20
-      local connection <close> = assert(stream.connect(serve().address))
-      assert(connection.handle:write(REQUEST:rep(48 * MIB // #REQUEST)))
-      local count = 0
-      while count < 1500 do count = count + #statuses(assert(connection:read())) end
-      assert.is_true(connection.handle:get_write_queue_size() > 24 * MIB)
-    end)
-
-    it("of requests that wait for an answer", function()
-      local was_refused
-      serve({ requests = 1 }):route("GET", "/slow", function()
-        helper.wait_until("the other answer", 10, function() return was_refused end)
-      end)
-      local slow = task.spawn(curl, url .. "/slow")
-      helper.wait_until("the first", 20, function() return server:counts().requests == 1 end)
-      assert.equal(503, curl("--data", "x", url .. "/echo").status)
-      was_refused = true
-      assert.equal(204, slow:join().status)
-    end)
-
-    it("of requests, which answers that go on and on are not", function()
-      serve({ requests = 1 }):route("GET", "/events", function()
-        return { body = function(send)
-          while send "x" do task.sleep "20ms" end
-        end }
-      end)
-      local connection <close> = assert(stream.connect(server.address))
-      connection:write("GET /events HTTP/1.1\r\nHost: x\r\n\r\n")
-      connection:read()
-      assert.equal(200, curl("--data", "x", url .. "/echo").status)
-    end)
-
-    it("of connections, of which 1,000 may be idle", function()
-      serve { connections = 1001 }
-      local open = {}
-      finally(function()
-        for _, connection in ipairs(open) do connection:close() end
-      end)
-      for i = 1, 1000 do open[i] = assert(stream.connect(server.address)) end
-      helper.wait_until("all of them", 10, function() return server:counts().connections == 1000 end)
-      local cpu = loop.cpu_ms()
-      task.sleep "200ms"
-      assert.is_true(loop.cpu_ms() - cpu < 100, "idle connections cost time")
-      assert.equal("x", curl("--data", "x", url .. "/echo").body)
-      helper.wait_until("the end of curl's", 20, function() return server:counts().connections == 1000 end)
-      open[1001] = assert(stream.connect(server.address))
-      assert.equal(503, curl("--data", "x", url .. "/echo").status)
-      assert.equal(1, server:counts().refused)
-      open[500]:write("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx")
-      assert.same({ 200 }, statuses(open[500]:read()))
-    end)
-
-    it("of time, for a head and a body", function()
-      serve { patience = "200ms" }
-      for _, half in ipairs {
-        "GET / HT", "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nhalf",
-      } do
-        local connection <close> = assert(stream.connect(server.address))
-        connection:write(half)
-        assert.same({ 408 }, statuses(read_all(connection)))
-      end
-      local silent <close> = assert(stream.connect(server.address))
-      assert.equal("", read_all(silent))
     end)
   end)
 

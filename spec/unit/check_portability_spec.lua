@@ -23,7 +23,7 @@ describe("the portability check", function()
   end
 
   it("accepts ISO C, libraries, the platform's interface and tests of the CPU", function()
-    local result <const> = check '#include <stdio.h>\n#include <uv.h>\n#include "platform/file.h"\n#if defined(__SSE2__)'
+    local result <const> = check '#include <stdio.h>\n#include <uv.h>\n#include "platform/file.h"\n#ifdef __SSE2__'
     assert.same({ 0, "" }, { result.status, result.out })
   end)
 end)

@@ -50,7 +50,7 @@ uint32_t myco__crc32c_portable(uint32_t crc, const void *bytes, size_t size)
 
 #if defined(__x86_64__)
 
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(
+__attribute__((target("sse4.2,crc32"))) static uint32_t crc32c_sse42(
     uint32_t crc, const uint8_t *at, size_t size)
 {
     uint64_t wide = (uint32_t)~crc;

@@ -7,6 +7,7 @@ local logrotate = require "spec.support.logrotate"
 local source = require "connectors.file.source"
 local task = require "mycorrizal.task"
 local uv = require "luv"
+local windows_file_rules = require "spec.support.windows_file_rules"
 
 local FIRST_SEED <const> = tonumber(os.getenv "ROTATION_SEED") or 1
 local SEEDS <const> = tonumber(os.getenv "ROTATION_SEEDS") or 1
@@ -20,14 +21,16 @@ local function copy(original)
   return result
 end
 
-describe("a log that logrotate rotates", function()
-  local logs, reader
+local function define_tests(file_system)
+  local logs, reader, revert_rules
 
   before_each(function()
+    revert_rules = file_system and windows_file_rules.apply(file_system)
     logs = log_files.new()
     logs:run "mkdir -m 755 logs logs/old archive && ln -s logs/app.log link.log && touch marker"
   end)
   after_each(function()
+    if revert_rules then revert_rules() end
     reader:close()
     logs:close()
   end)
@@ -135,4 +138,8 @@ describe("a log that logrotate rotates", function()
       end)
     end
   end
-end)
+end
+
+describe("a log that logrotate rotates", function() define_tests() end)
+describe("a rotated log on Windows with NTFS", function() define_tests "NTFS" end)
+describe("a rotated log on Windows with reused file IDs", function() define_tests "FAT" end)

@@ -1,8 +1,11 @@
 -- What Windows does to a log, and neither Linux nor Wine: a lock on its bytes makes reads fail, and its creation time
--- is unusable. Both are injected. Would catch: a log that is read again from its start, or loses its columns.
+-- is unusable. Both are injected. Would catch: a log that is read again from its start, or loses its columns, and a
+-- file that is mistaken for the former owner of its file ID.
 
 local file <const> = require "mycorrizal.io.file"
+local file_clock <const> = require "spec.support.file_clock"
 local log_files <const> = require "spec.support.logs"
+local windows_file_rules <const> = require "spec.support.windows_file_rules"
 
 describe("the file source", function()
   it("keeps its position in a log whose bytes are locked when it starts", function()
@@ -27,22 +30,86 @@ describe("the file source", function()
   end)
 
   it("retains the columns of a log that is copied and truncated, without creation times", function()
-    local logs <const>, originals <const> = log_files.new(), { stat = file.stat, stat_open = file.stat_open }
+    local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
     finally(function()
-      file.stat, file.stat_open = originals.stat, originals.stat_open
+      revert_rules()
       logs:close()
     end)
-    local function without_creation_time(stat, ...)
-      if stat then stat.born = nil end
-      return stat, ...
-    end
-    for name, original in pairs(originals) do
-      file[name] = function(...) return without_creation_time(original(...)) end
-    end
     logs:append("app.log", "name,city\na,Rome\n")
     local reader <const> = logs:reader("app.log", { format = "csv" }):once()
     logs:run "cp app.log app.log.1 && : >app.log"
     logs:append("app.log", "b,Oslo\nc,Bern\n")
     assert.same({ "a", "b", "c" }, reader:once():field "name")
+  end)
+end)
+
+describe("the file source, when a file ID is reused,", function()
+  local HEADER <const> = '{"header":true}\n'
+  local logs, reader, revert_rules
+
+  before_each(function() logs, revert_rules = log_files.new(), windows_file_rules.apply "FAT" end)
+  after_each(function()
+    revert_rules()
+    reader:close()
+    logs:close()
+  end)
+
+  local function write(name, text)
+    file_clock.tick()
+    logs:append(name, text)
+  end
+
+  -- Deletes the file `former`, and creates the empty file `name` with its ID.
+  local function reuse_id(former, name)
+    logs:rename(former, name)
+    logs:empty(name)
+  end
+
+  local function scan_and_read()
+    reader.handle.finder:scan()
+    reader:at_hand(100)
+  end
+
+  local function numbers()
+    local found <const> = {}
+    for _, row in ipairs(reader:close():once().rows) do found[#found + 1] = row.n or "header" end
+    return found
+  end
+
+  it("does not repeat a compressed file that has the ID of an empty one", function()
+    write("app.log", log_files.lines(1, 2))
+    reader = logs:reader("app.log"):open():at_hand(100)
+    logs:run "mv app.log app.log.1 && touch app.log"
+    scan_and_read()
+    reuse_id("app.log", "app.log.2.gz")
+    logs:run "gzip <app.log.1 >app.log.2.gz && touch -r app.log.1 app.log.2.gz && rm app.log.1"
+    write("app.log", log_files.lines(3, 4))
+    scan_and_read()
+    assert.same({ 1, 2, 3, 4 }, numbers())
+  end)
+
+  it("reads an older file before the one that has the ID and the header of the log", function()
+    write("app.log", HEADER)
+    reader = logs:reader("app.log"):once()
+    write("app.log", log_files.lines(1, 2))
+    logs:run "gzip <app.log >app.log.2.gz"
+    reuse_id("app.log", "app.log.1")
+    write("app.log.1", HEADER .. log_files.lines(3, 4))
+    write("app.log", HEADER .. log_files.lines(5, 6))
+    assert.same({ "header", 1, 2, "header", 3, 4, "header", 5, 6 }, numbers())
+  end)
+
+  it("reads a new rotated file that has the ID and the name of one that it has closed", function()
+    write("app.log", log_files.lines(1, 2))
+    reader = logs:reader("app.log"):open():at_hand(100)
+    logs:rename("app.log", "app.log.1")
+    write("app.log", log_files.lines(3, 4))
+    scan_and_read()
+    logs:run "gzip <app.log.1 >app.log.3.gz && touch -r app.log.1 app.log.3.gz && mv app.log app.log.2"
+    reuse_id("app.log.1", "app.log.1")
+    write("app.log.1", log_files.lines(5, 9))
+    write("app.log", log_files.lines(10, 11))
+    scan_and_read()
+    assert.same(log_files.numbers(1, 11), numbers())
   end)
 end)

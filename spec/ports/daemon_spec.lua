@@ -10,7 +10,7 @@ local uv <const> = require "luv"
 
 local KILLS <const> = 8
 local WORKBOOK_ROWS <const> = 4000
-local LINES_PER_WRITE <const> = 50
+local LINES_PER_WRITE <const>, WRITES_PER_ROTATION <const> = 50, 20
 local PATIENCE_SECONDS <const> = 180
 
 local CONFIG <const> = [[return { connections = {
@@ -66,23 +66,26 @@ describe("a daemon of the port", function()
     assert(ok, ("%s has %d of %d rows:\n%s"):format(name, count(name), at_least, fleet:log_of "office"))
   end
 
+  local function rotate_log(path, generations)
+    for number = generations, 1, -1 do os.rename(("%s.%d"):format(path, number), ("%s.%d"):format(path, number + 1)) end
+    assert(os.rename(path, path .. ".1"))
+  end
+
+  -- Rotates the log about once a second, and retains all rotated files.
   local function write_log(lines)
-    while true do
-      local log <const> = assert(io.open(input .. "/app.log", "a"))
+    local path <const> = input .. "/app.log"
+    for writes = 1, math.maxinteger do
+      local log <const> = assert(io.open(path, "a"))
       for id = #lines + 1, #lines + LINES_PER_WRITE do
         lines[id] = ("%d|request %x"):format(id, id * 7919)
         log:write(('{"id":%d,"message":"request %x"}\r\n'):format(id, id * 7919))
       end
       log:close()
       task.sleep "50ms"
+      if writes % WRITES_PER_ROTATION == 0 and count "lines" > 0 then
+        rotate_log(path, writes // WRITES_PER_ROTATION)
+      end
     end
-  end
-
-  local function rotate_log()
-    local path <const> = input .. "/app.log"
-    helper.wait_until("the next log", 20, function() return uv.fs_stat(path) end)
-    for number = 2 * KILLS, 1, -1 do os.rename(("%s.%d"):format(path, number), ("%s.%d"):format(path, number + 1)) end
-    assert(os.rename(path, path .. ".1"))
   end
 
   local function add_workbook(rows)
@@ -110,12 +113,10 @@ describe("a daemon of the port", function()
     fleet:apply("invoices", WORKFLOW:format("workbooks", "invoices"))
     for _ = 1, KILLS do
       wait_for_rows("lines", count "lines" + 1)
-      rotate_log()
       add_workbook(invoices)
       wait_for_rows("invoices", count "invoices" + 1)
       task.sleep(math.random() * 0.1)
       fleet:kill "office"
-      rotate_log()
       start_daemon "none"
     end
     writer:cancel()

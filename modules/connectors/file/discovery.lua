@@ -5,11 +5,13 @@ local copytruncate_detection <const> = require "connectors.file.copytruncate_det
 local file <const> = require "mycorrizal.io.file"
 local file_tail <const> = require "connectors.file.tail"
 local identity <const> = require "connectors.file.identity"
+local inode_matching <const> = require "connectors.file.inode_matching"
 local link_targets <const> = require "connectors.file.link_targets"
 local log_families <const> = require "connectors.file.log_families"
 local loop <const> = require "mycorrizal.io.loop"
 local rotation_matching <const> = require "connectors.file.rotation_matching"
 local rotated_names <const> = require "connectors.file.rotated_names"
+local snapshot <const> = require "connectors.file.snapshot"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -18,6 +20,7 @@ local basename <const>, dirname <const> = rotated_names.basename, rotated_names.
 
 local ROTATED_IDLE_CLOSE_MS <const> = 60000 -- how long a rotated file stays open, in case programs still write to it
 local LOGS_PER_YIELD <const> = 500 -- the number of logs to scan before other tasks may run
+local RETRIES_BEFORE_WARNING <const> = 20 -- the number of consecutive scans that may meet a rotation in progress
 local WARNED_FILES_MAX <const> = 10000 -- the number of files for which a warning is remembered
 
 ---@class connectors.file.finder
@@ -94,9 +97,16 @@ function LogFileFinder:start_reading(tail, was_read)
   self.tracked:add(tail)
 end
 
+-- Returns whether a listed file is certain to be the tracked file that has its inode.
+local function is_tracked_file(tail, listed)
+  if not identity.may_be_replaced(tail, listed.stat) then return identity.is_same_time(tail.born, listed.stat.born) end
+  return listed.file == tail.file and not tail.is_compressed and not identity.may_be_header(tail.offset)
+    and (not tail:open() or tail:is_intact())
+end
+
 -- Updates the path and metadata of a tracked file. Returns false if its inode now holds another file or other content.
 local function update_tracked_file(self, tail, listed)
-  if identity.is_same_time(tail.born, listed.stat.born) then
+  if is_tracked_file(tail, listed) then
     self.tracked:update_path(tail, tail.is_unmatched and tail.path or listed.path, listed.file)
     if tail:update_stat(listed.stat) then self.tracked:enqueue(tail) end
     if not tail.is_stale then return true end
@@ -216,6 +226,7 @@ local function scan_log_family(self, scan, family)
   is_changed = is_changed or had_unreadable
     or family.unidentified[1] ~= nil and (family.tails[1] ~= nil or not self.is_first_run)
   if is_log_followed(scan, family) then scan_rotated_files(self, scan, family, is_changed) end
+  local _ <close> = self.retries > 0 and not self.listing.is_unstable and snapshot.pin(self.tracked, family)
 
   local unidentified <const>, must_identify = family.unidentified, has_unmatched_slot(self, family) or had_unreadable
   local is_searching <const> = must_identify
@@ -225,7 +236,7 @@ local function scan_log_family(self, scan, family)
     if ignored_entry and not is_searching and not (ignored_entry.original and ignored_entry.original.is_dropped) then
       self.ignored[tail.key] = ignored_entry
     elseif tail.is_unmatched
-      and (self.tracked.tails[tail.key] or rotation_matching.resume_by_inode(self.tracked, tail)) then
+      and (self.tracked.tails[tail.key] or inode_matching.resume(self.tracked, tail)) then
       if tail.turn then family.tails[#family.tails + 1], must_identify = tail, true end
     else
       family.unidentified[#family.unidentified + 1], must_identify = tail, true
@@ -278,6 +289,10 @@ function LogFileFinder:scan()
     if i % LOGS_PER_YIELD == 0 then task.yield() end
   end
   self.retries, self.is_pending = are_all_logs_settled and 0 or self.retries + 1, not are_all_logs_settled
+  if self.retries == RETRIES_BEFORE_WARNING then
+    self.log("warn", ("a log was rotated during each of the last %d scans, so its new files have not been read yet. "
+      .. "Rotate it less often, or retain fewer rotated files"):format(self.retries))
+  end
   if are_all_logs_settled then self.is_starting, self.is_first_run, self.starts_at_end = false, false, false end
 end
 

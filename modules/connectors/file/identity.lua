@@ -98,6 +98,11 @@ function M.verify_prefix(tail, position)
   return last_bytes and core.hash(last_bytes) == position.tail and digest or nil
 end
 
+--- Returns whether the bytes before an offset are so few that they may be a header, which other files share.
+---@param offset integer
+---@return boolean
+function M.may_be_header(offset) return offset <= M.BLOCK_BYTES end
+
 ---@param a number
 ---@param b number
 ---@return boolean
@@ -117,6 +122,27 @@ function M.is_same_time(a, b) return not a or not b or math.abs(a - b) <= TIME_T
 function M.is_unchanged(slot, tail)
   return not slot.is_stale and M.is_same_time(slot.position.changed, tail.changed)
     and (slot.position.file_size or tail.size) == tail.size
+end
+
+--- Returns whether `stat` may describe another file that has reused the inode. An open file retains its inode, and
+--- creation times tell files apart. Without either, any change can mean that the file was replaced.
+---@param tail connectors.file.tail
+---@param stat myco.io.stat
+---@return boolean
+function M.may_be_replaced(tail, stat)
+  return not tail.descriptor and not tail.born and (stat.size ~= tail.size or stat.changed ~= tail.changed)
+    and (stat.size ~= tail.read_size or stat.changed ~= tail.read_mtime)
+end
+
+--- Returns whether a file that has just been opened can be read as `tail`.
+---@param tail connectors.file.tail
+---@param stat myco.io.stat
+---@return boolean
+function M.is_same_file(tail, stat)
+  if stat.ino ~= tail.inode or stat.dev ~= tail.device or not M.is_same_time(stat.born, tail.born) then return false end
+  -- Each read compares the delivered bytes, but a header does not tell a rotated file from a newer copy of the log.
+  return not (tail.was_idle and tail.file ~= tail.origin and M.may_be_header(tail.offset)
+    and M.may_be_replaced(tail, stat))
 end
 
 return M

@@ -97,7 +97,8 @@ end
 local function is_written_after_truncated_log(family, tail, current)
   for _, slot in ipairs(family.slots) do
     local position <const> = slot.position
-    if position.inode == current.inode and not identity.is_earlier(tail.changed, position.changed) then return true end
+    local was_current <const> = position.inode == current.inode and slot.file == current.file
+    if was_current and not identity.is_earlier(tail.changed, position.changed) then return true end
   end
   return false
 end

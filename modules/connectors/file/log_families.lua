@@ -2,8 +2,8 @@
 
 local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
+local inode_matching <const> = require "connectors.file.inode_matching"
 local listing <const> = require "connectors.file.listing"
-local matching <const> = require "connectors.file.rotation_matching"
 local rotated_names <const> = require "connectors.file.rotated_names"
 local task <const> = require "mycorrizal.task"
 
@@ -118,7 +118,7 @@ function M.group_by_log(finder, scan, unidentified)
     local slot <const> = finder.tracked.slots:find_by_file(tail.key)
     tail.origin = find_log_path(scan, tail.file)
     if slot and slot.file == tail.file then tail.origin = slot.origin end
-    if not matching.resume_by_inode(finder.tracked, tail) then tail:close() end
+    if not inode_matching.resume(finder.tracked, tail) then tail:close() end
     if i % FILES_PER_YIELD == 0 then task.yield() end
   end
   if finder.is_starting then resume_moved_files(finder, unidentified) end

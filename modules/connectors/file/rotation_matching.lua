@@ -11,9 +11,11 @@ local copytruncate_detection <const> = require "connectors.file.copytruncate_det
 local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
+local inode_matching <const> = require "connectors.file.inode_matching"
 local input_format <const> = require "connectors.file.input_format"
 local missing_generations <const> = require "connectors.file.missing_generations"
 local rotated_names <const> = require "connectors.file.rotated_names"
+local snapshot <const> = require "connectors.file.snapshot"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -44,34 +46,6 @@ local COPY_WINDOW_SECONDS <const> = 60 -- the longest expected time between a co
 ---@field length integer? the length of the content that it shares with that file
 
 local function name_relation(family, path) return rotated_names.relation(basename(path), family.name) end
-
---- Resumes reading a file at a stored position that matches its inode and content. Returns whether there is one.
----@param tracked connectors.file.tracked_files
----@param tail connectors.file.tail
----@return boolean
-function M.resume_by_inode(tracked, tail)
-  local slot <const> = tracked.slots:find_by_file(tail.key)
-  if not slot or not identity.is_same_time(slot.position.born, tail.born) then return false end
-  local position <const> = slot.position
-  local is_unchanged <const> = identity.is_unchanged(slot, tail)
-  local digest = position.digest
-  if is_unchanged and position.is_read and not slot.from_start then
-    tail.is_read, tail.is_compressed = true, true
-    setmetatable(tail, tail.settings.compressed_class)
-  elseif not (is_unchanged and digest and position.size == tail.size) and tail:open() then
-    -- Compare the content now. A file that is locked or cannot be opened keeps its position until it is readable.
-    digest = identity.verify_prefix(tail, position)
-    if not digest and tail.locked_since_ms then
-      digest = position.digest
-    elseif not digest then
-      tracked:release_idle(tail)
-      return false
-    end
-  end
-  if tail.is_unmatched then tail.path = position.path end
-  tracked:track_from_position(tail, slot, digest)
-  return true
-end
 
 -- Returns whether a file such as worker-2.log may be another process's log. Equal first lines then prove no rotation.
 local function may_be_other_log(family, tail)
@@ -141,7 +115,9 @@ local function index_by_head_hash(slots)
 end
 
 local function resume_by_content(tracked, family, tail, latest, slots)
+  local inode_slot <const> = inode_matching.possible_slot(tracked, tail)
   for _, slot in ipairs(slots) do
+    if inode_slot and slot.position.offset <= inode_slot.position.offset then break end
     local prefix_digest <const> = tracked.slots:is_free(slot) and may_match_position(family, tail, slot, latest)
       and identity.verify_prefix(tail, slot.position)
     if prefix_digest then
@@ -149,7 +125,8 @@ local function resume_by_content(tracked, family, tail, latest, slots)
       return true
     end
   end
-  return false
+  if inode_slot then tracked:track_from_position(tail, inode_slot, tail.inode_match.digest) end
+  return inode_slot ~= nil
 end
 
 -- Returns whether a file is a copytruncate copy of a log whose lines the source has all read from the original.
@@ -215,12 +192,14 @@ end
 
 local function is_rotated_file(family, tail, history)
   local relation <const> = name_relation(family, tail.file)
-  return relation == "generation" and (family.dirs[rotated_names.dirname(tail.file)] or history.is_unread)
+  return tail.inode_match
+    or relation == "generation" and (family.dirs[rotated_names.dirname(tail.file)] or history.is_unread)
     or relation and relation ~= "renamed" and history.schemes[rotated_names.naming_scheme(tail.file)]
 end
 
 local function is_new_file(family, tail, history)
   if family.refilled[tail] then return true end -- Check this before the times: compression can keep an old mtime.
+  if tail.inode_match and identity.is_earlier(tail.inode_match.slot.position.changed, tail.changed) then return true end
   if tail.born and identity.is_earlier(tail.born, history.created or 0) then return false end
   if not identity.is_same_time(tail.changed, history.unread_after) then return tail.changed > history.unread_after end
   return history.newest ~= nil
@@ -236,24 +215,6 @@ local function sort_by_age(family, tails)
     if rotated_names.is_older(name_a, name_b, family.name) then return true end
     return not rotated_names.is_older(name_b, name_a, family.name) and a.file < b.file
   end)
-end
-
--- Returns true if none of a log's files was rotated again while they were being compared.
-local function is_stable(family)
-  for _, list in ipairs { family.unidentified, family.tails } do
-    for _, tail in ipairs(list) do
-      if not tail.is_dropped and not tail:is_deleted() then
-        local stat <const>, _, code = file.stat(tail.file)
-        local exists <const> = code == "EDENIED" or stat ~= nil and stat.ino == tail.inode and stat.size >= tail.size
-        if not exists and not (tail.is_unmatched and tail.turn and tail.descriptor) then return false end
-        if tail.file == family.origin and tail.offset > 0 and tail:open() and not tail:is_intact() then
-          tail.is_stale = true
-          return false
-        end
-      end
-    end
-  end
-  return true
 end
 
 -- Resumes files whose content matches a stored position, ignoring copies. Returns the other files and the current one.
@@ -279,7 +240,7 @@ local function resume_files_by_content(finder, family, latest)
     local is_empty <const> = tail.size == 0 and tail ~= current
     local is_resumed = not is_empty and resume_from_deleted(tracked_files, family, tail, deleted_tails)
     local original_file, read_length
-    if not is_resumed and not is_empty then
+    if not is_resumed and not is_empty and not inode_matching.possible_slot(tracked_files, tail) then
       local is_renamed <const> = name_relation(family, tail.file) == "renamed"
       original_file, read_length = copytruncate_detection.find_original(finder, family, tail, tails_by_path,
         is_renamed and files_at_log_path or possible_originals)
@@ -353,7 +314,7 @@ local function add_new_files(finder, family, remaining, current, history)
   if not family.has_gap then missing_generations.report_lost_files(finder, family, has_new_generation) end
 end
 
---- Matches a log's remaining files to stored positions. Call it after trying M.resume_by_inode() on each file.
+--- Matches a log's remaining files to stored positions. Call it after trying inode_matching.resume() on each file.
 ---@param finder connectors.file.finder
 ---@param family connectors.file.family
 ---@return boolean is_done false: a rotation is in progress, and the files must be listed again
@@ -365,7 +326,8 @@ function M.match_rotated_files(finder, family)
   if not latest_file and not finder.is_first_run then unread_after, nothing_read = tracked_files.slots.horizon, true end
   sort_by_age(family, family.unidentified)
   local unmatched_tails <const>, current = resume_files_by_content(finder, family, latest_file)
-  local is_settled <const> = is_stable(family) and not (finder.listing.is_unstable and finder.retries < LISTING_RETRIES)
+  local is_settled <const> = snapshot.is_valid(family)
+    and not (finder.listing.is_unstable and finder.retries < LISTING_RETRIES)
   if is_settled then
     local schemes <const>, newest = find_naming_schemes(family)
     add_new_files(finder, family, unmatched_tails, current, {

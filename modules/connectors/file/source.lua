@@ -315,6 +315,12 @@ local function tail_position(self, tail)
   return position
 end
 
+local function with_position(self, tail, batch)
+  tail.is_unsaved = false
+  self.schemas = parquet_spool.schemas_of(tail.is_compressed and tail.settings.column_types or nil, self.schemas)
+  return batch, tail.part, tail_position(self, tail)
+end
+
 function M.at_hand(self)
   on_watch_events(self, self.watch:take_changes())
   local failure <const>, position = self.listing_failures:pop_failure()
@@ -327,12 +333,10 @@ function M.at_hand(self)
   for tail in self.tracked.peek_queued, self.tracked do
     local batch <const>, message, code = read_next_batch(self, tail)
     if message then return nil, message, code end
-    if batch then
-      tail.is_unsaved = false
-      self.schemas = parquet_spool.schemas_of(tail.is_compressed and tail.settings.column_types or nil, self.schemas)
-      return batch, tail.part, tail_position(self, tail)
-    end
+    if batch then return with_position(self, tail, batch) end
   end
+  local renamed <const> = self.tracked:take_renamed()
+  if renamed then return with_position(self, renamed, empty_batch(self, renamed)) end
 end
 
 function M.read(self)
@@ -368,9 +372,7 @@ function M.settled(self, part, position)
   self.tracked.slots:acknowledge(part, position)
 end
 
-function M.gone(self)
-  return self.tracked.slots:evict_retired()
-end
+function M.gone(self) return self.tracked.slots:evict_retired() end
 
 --- Returns the path of the file whose position is stored under the key `part`, for display to users.
 function M.place(self, part)
@@ -386,9 +388,7 @@ function M.before(a, b)
   return a.offset < b.offset
 end
 
-function M.lag(self)
-  return self.tracked:lag()
-end
+function M.lag(self) return self.tracked:lag() end
 
 function M.close(self)
   self.watch:close()

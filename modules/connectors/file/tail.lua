@@ -50,6 +50,9 @@ local ZERO_RUN <const> = ("\0"):rep(16) -- Marks a hole in a file. UTF-16 text h
 ---@field private verified_mtime number? the modification time at which its digest was last compared
 ---@field is_probed boolean? enough bytes were seen to know whether the file is compressed
 ---@field descriptor integer?
+---@field is_pinned boolean? close() leaves the descriptor open, because a scan is comparing the file with others
+---@field was_idle boolean? the file was closed because it had been read to its end
+---@field inode_match { slot: connectors.file.slot, digest: string }? a position that another file may match better
 ---@field part string the key under which the file's position is stored
 ---@field turn integer the file's sequence number within the source
 ---@field private had_records boolean? the last read returned records
@@ -127,19 +130,19 @@ function Tail:is_deleted()
   return stat ~= nil and stat.links == 0
 end
 
-local function open_descriptor(self)
+--- Like open(), but reads nothing. The file must be closed.
+function Tail:open_descriptor()
   -- Checks the path again, because a link that leads outside the allowed directories may have replaced the file.
   local is_path_allowed <const>, escape_error, escape_code = self.settings.confinement:check(self.file)
   if not is_path_allowed then return nil, escape_error, escape_code end
   local descriptor, message, code = locks.open(self)
   if not descriptor then return nil, message, code end
   local stat <const> = file.stat_open(descriptor)
-  if not stat or stat.ino ~= self.inode or stat.dev ~= self.device or not identity.is_same_time(stat.born, self.born)
-  then
+  if not stat or not identity.is_same_file(self, stat) then
     file.close(descriptor)
     return nil, self.file .. " was replaced", "ENOTFOUND"
   end
-  self.descriptor, M.open_count = descriptor, M.open_count + 1
+  self.descriptor, self.was_idle, M.open_count = descriptor, nil, M.open_count + 1
   return true
 end
 
@@ -159,7 +162,7 @@ end
 ---@return string? code ENOTFOUND: the path no longer leads to this file
 function Tail:open()
   if not self.descriptor then
-    local ok <const>, message, code = open_descriptor(self)
+    local ok <const>, message, code = self:open_descriptor()
     if not ok then return nil, message, code end
   end
   if self.is_probed then return true end
@@ -167,11 +170,11 @@ function Tail:open()
 end
 
 function Tail:close()
-  if self.descriptor then
+  if self.descriptor and not self.is_pinned then
     file.close(self.descriptor)
-    M.open_count = M.open_count - 1
+    self.descriptor, M.open_count = nil, M.open_count - 1
   end
-  self.descriptor, self.parser = nil, nil
+  self.parser = nil
 end
 
 --- Returns up to `size` bytes at an offset, or nil and an error.

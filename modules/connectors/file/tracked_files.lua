@@ -22,7 +22,8 @@ end
 ---@field count integer the number of tracked files
 ---@field slots connectors.file.slots
 ---@field private deleted connectors.file.slot[] the slots of deleted files, whose positions must be stored
----@field private open_max integer
+---@field private renamed table<connectors.file.tail, true> rotated files whose stored position has an earlier name
+---@field open_max integer the limit on open files
 ---@field private log fun(level: string, message: string)? logs the warning that `open_max` was reached; then set to nil
 ---@field private stops table<string, connectors.file.position[]> later positions that only some destinations stored
 ---@field private parts table<string, connectors.file.tail>
@@ -39,13 +40,33 @@ function M.new(context)
   return setmetatable({
     tails = {}, count = 0, slots = position_slots.new(context.positions, context.stops), stops = context.stops,
     parts = {}, deleted = {}, paths = {}, queue = {}, front = 1, back = 0, open_max = open_files_limit(),
-    log = not context.once and context.log or nil,
+    renamed = {}, log = not context.once and context.log or nil,
   }, TrackedFiles)
 end
 
 local function unindex_paths(self, tail)
   if self.paths[tail.path] == tail then self.paths[tail.path] = nil end
   if self.paths[tail.file] == tail then self.paths[tail.file] = nil end
+end
+
+-- A rotation renames every rotated file. Storing each new name takes a batch, and if those batches preceded the log's
+-- new lines, frequent rotations would leave no time for the lines. They therefore wait until the source is idle.
+local function save_new_name(self, tail, former_file)
+  if former_file ~= tail.origin and tail.offset > 0 and not tail.settings.is_whole_mode then
+    self.renamed[tail] = true
+  else
+    tail.is_unsaved = true
+  end
+end
+
+--- Returns a rotated file whose new name must be stored. Call it only when no file is queued.
+---@return connectors.file.tail?
+function TrackedFiles:take_renamed()
+  for tail in pairs(self.renamed) do
+    self.renamed[tail] = nil
+    if not tail.predecessor and not tail.is_stale and not tail.is_unsaved then return tail end
+    tail.is_unsaved = true
+  end
 end
 
 --- Records a file's current path, which changes when the file is renamed.
@@ -55,7 +76,8 @@ end
 function TrackedFiles:update_path(tail, path, real_path)
   if real_path ~= tail.file or path ~= tail.path then
     unindex_paths(self, tail)
-    tail.path, tail.file, tail.is_unsaved = path, real_path, true
+    save_new_name(self, tail, tail.file)
+    tail.path, tail.file = path, real_path
     self:enqueue(tail)
   end
   self.paths[real_path] = tail
@@ -79,6 +101,7 @@ end
 ---@param tail connectors.file.tail
 function TrackedFiles:release_idle(tail)
   local is_in_the_way <const> = platform.is_windows and not tail.is_queued and not tail.predecessor
+  tail.was_idle = is_in_the_way and tail.turn ~= nil or nil
   if tail.is_read or is_in_the_way or is_at_open_limit(self) then return tail:close() end
   if self.count > ALWAYS_OPEN_MAX then tail.parser = nil end
 end
@@ -108,8 +131,10 @@ function TrackedFiles:track_from_position(tail, slot, digest)
   self.slots:mark_in_use(slot)
   tail.part, tail.turn, tail.floor = slot.part, position.turn, position.floor or position.changed
   if not slot.from_start then tail:resume(position, digest) end
-  tail.is_unsaved = position.inode ~= tail.inode or (position.file or position.path) ~= tail.file
-    or position.digest ~= digest or not identity.is_same_time(position.touched, tail.touched)
+  tail.is_unsaved = position.inode ~= tail.inode or position.digest ~= digest
+    or not identity.is_same_time(position.touched, tail.touched)
+  local former_file <const> = position.file or position.path
+  if former_file ~= tail.file then save_new_name(self, tail, former_file) end
   -- A destination that is ahead skips batches until one ends at its position. If that is here, send an empty batch.
   for _, stop in ipairs(slot.has_stops and self.stops[slot.part] or {}) do
     if stop.turn == tail.turn and stop.offset == tail.offset then tail.is_skipped = true end
@@ -144,6 +169,7 @@ end
 function TrackedFiles:remove(tail)
   tail:close()
   self.tails[tail.key], self.parts[tail.part], self.count, tail.is_dropped = nil, nil, self.count - 1, true
+  self.renamed[tail] = nil
   unindex_paths(self, tail)
   unblock_next_file(self, tail)
   local slot <const> = self.slots:release(tail.part, tail:position())

@@ -1,0 +1,89 @@
+-- A log that is rotated faster than the source scans it or stores positions. Would catch: a source that stalls.
+
+local file <const> = require "mycorrizal.io.file"
+local file_clock <const> = require "spec.support.file_clock"
+local log_files <const> = require "spec.support.logs"
+local windows_file_rules <const> = require "spec.support.windows_file_rules"
+
+local GENERATIONS <const> = 12
+
+local function define_tests(file_system)
+  local originals <const> = { read = file.read, entries = file.entries }
+  local logs, reader, revert_rules, written
+
+  local function rotate_and_write()
+    for number = written, 1, -1 do os.rename(logs:path("app.log." .. number), logs:path("app.log." .. number + 1)) end
+    logs:rename("app.log", "app.log.1")
+    file_clock.tick()
+    written = written + 1
+    logs:append("app.log", log_files.lines(written, written))
+  end
+
+  local function scan() reader.handle.finder:scan() end
+
+  before_each(function()
+    revert_rules, logs, written = file_system and windows_file_rules.apply(file_system), log_files.new(), 1
+    logs:append("app.log", log_files.lines(1, 1))
+    reader = logs:reader("app.log"):once()
+    for _ = 1, GENERATIONS do rotate_and_write() end
+    reader:open():at_hand(100)
+  end)
+  after_each(function()
+    file.read, file.entries = originals.read, originals.entries
+    if revert_rules then revert_rules() end
+    reader:close()
+    logs:close()
+  end)
+
+  local function assert_exact()
+    assert.same(log_files.numbers(1, written), reader:close():once():field "n")
+  end
+
+  it("is read although it is rotated while each scan compares its files", function()
+    for _ = 1, 3 do
+      rotate_and_write()
+      rotate_and_write()
+      local listed <const> = written
+      for _ = 1, 3 do
+        file.read = function(...)
+          file.read = originals.read
+          rotate_and_write()
+          return originals.read(...)
+        end
+        scan()
+        file.read = originals.read
+        reader.handle.next_scan_ms, reader.handle.idle_scan_ms = math.huge, math.huge -- No undisturbed scan follows.
+        reader:at_hand(100)
+      end
+      assert.is_true(#reader.rows >= listed, ("%d of %d lines"):format(#reader.rows, listed))
+    end
+    assert_exact()
+  end)
+
+  it("is read although there is time for only three batches between rotations", function()
+    for _ = 1, 5 do
+      rotate_and_write()
+      scan()
+      assert.equal(written, #reader:at_hand(3).rows)
+    end
+    local files <const> = {}
+    for _, position in pairs(reader:at_hand(100).positions) do files[position.file or position.path] = true end
+    for number = 1, written - 1 do assert.is_true(files[logs:path("app.log." .. number)]) end
+    assert_exact()
+  end)
+
+  it("is reported if it is rotated while each scan lists its files", function()
+    file.entries = function(...)
+      rotate_and_write()
+      return originals.entries(...)
+    end
+    rotate_and_write()
+    for _ = 1, 20 do scan() end
+    file.entries = originals.entries
+    assert.matches("a log was rotated during each of the last 20 scans", table.concat(reader.said, "\n"))
+    assert_exact()
+  end)
+end
+
+describe("a frequently rotated log", function() define_tests() end)
+describe("a frequently rotated log on Windows", function() define_tests "FAT" end)

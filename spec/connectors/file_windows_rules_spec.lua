@@ -29,6 +29,26 @@ describe("the file source", function()
     assert.same(log_files.numbers(1, 202), reader:to_end():close():field "n")
   end)
 
+  it("starts to read a log that grows during every scan, without creation times", function()
+    local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
+    logs:empty "app.log"
+    local reader <const> = logs:reader("app.log"):open():at_hand(100)
+    finally(function()
+      revert_rules()
+      reader:close()
+      logs:close()
+    end)
+    for n = 1, 9, 2 do
+      logs:append("app.log", log_files.lines(n, n))
+      reader.handle.finder:scan()
+      logs:append("app.log", log_files.lines(n + 1, n + 1))
+      reader.handle.next_scan_ms, reader.handle.idle_scan_ms = math.huge, math.huge -- No undisturbed scan follows.
+      reader:at_hand(100)
+    end
+    assert.same(log_files.numbers(1, 10), reader:field "n")
+    assert.not_matches("warn", table.concat(reader.said))
+  end)
+
   it("retains the columns of a log that is copied and truncated, without creation times", function()
     local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
     finally(function()

@@ -35,7 +35,8 @@ function M.resume(tracked, tail)
       digest = position.digest
     elseif not digest or not is_as_stored and is_ambiguous(slot, tail) then
       if digest and tail.origin == slot.origin and not tail.is_compressed == not position.file_size then
-        tail.inode_match, tail.former = { slot = slot, digest = digest }, position.former
+        tail.inode_match = { slot = slot, digest = digest }
+        tail.former, tail.since, tail.deferrals = position.former, position.since or tail.since, slot.deferrals
       end
       tracked:release_idle(tail)
       return false

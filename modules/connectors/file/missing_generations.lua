@@ -34,7 +34,7 @@ end
 --- Discards the stored positions of files that were not found, and warns if those files may have had unread lines.
 ---@param finder connectors.file.finder
 ---@param family connectors.file.family
----@param has_new_generation boolean this scan has found a rotated file that is read from its start
+---@param has_new_generation boolean this scan has found a file that may be one whose position is still at its start
 function M.report_lost_files(finder, family, has_new_generation)
   for _, slot in ipairs(family.slots) do
     local position <const> = slot.position

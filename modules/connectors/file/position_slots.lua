@@ -23,6 +23,7 @@ local FILE_TIME_LAG_SECONDS <const> = 0.02 -- File times can lag behind the wall
 ---@field origin string? the real path of the log that the file belongs to
 ---@field file string? the real path that the file had last
 ---@field is_stale boolean? the file's content is known to have changed
+---@field deferrals integer? how often the file's first read was deferred until the next scan
 ---@field is_retired boolean? the source has given up looking for the file, so the slot may be reused
 
 ---@class connectors.file.slots

@@ -307,7 +307,8 @@ local function add_new_files(finder, family, remaining, current, history)
           tail.file))
       end
       finder:start_reading(tail, is_read and true)
-      family.tails[#family.tails + 1], has_new_generation = tail, has_new_generation or tail ~= current
+      family.tails[#family.tails + 1] = tail
+      has_new_generation = has_new_generation or tail ~= current or tail.inode_match ~= nil
     end
   end
   missing_generations.record_unreadable_gap(finder.tracked, family, history.unread_after)

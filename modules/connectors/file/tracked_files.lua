@@ -173,7 +173,7 @@ function TrackedFiles:remove(tail)
   unindex_paths(self, tail)
   unblock_next_file(self, tail)
   local slot <const> = self.slots:release(tail.part, tail:position())
-  slot.origin, slot.file, slot.is_stale = tail.origin, tail.file, tail.is_stale
+  slot.origin, slot.file, slot.is_stale, slot.deferrals = tail.origin, tail.file, tail.is_stale, tail.deferrals
   slot.has_stops = self:next_batch_boundary(tail) and true
   return slot
 end

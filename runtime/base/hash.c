@@ -50,6 +50,17 @@ uint32_t myco__crc32c_portable(uint32_t crc, const void *bytes, size_t size)
 
 #if defined(__x86_64__)
 
+#include <cpuid.h>
+
+static int has_sse42;
+
+/* __builtin_cpu_supports() needs a support library that zig's compiler lacks. */
+__attribute__((constructor)) static void detect_sse42(void)
+{
+    unsigned eax, ebx, ecx, edx;
+    has_sse42 = __get_cpuid(1, &eax, &ebx, &ecx, &edx) && (ecx & bit_SSE4_2);
+}
+
 __attribute__((target("sse4.2,crc32"))) static uint32_t crc32c_sse42(
     uint32_t crc, const uint8_t *at, size_t size)
 {
@@ -66,7 +77,7 @@ __attribute__((target("sse4.2,crc32"))) static uint32_t crc32c_sse42(
 
 uint32_t myco_crc32c(uint32_t crc, const void *bytes, size_t size)
 {
-    if (__builtin_cpu_supports("sse4.2")) return crc32c_sse42(crc, bytes, size);
+    if (has_sse42) return crc32c_sse42(crc, bytes, size);
     return myco__crc32c_portable(crc, bytes, size);
 }
 

@@ -68,6 +68,29 @@ describe("the servers of a node of the port", function()
     assert.equal("1\n2", redis("sort", "list", "limit", "0", "4294967297"))
   end)
 
+  it("format and parse 64-bit integers in Redis scripts, as on x86-64 Linux", function()
+    for expression, expected in pairs {
+      ["('%d %x'):format(1798678000000, 2^40)"] = "1798678000000 10000000000",
+      ["('%%d|%s|%+015i|%-4o|%.1f|%#X'):format('%d', -2^40, '8', 0.5, 2^63)"] =
+        "%d|%d|-01099511627776|10  |0.5|0X8000000000000000",
+      ["('%x %u %d'):format(-1, 2^64, 2^63)"] = "ffffffffffffffff 0 -9223372036854775808",
+      ["tonumber('ffffffffff', 16) .. ' ' .. 0xffffffffff"] = "1099511627775 1099511627775",
+      ["tostring(tonumber('12', 2)) .. tonumber '1.5'"] = "nil1.5",
+      ["math.randomseed(2^40 + 1) or math.random(1000)"] = "42",
+    } do
+      assert.equal(expected, redis("eval", "return " .. expression, "0"))
+    end
+    assert.matches("#2 to 'format' %(no value", redis("eval", "return string.format('%d')", "0"))
+    assert.matches("width or precision too long", redis("eval", "return string.format('%100d', 1)", "0"))
+  end)
+
+  it("add Redis floats without showing rounding errors", function()
+    assert.equal("1.1", redis("incrbyfloat", "float", "1.1"))
+    assert.equal("100", redis("incrbyfloat", "hundred", "1e2"))
+    assert.equal("10.5", redis("hincrbyfloat", "floats", "a", "10.5"))
+    assert.equal("10.6", redis("hincrbyfloat", "floats", "a", "0.1"))
+  end)
+
   it("export Redis data to an RDB file, and import it again", function()
     local path <const> = folder .. "/dump.rdb"
     redis("set", "exported", "a\r\nb\26c")

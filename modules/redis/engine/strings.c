@@ -1,4 +1,5 @@
 /* String commands. */
+#include <float.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -323,11 +324,30 @@ static bool parse_float(struct myco_slice bytes, long double *number)
     return end == text + bytes.size && !isnan(*number);
 }
 
+static long double add_with_full_precision(long double a, long double b)
+{
+#ifdef __x86_64__ /* A Windows thread starts with an x87 unit that rounds results to 53 bits. */
+    uint16_t control_word;
+    __asm__ volatile("fnstcw %0" : "=m"(control_word));
+    uint16_t full_precision = control_word | 0x300;
+    __asm__("fldcw %2; fadd %%st(1), %%st; fldcw %3"
+            : "+t"(a)
+            : "u"(b), "m"(full_precision), "m"(control_word));
+    return a;
+#else
+    return a + b;
+#endif
+}
+
 /* Formats a number with up to 17 decimals and no trailing zeros. Returns 0 if it does not fit. */
 static size_t format_float(long double number, char *text, size_t size_max)
 {
-    int text_size = snprintf(text, size_max, "%.17Lf", number);
-    if (text_size < 0 || (size_t)text_size >= size_max) return 0;
+    /* If long double is only a double, 17 decimals would show 1.1 as 1.10000000000000009. */
+    int decimals = LDBL_MANT_DIG > DBL_MANT_DIG ? 17 : 1, text_size;
+    do {
+        text_size = snprintf(text, size_max, "%.*Lf", decimals, number);
+        if (text_size < 0 || (size_t)text_size >= size_max) return 0;
+    } while (decimals++ < 17 && strtold(text, NULL) != number);
     while (text[text_size - 1] == '0') text_size--;
     if (text[text_size - 1] == '.') text_size--;
     if (text_size == 2 && memcmp(text, "-0", 2) == 0) return text[0] = '0', 1;
@@ -340,7 +360,7 @@ static const char *add_floats(const struct myco_slice *current, struct myco_slic
     long double number = 0, addend;
     if (!parse_float(increment, &addend)) return "ERR value is not a valid float";
     if (current && !parse_float(*current, &number)) return parse_error;
-    number += addend;
+    number = add_with_full_precision(number, addend);
     if (isnan(number) || isinf(number)) return "ERR increment would produce NaN or Infinity";
     *size = format_float(number, text, FLOAT_TEXT_MAX);
     return NULL;

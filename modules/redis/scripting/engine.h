@@ -61,6 +61,12 @@ int engine_push_scratch(lua_State *L); /* pushes the scratch buffer as a string;
 
 void engine_open_sandbox(lua_State *L);
 void engine_select_globals(lua_State *L, int globals); /* `run_globals` or `load_globals` */
+int engine_call_original(lua_State *L); /* In a wrapper, calls the standard function. */
+
+/* ── integers.c: wrappers of standard functions ── */
+
+int engine_string_format(lua_State *L);
+int engine_tonumber(lua_State *L);
 
 /* ── Libraries: each engine_open function pushes its table ── */
 

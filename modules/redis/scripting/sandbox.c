@@ -1,6 +1,7 @@
 /* The environment of scripts: no files, no bytecode, and no state that outlives a script. Shared
  * tables are read-only: scripts get an empty proxy whose metatable reads the real table and rejects
  * writes. Functions that bypass metatables, like rawset(), check for proxies. */
+#include <limits.h>
 #include <lualib.h>
 #include <math.h>
 #include <stdlib.h>
@@ -11,6 +12,12 @@
 
 #define READONLY_ERROR         "Attempt to modify a readonly table"
 #define UNTIMED_SORT_ITEMS_MAX 1000 /* elements that are sorted without a clock check */
+
+#if defined(__x86_64__) && LONG_MAX > INT32_MAX
+#define NEEDS_INTEGER_WRAPPERS false
+#else
+#define NEEDS_INTEGER_WRAPPERS true /* See integers.c. */
+#endif
 
 /* The build links Lua to these instead of libc's standard streams. No script can use them. */
 void *engine_stdin, *engine_stdout, *engine_stderr;
@@ -69,21 +76,21 @@ void engine_select_globals(lua_State *L, int globals)
 
 /* ── Wrappers of standard functions ── Their upvalue is the original, which has no upvalues. */
 
-static int call_original(lua_State *L)
+int engine_call_original(lua_State *L)
 {
     return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
 
 static int guard_write(lua_State *L)
 {
-    return is_readonly(L, 1) ? luaL_error(L, READONLY_ERROR) : call_original(L);
+    return is_readonly(L, 1) ? luaL_error(L, READONLY_ERROR) : engine_call_original(L);
 }
 
 /* Wraps rawget() and next(), so that they read the real table behind a read-only proxy. */
 static int read_through_proxy(lua_State *L)
 {
     if (is_readonly(L, 1) && luaL_getmetafield(L, 1, "__index")) lua_replace(L, 1);
-    return call_original(L);
+    return engine_call_original(L);
 }
 
 /* Implements pairs(). Its upvalue is the sandbox's next(), which can iterate read-only proxies. */
@@ -99,7 +106,7 @@ static int sandbox_pairs(lua_State *L)
 /* Implements pcall(). For a failed command, it returns the text instead of { err = text }. */
 static int sandbox_pcall(lua_State *L)
 {
-    int result_count = call_original(L);
+    int result_count = engine_call_original(L);
     if (lua_toboolean(L, 1) || !lua_istable(L, 2)) return result_count;
     if (engine_push_raw_field(L, 2, "err") == LUA_TSTRING) lua_replace(L, 2);
     lua_settop(L, 2);
@@ -111,12 +118,12 @@ static int sandbox_unpack(lua_State *L)
     luaL_checktype(L, 1, LUA_TTABLE);
     int64_t first = luaL_optint(L, 2, 1), last = luaL_optint(L, 3, (int)lua_objlen(L, 1));
     if (last - first >= LUAI_MAXCSTACK) return luaL_error(L, "too many results to unpack");
-    return call_original(L);
+    return engine_call_original(L);
 }
 
 static int sandbox_loadstring(lua_State *L)
 {
-    if (*luaL_checkstring(L, 1) != LUA_SIGNATURE[0]) return call_original(L);
+    if (*luaL_checkstring(L, 1) != LUA_SIGNATURE[0]) return engine_call_original(L);
     lua_pushnil(L);
     lua_pushliteral(L, "attempt to load a binary chunk");
     return 2;
@@ -149,7 +156,8 @@ static int sandbox_load(lua_State *L)
 static int sandbox_collectgarbage(lua_State *L)
 {
     const char *option = luaL_optstring(L, 1, "collect");
-    if (strcmp(option, "stop") != 0 && strncmp(option, "set", 3) != 0) return call_original(L);
+    if (strcmp(option, "stop") != 0 && strncmp(option, "set", 3) != 0)
+        return engine_call_original(L);
     lua_pushinteger(L, 0);
     return 1;
 }
@@ -185,7 +193,7 @@ static int sandbox_sort(lua_State *L)
         lua_settop(L, 1);
         lua_pushcfunction(L, is_less);
     }
-    return call_original(L);
+    return engine_call_original(L);
 }
 
 /* The generator of POSIX's lrand48(), so that a seed gives the same numbers as in Redis. */
@@ -209,7 +217,7 @@ static int random_number(lua_State *L)
 
 static int random_seed(lua_State *L)
 {
-    uint32_t seed = (uint32_t)luaL_checkint(L, 1);
+    uint32_t seed = (uint32_t)engine_to_int64(luaL_checknumber(L, 1));
     engine_of(L)->rng_state = (uint64_t)seed << 16 | 0x330e; /* as in srand48() */
     return 0;
 }
@@ -257,6 +265,7 @@ static void open_base(lua_State *L)
         {"rawget", read_through_proxy}, {"next", read_through_proxy}, {"pcall", sandbox_pcall},
         {"unpack", sandbox_unpack}, {"loadstring", sandbox_loadstring},
         {"collectgarbage", sandbox_collectgarbage}, {NULL, NULL}};
+    static const luaL_Reg integers[] = {{"tonumber", engine_tonumber}, {NULL, NULL}};
     open_library(L, luaopen_base);
     lua_getfield(L, -1, "coroutine");
     set_readonly_global(L, "coroutine");
@@ -264,6 +273,7 @@ static void open_base(lua_State *L)
     lua_pushcclosure(L, sandbox_load, 1);
     lua_setglobal(L, "load");
     wrap_functions(L, overrides);
+    if (NEEDS_INTEGER_WRAPPERS) wrap_functions(L, integers);
     lua_pop(L, 1);
     lua_getglobal(L, "next");
     lua_pushcclosure(L, sandbox_pairs, 1);
@@ -277,8 +287,10 @@ static void open_base(lua_State *L)
 static void open_string_library(lua_State *L)
 {
     static const luaL_Reg overrides[] = {{"rep", sandbox_rep}, {NULL, NULL}};
+    static const luaL_Reg integers[] = {{"format", engine_string_format}, {NULL, NULL}};
     open_library(L, luaopen_string);
     wrap_functions(L, overrides);
+    if (NEEDS_INTEGER_WRAPPERS) wrap_functions(L, integers);
     luaL_register(L, NULL, engine_pattern_functions);
     set_readonly_global(L, "string");
     lua_pushliteral(L, "");

@@ -3,6 +3,10 @@ library(ARCHIVE "lua5\\.4|lua" VERSION 5.4 NOTICES doc/readme.html)
 install_files(include/lua5.4 src/lua.h src/luaconf.h src/lualib.h src/lauxlib.h)
 if(windows) # MinGW's printf formats numbers as other systems do.
   set(options -DLUA_BUILD_AS_DLL -D__USE_MINGW_ANSI_STDIO=1)
+  # Lua assumes that MinGW has only C89's library. The Universal C Runtime has 64-bit offsets, C99's strftime() and log2().
+  list(APPEND options -Dl_fseek=_fseeki64 -Dl_ftell=_ftelli64 -Dl_seeknum=__int64)
+  patch(src/loslib.c "defined\\(LUA_USE_(WINDOWS|C89)\\)" 0)
+  patch(src/lmathlib.c "defined\\(LUA_USE_C89\\)" 0)
   set(libs "")
 else()
   set(options -DLUA_USE_POSIX -DLUA_USE_DLOPEN)

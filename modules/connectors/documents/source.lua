@@ -9,6 +9,7 @@ local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
+local text <const> = require "mycorrizal.text"
 local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
 
@@ -189,7 +190,7 @@ local function build_batch(self, entry, content, reason)
   local stat <const> = entry.stat
   local batch <const> = self.context.engine:rows { {
     path = entry.path, name = entry.name, size = stat and stat.size, content = content, hash = content,
-    changed = stat and os.date("!%Y-%m-%dT%H:%M:%SZ", stat.changed // 1 | 0),
+    changed = stat and text.show_time(stat.changed // 1 * 1000),
   } }
   if content then self.hash:run(batch) elseif reason then batch:fail(1, reason) end
   return batch

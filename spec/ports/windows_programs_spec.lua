@@ -23,6 +23,55 @@ describe("a Lua program on Windows", function()
   end)
 end)
 
+describe("Lua's libraries on Windows", function()
+  local folder
+
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  -- Runs Lua code in the folder, and returns its output.
+  local function run(code)
+    local script <const> = helper.write(folder .. "/script.lua", "assert(require('luv').chdir(...)) " .. code)
+    local ran <const> = mycorrizal("lua", port.path(script), port.path(folder))
+    assert.equal(0, ran.status, ran.err)
+    return (ran.out:gsub("\r", ""))
+  end
+
+  local function spawn(argv)
+    return run(([[local child, message = require("mycorrizal.io.process").spawn { %s }
+      if child then child:wait_end() end
+      io.write(message or child.out .. child.err)]]):format(argv))
+  end
+
+  it("seek beyond 4 GiB", function()
+    local descriptor <const> = assert(uv.fs_open(folder .. "/sparse", "w", 420))
+    assert(uv.fs_write(descriptor, "x", 5 << 30))
+    uv.fs_close(descriptor)
+    assert.equal("5368709121\t5368709120\tx\n",
+      run [[local file = io.open "sparse" print(file:seek "end", file:seek("set", 5 << 30), file:read "a")]])
+  end)
+
+  it("use the date conversions and the exact logarithm of C99", function()
+    assert.equal("1970-01-02 00:00:01  2 5\n", run [[print(os.date("!%F %T %e %u", 86401))]])
+    assert.equal("true\n", run [[print(math.log(1 << 29, 2) == 29)]])
+  end)
+
+  it("pass arguments to a batch file as text, with and without cmd /c", function()
+    helper.write(folder .. "/my job.bat", '@echo "%~1" "%~2" "%~3"\r\n')
+    for _, program in ipairs { '"./my job.bat"', '"cmd", "/c", "my job.bat"' } do
+      assert.equal('"x y" "a&ver" "b=c"\n', spawn(program .. ', "x y", "a&ver", "b=c"'))
+      for _, word in ipairs { '"&ver', "%OS%", "a\nver" } do
+        assert.matches("cmd.exe cannot safely take", spawn(("%s, %q"):format(program, word)))
+      end
+    end
+  end)
+
+  it("run a single word after cmd /c as a command line", function()
+    helper.write(folder .. "/a b.txt", "text\n")
+    assert.equal("text\ntext\n", spawn [['cmd', '/c', 'type "a b.txt" && type "a b.txt"']])
+  end)
+end)
+
 describe("a node on Windows", function()
   local folder, node
 

@@ -5,6 +5,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local platform <const> = require "mycorrizal.io.platform"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
+local windows_command <const> = require "mycorrizal.io.windows_command"
 
 local M <const> = {}
 
@@ -63,6 +64,15 @@ local function close_all(...)
   end
 end
 
+-- Calls uv.spawn(). Returns the handle and the process ID, or nil and a message.
+local function start(argv, options, on_exit)
+  local prepared, message = argv, nil
+  if platform.is_windows then prepared, message = windows_command.prepare(argv) end
+  if not prepared then return nil, message end
+  options.args, options.verbatim = table.move(prepared, 2, #prepared, 1, {}), prepared.verbatim
+  return uv.spawn(prepared[1], options, on_exit)
+end
+
 --- Starts a program; argv[1] is its path, or a name that is looked up in PATH. Its stdin holds `input`, or nothing.
 ---@param argv string[]
 ---@param options { input: string?, talk: boolean?, log: string?, detached: boolean?, folder: string?, out: integer?,
@@ -79,10 +89,9 @@ function M.spawn(argv, options)
   local log = options.log and assert(uv.fs_open(options.log, "a", 420)) -- 0644
   local stderr = not log and not options.err and uv.new_pipe(false)
   local handle, pid
-  handle, pid = uv.spawn(argv[1], {
-    args = table.move(argv, 2, #argv, 1, {}), cwd = options.folder, env = options.environment,
+  handle, pid = start(argv, {
+    cwd = options.folder, env = options.environment,
     stdio = { stdin, stdout or options.out, log or stderr or options.err }, detached = options.detached,
-    verbatim = argv.verbatim,
   }, function(code, signal)
     self.status = signal ~= 0 and 128 + signal or code
     handle:close()
@@ -123,9 +132,7 @@ function M.run(argv, environment, on_end, input)
   for name, value in pairs(environment) do variables[#variables + 1] = name .. "=" .. value end
   local stdin = input and uv.new_pipe(false)
   local handle, pid
-  handle, pid = uv.spawn(argv[1], {
-    args = table.move(argv, 2, #argv, 1, {}), env = variables, stdio = { stdin or 0, 1, 2 }, verbatim = argv.verbatim,
-  }, function(code, signal)
+  handle, pid = start(argv, { env = variables, stdio = { stdin or 0, 1, 2 } }, function(code, signal)
     self.status = signal ~= 0 and 128 + signal or code
     handle:close()
     if self.job then self.job:close() end

@@ -8,8 +8,7 @@ local windows_file_rules <const> = require "spec.support.windows_file_rules"
 local GENERATIONS <const> = 12
 
 local function define_tests(file_system)
-  local originals <const> = { read = file.read, entries = file.entries }
-  local logs, reader, revert_rules, written
+  local logs, reader, revert_rules, originals, written
 
   local function rotate_and_write()
     for number = written, 1, -1 do os.rename(logs:path("app.log." .. number), logs:path("app.log." .. number + 1)) end
@@ -23,13 +22,14 @@ local function define_tests(file_system)
 
   before_each(function()
     revert_rules, logs, written = file_system and windows_file_rules.apply(file_system), log_files.new(), 1
+    originals = { read = file.read, stat = file.stat }
     logs:append("app.log", log_files.lines(1, 1))
     reader = logs:reader("app.log"):once()
     for _ = 1, GENERATIONS do rotate_and_write() end
     reader:open():at_hand(100)
   end)
   after_each(function()
-    file.read, file.entries = originals.read, originals.entries
+    file.read, file.stat = originals.read, originals.stat
     if revert_rules then revert_rules() end
     reader:close()
     logs:close()
@@ -72,14 +72,62 @@ local function define_tests(file_system)
     assert_exact()
   end)
 
-  it("is reported if it is rotated while each scan lists its files", function()
-    file.entries = function(...)
-      rotate_and_write()
-      return originals.entries(...)
+  -- Scans, and calls `rotate` after every `period` calls of stat() on a rotated file.
+  local function scan_slowly(period, rotate)
+    local calls = 0
+    file.stat = function(path)
+      local results <const> = table.pack(originals.stat(path))
+      if path:find "app%.log%.%d" then
+        calls = calls + 1
+        if calls % period == 0 then rotate() end
+      end
+      return table.unpack(results, 1, results.n)
     end
+    scan()
+    file.stat = originals.stat
+    reader.handle.next_scan_ms, reader.handle.idle_scan_ms = math.huge, math.huge -- No undisturbed scan follows.
+    reader:at_hand(200)
+  end
+
+  for _, period in ipairs { 5, 11 } do
+    it(("is read although it is rotated after every %d files that a scan lists"):format(period), function()
+      rotate_and_write()
+      scan_slowly(period, rotate_and_write)
+      for _ = 1, 3 do
+        local listed <const> = written
+        scan_slowly(period, rotate_and_write)
+        assert.same(log_files.numbers(1, listed), reader:field "n")
+      end
+      assert_exact()
+    end)
+  end
+
+  it("loses nothing if its rotated files move to lower numbers while a scan lists them", function()
+    local function rotate_downwards()
+      for number = 1, GENERATIONS + 40 do
+        os.rename(logs:path("app.log." .. number + 1), logs:path("app.log." .. number))
+      end
+      logs:rename("app.log", "app.log." .. GENERATIONS + 40)
+      file_clock.tick()
+      written = written + 1
+      logs:append("app.log", log_files.lines(written, written))
+    end
+    logs:run "rm app.log.*"
+    for _ = 1, 6 do rotate_downwards() end
+    for _ = 1, 3 do scan_slowly(GENERATIONS + 37, rotate_downwards) end
+    assert_exact()
+  end)
+
+  it("is reported if it has compressed files, and is rotated while each scan lists them", function()
+    logs:empty "app.log.99.gz"
     rotate_and_write()
-    for _ = 1, 20 do scan() end
-    file.entries = originals.entries
+    for _ = 1, 20 do
+      local is_rotated = false
+      scan_slowly(1, function()
+        if not is_rotated then rotate_and_write() end
+        is_rotated = true
+      end)
+    end
     assert.matches("a log was rotated during each of the last 20 scans", table.concat(reader.said, "\n"))
     assert_exact()
   end)

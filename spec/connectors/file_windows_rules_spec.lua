@@ -49,6 +49,26 @@ describe("the file source", function()
     assert.not_matches("warn", table.concat(reader.said))
   end)
 
+  it("retains the order of a rotated file that was empty when it was closed, without creation times", function()
+    local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
+    finally(function()
+      revert_rules()
+      logs:close()
+    end)
+    logs:empty "app.log"
+    local reader <const> = logs:reader("app.log"):once()
+    logs:run "mv app.log app.log.1 && touch app.log"
+    reader:once():close()
+    logs:append("app.log.1", log_files.lines(1, 2))
+    file_clock.tick()
+    logs:append("app.log", log_files.lines(3, 4))
+    reader:open()
+    logs:run "mv app.log.1 app.log.2 && mv app.log app.log.1"
+    logs:append("app.log", log_files.lines(5, 6))
+    reader.handle.finder:scan()
+    assert.same(log_files.numbers(1, 6), reader:at_hand(100):close():field "n")
+  end)
+
   it("retains the columns of a log that is copied and truncated, without creation times", function()
     local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
     finally(function()

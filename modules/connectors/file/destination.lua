@@ -15,6 +15,7 @@ local output <const> = require "connectors.file.output"
 local output_format <const> = require "connectors.file.output_format"
 local output_journal <const> = require "connectors.file.output_journal"
 local output_paths <const> = require "connectors.file.output_paths"
+local output_recovery <const> = require "connectors.file.output_recovery"
 local parquet <const> = require "mycorrizal.io.parquet"
 local parquet_output <const> = require "connectors.file.parquet_output"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
@@ -39,6 +40,7 @@ local M <const> = {}
 ---@field private mark connectors.file.mark? The identity and size of the output file at its last fsync.
 ---@field private finished string[] Complete files that keep a hidden name until the checkpoint is stored.
 ---@field private unconfirmed connectors.file.unconfirmed? Records to write again, as the file was rotated meanwhile.
+---@field private unstored "written"|"flushed"|nil The state of the records that no stored checkpoint includes.
 ---@field prepare_path (fun(): true?, string?, string?)? Prepares the path for each file after the first.
 
 -- Renames a finished hidden file to its final, visible name.
@@ -146,19 +148,17 @@ local function sync_output(self)
     if self.workbook then synced_state.book = self.workbook:checkpoint_state() end
     if not self.output.change then self.mark = synced_state end
   until not self.output.change
-  return true
+  if not self.output:has_other_writer() then return true end
+  return output_recovery.report_other_writer(self.journal, self.mark, self.context.log)
 end
 
 -- Syncs and closes the current file. A visible file is renamed with its date; a hidden one is listed as finished.
 local function finish_file(self)
-  local ok = true
-  if self.workbook and not self.workbook.is_finished then
-    local err, err_code
-    ok, err, err_code = self.workbook:finish(self.output)
-    if not ok then return nil, err, err_code end
-  end
-  local is_synced, message, code = sync_output(self)
-  if not is_synced or not self.output then return is_synced, message, code end
+  self.unstored = "written"
+  local ok, message, code = true, nil, nil
+  if self.workbook and not self.workbook.is_finished then ok, message, code = self.workbook:finish(self.output) end
+  if ok then ok, message, code = sync_output(self) end
+  if not ok or not self.output then return ok, message, code end
   local synced_state <const> = self.mark
   if self.is_hidden then
     self.finished[#self.finished + 1] = { path = synced_state.path, began = synced_state.began }
@@ -199,7 +199,7 @@ local function resume_output(self, checkpoint)
     return true
   end
   local ok
-  ok, message, code = opened:truncate(checkpoint.file.offset)
+  ok, message, code = output_recovery.cut_to_mark(opened, self.journal, checkpoint.file, self.context.log)
   local is_same_format <const> = ((checkpoint.layout or {}).format == "parquet") == (self.layout.format == "parquet")
   if ok and is_same_format and path == checkpoint.file.path then return set_output(self, opened, checkpoint.file) end
   opened:close()
@@ -223,6 +223,9 @@ local function check_output_path(path, directory, allows_wildcards)
     return nil, path .. " is a glob pattern, but a destination needs a single file name. To use this step as a second "
       .. "source, set `after = {}`. To put fields into the path, set `template = true`", "EINVAL"
   end
+  if not paths.is_valid_name(paths.name(path)) then
+    return nil, path .. " is not a valid file name on this system: change `path`", "EINVAL"
+  end
   local existing_stat <const> = file.stat(path)
   if existing_stat and existing_stat.type ~= "file" and existing_stat.type ~= "directory" then
     return nil, ("cannot write to %s, because it is a device, pipe or socket: set `path` to a regular file, or use the "
@@ -234,12 +237,12 @@ end
 
 -- Restores the output files to the state of the checkpoint after a crash.
 local function recover_output(self, checkpoint)
-  for _, entry in ipairs(self.journal:entries_after(checkpoint and checkpoint.file)) do
-    local ok, message, code = output_journal.roll_back(self.path, entry)
-    if not ok then return nil, message, code end
-  end
-  if not checkpoint then return true end
-  return resume_output(self, checkpoint)
+  checkpoint = checkpoint and output_recovery.relocate(checkpoint, self.journal, self.directory)
+  local ok, message, code = output_recovery.roll_back_files(self.journal, checkpoint and checkpoint.file, self.path)
+  if ok and checkpoint then ok, message, code = resume_output(self, checkpoint) end
+  if ok then ok, message, code = self.journal:finish_recovery(self.mark) end
+  if not ok and self.output then self.output:close() end
+  return ok, message, code
 end
 
 local function resolve_path(options, context)
@@ -311,15 +314,6 @@ function M.open(options, context)
   return M.open_at_path(resolve_path(options, context), context.folder .. "/begun", checkpoint, options, context)
 end
 
---- Rolls back every file that a recovery journal lists to the size that it had before the destination opened it.
-function M.roll_back_files(file_journal)
-  for _, entry in ipairs(file_journal:entries_after(nil)) do
-    local ok <const>, message, code = output_journal.roll_back(entry.target, entry)
-    if not ok then return nil, message, code end
-  end
-  return true
-end
-
 --- Makes the finished files of a closed destination visible.
 function M.publish_finished(path, finished, options, context)
   local closed_handle <const> = { path = path, directory = path:match "^.*/", options = options, context = context }
@@ -342,6 +336,7 @@ local function write_and_collect_rejected(self, batch, write)
 end
 
 function M.write(self, batch, at)
+  self.unstored = "written"
   local ok, message, code = follow_rotation(self)
   if ok and self.output and is_full(self, batch:count()) then ok, message, code = finish_file(self) end
   if ok and not self.output then ok, message, code = open_next_file(self) end
@@ -363,6 +358,7 @@ function M.flush(self, is_end)
   local ok, message, code = sync_output(self)
   if ok and self.output and (is_full(self) or is_end and self.is_hidden) then ok, message, code = finish_file(self) end
   if not ok then return nil, message, code end
+  self.unstored = self.unstored and "flushed"
   local finished_files <const> = table.move(self.finished, 1, #self.finished, 1, {})
   return self.mark and { file = self.mark, finished = finished_files, layout = self.layout, path = self.path }
 end
@@ -379,6 +375,7 @@ end
 
 function M.stored(self, checkpoint)
   self.journal:trim(checkpoint.file)
+  if self.unstored == "flushed" then self.unstored = nil end
   for _, entry in ipairs(checkpoint.finished) do
     if self.finished[1] and self.finished[1].path == entry.path then -- If not, it was published earlier.
       local ok, message, code = rename_to_final_name(self, entry.path, entry.began)
@@ -393,6 +390,8 @@ function M.close(self)
   local key <const> = paths.fold_case(self.path)
   if writers_by_path[key] == self.context then writers_by_path[key] = nil end
   if self.output then self.output:close() end
+  local _, message <const> = self.journal:record_clean_stop(not self.unstored and self.mark or nil)
+  if message then self.context.log("warn", "cannot record that the output is complete: " .. message) end
 end
 
 return M

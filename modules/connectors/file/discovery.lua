@@ -11,6 +11,7 @@ local log_families <const> = require "connectors.file.log_families"
 local loop <const> = require "mycorrizal.io.loop"
 local rotation_matching <const> = require "connectors.file.rotation_matching"
 local rotated_names <const> = require "connectors.file.rotated_names"
+local shifting_files <const> = require "connectors.file.shifting_files"
 local snapshot <const> = require "connectors.file.snapshot"
 local task <const> = require "mycorrizal.task"
 
@@ -28,6 +29,7 @@ local WARNED_FILES_MAX <const> = 10000 -- the number of files for which a warnin
 ---@field listing connectors.file.listing
 ---@field log fun(level: string, message: string)
 ---@field retries integer the number of consecutive scans that met a rotation in progress
+---@field busy_logs table<string, true> real paths of the logs that were rotated during the last scan
 ---@field is_pending boolean a rotation was in progress, so the input is not complete until another scan
 ---@field is_starting boolean no scan has been completed yet
 ---@field is_first_run boolean no scan has been completed yet, and there are no stored positions
@@ -53,6 +55,7 @@ function M.new(tracked, listing, settings, context, rotated_to)
     tracked = tracked, listing = listing, settings = settings, rotated_to = rotated_to, log = context.log, retries = 0,
     starts_at_end = context.start == "now", is_starting = true, is_pending = false, pending_copies = {}, ignored = {},
     previously_ignored = {}, is_first_run = next(tracked.slots.free) == nil, warned = {}, warned_count = 0,
+    busy_logs = {},
   }, LogFileFinder)
 end
 
@@ -120,11 +123,13 @@ local function scan_matches(self, scan)
   local new_tails <const> = {}
   for _, listed in ipairs(self.listing:find_matches()) do
     scan.listed[listed.file], scan.links[listed.path], scan.seen[listed.key] = listed, listed.file, true
-    local tail <const> = self.tracked.tails[listed.key]
+    local tail = self.tracked.tails[listed.key]
     if tail then tail.is_unmatched = false end
     if not tail or not update_tracked_file(self, tail, listed) then
-      new_tails[#new_tails + 1] = file_tail.new(listed, self.settings)
+      tail = file_tail.new(listed, self.settings)
+      new_tails[#new_tails + 1] = tail
     end
+    if scan.busy_logs[listed.file] and scan.pins:add(tail) then scan.pinned_logs[listed.file] = tail end
   end
   for key, tail in pairs(self.tracked.tails) do
     if not scan.seen[key] and self.listing.unreadable:hides(tail.path) then
@@ -184,17 +189,48 @@ local function rotated_paths(self, scan, family, is_changed)
   return paths
 end
 
+-- Returns the tracked file that has been listed under a rotated name, or else a new reader for it.
+local function rotated_tail(self, family, listed)
+  local tail = self.tracked.tails[listed.key]
+  if tail and update_tracked_file(self, tail, listed) then return tail end
+  tail = file_tail.new(listed, self.settings)
+  tail.is_unmatched, tail.origin, tail.path = true, family.origin, family.path or family.origin
+  return tail
+end
+
+-- Finds and pins a log's numbered files. Returns true if they are complete although `current` has been rotated.
+local function scan_shifting_files(self, scan, family, paths, current)
+  local was_unstable <const>, is_visited <const>, found <const> = self.listing.is_unstable, {}, {}
+  local is_complete <const> = shifting_files.walk(paths, family.name, function(path)
+    local listed <const> = self.listing:stat_file(path)
+    if not listed or is_visited[listed.key] then return nil end
+    local tail <const> = not scan.seen[listed.key] and rotated_tail(self, family, listed)
+    if tail and select(2, scan.pins:add(tail)) == "ENOTFOUND" then return nil end -- It has moved to the next number.
+    if tail and not tail.turn then found[#found + 1] = tail end
+    is_visited[listed.key] = true
+    return listed.stat.changed
+  end)
+  local stat <const> = is_complete and not snapshot.is_in_place(current) and file.stat_open(current.descriptor)
+  local is_rotated <const> = stat and stat.links > 0
+  for _, tail in ipairs(found) do
+    -- Files that were written after `current` are left for the next scan, which sees the log's new current file.
+    if not (is_rotated and tail.changed > stat.changed) then table.insert(family.unidentified, tail) end
+  end
+  if is_complete then self.listing.is_unstable = was_unstable end
+  return is_rotated
+end
+
+-- Finds a log's rotated files. Returns true if it has also pinned them.
 local function scan_rotated_files(self, scan, family, is_changed)
-  for _, path in ipairs(rotated_paths(self, scan, family, is_changed)) do
-    local is_other_log <const> = scan.listed[path] or path ~= family.origin and scan.families[path]
-    local listed_file <const> = not is_other_log and self.listing:stat_file(path)
-    local tail <const> = listed_file and self.tracked.tails[listed_file.key]
-    if listed_file and not scan.seen[listed_file.key]
-        and not (tail and update_tracked_file(self, tail, listed_file)) then
-      local new_tail <const> = file_tail.new(listed_file, self.settings)
-      new_tail.is_unmatched, new_tail.origin, new_tail.path = true, family.origin, family.path or family.origin
-      table.insert(family.unidentified, new_tail)
-    end
+  local paths <const>, current <const> = rotated_paths(self, scan, family, is_changed), scan.pinned_logs[family.origin]
+  local function is_other_log(path) return scan.listed[path] or path ~= family.origin and scan.families[path] end
+  local may_walk = current and shifting_files.are_numbered(paths)
+  for _, path in ipairs(may_walk and paths or {}) do may_walk = may_walk and not is_other_log(path) end
+  if may_walk then return scan_shifting_files(self, scan, family, paths, current) end
+  for _, path in ipairs(paths) do
+    local listed <const> = not is_other_log(path) and self.listing:stat_file(path)
+    local tail <const> = listed and not scan.seen[listed.key] and rotated_tail(self, family, listed)
+    if tail and not tail.turn then table.insert(family.unidentified, tail) end
   end
 end
 
@@ -225,8 +261,10 @@ local function scan_log_family(self, scan, family)
   end
   is_changed = is_changed or had_unreadable
     or family.unidentified[1] ~= nil and (family.tails[1] ~= nil or not self.is_first_run)
-  if is_log_followed(scan, family) then scan_rotated_files(self, scan, family, is_changed) end
-  local _ <close> = self.retries > 0 and not self.listing.is_unstable and snapshot.pin(self.tracked, family)
+  local is_pinned <const> = is_log_followed(scan, family) and scan_rotated_files(self, scan, family, is_changed)
+  if scan.busy_logs[family.origin] and not is_pinned then
+    scan.pins:add_all_or_none(family, not self.listing.is_unstable)
+  end
 
   local unidentified <const>, must_identify = family.unidentified, has_unmatched_slot(self, family) or had_unreadable
   local is_searching <const> = must_identify
@@ -259,11 +297,13 @@ end
 
 --- Lists the files again, and updates the tracked files.
 function LogFileFinder:scan()
+  local pins <close> = snapshot.new_pins(self.tracked)
   ---@type connectors.file.scan
   local scan_state <const> = {
     families = {}, order = {}, by_name = {}, aliases = {}, listed = {}, links = {}, seen = {}, dirs = {},
+    busy_logs = self.busy_logs, pins = pins, pinned_logs = {},
   }
-  self.previously_ignored, self.ignored, self.pending_copies = self.ignored, {}, {}
+  self.previously_ignored, self.ignored, self.pending_copies, self.busy_logs = self.ignored, {}, {}, {}
   local new_tails <const> = scan_matches(self, scan_state)
   for _, listed in ipairs(link_targets.find_skipped_targets(self, new_tails)) do
     if not scan_state.seen[listed.key] and not self.tracked.tails[listed.key] then
@@ -285,7 +325,10 @@ function LogFileFinder:scan()
   end
   local are_all_logs_settled = true
   for i, family in ipairs(ordered_families) do
-    are_all_logs_settled = scan_log_family(self, scan_state, family) and are_all_logs_settled
+    local is_settled <const> = scan_log_family(self, scan_state, family)
+    local pinned <const> = scan_state.pinned_logs[family.origin]
+    self.busy_logs[family.origin] = (not is_settled or pinned and not snapshot.is_in_place(pinned)) or nil
+    are_all_logs_settled = is_settled and are_all_logs_settled
     if i % LOGS_PER_YIELD == 0 then task.yield() end
   end
   self.retries, self.is_pending = are_all_logs_settled and 0 or self.retries + 1, not are_all_logs_settled

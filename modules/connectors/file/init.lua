@@ -4,6 +4,9 @@ local confinement <const> = require "mycorrizal.connector.confinement"
 local field_template <const> = require "mycorrizal.connector.field_template"
 local file_destination <const> = require "connectors.file.destination"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
+local input_paths <const> = require "mycorrizal.connector.input_paths"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local moved_positions <const> = require "connectors.file.moved_positions"
 local multiline <const> = require "mycorrizal.connector.multiline"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
 local source <const> = require "connectors.file.source"
@@ -47,6 +50,11 @@ source.options = {
 for name, option in pairs(format_detection.options) do source.options[name] = option end
 source.options.format = format_detection.FORMAT_WITH_PARQUET
 for name, option in pairs(multiline.options) do source.options[name] = option end
+
+local function open_source(options, context)
+  input_paths.warn_of_mistakes(options.path, context)
+  return source.open(options, moved_positions.translate(options.path, context))
+end
 
 -- Forwards each call to templated_destination.lua if the option `template` is set, and otherwise to destination.lua.
 local destination <const> = { near = "machine", one_writer = true }
@@ -106,6 +114,6 @@ destination.batch, destination.returns = "512KiB", true
 return {
   name = "file", title = "Files", kind = "both",
   doc = "Reads records from files, following growth and rotation, or writes records to files.",
-  source = multiline.wrap(workbook_source.wrap(source)),
+  source = multiline.wrap(workbook_source.wrap(merge_tables(source, { open = open_source }))),
   destination = destination,
 }

@@ -59,4 +59,22 @@ function M.possible_slot(tracked, tail)
   return slot and slot.position.offset > 0 and tracked.slots:is_free(slot) and slot or nil
 end
 
+--- Resumes a file at the unread position that has its inode, if it is older than a file with a later position. A new
+--- position would put it after that file. Returns whether it was resumed.
+---@param tracked connectors.file.tracked_files
+---@param family connectors.file.family
+---@param tail connectors.file.tail
+---@return boolean
+function M.resume_in_order(tracked, family, tail)
+  local slot <const> = tail.inode_match and tail.inode_match.slot
+  if not slot or not tracked.slots:is_free(slot) or tail.file == family.origin then return false end
+  for _, other in ipairs(family.tails) do
+    if other.turn > slot.position.turn and other.changed >= tail.changed then
+      tracked:track_from_position(tail, slot, tail.inode_match.digest)
+      return true
+    end
+  end
+  return false
+end
+
 return M

@@ -23,6 +23,9 @@ local MOVED_CANDIDATES_MAX <const> = 16 -- the number of positions from other di
 ---@field links table<string, string> the real path of each path that matches the patterns
 ---@field seen table<string, true> the device and inode of each listed file
 ---@field dirs table<string, string> caches the real paths of directories
+---@field busy_logs table<string, true> real paths of the logs that were rotated during the previous scan
+---@field pins connectors.file.pins
+---@field pinned_logs table<string, connectors.file.tail> the current file of each busy log, if it could be pinned
 
 local function get_or_add_family(scan, log_path)
   local family = scan.families[log_path]

@@ -43,7 +43,11 @@ Output.__index = Output
 function M.open(path, start_time)
   local descriptor, message, code = file.open(path, "a+")
   if not descriptor then return nil, message, code end
-  local stat = assert(file.stat_open(descriptor))
+  local stat <const>, stat_error, stat_code = file.stat_open(descriptor)
+  if not stat then
+    file.close(descriptor)
+    return nil, ("%s: %s"):format(path, stat_error), stat_code
+  end
   local self = {
     path = path, began = start_time, size = stat.size, device = stat.dev, inode = stat.ino, descriptor = descriptor,
     born = stat.born, confirmed = stat.size, batch_start = stat.size, threaded_writes = 0,
@@ -202,6 +206,13 @@ function Output:matches_mark(mark)
   if self.device ~= mark.device or self.inode ~= mark.inode or self.size < mark.offset then return false end
   if not identity.is_same_time(self.born, mark.born) then return false end
   return (identity.matches_hashes(mark, function(size, offset) return (file.read(self.descriptor, size, offset)) end))
+end
+
+--- Returns whether another program has appended to the file since it was opened. Call it only after sync().
+---@return boolean
+function Output:has_other_writer()
+  local stat <const> = not self.is_torn and file.stat_open(self.descriptor)
+  return stat and stat.size > self.size or false
 end
 
 ---@return boolean

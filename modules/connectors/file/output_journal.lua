@@ -2,6 +2,9 @@
 -- After a crash, recovery uses the journal to roll back the files that no checkpoint includes yet.
 --
 --     journal:  a │ b │ c     Checkpoint in b: a is complete, b is truncated to it, and c to its initial size.
+--
+-- Recovery may cut only what this destination wrote. The journal therefore also records a clean stop, after which any
+-- further bytes are another writer's. A file that is known to have another writer is never cut.
 
 local file <const> = require "mycorrizal.io.file"
 local file_output <const> = require "connectors.file.output"
@@ -21,6 +24,8 @@ local M <const> = {}
 ---@field existed boolean? The file was there before the destination opened it.
 ---@field born number? When the file was created.
 ---@field id string? Distinguishes the entries of a file that was truncated, or whose inode was reused.
+---@field closed_at integer? The checkpoint's offset, if the destination stopped without writing after that checkpoint.
+---@field is_shared boolean? Another program or workflow has appended to the file.
 
 ---@class connectors.file.journal
 ---@field entries connectors.file.journal_entry[]
@@ -37,7 +42,10 @@ function M.open(path)
   local journal_file <close> = io.open(path, "rb")
   for line in journal_file and journal_file:lines() or function() end do
     local entry = json.decode(line)
-    if type(entry) == "table" then entries[#entries + 1] = entry end
+    if type(entry) == "table" then
+      local is_update <const> = entry.closed_at and entries[1] and entries[#entries].id == entry.id
+      entries[is_update and #entries or #entries + 1] = entry
+    end
   end
   return setmetatable({ path = path, entries = entries }, OutputJournal)
 end
@@ -114,6 +122,67 @@ function OutputJournal:entries_after(saved_file)
   return table.move(self.entries, (index or 0) + 1, #self.entries, 1, {})
 end
 
+--- Returns the entry of a checkpointed file.
+---@param saved_file connectors.file.mark?
+---@return connectors.file.journal_entry?
+function OutputJournal:entry_of(saved_file) return self.entries[find_checkpoint_entry_index(self, saved_file)] end
+
+--- Ends recovery: durably forgets the clean stop and the files that were rolled back, so that neither applies twice.
+---@param saved_file connectors.file.mark?
+---@return true?
+---@return string? message
+---@return string? code
+function OutputJournal:finish_recovery(saved_file)
+  if not self.entries[1] then return true end
+  for _ in ipairs(self:entries_after(saved_file)) do table.remove(self.entries) end
+  for _, entry in ipairs(self.entries) do entry.closed_at = nil end
+  return save_journal(self)
+end
+
+--- Records that another program has appended to a file. Returns whether that is news.
+---@param saved_file connectors.file.mark
+---@return boolean? is_new
+---@return string? message
+---@return string? code
+function OutputJournal:record_other_writer(saved_file)
+  local entry <const> = self:entry_of(saved_file)
+  if not entry or entry.is_shared then return false end
+  entry.is_shared = true
+  local ok <const>, message, code = save_journal(self)
+  entry.is_shared = ok
+  return ok, message, code
+end
+
+--- Records that nothing was written after a stored checkpoint. It does not yield, so a cancelled task can call it.
+---@param saved_file connectors.file.mark?
+---@return true?
+---@return string? message
+function OutputJournal:record_clean_stop(saved_file)
+  local entry <const> = self:entry_of(saved_file)
+  if not saved_file or not entry or entry ~= self.entries[#self.entries] then return true end
+  entry.closed_at = saved_file.offset
+  local journal_file <close>, open_error = io.open(self.path, "ab")
+  if not journal_file then return nil, open_error end
+  local ok, message = journal_file:write("\n", json.encode(entry), "\n")
+  if ok then ok, message = journal_file:flush() end
+  return ok and true, message
+end
+
+--- Fails if cutting a file from `size` bytes to `offset` might remove another writer's lines.
+---@param entry connectors.file.journal_entry?
+---@param path string
+---@param size integer
+---@param offset integer
+---@return true?
+---@return string? message
+---@return string? code
+function M.check_cut(entry, path, size, offset)
+  if size <= offset or not entry or not entry.is_shared and size <= (entry.closed_at or size) then return true end
+  return nil, ("cannot undo what this workflow wrote to %s after byte %d, because another workflow or program also "
+    .. "appends to that file. Move the file to another directory, and give each workflow its own file")
+    :format(path, offset), "EINVAL"
+end
+
 --- Drops the entries before the checkpointed file. Once the checkpoint is stored, recovery does not need them.
 ---@param saved_file connectors.file.mark
 function OutputJournal:trim(saved_file)
@@ -137,6 +206,8 @@ function M.roll_back(target, entry)
   local stat <const> = path and file.stat(path)
   -- Do not roll the file back if its inode was reused for another file, or if another program has truncated it.
   if not stat or not identity.is_same_time(stat.born, entry.born) or stat.size < entry.size then return true end
+  local may_cut <const>, refusal, refusal_code = M.check_cut(entry, path, stat.size, entry.size)
+  if not may_cut then return nil, refusal, refusal_code end
   -- A file or link that the user prepared is only emptied, so that it keeps its owner and mode.
   local is_user_created <const> = entry.existed and path == entry.path or file.is_link(path)
   if entry.size == 0 and not is_user_created then return file.remove(path) end

@@ -293,7 +293,9 @@ local function add_new_files(finder, family, remaining, current, history)
     local is_read <const> = ignore_reason and ignore_reason.original
       or tail ~= current and is_already_read_copy(finder.tracked, family, tail, truncated_slots)
     local is_new <const> = not is_read and is_rotated_file(family, tail, history) and is_new_file(family, tail, history)
-    if tail.is_unmatched and not is_new then
+    if not is_read and not has_new_generation and inode_matching.resume_in_order(finder.tracked, family, tail) then
+      family.tails[#family.tails + 1] = tail
+    elseif tail.is_unmatched and not is_new then
       if not is_read then warn_of_skipped_file(finder, family, tail, history) end
       if not (may_hold_unread_remainder(finder.tracked, family, tail)
         and missing_generations.defer_if_unreadable(finder, family, tail)) then

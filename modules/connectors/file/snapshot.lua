@@ -38,28 +38,59 @@ function M.is_valid(family)
   return true
 end
 
---- Pins the files of a log that has unidentified files, if all can be opened and are still where they were listed.
+---@class connectors.file.pins The files that one scan holds open. Closing it releases them.
+---@field private tracked connectors.file.tracked_files
+---@field private tails table<connectors.file.tail, true>
+local Pins <const> = {}
+Pins.__index = Pins
+
 ---@param tracked connectors.file.tracked_files
+---@return connectors.file.pins
+function M.new_pins(tracked) return setmetatable({ tracked = tracked, tails = {} }, Pins) end
+
+--- Holds a file open. Fails if too many files are open, and with ENOTFOUND if the file has moved since it was listed.
+---@param tail connectors.file.tail
+---@return true?
+---@return string? code
+function Pins:add(tail)
+  if not tail.descriptor then
+    if file_tail.open_count >= self.tracked.open_max then return nil end
+    local is_open <const>, _, code = tail:open_descriptor()
+    if not is_open then return nil, code end
+  end
+  tail.is_pinned, self.tails[tail] = true, true
+  return true
+end
+
+---@param tail connectors.file.tail
+function Pins:release(tail)
+  if not self.tails[tail] then return end
+  tail.is_pinned, self.tails[tail] = nil, nil
+  if not tail.turn or tail.is_dropped then tail:close() else self.tracked:release_idle(tail) end
+end
+
+function Pins:__close()
+  for tail in pairs(self.tails) do self:release(tail) end
+end
+
+--- Returns whether a file's path still leads to it.
+---@param tail connectors.file.tail
+---@return boolean
+function M.is_in_place(tail)
+  local stat <const> = file.stat(tail.file)
+  return stat ~= nil and stat.ino == tail.inode
+end
+
+--- Pins all files of a log if they are still where they were listed, and otherwise none.
 ---@param family connectors.file.family
----@return table? guard releases the files when it is closed
-function M.pin(tracked, family)
-  local tails <const> = family.unidentified[1] and files_of(family)
-  if not tails or file_tail.open_count + #tails > tracked.open_max then return nil end
-  local function release()
-    for _, tail in ipairs(tails) do
-      tail.is_pinned = nil
-      if not tail.turn or tail.is_dropped then tail:close() else tracked:release_idle(tail) end
-    end
-  end
+---@param is_complete boolean no file vanished while the directory was being listed
+function Pins:add_all_or_none(family, is_complete)
+  local tails <const> = files_of(family)
+  for _, tail in ipairs(tails) do is_complete = is_complete and self:add(tail) == true end
   for _, tail in ipairs(tails) do
-    tail.is_pinned = tail.descriptor ~= nil or tail:open_descriptor()
-    if not tail.is_pinned then return release() end
+    is_complete = is_complete and (tail.is_unmatched and tail.turn ~= nil or M.is_in_place(tail))
   end
-  for _, tail in ipairs(tails) do
-    local stat <const> = file.stat(tail.file)
-    if not (stat and stat.ino == tail.inode or tail.is_unmatched and tail.turn) then return release() end
-  end
-  return setmetatable({}, { __close = release })
+  for _, tail in ipairs(is_complete and {} or tails) do self:release(tail) end
 end
 
 return M

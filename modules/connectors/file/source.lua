@@ -21,6 +21,7 @@ local M <const> = {}
 local PARTIAL_LINE_TIMEOUT_MS <const> = 1000 -- A last line without a newline is complete after this much idle time.
 local SCAN_PAUSE_FACTOR <const> = 10 -- The pause between scans, as a multiple of the duration of the last scan.
 local SCAN_PAUSE_MAX_MS <const> = 1000 -- The longest pause between scans.
+local BUSY_PAUSE_FACTOR <const> = 2 -- The shortest pause after a scan that was slower than a log's rotation.
 local IDLE_SCAN_PAUSE_FACTOR <const> = 50 -- Replaces SCAN_PAUSE_FACTOR while no change has been reported.
 local TIME_SLICE_MS <const> = 250 -- A file with a backlog lets the other files be read after this time.
 local PENDING_SCAN_INTERVAL_MS <const> = 50 -- the delay between scans while a rotation or an upload is in progress
@@ -74,8 +75,9 @@ local function scan_files(self)
   self.listing_failures:record_unreadable(self.listing.unreadable.reasons)
   local now_ms = loop.now_ms()
   self.needs_scan = self.finder.is_pending
-  self.next_scan_ms = now_ms + math.min(SCAN_PAUSE_MAX_MS, SCAN_PAUSE_FACTOR * (now_ms - start_ms))
-  if self.needs_scan then self.next_scan_ms = math.max(self.next_scan_ms, now_ms + PENDING_SCAN_INTERVAL_MS) end
+  local busy_pause_ms <const> = next(self.finder.busy_logs or {}) and BUSY_PAUSE_FACTOR * (now_ms - start_ms) or 0
+  local pause_ms <const> = math.min(SCAN_PAUSE_MAX_MS, SCAN_PAUSE_FACTOR * (now_ms - start_ms))
+  self.next_scan_ms = now_ms + math.max(pause_ms, self.needs_scan and PENDING_SCAN_INTERVAL_MS or busy_pause_ms)
   self.idle_scan_ms = now_ms + IDLE_SCAN_PAUSE_FACTOR * (now_ms - start_ms)
 end
 

@@ -16,6 +16,7 @@ local json <const> = require "mycorrizal.json"
 local output_format <const> = require "connectors.file.output_format"
 local output_journal <const> = require "connectors.file.output_journal"
 local output_names <const> = require "mycorrizal.connector.output_names"
+local output_recovery <const> = require "connectors.file.output_recovery"
 local own_outputs <const> = require "connectors.file.own_outputs"
 local paths <const> = require "mycorrizal.io.path"
 local platform <const> = require "mycorrizal.io.platform"
@@ -150,7 +151,7 @@ local function recover_output_files(self, checkpoint)
   for _, number in ipairs(journal_numbers) do
     local ok, message, code = true, nil, nil
     if number > checkpoint.last_number then
-      ok, message, code = destination.roll_back_files(output_journal.open(journal_path(self, number)))
+      ok, message, code = output_recovery.roll_back_files(output_journal.open(journal_path(self, number)))
     end
     if ok and not is_in_checkpoint[number] then ok, message, code = file.remove(journal_path(self, number)) end
     if ok and number > checkpoint.last_number then ok, message, code = file.sync_directory(self.context.folder) end

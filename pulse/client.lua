@@ -6,6 +6,7 @@ local intake <const> = require "mycorrizal.util.byte_reader"
 local paths <const> = require "mycorrizal.io.path"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -122,8 +123,8 @@ local credential
 function M.use_token(path)
   path = path or os.getenv("PULSE_TOKEN")
   if not path or path == "" then return true end
-  local file <close>, message = io.open(path)
-  credential = file and file:read("l")
+  local message
+  credential, message = text_file.first_line(path)
   if not credential then return nil, message or (path .. ": the token file is empty") end
   return true
 end

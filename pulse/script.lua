@@ -18,9 +18,9 @@ local M <const> = {}
 ---@return pulse.script?
 ---@return string? message
 function M.read(path, arguments)
-  local code, message = command.read_content(path)
+  local code, message = command.read_text(path)
   if not code then return nil, "cannot read the script: " .. message end
-  code = code:gsub("^\239\187\191", ""):gsub("^#![^\n]*", "") -- a byte order mark, and an interpreter line
+  code = code:gsub("^#![^\n]*", "") -- an interpreter line
   return { code = code, name = path ~= "-" and path or "stdin", arguments = arguments, piped = path == "-" }
 end
 

@@ -19,6 +19,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.modules.native"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -90,8 +91,7 @@ end
 
 -- Reads the signing key. The file is read for each notification, so that the secret can be rotated.
 local function read_secret(path)
-  local file <close>, message = io.open(path)
-  local secret = file and file:read "l"
+  local secret <const>, message = text_file.first_line(path)
   if not secret then return nil, message or ("no secret was found in " .. path) end
   local key = base64.decode((secret:gsub("^whsec_", "")))
   if not key then return nil, ("the secret in %s is not valid base64"):format(path) end

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "base/text_file.h"
 #include "bridge/bridge.h"
 #include "bridge/file_functions.h"
 #include "bridge/join_option_format.h"
@@ -65,6 +66,9 @@ static int config_read_secret_file(lua_State *L)
     if (!is_read) return luaL_error(L, "cannot read the secret file %s", lua_tostring(L, -1));
     if (secret_size > SECRET_SIZE_MAX)
         return luaL_error(L, "the secret file %s is too large", lua_tostring(L, -1));
+    struct myco_err err;
+    if (myco_text_file_decode(lua_tostring(L, -1), text, &secret_size, &err))
+        return luaL_error(L, "%s", err.message);
     while (secret_size > 0 && isspace((unsigned char)text[secret_size - 1])) secret_size--;
     lua_pushlstring(L, text, secret_size);
     return 1;

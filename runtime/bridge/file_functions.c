@@ -5,14 +5,17 @@
 #include <lauxlib.h>
 #include <string.h>
 
+#include "base/err.h"
+#include "base/text_file.h"
 #include "bridge/state.h"
 #include "platform/file.h"
 #include "platform/process.h"
 
-#define BYTE_ORDER_MARK "\xEF\xBB\xBF"
-
 struct source_file {
+    const char *path;
     FILE *file;
+    int encoding_status;
+    struct myco_err encoding_error;
     bool has_started, is_in_first_line_comment;
     char block[4096];
 };
@@ -21,13 +24,14 @@ struct source_file {
 static const char *read_source(lua_State *L, void *data, size_t *size)
 {
     struct source_file *source = data;
-    const char *start = source->block;
-    const char *end = start + fread(source->block, 1, sizeof source->block, source->file);
+    size_t count = fread(source->block, 1, sizeof source->block, source->file);
     if (!source->has_started) {
-        if (end - start >= 3 && memcmp(start, BYTE_ORDER_MARK, 3) == 0) start += 3;
-        source->is_in_first_line_comment = start < end && *start == '#';
+        source->encoding_status =
+            myco_text_file_decode(source->path, source->block, &count, &source->encoding_error);
+        source->is_in_first_line_comment = count > 0 && source->block[0] == '#';
         source->has_started = true;
     }
+    const char *start = source->block, *end = start + count;
     if (source->is_in_first_line_comment && start < end) {
         start = memchr(start, '\n', (size_t)(end - start));
         if (!start) return read_source(L, data, size);
@@ -47,13 +51,19 @@ int myco__load_file(lua_State *L, const char *path, const char *mode)
 {
     const char *chunk_name = lua_pushfstring(L, "@%s", path);
     int name_index = lua_gettop(L), status;
-    struct source_file source = {.file = myco_os_fopen(path, "r")};
+    struct source_file source = {.path = path, .file = myco_os_fopen(path, "r")};
     if (source.file) {
         status = lua_load(L, read_source, &source, chunk_name, mode);
         int error = ferror(source.file) ? errno : 0;
         fclose(source.file);
-        if (error) lua_pop(L, 1);
-        if (error) status = push_file_error(L, "read", path, error);
+        if (error) {
+            lua_pop(L, 1);
+            status = push_file_error(L, "read", path, error);
+        } else if (source.encoding_status) {
+            lua_pop(L, 1);
+            lua_pushstring(L, source.encoding_error.message);
+            status = LUA_ERRSYNTAX;
+        }
     } else {
         status = push_file_error(L, "open", path, errno);
     }

@@ -10,6 +10,7 @@
 
 #include "base/aes_gcm.h"
 #include "base/parse_units.h"
+#include "base/text_file.h"
 #include "platform/file.h"
 #include "platform/process.h"
 #include "platform/text.h"
@@ -41,8 +42,10 @@ static int read_text(const char *path, char text[FILE_SIZE_MAX + 1], struct myco
     size_t bytes_read = fread(text, 1, FILE_SIZE_MAX + 1, file);
     int rc = ferror(file) ? myco_err_sys(err, errno, "cannot read %s", path) : 0;
     fclose(file);
+    bool is_too_large = bytes_read > FILE_SIZE_MAX;
+    if (rc == 0) rc = myco_text_file_decode(path, text, &bytes_read, err);
     if (rc) return rc;
-    if (bytes_read > FILE_SIZE_MAX || memchr(text, '\0', bytes_read))
+    if (is_too_large || memchr(text, '\0', bytes_read))
         return myco_err(
             err, MYCO_EINVAL, "%s is not a text file of at most %d bytes", path, FILE_SIZE_MAX);
     while (bytes_read > 0 && isspace((unsigned char)text[bytes_read - 1])) bytes_read--;

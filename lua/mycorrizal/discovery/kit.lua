@@ -7,6 +7,7 @@ local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
+local text_file <const> = require "mycorrizal.io.text_file"
 local udp <const> = require "mycorrizal.io.udp"
 
 local M <const> = {}
@@ -49,11 +50,7 @@ local function open_socket(kit, options)
   return socket
 end
 
-local function read_file(path)
-  local file <close>, message = io.open(path, "rb")
-  if not file then return nil, message, "ENOTFOUND" end
-  return file:read(FILE_MAX) or ""
-end
+local function read_file(path) return text_file.read(path, FILE_MAX) end
 
 --- The I/O functions that a discovery policy receives as `world.kit`.
 ---@class myco.discovery.kit

@@ -17,6 +17,7 @@ local paths <const> = require "mycorrizal.io.path"
 local same <const> = require "mycorrizal.util.deep_equal"
 local stream <const> = require "mycorrizal.io.socket"
 local text <const> = require "mycorrizal.text"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -206,19 +207,13 @@ local function unescape(value)
   return (value:gsub("%%(%x%x)", function(code) return string.char(tonumber(code, 16)) end))
 end
 
-local function read_file(path)
-  local file <close>, message = io.open(path, "rb")
-  if not file then return nil, message, "ENOTFOUND" end
-  return file:read(SOURCE_MAX + 1) or ""
-end
-
 local function find_policy(scheme, address)
   if scheme ~= "policy" then
     local source <const> = library.read_module("mycorrizal.policy.discovery." .. scheme)
     if not source then return nil, ("unknown discovery source '%s'"):format(scheme), "ENOTFOUND" end
     return M.load(scheme, source)
   end
-  local source, message, code = read_file(address)
+  local source, message, code = text_file.read(address, 2 * SOURCE_MAX)
   if not source then return nil, message, code end
   return M.load(paths.name(address):match("(.+)%.lua$") or address, source)
 end

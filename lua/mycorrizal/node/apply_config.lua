@@ -8,6 +8,7 @@ local library <const> = require "mycorrizal.library_files"
 local paths <const> = require "mycorrizal.io.path"
 local settings <const> = require "mycorrizal.policy.settings"
 local task <const> = require "mycorrizal.task"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -33,14 +34,6 @@ local function insist(what, fn, ...)
   return false, tostring(message)
 end
 
-local function read_file(path)
-  local file, message = io.open(path, "rb")
-  if not file then return nil, message, "ENOTFOUND" end
-  local source = file:read("a")
-  file:close()
-  return source
-end
-
 local function read_built_in(kind, name)
   return (library.read(("mycorrizal/policy/%s/%s.lua"):format(kind, name)))
 end
@@ -63,7 +56,7 @@ end
 function M.read_policy(word)
   local source, name = M.built_in_policy(word)
   if source then return source, name end
-  local content, message, code = read_file(word)
+  local content, message, code = text_file.read(word)
   if not content then return nil, message, code end
   return content, paths.name(word):match("(.+)%.lua$") or word
 end

@@ -26,6 +26,7 @@ local paths <const> = require "mycorrizal.io.path"
 local placement <const> = require "mycorrizal.policy.placement_preview"
 local policies <const> = require "mycorrizal.policies"
 local settings <const> = require "mycorrizal.policy.settings"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -62,9 +63,9 @@ end
 ---@return string? message
 ---@return string? code
 function M.load(path, options)
-  local file <close>, message = io.open(path, "rb")
-  if not file then return nil, message, "ENOTFOUND" end
-  return M.from(paths.name(path):match("(.+)%.lua$") or paths.name(path), file:read("a"), options)
+  local source <const>, message, code = text_file.read(path)
+  if not source then return nil, message, code end
+  return M.from(paths.name(path):match("(.+)%.lua$") or paths.name(path), source, options)
 end
 
 --- Validates the policy and runs its examples. Returns true, or nil and the reason for the failure.

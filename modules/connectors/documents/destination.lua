@@ -65,7 +65,7 @@ local function get_name_and_content(self, fields)
     local message_format <const> = "%s: '%s' is not a valid file name inside the destination directory"
     return nil, message_format:format(options.name, tostring(name))
   end
-  local problem <const> = output_names.problem(self.directory, name)
+  local problem <const> = output_names.problem(self.directory, name) or output_names.case_conflict(self.directory, name)
   if problem then return nil, ("%s: %s"):format(options.name, problem) end
   -- Checks only the directory for links that lead outside. A link at the file's own path is replaced, not followed.
   local is_allowed <const>, escape_error = self.confinement:check(("%s/%s"):format(self.directory, name):match "^(.*)/")

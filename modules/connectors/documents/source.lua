@@ -7,6 +7,7 @@ local core <const> = require "mycorrizal.core"
 local directory_watch <const> = require "mycorrizal.io.directory_watch"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
+local input_paths <const> = require "mycorrizal.connector.input_paths"
 local loop <const> = require "mycorrizal.io.loop"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
 local text <const> = require "mycorrizal.text"
@@ -89,6 +90,7 @@ local function list_files(patterns, watcher, allowed_paths)
 end
 
 function M.open(options, context)
+  input_paths.warn_of_mistakes(options.path, context, true)
   local patterns = {}
   for i, pattern in ipairs(options.path) do
     patterns[i] = relative_path(pattern, context)

@@ -10,7 +10,11 @@ local PARTITION_NAME <const> = "input"
 local function is_position_before(a, b) return a.run < b.run or a.run == b.run and a.offset < b.offset end
 
 local function open_source(options, context)
-  local input_stream <const> = stdin.open(context.descriptor)
+  local input_stream <const>, open_error = stdin.open(context.descriptor)
+  if not input_stream then
+    return nil, ("cannot read standard input (%s): redirect it from a file, or use the `file` source")
+      :format(open_error), "EINVAL"
+  end
   local reader, message, code = piped_text.open(context.engine, input_stream, {
     name = "standard input", format_options = format_detection.format_options(options), log = context.log,
   })

@@ -2,6 +2,7 @@
 
 local http <const> = require "mycorrizal.io.http"
 local native <const> = require "mycorrizal.modules.native"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -39,11 +40,11 @@ local function parse_roles(text)
 end
 
 local function read_secret(path)
-  local file <close>, message = io.open(path)
-  if not file then -- The message omits the path, in case the option holds the secret itself.
+  local content <const>, message = text_file.read(path)
+  if not content then -- The message omits the path, in case the option holds the secret itself.
     return nil, "oidc_client_secret must name a readable file: " .. tostring(message):sub(#path + 3)
   end
-  local secret <const> = (file:read "a" or ""):match "^%s*(%S.-)%s*$"
+  local secret <const> = content:match "^%s*(%S.-)%s*$"
   return secret, "the file that oidc_client_secret names is empty: write the client secret into it"
 end
 

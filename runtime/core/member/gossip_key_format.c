@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/log.h"
+#include "base/text_file.h"
 #include "platform/file.h"
 #include "platform/text.h"
 
@@ -120,8 +121,9 @@ int myco_keys_read_text(const char *option, const char *path, struct myco_log *l
         return myco_err(err, MYCO_ETOOBIG, "%s %s: longer than %d bytes, which is the limit",
             option, path, MYCO_KEY_FILE_SIZE_MAX);
     *size = (size_t)result;
+    int rc = myco_text_file_decode(path, text, size, err);
     text[*size] = '\0';
-    return 0;
+    return rc;
 }
 
 int myco_keys_read(

@@ -5,6 +5,7 @@ local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
 local loader <const> = require "mycorrizal.modules.loader"
 local text <const> = require "mycorrizal.text"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -165,9 +166,8 @@ end
 local function read_headers(settings, options)
   local headers <const> = parse_pairs_into({}, get_setting(options, "headers", "OTEL_EXPORTER_OTLP_*HEADERS"))
   if (options.headers_file or "") ~= "" then
-    local file <close>, message = io.open(options.headers_file, "rb")
-    local content <const> = file and file:read "a"
-    if not content then raise_invalid("option headers_file", "%s", message or "the file cannot be read") end
+    local content <const>, message = text_file.read(options.headers_file)
+    if not content then raise_invalid("option headers_file", "%s", message) end
     parse_pairs_into(headers, content, "option headers_file")
   end
   for name, value in pairs(headers) do

@@ -1,5 +1,7 @@
 -- pulse import: copies the keys of a running Redis server, or of an RDB file. See mycorrizal.import.
 
+local text_file <const> = require "mycorrizal.io.text_file"
+
 local STOP_SIGNALS <const> = { sigint = true, sigterm = true }
 local REPLY_TIMEOUT_S <const> = 60 -- for each reply of the Redis server
 
@@ -12,9 +14,8 @@ local function connection_settings(args, flags)
   settings.database = settings.database or flags.database
   settings.ca, settings.timeout = flags.ca, REPLY_TIMEOUT_S
   if flags["password-file"] then
-    local file <close>, err = io.open(flags["password-file"], "rb")
-    local password_text <const> = file and file:read "a"
-    if not password_text then return nil, "--password-file: " .. (err or "cannot read the file"), "EINVAL" end
+    local password_text <const>, err = text_file.read(flags["password-file"])
+    if not password_text then return nil, "--password-file: " .. err, "EINVAL" end
     settings.password = password_text:gsub("[\r\n]+$", "")
   end
   return settings

@@ -7,6 +7,7 @@ local diff <const> = require "mycorrizal.util.diff"
 local inline_secrets <const> = require "mycorrizal.workflow.definition.inline_secrets"
 local paths <const> = require "mycorrizal.io.path"
 local text <const> = require "mycorrizal.text"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local JSON <const> = require("mycorrizal.command.flags").json
 
@@ -146,9 +147,8 @@ local function validate_workflow_on_node(_, args)
 end
 
 local function check_file(context, args)
-  local file <close>, message = io.open(args.path, "rb")
-  local source = file and file:read "a"
-  if not source then return nil, message or args.path .. ": cannot read the file", "EINVAL" end
+  local source <const>, message = text_file.read(args.path)
+  if not source then return nil, message, "EINVAL" end
   local reply, err, code = context.client:request {
     op = "command", name = "workflow check", args = { path = paths.name(args.path) .. "\n" .. source }, flags = {},
   }

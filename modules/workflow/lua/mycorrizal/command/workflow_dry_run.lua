@@ -3,6 +3,7 @@
 local definition_published <const> = require "mycorrizal.workflow.definition.published"
 local node_requests <const> = require "mycorrizal.workflow.dry_run.node_requests"
 local paths <const> = require "mycorrizal.io.path"
+local text_file <const> = require "mycorrizal.io.text_file"
 local workflow_location <const> = require "mycorrizal.command.workflow_location"
 local format_record_trace <const> = require("mycorrizal.workflow.cli.try").format_trace
 
@@ -11,9 +12,8 @@ local M <const> = {}
 local SHOWN_RECORD_BYTES_MAX <const> = 16 * 1024 -- The most bytes of a record that are shown after each step.
 
 local function request_from_file(path)
-  local file <close>, message = io.open(path, "rb")
-  local source = file and file:read "a"
-  if not source then return nil, message or path .. ": cannot read the file", "ENOTFOUND" end
+  local source <const>, message, code = text_file.read(path)
+  if not source then return nil, message, code end
   return { file = path, source = source, directory = paths.normalize(path):match "^(.*)/[^/]*$" or "." }
 end
 

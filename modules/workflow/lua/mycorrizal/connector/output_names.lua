@@ -1,6 +1,7 @@
 -- Checks and prepares the paths of files whose names come from records. A bad name must fail only its own record.
 
 local file <const> = require "mycorrizal.io.file"
+local name_on_disk <const> = require "mycorrizal.io.name_on_disk"
 local paths <const> = require "mycorrizal.io.path"
 local platform <const> = require "mycorrizal.io.platform"
 local uv <const> = require "luv"
@@ -30,6 +31,22 @@ function M.problem(root, name)
     elseif stat and not is_last_component and stat.type ~= "directory" then
       return ("cannot create the directory %s, because a file has that name"):format(path)
     end
+  end
+end
+
+--- Returns why a file would replace one with another name, on a file system that ignores case, or nil.
+---@param root string The destination's directory.
+---@param name string The path below `root`.
+---@return string?
+function M.case_conflict(root, name)
+  local directory = root
+  for component in name:gmatch "[^/]+" do
+    local existing <const> = name_on_disk(directory .. "/" .. component)
+    if existing ~= component then
+      return ("the file system does not distinguish '%s' from the existing %s/%s. Rename one of them, or write to a "
+        .. "case-sensitive directory"):format(component, directory, existing)
+    end
+    directory = directory .. "/" .. component
   end
 end
 

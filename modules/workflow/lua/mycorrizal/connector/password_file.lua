@@ -1,6 +1,7 @@
 -- Reads the password from the file that a connector's option `password_file` names.
 
 local relative_path <const> = require "mycorrizal.connector.relative_path"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -12,11 +13,8 @@ local M <const> = {}
 ---@return string? code
 function M.read(path, context)
   local full_path <const> = relative_path(path, context) --[[@as string]]
-  local file <close>, message = io.open(full_path, "rb")
-  local text = file and file:read("a")
-  if not text then
-    return nil, ("password_file: %s"):format(message or full_path .. ": the file cannot be read"), "EINVAL"
-  end
+  local text <const>, message = text_file.read(full_path)
+  if not text then return nil, "password_file: " .. message, "EINVAL" end
   return (text:gsub("[\r\n]+$", ""))
 end
 

@@ -131,9 +131,10 @@ function Subprocess:start()
     uv.fs_close(stderr_pipe.read)
     return nil, message, code
   end
-  self.process, self.out, self.partial_line, self.last_stderr_line = child, stdin.open(stdout_pipe.read), "", nil
+  self.process, self.out = child, assert(stdin.open(stdout_pipe.read))
+  self.partial_line, self.last_stderr_line = "", nil
   self.lines, self.owes_replies, self.has_completed_batch = function() end, false, false
-  self.stderr_task = task.start(log_stderr, self, stdin.open(stderr_pipe.read))
+  self.stderr_task = task.start(log_stderr, self, assert(stdin.open(stderr_pipe.read)))
   return true
 end
 

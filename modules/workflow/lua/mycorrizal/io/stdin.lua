@@ -30,17 +30,22 @@ end
 
 --- Opens standard input, or another descriptor.
 ---@param descriptor integer? (default: 0)
----@return myco.io.input
+---@return myco.io.input?
+---@return string? message
 function M.open(descriptor)
   descriptor = descriptor or 0
   local handle_type = uv.guess_handle(descriptor)
   local self = setmetatable({ descriptor = descriptor, offset = 0, buffer = byte_reader.new() }, InputReader)
+  local message
   if handle_type == "tty" then
-    self.handle = assert(uv.new_tty(descriptor, true))
+    self.handle, message = uv.new_tty(descriptor, true)
   elseif handle_type == "pipe" or handle_type == "tcp" then
-    local handle = handle_type == "pipe" and uv.new_pipe(false) or uv.new_tcp()
-    assert(handle:open(descriptor))
-    self.handle = handle
+    self.handle = handle_type == "pipe" and uv.new_pipe(false) or uv.new_tcp()
+    message = select(2, self.handle:open(descriptor))
+  end
+  if message then
+    self:close()
+    return nil, message
   end
   if self.handle then start_reading(self) end
   return self

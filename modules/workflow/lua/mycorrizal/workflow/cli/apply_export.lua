@@ -12,6 +12,7 @@ local access <const> = require "mycorrizal.access"
 local io_directory <const> = require "mycorrizal.io.directory"
 local json <const> = require "mycorrizal.json"
 local paths <const> = require "mycorrizal.io.path"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -24,9 +25,8 @@ local function run_command(context, name, args, flags)
 end
 
 local function read_file(path)
-  local file <close>, message = io.open(path, "rb")
-  local text = file and file:read "a"
-  if not text then return nil, message or path .. ": the file cannot be read", "EINVAL" end
+  local text <const>, message = text_file.read(path)
+  if not text then return nil, message, "EINVAL" end
   return text
 end
 

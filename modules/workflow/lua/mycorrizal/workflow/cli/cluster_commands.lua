@@ -6,6 +6,7 @@ local control_plane_client <const> = require "mycorrizal.workflow.cli.control_pl
 local loop <const> = require "mycorrizal.io.loop"
 local pulse_print <const> = require "pulse.print"
 local text <const> = require "mycorrizal.text"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -24,8 +25,7 @@ local function read_token(path)
   if not path or path == "" then
     return nil, "--token-file FILE is missing: specify a file that contains a user's token", "EINVAL"
   end
-  local file <close>, message = io.open(path)
-  local token = file and file:read "l"
+  local token <const>, message = text_file.first_line(path)
   if not token then return nil, message or path .. ": the file does not contain a token", "EINVAL" end
   return token
 end

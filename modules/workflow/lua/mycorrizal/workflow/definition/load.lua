@@ -13,7 +13,9 @@
 
 local json <const> = require "mycorrizal.json"
 local line_numbers <const> = require "mycorrizal.workflow.definition.line_numbers"
+local name_on_disk <const> = require "mycorrizal.io.name_on_disk"
 local paths <const> = require "mycorrizal.io.path"
+local text_file <const> = require "mycorrizal.io.text_file"
 
 local M <const> = {}
 
@@ -75,9 +77,9 @@ local function new_environment(directory)
     return default
   end
   function environment.secret(path)
-    local full_path = paths.resolve(directory, path)
-    local file <close> = io.open(full_path, "rb") or error(("cannot open the secret file %s"):format(full_path), 2)
-    return (file:read("a"):gsub("%s+$", ""))
+    local secret <const>, message = text_file.read(paths.resolve(directory, path))
+    if not secret then error("cannot open the secret file " .. message, 2) end
+    return (secret:gsub("%s+$", ""))
   end
   return environment
 end
@@ -109,12 +111,14 @@ function M.name_of(file) return paths.name(file):match "(.+)%.%w+$" or paths.nam
 
 --- Evaluates a definition's text. The steps are not validated yet.
 ---@param file string The file name.
----@param source string
+---@param file_content string
 ---@param directory string? The directory of the file, or nil for a published definition.
 ---@return myco.workflow.definition?
 ---@return string? message
 ---@return string? code
-function M.parse(file, source, directory)
+function M.parse(file, file_content, directory)
+  local source <const>, encoding_error = text_file.decode(file_content, file)
+  if not source then return nil, encoding_error, "EINVAL" end
   local is_json = file:match("%.json$")
   local content, message, code
   if is_json then
@@ -145,7 +149,10 @@ function M.read(file)
     local reason = (open_error or "not a regular file"):gsub("^.*: ", "")
     return nil, ("cannot read %s: %s"):format(file, reason), "EINVAL"
   end
-  return M.parse(file, source, paths.normalize(file):match("^(.*)/[^/]*$") or ".")
+  local definition <const>, message, code = M.parse(file, source, paths.normalize(file):match("^(.*)/[^/]*$") or ".")
+  -- The name identifies the stored positions, so it must not depend on how the user typed it.
+  if definition then definition.name = M.name_of(name_on_disk(file)) end
+  return definition, message, code
 end
 
 --- Returns the location of an entry, such as "orders.lua:5", given the keys that lead to it.

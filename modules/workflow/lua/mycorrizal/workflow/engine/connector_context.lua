@@ -1,10 +1,36 @@
 -- Builds the context that a run passes to a connector's open().
 
 local directory <const> = require "mycorrizal.io.directory"
+local name_on_disk <const> = require "mycorrizal.io.name_on_disk"
 
 local M <const> = {}
 
 local DEFAULT_BATCH_BYTES <const> = 64 * 1024
+
+local function directory_name(name)
+  return (name:gsub("[^%w._-]", function(char) return ("%%%02X"):format(char:byte()) end))
+end
+
+--- Fails if a workflow or step whose name differs only in case has left its files where this step's would be. Its
+--- positions are stored under the other name, so this step would undo its output.
+---@param run myco.workflow.run
+---@param step string
+---@return true?
+---@return string? message
+---@return string? code
+function M.check_step_directory(run, step)
+  local path = run.node.data .. "/workflows"
+  for _, name in ipairs { directory_name(run.name), directory_name(step) } do
+    path = path .. "/" .. name
+    local existing <const> = name_on_disk(path)
+    if existing ~= name then
+      return nil, ("%s holds the state of '%s', which this file system does not distinguish from '%s'. Set `name` to "
+        .. "the earlier spelling to continue, or to another name to start afresh")
+        :format(path, existing, name), "EINVAL"
+    end
+  end
+  return true
+end
 
 --- Returns the directory for a step's own files, and creates it if necessary.
 ---@param run myco.workflow.run
@@ -13,7 +39,7 @@ local DEFAULT_BATCH_BYTES <const> = 64 * 1024
 function M.step_directory(run, step)
   local path = run.node.data
   for _, name in ipairs { "workflows", run.name, step } do
-    path = ("%s/%s"):format(path, (name:gsub("[^%w._-]", function(char) return ("%%%02X"):format(char:byte()) end)))
+    path = ("%s/%s"):format(path, directory_name(name))
     directory.make_directory(path)
   end
   return path

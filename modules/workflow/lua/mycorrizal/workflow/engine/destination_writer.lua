@@ -6,6 +6,7 @@
 --   durable yet, such as an unfinished object. Those are redelivered, in batches that end at positions from stops().
 -- - Neither: records are durable when write() returns. A crash before the position is stored repeats a batch.
 
+local connector_context <const> = require "mycorrizal.workflow.engine.connector_context"
 local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local held_back_records <const> = require "mycorrizal.workflow.failures.held_back_records"
@@ -97,6 +98,8 @@ end
 ---@return string? code
 function Edge:open()
   local run, side = self.run, self.step.side
+  local is_own_directory <const>, conflict, conflict_code = connector_context.check_step_directory(run, self.id)
+  if not is_own_directory then return nil, conflict, conflict_code end
   local record, message, code = run.store:take_ownership(run.name, self.id, run.epoch, run.options.home)
   if not record then return nil, message, code end
   self.record, self.history = record, position_history.new(run.store, run.name, self.id)

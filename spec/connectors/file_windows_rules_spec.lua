@@ -57,16 +57,15 @@ describe("the file source", function()
     end)
     logs:empty "app.log"
     local reader <const> = logs:reader("app.log"):once()
-    logs:run "mv app.log app.log.1 && touch app.log"
-    reader:once():close()
-    logs:append("app.log.1", log_files.lines(1, 2))
+    logs:rename("app.log", "app.log.1")
+    logs:append("app.log", log_files.lines(1, 1))
+    reader:once()
+    logs:append("app.log.1", log_files.lines(2, 2))
     file_clock.tick()
-    logs:append("app.log", log_files.lines(3, 4))
-    reader:open()
+    logs:append("app.log", log_files.lines(3, 3))
     logs:run "mv app.log.1 app.log.2 && mv app.log app.log.1"
-    logs:append("app.log", log_files.lines(5, 6))
-    reader.handle.finder:scan()
-    assert.same(log_files.numbers(1, 6), reader:at_hand(100):close():field "n")
+    logs:append("app.log", log_files.lines(4, 4))
+    assert.same({ 1, 2, 3, 4 }, reader:once():field "n")
   end)
 
   it("retains the columns of a log that is copied and truncated, without creation times", function()

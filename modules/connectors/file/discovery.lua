@@ -101,15 +101,15 @@ function LogFileFinder:start_reading(tail, was_read)
 end
 
 -- Returns whether a listed file is certain to be the tracked file that has its inode.
-local function is_tracked_file(tail, listed)
-  if not identity.may_be_replaced(tail, listed.stat) then return identity.is_same_time(tail.born, listed.stat.born) end
-  return listed.file == tail.file and not tail.is_compressed and not identity.may_be_header(tail.offset)
+local function is_tracked_file(tail, real_path, stat)
+  if not identity.may_be_replaced(tail, stat) then return identity.is_same_time(tail.born, stat.born) end
+  return real_path == tail.file and not tail.is_compressed and not identity.may_be_header(tail.offset)
     and (not tail:open() or tail:is_intact())
 end
 
 -- Updates the path and metadata of a tracked file. Returns false if its inode now holds another file or other content.
 local function update_tracked_file(self, tail, listed)
-  if is_tracked_file(tail, listed) then
+  if is_tracked_file(tail, listed.file, listed.stat) then
     self.tracked:update_path(tail, tail.is_unmatched and tail.path or listed.path, listed.file)
     if tail:update_stat(listed.stat) then self.tracked:enqueue(tail) end
     if not tail.is_stale then return true end
@@ -141,8 +141,9 @@ local function scan_matches(self, scan)
         and not tail.has_partial_line
         and loop.wall_ms() - math.max(tail.changed, tail.touched) * 1000 > ROTATED_IDLE_CLOSE_MS
       local stat <const> = not is_open and tail.is_unmatched and file.stat(tail.file)
+      local is_in_place <const> = stat and stat.ino == tail.inode and is_tracked_file(tail, tail.file, stat)
       tail.is_unmatched = true
-      if tail.is_stale or not is_open and not (stat and stat.ino == tail.inode) then
+      if tail.is_stale or not is_open and not is_in_place then
         self.tracked:remove(tail)
       elseif is_idle then
         self.tracked.slots:mark_reusable(self.tracked:remove(tail))
@@ -193,6 +194,7 @@ end
 local function rotated_tail(self, family, listed)
   local tail = self.tracked.tails[listed.key]
   if tail and update_tracked_file(self, tail, listed) then return tail end
+  if tail and tail.origin == family.origin then table.insert(family.slots, self.tracked.slots.free[tail.part]) end
   tail = file_tail.new(listed, self.settings)
   tail.is_unmatched, tail.origin, tail.path = true, family.origin, family.path or family.origin
   return tail

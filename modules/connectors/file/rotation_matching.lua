@@ -9,7 +9,6 @@
 
 local copytruncate_detection <const> = require "connectors.file.copytruncate_detection"
 local core <const> = require "mycorrizal.core"
-local file <const> = require "mycorrizal.io.file"
 local identity <const> = require "connectors.file.identity"
 local inode_matching <const> = require "connectors.file.inode_matching"
 local input_format <const> = require "connectors.file.input_format"

@@ -30,6 +30,12 @@ local function ensure_table(session)
   return nil, message, code
 end
 
+-- Ends a transaction that has failed, so that the session can be used again. Returns nil and the error.
+local function roll_back(session, message, code)
+  if not session.closed then session:execute("rollback") end
+  return nil, message, code
+end
+
 --- Records this instance as the destination's writer, fencing those with a lower epoch. Returns the stored positions.
 ---@param session connectors.postgres.session
 ---@param owner myco.workflow.position_owner
@@ -44,17 +50,16 @@ function M.take(session, owner, must_reset)
     values (%s, '', %d) on conflict do nothing;
     begin; select epoch from mycorrizal_positions where %s and part = '' for update]]):format(
     owner.key, owner.epoch, owner.where))
-  if not rows then return nil, errors.explain(err) end
+  if not rows then return roll_back(session, errors.explain(err)) end
   message, code = positions.fenced(owner, math.tointeger(tonumber(rows[1] and rows[1][1])) or 0, true)
-  if message then
-    session:execute("rollback")
-    return nil, message, code
-  end
+  if message then return roll_back(session, message, code) end
   local reset_sql = must_reset and ("update mycorrizal_positions set position = null where %s;"):format(owner.where)
     or ""
-  return positions.decode(session:query(("update mycorrizal_positions set epoch = %d, changed = now() where %s and "
+  rows, message, code = session:query(("update mycorrizal_positions set epoch = %d, changed = now() where %s and "
     .. "part = ''; %sselect part, position from mycorrizal_positions where %s and position is not null; commit")
-    :format(owner.epoch, owner.where, reset_sql, owner.where)))
+    :format(owner.epoch, owner.where, reset_sql, owner.where))
+  if not rows then return roll_back(session, message, code) end
+  return positions.decode(rows)
 end
 
 --- Returns SQL that locks this workflow instance's row, then reads the position of a source part, such as a file. They

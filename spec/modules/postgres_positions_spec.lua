@@ -1,0 +1,33 @@
+-- Would catch: a destination that stalls for good, because its session remains in a failed transaction.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local connection_options <const> = require "connectors.postgres.connection_options"
+local postgres <const> = require "spec.support.postgres"
+local positions <const> = require "connectors.postgres.positions"
+local sessions <const> = require "connectors.postgres.session"
+
+describe("the positions in PostgreSQL", function()
+  local server
+
+  setup(function() server = postgres.start() end)
+  teardown(function() server:stop() end)
+
+  it("can be taken by a session whose first attempt timed out on the lock of a former writer", function()
+    local parameters <const> = assert(connection_options.read({ url = server.url }, { name = "spec" }))
+    local former <const> = assert(sessions.open(parameters, 60))
+    local session <const> = assert(sessions.open(parameters, 60, { lock_timeout = "50ms" }))
+    finally(function()
+      former:close()
+      session:close()
+    end)
+    local owner <const> = { key = "'home', 'flow', 'edge'", where = "workflow = 'flow'", epoch = 1 }
+    assert.same({}, positions.take(former, owner))
+    assert(former:query "begin; select epoch from mycorrizal_positions for update")
+    assert.equal("EBUSY", select(3, positions.take(session, owner)))
+
+    assert(former:query "rollback")
+    assert.same({ {} }, { positions.take(session, owner) })
+  end)
+end)

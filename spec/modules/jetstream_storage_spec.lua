@@ -63,8 +63,16 @@ describe("JetStream, with messages in segments,", function()
     node, address = plain.start(folder)
     pulse("-e", [[
       local stream = assert(cytoplasm:stream("events", { replicas = 0, subjects = { "events" } }))
-      for _ = 1, 300 do assert(stream:publish("events", ("x"):rep(100000))) end
+      assert(stream:publish("events", "the first" .. " message"))
+      for _ = 2, 300 do assert(stream:publish("events", ("x"):rep(100000))) end
       while stream:info()[1].files < 6 do task.sleep("50ms") end]])
+    -- Until the journal is compacted, the node can restore the lost files from it.
+    local count, search <const> = 300, { "grep", "-rq", "--exclude-dir=streams", "the first message", folder }
+    helper.wait_until("a compaction", 60, function()
+      if helper.run_program(search).status == 1 then return true end
+      pulse("-e", 'for _ = 1, 10 do assert(cytoplasm:stream("events"):publish("events", ("x"):rep(100000))) end')
+      count = count + 10
+    end)
     helper.stop_node(node)
     local directory <const> = folder .. "/api-1.myco/streams"
     assert(uv.fs_rename(directory, folder .. "/lost"))
@@ -73,6 +81,6 @@ describe("JetStream, with messages in segments,", function()
     helper.wait_until("the loss", 30, function()
       return helper.pulse(node, { "doctor" }).out:find "a stream has lost messages"
     end)
-    assert.equal(300, client:api("STREAM.LIST", {}).streams[1].state.messages)
+    assert.equal(count, client:api("STREAM.LIST", {}).streams[1].state.messages)
   end)
 end)

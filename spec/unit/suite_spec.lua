@@ -100,6 +100,7 @@ describe("every script", function()
     end
     for _, path in ipairs(shell.lines [[find .ci/run scripts/suite spec -name node_modules -prune -o -type f \
       \( -name '*.lua' -o -name run \) -print]]) do add(path) end
+    for _, path in ipairs(shell.glob "scripts/ports.d/*") do add(path) end -- scripts/ports loads all of them.
     -- scripts/setup runs `check` and `install` of each program in scripts/tools/.
     local unused <const> = shell.lines "find scripts -type f -perm -u+x -not -path 'scripts/tools/*' -not -path '*.d/*'"
     repeat

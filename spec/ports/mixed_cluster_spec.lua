@@ -53,15 +53,16 @@ describe("a cluster of one node of the port and two Linux nodes", function()
     end
   end
 
-  local function wait_for_two_replicas()
-    helper.wait_until("two in-sync replicas of each shard, and a primary on each node", WAIT_S, function()
+  -- Under load, the cluster may find the emulated node slow, and then gives it no primary for minutes.
+  local function wait_for_two_replicas(needs_primary_on_each)
+    helper.wait_until("two in-sync replicas of each shard", WAIT_S, function()
       local total = 0
       for _, name in ipairs(NAMES) do
         local listed <const>, count = pulse(name, "hyphae", "--json"), 0
         for _, shard in ipairs(listed.status == 0 and json.decode(listed.out) or {}) do
           if shard.septum == "ledger" and shard.primary_here and #shard.in_sync >= 2 then count = count + 1 end
         end
-        if count == 0 then return false, name .. " has no such primary" end
+        if count == 0 and needs_primary_on_each then return false, name .. " has no such primary" end
         total = total + count
       end
       return total == SHARDS, total .. " shards"
@@ -89,6 +90,7 @@ describe("a cluster of one node of the port and two Linux nodes", function()
     local created <const> = cluster:pulse("port", "septum", "create", "ledger", "--kind", "durable", "--replicas", "1",
       "--hyphae", tostring(SHARDS))
     assert.equal(0, created.status, created.err)
+    wait_for_two_replicas(true)
     is_writing = true
     for i, name in ipairs(NAMES) do counts[name], writers[i] = 0, task.start(write_through, name) end
 

@@ -24,10 +24,16 @@ local MESSAGE_BY_ERRNO <const> = {
   EBUSY = platform.is_windows and "another program has locked the file" or nil,
 }
 
--- Converts a luv error, such as "ENOENT: no such file or directory: /the/path", to nil, message, code, errno.
+-- Converts a luv error, such as "ENOENT: no such file or directory: /the/path", to nil, message, code.
 local function convert_uv_error(operation, message)
   local name = tostring(message):match("^(%u+)")
-  return nil, ("%s: %s"):format(operation, MESSAGE_BY_ERRNO[name] or message), ERROR_CODE_BY_ERRNO[name] or "EIO", name
+  return nil, ("%s: %s"):format(operation, MESSAGE_BY_ERRNO[name] or message), ERROR_CODE_BY_ERRNO[name] or "EIO"
+end
+
+--- Like convert_uv_error(), but also returns the name of the errno value.
+local function convert_with_errno(operation, message)
+  local _, text <const>, code <const> = convert_uv_error(operation, message)
+  return nil, text, code, tostring(message):match("^(%u+)")
 end
 
 -- Calls fn(..., callback) and waits for the callback. Returns its result, or nil and luv's error message.
@@ -52,7 +58,7 @@ end
 function M.open(path, flags, mode)
   -- The task cannot be cancelled during this call (task.shield), because that would leak the descriptor.
   local descriptor, message = task.shield(await_fs, uv.fs_open, for_system(path), flags, mode or 420) -- 0644
-  if not descriptor then return convert_uv_error("cannot open " .. path, message) end
+  if not descriptor then return convert_with_errno("cannot open " .. path, message) end
   return descriptor
 end
 
@@ -72,7 +78,7 @@ end
 ---@return string? errno EBUSY if another program has locked these bytes, as is possible on Windows.
 function M.read(descriptor, size, offset)
   local bytes, message = await_fs(uv.fs_read, descriptor, size, offset)
-  if not bytes then return convert_uv_error("read", message) end
+  if not bytes then return convert_with_errno("read", message) end
   return bytes
 end
 

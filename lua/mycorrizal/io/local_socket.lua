@@ -30,7 +30,7 @@ end
 
 -- ── Unix sockets ──
 
----@type myco.io.local_socket
+---@class myco.io.unix_socket: myco.io.local_socket
 local unix <const> = {}
 
 -- The size of sun_path, less its terminator. libuv would silently truncate a longer path.
@@ -73,7 +73,7 @@ end
 
 -- ── Named pipes ──
 
----@type myco.io.local_socket
+---@class myco.io.named_pipe: myco.io.local_socket
 local windows <const> = {}
 
 function windows.exists(path) return read_pipe_name(path) ~= nil end

@@ -32,8 +32,8 @@ end
 
 --- Returns the arguments to give to libuv, which are `argv` itself unless cmd.exe will parse them. A single word after
 --- `cmd /c` is a command line, as after `sh -c`. Several words are a program and its arguments.
----@param argv string[]
----@return string[]? argv
+---@param argv { [integer]: string, verbatim: boolean? }
+---@return { [integer]: string, verbatim: boolean? }? argv
 ---@return string? message
 function M.prepare(argv)
   if argv.verbatim then return argv end

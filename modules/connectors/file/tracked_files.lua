@@ -14,7 +14,7 @@ local ALWAYS_OPEN_MAX <const> = 256 -- A source with no more files than this lea
 
 -- Returns the limit on open source files: half the descriptor limit. An open file stays readable after its deletion.
 local function open_files_limit()
-  return (select(2, platform.open_files()) or 2 * ALWAYS_OPEN_MAX) // 2
+  return (select(2, platform.open_files()) or (2 * ALWAYS_OPEN_MAX)) // 2
 end
 
 ---@class connectors.file.tracked_files

@@ -40,9 +40,14 @@ int64_t myco_os_file_next_data(int fd, int64_t offset)
 
 bool myco_os_is_mount(const char *path)
 {
+#ifdef STATX_ATTR_MOUNT_ROOT
     struct statx info;
     return statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &info) == 0 &&
            (S_ISLNK(info.stx_mode) || (info.stx_attributes & STATX_ATTR_MOUNT_ROOT));
+#else /* An older musl. A mount point is then only detected later, when renaming it fails. */
+    struct stat info;
+    return lstat(path, &info) == 0 && S_ISLNK(info.st_mode);
+#endif
 }
 
 /* Parses /proc/locks, whose lines look like "4: FLOCK  ADVISORY  WRITE 708 08:01:131090 0 EOF". */

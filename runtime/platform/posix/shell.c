@@ -12,7 +12,7 @@
 #include <crt_externs.h>
 #define environ (*_NSGetEnviron())
 #else
-extern char **environ;
+extern char **environ; /* NOLINT(readability-redundant-declaration): only glibc declares it. */
 #endif
 
 /* Spawns the shell, with `fd` (unless -1) as its descriptor `child_fd`. */

@@ -35,9 +35,29 @@ void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
     (void)base, (void)size, (void)pages;
 }
 
+/* Wine's heap keeps the pages of free blocks, so that a node would stay at its memory limit for
+ * ever. Windows' heap decommits them itself. It also allocates some blocks without the heap's lock,
+ * so this would be unsafe there. */
+static void discard_free_pages_under_wine(HANDLE heap)
+{
+    enum { PAGE = 4096, MARGIN = 64 }; /* The heap keeps links at both ends of a free block. */
+    PROCESS_HEAP_ENTRY entry = {0};
+    if (!GetProcAddress(GetModuleHandleW(L"ntdll.dll"), "wine_get_version") || !HeapLock(heap))
+        return;
+    while (HeapWalk(heap, &entry)) {
+        if (entry.wFlags || entry.cbData < 2 * PAGE + 2 * MARGIN)
+            continue; /* Only free has no flag. */
+        char *start = (char *)entry.lpData + MARGIN, *end = start + entry.cbData - 2 * MARGIN;
+        start += -(uintptr_t)start % PAGE;
+        VirtualAlloc(start, (size_t)(end - start) / PAGE * PAGE, MEM_RESET, PAGE_READWRITE);
+    }
+    HeapUnlock(heap);
+}
+
 void myco_memory_trim(void)
 {
     _heapmin();
+    discard_free_pages_under_wine((HANDLE)_get_heap_handle());
 }
 
 void myco_os_release_large_blocks_eagerly(void)

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <uv.h>
 
 #include "platform/file.h"
 #include "platform/path.h"
@@ -122,13 +123,25 @@ static bool start_log(void)
 
 /* ── The service ── */
 
+/* A service starts in the system directory, where a relative path must not lead. */
+static bool enter_log_directory(void)
+{
+    char directory[MYCO_OS_PATH_MAX];
+    int size = (int)(myco_os_path_name(service.log_path) - service.log_path);
+    snprintf(directory, sizeof directory, "%.*s", size, service.log_path);
+    int rc = uv_chdir(directory);
+    if (rc) fprintf(stderr, "mycorrizal: cannot enter %s: %s\n", directory, uv_strerror(rc));
+    return rc == 0;
+}
+
 static void WINAPI service_main(DWORD argc, wchar_t **argv)
 {
     (void)argc;
     service.handle = RegisterServiceCtrlHandlerExW(argv[0], on_control, NULL);
     if (!service.handle) ExitProcess(GetLastError());
     report(SERVICE_START_PENDING, 0);
-    int status = start_log() ? service.run(service.data) : ERROR_CANNOT_MAKE;
+    int status =
+        start_log() && enter_log_directory() ? service.run(service.data) : ERROR_CANNOT_MAKE;
     /* The manager restarts a service whose process exits without having reported its stop. */
     if (status != 0 && service.has_started && !service.is_stop_requested) myco_os_exit_now(status);
     report(SERVICE_STOPPED, status);

@@ -219,6 +219,7 @@ static char activity[160];
 
 static void on_crash(int number)
 {
+    /* NOLINTNEXTLINE(bugprone-signal-handler): it only calls write(). */
     myco_os_file_write(MYCO_OS_STDOUT, activity, strlen(activity));
     signal(number, SIG_DFL);
     raise(number);

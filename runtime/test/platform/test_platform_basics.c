@@ -112,6 +112,32 @@ static void test_pages(void)
     myco_os_free(line);
 }
 
+/* Frees all but a few scattered blocks, so that the heap cannot simply shrink. */
+static void test_trim(void)
+{
+    enum { COUNT = 2000, SIZE = 30000, KEPT_EVERY = 20 };
+    static char *blocks[COUNT];
+    uint64_t before = used_memory();
+    for (int i = 0; i < COUNT; i++) {
+        if (!(blocks[i] = myco_os_malloc(SIZE))) bail_out("out of memory");
+        memset(blocks[i], 7, SIZE);
+    }
+    for (int i = 0; i < COUNT; i++)
+        if (i % KEPT_EVERY) myco_os_free(blocks[i]);
+    myco_memory_trim();
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+    skip("a sanitizer replaces the heap; %llu bytes were used", (unsigned long long)before);
+#else
+    ok(used_memory() < before + COUNT * SIZE / 3, "trimming returns the pages of free blocks");
+#endif
+    bool is_intact = true;
+    for (int i = 0; i < COUNT; i += KEPT_EVERY) {
+        is_intact &= blocks[i][0] == 7 && !memcmp(blocks[i], blocks[i] + 1, SIZE - 1);
+        myco_os_free(blocks[i]);
+    }
+    ok(is_intact, "blocks in use keep their contents");
+}
+
 static void test_text(void)
 {
     static const char text[] = "aab\0aabc";
@@ -136,6 +162,7 @@ int main(void)
     test_threads();
     test_clocks();
     test_pages();
+    test_trim();
     test_text();
     return plan_done();
 }

@@ -40,8 +40,8 @@ function M.open(descriptor)
   if handle_type == "tty" then
     self.handle, message = uv.new_tty(descriptor, true)
   elseif handle_type == "pipe" or handle_type == "tcp" then
-    self.handle = handle_type == "pipe" and uv.new_pipe(false) or uv.new_tcp()
-    message = select(2, self.handle:open(descriptor))
+    local handle <const> = handle_type == "pipe" and uv.new_pipe(false) or uv.new_tcp() ---@type any
+    self.handle, message = handle, select(2, handle:open(descriptor))
   end
   if message then
     self:close()

@@ -7,6 +7,7 @@ if(windows) # MinGW's printf formats numbers as other systems do.
   list(APPEND options -Dl_fseek=_fseeki64 -Dl_ftell=_ftelli64 -Dl_seeknum=__int64)
   patch(src/loslib.c "defined\\(LUA_USE_(WINDOWS|C89)\\)" 0)
   patch(src/lmathlib.c "defined\\(LUA_USE_C89\\)" 0)
+  file(COPY ${recipes}/../../runtime/platform/windows/ucrt_math.c DESTINATION ${source}/src)
   set(libs "")
 else()
   set(options -DLUA_USE_POSIX -DLUA_USE_DLOPEN)

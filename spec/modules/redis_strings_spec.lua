@@ -117,6 +117,10 @@ describe("the redis module's strings", function()
     compare { { "mget", "a", "b", "c" } }
   end)
 
+  it("increment a float that has hundreds of digits", function()
+    compare { { "incrbyfloat", "a", "1e256" }, { "incrbyfloat", "a", "1" } }
+  end)
+
   it("match Redis under random edits in transactions", function()
     for _ = 1, 100 do
       local commands <const> = random_commands(12)

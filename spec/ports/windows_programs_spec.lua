@@ -51,6 +51,10 @@ describe("Lua's libraries on Windows", function()
       run [[local file = io.open "sparse" print(file:seek "end", file:seek("set", 5 << 30), file:read "a")]])
   end)
 
+  it("compute powers and sines as exactly as on Linux", function()
+    assert.equal("true\t-0.8522\n", run [[print(tonumber "10" ^ -2 == 0.01, ("%.4f"):format(math.sin(1e22)))]])
+  end)
+
   it("use the date conversions and the exact logarithm of C99", function()
     assert.equal("1970-01-02 00:00:01  2 5\n", run [[print(os.date("!%F %T %e %u", 86401))]])
     assert.equal("true\n", run [[print(math.log(1 << 29, 2) == 29)]])

@@ -223,10 +223,10 @@ local function check_output_path(path, directory, allows_wildcards)
     return nil, path .. " is a glob pattern, but a destination needs a single file name. To use this step as a second "
       .. "source, set `after = {}`. To put fields into the path, set `template = true`", "EINVAL"
   end
-  if not paths.is_valid_name(paths.name(path)) then
+  local existing_stat <const> = file.stat(path)
+  if not (existing_stat and existing_stat.type == "directory") and not paths.is_valid_name(paths.name(path)) then
     return nil, path .. " is not a valid file name on this system: change `path`", "EINVAL"
   end
-  local existing_stat <const> = file.stat(path)
   if existing_stat and existing_stat.type ~= "file" and existing_stat.type ~= "directory" then
     return nil, ("cannot write to %s, because it is a device, pipe or socket: set `path` to a regular file, or use the "
       .. "`stdout` destination"):format(path), "EINVAL"

@@ -311,11 +311,9 @@ void redis_do_decrby(struct redis_call *call)
         increment_by(call, -decrement);
 }
 
-#define FLOAT_TEXT_SIZE_MAX 256
-
 static bool parse_float(struct myco_slice bytes, long double *number)
 {
-    char text[FLOAT_TEXT_SIZE_MAX], *end;
+    char text[FLOAT_TEXT_MAX], *end;
     if (!bytes.size || bytes.size >= sizeof text) return false;
     memcpy(text, bytes.data, bytes.size);
     text[bytes.size] = 0;

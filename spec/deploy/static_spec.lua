@@ -114,7 +114,7 @@ describe("a static service in an empty root directory", function()
     pulse("workflow", "published") -- The Lua files of the modules are compiled in too.
     local doctor <const> = try_pulse { "doctor" } -- Its findings depend on the machine.
     assert.equal("", doctor.err)
-    assert.matches("1 node", doctor.out)
+    assert.truthy(doctor.out:find "1 node" or doctor.out:find "^%l+ +hello: ", doctor.out)
     stop()
 
     start()

@@ -108,7 +108,9 @@ describe("mycorrizal workflow", function()
     helper.wait_until("the first record", 20, function() return first.out ~= "" end)
     local status, _, err = call("run", file)
     assert.equal(1, status)
-    assert.matches(("is in use by process %d"):format(first.pid), err)
+    -- Only Linux's own code can find the holder of a lock.
+    local is_generic = helper.read(helper.build .. "/CMakeCache.txt"):find "MYCO_GENERIC_POSIX:BOOL=ON"
+    assert.matches(is_generic and "is in use by another process" or ("is in use by process %d"):format(first.pid), err)
   end)
 
   it("begins anew when it is told, after a question or --yes", function()

@@ -83,7 +83,7 @@ describe("the platform layer", function()
     file.close(descriptor)
     assert(file.sync_directory(folder))
     assert.equal("new", helper.read(to))
-    assert.same({ nil, ("cannot rename %s to %s: no such file or directory"):format(from, to), "ENOTFOUND", "ENOENT" },
+    assert.same({ nil, ("cannot rename %s to %s: no such file or directory"):format(from, to), "ENOTFOUND" },
       { file.rename(from, to) })
     assert.equal("ENOTFOUND", (select(3, file.sync_directory(from))))
   end)

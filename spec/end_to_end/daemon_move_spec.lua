@@ -135,14 +135,11 @@ describe("a workflow that only one daemon may run", function()
   end
 
   it("begins anew when it is told to, wherever it runs", function()
-    do
-      local file <close> = assert(io.open(fleet.folder .. "/d1.out", "a"))
-      file:write "of the first time\n"
-    end
+    local first_file <const> = assert(uv.fs_open(fleet.folder .. "/d1.out", "r", 0))
+    finally(function() uv.fs_close(first_file) end)
     fleet:pulse("workflow", "restart", "made", "--from", "start", "--yes")
     helper.wait_until("another file", 20, function()
-      local text = fleet:written "d1"
-      return text:find '^{"id":1}\n' and not text:find "first"
+      return uv.fs_fstat(first_file).nlink == 0 and fleet:written "d1":find '^{"id":1}\n'
     end)
   end)
 

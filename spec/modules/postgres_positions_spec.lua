@@ -1,9 +1,11 @@
--- Would catch: a destination that stalls for good, because its session remains in a failed transaction.
+-- Would catch: a destination that stalls for good, because its session remains in a failed transaction, or
+-- because a frozen former writer holds the lock.
 
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
 local connection_options <const> = require "connectors.postgres.connection_options"
+local helper <const> = require "spec.support.helper"
 local postgres <const> = require "spec.support.postgres"
 local positions <const> = require "connectors.postgres.positions"
 local sessions <const> = require "connectors.postgres.session"
@@ -14,7 +16,7 @@ describe("the positions in PostgreSQL", function()
   setup(function() server = postgres.start() end)
   teardown(function() server:stop() end)
 
-  it("can be taken by a session whose first attempt timed out on the lock of a former writer", function()
+  it("can be taken by a session whose first attempt timed out on the lock of a frozen writer", function()
     local parameters <const> = assert(connection_options.read({ url = server.url }, { name = "spec" }))
     local former <const> = assert(sessions.open(parameters, 60))
     local session <const> = assert(sessions.open(parameters, 60, { lock_timeout = "50ms" }))
@@ -27,7 +29,13 @@ describe("the positions in PostgreSQL", function()
     assert(former:query "begin; select epoch from mycorrizal_positions for update")
     assert.equal("EBUSY", select(3, positions.take(session, owner)))
 
-    assert(former:query "rollback")
+    helper.wait_until("the former writer to be ended", 20, function() return not former:query "select 1" end)
     assert.same({ {} }, { positions.take(session, owner) })
+
+    local stale <const> = assert(sessions.open(parameters, 60, { lock_timeout = "50ms" }))
+    assert(session:query "begin; select epoch from mycorrizal_positions for update")
+    assert.equal("EBUSY", select(3, positions.take(stale, { key = owner.key, where = owner.where, epoch = 0 })))
+    stale:close()
+    assert(session:query "commit") -- A writer with a lower epoch ends no session.
   end)
 end)

@@ -36,6 +36,15 @@ local function roll_back(session, message, code)
   return nil, message, code
 end
 
+-- A former writer that froze in the middle of a COPY holds its lock for as long as its connection stays open, because
+-- no timeout of the server applies. Ending its session only rolls back its transaction.
+local function end_former_writer(session, owner)
+  return session:query(([[select pg_terminate_backend(pid) from pg_stat_activity
+    where usename = current_user and application_name = current_setting('application_name') and backend_xid =
+      (select xmax from mycorrizal_positions where %s and part = '' and epoch <= %d)]])
+    :format(owner.where, owner.epoch))
+end
+
 --- Records this instance as the destination's writer, fencing those with a lower epoch. Returns the stored positions.
 ---@param session connectors.postgres.session
 ---@param owner myco.workflow.position_owner
@@ -50,7 +59,12 @@ function M.take(session, owner, must_reset)
     values (%s, '', %d) on conflict do nothing;
     begin; select epoch from mycorrizal_positions where %s and part = '' for update]]):format(
     owner.key, owner.epoch, owner.where))
-  if not rows then return roll_back(session, errors.explain(err)) end
+  if not rows then
+    message, code = select(2, roll_back(session, errors.explain(err)))
+    if code ~= "EBUSY" then return nil, message, code end
+    local ended <const>, end_error <const> = end_former_writer(session, owner)
+    return nil, ended and message or ("%s; cannot end that session: %s"):format(message, end_error), code
+  end
   message, code = positions.fenced(owner, math.tointeger(tonumber(rows[1] and rows[1][1])) or 0, true)
   if message then return roll_back(session, message, code) end
   local reset_sql = must_reset and ("update mycorrizal_positions set position = null where %s;"):format(owner.where)

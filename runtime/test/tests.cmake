@@ -4,7 +4,8 @@
 function(myco_test name)
   cmake_parse_arguments(ARG "" "POSIX_ONLY;LINUX_ONLY" "LAYERS;LIBS;SOURCES" ${ARGN})
   if((ARG_POSIX_ONLY AND WIN32) OR (ARG_LINUX_ONLY AND (MYCO_GENERIC_POSIX OR NOT CMAKE_SYSTEM_NAME STREQUAL "Linux")))
-    add_custom_target(test_${name})
+    # scripts/test builds this empty target. It is added last, so that if(TARGET) is false in the lists of tests.
+    cmake_language(EVAL CODE "cmake_language(DEFER CALL add_custom_target test_${name})")
     add_test(NAME c/${name} COMMAND ${CMAKE_COMMAND} -E echo "ok 1 # SKIP ${ARG_POSIX_ONLY}${ARG_LINUX_ONLY}")
     set_tests_properties(c/${name} PROPERTIES SKIP_REGULAR_EXPRESSION "SKIP")
     return()

@@ -152,6 +152,7 @@ local function write_batch(self, batch, range, store_failures)
       -- position differently, for example with a file's current size.
       part = range.part, place = range.place, from = self.written[range.part] or range.from, to = range.to,
       identity = range.identity, keep = function(...) return rejections:store_rejections(...) end,
+      copy_states = range.copy_states,
     }
     write_range.schemas, write_range.is_filtered = table_schema.reaching(self.step, range.source, range.schemas)
     local started_ms = loop.now_ms()

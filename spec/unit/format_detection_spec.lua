@@ -49,7 +49,7 @@ describe("format detection", function()
     for _, values in ipairs {
       { "192.168.100.200", "192.168.100.201" }, { "612.345.678", "699.111.222" }, { "1.100.200", "2.101.300" },
       { "100,200,300", "101,201,301" }, { "20-10-12", "30-11-02" }, { "10.11.12", "10.12.01" },
-      { "6/17/58", "12/24/65", "1/2/03" }, { "23/02/28", "23/03/01" }, { "01/01/2013", "02/02/2013" },
+      { "6/17/58", "12/24/65", "1/2/03" }, { "23/02/28", "23/03/01" },
       { "15.1.2507", "15.2.1118" }, { "13-01-0042", "14-02-0007" }, { "15.1.2044", "15.2.1118" }, { "1/2/3456" },
       { "10.2.4000", "20-10-12" }, { "13-01-0042", "01-14-0007" },
     } do
@@ -65,6 +65,7 @@ describe("format detection", function()
     assert.same({ 3644826, 891234 }, column { "3.644.826", "891.234" })
     assert.same({ 1234567 }, column { "1,234,567" })
     assert.same({ "2023-12-24" }, column { "12/24/23" })
+    assert.same({ "2013-01-01", "2013-02-02" }, column { "01/01/2013", "02/02/2013" })
     assert.same({ "2012-10-20" }, column({ "20-10-12" }, { dates = "dmy" }))
     assert.same({ "2023-02-28", "9999-12-31", "0001-01-01" }, column { "28.02.2023", "31.12.9999", "01.01.0001" })
     assert.same({ "1066-10-14" }, column({ "14/10/1066" }, { dates = "dmy" }))
@@ -107,6 +108,12 @@ describe("format detection", function()
     local rows, reasons = read("a.log", "start\nbad \x81\n", nil, "Zoë\n")
     assert.same({ { line = "start" }, { line = "Zoë" } }, rows)
     assert.matches("not valid UTF%-8", reasons[1])
+  end)
+
+  it("ignores a byte-order mark inside the first quoted name, and on a line of its own", function()
+    for _, text in ipairs { '"\u{feff}id","v"\n"1","a"\n\u{feff}', '\u{feff}"\u{feff}id",v\n1,a\n\u{feff}\n' } do
+      assert.same({ { { id = "1", v = "a" } }, {} }, { read("a.csv", text) })
+    end
   end)
 
   it("reads tables with CR line ends", function()

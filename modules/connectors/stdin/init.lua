@@ -17,6 +17,7 @@ local function open_source(options, context)
   end
   local reader, message, code = piped_text.open(context.engine, input_stream, {
     name = "standard input", format_options = format_detection.format_options(options), log = context.log,
+    can_stop = true,
   })
   if not reader then
     input_stream:close()

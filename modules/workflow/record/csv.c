@@ -18,8 +18,9 @@
 
 struct column {
     uint16_t field_id;
-    uint8_t notation; /* enum rec_notation */
-    uint8_t type;     /* 1 + the result of rec_cast_find_type(), or 0 if no type was specified */
+    uint8_t notation;  /* enum rec_notation */
+    uint8_t undecided; /* enum rec_undecided */
+    uint8_t type;      /* 1 + the result of rec_cast_find_type(), or 0 if no type was specified */
 };
 
 struct csv_parser {
@@ -28,11 +29,16 @@ struct csv_parser {
     struct rec_csv_dialect dialect;
     struct column *columns; /* NULL until the header has been read. */
     uint32_t width, shape;
-    bool converts_cells;      /* True if some column has a date/number format or a type. */
+    bool converts_cells;      /* Some column has a notation or a type, or is undecided. */
     bool has_cr_line_ends;    /* Rows end with CR. */
     uint32_t first_data_line; /* The option `data_line`: where the records start. 0 if unset. */
     uint32_t header_line;     /* The header's line number, if before `first_data_line`. */
     struct rec_csv_row row;   /* The row last read by rec_csv_read_row(). */
+    struct rec_convention convention;
+    bool
+        fails_ambiguous_rows; /* An ambiguous value fails its row instead of stopping the parser. */
+    bool is_stopped;          /* The current call has met an ambiguous value. */
+    struct myco_err ambiguity; /* Describes that value. */
 };
 
 static int set_columns(struct csv_parser *csv, const struct myco_buf *names, struct myco_err *err)
@@ -47,7 +53,8 @@ static int set_columns(struct csv_parser *csv, const struct myco_buf *names, str
     reader = myco_reader(names->data, names->size);
     for (uint32_t i = 0; i < width; i++) {
         struct myco_slice name = myco_read_slice(&reader);
-        csv->columns[i] = (struct column){.field_id = rec_intern_declared_name(csv->keys, name)};
+        csv->columns[i] = (struct column){
+            .field_id = rec_intern_declared_name(csv->keys, name), .undecided = REC_DECIDED};
         if (csv->columns[i].field_id == REC_NO_ID)
             return myco_err(err, MYCO_EINVAL,
                 "column %u, \"%.*s\": the name is too long, or there are more than %u distinct "
@@ -98,8 +105,8 @@ static inline void put_field(struct csv_parser *csv, struct rec_batch *batch, ui
     if (size == 2 && !quoted && memcmp(batch->data + pos, "\\N", 2) == 0) cell->type = REC_NULL;
 }
 
-static void reject_wrong_notation(
-    const struct csv_parser *csv, struct rec_batch *batch, struct rec_row *row, uint32_t column)
+static void reject_wrong_notation(const struct csv_parser *csv, struct rec_batch *batch,
+    struct rec_row *row, uint32_t column, enum rec_notation notation)
 {
     static const char *const descriptions[] = {[REC_DAY_FIRST] = "date with the day first",
         [REC_MONTH_FIRST] = "date with the month first",
@@ -116,7 +123,7 @@ static void reject_wrong_notation(
     else
         rec_fail_row(batch, row, "column %.*s: %.*s is not a %s, which is this column's format",
             (int)name.size, (const char *)name.data, rec_truncated_size(text, 40),
-            (const char *)text.data, descriptions[csv->columns[column].notation]);
+            (const char *)text.data, descriptions[notation]);
 }
 
 /* Converts a cell to its column's type. Returns false if that fails the row. */
@@ -138,16 +145,61 @@ static bool cast_cell(
     return false;
 }
 
+/* Fails the batch's last row, or removes it and stops the parser before it. */
+static void reject_ambiguous_value(struct csv_parser *csv, struct rec_batch *batch,
+    struct rec_row *row, uint32_t column, const char *reason)
+{
+    struct myco_slice name = rec_name_unescaped(csv->keys, csv->columns[column].field_id);
+    const struct rec_cell *cell = &batch->cells[row->first_cell + column];
+    struct myco_slice text = {batch->data + cell->offset, cell->size};
+    csv->ambiguity = (struct myco_err){0};
+    myco_err(&csv->ambiguity, MYCO_EINVAL, "column %.*s, row %llu: %.*s is ambiguous, because %s",
+        rec_truncated_size(name, 40), (const char *)name.data,
+        (unsigned long long)rec_line_number(batch, row->line_offset), rec_truncated_size(text, 40),
+        (const char *)text.data, reason);
+    if (csv->fails_ambiguous_rows) {
+        rec_fail_row(batch, row, "%s", csv->ambiguity.message);
+        return;
+    }
+    csv->is_stopped = true;
+    batch->cell_count = row->first_cell;
+    batch->row_count--;
+}
+
+/* Returns whether a cell of an undecided column certainly stays as written. Most cells do. */
+static inline bool is_plain_number(
+    const struct rec_batch *batch, const struct rec_cell *cell, bool has_decimal_point)
+{
+    const uint8_t *pos = batch->data + cell->offset, *end = pos + cell->size;
+    if (cell->type != REC_STRING) return true;
+    pos += pos < end && *pos == '-';
+    while (pos < end && (unsigned)(*pos - '0') < 10) pos++;
+    pos += pos < end && *pos == '.' && has_decimal_point;
+    while (pos < end && (unsigned)(*pos - '0') < 10) pos++;
+    return pos == end;
+}
+
 static void apply_column_formats(
     struct csv_parser *csv, struct rec_batch *batch, struct rec_row *row)
 {
     for (uint32_t i = 0; i < csv->width; i++) {
-        uint8_t notation = csv->columns[i].notation;
-        if (notation && !rec_apply_notation(batch, &batch->cells[row->first_cell + i], notation)) {
-            reject_wrong_notation(csv, batch, row, i);
+        struct column column = csv->columns[i];
+        struct rec_cell *cell = &batch->cells[row->first_cell + i];
+        enum rec_notation notation = column.notation;
+        const char *ambiguity = NULL;
+        if (column.undecided != REC_DECIDED &&
+            !is_plain_number(batch, cell, column.undecided == REC_UNDECIDED_GROUPING))
+            ambiguity = rec_choose_notation(&csv->convention, column.undecided,
+                myco_bytes(batch->data + cell->offset, cell->size), &notation);
+        if (ambiguity) {
+            reject_ambiguous_value(csv, batch, row, i, ambiguity);
             return;
         }
-        if (csv->columns[i].type && !cast_cell(csv, batch, row, i)) return;
+        if (notation && !rec_apply_notation(batch, cell, notation)) {
+            reject_wrong_notation(csv, batch, row, i, notation);
+            return;
+        }
+        if (column.type && !cast_cell(csv, batch, row, i)) return;
     }
 }
 
@@ -271,6 +323,7 @@ static int read_row_slow(struct csv_parser *csv, struct rec_batch *batch, uint32
         put_field(csv, batch, i, field->offset, field->size, field->is_quoted, field->has_escapes);
     }
     commit_row(csv, batch, row_start, csv->row.end_offset, false);
+    if (csv->is_stopped) *pos = row_start;
     return 1;
 }
 
@@ -307,7 +360,8 @@ static inline bool end_field(struct csv_parser *csv, struct rec_batch *batch,
         return finish_quoted_field(csv, batch, column, field_start, size);
     }
     if (column >= csv->width) return !size; /* Extra non-empty fields need the slow path. */
-    state->is_row_non_blank |= size && first_byte > ' ';
+    state->is_row_non_blank |=
+        size && first_byte > ' ' && first_byte != 0xef; /* A byte-order mark? */
     bool is_null = !size || (size == 2 && memcmp(batch->data + field_start, "\\N", 2) == 0);
     batch->cells[batch->cell_count + column] = (struct rec_cell){.offset = field_start,
         .size = size,
@@ -326,7 +380,7 @@ static inline bool end_row(struct csv_parser *csv, struct rec_batch *batch,
         return false;
     commit_row(csv, batch, state->row_start, end + 1, is_ascii);
     *state = (struct csv_scan_state){.row_start = end + 1, .field_start = end + 1};
-    return true;
+    return !csv->is_stopped;
 }
 
 /* Reads regular rows and advances *pos. Returns false if the next row needs the slow path. */
@@ -389,13 +443,18 @@ static int parse_csv(
     int result = 1;
     if (csv->has_cr_line_ends)
         rec_csv_convert_cr_to_lf(&csv->dialect, batch->data, pos, batch->input_size, is_eof);
-    while (result > 0 && pos < batch->input_size && !batch->failed) {
+    csv->is_stopped = false;
+    while (result > 0 && pos < batch->input_size && !batch->failed && !csv->is_stopped) {
         bool is_regular = csv->columns && !csv->dialect.skips_spaces && !csv->dialect.escape_char &&
                           !is_above_table(csv, batch, pos) && read_rows_fast(csv, batch, &pos);
         if (is_regular && !is_eof && batch->input_size - pos <= REC_ROW_SIZE_MAX) break;
-        if (pos < batch->input_size) result = read_row_slow(csv, batch, &pos, is_eof, err);
+        if (pos < batch->input_size && !csv->is_stopped)
+            result = read_row_slow(csv, batch, &pos, is_eof, err);
     }
     if (result < 0) return result;
+    /* If another call will follow, return the rows before an ambiguous value first. */
+    if (csv->is_stopped && (is_eof || pos == batch->parsed))
+        return myco_err(err, MYCO_EINVAL, "%s", csv->ambiguity.message);
     batch->parsed = pos;
     return 0;
 }
@@ -447,8 +506,8 @@ static int set_column_type(
 }
 
 struct csv_options {
-    char *separator, *quote, *escape;
-    bool trim, quotes_all, has_cr_line_ends;
+    char *separator, *quote, *escape, *undecided, *dates, *decimal;
+    bool trim, quotes_all, has_cr_line_ends, fails_ambiguous_rows;
     uint32_t data_line, header_line;
 };
 
@@ -472,6 +531,14 @@ static const struct myco_option scalar_options[] = {
             "line number of the first data row; any rows above it are reported as failed records"},
     {"header_line", MYCO_OPTION_U64, MYCO_OPTION_AT(struct csv_options, header_line),
         .doc = "line number of the header row, which is skipped; used with `data_line`"},
+    {"undecided", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct csv_options, undecided),
+        .doc = "one letter for each column, which tells whether it follows `dates` and `decimal`"},
+    {"dates", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct csv_options, dates),
+        .doc = "order of the dates in undecided columns: dmy, mdy or text"},
+    {"decimal", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct csv_options, decimal),
+        .doc = "decimal separator of the numbers in undecided columns"},
+    {"fail_ambiguous", MYCO_OPTION_BOOL, MYCO_OPTION_AT(struct csv_options, fails_ambiguous_rows),
+        .doc = "whether an ambiguous date or number fails its row, instead of the whole input"},
     {0}};
 static const char *const list_options[] = {"columns", "read", "types", NULL};
 
@@ -493,6 +560,26 @@ static int add_columns(struct csv_parser *csv, struct rec_options given, struct 
     return result;
 }
 
+static void set_convention(struct csv_parser *csv, const struct csv_options *options)
+{
+    struct rec_convention *convention = &csv->convention;
+    const char *dates = options->dates ? options->dates : "";
+    if (strcmp(dates, "dmy") == 0) convention->dates = REC_DAY_FIRST;
+    if (strcmp(dates, "mdy") == 0) convention->dates = REC_MONTH_FIRST;
+    convention->keeps_dates = strcmp(dates, "text") == 0;
+    if (options->decimal)
+        convention->decimal = *options->decimal == ',' ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
+    convention->has_comma_separator = csv->dialect.separator == ',';
+    csv->fails_ambiguous_rows = options->fails_ambiguous_rows;
+    for (uint32_t i = 0; options->undecided && i < csv->width && options->undecided[i]; i++) {
+        struct column *column = &csv->columns[i];
+        column->undecided = (uint8_t)options->undecided[i];
+        if (column->undecided == REC_UNDECIDED_ANY && column->type) /* Set after the detection. */
+            column->undecided = (uint8_t)rec_undecided_for_type(rec_cast_name(column->type - 1));
+        csv->converts_cells |= column->undecided != REC_DECIDED;
+    }
+}
+
 static int configure_parser(struct csv_parser *csv, struct rec_options given, struct myco_err *err)
 {
     struct csv_options options;
@@ -506,8 +593,10 @@ static int configure_parser(struct csv_parser *csv, struct rec_options given, st
     csv->has_cr_line_ends = options.has_cr_line_ends;
     csv->first_data_line = options.data_line;
     csv->header_line = options.header_line;
+    result = add_columns(csv, given, err);
+    if (result == 0) set_convention(csv, &options);
     myco_options_release(scalar_options, &options);
-    return add_columns(csv, given, err);
+    return result;
 }
 
 static int create_csv_parser(struct rec_parser **parser, struct rec_keys *keys,

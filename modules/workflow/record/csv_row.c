@@ -235,13 +235,20 @@ void rec_csv_row_free(struct rec_csv_row *row)
     *row = (struct rec_csv_row){0};
 }
 
+/* Programs that encode a file in several pieces leave byte-order marks inside it. */
+static uint32_t byte_order_mark_size(const uint8_t *text, size_t size)
+{
+    return size >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+}
+
 bool rec_csv_is_blank(
     const struct rec_csv_row *row, const struct rec_csv_dialect *dialect, const uint8_t *text)
 {
     for (uint32_t i = 0; i < row->count; i++) {
         const struct rec_csv_field *field = &row->fields[i];
         if (field->is_quoted && (field->size || !dialect->quotes_all)) return false;
-        for (uint32_t k = 0; k < field->size; k++)
+        for (uint32_t k = byte_order_mark_size(text + field->offset, field->size); k < field->size;
+             k++)
             if (text[field->offset + k] != ' ' && text[field->offset + k] != '\t') return false;
     }
     return true;
@@ -322,6 +329,7 @@ static void add_column_name(struct myco_buf *names, const struct rec_csv_field *
                 unescaped.data, text + field->offset, field->size, field->is_quoted, dialect);
         else if (end)
             memcpy(unescaped.data, text + field->offset, end);
+        name_start = byte_order_mark_size(unescaped.data, end);
         while (name_start < end && rec_is_space(unescaped.data[name_start])) name_start++;
         while (end > name_start && rec_is_space(unescaped.data[end - 1])) end--;
     }

@@ -42,16 +42,6 @@ static int read_choice_option(const struct rec_sniffer *sniffer, const char *nam
         err, MYCO_EINVAL, "%s = \"%s\" is not valid; valid values: %s", name, value, choice_list);
 }
 
-static enum rec_notation parse_date_order(const char *name)
-{
-    return !name ? REC_AS_WRITTEN : strcmp(name, "dmy") == 0 ? REC_DAY_FIRST : REC_MONTH_FIRST;
-}
-
-static enum rec_notation parse_decimal_separator(const char *name)
-{
-    return !name ? REC_AS_WRITTEN : *name == ',' ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
-}
-
 static int read_dialect_options(struct rec_sniffer *sniffer, struct myco_err *err)
 {
     char text[64];
@@ -120,13 +110,9 @@ static int read_options(struct rec_sniffer *sniffer, struct myco_err *err)
         return result;
     if ((result = read_choice_option(sniffer, "dates", orders, &choice, err))) return result;
     sniffer->profile.skips_date_conversion = choice == 2;
-    sniffer->profile.dates =
-        choice < 0 || choice == 2 ? REC_AS_WRITTEN : parse_date_order(orders[choice]);
+    if (choice == 0 || choice == 1) sniffer->profile.dates = REC_DAY_FIRST + choice;
     if ((result = read_choice_option(sniffer, "decimal", separators, &choice, err))) return result;
-    sniffer->profile.decimal =
-        choice < 0 ? REC_AS_WRITTEN : parse_decimal_separator(separators[choice]);
-    sniffer->profile.previous_dates = parse_date_order(sniffer->input.date_order);
-    sniffer->profile.previous_decimal = parse_decimal_separator(sniffer->input.decimal);
+    if (choice >= 0) sniffer->profile.decimal = choice ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
     return read_dialect_options(sniffer, err);
 }
 
@@ -358,10 +344,9 @@ static int detect_table_layout(struct rec_sniffer *sniffer, struct myco_slice te
 
 static enum rec_column_kind column_kind_for_type(struct myco_slice type)
 {
-    const char *name = rec_cast_name(rec_cast_find_type(type));
-    if (strcmp(name, "date") == 0 || strcmp(name, "timestamp") == 0) return REC_COLUMN_DATES;
-    if (strcmp(name, "integer") == 0 || strcmp(name, "number") == 0) return REC_COLUMN_NUMBERS;
-    return REC_COLUMN_OTHER;
+    enum rec_undecided values = rec_undecided_for_type(rec_cast_name(rec_cast_find_type(type)));
+    if (values == REC_UNDECIDED_DATES) return REC_COLUMN_DATES;
+    return values == REC_UNDECIDED_NUMBERS ? REC_COLUMN_NUMBERS : REC_COLUMN_OTHER;
 }
 
 /* Applies an entry of the option `types` to the profile, and passes it on to the parser. */
@@ -437,6 +422,9 @@ static int inspect_input_start(struct rec_sniffer *sniffer, bool is_eof)
         is_table |= result && sniffer->table.is_certain;
     }
     sniffer->format = is_table ? "csv" : format ? format : "lines";
+    /* With a path to the records, each line of JSON is a document, not a record. */
+    if (strcmp(sniffer->format, "jsonl") == 0 && rec_options_count(sniffer->input.given, "path"))
+        sniffer->format = "json";
     bool is_json = strncmp(sniffer->format, "json", 4) == 0;
     /* A log may have one line in an unknown encoding, which becomes a failed record. */
     bool is_log = !is_table && strcmp(sniffer->format, "json") != 0;

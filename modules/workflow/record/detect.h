@@ -1,6 +1,6 @@
 /* Detects an input's encoding and format and, for a table, its separator, header, date order and
  * decimal separator. Feed it the raw input from the first byte on. It usually needs 64 KiB, and
- * reads further only if a later row could resolve an ambiguity. */
+ * reads further only if a later row could resolve an ambiguity. Other inputs are never evidence. */
 #pragma once
 
 #include "record/character_encoding.h"
@@ -18,10 +18,9 @@ struct rec_detected_format {
 };
 
 struct rec_sniffer_input {
-    const char *name;                 /* The file name, whose extension is a hint; or NULL. */
-    struct rec_options given;         /* The user's options, such as format and encoding. */
-    const char *date_order, *decimal; /* As detected in the source's previous input; or NULL. */
-    bool cannot_reread;               /* The input cannot be reread, so use only its first bytes. */
+    const char *name;         /* The file name, whose extension is a hint; or NULL. */
+    struct rec_options given; /* The user's options, such as format and encoding. */
+    bool cannot_reread;       /* The input cannot be reread, so use only its first bytes. */
 };
 
 /* Creates a format detector. The data in `input` must outlive it. EINVAL: an option is bad. */

@@ -152,6 +152,11 @@ static enum rec_notation infer_date_order(const struct rec_column_profile *colum
     return !day && only_points ? REC_DAY_FIRST : REC_AS_WRITTEN;
 }
 
+static bool has_only_three_digit_groups(const struct rec_column_profile *column)
+{
+    return !sum_hints(column, REC_HINT_COMMA, REC_HINT_MANY_COMMAS);
+}
+
 static enum rec_notation infer_decimal(const struct rec_column_profile *column)
 {
     bool has_comma = has_hint(column, REC_HINT_COMMA) || has_hint(column, REC_HINT_GROUPS_COMMA);
@@ -206,7 +211,7 @@ static enum rec_notation guess_decimal_by_iso_dates(const struct rec_profile *pr
     return REC_AS_WRITTEN;
 }
 
-/* VERDICT_UNPROVEN: no value so far is ambiguous, but none shows the order of day and month. */
+/* VERDICT_UNPROVEN: no value so far can be misread, but none shows the column's notation. */
 enum notation_verdict { VERDICT_CLEAR, VERDICT_AMBIGUOUS, VERDICT_UNPROVEN, VERDICT_CONFLICT };
 
 static enum notation_verdict choose_date_notation(const struct rec_profile *profile,
@@ -216,8 +221,7 @@ static enum notation_verdict choose_date_notation(const struct rec_profile *prof
     if ((*notation = profile->dates)) return VERDICT_CLEAR;
     if ((*notation = infer_date_order(column))) return VERDICT_CLEAR;
     if (has_hint(column, REC_HINT_DAY_FIRST)) return VERDICT_CONFLICT;
-    if ((*notation = find_common_notation(profile, true)) || (*notation = profile->previous_dates))
-        return VERDICT_CLEAR;
+    if ((*notation = find_common_notation(profile, true))) return VERDICT_CLEAR;
     if (has_hint(column, REC_HINT_AMBIGUOUS_DATE)) return VERDICT_AMBIGUOUS;
     return count_dates(column) ? VERDICT_UNPROVEN : VERDICT_CLEAR;
 }
@@ -237,8 +241,7 @@ static enum rec_notation guess_decimal_from_table(const struct rec_profile *prof
 {
     enum rec_notation decimal_notation = find_common_notation(profile, false);
     if (!decimal_notation) decimal_notation = guess_decimal_by_frequency(profile);
-    if (!decimal_notation) decimal_notation = guess_decimal_by_iso_dates(profile);
-    return decimal_notation ? decimal_notation : profile->previous_decimal;
+    return decimal_notation ? decimal_notation : guess_decimal_by_iso_dates(profile);
 }
 
 /* Chooses a column's decimal separator. An ambiguous 1,234 can safely stay text, but an ambiguous
@@ -254,6 +257,10 @@ static enum notation_verdict choose_number_notation(const struct rec_profile *pr
     bool has_ambiguous_comma = has_hint(column, REC_HINT_EITHER_COMMA);
     bool has_comma = has_hint(column, REC_HINT_COMMA) || has_hint(column, REC_HINT_GROUPS_COMMA);
     enum rec_notation decimal = profile->decimal ? profile->decimal : infer_decimal(column);
+    /* An ungrouped integer is too little evidence to overrule the other columns. */
+    if (decimal && !profile->decimal && is_numeric && has_only_three_digit_groups(column) &&
+        !find_common_notation(profile, false))
+        return VERDICT_AMBIGUOUS;
     if (!decimal && !has_comma && (either_point || has_ambiguous_comma)) {
         decimal = guess_decimal_from_table(profile);
         if (decimal == REC_DECIMAL_COMMA && may_have_pairs) decimal = REC_AS_WRITTEN;
@@ -270,7 +277,8 @@ static enum notation_verdict choose_number_notation(const struct rec_profile *pr
     if (decimal == REC_DECIMAL_COMMA && !may_have_pairs &&
         (has_comma || has_ambiguous_comma || either_point || has_many_points))
         *notation = decimal;
-    return VERDICT_CLEAR;
+    return !*notation && !column->kind && (has_comma || has_ambiguous_comma) ? VERDICT_UNPROVEN
+                                                                             : VERDICT_CLEAR;
 }
 
 /* Returns whether the option `dates` applies to a column whose values may or may not be dates. It
@@ -379,6 +387,31 @@ int rec_profile_choose_notations(const struct rec_profile *profile, enum rec_not
         if (verdict == VERDICT_UNPROVEN && column->kind) return report_ambiguous_dates(name, err);
     }
     return 0;
+}
+
+struct rec_convention rec_profile_convention(const struct rec_profile *profile)
+{
+    struct rec_convention convention = {.dates = profile->dates, .decimal = profile->decimal};
+    if (!convention.dates) convention.dates = find_common_notation(profile, true);
+    if (!convention.decimal) convention.decimal = guess_decimal_from_table(profile);
+    if (convention.decimal == REC_DECIMAL_COMMA && comma_may_separate_numbers(profile))
+        convention.decimal = REC_AS_WRITTEN;
+    convention.keeps_dates = profile->skips_date_conversion;
+    return convention;
+}
+
+enum rec_undecided rec_profile_undecided(const struct rec_profile *profile, uint32_t index)
+{
+    const struct rec_column_profile *column = &profile->columns[index];
+    if (!column->kind && !sum_hints(column, REC_HINT_OTHER, REC_HINT_EITHER_POINT))
+        return REC_UNDECIDED_ANY;
+    if (is_date_column(column)) return REC_UNDECIDED_DATES;
+    uint64_t integers = sum_hints(column, REC_HINT_INTEGER, REC_HINT_LONG_INTEGER);
+    uint64_t fractions =
+        column->hint_counts[REC_HINT_POINT] + column->hint_counts[REC_HINT_EITHER_POINT];
+    if (!is_number_column(column) || integers + fractions < count_numbers(column))
+        return REC_DECIDED;
+    return fractions ? REC_UNDECIDED_GROUPING : REC_UNDECIDED_NUMBERS;
 }
 
 bool rec_profile_has_ambiguous_commas(

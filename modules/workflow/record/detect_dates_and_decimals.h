@@ -34,8 +34,7 @@ struct rec_profile {
     uint8_t separator;
     /* The user's date order and decimal separator, or REC_AS_WRITTEN to detect them. */
     enum rec_notation dates, decimal;
-    bool skips_date_conversion;                         /* Dates stay as written. */
-    enum rec_notation previous_dates, previous_decimal; /* Fallbacks, from the previous input. */
+    bool skips_date_conversion; /* Dates stay as written. */
 };
 
 int rec_profile_init(struct rec_profile *profile, uint32_t width);
@@ -47,6 +46,10 @@ bool rec_profile_needs_more_rows(const struct rec_profile *profile);
  * column's format is unclear, fails with EINVAL, naming the rows and the option to set. */
 int rec_profile_choose_notations(const struct rec_profile *profile, enum rec_notation *notations,
     const struct myco_buf *names, struct myco_err *err);
+/* Returns the notations that the table as a whole suggests, or that the user has set. */
+struct rec_convention rec_profile_convention(const struct rec_profile *profile);
+/* Returns which later values may still need converting in a column that got no notation. */
+enum rec_undecided rec_profile_undecided(const struct rec_profile *profile, uint32_t column);
 /* Returns whether a column of numbers stays text because the meaning of its commas is unknown. */
 bool rec_profile_has_ambiguous_commas(
     const struct rec_profile *profile, const enum rec_notation *notations);

@@ -63,6 +63,29 @@ static void describe_notations(
                                                                                   : ".";
 }
 
+static void add_text_option(struct rec_sniffer *sniffer, const char *name, const char *value)
+{
+    rec_sniffer_add_option(sniffer, name, myco_str(""), myco_str(value));
+}
+
+/* Tells the parser how to treat later values in the columns that have no notation. */
+static void add_convention_options(struct rec_sniffer *sniffer, const enum rec_notation *notations)
+{
+    char *undecided = myco_alloc(sniffer->profile.width + 1);
+    for (uint32_t i = 0; i < sniffer->profile.width; i++)
+        undecided[i] =
+            (char)(notations[i] ? REC_DECIDED : rec_profile_undecided(&sniffer->profile, i));
+    add_text_option(sniffer, "undecided", undecided);
+    myco_free(undecided);
+    struct rec_convention convention = rec_profile_convention(&sniffer->profile);
+    if (convention.keeps_dates)
+        add_text_option(sniffer, "dates", "text");
+    else if (convention.dates)
+        add_text_option(sniffer, "dates", rec_notation_name(convention.dates));
+    if (convention.decimal)
+        add_text_option(sniffer, "decimal", convention.decimal == REC_DECIMAL_COMMA ? "," : ".");
+}
+
 static int add_notation_options(
     struct rec_sniffer *sniffer, struct rec_detected_format *detection, struct myco_err *err)
 {
@@ -78,6 +101,7 @@ static int add_notation_options(
         rec_sniffer_add_option(
             sniffer, "read", myco_str(column), myco_str(rec_notation_name(notations[i])));
     }
+    if (result == 0) add_convention_options(sniffer, notations);
     if (result == 0) describe_notations(detection, is_notation_used);
     if (result == 0 && rec_profile_has_ambiguous_commas(&sniffer->profile, notations))
         describe(detection,
@@ -118,7 +142,7 @@ static int final_encoding(struct rec_sniffer *sniffer)
         ends = sniffer->encoding & REC_CR_LINE_ENDS;
     if (may_have_mixed_encodings(sniffer)) encoding = REC_MIXED;
     if (sniffer->parser && ends) { /* Leave CR line ends to the CSV parser, which knows quoting. */
-        rec_sniffer_add_option(sniffer, "cr_ends", myco_str(""), myco_str("true"));
+        add_text_option(sniffer, "cr_ends", "true");
         return sniffer->was_ascii ? REC_ASCII : encoding;
     }
     return encoding | ends;

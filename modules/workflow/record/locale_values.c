@@ -399,3 +399,59 @@ bool rec_apply_notation(struct rec_batch *batch, struct rec_cell *cell, enum rec
     if (notation == REC_DECIMAL_COMMA ? has_point : has_comma) return false;
     return store_number(batch, cell, &number, notation);
 }
+
+enum rec_undecided rec_undecided_for_type(const char *type)
+{
+    if (strcmp(type, "date") == 0 || strcmp(type, "timestamp") == 0) return REC_UNDECIDED_DATES;
+    if (strcmp(type, "integer") == 0 || strcmp(type, "number") == 0) return REC_UNDECIDED_NUMBERS;
+    return REC_DECIDED;
+}
+
+static const char *choose_date_order(const struct rec_convention *convention, bool is_date_column,
+    const struct local_date *date, enum rec_notation *notation)
+{
+    enum rec_hint hint = date_format_hint(date);
+    if (!is_date_column && date->has_short_year && date->separator != '/' && !date->has_time)
+        return "it could be a date or a code; set the column to \"date\" or \"text\" in `types`";
+    if ((*notation = convention->dates)) return NULL;
+    if (hint == REC_HINT_AMBIGUOUS_DATE)
+        return "the first rows do not show the order of day and month; set dates = \"dmy\" or "
+               "\"mdy\"";
+    *notation = hint == REC_HINT_MONTH_FIRST ? REC_MONTH_FIRST : REC_DAY_FIRST;
+    return NULL;
+}
+
+static const char *choose_decimal_separator(
+    enum rec_notation convention, bool may_be_pair, enum rec_hint hint, enum rec_notation *notation)
+{
+    bool is_comma = convention == REC_DECIMAL_COMMA;
+    if (hint == REC_HINT_GROUPS_COMMA || (hint == REC_HINT_COMMA && (is_comma || !may_be_pair)))
+        *notation = convention ? convention : REC_DECIMAL_COMMA;
+    else if (hint == REC_HINT_GROUPS_POINT || (hint == REC_HINT_POINT && is_comma))
+        *notation = convention ? convention : REC_DECIMAL_POINT;
+    if (hint < REC_HINT_MANY_POINTS) return NULL;
+    if (!convention)
+        return "the first rows do not show the decimal separator; set decimal = \".\" or \",\"";
+    /* Unless the separator marks thousands or is a decimal comma, the value is right as written. */
+    bool has_points = hint == REC_HINT_MANY_POINTS || hint == REC_HINT_EITHER_POINT;
+    if (hint == REC_HINT_EITHER_COMMA || has_points == is_comma) *notation = convention;
+    return NULL;
+}
+
+const char *rec_choose_notation(const struct rec_convention *convention,
+    enum rec_undecided undecided, struct myco_slice text, enum rec_notation *notation)
+{
+    struct local_date date;
+    bool is_date_column = undecided == REC_UNDECIDED_DATES;
+    *notation = REC_AS_WRITTEN;
+    if (read_date(&date, text.data, text.size)) {
+        bool may_be_date = is_date_column || (undecided == REC_UNDECIDED_ANY &&
+                                                 !rec_has_unlikely_year(text.data, text.size));
+        if (!may_be_date || convention->keeps_dates) return NULL;
+        return choose_date_order(convention, is_date_column, &date, notation);
+    }
+    if (is_date_column) return NULL;
+    return choose_decimal_separator(
+        undecided == REC_UNDECIDED_GROUPING ? REC_DECIMAL_POINT : convention->decimal,
+        convention->has_comma_separator, rec_classify_notation(text.data, text.size), notation);
+}

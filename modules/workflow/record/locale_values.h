@@ -56,3 +56,28 @@ bool rec_has_unlikely_year(const uint8_t *text, size_t size);
 /* Converts the cell to a date, timestamp or number, and leaves other text unchanged. Returns false
  * if it is a date or number that is invalid in this notation. */
 bool rec_apply_notation(struct rec_batch *batch, struct rec_cell *cell, enum rec_notation notation);
+
+/* Which later values may need a notation in a column whose first rows needed none. The parser's
+ * option `undecided` has one of these letters for each column, and is stored with positions. */
+enum rec_undecided {
+    REC_DECIDED = '-',           /* None: the column has a notation, or holds text. */
+    REC_UNDECIDED_ANY = 'a',     /* The column was empty. */
+    REC_UNDECIDED_DATES = 'd',   /* It holds dates, but none has shown their order. */
+    REC_UNDECIDED_NUMBERS = 'n', /* It had only integers. */
+    REC_UNDECIDED_GROUPING = 'g' /* It had decimal points, but no thousands separators. */
+};
+
+/* Returns which values may need a notation in an empty column of a type such as "date". */
+enum rec_undecided rec_undecided_for_type(const char *type);
+
+/* The notations that the undecided columns of a table follow. REC_AS_WRITTEN means unknown. */
+struct rec_convention {
+    enum rec_notation dates, decimal;
+    bool keeps_dates;         /* Dates stay as written. */
+    bool has_comma_separator; /* 12,5 may therefore be a pair of values. */
+};
+
+/* Chooses the notation for one value of an undecided column. The choice does not depend on earlier
+ * values, so a restart cannot change it. Returns NULL, or why the value is ambiguous. */
+const char *rec_choose_notation(const struct rec_convention *convention,
+    enum rec_undecided undecided, struct myco_slice text, enum rec_notation *notation);

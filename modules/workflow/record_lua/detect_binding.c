@@ -13,7 +13,7 @@ static const char *get_string_field(lua_State *L, int table, const char *name)
     return luaL_checkstring(L, -1);
 }
 
-/* sniff { name =, options =, before =, once = }: creates a format detector (record/detect.h). */
+/* sniff { name =, options =, once = }: creates a format detector (record/detect.h). */
 static int new_sniffer(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
@@ -21,11 +21,6 @@ static int new_sniffer(lua_State *L)
     struct rec_sniffer_input input = {.name = get_string_field(L, 1, "name")};
     struct myco_err err = {0};
     input.cannot_reread = record_get_boolean(L, 1, "once");
-    if (lua_getfield(L, 1, "before") == LUA_TTABLE) {
-        int previous = lua_gettop(L);
-        input.date_order = get_string_field(L, previous, "dates");
-        input.decimal = get_string_field(L, previous, "decimal");
-    }
     lua_getfield(L, 1, "options");
     input.given = myco__record_options_from_table(L, lua_gettop(L));
     int options = lua_gettop(L);

@@ -30,7 +30,7 @@ static void find_out(char out[1024], const struct rec_sniffer_input *input, cons
     int used = snprintf(out, 1024, "%s", result < 0 ? err.message : found.description);
     for (size_t i = 0; i < found.options.item_count && result == 0; i++) {
         const struct rec_option *option = &found.options.items[i];
-        if (strcmp(option->name, "separator") == 0) continue;
+        if (strstr("separator undecided dates decimal", option->name)) continue;
         used +=
             snprintf(out + used, 1024 - (size_t)used, "%s%s%.*s=%.*s", i == 1 && *out ? "; " : " ",
                 option->name, (int)option->key.size, (const char *)option->key.data,
@@ -44,7 +44,6 @@ static void find_out(char out[1024], const struct rec_sniffer_input *input, cons
 struct sample {
     const char *what, *name, *text, *found;
     struct rec_option given;
-    const char *dates; /* of the input before */
 };
 
 static const struct sample samples[] = {
@@ -110,9 +109,6 @@ static const struct sample samples[] = {
         "ASCII, separator ,, header in row 1, dates month first; columns=due columns=paid "
         "read1=mdy "
         "read2=mdy @9"},
-    {"… or the file before", "a.csv", "due\n05/02/2023\n",
-        "ASCII, separator ,, header in row 1, dates day first; columns=due read1=dmy @4",
-        .dates = "dmy"},
     {"… or the user", "a.csv", "due\n05/02/2023\n",
         "ASCII, separator ,, header in row 1, dates month first; columns=due read1=mdy @4",
         {"dates", {"", 0}, TEXT("mdy")}},
@@ -177,9 +173,8 @@ static void try_sample(const struct sample *sample)
 {
     const char *text = sample->text ? sample->text : many_thousands();
     char found[1024], again[1024];
-    struct rec_sniffer_input input = {.name = sample->name,
-        .given = {&sample->given, sample->given.name != NULL},
-        .date_order = sample->dates};
+    struct rec_sniffer_input input = {
+        .name = sample->name, .given = {&sample->given, sample->given.name != NULL}};
     find_out(found, &input, text, strlen(text), 1 << 20);
     is_str(found, sample->found, "%s", sample->what);
     find_out(again, &input, text, strlen(text), 1);

@@ -92,7 +92,7 @@ function engine:steps(list) end
 ---@class myco.record.input
 ---@field name? string File name of the input.
 ---@field options? table Format options that the user specified.
----@field before? myco.record.found The encoding and format that were detected for the previous input.
+---@field before? myco.record.found Ignored, because the format of one input does not depend on other inputs.
 ---@field once? boolean True if the input cannot be read again.
 
 --- Creates a detector for an input's encoding and format. For tabular data, the detector also finds the separator, the

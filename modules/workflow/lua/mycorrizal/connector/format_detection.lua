@@ -1,6 +1,7 @@
 -- Detects the encoding, format and header of a file from its first bytes. A source does this once per file, and stores
 -- the result with the position, so that it reads the file in the same way after a restart.
 
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
@@ -110,6 +111,14 @@ function M.packing(head, name)
   return FILE_FORMAT_BY_EXTENSION[name:lower():match("%.(%w+)$")]
 end
 
+--- Returns whether `bytes` start a JSON document that the option `records` selects from, and so need no newline.
+---@param bytes string
+---@param format_options table
+---@return boolean
+function M.starts_document(bytes, format_options)
+  return format_options.path ~= nil and bytes:find '^[%s\xef\xbb\xbf]*{%s*"' ~= nil
+end
+
 -- Returns the bytes up to the last newline, because the rest of an unfinished line could change the detected format.
 local function drop_unfinished_line(bytes)
   if bytes:find("\0", 1, true) then return bytes end -- Probably UTF-16, whose newline has two bytes.
@@ -120,8 +129,8 @@ end
 local function check_header_row(name, read, header)
   local line_count, offset = 1, 0
   while line_count < header do
-    local bytes = read(CHUNK_BYTES, offset)
-    if not bytes then return nil end
+    local bytes <const>, message, code = read(CHUNK_BYTES, offset)
+    if not bytes then return nil, message, code end
     if bytes == "" then
       if offset == 0 then return nil end
       return nil, ("the option header = %d names a row that does not exist: %s has fewer rows")
@@ -135,23 +144,25 @@ end
 
 --- Detects the format of a file, reading only as much from its start as is necessary.
 ---@param name string
----@param read fun(size: integer, offset: integer): string?
+---@param read fun(size: integer, offset: integer): string?, string?, string?
 ---@param format_options table the user's format options
----@param previous myco.record.found? the detected format of the previous file
+---@param _ any ignored; earlier releases took the format of the previous file
 ---@param is_complete boolean no more data is expected in the file
 ---@param waits_for_newline boolean wait until the last line has its newline
 ---@return myco.record.found? detected nil without a message if the file is still too short
 ---@return string? message
 ---@return string? code
-function M.detect(name, read, format_options, previous, is_complete, waits_for_newline)
-  local detector, message, code = record.sniff { name = name, options = format_options, before = previous }
+function M.detect(name, read, format_options, _, is_complete, waits_for_newline)
+  local detector, message, code = record.sniff { name = name, options = format_options }
   if not detector then return nil, message, code end
   local offset, needs_more_bytes, requires_csv = 0, true, false
   while needs_more_bytes do
     local bytes, err, err_code = read(CHUNK_BYTES, offset)
     if not bytes then return nil, err or name .. " cannot be read", err_code or "EIO" end
     local at_eof = #bytes < CHUNK_BYTES
-    if at_eof and not is_complete then
+    if at_eof and not is_complete and offset == 0 and M.starts_document(bytes, format_options) then
+      bytes = bytes:match "^.*[\0-\127]" -- The last character may be incomplete.
+    elseif at_eof and not is_complete then
       local whole_lines = drop_unfinished_line(bytes)
       if offset + #whole_lines == 0 and not waits_for_newline then
         -- Accept CR as a line end, but only for CSV. In a log, a CR without an LF is part of an unfinished line.
@@ -171,6 +182,26 @@ function M.detect(name, read, format_options, previous, is_complete, waits_for_n
     return check_header_row(name, read, format_options.header)
   end
   return detection.format and detection
+end
+
+--- Creates the parser for a detected format. The format may come from a stored position, so the user's current options
+--- `dates`, `decimal` and `types` take precedence: they are the remedy for an ambiguous value in the middle of a file.
+---@param engine myco.record.engine
+---@param detection myco.record.found
+---@param format_options table
+---@return myco.record.parser?
+---@return string? message
+---@return string? code
+function M.new_parser(engine, detection, format_options)
+  if detection.format ~= "csv" then return engine:parser(detection.format, detection.options) end
+  local types <const> = merge_tables(detection.options.types)
+  for _, name in ipairs(format_options.types and detection.options.columns or {}) do
+    types[name] = format_options.types[name]
+  end
+  local current <const> = {
+    dates = format_options.dates, decimal = format_options.decimal, types = next(types) and types,
+  }
+  return engine:parser("csv", merge_tables(detection.options, current))
 end
 
 -- Aliases for names from earlier releases, which third-party connectors may still use.

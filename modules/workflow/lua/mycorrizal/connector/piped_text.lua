@@ -1,5 +1,6 @@
 -- Parses text that arrives in chunks and cannot be read again, as from a pipe. Its first bytes determine the format.
 
+local format_detection <const> = require "mycorrizal.connector.format_detection"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 
@@ -15,6 +16,7 @@ local FORMAT_DETECTION_WAIT <const> = "100ms" -- how long format detection waits
 ---@field private format_options table the user's format options
 ---@field private engine myco.record.engine
 ---@field private record_max integer?
+---@field private can_stop boolean?
 ---@field private log fun(level: string, message: string)
 ---@field private spare myco.record.batch? a batch whose memory all idle inputs share
 ---@field private parser myco.record.parser? nil until the format has been detected
@@ -25,12 +27,13 @@ PipedText.__index = PipedText
 
 --- Creates a parser for `input`. input:read() must return at least one byte, or "" at the end, and input:is_ready()
 --- whether read() would return at once. For `format_options`, see format_detection.lua. A record longer than
---- `record_max` is an error.
+--- `record_max` is an error. An ambiguous date or number after the first rows is an error only with `can_stop`.
+--- Otherwise its row fails, because a sender that keeps running would lose all later rows.
 --- To save memory, many inputs can share one `spare` batch. Then call rest() after consuming each read()'s records.
 ---@param engine myco.record.engine
 ---@param input table
 ---@param options { name: string, format_options: table, log: function, record_max: integer?,
----spare: myco.record.batch? }
+---can_stop: boolean?, spare: myco.record.batch? }
 ---@return myco.piped_text?
 ---@return string? message
 ---@return string? code
@@ -40,6 +43,7 @@ function M.open(engine, input, options)
   local self = setmetatable({
     name = options.name, input = input, format_options = options.format_options, log = options.log,
     record_max = options.record_max, spare = options.spare, engine = engine, batch = engine:batch(), head = "",
+    can_stop = options.can_stop,
   }, PipedText)
   return self
 end
@@ -70,6 +74,9 @@ local function detect_format(self)
     local ok, message, code = read_head(self)
     if not ok then return nil, message, code end
     local complete_lines = self.is_done and self.head or self.head:match("^.*\n")
+    if not complete_lines and format_detection.starts_document(self.head, self.format_options) then
+      complete_lines = self.head:match "^.*[\0-\127]" -- The last character may be incomplete.
+    end
     if complete_lines then
       local detector = assert(record.sniff { options = self.format_options, once = true })
       detector:feed(complete_lines, true)
@@ -98,6 +105,7 @@ local function start_parsing(self)
   local detection, message, code = detect_format(self)
   if not detection then return nil, message, code end
   self.log("info", ("%s: %s"):format(self.name, detection.says))
+  if detection.format == "csv" then detection.options.fail_ambiguous = not self.can_stop end
   self.parser, message, code = self.engine:parser(detection.format, detection.options)
   if not self.parser then return nil, message, code end
   self.batch:encoding(detection.encoding)

@@ -4,6 +4,7 @@ local confinement <const> = require "mycorrizal.connector.confinement"
 local field_template <const> = require "mycorrizal.connector.field_template"
 local file_destination <const> = require "connectors.file.destination"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
+local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
 local input_paths <const> = require "mycorrizal.connector.input_paths"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local moved_positions <const> = require "connectors.file.moved_positions"
@@ -42,6 +43,7 @@ source.options = {
     doc = "read the files as container logs (Kubernetes CRI or Docker json-file format), and rejoin lines that the "
       .. "container runtime split",
   },
+  partitions = hive_partitions.OPTION,
   sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
@@ -114,6 +116,7 @@ destination.batch, destination.returns = "512KiB", true
 return {
   name = "file", title = "Files", kind = "both",
   doc = "Reads records from files, following growth and rotation, or writes records to files.",
-  source = multiline.wrap(workbook_source.wrap(merge_tables(source, { open = open_source }))),
+  source = hive_partitions.wrap(multiline.wrap(workbook_source.wrap(merge_tables(source, { open = open_source }))),
+    function(_, position) return position.path end),
   destination = destination,
 }

@@ -3,6 +3,7 @@
 local address <const> = require "connectors.s3.address"
 local destination <const> = require "connectors.s3.destination"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
+local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
 local key_template <const> = require "connectors.s3.key_template"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
 local source <const> = require "connectors.s3.source"
@@ -22,6 +23,7 @@ source.options = {
     doc = "how far back in time to look for objects that appear late because their upload was slow. The workflow "
       .. "remembers each object from this period, which takes 16 bytes per object",
   },
+  partitions = hive_partitions.OPTION,
   sheet = { type = "string", doc = "name of the Excel worksheet to read (default: the first visible sheet)" },
   record_max = {
     type = "size", default = 16 << 20, doc = "maximum line length; a longer line becomes a failed record",
@@ -72,6 +74,6 @@ for name, option in pairs(address.options) do source.options[name], destination.
 return {
   name = "s3", kind = "both", native = "bucket",
   doc = "Reads or writes records in objects in Amazon S3 or an S3-compatible store.",
-  source = source,
+  source = hive_partitions.wrap(source, source.place),
   destination = destination,
 }

@@ -11,6 +11,7 @@ local batch_routing <const> = require "mycorrizal.workflow.engine.batch_routing"
 local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local held_back_records <const> = require "mycorrizal.workflow.failures.held_back_records"
+local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
 
 local M <const> = {}
@@ -125,6 +126,9 @@ function M.parse_record(engine, record)
   local ok
   ok, message, code = batch:fill(record.record .. "\n")
   if ok then ok, message, code = parser:parse(batch, true) end
+  if ok and format.partitioned_path then
+    ok, message, code = hive_partitions.add_fields(engine, batch, format.partitioned_path)
+  end
   if not ok then return nil, message, code end
   return batch
 end

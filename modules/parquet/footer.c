@@ -24,7 +24,7 @@ enum {
     THRIFT_SET
 };
 enum { THRIFT_STRUCT = 12 };
-enum { LOGICAL_TIME = 7, LOGICAL_TIMESTAMP = 8 };
+enum { LOGICAL_TIME = 7, LOGICAL_TIMESTAMP = 8, LOGICAL_GEOMETRY = 17, LOGICAL_GEOGRAPHY = 18 };
 
 struct thrift_field {
     int64_t id;
@@ -120,6 +120,7 @@ static void read_logical_type(
             if (field.header >> 4 == field.id) element->time_tag_offset = end - field.bytes_left;
             read_time_type(in, element, end);
         } else {
+            element->is_geospatial = field.id == LOGICAL_GEOMETRY || field.id == LOGICAL_GEOGRAPHY;
             skip_value(in, field.type, 0);
         }
     }
@@ -176,6 +177,29 @@ static void extend_data_end(struct pq_footer *footer, uint64_t offset, uint64_t 
     if (offset + size > footer->data_end) footer->data_end = offset + size;
 }
 
+/* Reads a list of encodings, and returns whether it includes BYTE_STREAM_SPLIT. */
+static bool lists_byte_stream_split(struct myco_reader *in)
+{
+    enum { BYTE_STREAM_SPLIT = 9 };
+    bool is_listed = false;
+    uint8_t item_type;
+    for (uint64_t count = read_list_header(in, &item_type); count && !in->failed; count--)
+        is_listed |= read_integer(in) == BYTE_STREAM_SPLIT;
+    return is_listed;
+}
+
+static void note_unsupported_storage(
+    struct pq_footer *footer, uint64_t physical_type, uint64_t codec, bool is_split)
+{
+    enum { TYPE_FLOAT = 4, TYPE_DOUBLE = 5, CODEC_LZO = 3, CODEC_LZ4 = 5, CODEC_LZ4_RAW = 7 };
+    if (is_split && physical_type != TYPE_FLOAT && physical_type != TYPE_DOUBLE)
+        footer->unsupported =
+            "the encoding BYTE_STREAM_SPLIT for a type other than FLOAT or DOUBLE";
+    if (codec == CODEC_LZO) footer->unsupported = "the codec LZO";
+    if (codec == CODEC_LZ4) footer->unsupported = "the deprecated codec LZ4";
+    if (codec > CODEC_LZ4_RAW) footer->unsupported = "an unknown codec";
+}
+
 enum metadata_level { ROW_GROUP, COLUMN_CHUNK, COLUMN_METADATA };
 
 /* Parses footer metadata at `level`, and raises footer->data_end past the data it describes. */
@@ -184,12 +208,15 @@ static void find_data_end(
 {
     uint64_t field_values[16] = {0}; /* by field number */
     uint8_t item_type;
+    bool is_split = false;
     for (struct thrift_field field = {0}; next_field(in, &field);) {
         if (level == ROW_GROUP && field.id == 1 && field.type == THRIFT_LIST)
             for (uint64_t count = read_list_header(in, &item_type); count && !in->failed; count--)
                 find_data_end(in, footer, COLUMN_CHUNK);
         else if (level == COLUMN_CHUNK && field.id == 3 && field.type == THRIFT_STRUCT)
             find_data_end(in, footer, COLUMN_METADATA);
+        else if (level == COLUMN_METADATA && field.id == 2 && field.type == THRIFT_LIST)
+            is_split = lists_byte_stream_split(in);
         else if ((field.type == THRIFT_I32 || field.type == THRIFT_I64) && field.id > 0 &&
                  field.id < 16)
             field_values[field.id] = (uint64_t)read_integer(in);
@@ -203,6 +230,7 @@ static void find_data_end(
         extend_data_end(footer, field_values[11] ? field_values[11] : field_values[9],
             field_values[7]);                                        /* the pages */
         extend_data_end(footer, field_values[14], field_values[15]); /* the Bloom filter */
+        note_unsupported_storage(footer, field_values[1], field_values[4], is_split);
     }
 }
 

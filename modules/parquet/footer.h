@@ -14,7 +14,7 @@ struct pq_schema_element {
     int64_t child_count, precision;
     uint32_t parent_index; /* The parent's index; the root is element 0. */
     enum pq_time_unit unit;
-    bool is_leaf, is_int96, is_utc, is_time;
+    bool is_leaf, is_int96, is_utc, is_time, is_geospatial;
     uint64_t utc_flag_offset; /* The file offset of isAdjustedToUTC, or 0 if absent. */
     uint64_t time_tag_offset; /* The file offset of the TIME/TIMESTAMP tag, or 0. */
     uint8_t utc_flag_thrift_header;
@@ -25,8 +25,9 @@ struct pq_footer {
     struct pq_schema_element *elements; /* In depth-first order. */
     uint32_t element_count;
     int64_t row_count;
-    uint64_t footer_offset; /* The footer's file offset. */
-    uint64_t data_end;      /* The end of the last page, index or Bloom filter. */
+    uint64_t footer_offset;  /* The footer's file offset. */
+    uint64_t data_end;       /* The end of the last page, index or Bloom filter. */
+    const char *unsupported; /* Names a codec or an encoding that DuckDB cannot read; or NULL. */
 };
 
 /* Reads and parses a file's footer. Fails with EUNAVAILABLE if the file has no footer yet. */

@@ -36,14 +36,24 @@ static bool is_same_name(const struct pq_schema_element *a, const struct pq_sche
                             : memcmp(a->name.data, b->name.data, a->name.size)) == 0;
 }
 
-/* Rejects schemas that DuckDB would silently alter. */
+/* Rejects files that DuckDB cannot read, or would silently alter. */
 static bool check_schema(
     const struct pq_footer *footer, struct myco_buf *warnings, struct pq_failure *failure)
 {
+    if (footer->unsupported && footer->row_count)
+        return pq_fail(failure, "ECORRUPT",
+            "the Parquet file uses %s, which is not supported. Write it with the default encodings "
+            "and one of the codecs UNCOMPRESSED, SNAPPY, GZIP, ZSTD, BROTLI or LZ4_RAW",
+            footer->unsupported);
     for (uint32_t i = 1; i < footer->element_count; i++) {
         const struct pq_schema_element *element = &footer->elements[i];
         int size = element->name.size < 200 ? (int)element->name.size : 200;
         const char *name = size ? element->name.data : "";
+        if (element->is_geospatial)
+            return pq_fail(failure, "ECORRUPT",
+                "the column '%.*s' has the type GEOMETRY or GEOGRAPHY, which is not supported. "
+                "Write it as plain WKB bytes, as GeoParquet 1 does",
+                size, name);
         if (element->precision > PQ_DECIMAL_DIGITS_MAX)
             return pq_fail(failure, "ECORRUPT",
                 "the decimal column '%.*s' has more than 38 digits, which is not supported", size,
@@ -97,6 +107,14 @@ static bool retag_nanosecond_columns(
     return true;
 }
 
+/* DuckDB also calls some faults in a file's content I/O errors, but a retry cannot help there. */
+static bool fail_to_decode(struct pq_failure *failure, const char *error)
+{
+    if (error && strncmp(error, "IO Error", 8) == 0 && !strstr(error, MYCO_OS_DESCRIPTOR_DIRECTORY))
+        return pq_fail(failure, "ECORRUPT", "%s: %s", corrupt_message, error);
+    return duck_fail(failure, "ECORRUPT", corrupt_message, error);
+}
+
 static bool start_query(struct pq_reader *reader, int fd, struct pq_failure *failure)
 {
     char sql[128];
@@ -107,11 +125,10 @@ static bool start_query(struct pq_reader *reader, int fd, struct pq_failure *fai
     snprintf(sql, sizeof sql, "SELECT * FROM read_parquet('%s/%d', hive_partitioning = false)",
         MYCO_OS_DESCRIPTOR_DIRECTORY, fd);
     if (duck.prepare(connection, sql, &reader->statement))
-        return duck_fail(
-            failure, "ECORRUPT", corrupt_message, duck.prepare_error(reader->statement));
+        return fail_to_decode(failure, duck.prepare_error(reader->statement));
     reader->has_result = true;
     if (duck.execute_prepared_streaming(reader->statement, &reader->result))
-        return duck_fail(failure, "ECORRUPT", corrupt_message, duck.result_error(&reader->result));
+        return fail_to_decode(failure, duck.result_error(&reader->result));
     return true;
 }
 
@@ -172,7 +189,7 @@ static bool fetch_next_chunk(struct pq_reader *reader, struct pq_failure *failur
     reader->row = 0;
     if (reader->chunk) return true;
     const char *error = duck.result_error(&reader->result);
-    if (error) return duck_fail(failure, "ECORRUPT", corrupt_message, error);
+    if (error) return fail_to_decode(failure, error);
     reader->is_finished = true;
     return reader->rows_left == 0 ||
            pq_fail(failure, "ECORRUPT", "%s: its rows do not match the count in its footer",

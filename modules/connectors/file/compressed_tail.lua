@@ -13,7 +13,7 @@ local BAD_DATA_CODES <const> = { EUNAVAILABLE = true, ECORRUPT = true } -- the f
 
 ---@class connectors.file.compressed_tail: connectors.file.tail
 ---@field private stream myco.io.decompressor?
----@field private read_error { [1]: string, [2]: string }? the message and code if the last read_bytes() failed
+---@field private read_error { [1]: string, [2]: string }? the message and code if the last read_bytes() met bad data
 ---@field private partial_record string? the decompressed start of a record that has not been delivered
 ---@field private recent string? a cache of the last identity.BLOCK_BYTES bytes before the offset `recent_end`
 ---@field private recent_end integer?
@@ -60,10 +60,11 @@ local function seek(self, offset)
   return self.stream
 end
 
+-- Bad data ends the bytes early, so that the records before it can be read. Any other failure is an error.
 function CompressedTail:read_bytes(size, offset)
   local stream, message, code = seek(self, offset)
+  self.read_error = nil
   if code == "ERANGE" then return "" end
-  if not stream and not BAD_DATA_CODES[code] then return nil, message, code end
   local chunks = {}
   while stream and size > 0 do
     local bytes
@@ -71,7 +72,9 @@ function CompressedTail:read_bytes(size, offset)
     if not bytes or bytes == "" then break end
     chunks[#chunks + 1], size = bytes, size - #bytes
   end
-  self.read_error = code and { message, code }
+  if message and self.kind == "parquet" then close_stream(self) end -- It would repeat the error even if the file grows.
+  if message and not BAD_DATA_CODES[code] then return nil, message, code end
+  self.read_error = message and { message, code }
   return table.concat(chunks)
 end
 
@@ -137,20 +140,21 @@ end
 local function handle_read_error(self, message, code, is_last)
   if not BAD_DATA_CODES[code] then return nil, message, code end
   self.has_partial_line = code == "EUNAVAILABLE" and not is_last
-  if self.has_partial_line then return "end" end
+  self.lacks_end = self.has_partial_line
+  if self.lacks_end then return "end" end
   if select(2, self:refresh_stat()) then return "emptied" end -- The file changed, so it was still being written.
   mark_fully_read(self)
   return "failed", { file = self.file, offset = self.offset, reason = ("%s: %s"):format(self.file, message) }
 end
 
---- Reports the decompression error that prevented format detection. Returns nil if there was no such error.
+--- Returns whether the last read_bytes() ended early, because the file is incomplete or corrupt.
+---@return boolean
+function CompressedTail:is_damaged() return self.read_error ~= nil end
+
+--- Reports the damage that prevented format detection. The results are those of read().
 ---@param is_last boolean
----@return "end"|"failed"|nil
----@return table?
-function CompressedTail:report_read_error(is_last)
-  if self.read_error and not self.is_read then
-    return handle_read_error(self, self.read_error[1], self.read_error[2], is_last)
-  end
+function CompressedTail:report_damage(is_last)
+  return handle_read_error(self, self.read_error[1], self.read_error[2], is_last)
 end
 
 -- Skips a line longer than `record_max`. `line_start` is the part already read. The offset moves only at its end.
@@ -173,6 +177,7 @@ end
 
 function CompressedTail:read(batch, parser, size, is_last, stop_offset)
   if self.is_read then return "end" end
+  if self.settings.is_whole_mode and select(2, self:refresh_stat()) then return "emptied" end
   batch:seek(self.offset, self.lines)
   local preceding_bytes <const>, partial_record <const> = recent_bytes(self, self.offset), self.partial_record or ""
   if not preceding_bytes then return "emptied" end

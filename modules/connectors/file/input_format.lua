@@ -61,16 +61,19 @@ end
 --- Detects the format of a file. The other parameters and the results are those of format_detection.detect().
 ---@param tail connectors.file.tail
 ---@param format_options table
----@param previous myco.record.found?
 ---@param is_last boolean
 ---@param waits_for_newline boolean
 ---@return myco.record.found?
 ---@return string? message
 ---@return string? code
-function M.detect(tail, format_options, previous, is_last, waits_for_newline)
-  local function read_bytes(size, offset) return tail:read_bytes(size, offset) end
+function M.detect(tail, format_options, is_last, waits_for_newline)
+  local function read_bytes(size, offset)
+    local bytes <const>, message, code = tail:read_bytes(size, offset)
+    local is_cut <const> = bytes and tail.is_compressed and tail:is_damaged() -- Half a value is misleading evidence.
+    return is_cut and bytes:match "^.*\n" or bytes, message, code
+  end
   local detection <const>, message, code =
-    format_detection.detect(tail.path, read_bytes, format_options, previous, is_last, waits_for_newline)
+    format_detection.detect(tail.path, read_bytes, format_options, nil, is_last, waits_for_newline)
   local former <const> = tail.former
   if tail.kind == "parquet" then
     if detection then detection.says = "parquet" end

@@ -1,5 +1,6 @@
 -- The file source reads files as they grow. It takes turns among the queued files, and schedules the directory scans.
 
+local completeness <const> = require "connectors.file.completeness"
 local compressed_tail <const> = require "connectors.file.compressed_tail"
 local confinement <const> = require "mycorrizal.connector.confinement"
 local directory_watch <const> = require "mycorrizal.io.directory_watch"
@@ -18,7 +19,6 @@ local whole_files <const> = require "connectors.file.whole_files"
 
 local M <const> = {}
 
-local PARTIAL_LINE_TIMEOUT_MS <const> = 1000 -- A last line without a newline is complete after this much idle time.
 local SCAN_PAUSE_FACTOR <const> = 10 -- The pause between scans, as a multiple of the duration of the last scan.
 local SCAN_PAUSE_MAX_MS <const> = 1000 -- The longest pause between scans.
 local BUSY_PAUSE_FACTOR <const> = 2 -- The shortest pause after a scan that was slower than a log's rotation.
@@ -27,9 +27,6 @@ local TIME_SLICE_MS <const> = 250 -- A file with a backlog lets the other files 
 local PENDING_SCAN_INTERVAL_MS <const> = 50 -- the delay between scans while a rotation or an upload is in progress
 local READ_RETRY_MS <const> = 5000 -- the delay between attempts to read a file that has failed
 local READ_DEFERRALS_MAX <const> = 3 -- how many scans may postpone the first read of a file that keeps changing
-local FILE_COMPLETE_AFTER_IDLE_MS <const> = 300000 -- idle time after which a file that is not a growing log is complete
--- A file that grew for longer than this is a log. Its writer may pause mid-line, so being idle does not complete it.
-local GROWING_LOG_THRESHOLD_SECONDS <const> = 60
 
 ---@class connectors.file.settings The settings that all files of a source share.
 ---@field confinement myco.confinement
@@ -142,23 +139,14 @@ function M.waits_for(self)
   return "a file that matches " .. self.patterns
 end
 
--- Returns whether no more data is expected in a file, so that a last line without a newline counts as complete.
-local function is_file_finished(self, tail)
-  if tail.settings.is_whole_mode then return true end
-  local idle_ms <const> = loop.wall_ms() - tail.changed * 1000
-  if self.context.once or tail.is_unmatched or tail.is_rotated or tail.is_compressed then
-    return idle_ms > PARTIAL_LINE_TIMEOUT_MS
-  end
-  return idle_ms > FILE_COMPLETE_AFTER_IDLE_MS and tail.changed - tail.since < GROWING_LOG_THRESHOLD_SECONDS
-end
-
 -- Queues files whose unterminated last line now counts as complete. Returns whether --once must wait for other ones.
 local function queue_partial_lines(self)
   local is_waiting = false
   for tail in pairs(self.partial_lines) do
     if tail.is_dropped or not tail.has_partial_line then
       self.partial_lines[tail] = nil
-    elseif is_file_finished(self, tail) then
+    elseif completeness.is_finished(tail, self.context.once)
+        and not (tail.lacks_end and completeness.may_be_copying(tail, self.context.once)) then
       self.tracked:enqueue(tail)
     elseif self.context.once then
       is_waiting = true
@@ -182,10 +170,10 @@ local function format_options_of(self, tail)
 end
 
 -- Returns the format of a file. Returns nil without a message if the file is still too short for detection.
-local function detect_format(self, tail)
+local function detect_format(self, tail, is_file_complete)
   if tail.found and not input_format.is_format_provisional(tail) then return tail.found end
-  local detection, message, code = input_format.detect(
-    tail, format_options_of(self, tail), self.previous_format, is_file_finished(self, tail), self.context.once)
+  local detection, message, code =
+    input_format.detect(tail, format_options_of(self, tail), is_file_complete, self.context.once)
   if not detection then return nil, message, code end
   if not self.previous_format or self.previous_format.says ~= detection.says then
     self.context.log("info", ("%s: %s"):format(tail.path, detection.says))
@@ -195,11 +183,11 @@ local function detect_format(self, tail)
   return detection
 end
 
-local function get_parser(self, tail)
+local function get_parser(self, tail, is_file_complete)
   if tail.parser and not input_format.is_format_provisional(tail) then return tail.parser end
-  local detection, message, code = detect_format(self, tail)
+  local detection, message, code = detect_format(self, tail, is_file_complete)
   if not detection then return nil, message, code end
-  tail.parser, message, code = self.context.engine:parser(detection.format, detection.options)
+  tail.parser, message, code = format_detection.new_parser(self.context.engine, detection, self.format_options)
   return tail.parser, message, code
 end
 
@@ -208,13 +196,13 @@ local function read_batch(self, tail)
   if tail.is_read then return "end" end
   -- If `--from now` began inside an unfinished line, wait until the file grows before reading that line.
   if tail.skipped_size and tail:lag() == 0 and tail:is_intact() then return "end" end
-  local is_file_complete = is_file_finished(self, tail)
-  local parser, message, code = get_parser(self, tail)
+  local is_file_complete <const> = completeness.is_finished(tail, self.context.once)
+  local is_end_overdue <const> = is_file_complete and not completeness.may_be_copying(tail, self.context.once)
+  tail.lacks_end = false
+  local parser, message, code = get_parser(self, tail, is_file_complete)
+  if not parser and tail.is_compressed and tail:is_damaged() then return tail:report_damage(is_end_overdue) end
   if not parser and message then return nil, message, code end
   if not parser then
-    local status, failure
-    if tail.is_compressed then status, failure = tail:report_read_error(is_file_complete) end
-    if status then return status, failure end
     tail.has_partial_line = tail.size > 0 and not is_file_complete
     local is_blank <const> = tail.size > 0
       and (is_file_complete or not tail.is_compressed and tail:read_bytes(1, tail.size - 1) == "\n")
@@ -224,8 +212,14 @@ local function read_batch(self, tail)
   tail.blank_size = nil
   self.batch:encoding(tail.found.encoding)
   self.batch:name(tail.path)
-  local status, detail, err_code =
-    tail:read(self.batch, parser, self.context.batch_size, is_file_complete, self.tracked:next_batch_boundary(tail))
+  local function read(is_last)
+    return tail:read(self.batch, parser, self.context.batch_size, is_last, self.tracked:next_batch_boundary(tail))
+  end
+  local status, detail, err_code = read(is_end_overdue or is_file_complete and not tail.is_compressed)
+  if not status and tail.found.format == "json" and not is_end_overdue then -- The document may only lack its end.
+    status, detail, err_code = read(false)
+    tail.lacks_end, tail.has_partial_line = true, status == "end"
+  end
   tail.found.encoding = self.batch:encoding() -- The first non-ASCII character decides the encoding.
   return status, detail, err_code
 end

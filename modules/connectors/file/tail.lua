@@ -67,6 +67,7 @@ local ZERO_RUN <const> = ("\0"):rep(16) -- Marks a hole in a file. UTF-16 text h
 ---@field is_compressed boolean?
 ---@field is_read boolean? the file is compressed, and has been read to its end
 ---@field has_partial_line boolean? the last line has no newline yet
+---@field lacks_end boolean? the file's format shows that the file is incomplete
 ---@field is_queued boolean? the file is in the read queue, because it may have new data
 ---@field is_unmatched boolean? after a rotation, the file no longer matches the patterns
 ---@field is_rotated boolean? it is not the current file of its log
@@ -174,7 +175,8 @@ function Tail:close()
     file.close(self.descriptor)
     self.descriptor, M.open_count = nil, M.open_count - 1
   end
-  self.parser = nil
+  -- Only the parser of a JSON document knows whether the document is still open at the offset.
+  self.parser = self.found and self.found.format == "json" and self.parser or nil
 end
 
 --- Returns up to `size` bytes at an offset, or nil and an error.

@@ -120,7 +120,7 @@ local function detect_format(self)
   if not remember_error(self.content:seek(0)) then return nil, read_error, read_code end
   local format_options <const> = self.content:is_xlsx_or_parquet() and WORKBOOK_FORMAT or self.format_options
   local detected, message, code =
-    format_detection.detect(self.object.key, read_range, format_options, self.previous_format, true, true)
+    format_detection.detect(self.object.key, read_range, format_options, nil, true, true)
   if read_error then return nil, read_error, read_code end
   if not detected then return nil, message, code end
   if self.content:parquet_reader() then detected.says = "parquet" end
@@ -138,7 +138,7 @@ local function prepare_parser(self)
   if not ok then return ok, message, code end
   ok, message, code = self.content:seek(self.offset)
   if not ok then return nil, message, code end
-  self.parser, message, code = self.context.engine:parser(self.found.format, self.found.options)
+  self.parser, message, code = format_detection.new_parser(self.context.engine, self.found, self.format_options)
   if not self.parser then return nil, message, code end
   self.batch:seek(self.offset, self.lines)
   self.batch:encoding(self.found.encoding)
@@ -200,6 +200,10 @@ local function read_records(self)
       self.schemas = parquet_spool.schemas_of(reader and reader.types, self.schemas)
       if self.cast and self.content:is_xlsx_or_parquet() then self.cast:run(self.batch) end
       if self.batch:left() == 0 then self.pending = read_chunk(self) end -- Read ahead, to find the object's end early.
+      if self.pending == "" and self.found.format == "json" then -- Only now can a document turn out to be truncated.
+        ok, message, code = self.parser:parse(self.batch, true)
+        if not ok then return nil, message, code end
+      end
       if self.pending == "" then finish_object(self) end
       return self.batch
     end

@@ -31,6 +31,9 @@ struct json_document {
     uint32_t depth;
     bool saw_start;      /* The document was read from its start. */
     bool has_no_records; /* The document has had no records so far. */
+    /* The input offset after the last parsed record, if its document was still open; or 0. It
+     * outlasts a seek, after which nothing else would reveal that the input ends too early. */
+    uint64_t open_offset;
 
     /* The state of the search for the end of an incomplete value. */
     uint32_t scanned, open_brackets;
@@ -43,6 +46,7 @@ struct document_parse_state {
     struct rec_json_parser json;
     uint32_t offset;
     bool is_eof, needs_input;
+    bool is_record_open; /* The document continues after batch->parsed. */
 };
 
 static bool set_error(struct document_parse_state *state, uint32_t pos, const char *expected)
@@ -122,6 +126,7 @@ static struct rec_row *add_row(struct document_parse_state *state, uint32_t from
     state->document->expected = EXPECT_SEPARATOR;
     state->document->has_no_records = false;
     state->batch->parsed = state->offset;
+    state->is_record_open = state->document->depth > 0;
     return row;
 }
 
@@ -252,6 +257,7 @@ static bool leave_container(struct document_parse_state *state)
     if (--document->depth == 0) {
         begin_document(document);
         state->batch->parsed = state->offset;
+        state->is_record_open = false;
     }
     return true;
 }
@@ -357,10 +363,14 @@ static bool read_tokens(struct document_parse_state *state)
         if (has_known_state) batch->scanned_end = state->offset + 1;
         if (state->offset >= batch->input_size) {
             state->needs_input = !state->is_eof;
-            if (!state->is_eof || (has_known_state && !is_valid_end_of_input(document)))
+            bool is_open = has_known_state ? !is_valid_end_of_input(document)
+                                           : document->open_offset ==
+                                                 rec_batch_input_offset(batch, batch->parsed);
+            if (!state->is_eof || is_open)
                 return set_error(state, state->offset,
                     "the JSON document is truncated: expected the rest of the document");
             batch->parsed = state->offset = batch->input_size;
+            state->is_record_open = false;
             return true;
         }
         if (!has_known_state && !(has_known_state = infer_resume_state(state))) {
@@ -388,9 +398,14 @@ static int parse_document(
     struct rec_parser *parser, struct rec_batch *batch, bool is_eof, struct myco_err *err)
 {
     struct document_parse_state state = {
-        (struct json_document *)parser, batch, {.batch = batch}, 0, is_eof, false};
+        (struct json_document *)parser, batch, {.batch = batch}, 0, is_eof, false, false};
     char reason[256];
-    if (!batch->data || read_tokens(&state) || state.needs_input) return 0;
+    if (!batch->data) return 0;
+    bool is_valid = read_tokens(&state) || state.needs_input;
+    if (is_valid && batch->row_count)
+        state.document->open_offset =
+            state.is_record_open ? rec_batch_input_offset(batch, batch->parsed) : 0;
+    if (is_valid) return 0;
     if (batch->failed)
         return myco_err(err, MYCO_ENOMEM, "out of memory while reading JSON records");
     rec_json_format_error(&state.json, reason, sizeof reason);

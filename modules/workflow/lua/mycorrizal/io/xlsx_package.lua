@@ -138,9 +138,11 @@ for _, range in ipairs {
   for id = range[1], range[2] do BUILT_IN_DATE_FORMATS[tostring(id)] = parse_date_format(range[3]) end
 end
 
-local function read_cell_formats(zip, name)
+-- A style table that the workbook refers to must exist: without it, dates would be read as numbers.
+local function read_cell_formats(zip, declared_name)
   local cell_formats <const>, by_id <const> = {}, setmetatable({}, { __index = BUILT_IN_DATE_FORMATS })
-  if not zip:size(name) then return cell_formats end
+  local name <const> = declared_name or "xl/styles.xml"
+  if not declared_name and not zip:size(name) then return cell_formats end
   local section, style_index = nil, 0
   local ok <const>, message, code = walk_elements(zip, name, function(element, attributes)
     if element == "numFmts" or element == "cellXfs" then
@@ -191,10 +193,11 @@ end
 ---@return string? message
 ---@return string? code
 function M.open(descriptor, sheet_name)
-  local zip <const>, _, zip_code = zip_reader.open(descriptor)
-  if not zip then
-    return nil, "the file is not an .xlsx workbook: it may be password-protected, or in the old .xls format", zip_code
+  local zip <const>, zip_error, zip_code = zip_reader.open(descriptor)
+  if zip_code == "EUNAVAILABLE" then
+    zip_error = "the file is not an .xlsx workbook: it may be truncated, password-protected, or in the old .xls format"
   end
+  if not zip then return nil, zip_error, zip_code end
   local workbook_part <const>, reason, err_code = find_workbook_part(zip)
   if not workbook_part then return nil, reason, err_code end
   local self <const>, sheets <const>, root = { is_1904 = false }, {}, nil
@@ -212,7 +215,7 @@ function M.open(descriptor, sheet_name)
   if not sheet then return nil, message, code end
   self.strings, message, code = read_shared_strings(zip, relationships.by_type.sharedStrings or "xl/sharedStrings.xml")
   if self.strings then
-    self.formats, message, code = read_cell_formats(zip, relationships.by_type.styles or "xl/styles.xml")
+    self.formats, message, code = read_cell_formats(zip, relationships.by_type.styles)
   end
   if self.formats then self.read_events, message, code = open_part(zip, sheet) end
   if not self.read_events then return nil, message, code end

@@ -1,5 +1,5 @@
--- Reads the files in a ZIP archive (PKWARE's APPNOTE.TXT, 4.3). A deflated entry is decoded as gzip, by adding a gzip
--- header and a trailer that is built from the entry's CRC and size.
+-- Reads the files in a ZIP archive (PKWARE's APPNOTE.TXT, 4.3). An entry is decoded as gzip, which checks its CRC:
+-- it gets a gzip header and trailer, and the chunks of an uncompressed entry become stored deflate blocks.
 
 local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
@@ -7,12 +7,16 @@ local file <const> = require "mycorrizal.io.file"
 local M <const> = {}
 
 local END_SIGNATURE <const>, ENTRY_SIGNATURE <const>, LOCAL_SIGNATURE <const> = "PK\5\6", "PK\1\2", "PK\3\4"
-local ZIP64_END_SIGNATURE <const>, ZIP64_LOCATOR <const> = "PK\6\6", "PK\6\7"
+local ZIP64_END_SIGNATURE <const>, ZIP64_LOCATOR <const>, SIGNATURE_RECORD <const> = "PK\6\6", "PK\6\7", "PK\5\5"
 local END_OF_CENTRAL_DIR_SIZE <const>, COMMENT_MAX <const> = 22, 65535
 local CENTRAL_DIR_SIZE_MAX <const> = 16 << 20
 local METHOD_STORED <const>, METHOD_DEFLATED <const> = 0, 8
 local GZIP_HEADER <const> = "\31\139\8\0\0\0\0\0\0\3"
-local READ_CHUNK_BYTES <const> = 1 << 16
+local LAST_STORED_BLOCK <const> = "\1\0\0\xff\xff"
+local READ_CHUNK_BYTES <const> = 0xFFFF -- the largest stored deflate block
+local METHOD_NAMES <const> = {
+  [9] = "Deflate64", [12] = "bzip2", [14] = "LZMA", [93] = "Zstandard", [95] = "xz", [98] = "PPMd", [99] = "AES",
+}
 
 ---@class myco.io.zip
 ---@field private descriptor integer
@@ -21,6 +25,10 @@ local ZipReader <const> = {}
 ZipReader.__index = ZipReader
 
 local function corrupt_error(message) return nil, message, "ECORRUPT" end
+
+local function corrupt_directory_error()
+  return corrupt_error "the directory of the ZIP archive (its list of files) is corrupt"
+end
 
 -- Returns the offset and the size of the central directory.
 local function find_central_directory(descriptor, size)
@@ -40,7 +48,7 @@ local function find_central_directory(descriptor, size)
       return directory_offset, directory_size
     end
   end
-  return corrupt_error "the file is not a ZIP archive, or it is truncated"
+  return nil, "the file is not a ZIP archive, or it is truncated", "EUNAVAILABLE"
 end
 
 -- Normalises an entry name. Like the parts of an Office document, entries match in any case and with either slash.
@@ -61,7 +69,8 @@ local function apply_zip64_fields(entry, extra)
   return entry
 end
 
---- Reads the directory of the archive in an open file. The caller closes the file.
+--- Reads the directory of the archive in an open file. The caller closes the file. The code is EUNAVAILABLE if the file
+--- has no directory yet.
 ---@param descriptor integer
 ---@return myco.io.zip?
 ---@return string? message
@@ -71,7 +80,7 @@ function M.open(descriptor)
   local directory_offset, size, code = find_central_directory(descriptor, stat.size)
   if not directory_offset then return nil, size, code end
   if size < 0 or directory_offset < 0 or size > CENTRAL_DIR_SIZE_MAX or directory_offset > stat.size - size then
-    return corrupt_error "the directory of the ZIP archive (its list of files) is corrupt"
+    return corrupt_directory_error()
   end
   local directory, message
   directory, message, code = file.read(descriptor, size, directory_offset)
@@ -85,6 +94,7 @@ function M.open(descriptor)
     }, directory:sub(at + 46 + name_size, at + 45 + name_size + extra_size))
     at = at + 46 + name_size + extra_size + comment_size
   end
+  if at <= #directory and directory:sub(at, at + 3) ~= SIGNATURE_RECORD then return corrupt_directory_error() end
   local self = setmetatable({ descriptor = descriptor, entries = entries }, ZipReader)
   return self
 end
@@ -113,27 +123,26 @@ function ZipReader:read(name)
   end
   local name_size, extra_size = ("<I2I2"):unpack(header, 27)
   local read_offset, remaining = entry.at + 30 + name_size + extra_size, entry.packed
-  local function read_raw_chunk()
+  local is_stored <const> = entry.method == METHOD_STORED
+  local function read_deflated_chunk()
     local bytes, err, err_code = file.read(self.descriptor, math.min(READ_CHUNK_BYTES, remaining), read_offset)
     if not bytes then return nil, err, err_code end
     if remaining > 0 and bytes == "" then return corrupt_error "the ZIP archive is truncated" end
     read_offset, remaining = read_offset + #bytes, remaining - #bytes
-    return bytes
+    return is_stored and ("<BI2I2"):pack(0, #bytes, #bytes ~ 0xFFFF) .. bytes or bytes
   end
-  if entry.method == METHOD_STORED then
-    if entry.packed ~= entry.size then return corrupt_error(("the ZIP entry %s is corrupt"):format(name)) end
-    return read_raw_chunk
+  if not is_stored and entry.method ~= METHOD_DEFLATED then
+    return nil, ("the ZIP entry %s uses the unsupported compression method %s; only Deflate is supported")
+      :format(name, METHOD_NAMES[entry.method] or entry.method), "ENOTSUP"
   end
-  if entry.method ~= METHOD_DEFLATED then
-    return nil, ("the ZIP entry %s uses an unsupported compression method"):format(name), "ENOTSUP"
-  end
-  local gzip_trailer <const> = ("<I4I4"):pack(entry.crc, entry.size & 0xFFFFFFFF)
+  local gzip_trailer <const> = (is_stored and LAST_STORED_BLOCK or "")
+    .. ("<I4I4"):pack(entry.crc, entry.size & 0xFFFFFFFF)
   local decoder <const> = core.unpack_open "gzip"
   local chunk, from, input_ended, output_size = GZIP_HEADER, 1, false, 0
   return function()
     while true do
-      local bytes, next_from, err_code = core.unpack_next(decoder, chunk, from, READ_CHUNK_BYTES)
-      if not bytes then return nil, ("%s: %s"):format(name, next_from), err_code end
+      local bytes, next_from, is_whole_or_code = core.unpack_next(decoder, chunk, from, READ_CHUNK_BYTES)
+      if not bytes then return nil, ("%s: %s"):format(name, next_from), is_whole_or_code end
       from, output_size = next_from, output_size + #bytes
       if output_size > entry.size then
         return corrupt_error(("the ZIP entry %s is larger than its declared size"):format(name))
@@ -141,12 +150,13 @@ function ZipReader:read(name)
       if bytes ~= "" then return bytes end
       if input_ended then
         core.unpack_close(decoder)
+        if not is_whole_or_code then return corrupt_error(("the ZIP entry %s is truncated"):format(name)) end
         return ""
       end
       if from > #chunk then
         input_ended = remaining == 0
-        local next_chunk, err
-        if input_ended then next_chunk = gzip_trailer else next_chunk, err, err_code = read_raw_chunk() end
+        local next_chunk, err, err_code
+        if input_ended then next_chunk = gzip_trailer else next_chunk, err, err_code = read_deflated_chunk() end
         if not next_chunk then return nil, err, err_code end
         chunk, from = next_chunk, 1
       end

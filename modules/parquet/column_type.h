@@ -10,6 +10,8 @@ enum {
     PQ_UTC = 1,         /* A timestamp with a time zone. */
     PQ_JSON = 2,        /* A string that holds JSON. */
     PQ_SPACED_NULL = 4, /* In JSON from Parquet input, " null" is JSON null; "null" is SQL NULL. */
+    PQ_ANY_ZONE = 8,    /* In a declaration: the timestamp's values decide about PQ_UTC. */
+    PQ_EXACT = 16,      /* In a declaration: a value that does not fit is an error. */
 };
 
 struct pq_type {
@@ -29,7 +31,7 @@ int pq_type_find_child(const struct pq_type *type, struct myco_slice name, uint3
 /* Returns whether DuckDB can write the field names: non-empty, NUL-free, unique ignoring case. */
 bool pq_type_has_writable_field_names(const struct pq_type *type);
 
-/* Serializes a type, as parquet_spool.lua does: id, flags, precision and scale as one byte each,
+/* Serializes a type, as parquet_types.lua does: id, flags, precision and scale as one byte each,
  * the name with a 32-bit length, the 32-bit number of children, and the children. Big-endian. */
 void pq_type_pack(const struct pq_type *type, struct myco_buf *out);
 bool pq_type_unpack(struct pq_type *type, struct myco_reader *in, int depth);

@@ -1,12 +1,36 @@
-/* Chooses the column types of a Parquet file, so that every buffered value fits exactly. */
+/* Summarizes the values of a column, and chooses a Parquet type that holds all of them exactly. */
 #pragma once
 
 #include "column_type.h"
 #include "spool.h"
 
-/* The column limit. Any further fields are stored together in one extra column, as JSON. */
-enum { PQ_COLUMNS_MAX = 2000 };
+/* What is known about the values of a column or of a nested field. It starts zeroed. */
+struct pq_stats {
+    uint16_t seen_types, excluded; /* Bit masks of the types seen, and of the types ruled out. */
+    uint8_t integer_digits, fraction_digits; /* The maximum digits before and after the point. */
+    bool needs_json_column;                  /* Its objects or lists can only be stored as JSON. */
+    bool has_untyped_text;                   /* A format without types, such as CSV, gave text. */
+    struct pq_type child_names;              /* The names of `children`. */
+    struct pq_stats *children, *element;
+};
 
-/* Infers the schema into `root`, and appends NUL-terminated warnings to `warnings`. */
-bool pq_infer_schema(
-    struct pq_spool *spool, struct pq_type *root, bool *has_overflow, struct myco_buf *warnings);
+/* The state that all columns of a file share. */
+struct pq_inference {
+    uint32_t nested_count;
+    struct myco_buf scratch;
+};
+
+void pq_stats_free(struct pq_stats *stats);
+void pq_stats_pack(const struct pq_stats *stats, struct myco_buf *out);
+bool pq_stats_unpack(
+    struct pq_inference *inference, struct pq_stats *stats, struct myco_reader *in, int depth);
+
+/* Adds a value to the summary. */
+void pq_observe(
+    struct pq_inference *inference, struct pq_stats *stats, struct pq_value value, int depth);
+bool pq_value_fits(
+    struct pq_inference *inference, const struct pq_type *type, struct pq_value value);
+/* Returns whether the summary proves that all of its values fit a type. */
+bool pq_stats_fit(const struct pq_stats *stats, const struct pq_type *type);
+/* Sets `type` from the summary. Returns false if it had to fall back to JSON or text. */
+bool pq_infer_type(const struct pq_stats *stats, struct pq_type *type);

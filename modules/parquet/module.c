@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/utf8.h"
 #include "connectors/batch.h"
 #include "connectors/lua_type.h"
 #include "connectors/worker_thread.h"
+#include "encoder.h"
 #include "json_output.h"
 #include "mycorrizal.h"
 #include "platform/clock.h"
@@ -15,8 +15,7 @@
 #include "reader.h"
 #include "writer.h"
 
-#define JOB_TYPE    "mycorrizal.parquet.job"
-#define BUFFER_TYPE "mycorrizal.parquet.buffer"
+#define JOB_TYPE "mycorrizal.parquet.job"
 
 MYCO_API int luaopen_parquet(lua_State *L);
 
@@ -159,70 +158,6 @@ static int close_job(lua_State *L)
     return 0;
 }
 
-static int free_buffer(lua_State *L)
-{
-    myco_buf_free(luaL_checkudata(L, 1, BUFFER_TYPE));
-    return 0;
-}
-
-static bool is_field_selected(lua_State *L, struct myco_slice name)
-{
-    if (lua_isnil(L, 2)) return true;
-    lua_pushlstring(L, name.data, name.size);
-    bool is_selected = lua_rawget(L, 2) != LUA_TNIL;
-    lua_pop(L, 1);
-    return is_selected;
-}
-
-/* Appends a row to the spool buffer `out`, and adds its _table to the set at stack index 3. */
-static void encode_row(
-    lua_State *L, struct myco_buf *out, struct rec_batch *batch, struct rec_row *row)
-{
-    size_t row_offset = pq_row_begin(out);
-    for (uint32_t i = 0; i < row->cell_count; i++) {
-        const struct rec_cell *cell = &batch->cells[row->first_cell + i];
-        if (cell->type == REC_ABSENT || cell->type == REC_UNCHANGED) continue;
-        struct myco_slice name = rec_cell_name(batch, cell), text = {"", 0};
-        bool is_table = name.size == 6 && memcmp(name.data, "_table", 6) == 0;
-        bool is_selected = is_field_selected(L, name),
-             is_valid = myco_is_utf8(name.data, name.size);
-        if (is_selected) myco_buf_slice(out, name); /* Copy it now: the next line may move it. */
-        if (cell->type > REC_TRUE) text = rec_plain_text(batch, cell);
-        if (is_table) {
-            lua_pushlstring(L, text.data, text.size);
-            lua_pushboolean(L, 1);
-            lua_rawset(L, 3);
-        }
-        if (!is_selected) continue;
-        if (!is_valid || (cell->type != REC_BYTES && !myco_is_utf8(text.data, text.size))) {
-            if (!out->failed) out->size = row_offset;
-            rec_fail_row(
-                batch, row, "a Parquet string must be valid UTF-8, but field %u is not", i + 1);
-            return;
-        }
-        pq_row_add_value(out, cell->type, text);
-    }
-    pq_row_end(out, row_offset);
-}
-
-/* encode(batch, wanted) returns the records as spool entries (see spool.h), and the set of their
- * tables. `wanted` is the set of fields to include, or nil for all. */
-static int encode_batch(lua_State *L)
-{
-    struct rec_batch *batch = connector_check_batch(L, 1);
-    lua_settop(L, 2);
-    if (!lua_isnil(L, 2)) luaL_checktype(L, 2, LUA_TTABLE);
-    lua_newtable(L);
-    struct myco_buf *out = record_new_userdata(L, sizeof *out, BUFFER_TYPE, 0);
-    for (uint32_t i = 0; i < batch->row_count; i++)
-        if (!batch->rows[i].flags) encode_row(L, out, batch, &batch->rows[i]);
-    if (out->failed || batch->failed) return luaL_error(L, "out of memory while encoding records");
-    record_push_slice(L, myco_buf_as_slice(out));
-    myco_buf_free(out);
-    lua_pushvalue(L, 3);
-    return 2;
-}
-
 /* restore_types(batch, packed_type) turns strings back into dates, times, UUIDs and bytes. */
 static int restore_types(lua_State *L)
 {
@@ -252,13 +187,11 @@ int luaopen_parquet(lua_State *L)
 {
     static const luaL_Reg methods[] = {
         {"take", take_result}, {"close", close_job}, {"__gc", close_job}, {NULL, NULL}};
-    static const luaL_Reg functions[] = {{"start", start_job}, {"encode", encode_batch},
-        {"restore_types", restore_types}, {"temporary_file", open_temporary_file}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"start", start_job}, {"restore_types", restore_types},
+        {"temporary_file", open_temporary_file}, {NULL, NULL}};
     connector_define_type(L, JOB_TYPE, methods);
-    luaL_newmetatable(L, BUFFER_TYPE);
-    lua_pushcfunction(L, free_buffer);
-    lua_setfield(L, -2, "__gc");
     lua_newtable(L);
     luaL_setfuncs(L, functions, 0);
+    pq_encoder_register(L);
     return 1;
 }

@@ -78,10 +78,24 @@ bool pq_count_digits(struct myco_slice text, int *integer_digits, int *fraction_
     return *integer_digits + *fraction_digits <= PQ_DECIMAL_DIGITS_MAX;
 }
 
+/* Parses the usual short number, which is much faster than rec_number_read(). */
+static bool read_small_number(struct rec_small_number *small, struct myco_slice text)
+{
+    const char *chars = text.data;
+    return text.size - 1 < 15 && rec_is_digit(chars[text.size - 1]) && rec_small_read(small, text);
+}
+
 /* Sets *value to text × 10^scale. Fails unless that is an integer within `precision` digits. */
 static bool parse_scaled(struct myco_slice text, int precision, int scale, struct rec_u128 *value)
 {
+    struct rec_small_number small;
     struct rec_number number;
+    if (read_small_number(&small, text) && small.decimal_places <= scale &&
+        (int)text.size - small.decimal_places + scale <= precision &&
+        rec_small_rescale(&small, scale)) {
+        *value = from_int64(small.digits);
+        return true;
+    }
     if (!rec_is_number(text) || !rec_number_read(&number, text)) return false;
     int decimal_shift = rec_u128_is_zero(number.digits) ? 0 : number.exponent + scale;
     for (; decimal_shift < 0; decimal_shift++)
@@ -143,6 +157,12 @@ static size_t format_float(double value, bool is_single, char *text)
 static bool parse_float(struct myco_slice text, bool is_single, void *out)
 {
     char copy[PQ_TEXT_MAX], printed[PQ_TEXT_MAX];
+    struct rec_small_number small;
+    if (!is_single && read_small_number(&small, text)) {
+        double value = rec_float_read(text.data, text.size);
+        memcpy(out, &value, sizeof value);
+        return true;
+    }
     bool is_nonfinite = pq_is_nonfinite(text);
     if (text.size >= sizeof copy || (!is_nonfinite && !rec_is_number(text))) return false;
     memcpy(copy, text.data, text.size);

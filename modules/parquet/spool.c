@@ -8,25 +8,19 @@
 #include "platform/file.h"
 #include "record/json_string.h"
 
-enum { HEADER_SIZE = 5, READ_CHUNK_SIZE = 256 << 10, ENTRY_SIZE_MAX = 1 << 30 };
+enum { READ_CHUNK_SIZE = 1 << 20, ENTRY_SIZE_MAX = 1 << 30 };
 
-size_t pq_row_begin(struct myco_buf *out)
+size_t pq_entry_begin(struct myco_buf *out, uint8_t kind)
 {
-    size_t row_offset = out->size;
-    myco_buf_bytes(out, (const uint8_t[HEADER_SIZE]){PQ_ENTRY_ROW}, HEADER_SIZE);
-    return row_offset;
+    size_t start = out->size;
+    myco_buf_bytes(out, (const uint8_t[PQ_ENTRY_PREFIX_SIZE]){kind}, PQ_ENTRY_PREFIX_SIZE);
+    return start;
 }
 
-void pq_row_add_value(struct myco_buf *out, uint8_t type, struct myco_slice text)
+void pq_entry_end(struct myco_buf *out, size_t start)
 {
-    myco_buf_u8(out, type);
-    myco_buf_slice(out, text);
-}
-
-void pq_row_end(struct myco_buf *out, size_t start)
-{
-    uint32_t row_size_le = myco_le32((uint32_t)(out->size - start - HEADER_SIZE));
-    if (!out->failed) memcpy(out->data + start + 1, &row_size_le, sizeof row_size_le);
+    uint32_t size = myco_le32((uint32_t)(out->size - start - PQ_ENTRY_PREFIX_SIZE));
+    if (!out->failed) memcpy(out->data + start + 1, &size, sizeof size);
 }
 
 static void set_boolean_text(struct pq_value *value)
@@ -35,14 +29,18 @@ static void set_boolean_text(struct pq_value *value)
     if (value->type == REC_FALSE) value->text = myco_str("false");
 }
 
-bool pq_row_next_field(struct myco_reader *row, struct myco_slice *name, struct pq_value *value)
+bool pq_row_next_field_slow(struct pq_entry *row, struct pq_field *field)
 {
-    if (!myco_read_left(row)) return false;
-    *name = myco_read_slice(row);
-    *value = (struct pq_value){.type = myco_read_u8(row)};
-    value->text = myco_read_slice(row);
-    set_boolean_text(value);
-    return !row->failed;
+    struct myco_reader *in = &row->content;
+    bool is_named = row->kind == PQ_ENTRY_NAMED_ROW;
+    field->column = is_named ? PQ_NO_COLUMN : myco_read_u16(in);
+    if (field->column == PQ_NO_COLUMN) field->name = myco_read_slice(in);
+    uint8_t type = myco_read_u8(in), size = is_named ? PQ_LONG_TEXT : myco_read_u8(in);
+    field->value = (struct pq_value){.type = type & 15,
+        .is_untyped = type & PQ_UNTYPED_BIT,
+        .text = size == PQ_LONG_TEXT ? myco_read_slice(in) : myco_read_bytes(in, size)};
+    set_boolean_text(&field->value);
+    return !in->failed;
 }
 
 struct pq_member_iter pq_member_iter(struct pq_value container)
@@ -133,21 +131,31 @@ static bool fill_buffer(struct pq_spool *spool, size_t size)
     return true;
 }
 
-bool pq_spool_next(struct pq_spool *spool, uint8_t kind, struct myco_reader *content)
+static uint32_t next_content_size(const struct pq_spool *spool)
 {
-    while (fill_buffer(spool, HEADER_SIZE)) {
-        uint8_t entry_kind = spool->read_buffer.data[spool->consumed_bytes];
-        uint32_t size;
-        memcpy(&size, spool->read_buffer.data + spool->consumed_bytes + 1, sizeof size);
-        size = myco_le32(size);
-        if (size > ENTRY_SIZE_MAX ||
-            (entry_kind != PQ_ENTRY_HEADER && entry_kind != PQ_ENTRY_DECLARATION &&
-                entry_kind != PQ_ENTRY_ROW))
-            return pq_fail(spool->failure, "ECORRUPT", "the stored records are corrupt");
-        if (!fill_buffer(spool, HEADER_SIZE + (size_t)size)) return false;
-        *content = myco_reader(spool->read_buffer.data + spool->consumed_bytes + HEADER_SIZE, size);
-        spool->consumed_bytes += HEADER_SIZE + (size_t)size;
-        if (entry_kind == kind) return true;
-    }
-    return false;
+    uint32_t size;
+    memcpy(&size, spool->read_buffer.data + spool->consumed_bytes + 1, sizeof size);
+    return myco_le32(size);
+}
+
+bool pq_spool_has_buffered_entry(const struct pq_spool *spool)
+{
+    size_t left = spool->read_buffer.size - spool->consumed_bytes;
+    return left >= PQ_ENTRY_PREFIX_SIZE && left - PQ_ENTRY_PREFIX_SIZE >= next_content_size(spool);
+}
+
+bool pq_spool_next(struct pq_spool *spool, struct pq_entry *entry)
+{
+    if (!fill_buffer(spool, PQ_ENTRY_PREFIX_SIZE)) return false;
+    uint8_t kind = spool->read_buffer.data[spool->consumed_bytes];
+    size_t size = next_content_size(spool);
+    if (size > ENTRY_SIZE_MAX ||
+        (kind != PQ_ENTRY_ROW && kind != PQ_ENTRY_HEADER && kind != PQ_ENTRY_COLUMNS &&
+            kind != PQ_ENTRY_NAMED_ROW && kind != PQ_ENTRY_DECLARATION))
+        return pq_fail(spool->failure, "ECORRUPT", "the stored records are corrupt");
+    if (!fill_buffer(spool, PQ_ENTRY_PREFIX_SIZE + size)) return false;
+    const uint8_t *content = spool->read_buffer.data + spool->consumed_bytes + PQ_ENTRY_PREFIX_SIZE;
+    *entry = (struct pq_entry){kind, {.at = content, .end = content + size}};
+    spool->consumed_bytes += PQ_ENTRY_PREFIX_SIZE + size;
+    return true;
 }

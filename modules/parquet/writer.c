@@ -4,19 +4,32 @@
 
 #include <string.h>
 
+#include "base/mem.h"
+#include "column_set.h"
 #include "footer.h"
-#include "infer_schema.h"
 #include "platform/conventions.h"
 #include "platform/text.h"
 #include "scalar.h"
 
-enum { CHUNK_BYTES = 4 << 20, DICTIONARIES_BYTES = 32 << 20 };
+enum { DICTIONARIES_BYTES = 32 << 20 };
+
+/* A column of the file, and its vector in the chunk that is being filled. */
+struct output_column {
+    const struct pq_type
+        *type; /* Its name is that of the field, and may differ from the column's. */
+    size_t value_size;
+    void *vector;
+    uint8_t *values;
+    uint64_t *valid_mask;
+};
 
 struct parquet_writer {
     struct pq_spool *spool;
-    struct pq_type root;              /* The schema, with the field names of the records. */
-    struct pq_type file_column_names; /* The file's column names, which may differ from `root`. */
-    bool has_overflow;                /* The last column holds the fields that have no column. */
+    struct pq_column_set set;
+    struct pq_type overflow_type; /* If it has a name, the last column holds all other fields. */
+    struct pq_type file_column_names;
+    struct output_column *columns;
+    uint32_t column_count;
     int64_t row_count;
     struct myco_buf scratch, overflow;
 };
@@ -110,42 +123,80 @@ static bool put_value(struct parquet_writer *writer, const struct pq_type *type,
     return pq_scalar_parse(type, value.text, vector_data + row * pq_scalar_size(type));
 }
 
-static bool put_row(
-    struct parquet_writer *writer, void *chunk, uint64_t row, struct myco_reader *fields)
+/* Stores a string without copying it. DuckDB has consumed a chunk before it requests the next. */
+static void put_borrowed_text(struct duck_string *string, struct myco_slice text)
 {
-    struct pq_type row_type = writer->root;
-    struct myco_buf *overflow = &writer->overflow;
-    struct myco_slice name;
-    struct pq_value value;
-    for (uint32_t i = 0; i < row_type.child_count; i++)
-        put_null(&row_type.children[i], duck.data_chunk_get_vector(chunk, i), row);
-    row_type.child_count -= writer->has_overflow;
-    myco_buf_clear(overflow);
-    for (int index = -1; pq_row_next_field(fields, &name, &value);) {
-        index = pq_type_find_child(&row_type, name, (uint32_t)(index + 1));
-        if (index < 0) {
-            myco_buf_u8(overflow, overflow->size ? ',' : '{');
-            pq_write_json(overflow, (struct pq_value){.type = REC_STRING, .text = name});
-            myco_buf_u8(overflow, ':');
-            pq_write_json(overflow, value);
-        } else if (!put_value(writer, &row_type.children[index],
-                       duck.data_chunk_get_vector(chunk, (uint64_t)index), row, value)) {
-            return false;
-        }
+    *string = (struct duck_string){.length = (uint32_t)text.size};
+    if (text.size <= 12) {
+        memcpy((char *)string + sizeof string->length, text.data, text.size);
+        return;
     }
-    if (!overflow->size && !overflow->failed) return true;
+    memcpy(string->prefix, text.data, sizeof string->prefix);
+    string->heap_data = text.data;
+}
+
+static bool put_field(struct parquet_writer *writer, const struct output_column *column,
+    uint64_t row, const struct pq_value *value)
+{
+    const struct pq_type *type = column->type;
+    if (value->type == REC_NULL) return true;
+    if (type->child_count || type->flags & PQ_JSON)
+        return put_value(writer, type, column->vector, row, *value);
+    column->valid_mask[row / 64] |= UINT64_C(1) << row % 64;
+    if (type->id != DUCK_TEXT && type->id != DUCK_BYTES)
+        return pq_scalar_parse(type, value->text, column->values + row * column->value_size);
+    put_borrowed_text((struct duck_string *)(void *)column->values + row, value->text);
+    return true;
+}
+
+static void add_overflow_field(struct myco_buf *overflow, const struct pq_field *field)
+{
+    myco_buf_u8(overflow, overflow->size ? ',' : '{');
+    pq_write_json(overflow, (struct pq_value){.type = REC_STRING, .text = field->name});
+    myco_buf_u8(overflow, ':');
+    pq_write_json(overflow, field->value);
+}
+
+static bool put_row(struct parquet_writer *writer, uint64_t row, struct pq_entry *entry)
+{
+    const struct pq_column_set *set = &writer->set;
+    struct myco_buf *overflow = &writer->overflow;
+    struct pq_field field;
+    overflow->size = 0;
+    for (int index = -1; pq_row_next_field(entry, &field);) {
+        index = field.column != PQ_NO_COLUMN
+                    ? field.column
+                    : pq_type_find_child(&set->types, field.name, (uint32_t)(index + 1));
+        if (index < 0) {
+            add_overflow_field(overflow, &field);
+            continue;
+        }
+        if ((uint32_t)index >= set->types.child_count) return false;
+        uint16_t rank = set->columns[index].rank;
+        if (rank && !put_field(writer, &writer->columns[rank - 1], row, &field.value)) return false;
+    }
+    if (entry->content.failed || overflow->failed) return false;
+    if (!overflow->size) return true;
     myco_buf_u8(overflow, '}');
-    return writer->has_overflow && !overflow->failed &&
-           put_value(writer, &row_type.children[row_type.child_count],
-               duck.data_chunk_get_vector(chunk, row_type.child_count), row,
-               (struct pq_value){.type = REC_MAP, .text = myco_buf_as_slice(overflow)});
+    return writer->overflow_type.name && !overflow->failed &&
+           put_field(writer, &writer->columns[writer->column_count - 1], row,
+               &(struct pq_value){.type = REC_MAP, .text = myco_buf_as_slice(overflow)});
+}
+
+/* Sets all rows of a vector to NULL, and returns its validity mask. */
+static uint64_t *clear_vector(const struct pq_type *type, void *vector)
+{
+    for (uint32_t i = 0; type->id == DUCK_STRUCT && i < type->child_count; i++)
+        clear_vector(&type->children[i], duck.struct_vector_get_child(vector, i));
+    duck.vector_ensure_validity_writable(vector);
+    return memset(duck.vector_get_validity(vector), 0, (size_t)duck.vector_size() / 8);
 }
 
 static void on_table_function_bind(void *info)
 {
     const struct parquet_writer *writer = duck.bind_get_extra_info(info);
-    for (uint32_t i = 0; i < writer->root.child_count; i++) {
-        void *logical_type = pq_type_to_duck(&writer->root.children[i]);
+    for (uint32_t i = 0; i < writer->column_count; i++) {
+        void *logical_type = pq_type_to_duck(writer->columns[i].type);
         duck.bind_add_result_column(info, writer->file_column_names.children[i].name, logical_type);
         duck.destroy_logical_type(&logical_type);
     }
@@ -160,12 +211,20 @@ static void on_table_function_scan(void *info, void *chunk)
 {
     struct parquet_writer *writer = duck.function_get_extra_info(info);
     struct pq_failure *failure = writer->spool->failure;
-    struct myco_reader fields;
+    struct pq_entry entry;
     uint64_t row_count = 0, limit = duck.vector_size();
-    for (size_t bytes = 0; row_count < limit && bytes < CHUNK_BYTES && !failure->code &&
-                           pq_spool_next(writer->spool, PQ_ENTRY_ROW, &fields);) {
-        bytes += myco_read_left(&fields);
-        if (!put_row(writer, chunk, row_count++, &fields))
+    for (uint32_t i = 0; i < writer->column_count; i++) {
+        struct output_column *column = &writer->columns[i];
+        column->vector = duck.data_chunk_get_vector(chunk, i);
+        column->values = duck.vector_get_data(column->vector);
+        column->valid_mask = clear_vector(column->type, column->vector);
+    }
+    /* The chunk ends with the spool's buffer, into which its strings point. */
+    while (row_count < limit && !failure->code &&
+           (!row_count || pq_spool_has_buffered_entry(writer->spool)) &&
+           pq_spool_next(writer->spool, &entry)) {
+        if (entry.kind != PQ_ENTRY_ROW && entry.kind != PQ_ENTRY_NAMED_ROW) continue;
+        if (!put_row(writer, row_count++, &entry))
             pq_fail(failure, "EIO", "cannot convert record %lld", (long long)writer->row_count + 1);
         writer->row_count++;
     }
@@ -186,7 +245,9 @@ static bool copy_rows(struct parquet_writer *writer, int fd, struct pq_failure *
     struct duck_result result = {0};
     /* DuckDB reserves a dictionary for each column, so the columns of a wide file get smaller
      * ones. */
-    uint32_t leaf_count = count_leaves(&writer->root);
+    uint32_t leaf_count = 0;
+    for (uint32_t i = 0; i < writer->column_count; i++)
+        leaf_count += count_leaves(writer->columns[i].type);
     uint32_t dictionary_size = DICTIONARIES_BYTES / (leaf_count < 32 ? 32 : leaf_count);
     char sql[320];
     snprintf(sql, sizeof sql,
@@ -215,7 +276,7 @@ static bool copy_rows(struct parquet_writer *writer, int fd, struct pq_failure *
 
 static bool is_name_taken(const struct parquet_writer *writer, const char *name, bool is_generated)
 {
-    const struct pq_type *others = is_generated ? &writer->root : &writer->file_column_names;
+    const struct pq_type *others = is_generated ? &writer->set.types : &writer->file_column_names;
     for (uint32_t i = 0; i < others->child_count; i++)
         if (myco_strcasecmp(others->children[i].name, name) == 0) return true;
     return is_generated && is_name_taken(writer, name, false);
@@ -242,25 +303,30 @@ static void set_unique_column_name(
     pq_type_set_name(pq_type_add_child(&writer->file_column_names), myco_str(name));
 }
 
-static void name_columns(struct parquet_writer *writer, struct myco_buf *warnings)
+static void list_columns(struct parquet_writer *writer, struct myco_buf *warnings)
 {
-    if (writer->has_overflow) {
+    const struct pq_column_set *set = &writer->set;
+    writer->column_count = set->rank_count;
+    writer->columns = myco_alloc((set->rank_count + 1u) * sizeof *writer->columns);
+    for (uint32_t i = 0; i < set->types.child_count; i++)
+        if (set->columns[i].rank)
+            writer->columns[set->columns[i].rank - 1].type = &set->types.children[i];
+    if (set->has_overflow) {
         myco_buf_printf(warnings,
             "the records have more than %d different fields, so the column '_other' holds the "
             "remaining fields as JSON",
             PQ_COLUMNS_MAX);
         myco_buf_u8(warnings, 0);
     }
-    if (!writer->root.child_count)
-        writer->has_overflow = true; /* A file needs at least one column, so add `_other`. */
-    if (writer->has_overflow) {
-        struct pq_type *other = pq_type_add_child(&writer->root);
-        pq_type_set_name(other, myco_str("_other"));
-        other->id = DUCK_TEXT;
-        other->flags = PQ_JSON;
+    if (set->has_overflow || !set->rank_count) { /* A file needs at least one column. */
+        writer->overflow_type = (struct pq_type){.id = DUCK_TEXT, .flags = PQ_JSON};
+        pq_type_set_name(&writer->overflow_type, myco_str("_other"));
+        writer->columns[writer->column_count++].type = &writer->overflow_type;
     }
-    for (uint32_t i = 0; i < writer->root.child_count; i++)
-        set_unique_column_name(writer, &writer->root.children[i], warnings);
+    for (uint32_t i = 0; i < writer->column_count; i++) {
+        writer->columns[i].value_size = pq_scalar_size(writer->columns[i].type);
+        set_unique_column_name(writer, writer->columns[i].type, warnings);
+    }
 }
 
 /* Restores the time types that DuckDB cannot write, by patching the footer. See footer.h. */
@@ -282,15 +348,17 @@ bool pq_convert_spool(struct pq_spool *spool, int fd, struct myco_buf *warnings)
     struct pq_failure *failure = spool->failure;
     struct pq_footer footer = {0};
     uint32_t index = 0;
-    bool ok =
-        duck_load(failure) && pq_infer_schema(spool, &writer.root, &writer.has_overflow, warnings);
-    if (ok) name_columns(&writer, warnings);
-    ok = ok && copy_rows(&writer, fd, failure) && pq_footer_read(&footer, fd, failure) &&
-         patch_footer_time_types(&writer.root, &footer, &index, fd, failure);
+    bool ok = duck_load(failure) && pq_columns_from_spool(&writer.set, spool, warnings);
+    if (ok) list_columns(&writer, warnings);
+    ok = ok && copy_rows(&writer, fd, failure) && pq_footer_read(&footer, fd, failure);
+    for (uint32_t i = 0; ok && i < writer.column_count; i++)
+        ok = patch_footer_time_types(writer.columns[i].type, &footer, &index, fd, failure);
     if (ok && footer.row_count != writer.row_count)
         ok = pq_fail(failure, "EIO", "libduckdb did not write all records");
     pq_footer_free(&footer);
-    pq_type_free(&writer.root);
+    pq_columns_free(&writer.set);
+    myco_free(writer.columns);
+    pq_type_free(&writer.overflow_type);
     pq_type_free(&writer.file_column_names);
     myco_buf_free(&writer.scratch);
     myco_buf_free(&writer.overflow);

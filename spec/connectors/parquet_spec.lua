@@ -229,7 +229,7 @@ describe("Parquet", function()
         found = pq.read_table("out.parquet")
         for name, (kind, value) in {
           "id": (pa.int16(), 1), "price": (pa.decimal128(9, 2), Decimal("1.10")), "odd": (pa.string(), "NaN"),
-          "free": (pa.decimal128(38, 3), Decimal("0.125")), "r": (pa.float32(), 0.1), "raw": (pa.binary(), b"\0\xff"),
+          "free": (pa.decimal128(38, 18), Decimal("0.125")), "r": (pa.float32(), 0.1), "raw": (pa.binary(), b"\0\xff"),
           "day": (pa.date32(), date(2024, 2, 29)), "clock": (pa.time64("us"), time(23, 59, 59, 999999)),
           "local": (pa.timestamp("us"), MOMENT), "instant": (pa.timestamp("us", "UTC"), INSTANT),
           "u": (pa.uuid(), ID.bytes), "days": (pa.list_(pa.date32()), [date(2020, 1, 2), None]),

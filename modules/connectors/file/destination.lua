@@ -9,9 +9,9 @@ local compressed_output <const> = require "connectors.file.compressed_output"
 local confinement <const> = require "mycorrizal.connector.confinement"
 local external_rotation <const> = require "connectors.file.external_rotation"
 local file <const> = require "mycorrizal.io.file"
-local glob <const> = require "mycorrizal.glob"
 local loop <const> = require "mycorrizal.io.loop"
 local output <const> = require "connectors.file.output"
+local output_claims <const> = require "connectors.file.output_claims"
 local output_format <const> = require "connectors.file.output_format"
 local output_journal <const> = require "connectors.file.output_journal"
 local output_paths <const> = require "connectors.file.output_paths"
@@ -19,7 +19,6 @@ local output_recovery <const> = require "connectors.file.output_recovery"
 local parquet <const> = require "mycorrizal.io.parquet"
 local parquet_output <const> = require "connectors.file.parquet_output"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
-local paths <const> = require "mycorrizal.io.path"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
 local writable_path <const> = require "mycorrizal.connector.writable_path"
 local xlsx_output <const> = require "connectors.file.xlsx_output"
@@ -37,6 +36,7 @@ local M <const> = {}
 ---@field private compressor connectors.file.compressor?
 ---@field private output connectors.file.output?
 ---@field private workbook connectors.file.workbook? The workbook that is being written to `output`.
+---@field private series myco.parquet_series
 ---@field private mark connectors.file.mark? The identity and size of the output file at its last fsync.
 ---@field private finished string[] Complete files that keep a hidden name until the checkpoint is stored.
 ---@field private unconfirmed connectors.file.unconfirmed? Records to write again, as the file was rotated meanwhile.
@@ -58,7 +58,7 @@ end
 local function new_writer(self, columns, has_header)
   local options <const>, format <const> = self.options, self.layout.format
   if format == "jsonl" then return nil end
-  if format == "parquet" then return parquet_spool.encoder(options.columns) end
+  if format == "parquet" then return self.series:encoder() end
   local writer_options = { columns = columns or options.columns }
   if columns then writer_options.header, writer_options.strict = has_header or false, not options.columns end
   if format == "csv" then
@@ -97,6 +97,7 @@ local function set_output(self, opened, saved_state, existed)
   end
   opened.confirmed = opened.size
   if saved_state then opened.entry = saved_state.entry end
+  if saved_state and saved_state.group then writer = self.series:encoder(saved_state.group) end
   self.output, self.writer = opened, writer
   self.compressor = self.layout.packing and compressed_output.new(opened, self.layout.packing)
   return true
@@ -146,6 +147,7 @@ local function sync_output(self)
     if synced_state then ok, message, code = self.output:detect_rotation() end
     if not synced_state or not ok then return nil, message, code end
     if self.workbook then synced_state.book = self.workbook:checkpoint_state() end
+    if self.layout.format == "parquet" then synced_state.group = self.writer.group end
     if not self.output.change then self.mark = synced_state end
   until not self.output.change
   if not self.output:has_other_writer() then return true end
@@ -157,6 +159,7 @@ local function finish_file(self)
   self.unstored = "written"
   local ok, message, code = true, nil, nil
   if self.workbook and not self.workbook.is_finished then ok, message, code = self.workbook:finish(self.output) end
+  if self.layout.format == "parquet" then ok, message, code = parquet_output.finish(self.writer, self.output) end
   if ok then ok, message, code = sync_output(self) end
   if not ok or not self.output then return ok, message, code end
   local synced_state <const> = self.mark
@@ -210,31 +213,6 @@ local function resume_output(self, checkpoint)
   return ok, message, code
 end
 
--- Maps each open path to its destination's context. A second writer is refused: its recovery would truncate the file.
-local writers_by_path <const> = {}
-
-local function check_output_path(path, directory, allows_wildcards)
-  local other_writer, stat = writers_by_path[paths.fold_case(path)], file.stat(directory)
-  if other_writer then
-    return nil, ("%s is already being written by workflow %s: give each destination its own file")
-      :format(path, other_writer.name), "EINVAL"
-  end
-  if not allows_wildcards and glob.is_pattern(path) and not file.stat(path) then
-    return nil, path .. " is a glob pattern, but a destination needs a single file name. To use this step as a second "
-      .. "source, set `after = {}`. To put fields into the path, set `template = true`", "EINVAL"
-  end
-  local existing_stat <const> = file.stat(path)
-  if not (existing_stat and existing_stat.type == "directory") and not paths.is_valid_name(paths.name(path)) then
-    return nil, path .. " is not a valid file name on this system: change `path`", "EINVAL"
-  end
-  if existing_stat and existing_stat.type ~= "file" and existing_stat.type ~= "directory" then
-    return nil, ("cannot write to %s, because it is a device, pipe or socket: set `path` to a regular file, or use the "
-      .. "`stdout` destination"):format(path), "EINVAL"
-  end
-  if stat and stat.type == "directory" then return true end
-  return nil, ("the directory %s does not exist: create it, or change `path`"):format(directory), "ENOTFOUND"
-end
-
 -- Restores the output files to the state of the checkpoint after a crash.
 local function recover_output(self, checkpoint)
   checkpoint = checkpoint and output_recovery.relocate(checkpoint, self.journal, self.directory)
@@ -263,11 +241,12 @@ function M.check_records(path, options, context, batch)
     return {}
   end
   local stat <const> = not options.whole and file.stat(path)
-  local writer <const>, reason, code =
-    record_writer_for({ layout = layout, options = options, context = context }, path, stat and stat.size or 0)
+  local writer <const>, reason, code = record_writer_for(
+    { layout = layout, options = options, context = context, series = parquet_spool.series(options, context) },
+    path, stat and stat.size or 0)
   if not writer then return not reason and {} or nil, reason, code end
   local prior_failures <const> = #batch:failures()
-  if layout.format == "parquet" then writer:encode(batch, nil, true) else batch:write(writer) end
+  if layout.format == "parquet" then writer:encode(batch, context.types, true) else batch:write(writer) end
   local failures <const> = batch:failures()
   return table.move(failures, prior_failures + 1, #failures, 1, {})
 end
@@ -277,17 +256,17 @@ function M.would(options, context, batch)
   local path <const>, directory <const> = resolve_path(options, context)
   local is_hidden <const> = options.whole
     or output_format.is_hidden_until_finished(output_format.layout_from_name(path, options))
-  local ok, message = check_output_path(path, directory)
+  local ok, message = output_claims.check(path, directory)
   if ok then ok, message = confinement.new({ directory .. "/" }, options.follow_links, context, true):check(path) end
   if ok then ok, message = writable_path.check_file(path, is_hidden or options.size > 0 or options.every > 0) end
   if not ok then return nil, message end
   return M.check_records(path, options, context, batch)
 end
 
---- Opens the destination for an absolute path, with its own journal and checkpoint.
-function M.open_at_path(path, journal_path, checkpoint, options, context)
+--- Opens the destination for an absolute path, with its own journal and checkpoint. The caller stores `series`.
+function M.open_at_path(path, journal_path, checkpoint, options, context, series)
   local directory <const> = path:match("^(.*)/[^/]*$")
-  local ok, message, code = check_output_path(path, directory, options.template)
+  local ok, message, code = output_claims.check(path, directory, options.template)
   if not ok then return nil, message, code end
   local layout <const>, problem = output_format.choose_layout(path, options, checkpoint)
   if not layout then return nil, problem, "EINVAL" end
@@ -299,19 +278,20 @@ function M.open_at_path(path, journal_path, checkpoint, options, context)
     options = options, context = context, path = path, directory = directory, finished = {}, layout = layout,
     -- With `template`, links are not checked here: templated_destination.lua checks each path against its root.
     confinement = confinement.new({ directory .. "/" }, options.template or options.follow_links, context, true),
-    journal = output_journal.open(journal_path),
+    journal = output_journal.open(journal_path), series = series,
     is_hidden = options.whole or output_format.is_hidden_until_finished(layout),
   }
   ok, message, code = recover_output(self, checkpoint)
   if not ok then return nil, message, code end
-  writers_by_path[paths.fold_case(path)] = context
+  output_claims.claim(path, context)
   return self
 end
 
 function M.open(options, context)
   -- Ignore a checkpoint without `file`: it was stored while the option `template` was set.
   local checkpoint <const> = context.place and context.place.file and context.place or nil
-  return M.open_at_path(resolve_path(options, context), context.folder .. "/begun", checkpoint, options, context)
+  return M.open_at_path(resolve_path(options, context), context.folder .. "/begun", checkpoint, options, context,
+    parquet_spool.series(options, context, checkpoint and checkpoint.series))
 end
 
 --- Makes the finished files of a closed destination visible.
@@ -344,7 +324,7 @@ function M.write(self, batch, at)
   local failures
   ok, failures, code = write_and_collect_rejected(self, batch, function()
     if self.workbook then return self.workbook:append(batch, self.writer, self.output) end
-    if self.layout.format == "parquet" then return parquet_output.write(self, batch, at and at.schemas) end
+    if self.layout.format == "parquet" then return parquet_output.write(self, batch, at and at.types) end
     return (self.compressor or self.output):write(batch, self.writer)
   end)
   -- If the first write to a file failed, its header is missing too. A new writer emits the header again.
@@ -360,7 +340,10 @@ function M.flush(self, is_end)
   if not ok then return nil, message, code end
   self.unstored = self.unstored and "flushed"
   local finished_files <const> = table.move(self.finished, 1, #self.finished, 1, {})
-  return self.mark and { file = self.mark, finished = finished_files, layout = self.layout, path = self.path }
+  return self.mark and {
+    file = self.mark, finished = finished_files, layout = self.layout, path = self.path,
+    series = not self.options.template and self.series:state() or nil,
+  }
 end
 
 --- Returns whether the destination's current file is the one that `stat` describes.
@@ -387,8 +370,7 @@ function M.stored(self, checkpoint)
 end
 
 function M.close(self)
-  local key <const> = paths.fold_case(self.path)
-  if writers_by_path[key] == self.context then writers_by_path[key] = nil end
+  output_claims.release(self.path, self.context)
   if self.output then self.output:close() end
   local _, message <const> = self.journal:record_clean_stop(not self.unstored and self.mark or nil)
   if message then self.context.log("warn", "cannot record that the output is complete: " .. message) end

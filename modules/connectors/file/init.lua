@@ -9,6 +9,7 @@ local input_paths <const> = require "mycorrizal.connector.input_paths"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local moved_positions <const> = require "connectors.file.moved_positions"
 local multiline <const> = require "mycorrizal.connector.multiline"
+local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
 local source <const> = require "connectors.file.source"
 local templated_destination <const> = require "connectors.file.templated_destination"
@@ -85,6 +86,7 @@ destination.options = {
     doc = "maximum number of output files that are open at once when `template` is set; the least recently used file "
       .. "is closed first",
   },
+  schema_changes = parquet_spool.CHANGES_OPTION,
   guard_formulas = record_encoding.GUARD_OPTION,
   columns = {
     type = "list",

@@ -16,15 +16,24 @@ end
 --- Appends a batch to the temporary file that is later converted to Parquet. After an error, no record was added.
 ---@param destination table
 ---@param batch myco.record.batch
----@param schemas table<string, myco.table_schema>?
+---@param types table<string, myco.table_schema>?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.write(destination, batch, schemas)
-  local output <const> = destination.output
-  local ok <const>, message, code = output:add(destination.writer:encode(batch, schemas, output.size == 0))
-  if not ok then destination.writer = parquet_spool.encoder(destination.options.columns) end
-  return ok, message, code
+function M.write(destination, batch, types)
+  local bytes <const>, message, code = destination.writer:encode(batch, types, destination.output.size == 0)
+  if not bytes then return nil, message, code end
+  return destination.output:add(bytes)
+end
+
+--- Completes the temporary file with its column types. After an error, it can be called again.
+---@param encoder myco.parquet_spool
+---@param output connectors.file.output
+---@return true?
+---@return string? message
+---@return string? code
+function M.finish(encoder, output)
+  return output:add((output.size == 0 and parquet_spool.HEADER or "") .. encoder:finish())
 end
 
 local function write_parquet(spool, path, log)

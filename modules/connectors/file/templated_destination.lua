@@ -18,6 +18,7 @@ local output_journal <const> = require "connectors.file.output_journal"
 local output_names <const> = require "mycorrizal.connector.output_names"
 local output_recovery <const> = require "connectors.file.output_recovery"
 local own_outputs <const> = require "connectors.file.own_outputs"
+local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
 local paths <const> = require "mycorrizal.io.path"
 local platform <const> = require "mycorrizal.io.platform"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
@@ -36,7 +37,7 @@ local M <const> = {}
 -- Creates the part of the destination's state that a dry run also needs.
 local function new_destination(options, context)
   local path_template <const>, message, code =
-    field_template.compile(paths.normalize(options.path), "path", context.engine)
+    field_template.compile(paths.normalize(options.path), "path", context.engine, nil, options)
   if not path_template then return nil, "path: " .. message, code end
   local _, problem <const> = output_format.layout_from_name(options.path, options)
   if problem then return nil, problem, "EINVAL" end
@@ -78,7 +79,7 @@ end
 
 local function open_output_file(self, number, path, checkpoint)
   local handle <const>, message, code =
-    destination.open_at_path(path, journal_path(self, number), checkpoint, self.options, self.context)
+    destination.open_at_path(path, journal_path(self, number), checkpoint, self.options, self.context, self.series)
   if not handle then return nil, message, code end
   function handle.prepare_path() -- Another program may have deleted or replaced the directory since the last file.
     local is_inside <const>, escape_error, escape_code = self.confinement:check(path)
@@ -171,6 +172,7 @@ function M.open(options, context)
   local self <const>, reason, err_code = new_destination(options, context)
   if not self then return nil, reason, err_code end
   local checkpoint <const> = initial_checkpoint(self)
+  self.series = parquet_spool.series(options, context, checkpoint and checkpoint.series)
   local ok <const>, message, code =
     recover_output_files(self, checkpoint or { open = {}, closed = {}, last_number = 0, sequence = 0 })
   if ok then return self, checkpoint ~= context.place and checkpoint or nil end
@@ -279,7 +281,10 @@ function M.flush(self, is_end)
   end
   for _, entry in ipairs(self.closed) do closed_targets[#closed_targets + 1] = entry.finished[1] and entry or nil end
   self.sequence = self.sequence + 1
-  return { open = open_targets, closed = closed_targets, last_number = self.last_number, sequence = self.sequence }
+  return {
+    open = open_targets, closed = closed_targets, last_number = self.last_number, sequence = self.sequence,
+    series = self.series:state(),
+  }
 end
 
 ---@param self table

@@ -28,6 +28,7 @@ local M <const> = {}
 ---@field number integer The number of the latest planned object.
 ---@field plan connectors.s3.plan? The name and end positions of the object that is being completed.
 ---@field interrupted connectors.s3.plan[]? Sets of objects of which a crash may have left only some in the bucket.
+---@field parquet myco.parquet_series.state? The column types of its Parquet objects.
 
 ---@class connectors.s3.plan Describes an object before its upload, so that it can be built again after a crash.
 ---@field number integer The object's sequence number, which its key contains.
@@ -39,7 +40,7 @@ local M <const> = {}
 
 ---@class connectors.s3.output An object, or a set of objects, that is being written.
 ---@field upload connectors.s3.upload|connectors.s3.object_set
----@field encode connectors.s3.encode
+---@field encoder connectors.s3.encoder
 ---@field number integer The object's sequence number, which its key contains.
 ---@field began integer The time in the object's key, in seconds since 1970.
 ---@field opened_ms number
@@ -72,7 +73,7 @@ local function start_output(self, number, start_time, planned_end)
     return self.format.new_object(self.client, object_key(self, number, start_time, template))
   end
   local output = {
-    upload = self.key_fields and object_set.new(new_object) or new_object(), encode = self.format.new_encoder(),
+    upload = self.key_fields and object_set.new(new_object) or new_object(), encoder = self.format.new_encoder(),
     number = number, began = start_time, opened_ms = loop.now_ms(), planned_end = planned_end, from = {}, to = {},
     state = "open",
   }
@@ -185,7 +186,7 @@ function M.open(options, context)
   if not format then return nil, problem, err_code end
   if options.template then
     fields_template, message, code =
-      field_template.compile((format.path:gsub("^/+", "")), "key", context.engine, key_template.RESERVED)
+      field_template.compile((format.path:gsub("^/+", "")), "key", context.engine, key_template.RESERVED, options)
     if not fields_template then return nil, "path: " .. message, code end
   end
   local client
@@ -241,12 +242,14 @@ end
 
 function M.reached(self) return self.reached end
 
--- Returns the encoded batch, and the records that the format rejected.
-local function encode_batch(output, batch, batch_span)
+-- Adds a batch to an object, and returns the records that the format rejected.
+local function add_records(output, batch, batch_span)
   local prior_failures = #batch:failures()
-  local text = output.encode(batch, batch_span.schemas)
+  local text, message, code = output.encoder:encode(batch, batch_span.types, next(output.to) == nil)
+  if not text then return nil, message, code end
+  output.upload:add(text)
   local failures = batch:failures()
-  return text, table.move(failures, prior_failures + 1, #failures, 1, {})
+  return table.move(failures, prior_failures + 1, #failures, 1, {})
 end
 
 -- Returns whether this batch's records for one object key were already uploaded before a crash.
@@ -265,7 +268,7 @@ local function is_already_uploaded(self, template, batch_span)
   return false
 end
 
--- Adds each record to the S3 object that its fields name. Returns the rejected records. On error, adds nothing.
+-- Adds each record to the S3 object that its fields name. Returns the rejected records. A retry adds nothing twice.
 local function add_records_by_key(self, output, batch, batch_span)
   local key_groups <const>, rejected_rows <const> = self.key_fields:group(batch)
   local unstored_groups <const> = {}
@@ -276,7 +279,9 @@ local function add_records_by_key(self, output, batch, batch_span)
   end
   for _, group in ipairs(unstored_groups) do
     local group_batch <const> = self.key_fields:select(batch, group.rows)
-    output.upload:add(self.prefix .. group.text, group_batch, batch_span.schemas, self.format.new_encoder)
+    local ok <const>, message, code =
+      output.upload:add(self.prefix .. group.text, group_batch, batch_span.types, self.format.new_encoder)
+    if not ok then return nil, message, code end
     for _, failure in ipairs(group_batch:failures()) do
       rejected_rows[#rejected_rows + 1] = { row = group.rows[failure.row], reason = failure.reason }
     end
@@ -288,14 +293,13 @@ function M.write(self, batch, batch_span)
   local output = output_for_batch(self, batch_span)
   local ok, message, code = output.upload:flush_buffered()
   if not ok then return nil, message, code end
-  local text, rejected_rows
+  local rejected_rows
   if self.key_fields then
     rejected_rows, message, code = add_records_by_key(self, output, batch, batch_span)
-    if not rejected_rows then return nil, message, code end
   else
-    text, rejected_rows = encode_batch(output, batch, batch_span)
-    output.upload:add(text)
+    rejected_rows, message, code = add_records(output, batch, batch_span)
   end
+  if not rejected_rows then return nil, message, code end
   output.from[batch_span.part] = output.from[batch_span.part] or batch_span.from or {}
   output.to[batch_span.part] = batch_span.to
   return true, rejected_rows
@@ -322,8 +326,11 @@ function M.flush(self, is_end)
       first.state = "planned"
       upload_plan = { number = first.number, began = first.began, mark = first.upload.mark, to = first.to }
       if self.key_fields then
+        first.upload:end_records()
         local last_member <const> = first.upload.members[#first.upload.members]
         upload_plan.last, upload_plan.is_empty = last_member and last_member.template, not last_member or nil
+      elseif first.encoder.finish then
+        first.upload:add(first.encoder:finish())
       end
     else -- A crash interrupted this object, and no records have been redelivered to rebuild it.
       table.remove(self.outputs, 1)
@@ -332,7 +339,7 @@ function M.flush(self, is_end)
   end
   self.checkpoint = {
     series = checkpoint.series, number = upload_plan and upload_plan.number or checkpoint.number, plan = upload_plan,
-    interrupted = self.interrupted[1] and self.interrupted,
+    interrupted = self.interrupted[1] and self.interrupted, parquet = self.format.series and self.format.series:state(),
   }
   return self.checkpoint, first_unsaved_positions(self)
 end

@@ -5,6 +5,7 @@ local destination <const> = require "connectors.s3.destination"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
 local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
 local key_template <const> = require "connectors.s3.key_template"
+local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
 local source <const> = require "connectors.s3.source"
 
@@ -53,6 +54,7 @@ destination.options = {
     doc = "maximum number of objects that are written at the same time when `template` is set; above this number, all "
       .. "open objects are completed",
   },
+  schema_changes = parquet_spool.CHANGES_OPTION,
   guard_formulas = record_encoding.GUARD_OPTION,
   columns = {
     type = "list",

@@ -8,12 +8,15 @@ local upload <const> = require "connectors.s3.upload"
 
 local M <const> = {}
 
---- Returns the next bytes of one object. Records that the format cannot hold become failures of the batch.
----@alias connectors.s3.encode fun(batch: myco.record.batch, schemas: table?): string
+---@class connectors.s3.encoder Encodes the records of one object.
+---@field encode fun(self: any, batch: myco.record.batch, types: table?, is_first: boolean): string?, string?, string?
+--- Returns the next bytes. Records that the format cannot hold become failures of the batch.
+---@field finish (fun(self: any): string)? Returns the last bytes.
 
 ---@class connectors.s3.format
 ---@field path string The template of the keys.
----@field new_encoder fun(): connectors.s3.encode
+---@field series myco.parquet_series?
+---@field new_encoder fun(): connectors.s3.encoder
 ---@field new_object fun(client: connectors.s3.client, key: string): connectors.s3.upload
 
 local function parquet_format(path, options, context)
@@ -22,16 +25,10 @@ local function parquet_format(path, options, context)
   end
   local parquet_lib <const>, message, code = parquet.load_native_module()
   if not parquet_lib then return nil, message, code end
-  local function new_encoder()
-    local encoder, is_first = parquet_spool.encoder(options.columns), true
-    return function(batch, schemas)
-      local bytes <const> = encoder:encode(batch, schemas, is_first)
-      is_first = false
-      return bytes
-    end
-  end
+  local series <const> = parquet_spool.series(options, context, context.place and context.place.parquet)
+  local function new_encoder() return series:encoder() end
   local function new_object(client, key) return parquet_object.new(client, key, context.log) end
-  return { path = path, new_encoder = new_encoder, new_object = new_object }
+  return { path = path, series = series, new_encoder = new_encoder, new_object = new_object }
 end
 
 ---@param options table The destination's options.
@@ -50,7 +47,7 @@ function M.from_options(options, context)
     local csv_writer <const> = format == "csv" and assert(context.engine:writer("csv", {
       separator = options.separator, columns = options.columns, guard_formulas = options.guard_formulas,
     }))
-    return function(batch) return csv_writer and batch:write(csv_writer) or batch:json() end
+    return { encode = function(_, batch) return csv_writer and batch:write(csv_writer) or batch:json() end }
   end
   local function new_object(client, key) return upload.new(client, key, compression) end
   return { path = options.path, new_encoder = new_encoder, new_object = new_object }

@@ -7,7 +7,7 @@ local BUFFER_BYTES_MAX <const> = 1 << 18 -- Bytes to buffer for an object before
 
 ---@class connectors.s3.member
 ---@field template string The key with its fields filled in, but not the other placeholders.
----@field encode connectors.s3.encode
+---@field encoder connectors.s3.encoder
 ---@field texts string[] The encoded records that have not been passed to the upload yet.
 ---@field buffered_bytes integer
 ---@field upload connectors.s3.upload?
@@ -44,21 +44,37 @@ function ObjectSet:move_buffer_to_upload(member)
   return upload
 end
 
---- Adds the records of a batch to one object.
+---@private
+function ObjectSet:append(member, text)
+  member.texts[#member.texts + 1] = text
+  member.buffered_bytes, self.size = member.buffered_bytes + #text, self.size + #text
+  if member.buffered_bytes >= BUFFER_BYTES_MAX then self:move_buffer_to_upload(member) end
+end
+
+--- Adds the records of a batch to one object. An error is permanent.
 ---@param template string
 ---@param batch myco.record.batch
----@param schemas table?
----@param new_encoder fun(): connectors.s3.encode
-function ObjectSet:add(template, batch, schemas, new_encoder)
-  local buffered_object = self.by_template[template]
-  if not buffered_object then
-    buffered_object = { template = template, encode = new_encoder(), texts = {}, buffered_bytes = 0 }
-    self.members[#self.members + 1], self.by_template[template] = buffered_object, buffered_object
+---@param types table?
+---@param new_encoder fun(): connectors.s3.encoder
+---@return true?
+---@return string? message
+---@return string? code
+function ObjectSet:add(template, batch, types, new_encoder)
+  local member <const> = self.by_template[template]
+    or { template = template, encoder = new_encoder(), texts = {}, buffered_bytes = 0 }
+  local is_first <const> = not self.by_template[template]
+  local text <const>, message, code = member.encoder:encode(batch, types, is_first)
+  if not text then return nil, message, code end
+  if is_first then self.members[#self.members + 1], self.by_template[template] = member, member end
+  self:append(member, text)
+  return true
+end
+
+--- Adds the last bytes to each object.
+function ObjectSet:end_records()
+  for _, member in ipairs(self.members) do
+    if member.encoder.finish then self:append(member, member.encoder:finish()) end
   end
-  local text <const> = buffered_object.encode(batch, schemas)
-  buffered_object.texts[#buffered_object.texts + 1] = text
-  buffered_object.buffered_bytes, self.size = buffered_object.buffered_bytes + #text, self.size + #text
-  if buffered_object.buffered_bytes >= BUFFER_BYTES_MAX then self:move_buffer_to_upload(buffered_object) end
 end
 
 --- Sends the multipart upload parts that are full.

@@ -1,4 +1,4 @@
--- An object in Parquet format, with the interface of upload.lua. The column types are known only after the last record,
+-- An object in Parquet format, with the interface of upload.lua. The column types may depend on the last record,
 -- so the records are spooled to a temporary file, and the object is converted and uploaded when it is finished.
 
 local file <const> = require "mycorrizal.io.file"

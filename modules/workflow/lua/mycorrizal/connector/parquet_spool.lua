@@ -1,145 +1,159 @@
 -- Encodes records for a spool: an intermediate file that holds them until their Parquet file is complete. Its format is
--- in modules/parquet/spool.h. The spool also declares the column types that the source knows. A declared type is only a
--- preference: the conversion to Parquet checks every value against it.
+-- in modules/parquet/spool.h. All spools of a destination belong to one series, which gives their files the same column
+-- types (modules/parquet/column_set.h). The destination stores the series in each checkpoint, and publishes a file only
+-- after the checkpoint that follows the end of its spool.
 
 local parquet <const> = require "mycorrizal.io.parquet"
+local parquet_types <const> = require "mycorrizal.connector.parquet_types"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
 
-local function encode_entry(kind, content) return ("<c1s4"):pack(kind, content) end
-
 --- The first bytes of every spool file, in which rows are collected before they are written as Parquet.
-M.HEADER = encode_entry("H", "mycorrizal parquet spool 1")
+M.HEADER = ("<c1s4"):pack("H", "mycorrizal parquet spool 1")
 
--- These IDs and flags must match `enum duck_type` and the flags in modules/parquet/column_type.h.
-local UNKNOWN_TYPE <const>, FLOAT_TYPE <const>, DOUBLE_TYPE <const>, TIMESTAMP_TYPE <const> = 0, 10, 11, 12
-local TEXT_TYPE <const>, DECIMAL_TYPE <const>, LIST_TYPE <const>, STRUCT_TYPE <const> = 17, 19, 24, 25
-local TYPE_ID_BY_SIMPLE_KIND <const> = { boolean = 1, date = 13, time = 14, bytes = 18, uuid = 27 }
-local SIGNED_TYPE_IDS <const> = { [8] = 2, [16] = 3, [24] = 4, [32] = 4, [64] = 5 }
-local UNSIGNED_TYPE_ID_BY_BITS <const> = { [8] = 6, [16] = 7, [24] = 8, [32] = 8, [64] = 9 }
-local UTC_FLAG <const>, JSON_FLAG <const> = 1, 2
-local DECIMAL_PRECISION_MAX <const> = 38
+--- The declaration of the destination option `schema_changes`.
+M.CHANGES_OPTION = {
+  type = "string", choices = { "stop", "add", "widen" }, default = "add",
+  doc = "what may differ from earlier Parquet files. 'stop' allows nothing, 'add' allows new columns, and 'widen' also "
+    .. "allows wider column types. Any other change stops the workflow",
+}
 
-local function pack_type(name, type, children)
-  return (">BBBBs4I4"):pack(type.id, type.flags or 0, type.precision or 0, type.scale or 0, name, #children)
-    .. table.concat(children)
-end
+local packed_types_by_schemas <const> = setmetatable({}, { __mode = "k" })
 
----@param column myco.table_schema.column
-local function parquet_type(column)
-  local kind <const> = column.type
-  if kind == "integer" then
-    return { id = (column.unsigned and UNSIGNED_TYPE_ID_BY_BITS or SIGNED_TYPE_IDS)[column.bits or 64] or UNKNOWN_TYPE }
-  end
-  if kind == "float" then return { id = column.bits == 32 and FLOAT_TYPE or DOUBLE_TYPE } end
-  if kind == "timestamp" then return { id = TIMESTAMP_TYPE, flags = column.zone and UTC_FLAG } end
-  if kind == "json" then return { id = TEXT_TYPE, flags = JSON_FLAG } end
-  if kind ~= "decimal" then return { id = TYPE_ID_BY_SIMPLE_KIND[kind] or TEXT_TYPE } end
-  -- If the precision is unknown or too large, it is left out, and the conversion derives the scale from the values.
-  if not column.precision or column.precision > DECIMAL_PRECISION_MAX then return { id = DECIMAL_TYPE } end
-  return { id = DECIMAL_TYPE, precision = column.precision, scale = column.scale }
-end
-
-local function pack_column(name, column)
-  if column.type ~= "array" then return pack_type(name, parquet_type(column), {}) end
-  local element <const> = parquet_type(column.element)
-  if element.id == DECIMAL_TYPE and not element.precision then return pack_type(name, { id = UNKNOWN_TYPE }, {}) end
-  return pack_type(name, { id = LIST_TYPE }, { pack_type("", element, {}) })
-end
-
--- Skips the encoded column type at `pos`. Returns the position after it, its name, and its children's start and count.
-local function skip_column_type(packed, pos)
-  local name <const>, count <const>, children_start <const> = (">xxxxs4I4"):unpack(packed, pos)
-  pos = children_start
-  for _ = 1, count do pos = skip_column_type(packed, pos) end
-  return pos, name, children_start, count
-end
-
--- Maps each result of M.schemas_of() to the encoded Parquet column types that it stands for.
-local types_by_placeholder <const> = setmetatable({}, { __mode = "k" })
-
---- Returns the result of `schemas()` for a Parquet source. Table descriptions cannot express structs and maps, so this
---- is an empty placeholder table, by which only a Parquet destination can look up the real column types.
----@param types string? The binary-encoded column types from the Parquet reader.
+--- Returns the result of `schemas()` for a Parquet source.
+---@param types string? The packed column types from the Parquet reader.
 ---@param previous table? The previous result, which is returned again if the types are the same.
----@return table?
+---@return table<string, myco.table_schema>?
 function M.schemas_of(types, previous)
   if not types then return nil end
-  if previous and types_by_placeholder[previous] == types then return previous end
-  local schema_placeholder <const> = {}
-  types_by_placeholder[schema_placeholder] = types
-  return schema_placeholder
+  if previous and packed_types_by_schemas[previous] == types then return previous end
+  local schemas <const> = table_schema.of_columns(nil, parquet_types.describe(types))
+  packed_types_by_schemas[schemas] = types
+  return schemas
 end
 
+--- A series in a checkpoint. `columns` has the saved column set of each group of files.
+---@alias myco.parquet_series.state { path: string, columns: table<string, string> }
+
+---@class myco.parquet_series
+---@field private options table The destination's options.
+---@field private log myco.io.parquet.log
+---@field private has_table_groups boolean Each table has its own files, and therefore its own columns.
+---@field private is_restarted boolean The saved columns belong to other files, and do not restrict the types.
+---@field private saved table<string, string>
+---@field private groups table<string, { columns: any, declared: table<string, myco.table_schema> }>
+local Series <const> = {}
+Series.__index = Series
+
 ---@class myco.parquet_spool
----@field private library table
----@field private columns string[]?
----@field private column_set table<string, true>? The same names, as a set.
----@field private declared table<string, any> The column types that were last written to the spool, by table name.
+---@field group string? The group of files to which the spool belongs, once it has records.
+---@field private series myco.parquet_series
 local SpoolEncoder <const> = {}
 SpoolEncoder.__index = SpoolEncoder
 
---- Returns the encoder of one spool. parquet.load_native_module() must have succeeded.
----@param columns string[]? The only fields to write, in this order.
----@return myco.parquet_spool
-function M.encoder(columns)
-  local column_set <const> = columns and {}
-  for _, name in ipairs(columns or {}) do column_set[name] = true end
+--- Returns the series of a destination. It needs the native module only once it encodes records.
+---@param options table
+---@param context table
+---@param state myco.parquet_series.state?
+---@return myco.parquet_series
+function M.series(options, context, state)
   return setmetatable({
-    library = assert(parquet.load_native_module()), columns = columns, column_set = column_set, declared = {},
-  }, SpoolEncoder)
+    options = options, log = context.log, saved = state and state.columns or {}, groups = {},
+    has_table_groups = options.template and options.path:find "{_table[}:]" ~= nil,
+    is_restarted = state ~= nil and (state.path ~= options.path or context.start == "start"),
+  }, Series)
 end
 
-local function encode_column_types(columns) return encode_entry("D", pack_type("", { id = STRUCT_TYPE }, columns)) end
+local function group_of(self, name)
+  if self.groups[name] then return self.groups[name] end
+  local columns <const> = assert(
+    assert(parquet.load_native_module()).columns(self.options.schema_changes, self.saved[name], self.is_restarted),
+    "the Parquet column types in the workflow's stored position are corrupt")
+  if self.options.columns then
+    local names <const> = {}
+    for i, field in ipairs(self.options.columns) do names[i] = parquet_types.pack_column(field) end
+    columns:select(parquet_types.pack_file(names))
+  end
+  self.groups[name] = { columns = columns, declared = {} }
+  return self.groups[name]
+end
 
--- Appends table `name`'s column types to `parts` if they changed. `type_source` is a description or encoded types.
-local function declare_columns(self, name, type_source, parts)
-  if not type_source or self.declared[name] == type_source then return end
+--- Returns what a checkpoint must store, or nil if no Parquet record has been written.
+---@return myco.parquet_series.state?
+function Series:state()
   local columns <const> = {}
-  local function add_column(field, packed)
-    if not self.column_set or self.column_set[field] then columns[#columns + 1] = packed end
+  for name, saved in pairs(self.saved) do
+    columns[name] = self.is_restarted and group_of(self, name).columns:save() or saved
   end
-  if type(type_source) == "string" then
-    local _, _, pos, count = skip_column_type(type_source, 1)
-    for _ = 1, count do
-      local next_pos <const>, field <const> = skip_column_type(type_source, pos)
-      add_column(field, type_source:sub(pos, next_pos - 1))
-      pos = next_pos
-    end
-  else
-    for _, column in ipairs(type_source.columns) do
-      local field <const> = table_schema.field(column.name)
-      add_column(field, pack_column(field, column))
+  for name, group in pairs(self.groups) do columns[name] = group.columns:save() end
+  return next(columns) and { path = self.options.path, columns = columns } or nil
+end
+
+--- Returns the encoder of one spool. parquet.load_native_module() must have succeeded.
+---@param group string? The field `group` of the encoder that began the spool.
+---@return myco.parquet_spool
+function Series:encoder(group) return setmetatable({ series = self, group = group }, SpoolEncoder) end
+
+local function log_warnings(series, warnings)
+  for warning in warnings:gmatch "[^%z]+" do series.log("warn", ("%s: %s"):format(series.options.path, warning)) end
+end
+
+local function declare_columns(group, description, is_required)
+  local columns <const> = {}
+  for _, column in ipairs(description.columns) do
+    if not (is_required and column.is_optional) then
+      columns[#columns + 1] = parquet_types.pack_column(table_schema.field_in(description, column.name), column)
     end
   end
-  parts[#parts + 1], self.declared[name] = encode_column_types(columns), type_source
+  group.columns:declare(parquet_types.pack_file(columns), is_required)
+end
+
+-- Returns the descriptions of the named tables that the group has not been given yet.
+local function take_new_descriptions(group, table_names, types)
+  local descriptions <const> = {}
+  for _, name in ipairs(table_names) do
+    local description <const> = table_schema.types_of(types, name)
+    if group.declared[name] ~= description then descriptions[#descriptions + 1] = description end
+    group.declared[name] = description
+  end
+  return descriptions
 end
 
 --- Returns the bytes to append to the spool for a batch. Records that Parquet cannot hold are marked as failed in the
---- batch. The encoder assumes that the bytes get appended; if they do not, replace the encoder.
+--- batch. Fails if the records need a change of the columns that the option `schema_changes` does not allow.
 ---@param batch myco.record.batch
----@param schemas table<string, myco.table_schema>?
+---@param types table<string, myco.table_schema>? The field `types` of the batch's range.
 ---@param is_first boolean The spool is empty.
+---@return string?
+---@return string? message
+---@return string? code
+function SpoolEncoder:encode(batch, types, is_first)
+  local series <const>, table_names <const> = self.series, {}
+  for name in pairs(assert(parquet.load_native_module()).tables(batch)) do table_names[#table_names + 1] = name end
+  table.sort(table_names)
+  self.group = self.group or series.has_table_groups and table_names[1] or ""
+  local group <const> = group_of(series, self.group)
+  local descriptions <const> = take_new_descriptions(group, table_names, types)
+  -- The columns of a complete description are in its order, and all others are in the order of the records.
+  for _, description in ipairs(descriptions) do
+    if not description.is_partial then declare_columns(group, description, true) end
+    declare_columns(group, description, false)
+  end
+  local rows <const> = group.columns:encode(batch)
+  for _, description in ipairs(descriptions) do declare_columns(group, description, true) end
+  local warnings <const>, message, code = group.columns:adapt()
+  if not warnings then return nil, message, code end
+  log_warnings(series, warnings)
+  return is_first and M.HEADER .. rows or rows
+end
+
+--- Returns the bytes that complete the spool. From now on, the series keeps the types of its columns.
 ---@return string
-function SpoolEncoder:encode(batch, schemas, is_first)
-  local rows <const>, tables <const> = self.library.encode(batch, self.column_set)
-  if rows == "" and not is_first then return "" end
-  local parts <const> = { is_first and M.HEADER or "" }
-  if is_first and self.columns then
-    local columns <const> = {}
-    for i, name in ipairs(self.columns) do columns[i] = pack_type(name, { id = UNKNOWN_TYPE }, {}) end
-    parts[2] = encode_column_types(columns)
-  end
-  if schemas then
-    local names <const>, first_table <const> = {}, next(schemas)
-    for name in pairs(tables) do names[#names + 1] = name end
-    if not names[1] and first_table and not next(schemas, first_table) then names[1] = first_table end
-    table.sort(names)
-    for _, name in ipairs(names) do declare_columns(self, name, schemas[name], parts) end
-    declare_columns(self, "", types_by_placeholder[schemas], parts)
-  end
-  return table.concat(parts) .. rows
+function SpoolEncoder:finish()
+  local bytes <const>, warnings <const> = group_of(self.series, self.group or "").columns:publish()
+  log_warnings(self.series, warnings)
+  return bytes
 end
 
 return M

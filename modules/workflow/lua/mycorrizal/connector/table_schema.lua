@@ -2,6 +2,9 @@
 -- never stored), and returns them from `schemas(handle)`. Destinations receive them with each batch, in `at.schemas`. A
 -- map of descriptions is an immutable snapshot, so a destination detects a change by comparing references. A
 -- description may be newer than the records of its batch, but never older.
+--
+-- A partial description gives only the types of some columns, and the name "" stands for records without a table.
+-- `at.types` has all descriptions, and `at.schemas` the complete ones. See workflow/engine/schema_flow.lua.
 
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
@@ -28,23 +31,45 @@ local M <const> = {}
 ---@field identity boolean? The source generates the values: serial, identity or auto_increment.
 ---@field generated string? The SQL expression of a generated column that records do not contain.
 ---@field last_value string? The highest generated value, in decimal digits, if the source can read it.
+---@field is_loose boolean? The values decide the details of the type, such as a timestamp's zone.
+---@field is_optional boolean? The type applies only if records have the field.
+---@field is_declared boolean? The type is from the workflow's `schema`.
+---@field parquet table? The type in the source's Parquet file. See parquet_types.lua.
 
 ---@class myco.table_schema
----@field engine "postgres"|"mysql"|"mariadb"|"sqlite"
+---@field is_partial boolean? Records may have further fields, and the key and the constraints do not apply.
+---@field engine "postgres"|"mysql"|"mariadb"|"sqlite"|nil
 ---@field schema string? The PostgreSQL schema or the MySQL database.
----@field table string
+---@field table string? It is nil for records that are not change records.
 ---@field key string[] The key columns in order. The list is empty for a table without a key.
 ---@field columns myco.table_schema.column[]
 
 local META_FIELDS <const> = { _op = true, _table = true, _time = true, _old = true, _unchanged = true, _copying = true }
 
--- These transforms select records and leave their fields unchanged.
-local FILTERING_TRANSFORMS <const> = { filter = true, route = true, sample = true, deduplicate = true }
-
 --- Returns a column's name in change records. Names that clash with `_op` etc. get a trailing "_" (change_fields.h).
 ---@param column string
 ---@return string
 function M.field(column) return META_FIELDS[(column:gsub("_+$", ""))] and column .. "_" or column end
+
+--- Returns the name of a described column in the records.
+---@param description myco.table_schema
+---@param column string
+---@return string
+function M.field_in(description, column) return description.table and M.field(column) or column end
+
+--- Returns the description that gives the column types for records of a table, or of none ("").
+---@param types table<string, myco.table_schema>?
+---@param name string
+---@return myco.table_schema?
+function M.types_of(types, name) return types and (types[name] or types[""]) end
+
+--- Returns the result of `schemas()` for a source whose records are not change records.
+---@param engine "postgres"|"mysql"|"mariadb"|"sqlite"|nil
+---@param columns myco.table_schema.column[]
+---@return table<string, myco.table_schema>
+function M.of_columns(engine, columns)
+  return { [""] = { engine = engine, key = {}, columns = columns, is_partial = true } }
+end
 
 --- Returns a copy of `schemas` with the entry `name` set to `description`, or `schemas` itself if nothing would change.
 ---@param schemas table<string, myco.table_schema>?
@@ -72,34 +97,6 @@ function M.only(description, column_set)
     if not column_set[name] then result.key = {} end
   end
   return result
-end
-
--- Returns how a source's records reach `step`: "all" (unchanged), "some" (filtered, but otherwise unchanged), "changed"
--- (a transform may change their fields), or nil (not at all).
-local function transformation_on_path(step, source)
-  if step.name == source then return "all" end
-  local result
-  for _, upstream in ipairs(step.after) do
-    local upstream_transformation = transformation_on_path(upstream, source)
-    if upstream_transformation and upstream_transformation ~= "changed" and upstream.role == "transform" then
-      upstream_transformation = FILTERING_TRANSFORMS[upstream.kind] and "some" or "changed"
-    end
-    if upstream_transformation == "changed" then return upstream_transformation end
-    if result ~= "all" then result = upstream_transformation or result end
-  end
-  return result
-end
-
---- Returns `schemas` if the source's records reach the destination with their fields unchanged, and otherwise nil.
----@param destination myco.workflow.step
----@param source string? The name of the source's step.
----@param schemas table<string, myco.table_schema>?
----@return table<string, myco.table_schema>? schemas
----@return boolean? is_filtered The records of some tables may never arrive.
-function M.reaching(destination, source, schemas)
-  local transformation <const> = schemas and transformation_on_path(destination, source)
-  if not transformation or transformation == "changed" then return nil end
-  return schemas, transformation == "some"
 end
 
 return M

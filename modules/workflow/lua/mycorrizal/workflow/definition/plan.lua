@@ -4,6 +4,7 @@ local catalog <const> = require "mycorrizal.workflow.catalog"
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local core <const> = require "mycorrizal.core"
 local cron_schedule <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
+local declared_types <const> = require "mycorrizal.connector.declared_types"
 local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
 local named_connections <const> = require "mycorrizal.workflow.definition.named_connections"
@@ -36,6 +37,7 @@ local M <const> = {}
 ---@field schedule string?
 ---@field examples table[]?
 ---@field failures "keep"|"stop"
+---@field schema table<string, myco.table_schema.column>? The declared columns, by field name.
 ---@field on table<string, any>? The labels of the daemons that run the workflow.
 ---@field definition myco.workflow.definition
 ---@field steps myco.workflow.step[]
@@ -56,6 +58,10 @@ local WORKFLOW_FIELDS <const> = {
     type = "string", choices = { "keep", "stop" }, default = "keep",
     doc = "what to do when a record fails: 'keep' stores it as a failed record and continues, and 'stop' stops the "
       .. "workflow",
+  },
+  schema = {
+    type = "table",
+    doc = 'types of fields for all destinations, such as { id = "integer", price = "decimal(12,2)" }',
   },
   on = { type = "table", doc = 'labels of the daemons that run the published workflow, such as { site = "berlin" }' },
   steps = { type = "list", doc = "list of steps; you can also write the steps directly in the workflow definition" },
@@ -219,6 +225,9 @@ function M.build(definition, connections, access_level)
     reach = access_level,
   }, PlanBuilder)
   local fields = resolve_workflow_fields(builder, content)
+  local schema <const> = fields.schema and declared_types.read_schema(fields.schema, function(key, message)
+    builder:add_problem("schema: " .. message, "schema", key)
+  end)
   if fields.steps then builder.root = { "steps" } end
   for index, given in ipairs(fields.steps or content) do
     local step = read_step(builder, index, given)
@@ -243,7 +252,7 @@ function M.build(definition, connections, access_level)
   if #builder.problems > 0 then return nil, definition_load.sort_problems(builder.problems), builder.steps end
   return {
     name = fields.name or definition.name, doc = fields.doc, schedule = fields.schedule, examples = fields.examples,
-    failures = fields.failures, on = fields.on, definition = definition, steps = builder.steps,
+    failures = fields.failures, on = fields.on, schema = schema, definition = definition, steps = builder.steps,
   }
 end
 

@@ -8,7 +8,6 @@ local connector_context <const> = require "mycorrizal.workflow.engine.connector_
 local record <const> = require "mycorrizal.record"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
 local step_samples <const> = require "mycorrizal.workflow.engine.step_samples"
-local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -61,14 +60,16 @@ end
 local function checks_destinations(options) return options.is_real or not options.given end
 
 -- Records what a destination would reject. Fails if the destination is unavailable or would reject every record.
-local function check_destination(plan, engine, step, batch, range, samples, options)
+local function check_destination(plan, engine, edge, batch, range, samples, options)
+  local step <const> = edge.step
   local check_batch <const> = step.side.would
   local context <const> = connector_context.new_dry(plan, step, engine, options)
   if not check_batch then
     context.log("info", "the dry run does not check this destination, because its connector does not support dry runs")
     return true
   end
-  context.schemas = table_schema.reaching(step, range.identity, range.schemas)
+  local schemas <const>, _, types <const> = edge.schema_flow:apply(range.schemas)
+  context.schemas, context.types = schemas, types
   local rejections, message = task.deadline(CALL_TIMEOUT, check_batch, step.options, context, batch)
   if not rejections then return nil, ("%s: %s"):format(step.name, message) end
   if step.side.unchecked then context.log("info", "the dry run does not check " .. step.side.unchecked) end
@@ -106,7 +107,7 @@ local function build_route(plan, engine, source, samples, options)
   batch_routing.each_edge(route, function(edge)
     function edge.write(_, batch, range)
       if not checks_destinations(options) or target_edges and not target_edges[edge] then return true end
-      return check_destination(plan, engine, edge.step, batch, range, samples, options)
+      return check_destination(plan, engine, edge, batch, range, samples, options)
     end
   end)
   return route, nil, run

@@ -6,6 +6,7 @@ local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating
 local destination_writer <const> = require "mycorrizal.workflow.engine.destination_writer"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
+local schema_flow <const> = require "mycorrizal.workflow.engine.schema_flow"
 local shared_destination <const> = require "mycorrizal.workflow.engine.shared_destination"
 
 local M <const> = {}
@@ -53,6 +54,9 @@ local function compile_step_sequence(run, steps)
   return run.compiled[steps[1]]
 end
 
+-- Returns a copy of a list of steps with further steps at its end.
+local function extended(route, steps) return table.move(steps, 1, #steps, #route + 1, { table.unpack(route) }) end
+
 local function add_destination_edge(run, step, path)
   local id = aggregating_step.count_input_paths(step) > 1 and ("%s<%s"):format(step.name, path) or step.name
   local edge = destination_writer.new(run, id, step)
@@ -61,15 +65,27 @@ local function add_destination_edge(run, step, path)
   return edge
 end
 
+-- Builds the node of a destination, which first converts the values to the types of the workflow's `schema`.
+local function build_destination_node(run, step, path, route)
+  local node <const> = { edge = add_destination_edge(run, step, path), next = {}, names = {} }
+  node.edge.schema_flow = schema_flow.new(route, not step.origin and run.plan.schema or nil)
+  local cast_step <const> = node.edge.schema_flow:cast_step()
+  if not cast_step then return node end
+  local cast <const>, message, code = run.engine:steps { cast_step }
+  if not cast then return nil, "schema: " .. message, code end
+  node.steps, node.names = cast, { step.name }
+  return node
+end
+
 local build_route_node
 
--- Builds the subtrees that follow a step. Destinations come first, because they do not modify the batch.
-local function build_child_route_nodes(run, step, path)
-  local child_nodes = {}
+-- Builds the subtrees that follow the steps of `route`. Destinations come first, as they rarely modify the batch.
+local function build_child_route_nodes(run, path, route)
+  local step <const>, child_nodes <const> = route[#route], {}
   for _, role in ipairs { "destination", "transform" } do
     for _, successor in ipairs(step.next) do
       if successor.role == role then
-        local node, message, code = build_route_node(run, successor, ("%s.%s"):format(path, step.name))
+        local node, message, code = build_route_node(run, successor, ("%s.%s"):format(path, step.name), route)
         if not node then return nil, message, code end
         child_nodes[#child_nodes + 1] = node
       end
@@ -78,14 +94,14 @@ local function build_child_route_nodes(run, step, path)
   return child_nodes
 end
 
-function build_route_node(run, step, path)
+function build_route_node(run, step, path, route)
   if aggregating_step.is_aggregating(step) then step = aggregating_step.as_destination(step) end
-  if step.role == "destination" then return { edge = add_destination_edge(run, step, path), next = {}, names = {} } end
+  if step.role == "destination" then return build_destination_node(run, step, path, route) end
   local step_sequence = collect_step_sequence(step)
   local compiled, message, code = compile_step_sequence(run, step_sequence)
   if not compiled then return nil, message, code end
   local children
-  children, message, code = build_child_route_nodes(run, step_sequence[#step_sequence], path)
+  children, message, code = build_child_route_nodes(run, path, extended(route, step_sequence))
   if not children then return nil, message, code end
   return { steps = compiled.steps, external = compiled.external, names = compiled.names, next = children }
 end
@@ -97,7 +113,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.build_tree(run, source)
-  local children, message, code = build_child_route_nodes(run, source, "")
+  local children, message, code = build_child_route_nodes(run, "", { source })
   if not children then return nil, message, code end
   return { next = children, names = { [0] = source.name } }
 end

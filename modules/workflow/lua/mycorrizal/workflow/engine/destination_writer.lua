@@ -13,7 +13,6 @@ local held_back_records <const> = require "mycorrizal.workflow.failures.held_bac
 local loop <const> = require "mycorrizal.io.loop"
 local position_history <const> = require "mycorrizal.workflow.engine.position_history"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
-local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 local write_latency <const> = require "mycorrizal.workflow.engine.write_latency"
 
@@ -43,6 +42,7 @@ local CHECKPOINT_INTERVAL_MS <const> = 1000
 ---@field rejections myco.workflow.rejection_index
 ---@field in_flight_bytes integer The size of the batch in flight, in bytes. See read_ahead_limit.lua.
 ---@field run table
+---@field schema_flow myco.workflow.schema_flow?
 ---@field private dirty boolean? The positions have advanced since they were last stored.
 ---@field private is_holding boolean? True if the last flush left some records unwritten, as in an unfinished object.
 ---@field private has_new_records boolean? Records were written since the positions were last stored.
@@ -154,7 +154,9 @@ local function write_batch(self, batch, range, store_failures)
       identity = range.identity, keep = function(...) return rejections:store_rejections(...) end,
       copy_states = range.copy_states,
     }
-    write_range.schemas, write_range.is_filtered = table_schema.reaching(self.step, range.source, range.schemas)
+    if self.schema_flow then
+      write_range.schemas, write_range.is_filtered, write_range.types = self.schema_flow:apply(range.schemas)
+    end
     local started_ms = loop.now_ms()
     self.waiting = record_count
     ok, failures, code = run.retrier:write(self.step.name, write_range, rejections.write, rejections, write_range)

@@ -176,6 +176,19 @@ describe("an input", function()
     end
   end)
 
+  it("that is a workbook does not guess the separator of a number in a text cell", function()
+    parquet.python(folder, [[
+      import zipfile
+      with zipfile.ZipFile("sample.xlsx") as old, zipfile.ZipFile("text.xlsx", "w") as new:
+        for name in old.namelist():
+          new.writestr(name, old.read(name).replace(b">1<", b">1.250<").replace(b">2<", b">1.002,5<"))
+      os.utime("text.xlsx", (1e9, 1e9))]])
+    local reader <const> = new_reader(folder .. "/text.xlsx", { types = { id = "number" } }):once()
+    assert.matches("column id, row 2: the text 1.250 is ambiguous", reader.failures[1].reason)
+    reader.options.decimal = ","
+    assert.same({ 1250, 1002.5, 3 }, { table.unpack(reader:once():field "id", 1, 3) })
+  end)
+
   local DOCUMENTS <const> = '{"Records":[{"id":1},{"id":2}]}{"Records":[]}\n{"v":1,"Records":[{"id":3}],"w":2}\n'
 
   it("yields the selected records of each JSON document, whatever its length and line ends", function()

@@ -1,6 +1,6 @@
--- Applies the options `sheet`, `header`, `columns` and `types` to the workbooks that the file source reads. Only
--- `sheet` is passed on to the workbook reader, so all four settings are packed into it. The reader produces JSON Lines,
--- and the `cast` transform then converts the columns that `types` names.
+-- Applies the options `sheet`, `header`, `columns`, `types` and `decimal` to the workbooks that the file source reads.
+-- Only `sheet` is passed on to the workbook reader, so all these settings are packed into it. The reader produces JSON
+-- Lines, and the `cast` transform then converts the columns that `types` names.
 
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 
@@ -10,6 +10,7 @@ local function reader_settings(options, context)
   local last_messages <const> = {} -- Suppresses repeated messages: a workbook is opened several times.
   return {
     sheet = options.sheet, header = options.header, columns = options.columns, types = options.types,
+    decimal = options.decimal,
     log = function(level, message)
       if last_messages[level] ~= message then context.log(level, message) end
       last_messages[level] = message

@@ -21,6 +21,7 @@ local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 
 ---@field header integer|boolean|nil The number of the header row, or whether there is one.
 ---@field columns string[]? Names that replace those of the header.
 ---@field types table<string, string>? Each of these columns must exist.
+---@field decimal "."|","|nil The decimal separator of text cells in the columns that `types` makes numbers.
 ---@field log fun(level: string, message: string)?
 
 ---@class myco.io.workbook A stream like those of decompress.lua.
@@ -267,10 +268,32 @@ local function unnamed_column_key(self, column)
   return self.keys[column]
 end
 
+-- Rewrites a text cell that `types` will convert to a number, so that it has a decimal point and no other separator.
+-- Returns nil if the text is ambiguous.
+local function normalize_number(text, decimal)
+  if not decimal then return not text:find "^%s*[+-]?[1-9]%d?%d?%.%d%d%d%s*$" and text or nil end
+  local group <const> = decimal == "," and "%." or ","
+  local whole <const>, fraction <const> = text:match(("^%%s*([+-]?%%d[%%d%s]*)(.-)%%s*$"):format(group))
+  if not whole or whole:gsub(group .. "%d%d%d%f[%D]", ""):find(group) then return text end
+  return whole:gsub(group, "") .. fraction:gsub("^%" .. decimal, ".")
+end
+
+-- Returns a row as a line of JSON, or nil after it has set a failure.
 local function encode_row(self, row)
+  local types <const> = self.settings.types
   local parts <const>, named_count <const> = {}, #self.names
   for column = 1, math.max(named_count, row.last) do
     local value = row.values[column]
+    local column_type <const> = types and row.kinds[column] == "text" and types[self.names[column]]
+    if column_type == "number" or column_type == "integer" then
+      value = normalize_number(value, self.settings.decimal)
+      if not value then
+        self.rows = {}
+        return set_failure(self, ('column %s, row %d: the text %s is ambiguous, because its separator could mark '
+          .. 'decimals or thousands; set decimal = "." or ","'):format(self.names[column], row.number,
+            row.values[column]), "EINVAL")
+      end
+    end
     if value and row.kinds[column] ~= "literal" then value = json.encode(value) end
     if column <= named_count then
       parts[column] = self.keys[column] .. (value or "null")
@@ -290,7 +313,7 @@ local function next_lines(self, size)
   end
   local lines <const> = {}
   while size > 0 and self.rows[self.next_row] do
-    lines[#lines + 1], self.next_row = encode_row(self, self.rows[self.next_row]), self.next_row + 1
+    lines[#lines + 1], self.next_row = encode_row(self, self.rows[self.next_row]) or "", self.next_row + 1
     size = size - #lines[#lines]
   end
   return table.concat(lines)

@@ -8,7 +8,7 @@ local PARTIAL_LINE_TIMEOUT_MS <const> = 1000 -- A last line without a newline is
 local FILE_COMPLETE_AFTER_IDLE_MS <const> = 300000 -- idle time after which a file that is not a growing log is complete
 -- A file that grew for longer than this is a log. Its writer may pause mid-line, so being idle does not complete it.
 local GROWING_LOG_THRESHOLD_SECONDS <const> = 60
-local SHORT_COPY_PAUSE_MS <const> = 5000 -- how long a copy may pause if the end of the run or a newer file waits for it
+local ONCE_COPY_PAUSE_MS <const> = 5000 -- how long a run with --once waits for a paused copy
 
 local function idle_ms(tail) return loop.wall_ms() - tail.changed * 1000 end
 
@@ -29,7 +29,7 @@ end
 ---@param is_once boolean
 ---@return boolean
 function M.may_be_copying(tail, is_once)
-  local pause_max_ms <const> = (is_once or tail.successor) and SHORT_COPY_PAUSE_MS or FILE_COMPLETE_AFTER_IDLE_MS
+  local pause_max_ms <const> = is_once and ONCE_COPY_PAUSE_MS or FILE_COMPLETE_AFTER_IDLE_MS
   return math.abs(idle_ms(tail)) <= pause_max_ms -- The file server's clock may be ahead.
 end
 

@@ -108,7 +108,8 @@ static const struct {
         {OPTION("columns", "", "n"), OPTION("read", "1", "comma"), OPTION("separator", "", ";")}},
     {"an option that is none", "",
         "unknown option 'color'; valid options: separator, quote, escape, trim, quotes_all, "
-        "cr_ends, data_line, header_line, columns, read, types",
+        "cr_ends, data_line, header_line, undecided, dates, decimal, fail_ambiguous, columns, "
+        "read, types",
         {OPTION("color", "", "red")}},
     {"a separator of two letters", "",
         "option separator: the value must be one character, such as ';'",

@@ -156,6 +156,7 @@ return {
       spec/connectors/http_servers_spec.lua spec/connectors/multiline_spec.lua spec/connectors/outages_spec.lua
       spec/connectors/output_rotation_spec.lua spec/connectors/parquet_spec.lua
       spec/connectors/parquet_conformance_spec.lua spec/connectors/s3_quota_spec.lua
+      spec/connectors/parquet_schema_spec.lua spec/connectors/schema_spec.lua
       spec/connectors/slow_servers_spec.lua spec/connectors/syslog_spec.lua spec/connectors/tcp_spec.lua
       spec/connectors/unreadable_paths_spec.lua]],
   },

@@ -15,7 +15,7 @@ local spools <const> = require "mycorrizal.connector.parquet_spool"
 local uv <const> = require "luv"
 
 local HAS <const> = { '"large":7300000000000000123', '"price":1.10' }
-local SCHEMAS <const> = { t = { columns = { { name = "price", type = "decimal", precision = 5, scale = 2 } } } }
+local SCHEMAS <const> = { [""] = { columns = { { name = "price", type = "decimal", precision = 5, scale = 2 } } } }
 local EXPECTED <const> = { price = "1.1" } -- Without a description, the column is a double.
 
 local function check(found)
@@ -33,7 +33,8 @@ local function write_input(path, first, last)
   local batch <const> = engine:batch()
   assert(batch:fill(table.concat(lines)))
   assert(assert(engine:parser "jsonl"):parse(batch, true))
-  assert(output.convert_spool(helper.write(path, spools.encoder():encode(batch, SCHEMAS, true)), path, error))
+  local encoder <const> = spools.series({ path = path }, { log = error }):encoder()
+  assert(output.convert_spool(helper.write(path, encoder:encode(batch, SCHEMAS, true) .. encoder:finish()), path, error))
   return path
 end
 

@@ -11,6 +11,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kafka_client <const> = require "connectors.kafka.client"
 local positions <const> = require "connectors.kafka.positions"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local table_topics <const> = require "connectors.kafka.table_topics"
 
 local M <const> = {}
@@ -218,7 +219,8 @@ local function encode_batch(self, batch, schemas)
   local failures <const>, unrouted_tables = self.client.handle:draft(batch, self.options, self.routes)
   if not next(unrouted_tables) then return failures end
   for name in pairs(unrouted_tables) do
-    local route, message, code = table_topics.new(self.options, self.context.name, name, schemas and schemas[name])
+    local route, message, code =
+      table_topics.new(self.options, self.context.name, name, table_schema.types_of(schemas, name))
     local ok
     if route then ok, message, code = ensure_topic(self, self.client, route.topic) end
     if not ok then return nil, message, code end
@@ -237,7 +239,7 @@ function M.write(self, batch, batch_position)
       .. "brokers lost data"
   end
   local failures
-  failures, message, code = encode_batch(self, batch, batch_position.schemas)
+  failures, message, code = encode_batch(self, batch, batch_position.types)
   if not failures then
     close_client(self) -- Discards the partial batch in the client's buffer.
     return nil, message, code

@@ -73,7 +73,7 @@ end
 ---@param options table The destination's options.
 ---@param workflow string
 ---@param name string the value of the field `_table`, or ""
----@param description myco.table_schema?
+---@param description myco.table_schema? It may be partial.
 ---@return connectors.kafka.route?
 ---@return string? message
 ---@return string? code
@@ -83,7 +83,7 @@ function M.new(options, workflow, name, description)
   end
   local route <const> = { name = name, topic = topic_for_table(options.topic, name), key = options.key or {} }
   if options.as ~= "debezium" then return route end
-  if not options.key and not description then
+  if not options.key and (not description or description.is_partial) then
     return nil, "the primary key is unknown, because the source does not describe its tables or a transform changes "
       .. "the records: set the option `key`", "EINVAL"
   end
@@ -92,7 +92,8 @@ function M.new(options, workflow, name, description)
   end
   route.kinds, route.source = {}, source_members_json(name, description, workflow)
   for _, column in ipairs(description and description.columns or {}) do
-    route.kinds[table_schema.field(column.name)] = column_encoding(column)
+    local is_known <const> = not column.is_loose or column.type == "float"
+    route.kinds[table_schema.field(column.name)] = is_known and column_encoding(column) or nil
   end
   if options.schema then add_schemas(route) end
   return route

@@ -177,6 +177,7 @@ int my_decode_rows_into_batch(lua_State *L, const struct my_response *response)
     for (uint32_t i = 0; i < response->column_count; i++) {
         fields[i].decoding_code = myco_read_u8(&columns);
         fields[i].name = myco_read_slice(&columns);
+        myco_read_slice(&columns); /* The type in SQL. */
         lua_rawgeti(L, 4, (lua_Integer)i + 1);
         if (lua_toboolean(L, -1)) fields[i].decoding_code = MY_DECODE_FLOAT;
         lua_pop(L, 1);

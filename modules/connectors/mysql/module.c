@@ -250,6 +250,8 @@ static int list_columns(lua_State *L)
         record_set_boolean(L, "word", decoding == MY_DECODE_ENUM);
         struct myco_slice name = myco_read_slice(&columns);
         record_set_bytes(L, "name", name.data, name.size);
+        struct myco_slice type = myco_read_slice(&columns);
+        record_set_bytes(L, "type", type.data, type.size);
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     return 1;

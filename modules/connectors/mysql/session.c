@@ -140,6 +140,45 @@ static enum my_decoding_kind choose_decoding(const MYSQL_FIELD *field)
     return field->charsetnr == BINARY_CHARSET ? MY_DECODE_BYTES : MY_DECODE_TEXT;
 }
 
+/* Appends a column's type in SQL, without a string's length. It is empty for the type of NULL. */
+static void save_column_type(struct myco_buf *out, const MYSQL_FIELD *field)
+{
+    static const char *const names[] = {[MY_DECODE_FLOAT] = "float",
+        [MY_DECODE_BYTES] = "longblob",
+        [MY_DECODE_UUID] = "uuid",
+        [MY_DECODE_JSON] = "json",
+        [MY_DECODE_DATE] = "date",
+        [MY_DECODE_TIME] = "time",
+        [MY_DECODE_DATETIME] = "datetime",
+        [MY_DECODE_TIMESTAMP] = "timestamp"};
+    char sql[48];
+    size_t decoding = choose_decoding(field);
+    const char *name = decoding < sizeof names / sizeof *names ? names[decoding] : NULL;
+    bool is_unsigned = field->flags & UNSIGNED_FLAG;
+    switch (field->type) {
+    case MYSQL_TYPE_NULL: myco_buf_str(out, ""); return;
+    case MYSQL_TYPE_TINY: name = "tinyint"; break;
+    case MYSQL_TYPE_SHORT: name = "smallint"; break;
+    case MYSQL_TYPE_INT24: name = "mediumint"; break;
+    case MYSQL_TYPE_LONG: name = "int"; break;
+    case MYSQL_TYPE_LONGLONG: name = "bigint"; break;
+    case MYSQL_TYPE_YEAR: name = "year"; break;
+    case MYSQL_TYPE_BIT: name = "bit"; break;
+    case MYSQL_TYPE_DOUBLE: name = "double"; break;
+    default: break;
+    }
+    if (field->type == MYSQL_TYPE_NEWDECIMAL) /* Its length includes the point and the sign. */
+        snprintf(sql, sizeof sql, "decimal(%lu,%u)",
+            field->length - (field->decimals > 0) - !is_unsigned, field->decimals);
+    else
+        snprintf(sql, sizeof sql, "%s(%lu)%s", name ? name : "longtext",
+            field->type == MYSQL_TYPE_BIT ? field->length
+            : field->decimals < 6         ? field->decimals
+                                          : 6,
+            is_unsigned ? " unsigned" : "");
+    myco_buf_str(out, sql);
+}
+
 static void save_columns(struct my_response *response, MYSQL_RES *rows)
 {
     const MYSQL_FIELD *fields = mysql_fetch_fields(rows);
@@ -148,6 +187,7 @@ static void save_columns(struct my_response *response, MYSQL_RES *rows)
         myco_buf_u8(&response->columns, (uint8_t)choose_decoding(&fields[i]));
         myco_buf_slice(
             &response->columns, (struct myco_slice){fields[i].name, fields[i].name_length});
+        save_column_type(&response->columns, &fields[i]);
     }
 }
 

@@ -3,11 +3,13 @@
 
 local columns <const> = require "connectors.mysql.columns"
 local connection_options <const> = require "connectors.mysql.connection_options"
+local describe <const> = require "connectors.mysql.describe"
 local errors <const> = require "connectors.mysql.errors"
 local loop <const> = require "mycorrizal.io.loop"
 local mysql_session <const> = require "connectors.mysql.session"
 local sql_reader <const> = require "mycorrizal.connector.sql_reader"
 local sql_source <const> = require "mycorrizal.connector.sql_source"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 
 local ROWS_INITIAL <const>, ROWS_MAX <const> = 64, 50000
@@ -40,6 +42,16 @@ local function order_column_has_nulls(handle)
   return sql_reader.exists(handle.session, handle.query.from, quote_column(handle.options.by) .. " <=> null")
 end
 
+local function describe_columns(column_set)
+  local described <const> = {}
+  for _, name in ipairs(column_set.names) do
+    local type <const> = column_set.by_name[name].type
+    local column <const> = type ~= "" and describe.describe_column(name, type)
+    if column then described[#described + 1], column.native = column, nil end
+  end
+  return table_schema.of_columns("mysql", described)
+end
+
 local function prepare_query(handle)
   local session, options = handle.session, handle.options
   local from_clause, message, code = columns.from_clause(session, options)
@@ -58,7 +70,7 @@ local function prepare_query(handle)
   for i, name in ipairs(order_columns) do order_terms[i] = columns.column_sql(column_set.by_name[name], true) end
   local select_list <const>, is_float <const> = columns.select_list(column_set)
   handle.query = { from = from_sql, columns = select_list, floats = is_float, order = order_terms }
-  handle.row_limit = handle.row_limit or ROWS_INITIAL
+  handle.schemas, handle.row_limit = describe_columns(column_set), handle.row_limit or ROWS_INITIAL
   return true
 end
 

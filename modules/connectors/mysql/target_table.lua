@@ -301,14 +301,15 @@ end
 ---@param name string
 ---@param keys string[]
 ---@param types table<string|integer, string>
+---@param sql_types table<string, string> The SQL types that replace the default for a field's type.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.create(session, name, keys, types)
+function M.create(session, name, keys, types, sql_types)
   local parts, is_key, quoted = {}, {}, {}
   local key_type_by_kind <const> = key_types(keys, types)
   for i, key in ipairs(keys) do
-    local type <const> = key_type_by_kind[types[key]] or NEW_COLUMN_TYPES[types[key]]
+    local type <const> = key_type_by_kind[types[key]] or sql_types[key] or NEW_COLUMN_TYPES[types[key]]
     if not type then
       return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
     end
@@ -317,7 +318,7 @@ function M.create(session, name, keys, types)
   end
   for _, field in ipairs(connector_schema.typed(types)) do
     if not is_key[field] then
-      parts[#parts + 1] = ("%s %s"):format(quote_name(field), NEW_COLUMN_TYPES[types[field]])
+      parts[#parts + 1] = ("%s %s"):format(quote_name(field), sql_types[field] or NEW_COLUMN_TYPES[types[field]])
     end
   end
   if #quoted > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted, ", ")) end
@@ -331,13 +332,14 @@ end
 ---@param session connectors.mysql.session
 ---@param target connectors.mysql.target
 ---@param types table<string|integer, string>
+---@param sql_types table<string, string> The SQL types that replace the default for a field's type.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.add(session, target, types)
+function M.add(session, target, types, sql_types)
   for _, field in ipairs(connector_schema.typed(types)) do
     local ok, message, code = run_ddl(session, ("alter table %s add column %s %s"):format(
-      target.sql, quote_name(field), NEW_COLUMN_TYPES[types[field]]))
+      target.sql, quote_name(field), sql_types[field] or NEW_COLUMN_TYPES[types[field]]))
     if not ok then return nil, message, code end
   end
   return true

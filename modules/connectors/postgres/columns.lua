@@ -1,6 +1,8 @@
 -- Builds the FROM clause for reading a PostgreSQL table or query, finds its column types, and decodes its rows.
 
+local describe <const> = require "connectors.postgres.describe"
 local table_name <const> = require "connectors.postgres.table_name"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local tables <const> = require "connectors.postgres-changes.tables"
 
 local M <const> = {}
@@ -42,6 +44,22 @@ function M.find_columns(session, from)
   local columns <const> = session.pq:columns()
   session:discard_results()
   return tables.resolve_columns(session, { oid = 0, name = "", columns = columns, plain = true })
+end
+
+--- Returns the result of `schemas()` for the rows of a query.
+---@param session connectors.postgres.session
+---@param query connectors.changes.table A result of find_columns().
+---@return table<string, myco.table_schema>?
+---@return string? message
+---@return string? code
+function M.schemas(session, query)
+  local description <const>, message, code =
+    describe.describe_streamed_table(session, { schema = "", name = "", columns = query.columns, keyless = true })
+  if not description then return nil, message, code end
+  for _, column in ipairs(description.columns) do
+    if (column.native or ""):find "^record" then column.native = nil end -- A table cannot have this type.
+  end
+  return table_schema.of_columns("postgres", description.columns)
 end
 
 --- Replaces the content of a batch with the rows that Session:query_keeping_rows() has left in the session.

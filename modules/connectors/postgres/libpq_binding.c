@@ -250,7 +250,7 @@ static int take_result(lua_State *L)
     return 2;
 }
 
-/* columns(): describes the result that take(true) retained, as {{name =, type = oid}, …}. */
+/* columns(): describes the result of take(true), as {{name =, type = oid, modifier =}, …}. */
 static int describe_columns(lua_State *L)
 {
     struct session *session = check_session(L);
@@ -258,9 +258,10 @@ static int describe_columns(lua_State *L)
     int column_count = PQnfields(session->result);
     lua_createtable(L, column_count, 0);
     for (int i = 0; i < column_count; i++) {
-        lua_createtable(L, 0, 2);
+        lua_createtable(L, 0, 3);
         record_set_string(L, "name", PQfname(session->result, i));
         record_set_integer(L, "type", PQftype(session->result, i));
+        record_set_integer(L, "modifier", PQfmod(session->result, i));
         lua_rawseti(L, -2, i + 1);
     }
     return 1;

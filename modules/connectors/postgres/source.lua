@@ -74,6 +74,8 @@ local function prepare_query(handle)
       function(name) return session:quote_name(name) end)
   end
   if not ok then return nil, message, code end
+  handle.schemas, message, code = columns.schemas(session, query)
+  if not handle.schemas then return nil, message, code end
   local order_columns = {}
   for i, name in ipairs(names) do order_columns[i] = session:quote_name(name) end
   for _, column in ipairs(query.columns) do column.key = is_key[column.name] end

@@ -156,21 +156,23 @@ end
 ---@param name string
 ---@param keys string[]
 ---@param types table<string|integer, string>
+---@param sql_types table<string, string> The SQL types that replace the default for a field's type.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.create(session, name, keys, types)
+function M.create(session, name, keys, types, sql_types)
   local parts, is_key, quoted_keys = {}, {}, {}
   for i, key in ipairs(keys) do
     if not SQL_TYPE_BY_VALUE_TYPE[types[key]] then
       return nil, ("cannot create the table: no record has a value for the key column %s"):format(key), "EINVAL"
     end
     is_key[key], quoted_keys[i] = true, session:quote_name(key)
-    parts[i] = ("%s %s"):format(quoted_keys[i], SQL_TYPE_BY_VALUE_TYPE[types[key]])
+    parts[i] = ("%s %s"):format(quoted_keys[i], sql_types[key] or SQL_TYPE_BY_VALUE_TYPE[types[key]])
   end
   for _, field in ipairs(schema.typed(types)) do
     if not is_key[field] then
-      parts[#parts + 1] = ("%s %s"):format(session:quote_name(field), SQL_TYPE_BY_VALUE_TYPE[types[field]])
+      parts[#parts + 1] = ("%s %s"):format(session:quote_name(field),
+        sql_types[field] or SQL_TYPE_BY_VALUE_TYPE[types[field]])
     end
   end
   if #quoted_keys > 0 then parts[#parts + 1] = ("primary key (%s)"):format(table.concat(quoted_keys, ", ")) end
@@ -183,13 +185,14 @@ end
 ---@param session connectors.postgres.session
 ---@param target connectors.postgres.target
 ---@param types table<string|integer, string>
+---@param sql_types table<string, string> The SQL types that replace the default for a field's type.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.add(session, target, types)
+function M.add(session, target, types, sql_types)
   for _, field in ipairs(schema.typed(types)) do
     local ok, message, code = run_ddl(session, ("alter table %s add column %s %s"):format(
-      target.sql, session:quote_name(field), SQL_TYPE_BY_VALUE_TYPE[types[field]]))
+      target.sql, session:quote_name(field), sql_types[field] or SQL_TYPE_BY_VALUE_TYPE[types[field]]))
     if not ok then return nil, message, code end
   end
   return true

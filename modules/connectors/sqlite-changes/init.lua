@@ -6,8 +6,10 @@
 -- Both phases read the table's current rows, so a destination that has received everything equals the table.
 
 local connection_options <const> = require "connectors.sqlite.connection_options"
+local describe <const> = require "connectors.sqlite.describe"
 local native <const> = require "mycorrizal.modules.native"
 local sqlite_session <const> = require "connectors.sqlite.session"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 local triggers <const> = require "connectors.sqlite-changes.triggers"
 
@@ -58,6 +60,7 @@ local OPTIONS <const> = {
 ---@field batch any
 ---@field session connectors.sqlite.session?
 ---@field parts connectors.sqlite.changes.part[]?
+---@field schemas table<string, myco.table_schema>? The types of the tables' columns.
 ---@field schema_version any The database's schema_version when the tables were last checked.
 
 -- Returns whether one position precedes another. All positions of the copy precede those of the changes.
@@ -131,6 +134,17 @@ local function check_triggers(handle)
   return true
 end
 
+local function describe_tables(handle)
+  for _, part in ipairs(handle.parts) do
+    local name <const> = part.captured.name
+    local columns <const>, message, code = handle.session:columns("select * from " .. sqlite_session.quote_name(name))
+    if not columns then return nil, message, code end
+    handle.schemas = table_schema.with(handle.schemas, name,
+      { engine = "sqlite", table = name, key = {}, columns = describe.describe_columns(columns), is_partial = true })
+  end
+  return true
+end
+
 -- Loads the tables at the first call. Later calls check them again if the database's schema has changed.
 local function refresh_tables(handle)
   local result, message, code = handle.session:query "pragma schema_version"
@@ -143,7 +157,8 @@ local function refresh_tables(handle)
     handle.parts, message, code = open_tables(handle)
     if not handle.parts then return nil, message, code end
   end
-  result, message, code = handle.session:query "pragma schema_version"
+  result, message, code = describe_tables(handle)
+  if result then result, message, code = handle.session:query "pragma schema_version" end
   handle.schema_version = result and result[1][1]
   return result and true, message, code
 end
@@ -313,6 +328,7 @@ return {
   open = open_source,
   read = read_batch,
   close = close_source,
+  schemas = function(handle) return handle.schemas end,
 
   settled = function(handle, name, position)
     for _, part in ipairs(handle.parts or {}) do

@@ -79,6 +79,7 @@ static void encode_column_names_and_types(struct myco_buf *names, sqlite3_stmt *
         const char *type = sqlite3_column_decltype(statement, i);
         myco_buf_str(names, sqlite3_column_name(statement, i));
         myco_buf_u8(names, type && sqlite3_strnicmp(type, "bool", 4) == 0);
+        myco_buf_str(names, type ? type : "");
     }
 }
 

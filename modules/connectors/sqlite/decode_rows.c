@@ -143,6 +143,7 @@ int sq_add_page_rows_to_batch(lua_State *L, const struct sq_response *response)
     for (uint32_t i = 0; i < count; i++) {
         fields[i].name = myco_read_slice(&columns);
         fields[i].decoding_code = myco_read_u8(&columns); /* 1 for a boolean column. */
+        myco_read_slice(&columns);                        /* The declared type. */
     }
     bool is_change = !lua_isnoneornil(L, 4);
     lua_Integer delete_column_count = luaL_optinteger(L, 4, count);

@@ -82,8 +82,11 @@ static int push_columns(lua_State *L)
     lua_createtable(L, (int)response->column_count, 0);
     for (uint32_t i = 0; i < response->column_count; i++) {
         record_push_slice(L, myco_read_slice(&columns));
+        lua_pushvalue(L, -1);
+        lua_rawseti(L, -3, (lua_Integer)i + 1);
         myco_read_u8(&columns);
-        lua_rawseti(L, -2, (lua_Integer)i + 1);
+        record_push_slice(L, myco_read_slice(&columns));
+        lua_rawset(L, -3); /* The list also maps each name to its declared type. */
     }
     return 1;
 }

@@ -2,9 +2,11 @@
 -- is read in its own transaction, which ends before the rows are delivered, so that a writer can always reset the WAL
 -- file (https://www.sqlite.org/wal.html, "Avoiding Excessively Large WAL Files").
 
+local describe <const> = require "connectors.sqlite.describe"
 local sql_reader <const> = require "mycorrizal.connector.sql_reader"
 local sql_source <const> = require "mycorrizal.connector.sql_source"
 local sqlite_session <const> = require "connectors.sqlite.session"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local target_table <const> = require "connectors.sqlite.target_table"
 
 local ROWID_NAMES <const> = { rowid = true, _rowid_ = true, oid = true }
@@ -124,6 +126,7 @@ local function prepare_query(handle)
   handle.query, message, code = build_query(handle, table_info, from_clause, column_names)
   if not handle.query then return nil, message, code end
   warn_if_unindexed(handle)
+  handle.schemas = table_schema.of_columns("sqlite", describe.describe_columns(column_names))
   handle.data_version = nil -- Data versions of different sessions cannot be compared.
   return true
 end

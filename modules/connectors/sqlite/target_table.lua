@@ -68,13 +68,14 @@ end
 ---@param name string
 ---@param keys string[]
 ---@param types table<string|integer, string>
+---@param sql_types table<string, string> The SQL types that replace the default for a field's type.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.create(session, name, keys, types)
+function M.create(session, name, keys, types, sql_types)
   local parts, quoted_keys = {}, {}
   for i, field in ipairs(schema.typed(types)) do
-    parts[i] = ("%s %s"):format(quote_name(field), NEW_COLUMN_TYPES[types[field]] or "text")
+    parts[i] = ("%s %s"):format(quote_name(field), sql_types[field] or NEW_COLUMN_TYPES[types[field]] or "text")
   end
   for i, key in ipairs(keys) do
     if not types[key] or types[key] == "null" then
@@ -92,13 +93,14 @@ end
 ---@param session connectors.sqlite.session
 ---@param target myco.table_adapter.target
 ---@param types table<string|integer, string>
+---@param sql_types table<string, string> The SQL types that replace the default for a field's type.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.add(session, target, types)
+function M.add(session, target, types, sql_types)
   for _, field in ipairs(schema.typed(types)) do
     local ok, message, code = session:query(("alter table %s add column %s %s"):format(
-      quote_name(target.table), quote_name(field), NEW_COLUMN_TYPES[types[field]] or "text"))
+      quote_name(target.table), quote_name(field), sql_types[field] or NEW_COLUMN_TYPES[types[field]] or "text"))
     if not ok and code ~= "EEXIST" then return nil, message, code end
   end
   return true

@@ -10,6 +10,7 @@ local described_table <const> = require "mycorrizal.connector.described_table"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "mycorrizal.connector.positions"
 local schema <const> = require "mycorrizal.connector.schema"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
 
@@ -41,6 +42,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field private names table<string, string> The destination table of each source table that the options do not map.
 ---@field private sources table<string, string> For each destination table, the one source table that may write to it.
 ---@field private schemas table<string, myco.table_schema> The latest descriptions of the source's tables.
+---@field private types table<string, myco.table_schema>? The same, and the partial descriptions.
 ---@field private followed table<string, myco.table_schema> The last description applied for each source table.
 ---@field private applied_schemas table? The last value of `schemas` to which all destination tables were adapted.
 ---@field private changes any the native object that computes the net effect of change records
@@ -143,6 +145,7 @@ local function destination_table(self, name, is_dry_run)
   local table_name, message, code = mapped_name, nil, nil
   if not table_name then table_name, message, code = default_table_name(self, name) end
   if not table_name then return nil, message, code end
+  adapter_for(self, table_name).types = table_schema.types_of(self.types, name)
   local description <const> = self.schemas[name]
   if not description or self.followed[name] == description then return table_name end
   if is_dry_run then
@@ -158,16 +161,17 @@ end
 
 --- Sets the source tables' descriptions for later batches. A destination table is altered only when its changes arrive.
 ---@param schemas table<string, myco.table_schema>?
-function Tables:describe(schemas) self.schemas = self.changes and schemas or {} end
+---@param types table<string, myco.table_schema>?
+function Tables:describe(schemas, types) self.schemas, self.types = self.changes and schemas or {}, types end
 
 --- Creates or alters a destination table for each described source table, even if no change has arrived for it. If an
 --- earlier step may filter out whole tables, a table is created only when its first change arrives.
----@param at { schemas: table<string, myco.table_schema>?, is_filtered: boolean? }
+---@param at { schemas: table<string, myco.table_schema>?, types: table?, is_filtered: boolean? }
 ---@return true?
 ---@return string? message
 ---@return string? code
 function Tables:follow(at)
-  self:describe(at.schemas)
+  self:describe(at.schemas, at.types)
   if not next(self.schemas) or self.applied_schemas == self.schemas then return true end
   local names <const> = {}
   for name in pairs(self.schemas) do
@@ -222,6 +226,7 @@ local function call_adapters(self, method, batch, in_order)
   if not table_names then
     local adapter, message, code = non_cdc_adapter(self)
     if not adapter then return nil, message, code end
+    adapter.types = table_schema.types_of(self.types, "")
     local rejections, is_missing
     rejections, message, code, is_missing = adapter[method](adapter, batch)
     if not rejections then return nil, message, code, is_missing end

@@ -26,7 +26,8 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 ---@field near "machine"? Set if the database is a local file.
 ---@field margin_min number? The lower limit of the option `margin`, in seconds.
 ---@field open_session fun(address: any, options: table): any, string?, string? Opens a read-only session.
----@field prepare fun(handle: table): true?, string?, string? Examines the table or the query in a new session.
+---@field prepare fun(handle: table): true?, string?, string? Examines the table or the query in a new session,
+--- and sets `handle.schemas`.
 ---@field sample fun(handle: table): table?, string?, string? Queries what watermark.lua needs to tell what is readable.
 ---@field page function This function and the next four are those of myco.workflow.rows.database, with the handle as
 --- their first argument.
@@ -43,6 +44,7 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 ---@field batch any
 ---@field session any
 ---@field source myco.workflow.rows
+---@field schemas table<string, myco.table_schema>? The types of the columns.
 ---@field watermark myco.watermark The value of the increasing column (`by`) up to which reading cannot miss a row.
 
 ---@param session any
@@ -138,6 +140,7 @@ function M.source(driver)
   return {
     options = options, near = driver.near, before = sql_source.before, close = close_session, driver = driver,
     open = function(...) return open_source(driver, ...) end,
+    schemas = function(handle) return handle.schemas end,
     lag = function(handle) return handle.source:lag() end,
     read = function(handle)
       local ok <const>, message, code = ensure_connected(handle, driver.prepare)

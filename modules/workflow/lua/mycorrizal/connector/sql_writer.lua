@@ -72,8 +72,8 @@ local function new_destination_tables(handle, library)
       options = options, log = handle.context.log, library = library, dialect = driver.dialect,
       preview = driver.preview, session = function() return handle.session end,
       find = function() return find_table(handle, name, keys) end,
-      create = function(types) return targets.create(handle.session, name, keys or {}, types) end,
-      add = function(target, types) return targets.add(handle.session, target, types) end,
+      create = function(...) return targets.create(handle.session, name, keys or {}, ...) end,
+      add = function(...) return targets.add(handle.session, ...) end,
       record_creation = function() return driver.positions.record_creation(handle.session, handle.owner, name) end,
       widen = function(target, column)
         if not targets.widen then return false end
@@ -111,7 +111,7 @@ local function dry_run(driver, options, context, batch)
   local handle, message, code = open_writer(driver, options, context, true)
   if not handle then return nil, message, code end
   local _ <close> = setmetatable({}, { __close = function() close_session(handle) end })
-  handle.tables:describe(context.schemas)
+  handle.tables:describe(context.schemas, context.types)
   local rejections
   rejections, message, code = handle.tables:would(batch)
   if not rejections then return nil, message, code end

@@ -6,6 +6,7 @@
 --     ignore  A field without a column is omitted.
 
 local described_table <const> = require "mycorrizal.connector.described_table"
+local new_columns <const> = require "mycorrizal.connector.new_columns"
 local schema <const> = require "mycorrizal.connector.schema"
 
 local M <const> = {}
@@ -33,8 +34,9 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field log fun(level: string, message: string)
 ---@field library any the connector's native module, which provides library.rows(columns)
 ---@field find fun(): myco.table_adapter.target?, string?, string?, boolean? See load().
----@field create fun(types: table<string|integer, string>): true?, string?, string?
----@field add fun(target: myco.table_adapter.target, types: table<string|integer, string>): true?, string?, string?
+---@field create fun(types: table<string|integer, string>, sql_types: table<string, string>): true?, string?, string?
+---@field add fun(target: myco.table_adapter.target, types: table<string|integer, string>,
+---sql_types: table<string, string>): true?, string?, string?
 ---@field widen fun(target: myco.table_adapter.target, column: string): boolean?, string?, string? false if impossible
 ---@field preview myco.workflow.preview the checks of a dry run
 ---@field session fun(): any the open session
@@ -42,6 +44,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field rows any the native row buffer for the target's columns
 ---@field dialect myco.described_table.dialect
 ---@field description myco.table_schema? The source table's description, which a table created from it must match.
+---@field types myco.table_schema? The known types of the columns that are created or added for fields.
 ---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.
 ---@field warned table<string, true>? The warnings that have been logged.
 ---@field record_creation fun(): boolean?, string?, string? Stores that the table was created; false if created before.
@@ -66,7 +69,7 @@ function TableAdapter:load()
   return true
 end
 
--- Returns the types of the columns that a new table needs for this batch.
+-- Returns the types of the columns that a new table needs for this batch, and the SQL types that are known.
 local function infer_columns(self, batch, ...)
   if not self.options.key then
     return nil, ("there is no table '%s', and it cannot be created automatically because its primary key is unknown: "
@@ -74,19 +77,20 @@ local function infer_columns(self, batch, ...)
       self.options.table), "ENOTFOUND"
   end
   local _, _, types = self.library.rows({}):take(batch, false, ...)
+  local sql_types <const> = new_columns.apply_known_types(types, self, types[1] ~= nil)
   if #schema.typed(types) == 0 then
     return nil, "cannot create the table: no column types can be inferred, because all fields of the records are "
       .. "null", "ENOTFOUND"
   end
-  return types
+  return types, sql_types
 end
 
 local function create_table(self, batch, ...)
   self.has_tried_create = self.options.key ~= nil
-  local column_types <const>, message, code = infer_columns(self, batch, ...)
-  if not column_types then return nil, message, code end
+  local column_types <const>, sql_types, code = infer_columns(self, batch, ...)
+  if not column_types then return nil, sql_types, code end
   self.log("info", ("creating table %s"):format(self.options.table))
-  return self.create(column_types)
+  return self.create(column_types, sql_types)
 end
 
 local function column_change_mode(self)
@@ -142,6 +146,7 @@ local function alter_table_for_records(self, rejected, new_fields, added_names)
     return nil, schema.no_column(self.target, new_fields[1]), "ENOTFOUND"
   end
   if column_mode ~= "add" then return make_columns_nullable(self) end
+  local sql_types <const> = new_columns.apply_known_types(new_fields, self)
   local new_column_names = schema.typed(new_fields)
   for _, name in ipairs(new_column_names) do
     if added_names[name] then
@@ -153,7 +158,7 @@ local function alter_table_for_records(self, rejected, new_fields, added_names)
   end
   if #new_column_names > 0 then
     self.log("info", ("adding columns to table %s: %s"):format(self.target.table, table.concat(new_column_names, ", ")))
-    return self.add(self.target, new_fields)
+    return self.add(self.target, new_fields, sql_types)
   end
   for _, rejection in ipairs(rejected) do
     local ok, message, code = false, nil, nil

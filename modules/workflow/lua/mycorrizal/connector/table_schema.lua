@@ -57,11 +57,28 @@ function M.field(column) return META_FIELDS[(column:gsub("_+$", ""))] and column
 ---@return string
 function M.field_in(description, column) return description.table and M.field(column) or column end
 
---- Returns the description that gives the column types for records of a table, or of none ("").
+--- Returns a copy of a list or a map of columns, in which each type applies only if records have the field.
+---@param columns table<any, myco.table_schema.column>
+---@return table<any, myco.table_schema.column>
+function M.as_optional(columns)
+  local result <const> = {}
+  for key, column in pairs(columns) do result[key] = merge_tables(column, { is_optional = true }) end
+  return result
+end
+
+local fallbacks <const> = setmetatable({}, { __mode = "k" })
+
+--- Returns the description that gives the column types for records of a table, or of none (""). A table without a
+--- description gets the types of "", but only for the fields that it has.
 ---@param types table<string, myco.table_schema>?
 ---@param name string
 ---@return myco.table_schema?
-function M.types_of(types, name) return types and (types[name] or types[""]) end
+function M.types_of(types, name)
+  if not types or types[name] or not types[""] then return types and types[name] end
+  local common <const> = types[""]
+  fallbacks[common] = fallbacks[common] or merge_tables(common, { columns = M.as_optional(common.columns) })
+  return fallbacks[common]
+end
 
 --- Returns the result of `schemas()` for a source whose records are not change records.
 ---@param engine "postgres"|"mysql"|"mariadb"|"sqlite"|nil

@@ -166,16 +166,10 @@ function SchemaFlow:cast_step()
   return next(fields) and { "cast", fields = fields } or nil
 end
 
-local function as_optional(columns)
-  local result <const> = {}
-  for name, column in pairs(columns) do result[name] = merge_tables(column, { is_optional = true }) end
-  return result
-end
-
 -- Returns the declared columns after a step. A declaration follows a renamed field, unless the new name has its own.
 -- The declarations of fields that the step obscures are removed, also from `schema`.
 local function declaration_after(declared, effect, schema)
-  if not effect then return merge_tables(as_optional(schema), declared) end
+  if not effect then return merge_tables(table_schema.as_optional(schema), declared) end
   for field in pairs(effect.obscures and effect.converted or {}) do schema[field] = nil end
   local result <const> = {}
   for field, column in pairs(declared) do
@@ -194,7 +188,8 @@ function M.new(path, schema)
   schema = merge_tables(schema)
   local self <const> = setmetatable({
     effects = {}, is_opaque = false, is_filtered = false,
-    declared = path[1].origin and as_optional(schema) or merge_tables(schema), -- An aggregate has other fields.
+    -- An aggregating step has other fields than its input, which the declaration may also describe.
+    declared = path[1].origin and table_schema.as_optional(schema) or merge_tables(schema),
     derived = setmetatable({}, { __mode = "k" }),
   }, SchemaFlow)
   local source_types <const> = path[1].options.types

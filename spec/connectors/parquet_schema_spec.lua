@@ -1,0 +1,143 @@
+-- Catches Parquet files of one destination that disagree about a column, so that a query over all of them is wrong.
+
+local connector <const> = require "spec.support.connector" -- It also sets the path of the modules.
+
+local clients <const> = require "connectors.s3.client"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local once <const> = require "spec.support.workflow_once"
+local parquet <const> = require "spec.support.parquet"
+local parquet_output <const> = require "connectors.file.parquet_output"
+local s3 <const> = require "spec.support.s3"
+local uv <const> = require "luv"
+
+describe("the Parquet files of one destination", function()
+  if parquet.why_not() then return pending(parquet.why_not()) end
+  local folder, input_count
+  before_each(function() folder, input_count = helper.new_folder(), 0 end)
+  after_each(function() helper.remove(folder) end)
+
+  local function input(text)
+    input_count = input_count + 1
+    assert(uv.fs_utime(helper.write(("%s/%d.in"):format(folder, input_count), text), 1e9, 1e9 + input_count))
+  end
+
+  local function steps(options, path)
+    return ('{ "file", path = "*.in" }, { "file", path = %q, template = true, %s }'):format(path or "{k}.parquet",
+      options or "")
+  end
+
+  -- Returns the types and the values of a column, such as "int64 1,2; int64 3" for two files.
+  local function column(name, pattern)
+    return parquet.python(folder, ([[
+      name, tables = %q, [pq.read_table(path) for path in sorted(glob.glob(%q))]
+      print("; ".join(f"{t[name].type} " + ",".join(map(str, t[name].to_pylist())) if name in t.column_names else "-"
+        for t in tables), end="")]]):format(name, pattern or "*.parquet"))
+  end
+
+  it("get the type that the values of all unfinished files need", function()
+    input '{"k":"a","x":1,"y":null}\n{"k":"b","x":0.5,"y":2}\n'
+    once.succeed(folder, steps())
+    assert.equal("double 1.0; double 0.5", column "x")
+    assert.equal("int64 None; int64 2", column "y")
+  end)
+
+  it("keep a type after a restart, although later values would fit a narrower one", function()
+    input '{"k":"a","x":0.5}\n'
+    once.succeed(folder, steps())
+    input '{"k":"b","x":1}\n{"k":"c","new":true}\n'
+    once.succeed(folder, steps())
+    assert.equal("double 0.5; double 1.0; double None", column "x")
+    assert.equal("-; bool None; bool True", column "new")
+  end)
+
+  for first, types in pairs { ["1"] = "INT64 .* DOUBLE", null = "STRING .* DOUBLE" } do
+    it(("stop the workflow if 0.5 follows %s, and the remedies work"):format(first), function()
+      input(('{"k":"a","x":%s}\n'):format(first))
+      once.succeed(folder, steps())
+      input '{"k":"b","x":0.5}\n'
+      local ran <const> = once.run(folder, steps())
+      assert.not_equal(0, ran.status)
+      assert.matches("column 'x' has the type " .. types, ran.err)
+      assert.is_nil(uv.fs_stat(folder .. "/b.parquet"))
+      once.succeed(folder, first == "1" and steps 'schema_changes = "widen"'
+        or steps(nil, "b-{k}.parquet") .. ', schema = { x = "number" }')
+      assert.equal("double 0.5", column("x", "b*.parquet"))
+    end)
+  end
+
+  it('get a new column or key only unless schema_changes is "stop"', function()
+    input '{"k":"a","x":{"a":1}}\n'
+    once.succeed(folder, steps())
+    input '{"k":"b","x":{"b":1}}\n'
+    assert.matches("'x' have a key that earlier", once.run(folder, steps 'schema_changes = "stop"').err)
+    once.succeed(folder, steps())
+    input '{"k":"c","y":1}\n'
+    assert.matches("have no column 'y'", once.run(folder, steps 'schema_changes = "stop"').err)
+  end)
+
+  it("store a CSV column that has numbers in one file and text in another as strings", function()
+    input "k,code\na,12\na,13\n"
+    input "k,code\nb,X1\nb,X2\n"
+    local from_csv <const> = steps():gsub('"%*.in"', '%0, format = "csv"')
+    once.succeed(folder, from_csv)
+    input "k,code\nc,14\nc,15\n"
+    once.succeed(folder, from_csv)
+    assert.equal("string 12,13; string X1,X2; string 14,15", column "code")
+  end)
+
+  it("have the declared columns after any step, and reject a value that does not fit", function()
+    input '{"k":"a","x":"1"}\n{"k":"a","x":1.005}\n{"k":"a","x":"many"}\n'
+    local ran <const> = once.run(folder, [[schema = { x = "decimal(5,2)", at = "timestamptz" },
+      { "file", path = "*.in" }, function(record) record.k = "b" end, { "file", path = "out.parquet" }]])
+    assert.matches('"failed":2', ran.err)
+    assert.equal("decimal128(5, 2) 1.00", column "x")
+    assert.equal("timestamp[us, tz=UTC] None", column "at")
+  end)
+
+  it("have separate columns for each table if the path names the table", function()
+    input '{"_table":"a","id":1}\n{"_table":"b","id":"x"}\n'
+    once.succeed(folder, steps(nil, "{_table}.parquet"))
+    assert.equal("int64 1; string x", column "id")
+  end)
+
+  it("remember the values of an unfinished file across a crash", function()
+    assert(uv.fs_mkdir(folder .. "/own", 493))
+    local context <const> = { folder = folder .. "/own", base = folder }
+    for _, value in ipairs { 0.5, 1 } do
+      local output <const> = assert(connector.destination("file", { path = "out.parquet" }, context))
+      assert(output:write { { x = value } })
+      context.place = json.decode(json.encode(assert(output.side.flush(output.handle, value == 1))))
+      assert(output.side.stored(output.handle, context.place))
+      output:close()
+    end
+    assert.equal("double 0.5,1.0", column "x")
+  end)
+
+  it("include an unfinished file of an earlier release", function()
+    local declaration <const> = (">BBBBs4I4"):rep(2):pack(25, 0, 0, 0, "", 1, 3, 0, 0, 0, "x", 0)
+    local path <const> = helper.write(folder .. "/old.parquet", ("<c1s4"):rep(3):pack(
+      "H", "mycorrizal parquet spool 1", "D", declaration, "R", ("<s4Bs4"):rep(2):pack("x", 4, "7", "y", 6, "text")))
+    assert(parquet_output.convert_spool(path, path, error))
+    assert.equal("int16 7", column "x")
+    assert.equal("string text", column "y")
+  end)
+
+  it("agree in an object store too", function()
+    if s3.why_not() then return pending(s3.why_not()) end
+    local server <const> = s3.start()
+    finally(function() server:stop() end)
+    local url <const> = ("s3://spec/?endpoint=http://%s&path_style=yes"):format(server.upstream)
+    local to_s3 <const> =
+      ('{ "file", path = "*.in" }, { "s3", url = %q, path = "{k}-{part}.parquet", template = true }'):format(url)
+    input '{"k":"a","x":1}\n{"k":"b","x":0.5}\n'
+    once.succeed(folder, to_s3)
+    input '{"k":"c","x":2}\n'
+    once.succeed(folder, to_s3)
+    input '{"k":"d","x":"many"}\n'
+    assert.matches("column 'x' has the type DOUBLE", once.run(folder, to_s3).err)
+    local client <close> = assert(clients.open({ bucket = "spec", url = url }, {}, function() end))
+    parquet.download(client, "", folder .. "/objects")
+    assert.equal("double 1.0; double 0.5; double 2.0", column("x", "objects/*"))
+  end)
+end)

@@ -19,6 +19,7 @@ static void read_events(struct rec_batch *batch, struct binlog_column *column, s
     struct binlog_table table = {.name = myco_str("db.t"),
         .emits_records = true,
         .report_next_update = true,
+        .update_actions = myco_str("{}"),
         .column_count = 1,
         .field_count = BINLOG_META_FIELDS + 1,
         .key_field_count = BINLOG_META_FIELDS + 1,

@@ -4,7 +4,7 @@ local charsets <const> = require "connectors.mysql-changes.charsets"
 local describe <const> = require "connectors.mysql.describe"
 local failure <const> = require "connectors.mysql-changes.failure"
 local mysql_session <const> = require "connectors.mysql.session"
-local ddl_parser <const> = require "connectors.mysql-changes.ddl_parser"
+local table_definition <const> = require "connectors.mysql-changes.table_definition"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
@@ -20,8 +20,8 @@ local TABLES_SQL <const> = [[select table_schema, table_name from information_sc
     and table_schema not in ('information_schema', 'performance_schema') order by 1, 2]]
 local TABLE_DETAILS_SQL <const> = [[select table_type, engine, table_rows from information_schema.tables
   where table_schema = %s and table_name = %s]]
-local COLUMN_STORAGE_SQL <const> = [[select column_name, character_set_name, column_type from information_schema.columns
-  where table_schema = %s and table_name = %s]]
+local COLUMN_STORAGE_SQL <const> = [[select column_name, character_set_name, column_type, collation_name
+  from information_schema.columns where table_schema = %s and table_name = %s]]
 local AUTO_INCREMENTS_SQL <const> = [[
 select table_name, cast(auto_increment as decimal(20)) - 1 from information_schema.tables
   where table_schema = %s and auto_increment is not null]]
@@ -36,6 +36,7 @@ select table_name, cast(auto_increment as decimal(20)) - 1 from information_sche
 ---@field definition string The output of SHOW CREATE TABLE.
 ---@field description myco.table_schema
 ---@field columns { name: string, float: boolean, word: boolean, json: boolean }[]
+---@field collations table<string, string> The collation of each text column.
 ---@field estimate integer? The approximate number of rows.
 
 ---@param name connectors.binlog.name
@@ -107,6 +108,7 @@ local function check_storage(handle, tbl, details)
   end
   for _, row in ipairs(query_or_raise(session,
       COLUMN_STORAGE_SQL:format(session:quote_text(tbl.database), session:quote_text(tbl.table)))) do
+    tbl.collations[row[1]] = row[4]
     if row[2] and not charsets.is_supported(row[2]) then
       reject_table(handle, tbl,
         ("the column %s has the character set %s. Convert it to utf8mb4"):format(row[1], row[2]))
@@ -145,7 +147,7 @@ function M.read_table(handle, name)
   while create_sql do
     local tbl <const> = {
       database = name.database, table = name.table, name = M.full_name(name), sql = quote_table(name),
-      definition = create_sql,
+      definition = create_sql, collations = {},
     }
     local is_table <const>, message, code = failure.catch(read_table_details, handle, tbl)
     if message and code ~= "ENOTFOUND" then failure.raise(message, code) end
@@ -165,7 +167,7 @@ local function sort_parents_first(tables)
   local function visit_table(tbl)
     if not tbl or not unvisited[tbl.name] then return end
     unvisited[tbl.name] = nil
-    for _, key in ipairs(ddl_parser.parse_foreign_keys(tbl.definition, tbl.database)) do
+    for _, key in ipairs(table_definition.parse(tbl.definition, tbl.database).foreign_keys) do
       visit_table(unvisited[M.full_name(key.parent)])
     end
     ordered_tables[#ordered_tables + 1] = tbl

@@ -2,6 +2,7 @@
 -- from the server, so that the results equal those of a query.
 
 local failure <const> = require "connectors.mysql-changes.failure"
+local mysql_session <const> = require "connectors.mysql.session"
 
 local M <const> = {}
 
@@ -11,7 +12,8 @@ local UNICODE_ENCODINGS <const> = {
 }
 -- Character sets that the source cannot convert, because their characters can exceed two bytes.
 local UNSUPPORTED_CHARSETS <const> = { ujis = true, eucjpms = true, gb18030 = true }
-local LEAD_BYTE <const>, UNMAPPED <const> = 0xffff, 0x3f
+local LEAD_BYTE <const>, UNMAPPED <const> = 0xffff, 0xfffe
+local QUESTION_MARK <const> = 0x3f -- The server converts bytes without a character to this.
 local ER_UNKNOWN_COLUMN <const> = 1054
 
 -- Queries that find a collation's character set. The second one misses some collations from MariaDB 10.10 on.
@@ -38,12 +40,13 @@ local function read_character_map(session, name)
   local rows <const>, err <const> = session:execute(CHARACTER_MAP_SQL:format(name, name))
   failure.query(session, "set sql_mode = @previous_mode")
   for _, row in ipairs(failure.check_sql_result(rows, err)) do
-    if row[2] and #row[2] == 4 then code_points[tonumber(row[1])] = tonumber(row[2], 16) end
+    local code <const>, code_point <const> = tonumber(row[1]), row[2] and #row[2] == 4 and tonumber(row[2], 16) or nil
+    if code_point ~= QUESTION_MARK or code == QUESTION_MARK then code_points[code] = code_point end
   end
   local double_byte_map <const>, single_byte_map <const> = {}, {}
   for code = 0, #rows > 256 and 0xffff or -1 do
     local code_point <const> = code > 255 and code_points[code]
-    if code_point and (code_points[code >> 8] or UNMAPPED) == UNMAPPED then code_points[code >> 8] = LEAD_BYTE end
+    if code_point and not code_points[code >> 8] then code_points[code >> 8] = LEAD_BYTE end
     double_byte_map[code + 1] = ("<I2"):pack(code_point or UNMAPPED)
   end
   for code = 0, 255 do single_byte_map[code + 1] = ("<I2"):pack(code_points[code] or UNMAPPED) end
@@ -83,6 +86,37 @@ function M.find_by_collation(handle, collation)
   end
   charset_cache[collation] = charset_cache[name]
   return charset_cache[name]
+end
+
+--- Stops the workflow because a value has bytes that are no character.
+---@param table_name string
+---@param column string
+---@param row string Which row has the value.
+function M.raise_no_character(table_name, column, row)
+  failure.raise(("the column %s of %s has bytes that are not a character of its character set, in %s. Correct the value "
+    .. "or give the column a binary type, and then copy the table again with `mycorrizal workflow resync`")
+    :format(column, table_name, row), "EINVAL")
+end
+
+--- Fails if rows that are being copied have bytes that are no character, which a query returns as question marks.
+---@param session connectors.mysql.session
+---@param tbl connectors.binlog.table
+---@param condition string The SQL condition for the rows of `r`.
+function M.check_rows(session, tbl, condition)
+  local key <const> = { "''" }
+  for i, name in ipairs(tbl.description.key) do key[i] = "r." .. mysql_session.quote_name(name) end
+  for name, collation in pairs(tbl.collations) do
+    local charset <const>, column <const> = collation:match "^[^_]*", "r." .. mysql_session.quote_name(name)
+    if not UNICODE_ENCODINGS[charset] and charset ~= "latin1" then -- Each byte is a character of latin1.
+      local rows <const>, err <const> = session:execute(([[select concat_ws(', ', %s) from %s as r where %s and
+        char_length(replace(convert(%s using utf8mb4), '?', '')) <> char_length(replace(%s, '?', '')) limit 1]]):format(
+        table.concat(key, ", "), tbl.sql, condition, column, column))
+      if not rows and not failure.TABLE_CHANGED_ERRORS[err.code] then failure.check_sql_result(rows, err) end
+      if rows and rows[1] then
+        M.raise_no_character(tbl.name, name, tbl.description.key[1] and ("the row (%s)"):format(rows[1][1]) or "a row")
+      end
+    end
+  end
 end
 
 --- Converts a statement from its client's character set to UTF-8.

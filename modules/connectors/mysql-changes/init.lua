@@ -10,6 +10,7 @@ local positions <const> = require "connectors.mysql-changes.positions"
 local reader <const> = require "connectors.mysql-changes.reader"
 local server_status <const> = require "connectors.mysql-changes.server_status"
 local setup <const> = require "connectors.mysql-changes.setup"
+local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
@@ -38,7 +39,8 @@ for name, option in pairs(connection_options.OPTIONS) do OPTIONS[name] = option 
 ---@field is_unsaved boolean? The registry has changed since it was stored.
 ---@field tables table<string, connectors.binlog.table> The selected tables that exist now.
 ---@field sequences table<string, true> Selected names that belong to MariaDB sequences.
----@field cascades table<string, connectors.binlog.foreign_key[]> The unlogged foreign key actions, by parent table.
+---@field cascades table<string, connectors.binlog.cascade[]> The unlogged foreign key actions, by parent table.
+---@field destinations table<string, true>? The kinds of the destinations, if all of them can repeat those actions.
 ---@field charsets table<integer|string, connectors.binlog.charset> By collation and by name.
 ---@field schemas table<string, myco.table_schema>?
 ---@field position connectors.binlog.position The position after the last batch that was returned.
@@ -47,6 +49,9 @@ for name, option in pairs(connection_options.OPTIONS) do OPTIONS[name] = option 
 ---@field applied_request integer The sequence number of the last stored copy request that `copies` includes.
 ---@field prepared_xids string[] The IDs of the prepared XA transactions, for the next position.
 ---@field copied_gtids string? The server's GTIDs at the latest copy step. Copied rows may include their changes.
+---@field ahead table<string, true> The tables of those rows.
+---@field unfinished table<string, string> The copy states other than "done" at the start of the batch.
+---@field copy_states table<string, string>? The copy states of the last batch that was returned.
 ---@field read_until integer? The log location to reach before the next step of a copy.
 ---@field snapshot connectors.binlog.snapshot?
 ---@field copy_end { table: connectors.binlog.table, key: string[]? }? The key at which the current copy ends.
@@ -84,6 +89,7 @@ end
 
 local function prepare_handle(handle)
   handle.batch = handle.context.engine:batch(BATCH_BYTES_MAX)
+  handle.destinations = sql_cascade.find_destinations(handle.context)
   if handle.context.dry then handle.samples = setup.find_tables(handle, true) else setup.load_start_state(handle) end
   return handle
 end
@@ -154,4 +160,5 @@ return {
   inspect = function(options, context) return failure.catch(with_connected_handle, options, context, inspect) end,
   schemas = function(handle) return handle.schemas end,
   copies = list_copies,
+  copy_states = function(handle) return handle.copy_states end,
 }

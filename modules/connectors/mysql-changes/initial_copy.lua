@@ -8,14 +8,18 @@
 -- uses a snapshot only if the table has no change in that range.
 
 local catalog <const> = require "connectors.mysql-changes.catalog"
+local charsets <const> = require "connectors.mysql-changes.charsets"
 local columns <const> = require "connectors.mysql.columns"
+local copy_states <const> = require "connectors.mysql-changes.copy_states"
 local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local failure <const> = require "connectors.mysql-changes.failure"
 local gtid <const> = require "connectors.mysql-changes.gtid"
 local loop <const> = require "mycorrizal.io.loop"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local mysql_session <const> = require "connectors.mysql.session"
 local positions <const> = require "connectors.mysql-changes.positions"
+local recopies <const> = require "connectors.mysql-changes.recopies"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
 local server_status <const> = require "connectors.mysql-changes.server_status"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -26,7 +30,7 @@ local M <const> = {}
 local ROWS_INITIAL <const>, ROWS_MAX <const> = 64, 50000
 local RECOPY_PAUSE_MS <const> = 5000 -- Minimum pause before a foreign key cascade causes another copy of a table.
 local RETRY_DELAY_MS <const>, REPORT_AFTER_MS <const> = 5, 10000
-local TABLE_CHANGED_ERRORS <const> = { [1049] = true, [1054] = true, [1146] = true, [1412] = true }
+local TABLE_CHANGED_ERRORS <const> = failure.TABLE_CHANGED_ERRORS
 
 ---@class connectors.binlog.snapshot
 ---@field session connectors.mysql.session
@@ -81,7 +85,7 @@ end
 
 local function add_truncate(handle, copy)
   handle.stream.decoder:truncate(handle.batch, copy.name)
-  positions.set_copy(handle.copies, copy.name, { name = copy.name, is_cascade = copy.is_cascade })
+  positions.set_copy(handle.copies, copy.name, { name = copy.name, is_cascade = copy.is_cascade, reason = copy.reason })
   handle.stream.decoder:undefine() -- Makes the decoder reload its table definitions, and stop skipping this table.
 end
 
@@ -98,13 +102,18 @@ end
 
 local function record_copy_progress(handle, copy, count, key, order)
   core.fault "changes.piece"
-  handle.copied_gtids, handle.copy_wait = server_status.executed_gtids(handle.control), nil
-  -- The decoder reports one foreign-key cascade per table. Reset it, so that a cascade during this copy is noticed.
-  handle.stream.decoder:undefine()
-  positions.set_copy(handle.copies, copy.name, {
-    name = copy.name, rows = (copy.rows or 0) + count, key = key, order = order, is_cascade = copy.is_cascade,
-    again = copy.again,
-  })
+  if not copy.rows then
+    handle.context.log("info", ("copying %s, because %s"):format(copy.name, copy.reason or "an earlier run planned it"))
+  end
+  copy_states.add_chunk(handle, copy, not order)
+  handle.copy_wait = nil
+  handle.stream.decoder:undefine() -- What a foreign key's action requires depends on the progress of the copy.
+  positions.set_copy(handle.copies, copy.name, merge_tables(positions.find_copy(handle.copies, copy.name),
+    { rows = (copy.rows or 0) + count, key = key, order = order }))
+end
+
+local function restart_copy(handle, name, reason)
+  positions.schedule_copy(handle.copies, name, { mode = "replace", reason = reason })
 end
 
 local function wait_to_retry(handle, name, reason)
@@ -170,7 +179,7 @@ local function read_chunk(handle, copy, tbl, last_key)
   end
   local order_terms <const>, where <const> = key_order_by_terms(tbl), { "true" }
   local order_sql <const>, limit <const> = table.concat(order_terms, ", "), handle.chunk_rows or ROWS_INITIAL
-  if copy.rows and copy.order ~= order_sql then return positions.schedule_copy(handle.copies, copy.name, "replace") end
+  if copy.rows and copy.order ~= order_sql then return restart_copy(handle, copy.name, "its primary key changed") end
   last_key = last_key or copy_end_key(handle, tbl, order_terms)
   if copy.key then table.insert(where, columns.key_condition(order_terms, ">", copy.key)) end
   if last_key then table.insert(where, columns.key_condition(order_terms, "<=", last_key)) end
@@ -181,6 +190,10 @@ local function read_chunk(handle, copy, tbl, last_key)
     ("%s where %s order by %s limit %d"):format(sql, table.concat(where, " and "), order_sql, limit),
     handle.context.batch_size, handle.batch, #order_terms, is_float)
   if not is_definition_unchanged(handle, tbl, row_count, key) then return discard_batch(handle, saved_copies) end
+  if row_count > 0 then
+    table.insert(where, columns.key_condition(order_terms, "<=", key))
+    charsets.check_rows(handle.control, tbl, table.concat(where, " and "))
+  end
   record_copy_progress(handle, copy, row_count, row_count > 0 and key or copy.key, order_sql)
   handle.chunk_rows = math.min(ROWS_MAX,
     math.max(ROWS_INITIAL, has_more and row_count + row_count // 8 or 8 * row_count))
@@ -188,16 +201,6 @@ local function read_chunk(handle, copy, tbl, last_key)
 end
 
 -- ── Tables without a key ──
-
---- Closes the snapshot of the table `name`, if there is one. If `name` is nil, closes the snapshot of any table.
----@param handle connectors.binlog.handle
----@param name string?
-function M.discard_snapshot(handle, name)
-  local snapshot <const> = handle.snapshot
-  if not snapshot or name and snapshot.table.name ~= name then return end
-  snapshot.session:close()
-  handle.snapshot = nil
-end
 
 local function open_table_snapshot(handle, tbl)
   if handle.copy_wait then
@@ -214,7 +217,7 @@ local function open_table_snapshot(handle, tbl)
   if session.is_mariadb then
     failure.query(session, begin_sql)
     handle.read_until = server_status.snapshot_location(session)
-    if handle.read_until < select(3, handle.stream.decoder:progress()) then M.discard_snapshot(handle) end
+    if handle.read_until < select(3, handle.stream.decoder:progress()) then recopies.discard_snapshot(handle) end
   else
     handle.snapshot.visible_gtids =
       gtid.parse(failure.query(session, "select @@global.gtid_executed; " .. begin_sql)[1][1])
@@ -229,7 +232,7 @@ end
 function M.update_snapshot_state(handle)
   local snapshot <const>, delivered <const> = handle.snapshot, handle.stream:gtids()
   if not snapshot or not snapshot.visible_gtids then return end
-  if not gtid.contains(snapshot.visible_gtids, delivered) then return M.discard_snapshot(handle) end
+  if not gtid.contains(snapshot.visible_gtids, delivered) then return recopies.discard_snapshot(handle) end
   if not gtid.contains(delivered, snapshot.visible_gtids) then return end
   snapshot.visible_gtids, snapshot.is_exact = nil, true
   handle.stream.decoder:undefine()
@@ -244,18 +247,21 @@ function M.read_snapshot(handle)
   local table_copy <const> = assert(positions.find_copy(handle.copies, tbl.name))
   local sql <const>, is_float <const> = select_sql(snapshot.session, tbl)
   local saved_copies <const> = table.move(handle.copies, 1, #handle.copies, 1, {})
-  if is_first then add_truncate_records(handle, table_copy) end
+  if is_first then
+    charsets.check_rows(snapshot.session, tbl, "true")
+    add_truncate_records(handle, table_copy)
+  end
   local row_count, err, has_more = snapshot.session:read_cursor_page(
     is_first and sql or nil, handle.context.batch_size, handle.batch, is_float)
   if is_first and not is_definition_unchanged(handle, tbl, row_count, err) then
     discard_batch(handle, saved_copies)
-    M.discard_snapshot(handle)
+    recopies.discard_snapshot(handle)
     return false
   end
   record_copy_progress(handle, table_copy, failure.check_sql_result(row_count, err))
   snapshot.is_reading = true
   if has_more then return true end
-  M.discard_snapshot(handle)
+  recopies.discard_snapshot(handle)
   finish_copy(handle, table_copy)
   return true
 end
@@ -279,15 +285,16 @@ function M.run_next_step(handle, copy)
   if snapshot and not snapshot.visible_gtids and snapshot.table == handle.tables[copy.name] then
     return M.read_snapshot(handle)
   end
-  M.discard_snapshot(handle)
+  recopies.discard_snapshot(handle)
   local tbl <const> = find_table(handle, copy.name)
   if not tbl then -- The table is gone, and the log contains the statement that removed it.
+    handle.context.log("warn", ("cannot copy %s: the table does not exist"):format(copy.name))
     positions.set_copy(handle.copies, copy.name, nil)
     handle.read_until = server_status.binlog_end_location(handle.control)
     return false
   end
   if not tbl.description.key[1] then
-    if copy.rows then positions.schedule_copy(handle.copies, copy.name, "replace") end
+    if copy.rows then restart_copy(handle, copy.name, "its copy was interrupted, and it has no primary key") end
     open_table_snapshot(handle, tbl)
     return false
   end
@@ -324,9 +331,11 @@ function M.replay_to_stop(handle, copy, stop_position)
   end
   if not tbl.description.key[1]
       or copy_at_stop and copy_at_stop.rows and copy_at_stop.order ~= table.concat(key_order_by_terms(tbl), ", ") then
-    stored_state.request_copies(handle, { copy.name }, "replace")
+    stored_state.request_copies(handle, { copy.name },
+      { mode = "replace", reason = "the destinations stopped at different points of its copy" })
   elseif copy.again and copy.again ~= (copy_at_stop and copy_at_stop.again) then
-    positions.schedule_copy(handle.copies, copy.name, copy.again)
+    positions.schedule_copy(handle.copies, copy.name,
+      { mode = copy.again, is_stale = true, reason = "a foreign key may have changed its rows" })
     return false
   elseif not copy_at_stop or copy_at_stop.key then
     local has_read_chunk <const>, has_more <const> = read_chunk(handle, copy, tbl, copy_at_stop and copy_at_stop.key)

@@ -1,6 +1,8 @@
 -- The source's position, which covers both the binary log and the unfinished table copies. So one checkpoint records
 -- both a change and the table copy that this change makes necessary.
 
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+
 local M <const> = {}
 
 ---@class connectors.binlog.position
@@ -9,6 +11,7 @@ local M <const> = {}
 ---@field gtid string The transactions that have been delivered.
 ---@field events integer? The number of delivered events of the next transaction.
 ---@field copied string? GTIDs whose changes copied rows may already include. Set until `gtid` contains them.
+---@field ahead table<string, true>? The tables of those rows.
 ---@field server string The server that `events`, `file` and `file_time` refer to.
 ---@field file integer? The number of the current log file.
 ---@field file_time integer? Its creation time, which reveals a log that was reset.
@@ -19,10 +22,18 @@ local M <const> = {}
 --- How a table is copied: "refresh" overwrites the destinations' rows, and "replace" truncates them first.
 ---@alias connectors.binlog.copy_mode "refresh"|"replace"
 
+---@class connectors.binlog.copy_request
+---@field mode connectors.binlog.copy_mode
+---@field reason string? It is missing from the requests of earlier releases.
+---@field is_resync boolean?
+---@field is_stale boolean?
+
 ---@class connectors.binlog.copy An unfinished copy of a table. Positions share these values, so they are immutable.
 ---@field name string
 ---@field must_empty boolean? The truncate record has not been delivered yet.
----@field is_resync boolean? The user requested the copy, so the table's changes are skipped until the truncate record.
+---@field is_resync boolean? Nothing cancels the copy, and the table's changes are skipped until the truncate record.
+---@field is_stale boolean? The rows that the copy has yet to overwrite may have outdated values.
+---@field reason string? Why the table is copied.
 ---@field rows integer? The number of rows delivered, or nil if the copy has not begun.
 ---@field key string[]? The last row's key, as SQL literals.
 ---@field order string? The key's columns, as an ORDER BY list.
@@ -85,13 +96,13 @@ end
 --- Schedules a copy from the table's first row.
 ---@param copies connectors.binlog.copy[]
 ---@param name string
----@param mode connectors.binlog.copy_mode
----@param is_resync boolean?
-function M.schedule_copy(copies, name, mode, is_resync)
+---@param request connectors.binlog.copy_request
+function M.schedule_copy(copies, name, request)
   local old_copy <const> = M.find_copy(copies, name) or {}
   M.set_copy(copies, name, {
-    name = name, must_empty = mode == "replace" or old_copy.again == "replace" or old_copy.must_empty,
-    is_resync = is_resync or old_copy.is_resync,
+    name = name, must_empty = request.mode == "replace" or old_copy.again == "replace" or old_copy.must_empty,
+    is_resync = request.is_resync or old_copy.is_resync, is_stale = request.is_stale or old_copy.is_stale,
+    reason = not old_copy.rows and old_copy.is_resync and old_copy.reason or request.reason,
   })
 end
 
@@ -100,8 +111,9 @@ end
 ---@param name string
 ---@param mode connectors.binlog.copy_mode
 function M.schedule_cascade(copies, name, mode)
-  local copy <const> = {}
-  for field, value in pairs(M.find_copy(copies, name) or { name = name, is_cascade = true }) do copy[field] = value end
+  local copy <const> = merge_tables(M.find_copy(copies, name) or {
+    name = name, is_cascade = true, is_stale = true, reason = "a foreign key may have changed its rows",
+  })
   if copy.rows then
     copy.again = copy.again == "replace" and "replace" or mode
   else

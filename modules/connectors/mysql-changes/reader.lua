@@ -1,12 +1,17 @@
 -- The main loop of the source. It reads batches from the binary log, and advances a table copy whenever the log has
 -- been read up to `handle.read_until`.
 
+local cascades <const> = require "connectors.mysql-changes.cascades"
 local catalog <const> = require "connectors.mysql-changes.catalog"
+local charsets <const> = require "connectors.mysql-changes.charsets"
+local copy_states <const> = require "connectors.mysql-changes.copy_states"
 local failure <const> = require "connectors.mysql-changes.failure"
 local gtid <const> = require "connectors.mysql-changes.gtid"
 local initial_copy <const> = require "connectors.mysql-changes.initial_copy"
 local loop <const> = require "mycorrizal.io.loop"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "connectors.mysql-changes.positions"
+local recopies <const> = require "connectors.mysql-changes.recopies"
 local row_layout <const> = require "connectors.mysql-changes.row_layout"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
 local schema_changes <const> = require "connectors.mysql-changes.schema_changes"
@@ -47,6 +52,7 @@ local function table_name_in(map_event) return catalog.full_name(row_layout.tabl
 
 local function deliver_with_position(handle, position)
   stored_state.save_registry(handle)
+  copy_states.end_batch(handle)
   handle.position, handle.delivered_ms, handle.delivered_schemas = position, loop.now_ms(), handle.schemas
   return handle.batch, setup.PART, position
 end
@@ -54,13 +60,11 @@ end
 local function deliver_batch(handle)
   local delivered_gtids <const>, previous <const> = handle.stream:gtids(), handle.position
   local event_count <const>, _, location <const>, file_time <const> = handle.stream.decoder:progress()
-  if handle.copied_gtids and gtid.contains(delivered_gtids, gtid.parse(handle.copied_gtids)) then
-    handle.copied_gtids = nil
-  end
+  copy_states.catch_up(handle)
   local position <const> = {
     gtid = gtid.format(delivered_gtids), events = event_count > 0 and event_count or nil, copied = handle.copied_gtids,
     server = handle.server.id, requests = handle.applied_request, copies = clone_nonempty(handle.copies),
-    prepared = clone_nonempty(handle.prepared_xids),
+    prepared = clone_nonempty(handle.prepared_xids), ahead = next(handle.ahead) and merge_tables(handle.ahead),
   }
   if file_time > 0 then
     position.file, position.file_time = location >> server_status.FILE_SHIFT, file_time
@@ -107,7 +111,8 @@ local function catch_up_copies(handle, stop)
   table.remove(handle.stops, 1)
   handle.copies = clone_nonempty(stop.copies or {}) or {}
   handle.prepared_xids = clone_nonempty(stop.prepared or {}) or {}
-  handle.copied_gtids, handle.copy_end = handle.copied_gtids or stop.copied, nil
+  handle.copy_end = nil
+  copy_states.include(handle, stop)
   handle.stream.decoder:undefine()
   return deliver_with_position(handle, stop)
 end
@@ -131,25 +136,31 @@ function DECODER_RESULT_HANDLERS.empty(handle)
   if not in_transaction and not handle.read_until and not handle.stops[1] then
     local is_idle <const> = loop.now_ms() - handle.delivered_ms >= IDLE_ADVANCE_INTERVAL_MS
     if (is_idle or handle.schemas ~= handle.delivered_schemas) and has_unreported_progress(handle) then return true end
+    if copy_states.has_changed(handle) then return true end
   end
   handle.stream:receive_events(RECEIVE_TIMEOUT_MS)
 end
 
 function DECODER_RESULT_HANDLERS.mark(handle)
   if handle.batch:count() > 0 then return true end
+  if not handle.is_past_end then -- The definitions that were read from the catalog at the start now apply.
+    setup.ensure_query_session(handle)
+    cascades.find_foreign_keys(handle)
+    handle.stream.decoder:undefine()
+  end
   handle.is_past_end = true
   local next_copy <const> = initial_copy.next_runnable_copy(handle)
   if next_copy then
     setup.ensure_query_session(handle)
     return initial_copy.run_next_step(handle, next_copy)
   end
-  initial_copy.discard_snapshot(handle)
+  recopies.discard_snapshot(handle)
   if not handle.context.once then
     handle.read_until = nil
     return false
   end
   if handle.has_changes then refresh_auto_increments(handle) end
-  handle.is_finished = not has_unreported_progress(handle)
+  handle.is_finished = not has_unreported_progress(handle) and not copy_states.has_changed(handle)
   return not handle.is_finished
 end
 
@@ -181,16 +192,17 @@ end
 
 function DECODER_RESULT_HANDLERS.changed(handle, map_event)
   if handle.snapshot and handle.snapshot.is_exact then
-    initial_copy.discard_snapshot(handle, table_name_in(map_event))
+    recopies.discard_snapshot(handle, table_name_in(map_event))
   end
 end
 
-function DECODER_RESULT_HANDLERS.deleted(handle, map_event)
-  schema_changes.schedule_cascades(handle, table_name_in(map_event), true)
-end
+function DECODER_RESULT_HANDLERS.deleted(handle, map_event) row_layout.schedule_cascades(handle, map_event, true) end
 
-function DECODER_RESULT_HANDLERS.updated(handle, map_event)
-  schema_changes.schedule_cascades(handle, table_name_in(map_event), false)
+function DECODER_RESULT_HANDLERS.updated(handle, map_event) row_layout.schedule_cascades(handle, map_event, false) end
+
+function DECODER_RESULT_HANDLERS.no_character(handle, map_event, column)
+  charsets.raise_no_character(table_name_in(map_event), row_layout.column_name(handle, map_event, column),
+    "a changed row")
 end
 
 local function stop_at_unreadable_event(handle, result, detail)

@@ -4,8 +4,11 @@
 local cascades <const> = require "connectors.mysql-changes.cascades"
 local catalog <const> = require "connectors.mysql-changes.catalog"
 local charsets <const> = require "connectors.mysql-changes.charsets"
+local copy_states <const> = require "connectors.mysql-changes.copy_states"
 local failure <const> = require "connectors.mysql-changes.failure"
+local json <const> = require "mycorrizal.json"
 local logged_description <const> = require "connectors.mysql-changes.logged_description"
+local recopies <const> = require "connectors.mysql-changes.recopies"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
 local table_map <const> = require "connectors.mysql-changes.table_map"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -88,7 +91,7 @@ local function register_table(handle, table_name, name)
   handle.sequences[name] = stored_state.reload_table(handle, table_name) == false or nil
   if handle.sequences[name] then return false end
   stored_state.ensure_table_history(handle, table_name)
-  stored_state.request_copies(handle, { name }, "refresh") -- Copy it, as the binlog lacks the table's CREATE TABLE.
+  stored_state.request_copies(handle, { name }, { mode = "refresh", reason = "the binary log lacks its CREATE TABLE" })
   return true
 end
 
@@ -101,26 +104,63 @@ local function configure_record_fields(handle, definition, table_history)
     column.field, column.is_hidden = table_schema.field(column.name), is_internal_column(column, tbl)
     column.is_key = column.is_key or definition.is_keyless
   end
+  if tbl and tbl.description.key[1] and definition.is_keyless and handle.options.copy
+    and not copy_states.awaits_copy(handle, name, true) then
+    recopies.schedule(handle, name,
+      { mode = "replace", is_resync = true, reason = "it has changes that are older than its primary key" })
+    handle.stream.decoder:undefine()
+  end
   if not tbl then
     handle.schemas = table_schema.with(handle.schemas, name, logged_description.new(handle, table_history, definition))
   end
   -- Skip changes while a table copy is pending in two cases. Without a key, they cannot be applied on top of the copy.
-  -- If the user requested the copy, its truncate supersedes them, and they may be too old for the destination's table.
-  definition.is_delivered = not stored_state.awaits_copy(handle, name, not definition.is_keyless)
+  -- In a resync, the truncate record supersedes them, and they may be too old for the destination's table.
+  definition.is_delivered = not copy_states.awaits_copy(handle, name, not definition.is_keyless)
   definition.reports_change = handle.snapshot and handle.snapshot.table.name == name
 end
 
--- Tells the decoder which deletes and updates can trigger a foreign key's cascade. If the logged row layout lacks a
+-- Marks the columns that cascading foreign keys reference, and returns their names. If the logged row layout lacks a
 -- referenced column, that column was renamed and could be any of them, so all count as referenced.
-local function configure_cascades(definition, on_delete, referenced_columns)
-  local missing_count = 0
-  for _ in pairs(referenced_columns) do missing_count = missing_count + 1 end
-  definition.reports_delete, definition.reports_update = on_delete, missing_count > 0
-  for _, column in ipairs(definition.columns) do
-    column.is_referenced = referenced_columns[column.name:lower()]
-    if column.is_referenced then missing_count = missing_count - 1 end
+local function mark_referenced_columns(handle, name, columns)
+  local missing <const>, names <const> = cascades.referenced_columns(handle, name), {}
+  for _, column in ipairs(columns) do
+    local sql_type <const> = missing[column.name:lower()]
+    if sql_type then
+      if not column.field then add_type_details(handle, name, column, sql_type) end
+      column.is_referenced, missing[column.name:lower()], names[#names + 1] = true, nil, column.name:lower()
+    end
   end
-  for _, column in ipairs(missing_count > 0 and definition.columns or {}) do column.is_referenced = true end
+  for _, column in ipairs(next(missing) and columns or {}) do column.is_referenced = true end
+  return names
+end
+
+-- Gives the decoder the actions that the destinations repeat, and makes it report a change that requires a copy.
+local function configure_cascades(handle, definition)
+  local names <const> = mark_referenced_columns(handle, definition.name, definition.columns)
+  for _, change in ipairs { "delete", "update" } do
+    local actions <const>, tables <const> = cascades.plan(handle, definition.name, change == "delete", names)
+    definition[change .. "_actions"] = actions and json.encode(actions)
+    definition["reports_" .. change] = recopies.needs_scheduling(handle, tables)
+  end
+end
+
+--- Schedules the copies that a delete or an update in a parent table requires.
+---@param handle connectors.binlog.handle
+---@param map_event string
+---@param is_delete boolean
+function M.schedule_cascades(handle, map_event, is_delete)
+  local name <const> = catalog.full_name(M.table_name_of(map_event))
+  local names <const> = mark_referenced_columns(handle, name, read_columns(handle, name, map_event))
+  recopies.schedule_cascades(handle, select(2, cascades.plan(handle, name, is_delete, names)))
+end
+
+--- Returns the name of a column of a table map event.
+---@param handle connectors.binlog.handle
+---@param map_event string
+---@param index integer
+---@return string
+function M.column_name(handle, map_event, index)
+  return read_columns(handle, catalog.full_name(M.table_name_of(map_event)), map_event)[index].name
 end
 
 --- Builds the decoder's table definition (`struct binlog_table` in mysql/binlog.h) from a table map event.
@@ -134,7 +174,7 @@ function M.build_definition(handle, map_event)
   if not is_selected and not handle.cascades[name] then return {} end
   local definition <const> = { name = name, columns = read_columns(handle, name, map_event) }
   if is_selected then configure_record_fields(handle, definition, handle.registry.tables[name]) end
-  configure_cascades(definition, cascades.cascade_triggers(handle, name))
+  if handle.cascades[name] then configure_cascades(handle, definition) end
   return definition
 end
 

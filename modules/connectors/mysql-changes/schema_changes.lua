@@ -1,126 +1,160 @@
--- Handles binary log events that change rows without containing them: DDL, rollbacks and foreign key cascades.
+-- Handles the statements in the binary log, which can change rows without containing them: DDL and rollbacks.
 
+local alter_parser <const> = require "connectors.mysql-changes.alter_parser"
 local cascades <const> = require "connectors.mysql-changes.cascades"
 local catalog <const> = require "connectors.mysql-changes.catalog"
 local charsets <const> = require "connectors.mysql-changes.charsets"
-local failure <const> = require "connectors.mysql-changes.failure"
-local initial_copy <const> = require "connectors.mysql-changes.initial_copy"
+local ddl_parser <const> = require "connectors.mysql-changes.ddl_parser"
+local definition_history <const> = require "connectors.mysql-changes.definition_history"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "connectors.mysql-changes.positions"
+local recopies <const> = require "connectors.mysql-changes.recopies"
 local row_layout <const> = require "connectors.mysql-changes.row_layout"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
-local ddl_parser <const> = require "connectors.mysql-changes.ddl_parser"
+local table_definition <const> = require "connectors.mysql-changes.table_definition"
+local written_tables <const> = require "connectors.mysql-changes.written_tables"
 
 local M <const> = {}
 
 local PREPARED_XA_TRANSACTIONS_MAX <const> = 64
 local PARSED_BYTES_MAX <const> = 1 << 20 -- Bytes parsed per statement. Only row inserts are ever longer than this.
 
-local function warn_once(handle, text)
-  if not handle.warned[text] then handle.context.log("warn", text) end
-  handle.warned[text] = true
-end
-
-local function check_copy_allowed(handle, name, reason)
-  if handle.options.copy or positions.find_copy(handle.copies, name) then return true end
-  warn_once(handle, ("the destinations may differ from %s, because %s and copy = false is set. To copy the table, run "
-    .. "`mycorrizal workflow resync`"):format(name, reason))
-  return false
-end
-
-local function schedule_table_recopy(handle, name, mode, reason)
-  if not check_copy_allowed(handle, name, reason) then return end
-  handle.context.log("info", ("copying %s again, because %s"):format(name, reason))
-  local tbl <const> = handle.tables[name]
-  positions.schedule_copy(handle.copies, name, tbl and tbl.description.key[1] and mode or "replace")
-end
-
---- Schedules copies of the tables that a delete or an update in a parent table may have changed.
----@param handle connectors.binlog.handle
----@param parent string
----@param is_delete boolean
-function M.schedule_cascades(handle, parent, is_delete)
-  for name, mode in pairs(cascades.affected_tables(handle, parent, is_delete)) do
-    local reason <const> = ("the server does not log the rows that foreign keys change after %s in %s"):format(
-      is_delete and "a delete" or "an update", parent)
-    if check_copy_allowed(handle, name, reason) then
-      warn_once(handle, ("%s is copied again whenever necessary, because %s"):format(name, reason))
-      local scheduled_copy <const> = positions.find_copy(handle.copies, name)
-      if handle.is_past_end and (not scheduled_copy or scheduled_copy.rows and not scheduled_copy.again) then
-        handle.postponed[name] = true
-      end
-      positions.schedule_cascade(handle.copies, name, handle.tables[name].description.key[1] and mode or "replace")
-      initial_copy.discard_snapshot(handle, name)
-      if not scheduled_copy then handle.stream.decoder:undefine() end
-    end
-  end
-end
-
 local function has_any_in_set(names, set)
-  for _, name in ipairs(names or {}) do
+  for _, name in ipairs(names) do
     if set[name] then return true end
   end
   return false
 end
 
+local function exact_definition(handle, name)
+  local definition <const>, is_exact <const> = definition_history.find(handle, name)
+  return is_exact and definition or nil
+end
+
+-- ── Selected tables ──
+
+-- Each handler receives the table's history and its definition from before the statement, if they are known.
 local TABLE_ACTIONS <const> = {}
 
 function TABLE_ACTIONS.truncate(handle, _, name) handle.stream.decoder:truncate(handle.batch, name, true) end
 
-function TABLE_ACTIONS.drop(handle, _, name, history)
-  if not history then return end
-  handle.context.log("warn", ("%s was dropped or renamed; its rows remain in the destinations"):format(name))
+local RECREATED <const> = { mode = "replace", is_resync = true, reason = "the table was dropped and created again" }
+
+function TABLE_ACTIONS.drop(handle, _, name, history, old)
+  if old and old.is_dropped then return end
   stored_state.set_in_registry(handle, history, "was_dropped", true)
-  positions.set_copy(handle.copies, name, nil)
+  local copy <const> = positions.find_copy(handle.copies, name)
+  if not handle.tables[name] then
+    handle.context.log("warn", ("%s was dropped or renamed; its rows remain in the destinations"):format(name))
+    if copy and not copy.is_resync then positions.set_copy(handle.copies, name, nil) end
+  elseif copy then -- A later table has the name.
+    recopies.schedule(handle, name, RECREATED)
+  end
 end
 
--- Handles CREATE TABLE. A new table needs no initial copy, because all of its rows are in the binary log.
+-- Handles CREATE TABLE. A table with a new name needs no copy, because all of its rows are in the binary log.
 function TABLE_ACTIONS.create(handle, action, name, history)
-  if action.may_exist then
-    if history and history.was_dropped then positions.schedule_copy(handle.copies, name, "replace") end
-    return
+  local copy <const> = positions.find_copy(handle.copies, name)
+  if history and history.was_dropped or copy and (copy.rows or copy.is_resync) and not action.may_exist then
+    if handle.options.copy or copy or action.may_exist then
+      recopies.schedule(handle, name, RECREATED)
+    else
+      handle.stream.decoder:truncate(handle.batch, name, true)
+    end
+  elseif copy and not action.may_exist and not copy.must_empty then
+    positions.set_copy(handle.copies, name, nil)
   end
-  local pending_copy <const> = positions.find_copy(handle.copies, name)
-  if history and history.was_dropped or pending_copy and (pending_copy.rows or pending_copy.must_empty) then
-    handle.stream.decoder:truncate(handle.batch, name, true)
-  end
-  positions.set_copy(handle.copies, name, nil)
 end
 
 function TABLE_ACTIONS.arrive(handle, _, name, history)
-  handle.context.log("info", ("copying %s, because another table was renamed to it or exchanged with it"):format(name))
-  positions.schedule_copy(handle.copies, name, history and "replace" or "refresh")
+  positions.schedule_copy(handle.copies, name, {
+    mode = history and "replace" or "refresh", is_resync = history ~= nil or nil,
+    reason = "a table with rows was given its name",
+  })
 end
 
-function TABLE_ACTIONS.alter(handle, action, name, history)
-  if not history then return positions.schedule_copy(handle.copies, name, "refresh") end
-  local keys <const> = history.keys or {}
-  if action.replaces_rows or has_any_in_set(action.changed, keys) or has_any_in_set(action.dropped, keys) then
-    schedule_table_recopy(handle, name, "replace", "a statement may have changed its rows or its key")
-  elseif action.fills_column or action.changed[1] or action.added[1] and history.lost_column
-    or action.dropped[1] and not (handle.tables[name] and handle.tables[name].description.key[1]) then
-    schedule_table_recopy(handle, name, "refresh", "ALTER TABLE may have changed its values")
+local function reuses_lost_column(action, history)
+  for _, name in ipairs(action.added) do
+    if history.lost_column or alter_parser.may_be_among(name, history.lost_columns or {}) then return true end
   end
-  if action.dropped and action.dropped[1] then stored_state.set_in_registry(handle, history, "lost_column", true) end
+  return false
+end
+
+function TABLE_ACTIONS.alter(handle, action, name, history, old)
+  if not history then
+    return positions.schedule_copy(handle.copies, name, { mode = "refresh", reason = "the table is new" })
+  end
+  local tbl <const>, copy <const> = handle.tables[name], positions.find_copy(handle.copies, name)
+  local keys <const>, is_keyless <const> = history.keys or {}, not (tbl and tbl.description.key[1])
+  if action.is_repair and tbl and tbl.definition:find "\n%) ENGINE=InnoDB" then return end
+  if action.replaces_rows or has_any_in_set(action.changed, keys) or has_any_in_set(action.dropped, keys) then
+    recopies.schedule(handle, name, { mode = "replace", reason = "a statement may have changed its rows or its key" })
+  elseif action.drops_constraint and not old and not handle.server.logs_cascades then
+    recopies.schedule(handle, name, { mode = "replace", reason = "a foreign key with unknown actions was dropped" })
+  elseif action.fills_column or action.changed[1] or reuses_lost_column(action, history)
+    or action.dropped[1] and is_keyless then
+    recopies.schedule(handle, name, {
+      mode = is_keyless and "replace" or "refresh", is_stale = true, reason = "ALTER TABLE may have changed its values",
+    })
+  elseif copy and copy.rows and (action.converts_text or has_any_in_set(action.redefined, keys)) then
+    recopies.schedule(handle, name, { mode = "refresh", reason = "the order of its key may have changed during a copy" })
+  end
+  for _, column in ipairs(action.dropped) do
+    history.lost_columns = history.lost_columns or {}
+    if not alter_parser.may_be_among(column, history.lost_columns) then
+      stored_state.set_in_registry(handle, history.lost_columns, #history.lost_columns + 1, column)
+    end
+  end
+end
+
+-- ── All tables that the source follows ──
+
+-- Foreign keys follow their parent table when it is renamed. If it loses a column's name, they become unknown.
+local function update_children(handle, action, parent)
+  if not action.to and not (action.dropped and action.dropped[1] and action.is_unpredictable) then return end
+  for name in pairs(merge_tables(handle.registry.definitions)) do
+    local definition <const>, is_exact <const> = definition_history.find(handle, name)
+    local keys <const>, is_child = {}, false
+    for i, key in ipairs(definition and definition.foreign_keys or {}) do
+      local is_affected <const> = catalog.full_name(key.parent) == parent
+        and (action.to or has_any_in_set(action.dropped, cascades.to_set(key.referenced)))
+      keys[i], is_child = is_affected and merge_tables(key, { parent = action.to }) or key, is_child or is_affected
+    end
+    if is_child then
+      definition_history.derive(handle, name,
+        is_exact and action.to and { columns = definition.columns, foreign_keys = keys } or nil)
+      if handle.tables[name] then definition_history.read(handle, handle.tables[name]) end
+    end
+  end
 end
 
 local function apply_table_action(handle, action)
   local name <const> = catalog.full_name(action)
-  if catalog.is_selected(handle, action) then
-    local table_history <const> = handle.registry.tables[name]
-    initial_copy.discard_snapshot(handle, name)
+  local is_selected <const>, history <const> = catalog.is_selected(handle, action), handle.registry.tables[name]
+  local is_followed <const>, old <const> = handle.registry.definitions[name] ~= nil, exact_definition(handle, name)
+  if not is_followed and not history and (not is_selected or action.op == "drop") then return end
+  if action.may_exist and old and not old.is_dropped then return end
+  if action.op ~= "truncate" then
+    local is_certain <const> = not action.may_exist or old or not is_followed and not history
+    definition_history.derive(handle, name,
+      action.op == "drop" and table_definition.DROPPED or is_certain and action.definition or nil)
+    update_children(handle, action, name)
+  end
+  if is_selected then
+    recopies.discard_snapshot(handle, name)
     handle.sequences[name] = nil
-    if action.op == "drop" and not table_history then return end
-    if stored_state.reload_table(handle, action) ~= false or table_history then
-      stored_state.ensure_table_history(handle, action)
-      TABLE_ACTIONS[action.op](handle, action, name, table_history)
+    if stored_state.reload_table(handle, action) ~= false or history then
+      local new_history <const> = stored_state.ensure_table_history(handle, action)
+      TABLE_ACTIONS[action.op](handle, action, name, history or action.op == "drop" and new_history or nil, old)
     end
-  elseif handle.cascades[name] then
+  else
+    if handle.cascades[name] then definition_history.read(handle, action) end
     cascades.find_foreign_keys(handle)
   end
-  -- Cascades from this parent table may have been missed so far, because only its new name and keys were known.
-  if handle.cascades[name] and (action.op == "arrive" or action.replaces_rows) then
-    M.schedule_cascades(handle, name, true)
-    M.schedule_cascades(handle, name, false)
+  -- Actions that passed through this table may have been missed, because only its later foreign keys were known.
+  if not old and (action.drops_constraint or action.op == "drop") then
+    recopies.schedule_cascades(handle,
+      cascades.all_affected(handle, name, ("the earlier foreign keys of %s are unknown"):format(name)))
   end
 end
 
@@ -133,7 +167,9 @@ local function selected_tables(handle)
   return names
 end
 
-local NON_TABLE_ACTION_HANDLERS <const> = {}
+-- ── Other statements ──
+
+local NON_TABLE_ACTION_HANDLERS <const> = { write = written_tables.check }
 
 function NON_TABLE_ACTION_HANDLERS.drop_database(handle, action)
   for _, name in ipairs(selected_tables(handle)) do
@@ -144,25 +180,13 @@ function NON_TABLE_ACTION_HANDLERS.drop_database(handle, action)
   end
 end
 
-function NON_TABLE_ACTION_HANDLERS.write(handle, action)
-  local is_relevant = false
-  for _, history in pairs(handle.registry.tables) do
-    is_relevant = is_relevant or history.database == action.database and not history.is_deselected
-  end
-  for _, keys in pairs(handle.cascades) do is_relevant = is_relevant or keys[1].parent.database == action.database end
-  if not is_relevant then return end
-  failure.raise_gap(("the binary log has a statement that changed rows in the database %s, instead of the "
-    .. "rows themselves"):format(action.database), "make sure that all sessions use binlog_format = 'ROW'")
-end
-
 -- Recopies tables after ROLLBACK. MySQL logs rolled-back rows if a non-transactional or temporary table changed too.
 function NON_TABLE_ACTION_HANDLERS.rollback(handle)
+  local reason <const> = "the binary log contains changes that were rolled back"
   for _, map_event in ipairs(handle.stream.decoder:changed()) do
     local name <const> = catalog.full_name(row_layout.table_name_of(map_event))
-    if handle.tables[name] then
-      initial_copy.discard_snapshot(handle, name)
-      schedule_table_recopy(handle, name, "replace", "the binary log contains changes that were rolled back")
-    end
+    if handle.tables[name] then recopies.schedule(handle, name, { mode = "replace", reason = reason }) end
+    recopies.schedule_cascades(handle, cascades.all_affected(handle, name, reason))
   end
 end
 
@@ -181,8 +205,8 @@ end
 function NON_TABLE_ACTION_HANDLERS.xa_commit(handle, action)
   if NON_TABLE_ACTION_HANDLERS.xa_rollback(handle, action) then return end
   for _, name in ipairs(selected_tables(handle)) do
-    initial_copy.discard_snapshot(handle, name)
-    schedule_table_recopy(handle, name, "replace", "an XA transaction with unknown changes was committed")
+    recopies.schedule(handle, name,
+      { mode = "replace", reason = "an XA transaction with unknown changes was committed" })
   end
 end
 
@@ -192,12 +216,12 @@ end
 ---@param database string
 ---@param variables string The status variables of the statement's event.
 function M.apply_statement(handle, sql, database, variables)
-  local session_settings <const> = ddl_parser.parse_settings(variables)
-  sql = charsets.to_utf8(handle, sql:sub(1, PARSED_BYTES_MAX), session_settings.collation)
-  for _, action in ipairs(ddl_parser.parse(sql, database, session_settings)) do
-    if handle.server.folds_case then
-      action.database, action.table = action.database and action.database:lower(), action.table and action.table:lower()
-    end
+  local settings <const> = ddl_parser.parse_settings(variables)
+  settings.folds_case = handle.server.folds_case
+  sql = charsets.to_utf8(handle, sql:sub(1, PARSED_BYTES_MAX), settings.collation)
+  local function find_definition(name) return exact_definition(handle, catalog.full_name(name)) end
+  for _, action in ipairs(ddl_parser.parse(sql, database, settings, find_definition)) do
+    if settings.folds_case then action.database = action.database and action.database:lower() end
     if TABLE_ACTIONS[action.op] then
       apply_table_action(handle, action)
     elseif NON_TABLE_ACTION_HANDLERS[action.op] then

@@ -2,9 +2,11 @@
 
 local cascades <const> = require "connectors.mysql-changes.cascades"
 local catalog <const> = require "connectors.mysql-changes.catalog"
+local copy_states <const> = require "connectors.mysql-changes.copy_states"
+local definition_history <const> = require "connectors.mysql-changes.definition_history"
 local failure <const> = require "connectors.mysql-changes.failure"
-local initial_copy <const> = require "connectors.mysql-changes.initial_copy"
 local positions <const> = require "connectors.mysql-changes.positions"
+local recopies <const> = require "connectors.mysql-changes.recopies"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
 local server_status <const> = require "connectors.mysql-changes.server_status"
 local binlog_stream <const> = require "connectors.mysql-changes.binlog_stream"
@@ -28,7 +30,7 @@ end
 --- Closes all connections. The next stream starts at `handle.position`.
 ---@param handle connectors.binlog.handle
 function M.disconnect(handle)
-  initial_copy.discard_snapshot(handle)
+  recopies.discard_snapshot(handle)
   if handle.stream then handle.stream:close() end
   if handle.control then handle.control:close() end
   handle.stream, handle.control = nil, nil
@@ -74,7 +76,10 @@ local function request_first_copies(handle, tables)
   for _, tbl in ipairs(tables) do
     if start_mode or not is_empty_keyed_table(handle, tbl) then names[#names + 1] = tbl.name end
   end
-  stored_state.request_copies(handle, names, start_mode and "replace" or "refresh")
+  stored_state.request_copies(handle, names, {
+    mode = start_mode and "replace" or "refresh",
+    reason = start_mode and "the workflow was started with --from start" or "the workflow has not copied it yet",
+  })
 end
 
 -- Requests copies of the tables that were added to the options or created since the last run.
@@ -85,26 +90,30 @@ local function request_new_copies(handle, tables)
     if not history or history.is_deselected then table.insert(history and reselected or added_tables, tbl.name) end
   end
   if not handle.options.copy then return end
-  stored_state.request_copies(handle, added_tables, "refresh")
-  stored_state.request_copies(handle, reselected, "replace")
+  stored_state.request_copies(handle, added_tables, { mode = "refresh", reason = "the table is new or newly selected" })
+  stored_state.request_copies(handle, reselected, { mode = "replace", reason = "the table is selected again" })
 end
 
 local function request_resyncs(handle)
   local names <const> = {}
   for _, name in ipairs(handle.context.resync or {}) do
-    if handle.tables[name] then
+    local history <const> = handle.registry.tables[name]
+    if history and not history.is_deselected then
       names[#names + 1] = name
     else
       handle.context.log("warn", ("cannot copy %s again: the workflow does not read such a table"):format(name))
     end
   end
-  stored_state.request_copies(handle, names, "replace", true)
+  stored_state.request_copies(handle, names, { mode = "replace", is_resync = true, reason = "a resync was requested" })
 end
 
 -- Returns the stored tables, and the requests to copy a table that some destination has not received yet.
 local function load_registry(handle, position)
   local stored <const> = handle.context.place or { last_request = 0 }
-  local loaded_registry <const> = { tables = stored.tables or {}, requests = {}, last_request = stored.last_request }
+  local loaded_registry <const> = {
+    tables = stored.tables or {}, definitions = stored.definitions or {}, requests = {},
+    last_request = stored.last_request,
+  }
   for _, request in ipairs(stored.requests or {}) do
     if not position or request.number > position.requests then table.insert(loaded_registry.requests, request) end
   end
@@ -123,13 +132,15 @@ function M.load_start_state(handle)
   for _, stop in ipairs(context.stops[M.PART] or {}) do table.insert(handle.stops, stop) end
   table.sort(handle.stops, positions.is_before)
   local is_first_start <const> = not position and not (state and state.start and not context.start)
-  handle.registry = is_first_start and { tables = {}, requests = {}, last_request = 0, start = first_position(handle) }
+  handle.registry = is_first_start
+    and { tables = {}, definitions = {}, requests = {}, last_request = 0, start = first_position(handle) }
     or load_registry(handle, position)
   handle.position, handle.is_unsaved = position or handle.registry.start, true
   if is_first_start and handle.stops[1] then
     failure.raise_gap("some destinations have a position and others have none: a destination was added or has lost its "
       .. "positions, or the workflow's data directory was lost")
   end
+  definition_history.rewind(handle, handle.position)
   local tables <const> = M.find_tables(handle, is_first_start)
   if is_first_start then request_first_copies(handle, tables) elseif state then request_new_copies(handle, tables) end
   for _, tbl in ipairs(tables) do stored_state.add_table(handle, tbl) end
@@ -138,7 +149,6 @@ function M.load_start_state(handle)
     if position and not state then history.was_dropped, history.lost_column = true, true end -- State lost: assume both.
   end
   request_resyncs(handle)
-  cascades.find_foreign_keys(handle)
   M.start_stream(handle)
   stored_state.save_registry(handle)
 end
@@ -149,8 +159,8 @@ local function check_partial_transaction(handle, position)
   local names <const> = {}
   for name in pairs(handle.tables) do names[#names + 1] = name end
   table.sort(names)
-  handle.context.log("warn", "copying all tables again, because the server changed in the middle of a transaction")
-  stored_state.request_copies(handle, names, "replace")
+  stored_state.request_copies(handle, names,
+    { mode = "replace", reason = "the server changed in the middle of a transaction" })
 end
 
 --- Starts to read the log at `handle.position`.
@@ -168,7 +178,10 @@ function M.start_stream(handle)
   end
   handle.copies = table.move(resume_at.copies or {}, 1, #(resume_at.copies or {}), 1, {})
   handle.prepared_xids = table.move(resume_at.prepared or {}, 1, #(resume_at.prepared or {}), 1, {})
-  handle.applied_request, handle.copied_gtids = resume_at.requests, resume_at.copied
+  handle.applied_request = resume_at.requests
+  copy_states.start(handle, resume_at)
+  definition_history.rewind(handle, resume_at)
+  cascades.find_foreign_keys(handle, true)
   handle.read_until = server_status.binlog_end_location(handle.control)
   handle.stream = binlog_stream.connect(handle.address)
   if handle.stream.server.id ~= handle.server.id then failure.raise(NEW_SERVER_ERROR, "ENOTCONN") end

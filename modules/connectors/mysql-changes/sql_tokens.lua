@@ -5,9 +5,11 @@ local M <const> = {}
 ---@class connectors.binlog.token
 ---@field word string? An unquoted word in lower case, or a punctuation character.
 ---@field name string? The token as an identifier.
+---@field text string? A quoted token as it was written.
 
 ---@class connectors.binlog.tokens
 ---@field index integer The index of the current token.
+---@field folds_case boolean? The server converts table names to lower case.
 ---@field [integer] connectors.binlog.token
 local Tokens <const> = {}
 Tokens.__index = Tokens
@@ -28,11 +30,20 @@ local function skip_comment(sql, pos)
   return next_index or sql:match("^#[^\n]*()", pos) or sql:match("^%-%-%f[%s\0][^\n]*()", pos)
 end
 
+--- Returns the words of a string as a set.
+---@param words string
+---@return table<string, any>
+function M.word_set(words)
+  local set <const> = {}
+  for word in words:gmatch "%S+" do set[word] = true end
+  return set
+end
+
 ---@param sql string
----@param mode { ansi_quotes: boolean?, no_backslash_escapes: boolean? }
+---@param mode connectors.binlog.settings
 ---@return connectors.binlog.tokens
 function M.tokenize(sql, mode)
-  local tokens <const> = setmetatable({ index = 1 }, Tokens)
+  local tokens <const> = setmetatable({ index = 1, folds_case = mode.folds_case }, Tokens)
   local pos = sql:find "%S"
   while pos do
     local char <const>, word <const> = sql:sub(pos, pos), sql:match("^[%w_$\128-\255]+", pos)
@@ -42,7 +53,10 @@ function M.tokenize(sql, mode)
     elseif char == "`" or char == '"' or char == "'" then
       local is_name <const> = char == "`" or char == '"' and mode.ansi_quotes
       local closing_pos <const> = find_closing_quote(sql, pos, char, not is_name and not mode.no_backslash_escapes)
-      tokens[#tokens + 1] = { name = is_name and sql:sub(pos + 1, closing_pos - 1):gsub(char .. char, char) or nil }
+      tokens[#tokens + 1] = {
+        name = is_name and sql:sub(pos + 1, closing_pos - 1):gsub(char .. char, char) or nil,
+        text = sql:sub(pos, closing_pos),
+      }
       next_index = closing_pos + 1
     elseif not next_index then
       tokens[#tokens + 1], next_index = { word = char }, pos + 1
@@ -81,6 +95,16 @@ function Tokens:skip_past(...)
   return false
 end
 
+--- Returns whether these words follow anywhere, without moving.
+---@param ... string
+---@return boolean
+function Tokens:contains(...)
+  local start_index <const> = self.index
+  local is_found <const> = self:skip_past(...)
+  self.index = start_index
+  return is_found
+end
+
 --- Moves past the current token, and returns it as an identifier.
 ---@return string
 function Tokens:read_name()
@@ -92,20 +116,22 @@ end
 ---@param database string The database to use if the name has none.
 ---@return { database: string, table: string }
 function Tokens:read_table_name(database)
-  local first_identifier <const> = self:read_name()
-  if self:accept "." then return { database = first_identifier, table = self:read_name() } end
-  return { database = database, table = first_identifier }
+  local name = self:read_name()
+  if self:accept "." then database, name = name, self:read_name() end
+  if self.folds_case then database, name = database:lower(), name:lower() end
+  return { database = database, table = name }
 end
 
 --- Splits the remaining tokens at the commas outside parentheses. An unmatched `)` ends the list.
 ---@return connectors.binlog.tokens[]
 function Tokens:split_clauses()
-  local clauses <const>, depth = { setmetatable({ index = 1 }, Tokens) }, 0
+  local function new_clause() return setmetatable({ index = 1, folds_case = self.folds_case }, Tokens) end
+  local clauses <const>, depth = { new_clause() }, 0
   while self[self.index] and depth >= 0 do
     local token <const> = self[self.index]
     depth, self.index = depth + (token.word == "(" and 1 or token.word == ")" and -1 or 0), self.index + 1
     if depth == 0 and token.word == "," then
-      clauses[#clauses + 1] = setmetatable({ index = 1 }, Tokens)
+      clauses[#clauses + 1] = new_clause()
     elseif depth >= 0 then
       table.insert(clauses[#clauses], token)
     end

@@ -3,7 +3,9 @@
 
 local cascades <const> = require "connectors.mysql-changes.cascades"
 local catalog <const> = require "connectors.mysql-changes.catalog"
+local definition_history <const> = require "connectors.mysql-changes.definition_history"
 local failure <const> = require "connectors.mysql-changes.failure"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "connectors.mysql-changes.positions"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
@@ -12,14 +14,17 @@ local M <const> = {}
 ---@class connectors.binlog.registry
 ---@field start connectors.binlog.position? The first position, until the destinations have stored one.
 ---@field tables table<string, connectors.binlog.table_history>
----@field requests { number: integer, names: string[], mode: connectors.binlog.copy_mode, is_resync: boolean? }[]
+---@field definitions table<string, connectors.binlog.version[]> See definition_history.lua.
+---@field requests (connectors.binlog.copy_request|{ number: integer, names: string[] })[]
 ---@field last_request integer
 
 ---@class connectors.binlog.table_history: connectors.binlog.name
 ---@field keys table<string, true>? The columns that have been in its primary key, in lower case.
+---@field key string? The columns of its current primary key.
 ---@field types table<string, string>? The SQL types that the log does not reveal, by column.
 ---@field was_dropped boolean? The destinations may have rows of an earlier table with this name.
----@field lost_column boolean? The destinations may have values of a column that was dropped or renamed.
+---@field lost_columns string[]? Columns that were dropped or renamed, whose values the destinations may have.
+---@field lost_column boolean? There may be such columns with unknown names.
 ---@field is_deselected boolean? The options stopped selecting the table, so the destinations have missed changes.
 
 --- Sets a value in the registry, and marks the registry as unsaved if the value has changed.
@@ -60,6 +65,13 @@ function M.add_table(handle, tbl)
     M.set_in_registry(handle, registry_entry.types, column.name, sql_type:match "^json$" or sql_type:match "^uuid$"
       or sql_type:match "^inet%d$" or sql_type:match "^double%(%d+,%d+%)")
   end
+  -- Destinations can only change a table's key with a copy, and they learn the key before the log has its statement.
+  local key <const> = table.concat(tbl.description.key, ", "):lower()
+  if registry_entry.key and registry_entry.key ~= key and handle.options.copy then
+    M.request_copies(handle, { tbl.name }, { mode = "replace", is_resync = true, reason = "its primary key changed" })
+  end
+  M.set_in_registry(handle, registry_entry, "key", key)
+  definition_history.read(handle, tbl, tbl.definition)
   handle.tables[tbl.name] = tbl
   handle.schemas = table_schema.with(handle.schemas, tbl.name, tbl.description)
 end
@@ -79,13 +91,12 @@ end
 --- Requests copies of tables.
 ---@param handle connectors.binlog.handle
 ---@param names string[]
----@param mode connectors.binlog.copy_mode
----@param is_resync boolean? The user has requested them.
-function M.request_copies(handle, names, mode, is_resync)
+---@param request connectors.binlog.copy_request
+function M.request_copies(handle, names, request)
   if not names[1] then return end
   local registry <const> = handle.registry
   M.set_in_registry(handle, registry, "last_request", registry.last_request + 1)
-  table.insert(registry.requests, { number = registry.last_request, names = names, mode = mode, is_resync = is_resync })
+  table.insert(registry.requests, merge_tables(request, { number = registry.last_request, names = names }))
 end
 
 --- Schedules the requested table copies. While replaying to a destination's position, applies only those it included.
@@ -95,28 +106,11 @@ function M.apply_copy_requests(handle)
   if last_request_number <= handle.applied_request then return end
   for _, request in ipairs(handle.registry.requests) do
     if request.number > handle.applied_request and request.number <= last_request_number then
-      for _, name in ipairs(request.names) do
-        positions.schedule_copy(handle.copies, name, request.mode, request.is_resync)
-      end
+      for _, name in ipairs(request.names) do positions.schedule_copy(handle.copies, name, request) end
     end
   end
   handle.applied_request = last_request_number
   handle.stream.decoder:undefine()
-end
-
---- Returns whether a copy of a table is unfinished or requested.
----@param handle connectors.binlog.handle
----@param name string
----@param only_resync boolean? Consider only a resync whose truncate record has not been delivered.
----@return boolean
-function M.awaits_copy(handle, name, only_resync)
-  for _, request in ipairs(handle.registry.requests) do
-    for _, requested in ipairs(request.number > handle.applied_request and request.names or {}) do
-      if requested == name and (request.is_resync or not only_resync) then return true end
-    end
-  end
-  local table_copy <const> = positions.find_copy(handle.copies, name)
-  return table_copy ~= nil and (table_copy.is_resync or not only_resync)
 end
 
 return M

@@ -37,7 +37,8 @@ enum binlog_encoding {
     BINLOG_UTF32
 };
 
-enum { BINLOG_ANY_SCALE = 255, BINLOG_LEAD_BYTE = 0xffff };
+enum { BINLOG_ANY_SCALE = 255 };
+enum { BINLOG_UNMAPPED = 0xfffe, BINLOG_LEAD_BYTE = 0xffff }; /* Special values of `charset_map`. */
 
 struct binlog_column {
     uint8_t kind, encoding;
@@ -76,6 +77,8 @@ struct binlog_table {
     bool is_keyless;    /* No primary key, so all columns count as key columns. */
     /* Each flag pauses the decoder at the next change, delete or update, and is then cleared. */
     bool report_next_change, report_next_delete, report_next_update;
+    /* JSON that describes the foreign key actions of a delete and of an update, or empty. */
+    struct myco_slice delete_actions, update_actions;
     uint32_t column_count, field_count, key_field_count;
     struct binlog_column *columns;
     struct page_field *fields, *key_fields; /* Each one's `decoding_code` is its column index. */
@@ -89,6 +92,7 @@ struct binlog_rows {
     enum binlog_op op;
     uint64_t commit_time_us; /* The commit time, in microseconds since 1970. */
     struct myco_buf *scratch;
+    const struct binlog_column *invalid_column; /* Set if a value cannot be converted. */
     /* The remaining fields are private. */
     const struct myco_slice *column_values;
     struct rec_cell meta_cells[BINLOG_META_FIELDS];
@@ -98,6 +102,10 @@ struct binlog_rows {
 bool binlog_add_rows(struct binlog_rows *rows, struct rec_batch *batch);
 /* Returns true if an update event is invalid, or changes a column that a foreign key references. */
 bool binlog_changes_referenced_column(struct binlog_rows rows);
+/* Adds the cascade record (connector/sql_cascade.lua) for the rows of a delete or an update event,
+ * without consuming them. Returns false if the event is invalid. */
+bool binlog_add_cascade(
+    struct binlog_rows *rows, struct rec_batch *batch, struct myco_slice actions);
 /* Adds a truncate record. It has no _time if `time` is 0. */
 void binlog_add_truncate(struct rec_batch *batch, struct myco_slice name, uint64_t time);
 
@@ -113,7 +121,8 @@ enum binlog_result {
     BINLOG_CHANGED,    /* This and the next two: a change that a `report_next_*` flag asked for. */
     BINLOG_DELETED,
     BINLOG_UPDATED,
-    BINLOG_CORRUPT, /* This result and all the following ones are fatal errors. */
+    BINLOG_CORRUPT,      /* This result and all the following ones are fatal errors. */
+    BINLOG_NO_CHARACTER, /* The column `detail.column` has bytes that its character set lacks. */
     BINLOG_UNKNOWN_EVENT,
     BINLOG_COMPRESSED,
     BINLOG_PARTIAL_ROW,
@@ -158,6 +167,7 @@ struct binlog_decoder {
     uint32_t slot_count;
     struct {
         uint8_t type;
+        uint32_t column;
         struct myco_slice variables, database, text;
         bool ends_transaction;
     } detail;

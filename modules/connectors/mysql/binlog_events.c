@@ -284,7 +284,10 @@ static enum binlog_result read_rows_event(struct binlog_decoder *log, struct bin
         table->report_next_delete = false;
         return BINLOG_DELETED;
     }
-    if (!table->emits_records && !reports_update) return advance_event_count(log);
+    struct myco_slice actions = {0};
+    if (may_cascade && op != BINLOG_INSERT)
+        actions = op == BINLOG_DELETE ? table->delete_actions : table->update_actions;
+    if (!table->emits_records && !reports_update && !actions.size) return advance_event_count(log);
     enum binlog_result result = read_rows_header(in, event->type, op, table);
     if (result != BINLOG_CONTINUE) return result;
     struct binlog_rows rows = {.row_images = *in,
@@ -296,8 +299,13 @@ static enum binlog_result read_rows_event(struct binlog_decoder *log, struct bin
         table->report_next_update = false;
         return BINLOG_UPDATED;
     }
-    if (table->emits_records && !binlog_add_rows(&rows, batch)) return BINLOG_CORRUPT;
-    return advance_event_count(log);
+    if ((!actions.size || binlog_add_cascade(&rows, batch, actions)) &&
+        (!table->emits_records || binlog_add_rows(&rows, batch)))
+        return advance_event_count(log);
+    if (!rows.invalid_column || rows.invalid_column->encoding != BINLOG_CHARSET_MAP)
+        return BINLOG_CORRUPT;
+    log->detail.column = (uint32_t)(rows.invalid_column - table->columns);
+    return BINLOG_NO_CHARACTER;
 }
 
 /* Parses the number at the end of a log file's name, such as "binlog.000042". */

@@ -45,8 +45,8 @@ static int feed_events(lua_State *L)
 static int decode_events(lua_State *L)
 {
     static const char *const names[] = {"continue", "empty", "full", "mark", "step", "file",
-        "statement", "table", "changed", "deleted", "updated", "corrupt", "unknown", "compressed",
-        "partial_row", "partial_json", "xa", "no_gtid", "incident"};
+        "statement", "table", "changed", "deleted", "updated", "corrupt", "no_character", "unknown",
+        "compressed", "partial_row", "partial_json", "xa", "no_gtid", "incident"};
     struct binlog_decoder *decoder = check_decoder(L);
     struct rec_batch *batch = connector_check_batch(L, 2);
     size_t batch_limit = (size_t)luaL_checkinteger(L, 3);
@@ -68,6 +68,10 @@ static int decode_events(lua_State *L)
     case BINLOG_PARTIAL_ROW:
     case BINLOG_PARTIAL_JSON:
     case BINLOG_XA: record_push_slice(L, myco_buf_as_slice(&decoder->current->table_map)); return 2;
+    case BINLOG_NO_CHARACTER:
+        record_push_slice(L, myco_buf_as_slice(&decoder->current->table_map));
+        lua_pushinteger(L, (lua_Integer)decoder->detail.column + 1);
+        return 3;
     case BINLOG_UNKNOWN_EVENT: lua_pushinteger(L, decoder->detail.type); return 2;
     default: return 1;
     }
@@ -229,7 +233,9 @@ static int define_table(lua_State *L)
         .is_keyless = record_get_boolean(L, -1, "is_keyless"),
         .report_next_change = record_get_boolean(L, -1, "reports_change"),
         .report_next_delete = record_get_boolean(L, -1, "reports_delete"),
-        .report_next_update = record_get_boolean(L, -1, "reports_update")};
+        .report_next_update = record_get_boolean(L, -1, "reports_update"),
+        .delete_actions = get_string_field(L, "delete_actions"),
+        .update_actions = get_string_field(L, "update_actions")};
     lua_Integer count = lua_getfield(L, -1, "columns") == LUA_TTABLE ? luaL_len(L, -1) : 0;
     luaL_argcheck(L, count <= TABLE_COLUMNS_MAX, DEFINITION_ARG, "the table has too many columns");
     table->column_count = (uint32_t)count;

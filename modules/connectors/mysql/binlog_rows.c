@@ -39,14 +39,17 @@ static bool has_column_changed(const struct binlog_table *table, uint32_t column
     return before.size != after.size || memcmp(before.data, after.data, after.size) != 0;
 }
 
+static bool has_referenced_column_changed(const struct binlog_table *table)
+{
+    for (uint32_t i = 0; i < table->column_count; i++)
+        if (table->columns[i].is_cascade_parent && has_column_changed(table, i)) return true;
+    return false;
+}
+
 bool binlog_changes_referenced_column(struct binlog_rows rows)
 {
-    while (myco_read_left(&rows.row_images)) {
-        if (!split_row_images(&rows)) return true;
-        for (uint32_t i = 0; i < rows.table->column_count; i++)
-            if (rows.table->columns[i].is_cascade_parent && has_column_changed(rows.table, i))
-                return true;
-    }
+    while (myco_read_left(&rows.row_images))
+        if (!split_row_images(&rows) || has_referenced_column_changed(rows.table)) return true;
     return false;
 }
 
@@ -77,8 +80,9 @@ static void write_field(struct rec_batch *batch, struct rec_cell *cell,
     }
     struct myco_slice value = rows->column_values[field->decoding_code];
     const struct binlog_column *column = &rows->table->columns[field->decoding_code];
-    if (value.data && !binlog_read_value(batch, cell, column, value, rows->scratch))
-        images->failed = true;
+    if (!value.data || binlog_read_value(batch, cell, column, value, rows->scratch)) return;
+    images->failed = true;
+    rows->invalid_column = column;
 }
 
 static bool has_key_changed(const struct binlog_table *table)
@@ -86,6 +90,19 @@ static bool has_key_changed(const struct binlog_table *table)
     for (uint32_t i = BINLOG_META_FIELDS; i < table->key_field_count; i++)
         if (has_column_changed(table, (uint32_t)table->key_fields[i].decoding_code)) return true;
     return false;
+}
+
+/* Adds a field to the latest record. `json` is its value, which is a map or a list. */
+static void add_json_field(
+    struct rec_batch *batch, const char *name, enum rec_type type, struct myco_slice json)
+{
+    if (batch->failed) return;
+    struct rec_row *row = &batch->rows[batch->row_count - 1];
+    struct rec_cell *cell = rec_ensure_by_name(batch, row, myco_str(name));
+    if (cell)
+        rec_set_text(batch, cell, type, json);
+    else
+        batch->failed = true;
 }
 
 /* Adds the row's previous key to the latest record, as the field `_old`. */
@@ -106,12 +123,8 @@ static void add_old_key(struct binlog_rows *rows, struct rec_batch *batch)
         rec_write_json_value(&json, batch, &value);
     }
     myco_buf_u8(&json, '}');
-    struct rec_row *row = &batch->rows[batch->row_count - 1];
-    struct rec_cell *cell = json.failed ? NULL : rec_ensure_by_name(batch, row, myco_str("_old"));
-    if (cell)
-        rec_set_text(batch, cell, REC_MAP, myco_buf_as_slice(&json));
-    else
-        batch->failed = true;
+    batch->failed |= json.failed;
+    add_json_field(batch, "_old", REC_MAP, myco_buf_as_slice(&json));
     myco_buf_free(&json);
 }
 
@@ -138,16 +151,70 @@ bool binlog_add_rows(struct binlog_rows *rows, struct rec_batch *batch)
     return !rows->row_images.failed;
 }
 
-void binlog_add_truncate(struct rec_batch *batch, struct myco_slice name, uint64_t time)
+/* Adds a record without columns. It has no _time if `time` is 0. */
+static void add_table_record(
+    struct rec_batch *batch, const char *op, struct myco_slice name, uint64_t time)
 {
     struct page_field fields[BINLOG_META_FIELDS] = {{.name = myco_str("_op"), .decoding_code = -3},
         {.name = myco_str("_table"), .decoding_code = -2},
         {.name = myco_str("_time"), .decoding_code = -1}};
     struct binlog_rows rows = {0};
-    rec_set_text(batch, &rows.meta_cells[0], REC_STRING, myco_str("truncate"));
+    rec_set_text(batch, &rows.meta_cells[0], REC_STRING, myco_str(op));
     rec_set_text(batch, &rows.meta_cells[1], REC_STRING, name);
     set_timestamp_cell(batch, &rows.meta_cells[2], time);
     page_intern_fields(fields, BINLOG_META_FIELDS, batch->keys);
     page_add_row(batch, fields, time ? BINLOG_META_FIELDS : BINLOG_META_FIELDS - 1, write_field,
         &rows.row_images);
+}
+
+void binlog_add_truncate(struct rec_batch *batch, struct myco_slice name, uint64_t time)
+{
+    add_table_record(batch, "truncate", name, time);
+}
+
+/* Appends a row's referenced values to a JSON list. Each is a string, or false for NULL. */
+static void write_referenced_values(struct binlog_rows *rows, struct rec_batch *batch,
+    const struct myco_slice *values, struct myco_buf *json)
+{
+    rows->column_values = values;
+    for (uint32_t i = 0; i < rows->table->column_count; i++) {
+        if (!rows->table->columns[i].is_cascade_parent) continue;
+        struct rec_cell cell = {.type = REC_NULL, .flags = REC_DIRTY};
+        write_field(batch, &cell, &(struct page_field){.decoding_code = (int)i}, &rows->row_images);
+        myco_buf_u8(json, json->size ? ',' : '[');
+        if (cell.type == REC_NULL || batch->failed) {
+            myco_buf_printf(json, "false");
+        } else if (cell.type == REC_BYTES) {
+            myco_buf_u8(json, '"');
+            for (uint32_t n = 0; n < cell.size; n++)
+                myco_buf_printf(json, "%02x", batch->data[cell.offset + n]);
+            myco_buf_u8(json, '"');
+        } else {
+            rec_json_quote(json, rec_plain_text(batch, &cell));
+        }
+    }
+}
+
+bool binlog_add_cascade(
+    struct binlog_rows *rows, struct rec_batch *batch, struct myco_slice actions)
+{
+    const struct binlog_table *table = rows->table;
+    const struct myco_reader start = rows->row_images;
+    struct myco_buf json = {0};
+    while (myco_read_left(&rows->row_images) && split_row_images(rows)) {
+        if (rows->op == BINLOG_UPDATE && !has_referenced_column_changed(table)) continue;
+        write_referenced_values(rows, batch, table->before, &json);
+        if (rows->op == BINLOG_UPDATE) write_referenced_values(rows, batch, table->after, &json);
+    }
+    bool is_valid = !rows->row_images.failed;
+    if (is_valid && json.size) {
+        myco_buf_u8(&json, ']');
+        add_table_record(batch, "cascade", table->name, 0);
+        add_json_field(batch, "actions", REC_MAP, actions);
+        if (!json.failed) add_json_field(batch, "values", REC_LIST, myco_buf_as_slice(&json));
+    }
+    batch->failed |= json.failed;
+    myco_buf_free(&json);
+    rows->row_images = start;
+    return is_valid;
 }

@@ -222,7 +222,7 @@ static bool print_timestamp(struct myco_buf *out, struct myco_reader *in, unsign
 static uint32_t map_code_point(struct myco_slice charset_map, size_t index)
 {
     const uint8_t *code_points = charset_map.data;
-    if (2 * index + 1 >= charset_map.size) return '?';
+    if (2 * index + 1 >= charset_map.size) return BINLOG_UNMAPPED;
     return (uint32_t)(code_points[2 * index] | code_points[2 * index + 1] << 8);
 }
 
@@ -233,7 +233,7 @@ static uint32_t read_character(const struct binlog_column *column, struct myco_r
         size_t first = myco_read_u8(in);
         uint32_t code = map_code_point(column->charset_map, first);
         if (code != BINLOG_LEAD_BYTE) return code;
-        if (!myco_read_left(in)) return '?';
+        if (!myco_read_left(in)) return BINLOG_UNMAPPED;
         return map_code_point(column->charset_map, 256 + (first << 8 | myco_read_u8(in)));
     }
     uint64_t (*read)(struct myco_reader *, size_t) =
@@ -255,7 +255,9 @@ static bool print_text(
     }
     struct myco_reader in = myco_reader(text.data, text.size);
     while (!in.failed && myco_read_left(&in)) {
-        uint8_t utf8[4], *end = myco_utf8_encode(utf8, read_character(column, &in));
+        uint32_t code = read_character(column, &in);
+        if (code == BINLOG_UNMAPPED && column->encoding == BINLOG_CHARSET_MAP) return false;
+        uint8_t utf8[4], *end = myco_utf8_encode(utf8, code);
         myco_buf_bytes(out, utf8, (size_t)(end - utf8));
     }
     return !in.failed;

@@ -11,6 +11,7 @@ local connector_positions <const> = require "mycorrizal.connector.positions"
 local core <const> = require "mycorrizal.core"
 local errors <const> = require "connectors.postgres.errors"
 local positions <const> = require "connectors.postgres.positions"
+local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local statement <const> = require "connectors.postgres.statement"
 
@@ -41,8 +42,9 @@ end
 local function create_staging_tables_sql(session, groups)
   local parts, has_staging_table = {}, {}
   for _, group in ipairs(groups) do
-    local target <const> = group.part.target
-    local needs_staging <const> = #target.keys > 0 and session.is_pooled or sql_destination.deletes_by_value(group)
+    local target <const> = group.part and group.part.target
+    local needs_staging <const> = target and #target.keys > 0 and session.is_pooled
+      or sql_destination.deletes_by_value(group)
     if needs_staging and not has_staging_table[target.staging] then
       parts[#parts + 1], has_staging_table[target.staging] = statement.create_staging_sql(session, target), true
     end
@@ -134,20 +136,37 @@ local function send_rows(writer, batch_span, group, pending_sql, is_first)
   return ""
 end
 
+-- Applies a cascade after `pending_sql`. Returns the results of send_rows().
+local function apply_cascade(writer, cascade, pending_sql)
+  if pending_sql ~= "" then
+    local ok <const>, err = writer.session:execute(pending_sql)
+    if not ok then return nil, err end
+  end
+  local ok <const>, message, code = sql_cascade.apply(cascade)
+  if not ok then return nil, nil, { nil, message, code } end
+  return ""
+end
+
 local function write_whole_batch(writer, batch_span, groups, failures)
   local session, pending_sql = writer.session, ""
-  if #groups == 0 then
+  if #groups == 0 or groups[1].what == "cascade" then
     local ok, err, final_results = begin_transaction(writer, batch_span)
     if not ok then return nil, err, final_results end
     session:discard_results()
   end
   for i, group in ipairs(groups) do
     local err, final_results
-    pending_sql, err, final_results = send_rows(writer, batch_span, group, pending_sql, i == 1)
+    if group.what == "cascade" then
+      pending_sql, err, final_results = apply_cascade(writer, group, pending_sql)
+    else
+      pending_sql, err, final_results = send_rows(writer, batch_span, group, pending_sql, i == 1)
+      pending_sql = pending_sql and pending_sql .. statement.apply_staged_sql(session, group, group.from, group.to)
+    end
     if not pending_sql then return nil, err, final_results end
-    pending_sql = pending_sql .. statement.apply_staged_sql(session, group, group.from, group.to)
   end
-  for _, group in ipairs(groups) do group.part.rows:sent() end
+  for _, group in ipairs(groups) do
+    if group.part then group.part.rows:sent() end
+  end
   return commit_batch(writer, batch_span, pending_sql, failures)
 end
 
@@ -208,8 +227,13 @@ local function write_in_chunks(writer, batch_span, groups, failures)
   if err then return nil, err end
   local pending_sql = "savepoint piece; "
   for _, group in ipairs(groups) do
-    pending_sql, err = write_group_in_chunks(writer, group, failures, pending_sql)
-    if not pending_sql then return nil, err end
+    if group.what == "cascade" then
+      pending_sql, err, final_results = apply_cascade(writer, group, pending_sql)
+      pending_sql = pending_sql and "release piece; savepoint piece; "
+    else
+      pending_sql, err = write_group_in_chunks(writer, group, failures, pending_sql)
+    end
+    if not pending_sql then return nil, err, final_results end
     if failures[1] and writer.stop_at_failure then break end
   end
   return commit_batch(writer, batch_span, pending_sql, failures)

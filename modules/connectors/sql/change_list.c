@@ -45,6 +45,7 @@ static enum operation parse_operation(struct myco_slice name)
     if (rec_text_equals(name, "update")) return RECORD_UPDATE;
     if (rec_text_equals(name, "insert") || rec_text_equals(name, "copy")) return RECORD_UPSERT;
     if (rec_text_equals(name, "delete")) return RECORD_DELETE;
+    if (rec_text_equals(name, "cascade")) return RECORD_CASCADE;
     return rec_text_equals(name, "truncate") ? RECORD_TRUNCATE : RECORD_INVALID;
 }
 
@@ -78,7 +79,30 @@ static bool has_change_record(const struct rec_batch *batch, uint16_t op_field)
     return false;
 }
 
-/* read(batch): returns the changes' table names ("" for unnamed), or nil if there are none. */
+/* Appends a cascade record to a Lua list. Returns false if the record lacks a field. */
+static bool add_cascade(lua_State *L, struct rec_batch *batch, uint32_t row_index, int list)
+{
+    static const char *const fields[] = {"_table", "actions", "values"};
+    const struct rec_row *row = &batch->rows[row_index];
+    lua_createtable(L, 0, 4);
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+        int index = rec_find_by_name(batch, row, myco_str(fields[i]));
+        if (index < 0) {
+            lua_pop(L, 1);
+            return false;
+        }
+        struct myco_slice text = rec_plain_text(batch, &batch->cells[row->first_cell + index]);
+        lua_pushlstring(L, text.data, text.size);
+        lua_setfield(L, -2, fields[i]);
+    }
+    lua_pushinteger(L, (lua_Integer)row_index + 1);
+    lua_setfield(L, -2, "row");
+    lua_rawseti(L, list, luaL_len(L, list) + 1);
+    return true;
+}
+
+/* read(batch): returns the changes' table names ("" for unnamed), or nil if there are none. The
+ * second result lists the cascade records: see connector/sql_cascade.lua. */
 static int read_changes(lua_State *L)
 {
     static const char *const names[CHANGE_META_COUNT] = {
@@ -91,20 +115,24 @@ static int read_changes(lua_State *L)
     uint16_t op_field_id = changes->meta_ids[CHANGE_OP], table = changes->meta_ids[CHANGE_TABLE];
     if (!has_change_record(batch, op_field_id)) return 0;
     lua_settop(L, 2);
-    lua_newtable(L); /* The result, at stack index 3. */
+    lua_newtable(L); /* The results, at the stack indexes 3 and 4. */
+    lua_newtable(L);
     uint32_t last_table = 0;
     for (uint32_t i = 0; i < batch->row_count; i++) {
         const struct rec_row *row = &batch->rows[i];
         if (row->flags) continue;
         enum operation op = parse_operation(get_field_text(batch, row, op_field_id));
-        last_table =
-            find_or_add_table(L, changes, get_field_text(batch, row, table), last_table, 3);
+        if (op == RECORD_CASCADE && !add_cascade(L, batch, i, 4)) op = RECORD_INVALID;
+        if (op != RECORD_CASCADE) {
+            last_table =
+                find_or_add_table(L, changes, get_field_text(batch, row, table), last_table, 3);
+            changes->tables[last_table].change_count++;
+        }
         changes->items = rows_grow_array(
             L, changes->items, changes->count, &changes->capacity, sizeof *changes->items);
         changes->items[changes->count++] = (struct change){i, last_table, (uint8_t)op};
-        changes->tables[last_table].change_count++;
     }
-    return 1;
+    return 2;
 }
 
 /* assign(parts): gives each source table from read() the number of its destination table. */

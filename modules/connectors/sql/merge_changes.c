@@ -26,6 +26,7 @@ struct merge_state {
     bool has_column_named_table; /* The table has its own column named _table. */
     bool has_table_field;        /* The current record has the field _table. */
     uint32_t row, stage;
+    uint32_t entries_before_cascade; /* A cascade may read these rows, so a truncate keeps them. */
     struct key_slot *slots;
     size_t slot_count; /* A power of two. */
 };
@@ -345,7 +346,7 @@ static void mark_null_columns(const struct merge_state *merge)
 
 static void discard_rows_and_advance_stage(struct merge_state *merge)
 {
-    merge->rows->entry_count = 0;
+    merge->rows->entry_count = merge->entries_before_cascade;
     merge->stage++;
 }
 
@@ -518,6 +519,11 @@ void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batc
     bool follows_same_table = true; /* The previous change had the same destination table. */
     for (uint32_t i = 0; i < changes->count; i++) {
         const struct change *change = &changes->items[i];
+        if (change->operation == RECORD_CASCADE) { /* No statement may span a cascade. */
+            merge.stage += 2;                      /* Keyless deletes use the next stage. */
+            merge.entries_before_cascade = rows->entry_count;
+            continue;
+        }
         bool is_in_partition = changes->tables[change->table_index].partition == partition;
         if (is_in_partition) {
             if (in_order && !follows_same_table) merge.stage++;

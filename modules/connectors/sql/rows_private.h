@@ -106,11 +106,18 @@ enum {
     CHANGE_META_COUNT = 6
 };
 
-enum operation { RECORD_UPSERT, RECORD_UPDATE, RECORD_DELETE, RECORD_TRUNCATE, RECORD_INVALID };
+enum operation {
+    RECORD_UPSERT,
+    RECORD_UPDATE,
+    RECORD_DELETE,
+    RECORD_TRUNCATE,
+    RECORD_CASCADE,
+    RECORD_INVALID
+};
 
 struct change {
     uint32_t row_index;
-    uint32_t table_index; /* An index into `tables`. */
+    uint32_t table_index; /* An index into `tables`. Unused for a cascade. */
     uint8_t operation;
 };
 

@@ -10,6 +10,7 @@ local described_table <const> = require "mycorrizal.connector.described_table"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "mycorrizal.connector.positions"
 local schema <const> = require "mycorrizal.connector.schema"
+local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
@@ -30,7 +31,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field may_miss boolean True if changes to missing rows are skipped, because those rows have not been copied yet.
 
 ---@class myco.workflow.tables.groups
----@field [integer] myco.workflow.tables.group
+---@field [integer] myco.workflow.tables.group|myco.sql_cascade
 ---@field waits boolean a failed record pauses the workflow instead of being skipped
 ---@field has_changes boolean
 ---@field in_order boolean True if each group contains only consecutive changes, in their original order.
@@ -38,6 +39,8 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@class myco.workflow.tables
 ---@field options table the values of the options in schema.lua
 ---@field new_adapter fun(options: table): myco.table_adapter without `key`, the adapter uses the primary key
+---@field engine "postgres"|"mysql"|"sqlite"
+---@field private cascades table[]? The cascade records of the batch.
 ---@field private schemaless myco.workflow.tables.flat?
 ---@field private names table<string, string> The destination table of each source table that the options do not map.
 ---@field private sources table<string, string> For each destination table, the one source table that may write to it.
@@ -219,7 +222,8 @@ end
 
 -- Calls a method of each table's adapter with its part of the batch. Returns the adapters and all rejected rows.
 local function call_adapters(self, method, batch, in_order)
-  local table_names = self.changes and self.changes:read(batch)
+  local table_names
+  if self.changes then table_names, self.cascades = self.changes:read(batch) end
   -- Do not create a table for an empty batch: it only stores a position, and has no values to infer columns from.
   local needs_no_table <const> = not self.options.table or self.options.create or next(self.schemas)
   if not table_names and batch:count() == 0 and needs_no_table then return {}, {}, false end
@@ -309,6 +313,15 @@ local function new_group_comparator(adapters)
   end
 end
 
+local function find_cascade_targets(self, source)
+  local table_name <const>, message, code = destination_table(self, source)
+  if not table_name then return nil, message, code end
+  local adapter <const> = adapter_for(self, table_name)
+  local ok <const>, err, err_code = adapter:load()
+  if not ok then return nil, err, err_code end
+  return adapter, { adapter.target, self.shadows and self.shadows:target_of(adapter) or nil }
+end
+
 --- Divides a batch into groups, one per statement. Also returns the rows that their tables reject.
 ---@param batch any
 ---@param in_order boolean? each group contains only consecutive changes
@@ -331,6 +344,10 @@ function Tables:take(batch, in_order)
     end
   end
   if has_changes and #groups > 1 then table.sort(groups, in_order and is_before or new_group_comparator(adapters)) end
+  if not (has_changes and self.cascades[1]) then return groups, rejected end
+  local ok <const>, message, code = sql_cascade.insert_into(groups, self.cascades, self.engine,
+    function(source) return find_cascade_targets(self, source) end)
+  if not ok then return nil, message, code end
   return groups, rejected
 end
 

@@ -6,6 +6,7 @@ local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local positions <const> = require "mycorrizal.connector.positions"
 local schema <const> = require "mycorrizal.connector.schema"
+local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local table_adapter <const> = require "mycorrizal.connector.table_adapter"
 
@@ -100,6 +101,7 @@ local function open_writer(driver, options, context, is_preview)
     owner = positions.owner(context, options.home, driver.literal),
   }
   handle.tables = new_destination_tables(handle, native_library)
+  handle.tables.engine = driver.name
   ok, message, code = connect_session(handle)
   if ok and not options.create then ok, message, code = handle.tables:load() end
   if ok then return handle end
@@ -129,7 +131,12 @@ local function write_rows(handle, batch, groups, rejected)
     if not ok then return nil, message, code end
   end
   for _, group in ipairs(groups) do
-    local ok <const>, message, code = driver.write_group(session, group, failures, groups.waits)
+    local ok, message, code
+    if group.what == "cascade" then
+      ok, message, code = sql_cascade.apply(group)
+    else
+      ok, message, code = driver.write_group(session, group, failures, groups.waits)
+    end
     if not ok then return nil, message, code end
     if driver.stops_at_failure and failures[1] and groups.waits then break end
   end

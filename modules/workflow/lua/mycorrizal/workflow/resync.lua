@@ -29,24 +29,12 @@ local function find_other_writer(source, name, step)
   end
 end
 
--- Returns a destination table that emptying the table `name` would change through a foreign key, or false if none.
-local function find_cascading_table(plan, step, name)
-  if not databases.load_table_reader(step.kind).find_cascade then return false end
-  local destination <close>, message = databases.open_destination(plan, step)
-  if not destination then return nil, message end
-  local target_table <const>, err = destination:find_target(name)
-  if not target_table then return target_table, err end
-  return destination.reader.find_cascade(destination.session, target_table, step.options)
-end
-
-local function check_destination(plan, source, name, step)
-  if not databases.is_database(step) or not step.options.changes then return true end
-  local conflict, message = find_other_writer(source, name, step), nil
-  if not conflict then conflict, message = find_cascading_table(plan, step, name) end
-  if conflict == nil then return nil, ("%s: %s"):format(step.name, message), "ENOTCONN" end
-  if not conflict then return true end
+local function check_destination(source, name, step)
+  local other_writer <const> = databases.is_database(step) and step.options.changes
+    and find_other_writer(source, name, step)
+  if not other_writer then return true end
   return nil, ("copying %s again would also remove or change the rows of %s in the destination %s. To copy all tables "
-    .. "again, restart the workflow with --from start"):format(name, conflict, step.name), "ENOTSUP"
+    .. "again, restart the workflow with --from start"):format(name, other_writer, step.name), "ENOTSUP"
 end
 
 local function build_request_for_source(plan, step, name)
@@ -55,7 +43,7 @@ local function build_request_for_source(plan, step, name)
   local source_table <const>, err = databases.find_table(source.tables, name)
   if not source_table then return false, err end
   for _, destination in ipairs(connector_context.reachable_endpoints(step)) do
-    local is_safe <const>, reason, code = check_destination(plan, source, source_table.name, destination)
+    local is_safe <const>, reason, code = check_destination(source, source_table.name, destination)
     if not is_safe then return nil, reason, code end
   end
   return { source = step.name, table = source_table.name }

@@ -56,7 +56,7 @@ function M.run(file, options)
   end
   local ok <const>, err = data_directory.add_request(path, json.encode(request))
   if not ok then return print_error(EXIT_FAILED, err) end
-  print(text.printable(("%s will be emptied in the destination and copied again%s"):format(request.table,
+  print(text.printable(("%s will be copied again%s"):format(request.table,
     data_directory.is_in_use(path) and "" or " when the workflow next runs")))
   return EXIT_OK
 end

@@ -147,12 +147,14 @@ static void restore_cell_type(
 
 void pq_restore_types(struct rec_batch *batch, const struct pq_type *root)
 {
+    batch->matches_input = false;
     for (uint32_t i = 0; i < batch->row_count; i++) {
         const struct rec_row *row = &batch->rows[i];
         for (uint32_t column = 0;
              !row->flags && column < row->cell_count && column < root->child_count; column++) {
             struct rec_cell *cell = &batch->cells[row->first_cell + column];
             if (cell->type == REC_STRING) restore_cell_type(batch, cell, &root->children[column]);
+            if (root->children[column].id == DUCK_DECIMAL) cell->flags |= REC_EXACT;
             /* A space marks JSON null (not SQL NULL), stored as a map with the text `null`. */
             if (cell->type == REC_NULL && batch->data[cell->offset - 1] == ' ')
                 rec_set_text(batch, cell, REC_MAP, myco_str("null"));

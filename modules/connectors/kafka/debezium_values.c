@@ -162,7 +162,9 @@ static bool read_decimal(
     }
     bool is_zero = ka_text_equals(myco_buf_as_slice(&text), "0");
     for (; scale < 0 && !is_zero; scale++) myco_buf_u8(&text, '0');
-    return set_value_and_free(batch, value, scale > 0 ? REC_DECIMAL : REC_INTEGER, &text);
+    bool is_stored = set_value_and_free(batch, value, scale > 0 ? REC_DECIMAL : REC_INTEGER, &text);
+    value->flags |= REC_EXACT;
+    return is_stored;
 }
 
 /* Decodes little-endian bits as our own sources do: digits for PostgreSQL, an integer for MySQL. */

@@ -52,8 +52,8 @@ void change_push_relation_message(lua_State *L, struct pg_message message)
 
 static enum pg_decoding read_column_decoding(lua_State *L, int column)
 {
-    static const char *const decoding_names[] = {
-        "text", "boolean", "number", "bytes", "json", "date", "time", "timestamp", "uuid", NULL};
+    static const char *const decoding_names[] = {"text", "boolean", "number", "bytes", "json",
+        "date", "time", "timestamp", "uuid", "decimal", NULL};
     lua_getfield(L, column, "form");
     lua_getfield(L, column, "list");
     int decoding = luaL_checkoption(L, -2, "text", decoding_names) +

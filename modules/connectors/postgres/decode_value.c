@@ -46,8 +46,9 @@ static void write_element(
         myco_buf_printf(out, "%s", *text == 't' ? "true" : "false");
         return;
     }
-    bool is_raw = decoding == PG_DECODE_JSON ||
-                  (decoding == PG_DECODE_NUMBER && page_number_type(text, size) != REC_STRING);
+    bool is_number = decoding == PG_DECODE_NUMBER || decoding == PG_DECODE_DECIMAL;
+    bool is_raw =
+        decoding == PG_DECODE_JSON || (is_number && page_number_type(text, size) != REC_STRING);
     if (is_raw)
         myco_buf_bytes(out, text, size);
     else
@@ -115,6 +116,10 @@ void pg_decode_value(struct rec_batch *batch, struct rec_cell *cell, enum pg_dec
     case PG_DECODE_TEXT: return;
     case PG_DECODE_BOOLEAN: cell->type = text[0] == 't' ? REC_TRUE : REC_FALSE; return;
     case PG_DECODE_NUMBER: cell->type = (uint8_t)page_number_type(text, cell->size); return;
+    case PG_DECODE_DECIMAL:
+        cell->type = (uint8_t)page_number_type(text, cell->size);
+        cell->flags |= REC_EXACT;
+        return;
     case PG_DECODE_BYTES:
         cell->type = REC_BYTES;
         cell->size = decode_hex(text, cell->size);

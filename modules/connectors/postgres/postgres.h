@@ -34,6 +34,7 @@ enum pg_decoding {
     PG_DECODE_TIME,
     PG_DECODE_TIMESTAMP, /* With or without a time zone; the session's zone is UTC. */
     PG_DECODE_UUID,
+    PG_DECODE_DECIMAL,
     PG_DECODE_LIST = 16 /* An array is PG_DECODE_LIST plus the decoding of its elements. */
 };
 /* Decodes a cell in place; its text must be in the batch's data. May overwrite `scratch`. */

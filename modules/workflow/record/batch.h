@@ -36,7 +36,8 @@ enum {
     REC_ESCAPED = 1,   /* The string still contains JSON backslash escapes. */
     REC_JSON_SAFE = 2, /* The string needs no escaping in JSON. */
     REC_DIRTY = 4,     /* Its JSON must be re-encoded, not copied from the input line. */
-    REC_UNTYPED = 8    /* From a text-only format; may be read as a number or date. */
+    REC_UNTYPED = 8,   /* From a text-only format; may be read as a number or date. */
+    REC_EXACT = 16     /* The number is from a decimal column, not from a floating-point one. */
 };
 
 struct rec_cell {
@@ -54,6 +55,7 @@ struct rec_row {
     uint32_t first_cell;
     uint16_t cell_count, flags;
     uint32_t line_offset, line_size; /* The raw input line, without its line ending. */
+    uint32_t original;               /* The first cell saved by rec_save_originals(), or 0. */
 };
 
 struct rec_row_failure {
@@ -79,6 +81,7 @@ struct rec_batch {
     uint8_t encoding; /* The original input's enum rec_encoding. `data` is always UTF-8. */
     uint8_t partial_char[3], partial_size; /* An incomplete character at the end of the input. */
     uint16_t running_step; /* The transform step that new failures are attributed to. */
+    bool matches_input;    /* Parsing the raw lines again would give the same records. */
     bool failed;           /* Out of memory or over size_max. A reset clears it. */
     uint8_t spare_cells, next_spare_cells; /* Unused cells given to each row: now; after a reset. */
 };

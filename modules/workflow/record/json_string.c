@@ -65,3 +65,21 @@ void rec_write_hex(struct myco_buf *out, struct myco_slice bytes)
         out->data[out->size++] = (uint8_t)digits[source[i] & 15];
     }
 }
+
+int64_t rec_read_base64(uint8_t *out, struct myco_slice text)
+{
+    const uint8_t *digits = text.data;
+    uint32_t bits = 0, bit_count = 0;
+    int64_t size = 0;
+    while (text.size && digits[text.size - 1] == '=') text.size--;
+    for (size_t i = 0; i < text.size; i++) {
+        int digit = rec_base64_digit(digits[i]);
+        if (digit < 0) return -1;
+        bits = bits << 6 | (uint32_t)digit;
+        bit_count += 6;
+        if (bit_count < 8) continue;
+        bit_count -= 8;
+        out[size++] = (uint8_t)(bits >> bit_count);
+    }
+    return bit_count == 6 ? -1 : size;
+}

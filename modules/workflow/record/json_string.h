@@ -10,6 +10,8 @@ void rec_json_escape(struct myco_buf *out, struct myco_slice plain);
 void rec_json_quote(struct myco_buf *out, struct myco_slice plain);
 void rec_write_hex(struct myco_buf *out, struct myco_slice bytes);
 void rec_write_base64(struct myco_buf *out, struct myco_slice bytes);
+/* Decodes base64 into `out`, which must be as large as the text. Returns the size, or -1. */
+int64_t rec_read_base64(uint8_t *out, struct myco_slice text);
 /* Returns the value of a base64 digit, or -1. */
 static inline int rec_base64_digit(uint8_t c)
 {

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "record/number.h"
+#include "record/typed_json.h"
 #include "record/writer.h"
 #include "record_lua/bindings.h"
 
@@ -303,20 +304,31 @@ static int batch_field_names(lua_State *L)
     return 1;
 }
 
-/* Sets `line`, `offset` and `number` from the row's input line. Without one, `line` is its JSON. */
+/* Sets `offset` and `number` from the row's input line. `line` is that line if it reproduces the
+ * record. Otherwise it is JSON with the `types` that JSON lacks, and `is_json` marks a replaced
+ * input line. */
 static void set_origin_fields(lua_State *L, struct rec_batch *batch, const struct rec_row *row)
 {
     if (row->line_size) {
-        record_set_bytes(L, "line", batch->data + row->line_offset, row->line_size);
         record_set_integer(
             L, "offset", (lua_Integer)rec_batch_input_offset(batch, row->line_offset));
         record_set_integer(L, "number", (lua_Integer)rec_line_number(batch, row->line_offset));
+    }
+    if (row->line_size && !row->original) {
+        record_set_bytes(L, "line", batch->data + row->line_offset, row->line_size);
         return;
     }
     struct myco_buf *out = &myco__record_engine_of(L, 1)->scratch;
+    struct rec_row original = rec_original_row(batch, row);
     myco_buf_clear(out);
-    rec_write_json_row(out, batch, row);
-    record_set_bytes(L, "line", out->data, out->failed ? 0 : out->size);
+    rec_write_json_row(out, batch, &original);
+    size_t line_size = out->size;
+    rec_write_types(out, batch, &original);
+    if (out->failed) luaL_error(L, "out of memory while encoding a failed record");
+    record_set_bytes(L, "line", out->data, line_size);
+    if (row->line_size) record_set_boolean(L, "is_json", true);
+    if (out->size > line_size)
+        record_set_bytes(L, "types", out->data + line_size, out->size - line_size);
 }
 
 /* failures(): returns a list of {line =, reason =, step =, row =, offset =, number =}. */
@@ -375,6 +387,9 @@ void myco__define_batch_type(lua_State *L)
         {"write_now", myco__batch_write_blocking}, {"write_bulk", myco__batch_write_direct_io},
         {"keyed", myco__batch_row_keys}, {"column", myco__batch_column_values},
         {"take", myco__batch_copy_fields}, {"drop", myco__batch_drop_row},
+        {"types", myco__batch_types}, {"restore_types", myco__batch_restore_types},
+        {"save_originals", myco__batch_save_originals},
+        {"replace", myco__batch_replace_with_replies}, {"packed", myco__batch_pack_records},
         {"summarize", myco__batch_summarize}, {NULL, NULL}};
     myco__define_record_type(L, MYCO_LUA_BATCH_METATABLE, methods, batch_gc);
 }

@@ -19,6 +19,10 @@
  * that opens the module stores the same address here. */
 extern const struct myco__lua_host *_Atomic myco__record_host;
 
+#define MYCO_TABLE_DEPTH_MAX 100 /* The nesting limit for tables that Lua code has built. */
+
+struct myco__origins;
+
 struct record_engine {
     struct rec_keys keys;
     struct myco_buf scratch;          /* Owned here so that a Lua error leaks nothing. */
@@ -60,10 +64,26 @@ void myco__make_string_cell(
 /* JSON helpers for nested.c. `text` points just after a string's opening quote. */
 const uint8_t *myco__push_json_string(lua_State *L, const uint8_t *text);
 void myco__write_json(lua_State *L, struct myco_buf *out, int index, int depth);
-void myco__write_json_member(lua_State *L, struct myco_buf *out, int table, int key, int depth);
+void myco__write_json_key(lua_State *L, struct myco_buf *out, int key);
+/* Pushes a map or list, and adds its tables and floats to `origins` unless that is NULL. */
+void myco__push_json(lua_State *L, const struct rec_batch *batch, const struct rec_cell *cell,
+    struct myco__origins *origins, int tables);
+/* Returns whether reading the cell gives the value at `index`. It is false for a map or list. */
+bool myco__cell_equals_value(
+    lua_State *L, struct rec_batch *batch, const struct rec_cell *cell, int index);
 bool myco__is_list(lua_State *L, int table, lua_Integer *size);
 /* Appends the table at `index` to the batch as a new row. */
 void myco__add_row(lua_State *L, int index, struct record_engine *engine, struct rec_batch *batch);
+
+/* lists.c. Makes each nil up to the position `end` an element of the list. */
+void myco__mark_nulls(lua_State *L, int list, lua_Integer end);
+lua_Integer myco__length_with_nulls(lua_State *L, int list); /* 0 if it has no marked nulls. */
+/* Makes ipairs() and the table library respect nulls, in the globals on top of the stack. */
+void myco__wrap_list_functions(lua_State *L);
+
+/* packed_records.c */
+int myco__batch_pack_records(lua_State *L);
+int myco__engine_unpack_record(lua_State *L);
 
 /* Batch methods in io.c. */
 int myco__batch_read_from_fd(lua_State *L);
@@ -93,6 +113,12 @@ void myco__register_compare_functions(lua_State *L);
 int myco__batch_column_values(lua_State *L);
 int myco__batch_copy_fields(lua_State *L);
 int myco__batch_drop_row(lua_State *L);
+int myco__batch_types(lua_State *L);
+int myco__batch_restore_types(lua_State *L);
+int myco__batch_save_originals(lua_State *L);
+int myco__batch_replace_with_replies(lua_State *L); /* replies.c */
+/* Returns the row whose number is at `index`, or raises an error. */
+struct rec_row *myco__check_row(lua_State *L, int index, struct rec_batch *batch);
 /* Pushes a value as JSON text. The batch's userdata must be at stack index 1. */
 void myco__push_cell_json(
     lua_State *L, const struct rec_batch *batch, const struct rec_cell *value);

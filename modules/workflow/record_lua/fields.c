@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "bridge/bind/bind.h"
 #include "record/field_ref.h"
+#include "record/typed_json.h"
 #include "record/value.h"
 #include "record/writer.h"
 #include "record_lua/bindings.h"
@@ -41,7 +42,7 @@ int myco__batch_column_values(lua_State *L)
     return 1;
 }
 
-static struct rec_row *check_row(lua_State *L, int index, struct rec_batch *batch)
+struct rec_row *myco__check_row(lua_State *L, int index, struct rec_batch *batch)
 {
     lua_Integer number = lua_tointeger(L, index);
     if (number < 1 || number > batch->row_count) luaL_error(L, "the row number is out of range");
@@ -57,10 +58,11 @@ int myco__batch_copy_fields(lua_State *L)
     luaL_checktype(L, 3, LUA_TTABLE);
     luaL_argcheck(L, source_batch != batch && source_batch->keys == batch->keys, 2,
         "the argument must be another batch from the same record.engine()");
+    batch->matches_input = false;
     bool replaces_fields = lua_toboolean(L, 4);
     for (lua_pushnil(L); lua_next(L, 3); lua_pop(L, 1)) {
-        struct rec_row *row = check_row(L, -2, batch);
-        const struct rec_row *from = check_row(L, -1, source_batch);
+        struct rec_row *row = myco__check_row(L, -2, batch);
+        const struct rec_row *from = myco__check_row(L, -1, source_batch);
         if (replaces_fields) rec_row_clear(batch, row);
         if (rec_row_copy_fields(batch, row, source_batch, from))
             return luaL_error(L, "out of memory while merging records");
@@ -72,6 +74,40 @@ int myco__batch_drop_row(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     luaL_checkinteger(L, 2);
-    check_row(L, 2, batch)->flags |= REC_DROPPED;
+    myco__check_row(L, 2, batch)->flags |= REC_DROPPED;
     return 0;
+}
+
+/* types(): returns { [row] = JSON } for the records that have types which JSON lacks. */
+int myco__batch_types(lua_State *L)
+{
+    struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
+    struct myco_buf *out = &myco__record_engine_of(L, 1)->scratch;
+    lua_newtable(L);
+    for (uint32_t i = 0; i < batch->row_count; i++) {
+        myco_buf_clear(out);
+        if (!batch->rows[i].flags) rec_write_types(out, batch, &batch->rows[i]);
+        if (out->failed) return luaL_error(L, "out of memory while encoding records");
+        if (!out->size) continue;
+        record_push_slice(L, myco_buf_as_slice(out));
+        lua_rawseti(L, -2, (lua_Integer)i + 1);
+    }
+    return 1;
+}
+
+static int apply_to_batch(lua_State *L, void (*function)(struct rec_batch *batch))
+{
+    struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
+    function(batch);
+    return batch->failed ? luaL_error(L, "out of memory while storing records") : 0;
+}
+
+int myco__batch_restore_types(lua_State *L)
+{
+    return apply_to_batch(L, rec_restore_types);
+}
+
+int myco__batch_save_originals(lua_State *L)
+{
+    return apply_to_batch(L, rec_save_originals);
 }

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "bridge/bind/bind.h"
 #include "record/parser.h"
+#include "record_lua/whole_files.h"
 
 #define MYCO_LUA_PARSER "mycorrizal.record.parser"
 
@@ -129,6 +130,7 @@ static int parser_parse(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct myco_err err = {0};
     myco__check_same_record_engine(L, 2);
+    batch->matches_input = true;
     if (parser->parse(parser, batch, lua_toboolean(L, 3), &err)) return myco__push_err(L, &err);
     lua_pushinteger(L, batch->row_count);
     return 1;
@@ -164,7 +166,7 @@ int luaopen_record(lua_State *L)
 {
     static const luaL_Reg engine[] = {{"parser", engine_new_parser}, {"batch", engine_new_batch},
         {"rows", batch_from_rows}, {"steps", myco__engine_create_steps},
-        {"writer", myco__engine_new_writer}, {NULL, NULL}};
+        {"unpack", myco__engine_unpack_record}, {"writer", myco__engine_new_writer}, {NULL, NULL}};
     static const luaL_Reg parser[] = {{"parse", parser_parse}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"engine", new_engine},
         {"find_header", myco__find_sheet_header}, {"syslog_lines", myco__syslog_frames_to_lines},
@@ -185,5 +187,6 @@ int luaopen_record(lua_State *L)
     myco__push_comparison_function(L);
     lua_setfield(L, -2, "comparison");
     myco__register_text_functions(L);
+    myco__register_whole_file_functions(L);
     return 1;
 }

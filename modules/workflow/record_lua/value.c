@@ -9,10 +9,10 @@
 #include "record/json_string.h"
 #include "record/simd_scan.h"
 #include "record_lua/bindings.h"
+#include "record_lua/transform/origins.h"
 #include "sandbox/msgpack.h"
 
 #define EMPTY_MAP_METATABLE "mycorrizal.record.map" /* The metatable of an empty map. */
-#define TABLE_DEPTH_MAX     100                     /* The nesting limit for Lua tables. */
 
 static void push_number(lua_State *L, const char *text, size_t size, bool is_integer)
 {
@@ -37,7 +37,13 @@ static void push_number(lua_State *L, const char *text, size_t size, bool is_int
     lua_pushnumber(L, rec_float_read(text, size));
 }
 
-static const uint8_t *push_json(lua_State *L, const uint8_t *pos);
+struct json_source {
+    const uint8_t *data;
+    struct myco__origins *origins; /* NULL outside the sandbox. */
+    int tables;
+};
+
+static const uint8_t *push_json(lua_State *L, const struct json_source *source, const uint8_t *pos);
 
 static const uint8_t *skip_space(const uint8_t *pos)
 {
@@ -64,50 +70,68 @@ const uint8_t *myco__push_json_string(lua_State *L, const uint8_t *pos)
     return close_quote + 1;
 }
 
-static const uint8_t *push_json_list(lua_State *L, const uint8_t *pos)
+static const uint8_t *push_json_list(
+    lua_State *L, const struct json_source *source, const uint8_t *pos)
 {
     lua_newtable(L);
-    lua_Integer count = 0;
+    lua_Integer count = 0, last_null = 0;
     pos = skip_space(pos + 1);
     while (*pos != ']') {
-        pos = skip_space(push_json(L, pos));
+        if (*pos == 'n') last_null = count + 1;
+        pos = skip_space(push_json(L, source, pos));
         lua_rawseti(L, -2, ++count);
         if (*pos == ',') pos = skip_space(pos + 1);
     }
+    if (last_null) myco__mark_nulls(L, -1, last_null);
     return pos + 1;
 }
 
-static const uint8_t *push_json_map(lua_State *L, const uint8_t *pos)
+static const uint8_t *push_json_map(
+    lua_State *L, const struct json_source *source, const uint8_t *pos)
 {
     lua_newtable(L);
     pos = skip_space(pos + 1);
-    if (*pos == '}') luaL_setmetatable(L, EMPTY_MAP_METATABLE);
+    bool is_empty = true;
     while (*pos != '}') {
         pos = skip_space(myco__push_json_string(L, pos + 1));
-        pos = skip_space(push_json(L, skip_space(pos + 1)));
+        pos = skip_space(push_json(L, source, skip_space(pos + 1)));
+        is_empty &= lua_isnil(L, -1);
         lua_rawset(L, -3);
         if (*pos == ',') pos = skip_space(pos + 1);
     }
+    if (is_empty) luaL_setmetatable(L, EMPTY_MAP_METATABLE);
     return pos + 1;
 }
 
 /* Pushes a JSON value, which the parser has already validated and limited to 1,024 levels. */
-static const uint8_t *push_json(lua_State *L, const uint8_t *pos)
+static const uint8_t *push_json(lua_State *L, const struct json_source *source, const uint8_t *pos)
 {
-    luaL_checkstack(L, 4, "a field's value is nested too deeply");
+    struct rec_cell origin = {.offset = (uint32_t)(pos - source->data), .id = REC_NO_ID};
+    const uint8_t *end;
+    luaL_checkstack(L, 8, "a field's value is nested too deeply");
     switch (*pos) {
     case '"': return myco__push_json_string(L, pos + 1);
-    case '[': return push_json_list(L, pos);
-    case '{': return push_json_map(L, pos);
     case 't': lua_pushboolean(L, 1); return pos + 4;
     case 'f': lua_pushboolean(L, 0); return pos + 5;
     case 'n': lua_pushnil(L); return pos + 4;
-    default: break;
+    case '[': origin.type = REC_LIST, end = push_json_list(L, source, pos); break;
+    case '{': origin.type = REC_MAP, end = push_json_map(L, source, pos); break;
+    default:
+        end = pos + strspn((const char *)pos, "-0123456789");
+        origin.type = *end == '.' || *end == 'e' || *end == 'E' ? REC_DECIMAL : REC_INTEGER;
+        end += strspn((const char *)end, "+-0123456789.eE");
+        push_number(L, (const char *)pos, (size_t)(end - pos), origin.type == REC_INTEGER);
+        if (lua_isinteger(L, -1)) return end;
     }
-    size_t number_size = strspn((const char *)pos, "+-0123456789.eE");
-    bool is_integer = strcspn((const char *)pos, ".eE") >= number_size;
-    push_number(L, (const char *)pos, number_size, is_integer);
-    return pos + number_size;
+    origin.size = (uint32_t)(end - pos);
+    if (source->origins) myco__origins_add(L, source->origins, source->tables, &origin);
+    return end;
+}
+
+void myco__push_json(lua_State *L, const struct rec_batch *batch, const struct rec_cell *cell,
+    struct myco__origins *origins, int tables)
+{
+    push_json(L, &(struct json_source){batch->data, origins, tables}, batch->data + cell->offset);
 }
 
 void myco__push_cell(lua_State *L, struct rec_batch *batch, const struct rec_cell *cell)
@@ -124,9 +148,19 @@ void myco__push_cell(lua_State *L, struct rec_batch *batch, const struct rec_cel
         push_number(L, (const char *)text, cell->size, cell->type == REC_INTEGER);
         break;
     case REC_MAP:
-    case REC_LIST: push_json(L, text); break;
+    case REC_LIST: myco__push_json(L, batch, cell, NULL, 0); break;
     default: record_push_slice(L, rec_plain_text(batch, cell));
     }
+}
+
+bool myco__cell_equals_value(
+    lua_State *L, struct rec_batch *batch, const struct rec_cell *cell, int index)
+{
+    if (cell->type == REC_ABSENT || cell->type == REC_MAP || cell->type == REC_LIST) return false;
+    myco__push_cell(L, batch, cell);
+    bool is_equal = lua_rawequal(L, -1, index) && lua_isinteger(L, -1) == lua_isinteger(L, index);
+    lua_pop(L, 1);
+    return is_equal;
 }
 
 static size_t write_number(lua_State *L, int index, char text[REC_FLOAT_TEXT_MAX])
@@ -155,8 +189,7 @@ static void write_string(lua_State *L, struct myco_buf *out, int index)
  * empty table counts as a list, unless it was converted from a map. */
 bool myco__is_list(lua_State *L, int table, lua_Integer *size)
 {
-    lua_Integer count = 0;
-    *size = 0;
+    lua_Integer count = *size = myco__length_with_nulls(L, table);
     for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1), count++) {
         lua_Integer key = lua_isinteger(L, -2) ? lua_tointeger(L, -2) : 0;
         if (key < 1) {
@@ -183,16 +216,12 @@ static void write_list(lua_State *L, struct myco_buf *out, int table, lua_Intege
     myco_buf_u8(out, ']');
 }
 
-/* Writes the key at stack index `key`, and the table's value for it. */
-void myco__write_json_member(lua_State *L, struct myco_buf *out, int table, int key, int depth)
+void myco__write_json_key(lua_State *L, struct myco_buf *out, int key)
 {
     luaL_tolstring(L, key, NULL); /* Converts a numeric key. */
     write_string(L, out, lua_gettop(L));
     myco_buf_u8(out, ':');
-    lua_pushvalue(L, key);
-    lua_rawget(L, table);
-    myco__write_json(L, out, lua_gettop(L), depth + 1);
-    lua_pop(L, 2);
+    lua_pop(L, 1);
 }
 
 static void write_map(lua_State *L, struct myco_buf *out, int table, int depth)
@@ -205,7 +234,9 @@ static void write_map(lua_State *L, struct myco_buf *out, int table, int depth)
     for (size_t i = 1; i <= key_count; i++) {
         if (i > 1) myco_buf_u8(out, ',');
         lua_rawgeti(L, keys, (lua_Integer)i);
-        myco__write_json_member(L, out, table, keys + 1, depth);
+        myco__write_json_key(L, out, keys + 1);
+        lua_rawget(L, table);
+        myco__write_json(L, out, keys + 1, depth + 1);
         lua_settop(L, keys);
     }
     lua_pop(L, 1);
@@ -223,8 +254,8 @@ void myco__write_json(lua_State *L, struct myco_buf *out, int index, int depth)
     case LUA_TNUMBER: myco_buf_bytes(out, number_text, write_number(L, index, number_text)); break;
     case LUA_TSTRING: write_string(L, out, index); break;
     case LUA_TTABLE:
-        if (depth > TABLE_DEPTH_MAX)
-            luaL_error(L, "a table is more than %d levels deep", TABLE_DEPTH_MAX);
+        if (depth > MYCO_TABLE_DEPTH_MAX)
+            luaL_error(L, "a table is more than %d levels deep", MYCO_TABLE_DEPTH_MAX);
         if (myco__is_list(L, index, &size))
             write_list(L, out, index, size, depth);
         else

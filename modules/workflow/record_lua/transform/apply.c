@@ -45,16 +45,12 @@ static void write_field(lua_State *L, struct record_view *view, struct rec_batch
     struct rec_row *row, struct rec_lookup *lookup, int index)
 {
     int type = lua_type(L, index); /* A missing result counts as nil. */
+    int field = rec_lookup_find(lookup, batch, row);
     if (type <= LUA_TNIL) {
-        int found = rec_lookup_find(lookup, batch, row);
-        if (found >= 0) rec_remove_field(batch, row, found);
+        if (field >= 0) rec_remove_field(batch, row, field);
         return;
     }
-    struct rec_cell value;
-    if (type == LUA_TSTRING)
-        myco__make_string_cell(L, index, batch, &value);
-    else
-        value = myco__view_make_cell(L, view, 4, index, type);
+    struct rec_cell value = myco__view_make_cell(L, view, field, index, type);
     struct rec_cell *cell = rec_lookup_find_or_add_cell(lookup, batch, row);
     if (!cell) return (void)luaL_error(L, "cannot add a field: out of memory, or too many fields");
     rec_cell_assign(cell, value);

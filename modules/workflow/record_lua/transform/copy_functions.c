@@ -315,6 +315,18 @@ static void unpack_value(lua_State *L, struct function_unpacker *unpacker)
     }
 }
 
+/* Adds the value on top if it is a C function. A wrapper (lists.c) replaces what it wraps. */
+static void add_c_function(lua_State *L, int functions)
+{
+    int top = lua_gettop(L);
+    if (!lua_iscfunction(L, top)) return;
+    bool is_wrapper = lua_getupvalue(L, top, 1) && lua_iscfunction(L, -1);
+    lua_CFunction address = lua_tocfunction(L, is_wrapper ? -1 : top);
+    lua_settop(L, top);
+    lua_pushvalue(L, top);
+    lua_rawsetp(L, functions, (void *)(uintptr_t)address);
+}
+
 /* Pushes a table of the C functions in the sandbox's libraries, keyed by address. */
 static void push_c_functions(lua_State *L, int globals)
 {
@@ -322,16 +334,9 @@ static void push_c_functions(lua_State *L, int globals)
     int functions_table = lua_gettop(L);
     for (lua_pushnil(L); lua_next(L, globals); lua_pop(L, 1)) {
         int value = lua_gettop(L);
-        if (lua_iscfunction(L, value)) {
-            lua_pushvalue(L, value);
-            lua_rawsetp(L, functions_table, (void *)(uintptr_t)lua_tocfunction(L, value));
-        }
+        add_c_function(L, functions_table);
         if (!lua_istable(L, value) || lua_rawequal(L, value, globals)) continue;
-        for (lua_pushnil(L); lua_next(L, value); lua_pop(L, 1)) {
-            if (!lua_iscfunction(L, -1)) continue;
-            lua_pushvalue(L, -1);
-            lua_rawsetp(L, functions_table, (void *)(uintptr_t)lua_tocfunction(L, -1));
-        }
+        for (lua_pushnil(L); lua_next(L, value); lua_pop(L, 1)) add_c_function(L, functions_table);
     }
 }
 

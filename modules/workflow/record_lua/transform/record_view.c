@@ -9,12 +9,13 @@
 #include <string.h>
 
 #include "record/field_ref.h"
+#include "record/value.h"
 #include "record_lua/bindings.h"
 #include "record_lua/transform/lua_sandbox.h"
 #include "record_lua/transform/nested.h"
 #include "record_lua/transform/record_methods.h"
 
-enum { FIELD_CACHE_SIZE = 1024, NUMBER_CACHE_SIZE = 64 };
+enum { FIELD_CACHE_SIZE = 1024 };
 /* Upvalues of the view's metamethods: the cached names, and the nested tables (nested.c). */
 #define NAMES_UPVALUE         lua_upvalueindex(1)
 #define NESTED_TABLES_UPVALUE lua_upvalueindex(2)
@@ -35,13 +36,6 @@ struct record_view {
     struct rec_batch *batch; /* NULL between calls. */
     struct rec_row *row;
     struct field_slot slots[FIELD_CACHE_SIZE];
-    /* Recently read numbers that a Lua float may not reproduce exactly. Assigning one of these
-     * values to a field restores its original digits. */
-    struct {
-        double value;
-        struct rec_cell cell;
-    } numbers[NUMBER_CACHE_SIZE];
-    unsigned cached_number_count;
     struct myco__nested_cache nested_cache;
     struct myco__method_cache methods;
 };
@@ -96,26 +90,42 @@ void myco__view_push_field(lua_State *L, struct record_view *view, int tables, i
         return;
     }
     myco__push_cell(L, view->batch, cell);
-    if (cell->type != REC_DECIMAL && (cell->type != REC_INTEGER || cell->size < 19)) return;
-    if (lua_isinteger(L, -1)) return;
-    unsigned cache_index = view->cached_number_count++ % NUMBER_CACHE_SIZE;
-    view->numbers[cache_index].value = lua_tonumber(L, -1);
-    view->numbers[cache_index].cell = *cell;
+    bool is_string = lua_type(L, -1) == LUA_TSTRING;
+    if (is_string ? cell->type != REC_STRING
+                  : lua_type(L, -1) == LUA_TNUMBER && !lua_isinteger(L, -1))
+        myco__origins_add(L, &view->nested_cache.origins, tables, cell);
+}
+
+/* Returns whether a cell has a type or digits that its Lua value does not show. */
+static inline bool has_hidden_details(const struct rec_cell *cell)
+{
+    return cell->flags & (REC_UNTYPED | REC_EXACT) || cell->type > REC_STRING ||
+           cell->type == REC_DECIMAL || (cell->type == REC_INTEGER && cell->size >= 19);
 }
 
 struct rec_cell myco__view_make_cell(
-    lua_State *L, struct record_view *view, int tables, int index, int type)
+    lua_State *L, struct record_view *view, int field, int index, int type)
 {
-    if (view->cached_number_count && type == LUA_TNUMBER && !lua_isinteger(L, index)) {
-        double value = lua_tonumber(L, index);
-        for (unsigned i = 0; i < NUMBER_CACHE_SIZE && i < view->cached_number_count; i++)
-            if (view->numbers[i].value == value) return view->numbers[i].cell;
+    struct rec_batch *batch = view->batch;
+    if (type == LUA_TTABLE) return myco__nested_to_cell(L, &view->nested_cache, batch, index);
+    bool is_ambiguous = false;
+    struct rec_cell cell = {.type = REC_ABSENT};
+    if (view->nested_cache.origins.count)
+        cell = myco__origins_find(L, &view->nested_cache.origins, batch, index, &is_ambiguous);
+    if (field >= 0) {
+        const struct rec_cell *previous = &batch->cells[view->row->first_cell + (uint32_t)field];
+        /* A rounded number may be another field's, and only look like the previous one. */
+        bool is_other_number = type == LUA_TNUMBER && cell.type != REC_ABSENT && !is_ambiguous &&
+                               rec_cell_compare(batch, cell, *previous) != REC_ORDER_EQUAL;
+        if ((has_hidden_details(previous) || cell.type != REC_ABSENT) && !is_other_number &&
+            myco__cell_equals_value(L, batch, previous, index))
+            return *previous;
     }
-    struct rec_cell cell;
-    if (type == LUA_TTABLE &&
-        myco__nested_to_cell(L, &view->nested_cache, tables, view->batch, index, &cell))
-        return cell;
-    return myco__cell_from_lua_value(L, index, type, view->engine, view->batch);
+    if (is_ambiguous) myco__raise_ambiguous_number(L);
+    if (cell.type != REC_ABSENT) return cell;
+    if (type != LUA_TSTRING) return myco__cell_from_lua_value(L, index, type, view->engine, batch);
+    myco__make_string_cell(L, index, batch, &cell);
+    return cell;
 }
 
 static int record_view_get(lua_State *L)
@@ -164,11 +174,7 @@ static int view_newindex(lua_State *L)
         if (index >= 0) rec_remove_field(batch, row, index);
         return 0;
     }
-    struct rec_cell value, *cell;
-    if (type == LUA_TSTRING)
-        myco__make_string_cell(L, 3, batch, &value);
-    else
-        value = myco__view_make_cell(L, view, NESTED_TABLES_UPVALUE, 3, type);
+    struct rec_cell value = myco__view_make_cell(L, view, index, 3, type), *cell;
     if (index >= 0) {
         cell = &batch->cells[row->first_cell + (uint32_t)index];
     } else if (slot->id != REC_NO_ID) {
@@ -215,6 +221,7 @@ static int view_gc(lua_State *L)
 {
     struct record_view *view = lua_touserdata(L, 1);
     myco_buf_free(&view->nested_cache.fields);
+    myco_buf_free(&view->nested_cache.origins.entries);
     myco__method_cache_free(&view->methods);
     return 0;
 }
@@ -259,7 +266,7 @@ void myco__view_begin(struct record_view *view, struct rec_batch *batch, struct 
 {
     view->batch = batch;
     view->row = row;
-    view->cached_number_count = 0;
+    myco__origins_clear(&view->nested_cache.origins);
     view->nested_cache.field_count = 0;
 }
 

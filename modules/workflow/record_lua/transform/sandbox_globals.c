@@ -3,7 +3,7 @@
 #include <lualib.h>
 
 #include "record/option.h"
-#include "record_lua/transform/lua_sandbox.h"
+#include "record_lua/bindings.h"
 
 static const char *const base_functions[] = {"assert", "error", "getmetatable", "ipairs", "next",
     "pairs", "pcall", "rawequal", "rawget", "rawlen", "rawset", "select", "tonumber", "tostring",
@@ -98,6 +98,7 @@ void myco__transform_push_globals(lua_State *L)
         open_library(L, library->name, library->func);
         lua_setfield(L, -2, library->name);
     }
+    myco__wrap_list_functions(L);
     lua_pushvalue(L, -1);
     lua_setfield(L, -2, "_G");
 }

@@ -9,6 +9,7 @@ local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local input_paths <const> = require "mycorrizal.connector.input_paths"
 local loop <const> = require "mycorrizal.io.loop"
+local partitions <const> = require "connectors.documents.partitions"
 local relative_path <const> = require "mycorrizal.connector.relative_path"
 local text <const> = require "mycorrizal.text"
 local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
@@ -55,13 +56,14 @@ M.options = {
 ---@field private context table
 ---@field private patterns string[]
 ---@field private confinement myco.confinement
+---@field private partitions connectors.documents.partitions
 ---@field private watch myco.io.watch
 ---@field private positions_by_path table<string, connectors.documents.position> the latest position of each path
 ---@field private changing table<string, { stat: myco.io.stat, seen_ms: number }> files that may still be changing
 ---@field private failures table<string, { reason: string, touched: number?, retry_ms: number }> read errors, by path
 ---@field private queue connectors.documents.entry[] the new and changed files; the last is read next
 ---@field private needs_scan boolean the directories must be listed again
----@field private deleted_paths string[] the deleted paths that gone() has not returned yet
+---@field private deleted string[] the partitions of deleted files that gone() has not returned yet
 ---@field private caught_up table<string, true> paths already moved to the latest position that any destination stored
 ---@field private hash myco.record.steps
 
@@ -97,11 +99,12 @@ function M.open(options, context)
   end
   local self = {
     options = options, context = context, patterns = patterns, watch = directory_watch.new(), positions_by_path = {},
-    queue = {}, changing = {}, failures = {}, needs_scan = true, deleted_paths = {}, caught_up = {},
+    queue = {}, changing = {}, failures = {}, needs_scan = true, deleted = {}, caught_up = {},
     confinement = confinement.new(patterns, options.follow_links, context),
+    partitions = partitions.new(options.path, context),
     hash = assert(context.engine:steps { { "hash", fields = { "hash" } } }),
   }
-  for path, position in pairs(context.positions) do self.positions_by_path[path] = position end
+  for name, position in pairs(context.positions) do self.positions_by_path[self.partitions:path_of(name)] = position end
   if context.start == "now" and next(self.positions_by_path) == nil then
     for _, entry in ipairs((list_files(patterns, self.watch, self.confinement))) do
       self.positions_by_path[entry.path] = { offset = 0, size = entry.stat.size, changed = entry.stat.changed }
@@ -154,7 +157,8 @@ local function scan_files(self)
   end
   for path in pairs(self.positions_by_path) do
     if not listed_paths[path] and not unreadable:hides(path) then
-      self.deleted_paths[#self.deleted_paths + 1], self.positions_by_path[path], self.failures[path] = path, nil, nil
+      self.deleted[#self.deleted + 1] = self.partitions:name_of(path)
+      self.positions_by_path[path], self.failures[path] = nil, nil
     end
   end
   table.sort(queue, function(a, b)
@@ -234,7 +238,8 @@ end
 local function deliver_file(self, entry)
   local path <const>, previous <const> = entry.path, self.positions_by_path[entry.path]
   local offset <const> = previous and previous.offset or 0
-  local furthest_position <const> = not self.caught_up[path] and unrepeatable_source.furthest(self.context, path)
+  local furthest_position <const> = not self.caught_up[path]
+    and unrepeatable_source.furthest(self.context, self.partitions:name_of(path))
   local position <const>, content, reason = read_file_version(self, entry)
   local is_new <const> = position and not is_same_version(previous, position)
   if furthest_position and furthest_position.offset > offset then
@@ -256,7 +261,7 @@ function M.read(self)
   while true do
     while self.queue[1] do
       local batch <const>, path, position = deliver_file(self, table.remove(self.queue))
-      if batch then return batch, path, position end
+      if batch then return batch, self.partitions:name_of(path), position end
     end
     local changed_paths, needs_listing, is_tick = self.watch:take_changes()
     if self.needs_scan or needs_listing or is_tick or next(changed_paths) then
@@ -272,10 +277,12 @@ function M.read(self)
 end
 
 function M.gone(self)
-  local deleted_paths <const> = self.deleted_paths
-  self.deleted_paths = {}
-  return deleted_paths
+  local deleted <const> = self.deleted
+  self.deleted = {}
+  return deleted
 end
+
+function M.place(self, partition) return self.partitions:path_of(partition) end
 
 function M.waits_for(self)
   local reason

@@ -215,7 +215,7 @@ end
 
 -- Restores the output files to the state of the checkpoint after a crash.
 local function recover_output(self, checkpoint)
-  checkpoint = checkpoint and output_recovery.relocate(checkpoint, self.journal, self.directory)
+  checkpoint = output_recovery.relocate(checkpoint, self.journal, self.directory)
   local ok, message, code = output_recovery.roll_back_files(self.journal, checkpoint and checkpoint.file, self.path)
   if ok and checkpoint then ok, message, code = resume_output(self, checkpoint) end
   if ok then ok, message, code = self.journal:finish_recovery(self.mark) end

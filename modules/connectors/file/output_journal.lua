@@ -29,10 +29,16 @@ local M <const> = {}
 
 ---@class connectors.file.journal
 ---@field entries connectors.file.journal_entry[]
+---@field is_copy boolean The journal was copied here, with the rest of the workflow's data directory.
 ---@field private path string
 ---@field private reserved_path string? The hidden file that is about to be created.
 local OutputJournal <const> = {}
 OutputJournal.__index = OutputJournal
+
+--- Returns whether a file was created after its last modification, as by `cp -a` or a move to another file system.
+---@param stat myco.io.stat?
+---@return boolean
+function M.is_copy(stat) return stat ~= nil and stat.born ~= nil and stat.born > stat.changed end
 
 --- Loads the list of output files. A line that a crash cut short is ignored: the file that it names has no data yet.
 ---@param path string
@@ -47,7 +53,7 @@ function M.open(path)
       entries[is_update and #entries or #entries + 1] = entry
     end
   end
-  return setmetatable({ path = path, entries = entries }, OutputJournal)
+  return setmetatable({ path = path, entries = entries, is_copy = M.is_copy(file.stat(path)) }, OutputJournal)
 end
 
 local function save_journal(self)

@@ -13,10 +13,9 @@ local directory <const> = require "mycorrizal.io.directory"
 local field_template <const> = require "mycorrizal.connector.field_template"
 local file <const> = require "mycorrizal.io.file"
 local json <const> = require "mycorrizal.json"
+local moved_outputs <const> = require "connectors.file.moved_outputs"
 local output_format <const> = require "connectors.file.output_format"
-local output_journal <const> = require "connectors.file.output_journal"
 local output_names <const> = require "mycorrizal.connector.output_names"
-local output_recovery <const> = require "connectors.file.output_recovery"
 local own_outputs <const> = require "connectors.file.own_outputs"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
 local paths <const> = require "mycorrizal.io.path"
@@ -134,7 +133,8 @@ local function initial_checkpoint(self)
 end
 
 local function publish_closed_files(self, closed)
-  for _, entry in ipairs(closed) do
+  for _, stored_entry in ipairs(closed) do
+    local entry <const> = moved_outputs.relocate(self, stored_entry)
     local ok <const>, message, code =
       destination.publish_finished(entry.path, entry.finished, self.options, self.context)
     if not ok then return nil, message, code end
@@ -152,7 +152,7 @@ local function recover_output_files(self, checkpoint)
   for _, number in ipairs(journal_numbers) do
     local ok, message, code = true, nil, nil
     if number > checkpoint.last_number then
-      ok, message, code = output_recovery.roll_back_files(output_journal.open(journal_path(self, number)))
+      ok, message, code = moved_outputs.roll_back(self, journal_path(self, number))
     end
     if ok and not is_in_checkpoint[number] then ok, message, code = file.remove(journal_path(self, number)) end
     if ok and number > checkpoint.last_number then ok, message, code = file.sync_directory(self.context.folder) end
@@ -160,7 +160,8 @@ local function recover_output_files(self, checkpoint)
   end
   self.last_number, self.sequence = checkpoint.last_number, checkpoint.sequence
   local ok, message, code = publish_closed_files(self, checkpoint.closed)
-  for _, entry in ipairs(checkpoint.open) do
+  for _, stored_entry in ipairs(checkpoint.open) do
+    local entry <const> = moved_outputs.relocate(self, stored_entry)
     if ok and file.stat(entry.path:match "^.*/") then
       ok, message, code = open_output_file(self, entry.number, entry.path, entry.place)
     end

@@ -8,8 +8,10 @@ local confinement <const> = require "mycorrizal.connector.confinement"
 local file_init <const> = require "connectors.file.init"
 local file_source <const> = require "connectors.file.source"
 local json <const> = require "mycorrizal.json"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local moved_positions <const> = require "connectors.file.moved_positions"
 local multiline <const> = require "mycorrizal.connector.multiline"
-local relative_path <const> = require "mycorrizal.connector.relative_path"
+local paths <const> = require "mycorrizal.io.path"
 
 local LOG_FILE_PATTERNS <const> = { "*.log", "*.log.*[0-9]", "*.log.*.gz" }
 
@@ -21,13 +23,13 @@ local function pod_fields_from_path(path)
     json.encode(namespace), json.encode(pod), json.encode(uid), json.encode(container))
 end
 
-local function to_file_options(options, context)
+local function to_file_options(options)
   local file_options <const> = {}
   for name, option in pairs(file_init.source.options) do file_options[name] = option.default end
   for name, value in pairs(options) do file_options[name] = value end
   file_options.container, file_options.path, file_options.exclude = true, {}, { "*.tmp" }
   file_options.has_dated_names = true -- Order by name, as the kubelet's compression resets the modification time.
-  local directory <const> = relative_path(options.path, context):gsub("/+$", ""):gsub("[*?[{]", "[%0]")
+  local directory <const> = paths.normalize(options.path):gsub("/+$", ""):gsub("[*?[{]", "[%0]")
   for i, name in ipairs(LOG_FILE_PATTERNS) do file_options.path[i] = ("%s/*_*_*/*/%s"):format(directory, name) end
   for _, pod in ipairs(options.exclude or {}) do
     local namespace <const>, name = pod:match "^([^/]+)/([^/]+)$"
@@ -36,7 +38,11 @@ local function to_file_options(options, context)
   return file_options
 end
 
-local source <const> = multiline.wrap(file_source, pod_fields_from_path)
+local function open_logs(options, context)
+  return file_source.open(options, moved_positions.translate(options.path, context))
+end
+
+local source <const> = multiline.wrap(merge_tables(file_source, { open = open_logs }), pod_fields_from_path)
 local open_files <const>, files_since <const>, check_files <const> = source.open, source.since, source.check
 
 function source.check(step)
@@ -48,11 +54,9 @@ function source.check(step)
   return check_files(step)
 end
 
-function source.open(options, context) return open_files(to_file_options(options, context), context) end
+function source.open(options, context) return open_files(to_file_options(options), context) end
 
-function source.since(options, context, time_ms)
-  return files_since(to_file_options(options, context), context, time_ms)
-end
+function source.since(options, context, time_ms) return files_since(to_file_options(options), context, time_ms) end
 
 source.name, source.title, source.kind, source.near = "kubelet", "Kubernetes logs", "source", "machine"
 source.doc = "Reads the container logs of a Kubernetes node, with the namespace, pod and container as fields."

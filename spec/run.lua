@@ -13,6 +13,9 @@ local LASTING <const> = {
 for _, name in ipairs(LASTING) do require(name) end
 if require("mycorrizal.io.platform").is_windows then package.loaded.system = require "spec.support.system" end
 
+-- Without credentials, the S3 client would contact the instance metadata service of the machine that runs the specs.
+assert(require("luv").os_setenv("AWS_EC2_METADATA_DISABLED", "true"))
+
 local FOLDERS <const> = {
   "spec/unit", "spec/lua_api", "spec/modules", "spec/connectors", "spec/control", "spec/pulse", "spec/end_to_end",
   "spec/doctor", "spec/released", "spec/docs", "spec/deploy",

@@ -1,6 +1,7 @@
 /* The transport of the module s3-libs3, for stores that support only Signature V2. libs3 2.0 is
  * licensed under the GPL, version 3, which also binds a program that loads this module. */
 #include "s3-libs3/private.h"
+#include "s3/credentials.h"
 #include "s3/transport.h"
 
 static int check_single_writer(const struct myco_s3_url *url, struct myco_err *err)
@@ -22,12 +23,20 @@ static int open_transport(
 }
 
 static int open_store(struct myco_env *env, void *transport, const struct myco_s3_url *url,
-    const char *region, struct myco_object_store **store, struct myco_err *err)
+    struct myco_object_store **store, struct myco_err *err)
 {
     struct myco_s3_credentials credentials;
-    int rc = myco_s3_credentials_find(url->profile, &credentials, err);
-    if (rc == 0) *store = libs3_store_new(env, transport, url, region, &credentials);
-    return rc;
+    struct myco_aws_chain chain = {.profile = url->profile};
+    int rc = myco_aws_chain_get(&chain, &credentials, err);
+    if (rc) return rc;
+    if (credentials.token != NULL && !MYCO_LIBS3_4) {
+        myco_s3_credentials_free(&credentials);
+        return myco_err(err, MYCO_ENOTSUP,
+            "this version of libs3 cannot send a session token: use permanent access keys, or "
+            "signature=v4 in the object store's URL");
+    }
+    *store = libs3_store_new(env, transport, url, url->region, &credentials);
+    return 0;
 }
 
 static void close_transport(void *transport, void (*closed)(void *data), void *data)

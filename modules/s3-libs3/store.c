@@ -79,6 +79,15 @@ static void finish_task(struct libs3_task *task, int status, const char *message
     myco_free(task);
 }
 
+/* libs3 has no status of its own for 408, 429, 502 and 504, for the error code ServiceUnavailable,
+ * or for a connection that breaks. It reports them as unknown or internal errors. */
+static bool is_transient(S3Status status)
+{
+    return S3_status_is_retryable(status) || status == S3StatusErrorSlowDown ||
+           status == S3StatusHttpErrorUnknown || status == S3StatusErrorUnknown ||
+           status == S3StatusInternalError;
+}
+
 static int status_of(S3Status status)
 {
     switch (status) {
@@ -98,7 +107,7 @@ static int status_of(S3Status status)
     case S3StatusOutOfMemory: return MYCO_ENOMEM;
     case S3StatusFailedToConnect:
     case S3StatusNameLookupError: return MYCO_ENOTCONN;
-    default: return S3_status_is_retryable(status) ? MYCO_EUNAVAILABLE : MYCO_EIO;
+    default: return is_transient(status) ? MYCO_EUNAVAILABLE : MYCO_EIO;
     }
 }
 
@@ -131,9 +140,8 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
     struct libs3_task *task = data;
     if (task->store->is_closing) return; /* libs3_close() finishes the task. */
     if (start_next_request(task, status)) return;
-    bool is_retryable = S3_status_is_retryable(status) || status == S3StatusErrorSlowDown ||
-                        status == S3StatusConnectionFailed;
-    if (is_retryable && !task->too_big && task->attempt_number < task->store->max_attempts) {
+    if (is_transient(status) && !task->too_big &&
+        task->attempt_number < task->store->max_attempts) {
         retry_with_backoff(task);
         return;
     }

@@ -1,355 +1,361 @@
-/* Finds credentials and the region where the AWS tools do: in the environment, then in files like
- *
- *     [default]
- *     aws_access_key_id = AKIA…
- *     aws_secret_access_key = …
- *
- * Instead of keys, a profile may have `credential_process = COMMAND`, which prints them as JSON. */
-#include <ctype.h>
-#include <stdio.h>
-#include <stdlib.h>
+/* Selects the source of the credentials, and reads those that need no server. The order is that of
+ * the AWS CLI: keys in the environment, the profile's role, a web identity, the profile's keys or
+ * process, a container agent, and the instance metadata service. */
+#include "s3/credentials.h"
+
 #include <string.h>
 
 #include "base/calendar.h"
-#include "base/err.h"
 #include "base/json_reader.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "platform/file.h"
-#include "platform/process.h"
 #include "platform/shell.h"
 #include "platform/text.h"
-#include "s3/url.h"
 
-#define AWS_PATH_SIZE            4096
-#define FILE_BYTES_MAX           (16 * 1024 * 1024)
-#define PROCESS_OUTPUT_BYTES_MAX (64 * 1024) /* bytes read from a credential process */
+#define PROCESS_OUTPUT_BYTES_MAX (64 * 1024)
+#define ROLE_CHAIN_LENGTH_MAX    16
+#define JSON_DEPTH_MAX           16
+#define DIGITS                   "0123456789"
 
-static char *trim_whitespace(char *text)
-{
-    while (isspace((unsigned char)*text)) text++;
-    char *end = text + strlen(text);
-    while (end > text && isspace((unsigned char)end[-1])) *--end = '\0';
-    return text;
-}
-
-static bool is_profile_header(char *line, const char *profile)
-{
-    char *close_bracket = strchr(line, ']');
-    if (close_bracket == NULL) return false;
-    *close_bracket = '\0';
-    char *name = trim_whitespace(line + 1);
-    if (strncmp(name, "profile ", 8) == 0) name = trim_whitespace(name + 8);
-    return strcmp(name, profile) == 0;
-}
-
-/* Reads a stream to its end, and returns at most about `size_max` bytes of it as a string. */
-static char *read_text(FILE *stream, size_t size_max)
-{
-    struct myco_buf bytes = {0};
-    char chunk[4096];
-    for (size_t size; (size = fread(chunk, 1, sizeof chunk, stream)) > 0;)
-        if (bytes.size < size_max) myco_buf_bytes(&bytes, chunk, size);
-    char *text = myco_alloc(bytes.size + 1);
-    if (bytes.size > 0) memcpy(text, bytes.data, bytes.size);
-    myco_wipe(chunk, sizeof chunk);
-    myco_wipe(bytes.data, bytes.size);
-    myco_buf_free(&bytes);
-    return text;
-}
-
-char *myco_s3_read_file(const char *path)
-{
-    FILE *file = myco_os_fopen(path, "r");
-    if (file == NULL) return NULL;
-    char *text = read_text(file, FILE_BYTES_MAX);
-    fclose(file);
-    return text;
-}
-
-/* Calls `on_setting` for each setting of the profile. Does nothing if the file is unreadable. */
-static void read_profile(const char *path, const char *profile,
-    void (*on_setting)(const char *name, const char *value, void *data), void *data)
-{
-    bool in_profile = false;
-    char *contents = myco_s3_read_file(path), *rest = contents;
-    if (contents == NULL) return;
-    size_t size = strlen(contents);
-    for (char *line; (line = myco_strsep(&rest, "\n")) != NULL;) {
-        char *text = trim_whitespace(line);
-        if (*text == '[') {
-            in_profile = is_profile_header(text, profile);
-            continue;
-        }
-        char *value = strchr(text, '=');
-        if (!in_profile || *text == '#' || *text == ';' || value == NULL) continue;
-        *value++ = '\0';
-        on_setting(trim_whitespace(text), trim_whitespace(value), data);
-    }
-    myco_wipe(contents, size);
-    myco_free(contents);
-}
-
-static const char *get_env(const char *name)
-{
-    const char *value = myco_os_getenv(name);
-    return value != NULL && value[0] ? value : NULL;
-}
-
-static const char *profile_or_default(const char *profile)
-{
-    if (profile == NULL) profile = get_env("AWS_PROFILE");
-    return profile != NULL ? profile : "default";
-}
-
-static void aws_file_path(const char *name, const char *file, char path[AWS_PATH_SIZE])
-{
-    const char *home = get_env("HOME");
-    if (home == NULL) home = get_env("USERPROFILE"); /* Windows */
-    if (get_env(name) != NULL)
-        snprintf(path, AWS_PATH_SIZE, "%s", get_env(name));
-    else
-        snprintf(path, AWS_PATH_SIZE, "%s/.aws/%s", home != NULL ? home : "", file);
-}
+/* ── The responses of providers ── */
 
 void myco_s3_credentials_free(struct myco_s3_credentials *credentials)
 {
-    if (credentials->token != NULL) myco_wipe(credentials->token, strlen(credentials->token));
-    myco_free(credentials->token);
+    myco_aws_free_secret(credentials->token);
     myco_wipe(credentials, sizeof(*credentials));
 }
 
-void myco_s3_source_free(struct myco_s3_source *source)
+static bool is_named(struct myco_slice name, const char *text)
 {
-    myco_s3_credentials_free(&source->keys);
-    myco_free(source->process_command);
-    myco_free(source->token_file);
-    myco_free(source->role_arn);
-    myco_free(source->role_session);
-    memset(source, 0, sizeof(*source));
+    return name.size == strlen(text) && memcmp(name.data, text, name.size) == 0;
 }
 
-static void replace_string(char **text, const char *value)
+static void skip_value(struct myco_json *json)
 {
-    myco_free(*text);
-    *text = myco_strdup(value);
+    struct myco_slice name;
+    if (json->token == MYCO_JSON_ARRAY)
+        while (myco_json_next_element(json)) skip_value(json);
+    else if (json->token == MYCO_JSON_OBJECT)
+        while (myco_json_next_member(json, &name)) skip_value(json);
 }
 
-static void apply_setting(const char *name, const char *value, void *data)
+static char **response_field(struct myco_aws_response *response, struct myco_slice name)
 {
-    struct myco_s3_source *out = data;
-    if (strcmp(name, "aws_access_key_id") == 0)
-        myco_text_copy(out->keys.key_id, sizeof(out->keys.key_id), value);
-    if (strcmp(name, "aws_secret_access_key") == 0)
-        myco_text_copy(out->keys.secret, sizeof(out->keys.secret), value);
-    if (strcmp(name, "aws_session_token") == 0) replace_string(&out->keys.token, value);
-    if (strcmp(name, "credential_process") == 0) replace_string(&out->process_command, value);
-    if (strcmp(name, "web_identity_token_file") == 0) replace_string(&out->token_file, value);
-    if (strcmp(name, "role_arn") == 0) replace_string(&out->role_arn, value);
-    if (strcmp(name, "role_session_name") == 0) replace_string(&out->role_session, value);
+    if (is_named(name, "AccessKeyId")) return &response->key_id;
+    if (is_named(name, "SecretAccessKey")) return &response->secret;
+    if (is_named(name, "SessionToken") || is_named(name, "Token")) return &response->token;
+    return is_named(name, "Expiration") ? &response->expiration : NULL;
 }
 
-static void apply_env_var(const char *variable_name, const char *name, struct myco_s3_source *out)
+static void free_response(struct myco_aws_response *response)
 {
-    const char *value = get_env(variable_name);
-    if (value != NULL) apply_setting(name, value, out);
+    myco_free(response->key_id);
+    myco_aws_free_secret(response->secret);
+    myco_aws_free_secret(response->token);
+    myco_free(response->expiration);
+    *response = (struct myco_aws_response){0};
 }
 
-/* Sets the source's kind if its settings are complete. Otherwise clears them and returns false. */
-static bool resolve_credential_source_kind(struct myco_s3_source *out)
+struct myco_aws_response myco_aws_response_from_json(const char *text)
 {
-    if (out->keys.key_id[0] && out->keys.secret[0]) {
-        out->kind = MYCO_S3_KEYS;
-    } else if (out->token_file != NULL && out->role_arn != NULL) {
-        out->kind = MYCO_S3_WEB_IDENTITY;
-    } else if (out->process_command != NULL) {
-        out->kind = MYCO_S3_PROCESS;
-    } else {
-        myco_s3_source_free(out);
-        return false;
+    struct myco_aws_response response = {0};
+    struct myco_json json = myco_json_reader(myco_str(text + strcspn(text, "{")), JSON_DEPTH_MAX);
+    struct myco_slice name;
+    if (!myco_json_next_value(&json)) return response;
+    while (myco_json_next_member(&json, &name)) {
+        char **field = response_field(&response, name);
+        if (field != NULL && *field == NULL && json.token == MYCO_JSON_STRING) {
+            *field = myco_alloc(json.text.size + 1);
+            myco_json_unescape((uint8_t *)*field, json.text, true);
+        }
+        skip_value(&json);
     }
-    return true;
+    if (json.error != MYCO_JSON_OK) free_response(&response);
+    return response;
 }
 
-static bool read_environment(struct myco_s3_source *out)
+/* Removes two digits from the start of *text, and returns their value. Returns 0 without them. */
+static int take_two_digits(const char **text)
 {
-    apply_env_var("AWS_ACCESS_KEY_ID", "aws_access_key_id", out);
-    apply_env_var("AWS_SECRET_ACCESS_KEY", "aws_secret_access_key", out);
-    apply_env_var("AWS_SESSION_TOKEN", "aws_session_token", out);
-    if (resolve_credential_source_kind(out)) return true;
-    apply_env_var("AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file", out);
-    apply_env_var("AWS_ROLE_ARN", "role_arn", out);
-    apply_env_var("AWS_ROLE_SESSION_NAME", "role_session_name", out);
-    return resolve_credential_source_kind(out);
+    if (strspn(*text, DIGITS) < 2) return 0;
+    *text += 2;
+    return ((*text)[-2] - '0') * 10 + (*text)[-1] - '0';
 }
 
-int myco_s3_source_find(const char *profile, struct myco_s3_source *out, struct myco_err *err)
+/* Parses a time such as "2030-01-01T01:00:00.5+01:00". A time without an offset is in UTC. */
+static bool parse_expiration(char *text, uint64_t *unix_ms)
 {
-    char path[AWS_PATH_SIZE], config[AWS_PATH_SIZE];
-    bool has_profile = profile != NULL;
-    memset(out, 0, sizeof(*out));
-    if (!has_profile && read_environment(out)) return 0;
-    profile = profile_or_default(profile);
-    aws_file_path("AWS_SHARED_CREDENTIALS_FILE", "credentials", path);
-    aws_file_path("AWS_CONFIG_FILE", "config", config);
-    read_profile(path, profile, apply_setting, out);
-    if (resolve_credential_source_kind(out)) return 0;
-    read_profile(config, profile, apply_setting, out);
-    if (resolve_credential_source_kind(out)) return 0;
-    out->kind = MYCO_S3_CONTAINER;
-    if (!has_profile && get_env("AWS_CONTAINER_CREDENTIALS_FULL_URI") != NULL) return 0;
-    return myco_err(err, MYCO_EDENIED,
-        "no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add them to "
-        "the profile '%.40s' in %.100s",
-        profile, path);
-}
-
-/* Returns the text of the element <name>, or NULL. The caller frees it. */
-static char *find_xml_element(const char *xml, const char *name)
-{
-    char open_tag[64];
-    snprintf(open_tag, sizeof(open_tag), "<%s>", name);
-    const char *element_start = strstr(xml, open_tag);
-    if (element_start == NULL) return NULL;
-    element_start += strlen(open_tag);
-    size_t text_size = strcspn(element_start, "<");
-    char *text = myco_alloc(text_size + 1);
-    memcpy(text, element_start, text_size);
-    return text;
-}
-
-/* Returns the string member `name`, at any depth, or NULL. The caller frees it. */
-static char *find_string_member(const char *response, const char *name)
-{
-    if (response[strspn(response, " \t\r\n")] == '<') return find_xml_element(response, name);
-    struct myco_json json = myco_json_reader(myco_str(response + strcspn(response, "{")), 0);
-    while (myco_json_next_token(&json) != MYCO_JSON_END && json.token != MYCO_JSON_INVALID) {
-        bool is_name = json.token == MYCO_JSON_STRING && json.text.size == strlen(name) &&
-                       memcmp(json.text.data, name, json.text.size) == 0;
-        if (!is_name || myco_json_next_token(&json) != MYCO_JSON_COLON) continue;
-        if (myco_json_next_token(&json) != MYCO_JSON_STRING) return NULL;
-        uint8_t *text = myco_alloc(json.text.size + 1);
-        myco_json_unescape(text, json.text, true);
-        return (char *)text;
+    int64_t seconds;
+    if (strlen(text) > 10 && text[10] == ' ') text[10] = 'T';
+    const char *rest = myco_parse_iso_time(text, &seconds);
+    if (rest == NULL) return false;
+    if (*rest == '.') rest += 1 + strspn(rest + 1, DIGITS);
+    if (*rest == '+' || *rest == '-') {
+        int sign = *rest++ == '+' ? 1 : -1, hours = take_two_digits(&rest);
+        if (*rest == ':') rest++;
+        seconds -= sign * (hours * 3600 + take_two_digits(&rest) * 60);
     }
-    return NULL;
+    *unix_ms = seconds > 0 ? (uint64_t)seconds * 1000 : 1;
+    return *rest == '\0' || myco_strcasecmp(rest, "Z") == 0 || strcmp(rest, "UTC") == 0;
 }
 
-int myco_s3_credentials_read(
-    const char *json, struct myco_s3_credentials *out, struct myco_err *err)
+static int set_keys(const char *key_id, const char *secret, const char *token,
+    struct myco_s3_credentials *out, struct myco_err *err)
 {
-    struct myco_s3_credentials parsed = {0};
-    int64_t expires_s;
-    char *key_id = find_string_member(json, "AccessKeyId"),
-         *secret = find_string_member(json, "SecretAccessKey");
-    char *expiry_text = find_string_member(json, "Expiration");
-    parsed.token = find_string_member(json, "SessionToken");
-    if (parsed.token == NULL) parsed.token = find_string_member(json, "Token");
-    bool ok = key_id != NULL && secret != NULL &&
-              myco_text_copy(parsed.key_id, sizeof(parsed.key_id), key_id) &&
-              myco_text_copy(parsed.secret, sizeof(parsed.secret), secret);
-    if (expiry_text != NULL && myco_parse_iso_time(expiry_text, &expires_s) != NULL)
-        parsed.expires_ms = (uint64_t)expires_s * 1000;
-    if (secret != NULL) myco_wipe(secret, strlen(secret));
-    myco_free(key_id);
-    myco_free(secret);
-    myco_free(expiry_text);
-    if (ok) {
-        *out = parsed;
-        return 0;
-    }
-    myco_s3_credentials_free(&parsed);
-    return myco_err(err, MYCO_EPROTO,
-        "the credential provider's response does not contain AccessKeyId and SecretAccessKey");
+    if (token == NULL) token = "";
+    if (strpbrk(key_id, "\r\n") != NULL || strpbrk(token, "\r\n") != NULL)
+        return myco_err(err, MYCO_EDENIED, "the access key or session token contains a line break");
+    if (strlen(key_id) >= sizeof out->key_id || strlen(secret) >= sizeof out->secret)
+        return myco_err(err, MYCO_EDENIED, "the access key or secret key is over 128 bytes long");
+    *out = (struct myco_s3_credentials){.token = token[0] != '\0' ? myco_strdup(token) : NULL};
+    myco_text_copy(out->key_id, sizeof out->key_id, key_id);
+    myco_text_copy(out->secret, sizeof out->secret, secret);
+    return 0;
 }
 
-int myco_s3_run_process(const char *command, struct myco_s3_credentials *out, struct myco_err *err)
+int myco_aws_response_finish(
+    struct myco_aws_response response, struct myco_s3_credentials *out, struct myco_err *err)
+{
+    uint64_t expires_ms = 0;
+    int rc;
+    if (response.key_id == NULL || response.secret == NULL)
+        rc = myco_err(
+            err, MYCO_EPROTO, "the response does not contain AccessKeyId and SecretAccessKey");
+    else if (response.expiration != NULL && response.expiration[0] != '\0' &&
+             !parse_expiration(response.expiration, &expires_ms))
+        rc = myco_err(err, MYCO_EPROTO, "the Expiration '%.40s' is not an ISO 8601 time",
+            response.expiration);
+    else if ((rc = set_keys(response.key_id, response.secret, response.token, out, err)) == 0)
+        out->expires_ms = expires_ms;
+    free_response(&response);
+    return rc;
+}
+
+/* ── The sources that need no server ── */
+
+static int read_environment(struct myco_s3_credentials *out, struct myco_err *err)
+{
+    const char *key_id = myco_aws_env("AWS_ACCESS_KEY_ID");
+    const char *secret = myco_aws_env("AWS_SECRET_ACCESS_KEY");
+    const char *token = myco_aws_env("AWS_SESSION_TOKEN");
+    if (key_id == NULL || secret == NULL)
+        return myco_err(err, MYCO_EDENIED,
+            "incomplete credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+    return set_keys(
+        key_id, secret, token != NULL ? token : myco_aws_env("AWS_SECURITY_TOKEN"), out, err);
+}
+
+static int read_profile_keys(const struct myco_aws_config *config, enum myco_aws_file file,
+    const char *profile, struct myco_s3_credentials *out, struct myco_err *err)
+{
+    const char *secret = myco_aws_get_in(config, file, profile, "aws_secret_access_key");
+    const char *token = myco_aws_get_in(config, file, profile, "aws_session_token");
+    if (token == NULL) token = myco_aws_get_in(config, file, profile, "aws_security_token");
+    if (secret == NULL)
+        return myco_err(err, MYCO_EDENIED,
+            "the AWS profile '%.40s' has aws_access_key_id, but no aws_secret_access_key", profile);
+    return set_keys(
+        myco_aws_get_in(config, file, profile, "aws_access_key_id"), secret, token, out, err);
+}
+
+static int run_process(const char *command, struct myco_s3_credentials *out, struct myco_err *err)
 {
     struct myco_os_shell shell;
     int rc, error = myco_os_shell_start(&shell, command, "r");
     if (error) return myco_err_sys(err, error, "credential_process %.100s", command);
-    char *output = read_text(shell.stream, PROCESS_OUTPUT_BYTES_MAX);
+    char *output = myco_aws_read_text(shell.stream, PROCESS_OUTPUT_BYTES_MAX);
     if ((error = myco_os_shell_wait(&shell)))
         rc = myco_err_sys(err, error, "cannot wait for the command");
     else if (shell.status != 0)
-        rc = myco_err(err, MYCO_EDENIED, "the credential_process command exited with status %d",
-            shell.status);
+        rc = myco_err(err, MYCO_EDENIED, "the command exited with status %d", shell.status);
     else
-        rc = myco_s3_credentials_read(output, out, err);
-    myco_wipe(output, strlen(output));
-    myco_free(output);
+        rc = myco_aws_response_finish(myco_aws_response_from_json(output), out, err);
+    myco_aws_free_secret(output);
     return rc ? myco_err_wrap(err, "credential_process %.100s", command) : 0;
 }
 
-int myco_s3_credentials_find(
-    const char *profile, struct myco_s3_credentials *out, struct myco_err *err)
+/* ── The chain ── */
+
+/* One step of a search: the selected profile, or a profile that a role takes its credentials from. */
+struct step {
+    struct myco_aws_chain *chain;
+    const struct myco_aws_config *config;
+    const char *profile;
+    unsigned depth; /* the number of roles that depend on this step */
+};
+
+static int read_source(const struct step *step, enum myco_aws_source source,
+    struct myco_s3_credentials *out, struct myco_err *err);
+
+static const char *get(const struct step *step, const char *name)
 {
-    struct myco_s3_source source;
-    int rc = myco_s3_source_find(profile, &source, err);
-    if (rc) return rc;
-    if (source.kind == MYCO_S3_KEYS) {
-        *out = source.keys;
-        memset(&source.keys, 0, sizeof(source.keys));
-    } else if (source.kind == MYCO_S3_PROCESS) {
-        rc = myco_s3_run_process(source.process_command, out, err);
-    } else {
-        rc = myco_err(err, MYCO_ENOTSUP,
-            "IAM role credentials require signature=v4 in the object store's URL");
+    return myco_aws_get(step->config, step->profile, name);
+}
+
+static const char *get_web_identity(const struct step *step, const char *variable, const char *name)
+{
+    const char *value =
+        step->depth == 0 && step->chain->profile == NULL ? myco_aws_env(variable) : NULL;
+    return value != NULL ? value : get(step, name);
+}
+
+static int reject_profile(const struct step *step, const char *problem, struct myco_err *err)
+{
+    return myco_err(err, MYCO_EDENIED, "the AWS profile '%.40s' %s", step->profile, problem);
+}
+
+/* Selects the profile's source, which is MYCO_AWS_NO_SOURCE if the profile has none. */
+static int select_in_profile(
+    const struct step *step, enum myco_aws_source *source, struct myco_err *err)
+{
+    const struct myco_aws_config *config = step->config;
+    if (config->err.code != 0) return myco_err(err, MYCO_EDENIED, "%s", config->err.message);
+    if ((step->depth > 0 || config->is_profile_named) &&
+        !myco_aws_has_profile(config, step->profile))
+        return reject_profile(step,
+            "does not exist: add [NAME] to the credentials file, or [profile NAME] to the config "
+            "file",
+            err);
+    bool has_keys = get(step, "aws_access_key_id") != NULL;
+    bool has_process = get(step, "credential_process") != NULL;
+    bool has_sso = get(step, "sso_account_id") != NULL || get(step, "sso_role_name") != NULL ||
+                   get(step, "login_session") != NULL;
+    /* The keys of a source profile override its role, so that a profile can be its own source. */
+    if (get(step, "role_arn") != NULL && get(step, "web_identity_token_file") == NULL &&
+        !(step->depth > 0 && has_keys))
+        *source = MYCO_AWS_ROLE;
+    else if (get_web_identity(step, "AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file"))
+        *source = MYCO_AWS_WEB_IDENTITY;
+    else if (has_sso && !has_process)
+        return reject_profile(step,
+            "uses single sign-on (SSO), which is not supported: use another profile with "
+            "credential_process = aws configure export-credentials --profile NAME",
+            err);
+    else if (!has_sso &&
+             myco_aws_get_in(config, MYCO_AWS_CREDENTIALS_FILE, step->profile, "aws_access_key_id"))
+        *source = MYCO_AWS_CREDENTIALS_FILE_KEYS;
+    else if (has_process)
+        *source = MYCO_AWS_PROCESS;
+    else
+        *source = has_keys ? MYCO_AWS_CONFIG_FILE_KEYS : MYCO_AWS_NO_SOURCE;
+    if (*source == MYCO_AWS_NO_SOURCE && (step->depth > 0 || step->chain->profile != NULL))
+        return reject_profile(
+            step, "has no credentials: add access keys, credential_process or role_arn", err);
+    return 0;
+}
+
+/* Reads the credentials with which the profile's role is assumed. */
+static int read_caller(
+    const struct step *step, struct myco_s3_credentials *out, struct myco_err *err)
+{
+    struct step next = {step->chain, step->config, get(step, "source_profile"), step->depth + 1};
+    const char *name = get(step, "credential_source");
+    enum myco_aws_source source = MYCO_AWS_NO_SOURCE;
+    if (get(step, "mfa_serial") != NULL)
+        return reject_profile(step,
+            "has mfa_serial, but MFA is not supported: use a credential_process that supplies the "
+            "code",
+            err);
+    if ((name == NULL) == (next.profile == NULL))
+        return reject_profile(step,
+            "has role_arn, so it needs exactly one of source_profile and credential_source", err);
+    if (next.depth > ROLE_CHAIN_LENGTH_MAX)
+        return reject_profile(step, "is part of a loop of source_profile settings", err);
+    if (name == NULL) {
+        int rc = select_in_profile(&next, &source, err);
+        return rc ? rc : read_source(&next, source, out, err);
     }
-    myco_s3_source_free(&source);
+    if (myco_strcasecmp(name, "Environment") == 0) source = MYCO_AWS_ENVIRONMENT_KEYS;
+    if (myco_strcasecmp(name, "EcsContainer") == 0) source = MYCO_AWS_CONTAINER;
+    if (myco_strcasecmp(name, "Ec2InstanceMetadata") == 0) source = MYCO_AWS_INSTANCE;
+    if (source != MYCO_AWS_NO_SOURCE) return read_source(step, source, out, err);
+    return reject_profile(step,
+        "has an unknown credential_source: use Environment, EcsContainer or Ec2InstanceMetadata",
+        err);
+}
+
+static int fetch_from_server(const struct step *step, enum myco_aws_source source,
+    struct myco_s3_credentials *out, struct myco_err *err)
+{
+    struct myco_s3_credentials caller = {0};
+    struct myco_aws_request request = {.config = step->config, .source = source, .caller = &caller};
+    int rc = 0;
+    if (step->chain->fetch == NULL && source == MYCO_AWS_INSTANCE)
+        return myco_aws_no_credentials(step->config, MYCO_EDENIED, "needs signature=v4", err);
+    if (step->chain->fetch == NULL)
+        return myco_err(err, MYCO_ENOTSUP,
+            "IAM role credentials require signature=v4 in the object store's URL");
+    if (source == MYCO_AWS_ROLE) {
+        request.role_arn = get(step, "role_arn");
+        request.session_name = get(step, "role_session_name");
+        request.external_id = get(step, "external_id");
+        request.duration_s = get(step, "duration_seconds");
+        rc = read_caller(step, &caller, err);
+    } else if (source == MYCO_AWS_WEB_IDENTITY) {
+        request.role_arn = get_web_identity(step, "AWS_ROLE_ARN", "role_arn");
+        request.session_name = get_web_identity(step, "AWS_ROLE_SESSION_NAME", "role_session_name");
+        request.token_file =
+            get_web_identity(step, "AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file");
+        if (request.role_arn == NULL)
+            rc = myco_err(err, MYCO_EDENIED,
+                "a web identity token needs a role: set AWS_ROLE_ARN, or role_arn in the profile");
+    }
+    if (rc == 0) rc = step->chain->fetch(step->chain, &request, out, err);
+    myco_s3_credentials_free(&caller);
     return rc;
 }
 
-const char *myco_s3_domain(const char *region)
+static int read_source(const struct step *step, enum myco_aws_source source,
+    struct myco_s3_credentials *out, struct myco_err *err)
 {
-    return strncmp(region, "cn-", 3) == 0 ? "amazonaws.com.cn" : "amazonaws.com";
-}
-
-static void on_endpoint_setting(const char *name, const char *value, void *data)
-{
-    if (strcmp(name, "endpoint_url") == 0) replace_string(data, value);
-}
-
-char *myco_s3_endpoint_find(const char *profile)
-{
-    char path[AWS_PATH_SIZE], *endpoint = NULL;
-    const char *configured_url = get_env("AWS_ENDPOINT_URL_S3");
-    if (configured_url == NULL) configured_url = get_env("AWS_ENDPOINT_URL");
-    if (configured_url != NULL) {
-        endpoint = myco_strdup(configured_url);
-    } else {
-        aws_file_path("AWS_CONFIG_FILE", "config", path);
-        read_profile(path, profile_or_default(profile), on_endpoint_setting, &endpoint);
+    switch (source) {
+    case MYCO_AWS_ENVIRONMENT_KEYS: return read_environment(out, err);
+    case MYCO_AWS_CREDENTIALS_FILE_KEYS:
+        return read_profile_keys(step->config, MYCO_AWS_CREDENTIALS_FILE, step->profile, out, err);
+    case MYCO_AWS_CONFIG_FILE_KEYS:
+        return read_profile_keys(step->config, MYCO_AWS_CONFIG_FILE, step->profile, out, err);
+    case MYCO_AWS_PROCESS: return run_process(get(step, "credential_process"), out, err);
+    default: return fetch_from_server(step, source, out, err);
     }
-    size_t endpoint_size = endpoint != NULL ? strlen(endpoint) : 0;
-    if (endpoint_size > 0 && endpoint[endpoint_size - 1] == '/') endpoint[endpoint_size - 1] = '\0';
-    return endpoint;
 }
 
-struct region_buffer {
-    char *text;
-    size_t capacity;
-};
-
-static void on_region_setting(const char *name, const char *value, void *data)
+static int select_source(
+    const struct step *step, enum myco_aws_source *source, struct myco_err *err)
 {
-    struct region_buffer *region = data;
-    if (strcmp(name, "region") == 0) myco_text_copy(region->text, region->capacity, value);
+    *source = MYCO_AWS_ENVIRONMENT_KEYS;
+    if (step->chain->profile == NULL && myco_aws_env("AWS_ACCESS_KEY_ID") != NULL) return 0;
+    int rc = select_in_profile(step, source, err);
+    if (rc || *source != MYCO_AWS_NO_SOURCE) return rc;
+    bool has_agent = myco_aws_env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != NULL ||
+                     myco_aws_env("AWS_CONTAINER_CREDENTIALS_FULL_URI") != NULL;
+    *source = has_agent ? MYCO_AWS_CONTAINER : MYCO_AWS_INSTANCE;
+    return 0;
 }
 
-void myco_s3_region_find(const struct myco_s3_url *url, char *region, size_t size)
+int myco_aws_chain_get(
+    struct myco_aws_chain *chain, struct myco_s3_credentials *out, struct myco_err *err)
 {
-    const char *configured_region = url->region;
-    if (configured_region == NULL) configured_region = get_env("AWS_REGION");
-    if (configured_region == NULL) configured_region = get_env("AWS_DEFAULT_REGION");
-    region[0] = '\0';
-    if (configured_region != NULL) {
-        myco_text_copy(region, size, configured_region);
-        return;
-    }
-    char path[AWS_PATH_SIZE];
-    aws_file_path("AWS_CONFIG_FILE", "config", path);
-    read_profile(path, profile_or_default(url->profile), on_region_setting,
-        &(struct region_buffer){region, size});
-    if (!region[0]) myco_text_copy(region, size, "us-east-1");
+    struct myco_aws_config config;
+    enum myco_aws_source source;
+    myco_aws_config_load(&config, chain->profile);
+    struct step step = {chain, &config, config.profile, 0};
+    int rc = select_source(&step, &source, err);
+    if (rc == 0 && chain->source != MYCO_AWS_NO_SOURCE && chain->source != source)
+        rc = reject_profile(&step,
+            "no longer selects the same source of credentials: restore it, or restart to change "
+            "the identity",
+            err);
+    if (rc == 0) rc = read_source(&step, source, out, err);
+    if (rc == 0 && chain->source == MYCO_AWS_NO_SOURCE) chain->source = source;
+    myco_aws_config_free(&config);
+    return rc;
+}
+
+int myco_aws_no_credentials(
+    const struct myco_aws_config *config, int code, const char *detail, struct myco_err *err)
+{
+    return myco_err(err, code,
+        "no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add them to "
+        "the profile '%.40s' in %.100s (instance metadata: %s)",
+        config->profile, config->credentials_path, detail);
 }

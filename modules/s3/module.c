@@ -29,16 +29,16 @@ static int open_transport(
 }
 
 static int open_store(struct myco_env *env, void *data, const struct myco_s3_url *url,
-    const char *region, struct myco_object_store **store, struct myco_err *err)
+    struct myco_object_store **store, struct myco_err *err)
 {
     struct curl_transport *transport = data;
-    int rc = myco_s3_provider_open(url->profile, region, &transport->provider, err);
+    int rc = myco_s3_provider_open(url, &transport->provider, err);
     if (rc) return rc;
     struct myco_s3_options options = {.http = transport->http,
         .endpoint = url->endpoint,
         .bucket = url->bucket,
         .prefix = url->prefix,
-        .region = region,
+        .region = url->region,
         .path_style = url->path_style,
         .max_attempts = url->max_attempts,
         .timeout_ms = (unsigned)url->timeout_ms,

@@ -1,6 +1,7 @@
 /* The entry points of an S3 module, which turn a URL into a store on the module's transport. */
 #include "base/mem.h"
 #include "object/module.h"
+#include "s3/aws_config.h"
 #include "s3/transport.h"
 
 struct store_handle {
@@ -43,9 +44,9 @@ static int open_store(void *loop, struct myco_env *env, const char *text,
     struct myco_object_store **store, void **handle, struct myco_err *err)
 {
     struct store_handle *new_handle = myco_alloc(sizeof(*new_handle));
-    char region[64];
     int rc = parse_url(text, &new_handle->url, err);
     if (rc == 0) {
+        myco_aws_complete_url(&new_handle->url);
         rc = myco_s3_transport.open(loop, &new_handle->url, &new_handle->transport, err);
         if (rc) myco_s3_url_release(&new_handle->url);
     }
@@ -53,11 +54,7 @@ static int open_store(void *loop, struct myco_env *env, const char *text,
         myco_free(new_handle);
         return rc;
     }
-    myco_s3_region_find(&new_handle->url, region, sizeof(region));
-    if (new_handle->url.endpoint == NULL)
-        new_handle->url.endpoint = myco_s3_endpoint_find(new_handle->url.profile);
-    rc = myco_s3_transport.open_store(
-        env, new_handle->transport, &new_handle->url, region, store, err);
+    rc = myco_s3_transport.open_store(env, new_handle->transport, &new_handle->url, store, err);
     if (rc)
         close_store(new_handle, ignore_close, NULL);
     else

@@ -16,6 +16,7 @@ struct s3_store {
     char *host; /* prefixed with the bucket, unless `path_style` */
     bool path_style;
     struct myco_s3_credentials credentials;
+    unsigned credentials_version; /* incremented when they are replaced */
     uint64_t renew_at_ms;
     bool is_google;         /* Cloud Storage has its own conditional headers. */
     int64_t clock_skew_ms;  /* the server's clock minus the local clock */
@@ -29,7 +30,7 @@ struct s3_request {
     const struct myco_s3_dialect *dialect; /* the signature variant; NULL for Amazon's */
     struct myco_s3_parameter query[S3_QUERY_PARAMETERS_MAX]; /* sorted by name */
     size_t query_count;
-    struct myco_http_header headers[S3_HEADERS_MAX]; /* signed; names in lower case */
+    struct myco_http_header headers[S3_HEADERS_MAX]; /* sorted; names in lower case */
     size_t header_count;
     struct myco_slice body;
     bool borrows_body; /* The body stays valid until the callback or cancellation. */

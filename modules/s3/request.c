@@ -24,6 +24,8 @@
 #define CLOCK_SKEW_THRESHOLD_MS  60000
 #define RENEW_AHEAD_MS           300000 /* Credentials are renewed this long before they expire. */
 #define RENEW_RETRY_MS           10000
+#define CREDENTIALS_POLL_MS      20
+#define ERROR_DOCUMENT_SIZE_MAX  ((size_t)64 * 1024)
 
 struct s3_call {
     struct s3_store *store;
@@ -31,6 +33,8 @@ struct s3_call {
     struct myco_timer attempt_timer;
     unsigned attempt_count;
     bool fixed_skew, fixed_region, fixed_credentials;
+    unsigned credentials_version;     /* of the credentials that signed the last attempt */
+    uint64_t credentials_deadline_ms; /* not 0 while the call waits for new credentials */
     const struct myco_s3_dialect *dialect;
     char method[8];
     char *key; /* with the prefix; NULL for the bucket itself */
@@ -142,26 +146,15 @@ static bool correct_region(struct s3_call *call, const struct myco_http_response
 }
 
 /* Reloads the credentials. On failure, as when their file is half written, the old ones stay. */
-static bool read_credentials(struct s3_store *store)
+static int read_credentials(struct s3_store *store, struct myco_err *err)
 {
     struct myco_s3_credentials fresh = {0};
-    struct myco_err err;
-    if (store->options.credentials(&fresh, &err, store->options.credentials_data) != 0) {
-        MYCO_WARN(store->base.env->log, "store",
-            "cannot refresh the S3 credentials; still using the previous ones", "error=\"%s\"",
-            err.message);
-        return false;
-    }
+    int rc = store->options.credentials(&fresh, err, store->options.credentials_data);
+    if (rc) return rc;
     myco_s3_credentials_free(&store->credentials);
     store->credentials = fresh;
-    return true;
-}
-
-static bool refresh_credentials(struct s3_call *call, const struct myco_s3_error *error)
-{
-    if (call->fixed_credentials || !is_credential_error(error)) return false;
-    call->fixed_credentials = true;
-    return read_credentials(call->store);
+    store->credentials_version++;
+    return 0;
 }
 
 /* Requests new temporary credentials shortly before the current ones expire. */
@@ -172,7 +165,12 @@ static void renew_credentials(struct s3_store *store)
     if (expires_ms == 0 || now_ms + RENEW_AHEAD_MS < expires_ms || now_ms < store->renew_at_ms)
         return;
     store->renew_at_ms = now_ms + RENEW_RETRY_MS;
-    read_credentials(store);
+    struct myco_err err;
+    int rc = read_credentials(store, &err);
+    if (rc != 0 && rc != MYCO_EBUSY)
+        MYCO_WARN(store->base.env->log, "store",
+            "cannot refresh the S3 credentials; still using the previous ones", "error=\"%s\"",
+            err.message);
 }
 
 /* Recognises the quota errors of Ceph and MinIO, which have the statuses 403, 400 and 507. */
@@ -225,18 +223,68 @@ static void fail_call(
     finish_call(call, status, message, response);
 }
 
+static unsigned timeout_ms(const struct s3_store *store)
+{
+    return store->options.timeout_ms ? store->options.timeout_ms : ATTEMPT_TIMEOUT_MS;
+}
+
+/* Waits until the rejected credentials are replaced, and then sends the next attempt. If their
+ * provider fails, the call fails with the provider's error, which may be transient. */
+static void await_credentials(struct s3_call *call)
+{
+    struct s3_store *store = call->store;
+    struct myco_err err;
+    char detail[400];
+    bool is_replaced = call->credentials_version != store->credentials_version;
+    int rc = is_replaced ? 0 : read_credentials(store, &err);
+    bool has_time = myco_now_ms(store->base.env) < call->credentials_deadline_ms;
+    bool is_transient = rc == MYCO_EUNAVAILABLE || myco_http_error_is_transient(rc);
+    if (rc == 0) {
+        call->credentials_deadline_ms = 0;
+        myco_timer_start(&call->attempt_timer, 0, 0);
+    } else if (has_time && rc == MYCO_EBUSY) {
+        myco_timer_start(&call->attempt_timer, CREDENTIALS_POLL_MS, 0);
+    } else if (has_time && is_transient && has_attempts_left(call)) {
+        call->attempt_count++;
+        retry_with_backoff(call);
+    } else {
+        snprintf(detail, sizeof(detail),
+            "the store rejected the credentials, and they cannot be renewed: %s", err.message);
+        fail_call(call, rc == MYCO_EBUSY ? MYCO_ETIMEDOUT : rc, detail, NULL);
+    }
+}
+
+/* Schedules a retry with new credentials, if the response rejects them. Static keys are read again
+ * only once. A provider may repeat temporary credentials for a while. */
+static bool replace_credentials(struct s3_call *call, const struct myco_http_response *response,
+    const struct myco_s3_error *error)
+{
+    struct s3_store *store = call->store;
+    bool is_temporary = store->credentials.expires_ms > 0;
+    /* A response to HEAD has no error code. The status for an expired token is 400. */
+    bool may_be_expired = is_temporary && response->status == 400 && error->code[0] == '\0';
+    if (!is_credential_error(error) && !may_be_expired) return false;
+    if (!call->fixed_credentials)
+        myco_timer_start(&call->attempt_timer, 0, 0);
+    else if (is_temporary && has_attempts_left(call))
+        retry_with_backoff(call);
+    else
+        return false;
+    call->fixed_credentials = true;
+    call->credentials_deadline_ms = myco_now_ms(store->base.env) + timeout_ms(store);
+    return true;
+}
+
 static void on_error_response(struct s3_call *call, const struct myco_http_response *response,
     const struct myco_s3_error *error)
 {
     char detail[400];
-    if (correct_clock_skew(call, response, error) || correct_region(call, response, error) ||
-        refresh_credentials(call, error)) {
+    if (correct_clock_skew(call, response, error) || correct_region(call, response, error)) {
         myco_timer_start(&call->attempt_timer, 0, 0);
         return;
     }
-    /* Rejected temporary credentials are being refreshed in the background, so a retry can work. */
-    bool is_temporary = call->store->credentials.expires_ms > 0 && is_credential_error(error);
-    if ((is_temporary || is_busy(response, error)) && has_attempts_left(call)) {
+    if (replace_credentials(call, response, error)) return;
+    if (is_busy(response, error) && has_attempts_left(call)) {
         retry_with_backoff(call);
         return;
     }
@@ -251,7 +299,8 @@ static void on_response(const struct myco_http_response *response, void *data)
     struct s3_call *call = data;
     struct myco_s3_error error = {0};
     call->http_request = NULL;
-    if (response->error != 0) {
+    bool is_long_error_page = response->error == MYCO_ETOOBIG && response->status >= 300;
+    if (response->error != 0 && !is_long_error_page) {
         if (myco_http_error_is_transient(response->error) && has_attempts_left(call))
             retry_with_backoff(call);
         else
@@ -293,14 +342,17 @@ static void send_signed(struct s3_call *call, const char *path, const char *url)
     struct myco_buf authorization = {0};
     char amz_date[17];
     uint64_t now_ms = (uint64_t)((int64_t)env->ops->wall_ms(env) + store->clock_skew_ms);
+    /* Google's front ends modify Accept-Encoding, which sorts first, so it is not signed. */
+    size_t unsigned_count =
+        call->header_count > 0 && strcmp(call->headers[0].name, "accept-encoding") == 0;
     struct myco_s3_signing_input input = {.dialect = call->dialect,
         .method = call->method,
         .host = store->host,
         .path = path,
         .query = call->query,
         .query_count = call->query_count,
-        .headers = call->headers,
-        .header_count = call->header_count,
+        .headers = call->headers + unsigned_count,
+        .header_count = call->header_count - unsigned_count,
         .content_hash = call->body_sha,
         .region = store->region,
         .time_ms = now_ms};
@@ -323,8 +375,7 @@ static void send_signed(struct s3_call *call, const char *path, const char *url)
         .header_count = header_count,
         .body = call->body,
         .connect_timeout_ms = CONNECT_TIMEOUT_MS,
-        .idle_timeout_ms =
-            store->options.timeout_ms ? store->options.timeout_ms : ATTEMPT_TIMEOUT_MS,
+        .idle_timeout_ms = timeout_ms(store),
         .response_max = call->response_max};
     call->http_request =
         store->options.http->ops->send(store->options.http, &request, on_response, call);
@@ -335,10 +386,15 @@ static void send_attempt(void *data)
 {
     struct s3_call *call = data;
     struct myco_buf path = {0}, url = {0};
+    if (call->credentials_deadline_ms != 0) {
+        await_credentials(call);
+        return;
+    }
     call->attempt_count++;
     MYCO_METRIC_ADD(call->store->base.env->metrics, S3_REQUESTS, 1);
     MYCO_METRIC_ADD(call->store->base.env->metrics, S3_SENT_BYTES, call->body.size);
     renew_credentials(call->store);
+    call->credentials_version = call->store->credentials_version;
     build_path(call, &path);
     build_url(call, (const char *)path.data, &url);
     send_signed(call, (const char *)path.data, (const char *)url.data);
@@ -365,6 +421,7 @@ struct s3_call *myco__s3_send(
     call->cb = cb;
     call->data = data;
     call->response_max = request->response_max ? request->response_max : RESPONSE_SIZE_MAX;
+    if (call->response_max < ERROR_DOCUMENT_SIZE_MAX) call->response_max = ERROR_DOCUMENT_SIZE_MAX;
     snprintf(call->method, sizeof(call->method), "%s", request->method);
     if (request->key != NULL) {
         struct myco_buf key = {0};

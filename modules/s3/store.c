@@ -25,7 +25,8 @@ struct s3_task {
     struct myco_deferred deferred; /* reports `reject_status` later, if no request is sent */
     int reject_status;
     bool is_put, is_whole_object, is_retry;
-    char *key; /* a get's key, for a retry; or a listing's prefix */
+    uint64_t offset, size; /* the range of a get */
+    char *key;             /* a get's key, for a retry; or a listing's prefix */
     struct myco_s3_listing listing;
     uint32_t page_count;
     myco_object_cb cb;
@@ -34,7 +35,7 @@ struct s3_task {
     void *data;
 };
 
-static void send_get(struct s3_task *task, uint64_t offset, uint64_t size);
+static void send_get(struct s3_task *task);
 
 static void update_store_metrics(struct s3_task *task, int status)
 {
@@ -242,6 +243,14 @@ static bool has_valid_checksum(const struct myco_http_response *http)
     return strcmp(expected_hash, hash) == 0;
 }
 
+/* Reduces a whole object to the requested range, which a store is free to ignore. */
+static void keep_range(const struct s3_task *task, struct myco_buf *bytes)
+{
+    if (task->offset > 0)
+        myco_buf_drop_front(bytes, task->offset < bytes->size ? (size_t)task->offset : bytes->size);
+    if (task->size > 0 && task->size < bytes->size) bytes->size = (size_t)task->size;
+}
+
 static void on_downloaded(
     int status, const char *message, const struct myco_http_response *http, void *data)
 {
@@ -259,14 +268,16 @@ static void on_downloaded(
             finish_task(task, MYCO_ECORRUPT,
                 "the object's checksum was wrong in two consecutive downloads", NULL);
         else
-            task->is_retry = true, send_get(task, 0, 0);
+            task->is_retry = true, send_get(task);
     } else {
+        if (http->status == 200) keep_range(task, http->body);
         finish_task(task, 0, "", http->body);
     }
 }
 
-static void send_get(struct s3_task *task, uint64_t offset, uint64_t size)
+static void send_get(struct s3_task *task)
 {
+    uint64_t offset = task->offset, size = task->size;
     char range_header[64];
     if (size > 0)
         snprintf(range_header, sizeof(range_header), "bytes=%llu-%llu", (unsigned long long)offset,
@@ -289,7 +300,9 @@ static void s3_get(struct myco_object_store *base, const char *key, uint64_t off
     if (task->reject_status) return;
     task->key = myco_strdup(key);
     task->is_whole_object = offset == 0 && size == 0;
-    send_get(task, offset, size);
+    task->offset = offset;
+    task->size = size;
+    send_get(task);
 }
 
 static void list_page(struct s3_task *task);

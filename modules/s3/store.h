@@ -25,7 +25,8 @@ struct myco_s3_options {
     unsigned timeout_ms;   /* longest inactivity in one attempt; default: 30,000 */
     unsigned requests_max; /* unfinished operations before EFULL; default: 1,024 */
     /* Provides credentials, which the store then owns. It is called when the store opens, before
-     * they expire, and when the server rejects them. It must not block. */
+     * they expire, and when the server rejects them. It must not block: while a refresh is in
+     * progress, it fails with EBUSY. */
     int (*credentials)(struct myco_s3_credentials *out, struct myco_err *err, void *data);
     void *credentials_data;
 };

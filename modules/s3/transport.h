@@ -11,7 +11,7 @@ struct myco_s3_transport {
     int (*open)(void *loop, const struct myco_s3_url *url, void **transport, struct myco_err *err);
     /* Creates the store on an open transport. The URL stays valid until the transport is closed. */
     int (*open_store)(struct myco_env *env, void *transport, const struct myco_s3_url *url,
-        const char *region, struct myco_object_store **store, struct myco_err *err);
+        struct myco_object_store **store, struct myco_err *err);
     void (*close)(void *transport, void (*closed)(void *data), void *data);
 };
 extern const struct myco_s3_transport myco_s3_transport;

@@ -15,6 +15,7 @@ struct xml_document {
     XML_Parser parser;
     char text[MYCO_S3_XML_TEXT_LENGTH_MAX + 1]; /* of the current element */
     size_t text_size;
+    struct myco_buf *full_text; /* If set, it also receives the text, without a limit. */
     bool too_long, out_of_memory;
     unsigned depth;
     void (*on_start)(struct xml_document *document, const char *name);
@@ -41,6 +42,7 @@ static void on_element_start(void *data, const char *name, const char **attribut
 static void on_text(void *data, const char *bytes, int size)
 {
     struct xml_document *document = data;
+    if (document->full_text != NULL) myco_buf_bytes(document->full_text, bytes, (size_t)size);
     document->too_long |= (size_t)size > MYCO_S3_XML_TEXT_LENGTH_MAX - document->text_size;
     if (document->too_long) return;
     memcpy(document->text + document->text_size, bytes, (size_t)size);
@@ -121,6 +123,38 @@ bool myco_s3_is_document(struct myco_slice xml, const char *name)
     struct root_element_matcher reader = {name, false};
     struct xml_document document = {.on_start = on_root_start, .data = &reader};
     return read_document(&document, xml) && reader.is_match;
+}
+
+struct element_copy {
+    const char *name;
+    bool is_found;
+    struct myco_buf text;
+};
+
+static void on_copied_element_start(struct xml_document *document, const char *name)
+{
+    struct element_copy *copy = document->data;
+    if (copy->is_found || strcmp(name, copy->name) != 0) return;
+    copy->is_found = true;
+    document->full_text = &copy->text;
+}
+
+static void on_copied_element_end(struct xml_document *document, const char *name)
+{
+    (void)name;
+    document->full_text = NULL;
+}
+
+char *myco_s3_copy_element(struct myco_slice xml, const char *name)
+{
+    struct element_copy copy = {.name = name};
+    struct xml_document document = {
+        .on_start = on_copied_element_start, .on_end = on_copied_element_end, .data = &copy};
+    bool is_found = read_document(&document, xml) && copy.is_found;
+    myco_buf_u8(&copy.text, 0);
+    if (is_found && !copy.text.failed) return (char *)copy.text.data;
+    myco_buf_free(&copy.text);
+    return NULL;
 }
 
 struct listing_reader {

@@ -29,6 +29,9 @@ void myco_s3_listing_free(struct myco_s3_listing *listing);
 /* Copies the text of the first element with this name. Returns false if missing or too long. */
 bool myco_s3_read_element(struct myco_slice xml, const char *name, char *text, size_t size);
 
+/* Like myco_s3_read_element(), for a text of any length. Returns a new string, or NULL. */
+char *myco_s3_copy_element(struct myco_slice xml, const char *name);
+
 /* Calls `on_element` for each element with one of the NULL-terminated `names`, in document order.
  * Returns false if the document is incomplete or a text is too long. */
 bool myco_s3_each_element(struct myco_slice xml, const char *const *names,

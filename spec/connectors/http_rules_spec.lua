@@ -55,7 +55,8 @@ local SITUATIONS <const> = {
 
 local VARIABLES <const> = [[http_proxy HTTP_PROXY https_proxy HTTPS_PROXY all_proxy ALL_PROXY no_proxy NO_PROXY
   SSL_CERT_FILE SSL_CERT_DIR AWS_ACCESS_KEY_ID AWS_PROFILE AWS_ROLE_ARN AWS_WEB_IDENTITY_TOKEN_FILE AWS_ENDPOINT_URL_STS
-  AWS_CONTAINER_CREDENTIALS_FULL_URI AWS_SHARED_CREDENTIALS_FILE AWS_CONFIG_FILE]]
+  AWS_CONTAINER_CREDENTIALS_FULL_URI AWS_CONTAINER_CREDENTIALS_RELATIVE_URI AWS_SHARED_CREDENTIALS_FILE AWS_CONFIG_FILE
+  AWS_CA_BUNDLE]]
 
 local names <const> = {}
 
@@ -183,7 +184,9 @@ describe("the rules of outgoing HTTP", function()
       set_environment(situation.env)
       local expected <const>, actual <const> = {}, {}
       for name, request in pairs(CLIENTS) do
-        if not situation.ca or name ~= "the web identity provider" then -- It has no option `ca`.
+        -- The provider has no option `ca`, and never sends its token to a proxy without TLS.
+        local has_plain_proxy <const> = situation.env and (situation.env.http_proxy or situation.env.HTTP_PROXY)
+        if not (situation.ca or has_plain_proxy) or name ~= "the web identity provider" then
           local outcome <const>, code <const> = request(expand(situation.url), expand(situation.ca))
           expected[name], actual[name] = { situation.is, situation.code }, { outcome, situation.code and code }
         end
@@ -192,9 +195,10 @@ describe("the rules of outgoing HTTP", function()
     end)
   end
 
-  it("exempt discovery and a container's credential provider from the proxy", function()
+  it("exempt discovery and credential providers without TLS from the proxy", function()
     set_environment { http_proxy = "$refused" }
     assert.equal("ok", classify(http.request("GET", expand "http://$ok")))
     assert.equal("ok", fetch_credentials { AWS_CONTAINER_CREDENTIALS_FULL_URI = "http://$ok" })
+    assert.equal("ok", CLIENTS["the web identity provider"](expand "http://$ok"))
   end)
 end)

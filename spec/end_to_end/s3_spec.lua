@@ -179,7 +179,7 @@ describe("persistence to S3", function()
   it("says what is missing where there are no credentials", function()
     for _, words in ipairs { { "backup", "list" }, { "run", "--data", folder .. "/n" } } do
       local argv = { "env", "-u", "AWS_ACCESS_KEY_ID", "-u", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE=/none",
-        "AWS_CONFIG_FILE=/none", helper.build .. "/bin/mycorrizal" }
+        "AWS_CONFIG_FILE=/none", "AWS_EC2_METADATA_DISABLED=true", helper.build .. "/bin/mycorrizal" }
       table.move(words, 1, #words, #argv + 1, argv)
       table.move({ "--store", "s3://b/p?endpoint=http://127.0.0.1:1" }, 1, 2, #argv + 1, argv)
       local ended = helper.spawn(argv)

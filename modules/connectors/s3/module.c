@@ -53,7 +53,7 @@ static int push_wakeup(lua_State *L)
 static const char *const http_methods[] = {"GET", "PUT", "POST", "DELETE", "HEAD", NULL};
 static const char *const query_names[] = {"continuation-token", "encoding-type", "key-marker",
     "list-type", "partNumber", "prefix", "upload-id-marker", "uploadId", "uploads", NULL};
-static const char *const header_names[] = {"content-type", "if-match", "range",
+static const char *const header_names[] = {"accept-encoding", "content-type", "if-match", "range",
     "x-amz-checksum-algorithm", "x-amz-meta-myco-upload", NULL};
 
 /* Reads { name, value, … } at `index` without copying, since a Lua error would leak the copies. */
@@ -181,7 +181,7 @@ static void set_string_field(lua_State *L, const char *name, const char *text)
     lua_setfield(L, -2, name);
 }
 
-/* take(): returns the next response, { id, body, etag, checksum, mark }, or nothing if none is
+/* take(): returns the next response, { id, status, range, body, etag, checksum, mark }, or nothing if none is
  * ready. A failure has `error`, `message` and S3's `code`. A log message has the ID -1. */
 static int take_response(lua_State *L)
 {
@@ -193,6 +193,9 @@ static int take_response(lua_State *L)
     if (job->status) set_string_field(L, "error", myco_errname(job->status));
     set_string_field(L, "message", job->message);
     set_string_field(L, "code", job->error_code);
+    lua_pushinteger(L, job->http_status);
+    lua_setfield(L, -2, "status");
+    set_string_field(L, "range", job->content_range);
     set_string_field(L, "etag", job->etag);
     set_string_field(L, "checksum", job->checksum);
     set_string_field(L, "mark", job->upload_marker);

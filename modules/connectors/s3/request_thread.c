@@ -14,8 +14,8 @@
 #include "platform/thread.h"
 #include "platform/uv_errno.h"
 #include "platform/wakeup.h"
+#include "s3/aws_config.h"
 #include "s3/temporary_credentials.h"
-#include "s3/url.h"
 
 #define CLOSE_TIMEOUT_S 1 /* for the thread to exit; a DNS lookup can take longer */
 
@@ -144,7 +144,10 @@ static void on_response(
     job->status = status;
     snprintf(job->message, sizeof job->message, "%s", message);
     if (status == 0 && http != NULL) {
+        const char *range = http->header(http, "Content-Range");
         struct myco_buf empty = {0};
+        job->http_status = http->status;
+        if (range != NULL) myco_text_copy(job->content_range, sizeof job->content_range, range);
         job->response_body = *http->body;
         *http->body = empty;
         myco_s3_checksum_base64(myco__s3_body_hash(job->call), job->checksum);
@@ -186,20 +189,18 @@ static int get_static_keys(struct myco_s3_credentials *out, struct myco_err *err
 
 static int open_store(struct s3_worker *worker, const struct myco_s3_url *url, struct myco_err *err)
 {
-    char region[64];
     struct myco_s3_options options = {.http = worker->http,
         .endpoint = url->endpoint,
         .bucket = url->bucket,
         .prefix = "",
-        .region = region,
+        .region = url->region,
         .path_style = url->path_style,
         .max_attempts = url->max_attempts,
         .timeout_ms = (unsigned)url->timeout_ms,
         .credentials = get_static_keys,
         .credentials_data = worker};
-    myco_s3_region_find(url, region, sizeof region);
     if (!worker->static_keys.key_id[0]) {
-        int rc = myco_s3_provider_open(url->profile, region, &worker->credential_provider, err);
+        int rc = myco_s3_provider_open(url, &worker->credential_provider, err);
         if (rc) return rc;
         options.credentials = myco_s3_provider_get;
         options.credentials_data = worker->credential_provider;
@@ -212,7 +213,7 @@ static int open_client(struct s3_worker *worker, struct myco_err *err)
     struct myco_s3_url url;
     int rc = myco_s3_url_parse(worker->url, &url, err);
     if (rc) return rc;
-    if (url.endpoint == NULL) url.endpoint = myco_s3_endpoint_find(url.profile);
+    myco_aws_complete_url(&url);
     if (url.signature_choice != 0)
         rc = myco_err(err, MYCO_EINVAL,
             "the s3 connector supports only signature v4: remove signature=v2 from the URL");

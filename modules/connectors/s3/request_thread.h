@@ -35,7 +35,9 @@ struct s3_job {
     struct s3_body *request_body; /* an owned reference, or NULL */
     /* The response. */
     struct myco_buf response_body;
-    int status;          /* 0 or a MYCO_E* code */
+    int status;      /* 0 or a MYCO_E* code */
+    int http_status; /* of a successful response */
+    char content_range[80];
     char message[512];   /* the error or log message */
     char error_code[64]; /* S3's code, such as "SlowDown" */
     char etag[128], checksum[MYCO_S3_CHECKSUM_SIZE];

@@ -5,6 +5,7 @@
 #include "object_conformance.h"
 #include "object_world.h"
 #include "s3-libs3/private.h"
+#include "s3/credentials.h"
 
 static bool wait_for(bool *done, void *data)
 {
@@ -67,7 +68,8 @@ int main(void)
     snprintf(text, sizeof text, "s3://%s/libs3/deep?endpoint=%s&path_style=yes&signature=v2",
         bucket, endpoint);
     object_world_uv(&world);
-    if (myco_s3_url_parse(text, &url, &err) || myco_s3_credentials_find(NULL, &credentials, &err) ||
+    if (myco_s3_url_parse(text, &url, &err) ||
+        myco_aws_chain_get(&(struct myco_aws_chain){0}, &credentials, &err) ||
         libs3_loop_open(&world.loop, &loop, &err))
         bail_out("%s", err.message);
     struct conformance run = {

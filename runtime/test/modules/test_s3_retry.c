@@ -281,6 +281,17 @@ static void still_old(struct conformance *run, struct fake *fake)
     conformance_reset(&answer);
 }
 
+static void range_ignored(struct conformance *run, struct fake *fake)
+{
+    struct conformance_answer answer = {0};
+    (void)fake;
+    ok(conformance_get(run, &answer, "k", 1, 3) == 0 && conformance_holds(&answer, "ell"),
+        "a range is taken from a response that has the whole object");
+    ok(conformance_get(run, &answer, "k", 9, 0) == 0 && answer.bytes.size == 0,
+        "and is empty beyond its end");
+    conformance_reset(&answer);
+}
+
 static void moved(struct conformance *run, struct fake *fake)
 {
     struct conformance_answer answer = {0};
@@ -530,6 +541,8 @@ int main(void)
                       "</ListBucketResult>"},
         {200, .body = "<ListBucketResult><Contents><Key>p/a2</Key></Contents></ListBucketResult>"},
         {200, .body = "<html>"}};
+    static const struct script whole_script[] = {{200, .body = "hello"}};
+    WITH(whole_script, range_ignored);
     WITH(busy_script, busy);
     WITH(busy_script, no_store);
     WITH(google_script, google);

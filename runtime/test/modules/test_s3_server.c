@@ -5,8 +5,8 @@
 #include "curl/uv_client.h"
 #include "object_conformance.h"
 #include "object_world.h"
+#include "s3/credentials.h"
 #include "s3/store.h"
-#include "s3/url.h"
 
 static bool wait_for(bool *done, void *data)
 {
@@ -15,7 +15,7 @@ static bool wait_for(bool *done, void *data)
 
 static int find_credentials(struct myco_s3_credentials *out, struct myco_err *err, void *data)
 {
-    int rc = myco_s3_credentials_find(NULL, out, err);
+    int rc = myco_aws_chain_get(&(struct myco_aws_chain){0}, out, err);
     if (data != NULL) strcat(out->secret, data);
     return rc;
 }

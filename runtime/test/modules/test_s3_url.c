@@ -6,13 +6,30 @@
 #include "base/buf.h"
 #include "base/mem.h"
 #include "os_kit.h"
-#include "s3/url.h"
+#include "s3/credential_services.h"
 
 #ifdef _WIN32
 #define QUOTE "" /* The echo of cmd.exe prints its arguments as they are. */
 #else
 #define QUOTE "'"
 #endif
+
+/* The chain has no `fetch`, so no test of this file sends a request. */
+static int find(const char *profile, struct myco_s3_credentials *out, struct myco_err *err)
+{
+    return myco_aws_chain_get(&(struct myco_aws_chain){.profile = profile}, out, err);
+}
+
+static void completes(const char *text, const char *region, const char *endpoint, const char *what)
+{
+    struct myco_s3_url url;
+    struct myco_err err;
+    if (myco_s3_url_parse(text, &url, &err)) bail_out("%s", err.message);
+    myco_aws_complete_url(&url);
+    ok(strcmp(url.region, region) == 0 && strcmp(url.endpoint ? url.endpoint : "", endpoint) == 0,
+        "%s", what);
+    myco_s3_url_release(&url);
+}
 
 static void urls(void)
 {
@@ -62,62 +79,92 @@ static void elsewhere(const char *config)
     myco_buf_u8(&text, 0);
     kit_write_file(config, (const char *)text.data);
     myco_buf_free(&text);
-    is_int(myco_s3_credentials_find("keys", &found, &err), 0, "keys in the file of configuration");
+    is_int(find("keys", &found, &err), 0, "keys in the file of configuration");
     ok(strcmp(found.key_id, "A5") == 0 && strlen(found.token) == 20000,
         "with a token of any length");
     myco_s3_credentials_free(&found);
-    is_int(myco_s3_credentials_find("run", &found, &err), 0, "a process gives them");
+    is_int(find("run", &found, &err), 0, "a process gives them");
     ok(strcmp(found.key_id, "A6") == 0 && strcmp(found.secret, "S/6") == 0 &&
             strcmp(found.token, "T6") == 0 && found.expires_ms == 1893456000000,
         "and says until when");
-    is_int(myco_s3_credentials_find("fails", &found, &err), MYCO_EDENIED, "one that fails: %s",
-        err.message);
-    is_int(myco_s3_credentials_find("talks", &found, &err), MYCO_EPROTO, "one that talks: %s",
-        err.message);
+    is_int(find("fails", &found, &err), MYCO_EDENIED, "one that fails: %s", err.message);
+    is_int(find("talks", &found, &err), MYCO_EPROTO, "one that talks: %s", err.message);
     is_str(found.key_id, "A6", "what there was stays");
     myco_s3_credentials_free(&found);
 }
 
 static void endpoints(const char *config)
 {
-    kit_write_file(config, "[default]\nendpoint_url = http://one:9000/\n[profile two]\nregion=r\n");
-    char *endpoint = myco_s3_endpoint_find("default");
-    is_str(endpoint, "http://one:9000", "the endpoint of a profile, without its slash");
-    myco_free(endpoint);
-    ok(myco_s3_endpoint_find("two") == NULL, "none is Amazon's");
+    kit_write_file(config, "[default]\nendpoint_url = http://one:9000/\n[profile two]\nregion=r\n"
+                           "[profile nested]\ns3 =\n  endpoint_url = http://five\n");
+    completes("s3://b?profile=default", "r3", "http://one:9000", "the endpoint of a profile");
+    completes("s3://b?profile=two", "r3", "", "the default is Amazon's endpoint");
+    completes("s3://b?profile=nested", "r3", "http://five", "an endpoint nested in the profile");
     uv_os_setenv("AWS_ENDPOINT_URL", "http://three");
-    endpoint = myco_s3_endpoint_find("default");
-    is_str(endpoint, "http://three", "the environment goes before it");
-    myco_free(endpoint);
+    completes("s3://b?profile=default", "r3", "http://three", "the environment overrides it");
     uv_os_setenv("AWS_ENDPOINT_URL_S3", "http://four");
-    endpoint = myco_s3_endpoint_find("default");
-    is_str(endpoint, "http://four", "and what is for S3 before what is for all");
-    myco_free(endpoint);
+    completes("s3://b?profile=default", "r3", "http://four", "the variable for S3 overrides both");
 }
 
-/* A web identity: who it is, and what its answer says. Nobody is asked. */
-static void web_identity(void)
+static void expirations(void)
 {
-    struct myco_s3_source source;
+    static const char *const times[] = {"2030-01-01T00:00:00Z", "2030-01-01T00:00:00.123456Z",
+        "2030-01-01T05:30:00+05:30", "2029-12-31T16:00:00.5-0800", "2030-01-01 02:00:00+02",
+        "2030-01-01T00:00:00", "tomorrow"};
+    for (size_t i = 0; i < sizeof times / sizeof *times; i++) {
+        struct myco_s3_credentials found = {0};
+        struct myco_err err;
+        char json[200];
+        snprintf(json, sizeof json,
+            "{\"Old\":[{\"AccessKeyId\":\"B\"}],\"AccessKeyId\":\"A\",\"SecretAccessKey\":\"S\","
+            "\"Expiration\":\"%s\"}",
+            times[i]);
+        int rc = myco_aws_response_finish(myco_aws_response_from_json(json), &found, &err);
+        ok(times[i][0] == 't' ? rc == MYCO_EPROTO
+                              : found.expires_ms == 1893456000000 && !strcmp(found.key_id, "A"),
+            "the expiration %s", times[i]);
+    }
+}
+
+/* Only builds the URLs. */
+static void container_urls(void)
+{
+    static const struct {
+        const char *url;
+        bool is_allowed;
+    } cases[] = {{"http://127.8.0.1:80/c", true}, {"http://localhost/c", true},
+        {"http://[::1]:80/c", true}, {"http://169.254.170.2/c", true},
+        {"http://169.254.170.23/c", true}, {"http://[fd00:ec2::23]/c", true},
+        {"https://agent.example/c", true}, {"http://agent.example/c", false},
+        {"http://127.0.0.1.example/c", false}, {"http://localhost:1@agent.example/c", false},
+        {"http://[fd00::1]/c", false}, {"localhost/c", false}};
+    struct myco_err err;
+    char url[100];
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        uv_os_setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", cases[i].url);
+        is_int(myco_aws_container_url(url, sizeof url, &err),
+            cases[i].is_allowed ? 0 : MYCO_EDENIED, "%s", cases[i].url);
+    }
+    uv_os_setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/credentials/id");
+    is_int(myco_aws_container_url(url, sizeof url, &err), 0, "a relative URI overrides a full one");
+    is_str(url, "http://169.254.170.2/v2/credentials/id", "and is at the ECS agent");
+    uv_os_setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", ".example/c");
+    is_int(myco_aws_container_url(url, sizeof url, &err), MYCO_EDENIED, "it cannot alter the host");
+}
+
+static void keeps_its_source(const char *config)
+{
+    struct myco_aws_chain chain = {.profile = "p"};
     struct myco_s3_credentials found;
     struct myco_err err;
-    uv_os_unsetenv("AWS_ACCESS_KEY_ID");
-    uv_os_setenv("AWS_ROLE_ARN", "arn:aws:iam::1:role/r");
-    uv_os_setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "/var/run/token");
-    is_int(myco_s3_source_find(NULL, &source, &err), 0, "a role for a web identity");
-    ok(source.kind == MYCO_S3_WEB_IDENTITY && strcmp(source.token_file, "/var/run/token") == 0,
-        "by the variables that say so");
-    myco_s3_source_free(&source);
-    is_int(
-        myco_s3_credentials_read("<R><Credentials><AccessKeyId>A7</AccessKeyId><SecretAccessKey>S7"
-                                 "</SecretAccessKey><SessionToken>T7</SessionToken><Expiration>"
-                                 "2030-01-01T00:00:00Z</Expiration></Credentials></R>",
-            &found, &err),
-        0, "its answer is XML");
-    ok(strcmp(found.key_id, "A7") == 0 && strcmp(found.token, "T7") == 0 &&
-            found.expires_ms == 1893456000000,
-        "and is read");
-    myco_s3_credentials_free(&found);
+    kit_write_file(config, "[profile p]\naws_access_key_id=A\naws_secret_access_key=S\n");
+    is_int(myco_aws_chain_get(&chain, &found, &err), 0, "a profile has keys");
+    kit_write_file(config, "[profile p]\ncredential_process = exit 0\n");
+    ok(myco_aws_chain_get(&chain, &found, &err) == MYCO_EDENIED &&
+            strstr(err.message, "same source") != NULL,
+        "a refresh does not switch to another source");
+    kit_write_file(config, "[profile p]\nrole_arn=r\nsource_profile=default\n");
+    is_int(find("p", &found, &err), MYCO_ENOTSUP, "without an HTTP client, a role is rejected");
 }
 
 static void credentials(void)
@@ -125,16 +172,18 @@ static void credentials(void)
     static const char *const names[] = {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
         "AWS_SESSION_TOKEN", "AWS_PROFILE", "AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL",
         "AWS_ENDPOINT_URL_S3", "AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE",
-        "AWS_CONTAINER_CREDENTIALS_FULL_URI"};
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+        "AWS_DEFAULT_PROFILE"};
     struct myco_s3_credentials found;
     struct myco_err err;
-    char file[160], config[160], region[64];
+    char file[160], config[160];
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) uv_os_unsetenv(names[i]);
+    uv_os_setenv("AWS_EC2_METADATA_DISABLED", "true");
     kit_path("credentials", file);
     kit_path("config", config);
     uv_os_setenv("AWS_SHARED_CREDENTIALS_FILE", file);
     uv_os_setenv("AWS_CONFIG_FILE", config);
-    is_int(myco_s3_credentials_find(NULL, &found, &err), MYCO_EDENIED, "none: EDENIED");
+    is_int(find(NULL, &found, &err), MYCO_EDENIED, "none: EDENIED");
     ok(strstr(err.message, file) != NULL && strstr(err.message, "AWS_ACCESS_KEY_ID") != NULL,
         "says where they should be: %s", err.message);
     kit_write_file(file,
@@ -142,37 +191,33 @@ static void credentials(void)
         "[ other ]\naws_access_key_id=A2\naws_secret_access_key=S2\n"
         "aws_session_token = T2=\n");
     kit_write_file(config, "[default]\nregion = r1\n[profile other]\nregion = r2\n");
-    is_int(myco_s3_credentials_find(NULL, &found, &err), 0, "of the file");
+    is_int(find(NULL, &found, &err), 0, "of the file");
     ok(strcmp(found.key_id, "A1") == 0 && strcmp(found.secret, "S1") == 0 && found.token == NULL,
         "the default profile");
     uv_os_setenv("AWS_PROFILE", "other");
-    is_int(myco_s3_credentials_find(NULL, &found, &err), 0, "of AWS_PROFILE");
+    is_int(find(NULL, &found, &err), 0, "of AWS_PROFILE");
     ok(strcmp(found.key_id, "A2") == 0 && strcmp(found.token, "T2=") == 0, "with its token");
     myco_s3_credentials_free(&found);
-    struct myco_s3_url url = {0};
-    myco_s3_region_find(&url, region, sizeof region);
-    is_str(region, "r2", "its region");
+    completes("s3://b", "r2", "", "its region");
     uv_os_setenv("AWS_ACCESS_KEY_ID", "A3");
     uv_os_setenv("AWS_SECRET_ACCESS_KEY", "S3");
     uv_os_setenv("AWS_REGION", "r3");
-    is_int(myco_s3_credentials_find(NULL, &found, &err), 0, "of the environment");
+    is_int(find(NULL, &found, &err), 0, "of the environment");
     is_str(found.key_id, "A3", "which goes before the file");
-    myco_s3_region_find(&url, region, sizeof region);
-    is_str(region, "r3", "as its region does");
-    is_int(myco_s3_credentials_find("default", &found, &err), 0, "of a profile that is named");
+    completes("s3://b", "r3", "", "as its region does");
+    is_int(find("default", &found, &err), 0, "of a profile that is named");
     is_str(found.key_id, "A1", "which goes before the environment");
-    char said[] = "r4";
-    url.region = said;
-    myco_s3_region_find(&url, region, sizeof region);
-    is_str(region, "r4", "a region that is named, too");
+    completes("s3://b?region=r4", "r4", "", "a region that is named, too");
     elsewhere(config);
     endpoints(config);
-    web_identity();
+    keeps_its_source(config);
 }
 
 int main(void)
 {
     urls();
     credentials();
+    expirations();
+    container_urls();
     return plan_done();
 }

@@ -37,7 +37,7 @@ local S3_ERRORS <const> = {
   RequestTimeTooSkewed = { "this machine's clock is off by more than 15 minutes", "EUNAVAILABLE" },
   PermanentRedirect = { "the bucket %b is in another region: set the `region` option", "EDENIED" },
   AuthorizationHeaderMalformed = { "the bucket %b is in another region: set the `region` option", "EDENIED" },
-  InvalidObjectState = { "the object %k is archived: restore it before reading it", "EDENIED" },
+  InvalidObjectState = { "%k is archived: restore it, and copy it to a new key", "ECORRUPT" },
   SlowDown = { "the object store is limiting the request rate (SlowDown)", "EUNAVAILABLE" },
   ServiceUnavailable = { "the object store is busy (ServiceUnavailable)", "EUNAVAILABLE" },
   QuotaExceeded = { "the bucket %b is full", "ENOSPC" },
@@ -55,7 +55,7 @@ local function explain_error(self, request, response)
   local known_error = S3_ERRORS[response.code]
   if not known_error then
     local is_bad_request = response.error == "EINVAL" and response.code -- Use EIO, as EINVAL stops the workflow.
-    return response.message, is_bad_request and "EIO" or response.error
+    return response.message, is_bad_request and "EIO" or response.error, response.code
   end
   local key = request.key or self.bucket
   local operation, permission = table.unpack(OPERATION_BY_METHOD[request.method])
@@ -107,10 +107,12 @@ end
 ---@field query string[]? alternating names and values, sorted by name
 ---@field headers string[]? alternating names and values, sorted by name
 ---@field body string|connectors.s3.body|nil
----@field size integer? the maximum size of the response
+---@field size integer? the maximum size of the response; 64 KiB are always accepted, for error documents
 ---@field permission string? the permission that a request to the bucket needs, if it is not a listing
 
 ---@class connectors.s3.response
+---@field status integer
+---@field range string? the header Content-Range
 ---@field body string
 ---@field etag string
 ---@field checksum string the checksum of the data that was sent

@@ -119,7 +119,8 @@ local function has_too_many_open_objects(self)
 end
 
 local function should_complete_object(self, output)
-  return reached_planned_end(self, output) or has_too_many_open_objects(self) or output.upload.size >= self.options.size
+  return reached_planned_end(self, output) or has_too_many_open_objects(self)
+    or output.upload.size >= math.min(self.options.size, upload.OBJECT_BYTES_MAX)
     or loop.now_ms() - output.opened_ms >= self.options.every * 1000
 end
 

@@ -212,11 +212,12 @@ local function read_records(self)
   end
 end
 
--- Skips an object that is corrupt, overwritten or deleted. Returns a batch with a failed record if data was lost.
+-- Skips an object that is corrupt, archived, overwritten or deleted. Returns a batch with a failed record if data was lost.
 local function abandon_object(self, message, code)
   if code ~= "ECONFLICT" and code ~= "ECORRUPT" then return nil, message, code end
   local has_lost_data = self.offset > 0 or code == "ECORRUPT"
   local full_message <const> = message:find(self.object.key, 1, true) and message or self.object.key .. ": " .. message
+  if not has_lost_data then self.context.log("warn", full_message .. " before it could be read") end
   local batch = has_lost_data and failed_batch(self, code == "ECORRUPT" and full_message
     or ("%s while it was being read: the data after byte %d is lost"):format(message, self.offset))
   finish_object(self)

@@ -15,6 +15,9 @@ local PART_BYTES <const> = 5 << 20 -- the minimum size that S3 accepts for every
 local PARTS_IN_FLIGHT_MAX <const> = 2
 local UPLOAD_MARKER_HEADER <const> = "x-amz-meta-myco-upload"
 
+--- The size at which an object must be completed. S3 accepts 10,000 parts (48.8 GiB); the rest is for the last batch.
+M.OBJECT_BYTES_MAX = 40 << 30
+
 ---@class connectors.s3.upload
 ---@field key string
 ---@field size integer the number of bytes so far

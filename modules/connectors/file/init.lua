@@ -81,6 +81,8 @@ destination.options = {
       .. "says so, otherwise jsonl)",
   },
   template = field_template.OPTION,
+  zone = field_template.ZONE_OPTION,
+  unit = field_template.UNIT_OPTION,
   max_open = {
     type = "integer", default = 64, min = 1, max = 512,
     doc = "maximum number of output files that are open at once when `template` is set; the least recently used file "

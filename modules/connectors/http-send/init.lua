@@ -25,6 +25,8 @@ local OPTIONS <const> = {
     doc = "maximum number of records per request, if the body is a JSON array or JSON lines",
   },
   template = field_template.OPTION,
+  zone = field_template.ZONE_OPTION,
+  unit = field_template.UNIT_OPTION,
 }
 for name, option in pairs(http_endpoint.options) do OPTIONS[name] = option end
 

@@ -29,11 +29,11 @@ function M.new(options, engine)
     self.fixed = { url = options.url, headers = {}, has_fields_in_url = false, has_own_key = false }
     return self
   end
-  local url <const>, message, code = field_template.compile(options.url, "url", engine)
+  local url <const>, message, code = field_template.compile(options.url, "url", engine, nil, options)
   if not url then return nil, "url: " .. message, code end
   self.url = url
   for name, value in pairs(options.headers) do
-    local template <const>, reason = field_template.compile(tostring(value), "header", engine)
+    local template <const>, reason = field_template.compile(tostring(value), "header", engine, nil, options)
     if not template then return nil, ("the header %s: %s"):format(name, reason), "EINVAL" end
     local is_idempotency_key <const> = tostring(name):lower() == "idempotency-key"
     if not is_idempotency_key or not template.is_constant then

@@ -4,6 +4,7 @@ local address <const> = require "connectors.s3.address"
 local destination <const> = require "connectors.s3.destination"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
 local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
+local field_template <const> = require "mycorrizal.connector.field_template"
 local key_template <const> = require "connectors.s3.key_template"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
@@ -44,6 +45,8 @@ destination.options = {
     type = "string", choices = { "jsonl", "csv", "parquet" },
     doc = "output format (default: determined by the extension of `path`)",
   },
+  zone = field_template.ZONE_OPTION,
+  unit = field_template.UNIT_OPTION,
   template = {
     type = "boolean",
     doc = "allow record fields in `path`: {name} is replaced with the field of that name, and {name:%Y-%m-%d} with a "

@@ -1,4 +1,7 @@
 -- Declares the transform `cast`, which modules/workflow/record/step_cast.c implements.
+
+local time_options <const> = require "mycorrizal.connector.time_options"
+
 return {
   name = "cast",
   doc = "Converts values to another type without loss: '12.0' becomes the integer 12, but '12.5' cannot be converted.",
@@ -7,6 +10,8 @@ return {
       type = "table", required = true,
       doc = "map from field names to types: integer, number, boolean, text, date, time, timestamp or uuid",
     },
+    zone = time_options.zone("to assume for times that have none, and to convert the others to", "no conversion"),
+    unit = time_options.UNIT,
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
       doc = "what to do with a value that cannot be converted: fail the record, set the value to null, or keep it",
@@ -23,6 +28,11 @@ return {
       with = { fields = { n = "integer" } },
       expect = { { n = 12 } },
       failed = { "n is '12.5', which is not a valid integer" },
+    },
+    {
+      given = { at = 1782936000250, day = "2026-07-01T22:30:00Z" },
+      with = { fields = { at = "timestamp", day = "date" }, zone = "Europe/Berlin" },
+      expect = { at = "2026-07-01T22:00:00.250+02:00", day = "2026-07-02" },
     },
     { given = { n = "many" }, with = { fields = { n = "integer" }, otherwise = "keep" }, expect = { n = "many" } },
   },

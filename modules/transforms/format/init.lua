@@ -1,4 +1,7 @@
 -- Declares the transform `format`, which modules/workflow/record/step_format.c implements.
+
+local time_options <const> = require "mycorrizal.connector.time_options"
+
 return {
   name = "format",
   doc = "Builds strings from templates that contain field names in braces.",
@@ -8,10 +11,8 @@ return {
       doc = "map from field names to templates; placeholders look like {name}, {at:%d.%m.%Y} for a time, or {price:.2} "
         .. "for two decimal places",
     },
-    zone = {
-      type = "string",
-      doc = "UTC offset (time zone) in which to format times, such as +01:00 (default: each time keeps its own offset)",
-    },
+    zone = time_options.zone("in which to format times", "each time keeps its own offset"),
+    unit = time_options.UNIT,
   },
   examples = {
     {

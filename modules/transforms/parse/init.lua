@@ -1,4 +1,7 @@
 -- Declares the transform `parse`, which modules/workflow/record/step_parse.c implements.
+
+local time_options <const> = require "mycorrizal.connector.time_options"
+
 return {
   name = "parse",
   doc = "Parses a structured string, such as JSON inside a log message, into fields.",
@@ -20,10 +23,8 @@ return {
     },
     columns = { type = "list", doc = 'column names, in order; used only if as = "csv"' },
     separator = { type = "string", doc = 'separator between values; used only if as = "csv" (default: a comma)' },
-    zone = {
-      type = "string",
-      doc = 'time zone to assume if the string does not include one, such as +01:00 or UTC; used only if as = "time"',
-    },
+    zone = time_options.zone('to assume for a time that has none, if as = "time"', "the time stays without a zone"),
+    unit = time_options.UNIT,
     otherwise = {
       type = "string", choices = { "fail", "null", "keep" }, default = "fail",
       doc = "what to do with a string that cannot be parsed: fail the record, set the value to null, or keep it",

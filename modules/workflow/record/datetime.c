@@ -137,25 +137,55 @@ static bool read_name(struct cursor *cursor, const char *const *names, int count
     return false;
 }
 
-static bool read_unix_time(struct cursor *cursor, struct parsed_fields *parts, bool is_millis)
+/* Reads an exponent such as e+09, if there is one. Returns 0 otherwise. */
+static int read_exponent(struct cursor *cursor)
 {
+    struct cursor rest = *cursor;
+    int exponent;
+    if (!accept_word(&rest, "e")) return 0;
+    bool is_negative = accept_char(&rest, '-');
+    if (!is_negative) accept_char(&rest, '+');
+    if (!read_digits(&rest, 1, 2, &exponent)) return 0;
+    *cursor = rest;
+    return is_negative ? -exponent : exponent;
+}
+
+/* Reads a Unix time digit by digit, because a double cannot hold nanoseconds. */
+static bool read_unix_time(
+    struct cursor *cursor, struct parsed_fields *parts, enum rec_unix_unit unit)
+{
+    char digits[40];
+    int count = 0, point = -1;
     bool is_negative = accept_char(cursor, '-');
-    int64_t value = 0;
-    const char *first_digit = cursor->pos;
-    while (is_at_digit(cursor) && cursor->pos - first_digit < 15)
-        value = value * 10 + (*cursor->pos++ - '0');
-    if (cursor->pos == first_digit) return false;
-    if (!is_millis && accept_char(cursor, '.') && !read_fraction(cursor, parts)) return false;
-    if (is_millis) {
-        parts->nanos = (uint32_t)(value % 1000) * 1000000;
-        parts->fraction_digits = 3;
-        value /= 1000;
+    while (is_at_digit(cursor) && count < (int)sizeof digits) {
+        digits[count++] = (char)(*cursor->pos++ - '0');
+        struct cursor rest = *cursor;
+        if (point < 0 && accept_char(&rest, '.') && is_at_digit(&rest)) {
+            point = count;
+            *cursor = rest;
+        }
     }
+    if (count == 0) return false;
+    point = (point < 0 ? count : point) + read_exponent(cursor);
+    if (unit == REC_UNIX_BY_LENGTH) {
+        if (is_negative || digits[0] == 0 || point < 10 || point > 19 || point % 3 != 1)
+            return false;
+        point = 10;
+    } else {
+        point -= 3 * (int)(unit - REC_UNIX_S);
+    }
+    if (point > 15) return false;
+    int64_t seconds = 0;
+    parts->nanos = 0;
+    for (int i = 0; i < point; i++) seconds = seconds * 10 + (i < count ? digits[i] : 0);
+    for (int i = point; i < point + 9; i++)
+        parts->nanos = parts->nanos * 10 + (uint32_t)(i >= 0 && i < count ? digits[i] : 0);
+    parts->fraction_digits = (uint8_t)(count <= point ? 0 : count - point > 9 ? 9 : count - point);
     if (is_negative && parts->nanos) {
         parts->nanos = 1000000000 - parts->nanos;
-        value++;
+        seconds++;
     }
-    parts->unix_s = is_negative ? -value : value;
+    parts->unix_s = is_negative ? -seconds : seconds;
     parts->is_unix = parts->has_zone = true;
     return true;
 }
@@ -242,6 +272,15 @@ bool rec_datetime_read(struct rec_datetime *datetime, struct myco_slice text)
     return cursor.pos == cursor.end && build_datetime(&parts, datetime);
 }
 
+bool rec_datetime_read_unix(
+    struct rec_datetime *datetime, struct myco_slice text, enum rec_unix_unit unit)
+{
+    struct cursor cursor = {text.data, (const char *)text.data + text.size};
+    struct parsed_fields parts = no_fields;
+    return read_unix_time(&cursor, &parts, unit) && cursor.pos == cursor.end &&
+           build_datetime(&parts, datetime);
+}
+
 static const char *expand_shorthand(char letter)
 {
     switch (letter) {
@@ -290,8 +329,8 @@ static bool parse_conversion(struct cursor *cursor, char letter, struct parsed_f
     case 'A': return read_name(cursor, weekdays, 7, &unused_weekday);
     case 'z':
     case 'Z': return read_zone(cursor, parts);
-    case 's': return read_unix_time(cursor, parts, false);
-    case 'L': return read_unix_time(cursor, parts, true);
+    case 's': return read_unix_time(cursor, parts, REC_UNIX_S);
+    case 'L': return read_unix_time(cursor, parts, REC_UNIX_MS);
     default: return accept_char(cursor, '%');
     }
 }
@@ -376,6 +415,11 @@ static size_t write_offset(const struct rec_datetime *datetime, const char *sepa
 
 size_t rec_datetime_write(const struct rec_datetime *datetime, char text[REC_DATETIME_TEXT_MAX])
 {
+    /* An ISO 8601 offset has no seconds, which the historical offsets of named zones do have. */
+    if (datetime->has_zone && datetime->has_time && datetime->offset_s % 60) {
+        struct rec_datetime utc = rec_datetime_to_zone(*datetime, 0);
+        return rec_datetime_write(&utc, text);
+    }
     struct civil_time fields = to_civil_time(datetime);
     char *pos = text;
     if (datetime->has_date)

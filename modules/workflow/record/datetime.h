@@ -15,8 +15,14 @@ struct rec_datetime {
     bool has_date, has_time, has_zone;
 };
 
+enum rec_unix_unit { REC_UNIX_BY_LENGTH, REC_UNIX_S, REC_UNIX_MS, REC_UNIX_US, REC_UNIX_NS };
+
 /* Parses ISO 8601: 2026-12-24, 18:30:00.5, 2026-12-24T18:30Z or 2026-12-24 18:30:00+01:00. */
 bool rec_datetime_read(struct rec_datetime *datetime, struct myco_slice text);
+/* Parses a Unix time, which may have a sign, a fraction and an exponent. Without a unit, accepts
+ * only 10, 13, 16 or 19 digits before the point: seconds to nanoseconds of the years 2001 to 2286. */
+bool rec_datetime_read_unix(
+    struct rec_datetime *datetime, struct myco_slice text, enum rec_unix_unit unit);
 /* Parses with a strftime() pattern such as %d/%b/%Y:%H:%M:%S %z. Also supports %s (Unix seconds,
  * with a fraction), %f (a fraction) and %L (Unix milliseconds). Month and day names are English. */
 bool rec_datetime_parse(

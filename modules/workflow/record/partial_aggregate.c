@@ -8,7 +8,6 @@
 #include "record/value_compare.h"
 #include "record/writer.h"
 
-enum { DATE_SIZE = 10, SECONDS_COLON_OFFSET = 16, MS_PER_SECOND = 1000, NS_PER_MS = 1000000 };
 enum { WIDE_EXPONENT_MAX = 60 };
 
 static bool is_absent(struct rec_cell value)
@@ -127,18 +126,12 @@ static bool update_partial(struct rec_summary *summary, struct rec_partial_resul
     return true;
 }
 
-/* Parses a date, or a timestamp with seconds. */
-static bool read_date_time(const struct rec_batch *batch, struct rec_cell value, int64_t *time_ms)
+static bool read_time(
+    struct rec_summary *summary, struct rec_batch *batch, struct rec_row *row, int64_t *time_ms)
 {
-    struct rec_datetime datetime;
-    if (!is_text(value)) return false;
-    struct myco_slice text = rec_cell_text(batch, value);
-    bool has_seconds =
-        text.size > SECONDS_COLON_OFFSET && ((const char *)text.data)[SECONDS_COLON_OFFSET] == ':';
-    if (text.size != DATE_SIZE && !has_seconds) return false;
-    if (!rec_datetime_read(&datetime, text) || !datetime.has_date) return false;
-    *time_ms = (datetime.seconds - datetime.offset_s) * MS_PER_SECOND + datetime.nanos / NS_PER_MS;
-    return true;
+    struct rec_cell value = rec_ref_value(summary->time, batch, row);
+    return (is_text(value) || value.type == REC_INTEGER || value.type == REC_DECIMAL) &&
+           rec_time_read_ms(summary->times, rec_cell_text(batch, value), time_ms);
 }
 
 /* Appends the row's grouping values in their original spelling. Returns whether it is canonical. */
@@ -190,12 +183,11 @@ static bool add_row(struct rec_summary *summary, struct rec_batch *batch, struct
     size_t key_offset = summary->keys.size,
            size = summary->measure_count * sizeof *summary->updated;
     uint64_t map_key;
-    if (summary->time && !read_date_time(batch, rec_ref_value(summary->time, batch, row), &time_ms))
-        return false;
+    if (summary->time && !read_time(summary, batch, row, &time_ms)) return false;
     if (window_ms > 0) {
-        start_ms = time_ms - time_ms % window_ms;
-        if (start_ms > time_ms) start_ms -= window_ms;
-        if (start_ms + window_ms <= summary->watermark_ms) return false;
+        start_ms = rec_window_start_ms(summary->times, window_ms, time_ms);
+        if (rec_window_end_ms(summary->times, window_ms, start_ms) <= summary->watermark_ms)
+            return false;
     }
     size_t written_size = write_values(summary, batch, row) ? 0 : rewrite_key(summary, key_offset);
     if (!myco_buf_reserve(&summary->keys, written_size + 1) || summary->keys.failed) return false;

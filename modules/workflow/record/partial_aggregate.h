@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "record/field_ref.h"
 #include "record/number.h"
+#include "record/time_options.h"
 
 enum rec_aggregate_function { REC_COUNT, REC_SUM, REC_MIN, REC_MAX, REC_FIRST, REC_LAST };
 
@@ -42,6 +43,7 @@ struct rec_summary {
     struct rec_field_ref *group_by, *time; /* Without `time`, every row has the time `now_ms`. */
     const struct rec_aggregate_spec *measures;
     size_t group_by_count, measure_count;
+    const struct rec_time_options *times;
     int64_t now_ms, window_ms; /* A `window_ms` of 0 puts all rows into one window. */
     int64_t watermark_ms;      /* A row is late if its window ends at or before this time. */
 

@@ -5,8 +5,8 @@
 #include "platform/text.h"
 #include "record/builtin_steps.h"
 #include "record/cast.h"
-#include "record/datetime.h"
 #include "record/number.h"
+#include "record/time_options.h"
 #include "record/utf8.h"
 #include "record/value.h"
 #include "record/value_steps.h"
@@ -14,6 +14,7 @@
 struct cast_step {
     struct rec_value_step base;
     enum rec_otherwise otherwise;
+    struct rec_time_options times;
 };
 
 /* Converts *value in place. Returns false if that is not possible. */
@@ -93,35 +94,22 @@ static bool cast_to_text(struct rec_batch *batch, struct rec_cell *value)
     return true;
 }
 
-static bool to_datetime(struct rec_batch *batch, struct rec_cell *value, enum rec_type type)
+static bool to_datetime(struct rec_batch *batch, struct rec_cell *value, enum rec_type type,
+    const struct rec_time_options *times)
 {
     struct rec_datetime datetime;
     char text[REC_DATETIME_TEXT_MAX];
-    if (value->type == (uint8_t)type) return true;
-    if (value->type != REC_STRING && value->type != REC_DATE && value->type != REC_TIMESTAMP)
+    if (value->type == (uint8_t)type && !times->zone) return true;
+    if (value->type < REC_INTEGER || value->type > REC_TIMESTAMP || value->type == REC_BYTES)
         return false;
-    if (!rec_datetime_read(&datetime, rec_cell_text(batch, *value))) return false;
+    if (!rec_time_read(times, &datetime, rec_cell_text(batch, *value))) return false;
     if (type == REC_TIME ? !datetime.has_time : !datetime.has_date) return false;
+    datetime = rec_time_in_zone(times, datetime);
     if (type == REC_TIME) datetime.has_date = datetime.has_zone = false;
     datetime.has_time = type != REC_DATE;
     *value = with_type(
         rec_copy_string(batch, myco_bytes(text, rec_datetime_write(&datetime, text))), type);
     return true;
-}
-
-static bool cast_to_date(struct rec_batch *batch, struct rec_cell *value)
-{
-    return to_datetime(batch, value, REC_DATE);
-}
-
-static bool cast_to_time(struct rec_batch *batch, struct rec_cell *value)
-{
-    return to_datetime(batch, value, REC_TIME);
-}
-
-static bool to_timestamp(struct rec_batch *batch, struct rec_cell *value)
-{
-    return to_datetime(batch, value, REC_TIMESTAMP);
 }
 
 /* Accepts 32 hex digits, with or without dashes and braces. */
@@ -147,10 +135,11 @@ static bool to_uuid(struct rec_batch *batch, struct rec_cell *value)
 
 static const struct {
     const char *name;
-    cast_cb cast;
+    cast_cb cast;            /* NULL for dates and times. */
+    enum rec_type time_type; /* The result of to_datetime(), if `cast` is NULL. */
 } cast_types[] = {{"integer", to_integer}, {"number", cast_to_number}, {"boolean", cast_to_boolean},
-    {"text", cast_to_text}, {"date", cast_to_date}, {"time", cast_to_time},
-    {"timestamp", to_timestamp}, {"uuid", to_uuid}};
+    {"text", cast_to_text}, {"date", NULL, REC_DATE}, {"time", NULL, REC_TIME},
+    {"timestamp", NULL, REC_TIMESTAMP}, {"uuid", to_uuid}};
 enum { TYPE_COUNT = sizeof cast_types / sizeof *cast_types };
 
 int rec_cast_find_type(struct myco_slice name)
@@ -165,35 +154,44 @@ const char *rec_cast_name(int type)
     return cast_types[type].name;
 }
 
-static inline __attribute__((always_inline)) bool convert_value(
-    struct rec_batch *batch, struct rec_cell *value, size_t type)
+static inline __attribute__((always_inline)) bool convert_value(struct rec_batch *batch,
+    struct rec_cell *value, size_t type, const struct rec_time_options *times)
 {
+    cast_cb cast = cast_types[type].cast;
     struct rec_cell plain = rec_cell_unescaped(batch, *value);
-    if (cast_types[type].cast != cast_to_text && plain.type == REC_STRING) {
+    if (cast != cast_to_text && plain.type == REC_STRING) {
         struct myco_slice text = rec_cell_text(batch, plain), trimmed = rec_utf8_trim(text);
         plain.offset += (uint32_t)((const uint8_t *)trimmed.data - (const uint8_t *)text.data);
         plain.size = (uint32_t)trimmed.size;
         if (trimmed.size == 0) plain.type = REC_NULL;
     }
-    if (plain.type != REC_NULL && !cast_types[type].cast(batch, &plain)) return false;
+    if (plain.type != REC_NULL &&
+        !(cast ? cast(batch, &plain)
+               : to_datetime(batch, &plain, cast_types[type].time_type, times)))
+        return false;
     *value = plain;
     return true;
 }
 
 bool rec_cast_value(struct rec_batch *batch, struct rec_cell *value, int type)
 {
-    return convert_value(batch, value, (size_t)type);
+    return convert_value(batch, value, (size_t)type, &(const struct rec_time_options){0});
 }
 
 static void cast_field(struct rec_value_step *base, struct rec_batch *batch, struct rec_row *row,
     size_t index, struct rec_cell *value)
 {
     size_t type = base->fields.prepared_arguments[index];
+    struct cast_step *step = (struct cast_step *)base;
     char excerpt[48];
-    if (!convert_value(batch, value, type))
-        rec_handle_invalid(((struct cast_step *)base)->otherwise, batch, row, value,
-            "%s is %s, which is not a valid %s", base->fields.refs[index].name,
-            rec_describe_value(batch, *value, excerpt), cast_types[type].name);
+    if (convert_value(batch, value, type, &step->times)) return;
+    bool may_be_time =
+        !cast_types[type].cast && value->type >= REC_INTEGER && value->type <= REC_STRING;
+    const char *remedy =
+        may_be_time ? rec_time_remedy(&step->times, rec_cell_text(batch, *value)) : "";
+    rec_handle_invalid(step->otherwise, batch, row, value, "%s is %s, which is not a valid %s%s",
+        base->fields.refs[index].name, rec_describe_value(batch, *value, excerpt),
+        cast_types[type].name, remedy);
 }
 
 static int resolve_types(
@@ -209,15 +207,22 @@ static int resolve_types(
                 "%s: unknown type '%.*s'; valid types: " REC_CAST_TYPE_NAMES,
                 base->fields.refs[i].name, (int)type_name.size, (const char *)type_name.data);
     }
-    return 0;
+    return rec_time_options_load(&((struct cast_step *)base)->times, err);
 }
 
-static const struct myco_option scalar_options[] = {REC_OTHERWISE_OPTION(struct cast_step), {0}};
+static void free_cast(struct rec_value_step *base)
+{
+    rec_time_options_unload(&((struct cast_step *)base)->times);
+}
+
+static const struct myco_option scalar_options[] = {
+    REC_OTHERWISE_OPTION(struct cast_step), REC_TIME_OPTIONS(struct cast_step, times), {0}};
 
 static const struct rec_value_step_ops cast_ops = {.struct_size = sizeof(struct cast_step),
     .options = scalar_options,
     .why_fields_required = "specify the fields and their types, such as { cents = \"integer\" }",
     .transform = cast_field,
-    .prepare = resolve_types};
+    .prepare = resolve_types,
+    .free = free_cast};
 
 const struct rec_step_kind rec_step_cast = {"cast", .value_ops = &cast_ops};

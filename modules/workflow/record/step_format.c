@@ -8,10 +8,10 @@
 
 #include "base/mem.h"
 #include "record/builtin_steps.h"
-#include "record/datetime.h"
 #include "record/field_ref.h"
 #include "record/number.h"
 #include "record/option.h"
+#include "record/time_options.h"
 #include "record/value.h"
 
 enum segment_kind { SEGMENT_LITERAL, SEGMENT_FIELD, SEGMENT_TIME, SEGMENT_NUMBER };
@@ -32,8 +32,7 @@ struct text_template {
 
 struct format_step {
     struct rec_step step;
-    char *time_zone;
-    int32_t offset_s;
+    struct rec_time_options times;
     struct myco_buf text;
     size_t template_count;
     struct text_template templates[];
@@ -44,13 +43,15 @@ static bool write_time(struct format_step *format, const struct template_segment
 {
     struct rec_datetime datetime;
     char excerpt[48];
-    if (value.type < REC_STRING || value.type > REC_TIMESTAMP ||
-        !rec_datetime_read(&datetime, rec_cell_text(batch, value))) {
-        rec_fail_row(batch, row, "%s is %s, which is not a valid time", segment->ref.name,
-            rec_describe_value(batch, value, excerpt));
+    bool has_text = value.type >= REC_INTEGER && value.type <= REC_TIMESTAMP;
+    struct myco_slice text = has_text ? rec_cell_text(batch, value) : myco_str("");
+    if (!rec_time_read(&format->times, &datetime, text)) {
+        const char *remedy = rec_time_remedy(&format->times, text);
+        rec_fail_row(batch, row, "%s is %s, which is not a valid time%s", segment->ref.name,
+            rec_describe_value(batch, value, excerpt), remedy);
         return false;
     }
-    if (format->time_zone) datetime = rec_datetime_to_zone(datetime, format->offset_s);
+    datetime = rec_time_in_zone(&format->times, datetime);
     rec_datetime_format(
         &datetime, (struct myco_slice){segment->text, segment->text_size}, &format->text);
     return true;
@@ -190,9 +191,7 @@ static int read_template(struct text_template *template, struct rec_keys *keys,
 }
 
 static const struct myco_option scalar_options[] = {
-    {"zone", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct format_step, time_zone),
-        .doc = "UTC offset in which to format times, such as +01:00 or UTC"},
-    {0}};
+    REC_TIME_OPTIONS(struct format_step, times), {0}};
 
 static void free_format(struct rec_step *step)
 {
@@ -205,6 +204,7 @@ static void free_format(struct rec_step *step)
         }
         myco_free(template->segments);
     }
+    rec_time_options_unload(&format->times);
     myco_options_release(scalar_options, format);
     myco_buf_free(&format->text);
     myco_free(format);
@@ -214,10 +214,7 @@ static int read_templates(struct format_step *format, struct rec_keys *keys,
     struct rec_options given, struct myco_err *err)
 {
     const struct rec_option *option;
-    int result = 0;
-    if (format->time_zone && !rec_utc_offset_read(myco_str(format->time_zone), &format->offset_s))
-        return myco_err(err, MYCO_EINVAL, "zone must be UTC or an offset such as +01:00, not '%s'",
-            format->time_zone);
+    int result = rec_time_options_load(&format->times, err);
     for (size_t cursor = 0; !result && (option = rec_options_next(given, "fields", &cursor));) {
         struct text_template *template = &format->templates[format->template_count++];
         result = rec_lookup_init(&template->lookup, keys, option->key, err);

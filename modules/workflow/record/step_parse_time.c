@@ -1,15 +1,15 @@
-/* The `time` format of the step `parse`: reads a time with a pattern, or as ISO 8601. */
+/* The `time` format of the step `parse`: reads a time with a pattern, as ISO 8601 or as a Unix time. */
 #include "base/mem.h"
-#include "record/datetime.h"
 #include "record/text_parser.h"
+#include "record/time_options.h"
 #include "record/value.h"
 
 struct time_text_parser {
     struct rec_text_parser base;
     struct settings {
-        char *pattern, *zone;
+        char *pattern;
+        struct rec_time_options times;
     } settings;
-    int32_t utc_offset_s;
 };
 
 static const char *parse_value(struct rec_text_parser *base, struct rec_batch *batch,
@@ -20,13 +20,14 @@ static const char *parse_value(struct rec_text_parser *base, struct rec_batch *b
     struct rec_datetime datetime;
     char formatted[REC_DATETIME_TEXT_MAX];
     if (!format->settings.pattern
-            ? !rec_datetime_read(&datetime, input)
+            ? !rec_time_read(&format->settings.times, &datetime, input)
             : !rec_datetime_parse(&datetime, myco_str(format->settings.pattern), input))
-        return format->settings.pattern ? "the value does not match the time pattern"
-                                        : "the value is not in a recognised time format; set "
-                                          "`pattern` to describe its format";
-    if (format->settings.zone && !datetime.has_zone && datetime.has_date && datetime.has_time)
-        datetime = rec_datetime_to_zone(datetime, format->utc_offset_s);
+        return format->settings.pattern
+                   ? "the value does not match the time pattern"
+                   : "the value is not in a recognised time format; set "
+                     "`pattern` to describe its format, or `unit` for a Unix time";
+    if (!datetime.has_zone && datetime.has_date && datetime.has_time)
+        datetime = rec_time_in_zone(&format->settings.times, datetime);
     *cell = rec_copy_string(batch, myco_bytes(formatted, rec_datetime_write(&datetime, formatted)));
     cell->type = (uint8_t)rec_datetime_type(&datetime);
     return NULL;
@@ -35,13 +36,13 @@ static const char *parse_value(struct rec_text_parser *base, struct rec_batch *b
 static const struct myco_option scalar_options[] = {
     {"pattern", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, pattern),
         .doc = "time format, as for strftime()"},
-    {"zone", MYCO_OPTION_TEXT, MYCO_OPTION_AT(struct settings, zone),
-        .doc = "time zone to assume for times that do not specify one, such as +01:00 or UTC"},
-    {0}};
+    REC_TIME_OPTIONS(struct settings, times), {0}};
 
 static void free_parser(struct rec_text_parser *format)
 {
-    myco_options_release(scalar_options, &((struct time_text_parser *)format)->settings);
+    struct settings *settings = &((struct time_text_parser *)format)->settings;
+    rec_time_options_unload(&settings->times);
+    myco_options_release(scalar_options, settings);
     myco_free(format);
 }
 
@@ -55,10 +56,7 @@ static int create_parser(struct rec_text_parser **format, struct rec_keys *keys,
     int result = rec_options_read(options, scalar_options, settings, NULL, err);
     if (!result && settings->pattern)
         result = rec_datetime_check_pattern(myco_str(settings->pattern), err);
-    if (!result && settings->zone &&
-        !rec_utc_offset_read(myco_str(settings->zone), &created->utc_offset_s))
-        result = myco_err(err, MYCO_EINVAL,
-            "zone must be UTC or an offset such as +01:00, not '%s'", settings->zone);
+    if (!result) result = rec_time_options_load(&settings->times, err);
     if (result)
         free_parser(&created->base);
     else

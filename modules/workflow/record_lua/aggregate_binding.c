@@ -1,11 +1,14 @@
-/* Lua bindings of record/partial_aggregate.h (batch:summarize) and record/value_compare.h. */
+/* Lua bindings of record/partial_aggregate.h (batch:summarize), record/time_options.h and
+ * record/value_compare.h. */
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
+#include "record/option.h"
 #include "record/partial_aggregate.h"
 #include "record/value_compare.h"
 #include "record_lua/bindings.h"
 
 #define SUMMARY_STATE_METATABLE "mycorrizal.record.summary"
+#define CALENDAR_METATABLE      "mycorrizal.record.calendar"
 
 enum { BATCH_ARG = 1, PLAN_ARG, BY_SLOT, MEASURES_SLOT };
 
@@ -89,6 +92,9 @@ static struct partial_aggregate_call *read_summary_plan(lua_State *L, struct rec
     }
     lua_getfield(L, PLAN_ARG, "time");
     summary->time = pop_field_ref(L, state, batch);
+    static const struct rec_time_options utc;
+    bool has_calendar = lua_getfield(L, PLAN_ARG, "calendar") != LUA_TNIL;
+    summary->times = has_calendar ? luaL_checkudata(L, -1, CALENDAR_METATABLE) : &utc;
     summary->now_ms = record_get_integer(L, PLAN_ARG, "now_ms", 0);
     summary->window_ms = record_get_integer(L, PLAN_ARG, "every_ms", 0);
     summary->watermark_ms = record_get_integer(L, PLAN_ARG, "closed_ms", 0);
@@ -202,6 +208,92 @@ static int compare_json(lua_State *L)
     return scratch->failed ? luaL_error(L, "out of memory") : 1;
 }
 
+/* A calendar is a struct rec_time_options, wrapped so that it can use the shared option table. */
+struct calendar {
+    struct rec_time_options times;
+};
+
+static const struct myco_option calendar_options[] = {
+    REC_TIME_OPTIONS(struct calendar, times), {0}};
+
+static struct rec_time_options *check_calendar(lua_State *L)
+{
+    return luaL_checkudata(L, 1, CALENDAR_METATABLE);
+}
+
+static int free_calendar(lua_State *L)
+{
+    rec_time_options_unload(check_calendar(L));
+    myco_options_release(calendar_options, check_calendar(L));
+    return 0;
+}
+
+/* calendar { zone =, unit = }: returns a calendar, or nil, a message and a code. */
+static int new_calendar(lua_State *L)
+{
+    struct myco_err err = {0};
+    luaL_checktype(L, 1, LUA_TTABLE);
+    struct rec_options given = myco__record_options_from_table(L, 1);
+    struct calendar *calendar = record_new_userdata(L, sizeof *calendar, CALENDAR_METATABLE, 0);
+    if (rec_options_read(given, calendar_options, calendar, NULL, &err) ||
+        rec_time_options_load(&calendar->times, &err))
+        return myco__push_err(L, &err);
+    return 1;
+}
+
+/* calendar:read(text): returns milliseconds since 1970, or nil and a remedy that may be empty. */
+static int calendar_read(lua_State *L)
+{
+    struct myco_slice text = myco__check_slice(L, 2);
+    int64_t time_ms;
+    if (rec_time_read_ms(check_calendar(L), text, &time_ms)) {
+        lua_pushinteger(L, time_ms);
+        return 1;
+    }
+    lua_pushnil(L);
+    lua_pushstring(L, rec_time_remedy(check_calendar(L), text));
+    return 2;
+}
+
+/* calendar:show(time_ms): returns the time in ISO 8601, with the zone's offset. */
+static int calendar_show(lua_State *L)
+{
+    int64_t time_ms = luaL_checkinteger(L, 2), fraction_ms = (time_ms % 1000 + 1000) % 1000;
+    struct rec_datetime datetime = {.seconds = (time_ms - fraction_ms) / 1000,
+        .nanos = (uint32_t)fraction_ms * 1000000,
+        .fraction_digits = fraction_ms ? 3 : 0,
+        .has_date = true,
+        .has_time = true,
+        .has_zone = true};
+    char text[REC_DATETIME_TEXT_MAX];
+    datetime = rec_time_in_zone(check_calendar(L), datetime);
+    lua_pushlstring(L, text, rec_datetime_write(&datetime, text));
+    return 1;
+}
+
+static int64_t check_window_length(lua_State *L)
+{
+    int64_t length_ms = luaL_checkinteger(L, 2);
+    luaL_argcheck(L, length_ms > 0, 2, "the length of a window must be positive");
+    return length_ms;
+}
+
+/* calendar:window_start(length_ms, time_ms) */
+static int calendar_window_start(lua_State *L)
+{
+    lua_pushinteger(
+        L, rec_window_start_ms(check_calendar(L), check_window_length(L), luaL_checkinteger(L, 3)));
+    return 1;
+}
+
+/* calendar:window_end(length_ms, start_ms) */
+static int calendar_window_end(lua_State *L)
+{
+    lua_pushinteger(
+        L, rec_window_end_ms(check_calendar(L), check_window_length(L), luaL_checkinteger(L, 3)));
+    return 1;
+}
+
 static int free_scratch(lua_State *L)
 {
     myco_buf_free(lua_touserdata(L, 1));
@@ -210,8 +302,11 @@ static int free_scratch(lua_State *L)
 
 void myco__register_compare_functions(lua_State *L)
 {
-    static const luaL_Reg functions[] = {
-        {"canonical", canonicalize_json}, {"compare", compare_json}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"canonical", canonicalize_json},
+        {"compare", compare_json}, {"calendar", new_calendar}, {NULL, NULL}};
+    static const luaL_Reg calendar_methods[] = {{"read", calendar_read}, {"show", calendar_show},
+        {"window_start", calendar_window_start}, {"window_end", calendar_window_end}, {NULL, NULL}};
+    myco__define_record_type(L, CALENDAR_METATABLE, calendar_methods, free_calendar);
     *(struct myco_buf *)lua_newuserdatauv(L, sizeof(struct myco_buf), 0) = (struct myco_buf){0};
     lua_createtable(L, 0, 1);
     lua_pushcfunction(L, free_scratch);

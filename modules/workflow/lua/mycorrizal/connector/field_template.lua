@@ -6,6 +6,7 @@
 
 local paths <const> = require "mycorrizal.io.path"
 local platform <const> = require "mycorrizal.io.platform"
+local time_options <const> = require "mycorrizal.connector.time_options"
 
 local M <const> = {}
 
@@ -13,8 +14,11 @@ local M <const> = {}
 M.OPTION = {
   type = "boolean", address = true,
   doc = "allow record fields in the destination's path or URL: {name} is replaced with the field of that name, and "
-    .. "{name:%Y-%m-%d} with a time field formatted in UTC; write {{ and }} for literal braces (default: false)",
+    .. "{name:%Y-%m-%d} with a formatted time field; write {{ and }} for literal braces (default: false)",
 }
+
+--- The options `zone` and `unit`, for the time fields of a template.
+M.ZONE_OPTION, M.UNIT_OPTION = time_options.zone("in which the template formats times", "UTC"), time_options.UNIT
 
 local NAME_MAX <const> = 220 -- File systems allow 255 bytes. The rest is for the suffixes of rotated and hidden files.
 local KEY_MAX <const> = 900 -- S3 allows 1024 bytes. The rest is for the placeholders that the connector fills in.
@@ -184,7 +188,7 @@ function FieldTemplate:select(batch, rows)
 end
 
 -- Parses a placeholder, which is the text between two braces. `text_before` is the template's literal text before it.
-local function parse_field(placeholder, text_before, kind, engine)
+local function parse_field(placeholder, text_before, kind, engine, options)
   local name <const>, pattern <const> = placeholder:match "^%.?([^:]*):?(.*)$"
   if name == "" then return nil, ("the placeholder {%s} does not name a field"):format(placeholder) end
   if kind == "url" and not text_before:find "^%a[%w+.-]*://[^/?#]+[/?]" then
@@ -199,22 +203,26 @@ local function parse_field(placeholder, text_before, kind, engine)
   end
   local message
   field.time, message = engine:steps {
-    { "format", zone = "UTC", fields = { [TIME_FIELD] = ("{%s:%s}"):format(name, pattern) } },
+    {
+      "format", zone = options.zone or "UTC", unit = options.unit,
+      fields = { [TIME_FIELD] = ("{%s:%s}"):format(name, pattern) },
+    },
   }
   return field.time and field, message
 end
 
---- Compiles a template. `{name}` and `{customer.city}` are fields, `{at:%Y-%m-%d}` is a time field in UTC, and `{{` and
+--- Compiles a template. `{name}` and `{customer.city}` are fields, `{at:%Y-%m-%d}` is a time field, and `{{` and
 --- `}}` are literal braces. The kind "text" escapes nothing, and is for values that the caller encodes itself.
 ---@param text string
 ---@param kind myco.field_template.kind
 ---@param engine myco.record.engine The engine of the batches, which is `context.engine`.
 ---@param reserved table<string, any>? Placeholders that stay in the result, for the caller to fill in. A field with
 --- such a name is written with a leading dot, as in `{.date}`.
+---@param options { zone: string?, unit: string? }? The step's options.
 ---@return myco.field_template?
 ---@return string? message
 ---@return string? code
-function M.compile(text, kind, engine, reserved)
+function M.compile(text, kind, engine, reserved, options)
   assert(ESCAPERS_BY_KIND[kind], "internal error: an unknown kind of template was passed to compile()")
   local pieces <const>, fields <const> = { "" }, {}
   local pos = 1
@@ -232,7 +240,7 @@ function M.compile(text, kind, engine, reserved)
       elseif reserved and reserved[placeholder] then
         literal = "{" .. placeholder .. "}"
       else
-        local field <const>, message = parse_field(placeholder, table.concat(pieces), kind, engine)
+        local field <const>, message = parse_field(placeholder, table.concat(pieces), kind, engine, options or {})
         if not field then return nil, message, "EINVAL" end
         field.index, fields[#fields + 1] = #pieces + 1, field
         pieces[field.index], pieces[field.index + 1] = "", ""

@@ -14,6 +14,7 @@ local M <const> = {}
 ---@field essential boolean? Optional, but most steps need it, so forms show it with the required options.
 ---@field secret boolean?
 ---@field address boolean? The option says where to connect or how to log in, so it belongs in a named connection.
+---@field is_zone boolean? The value must be a known time zone.
 ---@field is_source boolean? The value is a table that declares a source. See definition/nested_source.lua.
 ---@field choices string[]?
 ---@field min number?
@@ -53,6 +54,8 @@ local M <const> = {}
 ---@field inspect (fun(options: table, context: table): myco.verify.source?, string?)? See verify/databases.lua.
 ---@field resyncs boolean? Whether open() schedules new copies of the tables in `context.resync`.
 ---@field lag fun(handle: any): number?
+---@field backlog (fun(handle: any): string[]?)? Returns the parts with unread records, or nil if some are not known.
+---@field has_more (fun(handle: any): boolean?)? The input has ended, but the destination needs another flush().
 ---@field leaves (fun(handle: any): string?)? Says what the source leaves behind externally, and how to remove it.
 ---@field buffer fun(handle: any): { used: integer, limit: integer, lost: integer } Only in engine/source_buffer.lua.
 --- In the result of buffer(), `used` and `limit` are in bytes, and `lost` is a number of records.

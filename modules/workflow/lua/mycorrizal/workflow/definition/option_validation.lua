@@ -1,6 +1,7 @@
 -- Validates a step's options against their declarations, converts them, and suggests corrections for misspelled names.
 
 local core <const> = require "mycorrizal.core"
+local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -44,6 +45,10 @@ local function convert_value(option, value)
       if choice == converted then return nil, converted end
     end
     return ("must be one of %s, not '%s'"):format(table.concat(option.choices, ", "), tostring(value))
+  end
+  if option.is_zone then
+    local _, problem <const> = record.calendar { zone = converted }
+    if problem then return "names an " .. problem end
   end
   if option.min and converted < option.min then return ("must be at least %s"):format(option.min) end
   if option.max and converted > option.max then return ("must be at most %s"):format(option.max) end

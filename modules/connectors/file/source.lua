@@ -384,6 +384,11 @@ function M.before(a, b)
   return a.offset < b.offset
 end
 
+function M.backlog(self)
+  if self.context.once and (self.finder.is_pending or self.has_stale) then return nil end
+  return self.tracked:unread_parts { self.deferred, self.context.once and self.partial_lines or nil }
+end
+
 function M.lag(self) return self.tracked:lag() end
 
 function M.close(self)

@@ -207,6 +207,30 @@ function TrackedFiles:lag()
   return unread_bytes
 end
 
+--- Returns the parts of the queued files and of `waiting`. Returns nil if one of them has not been started, or has a
+--- newer generation that is waiting for it.
+---@param waiting table<connectors.file.tail, true>[] sets of files that have unread data but are not queued
+---@return string[]?
+function TrackedFiles:unread_parts(waiting)
+  local parts <const> = {}
+  local function add(tail)
+    if not tail.is_dropped and tail:lag() > 0 then
+      if tail.offset == 0 then return false end
+      parts[#parts + 1] = tail.part
+    end
+    return tail.is_dropped or not tail.successor
+  end
+  for i = self.front, self.back do
+    if not add(self.queue[i]) then return nil end
+  end
+  for _, tails in ipairs(waiting) do
+    for tail in pairs(tails) do
+      if not add(tail) then return nil end
+    end
+  end
+  return parts
+end
+
 --- Returns the offset up to which the file `part` can be read now. Returns math.huge if unknown, or nil if it is gone.
 ---@param part string
 ---@return number?

@@ -348,6 +348,15 @@ function M.since(options, context, time_ms)
 end
 
 --- Returns the number of messages that have not been read yet.
+-- The client's lag is unknown until a partition's first fetch, so only its end-of-partition event counts.
+function M.backlog(self)
+  local parts <const> = {}
+  for _, partition in ipairs(self.partitions) do
+    if not partition.is_finished and not partition.is_at_end then parts[#parts + 1] = partition.name end
+  end
+  return parts
+end
+
 function M.lag(self)
   if not self.client:is_idle() then return self.lag end
   self.lag = 0

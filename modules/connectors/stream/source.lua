@@ -277,6 +277,15 @@ function M.read(self)
   return batch, partition, position
 end
 
+function M.backlog(self)
+  local parts <const> = {}
+  for i, partition in ipairs(self.partitions) do
+    local end_offset <const> = partition.end_offset or self.stream_info[i].last + 1
+    if partition.next_offset < end_offset then parts[#parts + 1] = tostring(partition.number) end
+  end
+  return parts
+end
+
 function M.lag(self)
   local unread_count = 0
   for i, partition in ipairs(self.partitions) do

@@ -2,7 +2,7 @@
 -- open groups together with the read positions. To later steps it is a source of closed groups:
 --
 -- 1. write() adds records to the open time windows.
--- 2. flush() closes the windows that are due and numbers their groups.
+-- 2. flush() closes the windows that are due and numbers their groups. If too many stay open, it moves them to disk.
 -- 3. stored() confirms that this state is stored, so read() may emit those groups.
 -- 4. settled() confirms that all destinations have the groups, so they can be discarded.
 --
@@ -10,25 +10,35 @@
 
 local functions <const> = require "transforms.aggregate.functions"
 local loop <const> = require "mycorrizal.io.loop"
+local spill_file <const> = require "transforms.aggregate.spill_file"
 local task <const> = require "mycorrizal.task"
+local time_options <const> = require "mycorrizal.connector.time_options"
 local value <const> = require "mycorrizal.util.value"
+local watermark <const> = require "transforms.aggregate.watermark"
 local windows <const> = require "transforms.aggregate.windows"
 
 local PARTITION_NAME <const> = "groups"
 -- While the source has unread records, it must be silent this many times longer before it counts as idle.
 local BUSY_TIMEOUT_FACTOR <const> = 10
+local CLOSED_BYTES_MAX <const> = 1 << 20 -- No more windows close while the destinations lack this much of the output.
+local STOP_CHECK_INTERVAL <const> = "100ms"
+local END_OF_TIME <const> = math.maxinteger
 
 ---@class transforms.aggregate.state
 ---@field options table
----@field once boolean Whether the workflow ends when its input ends.
+---@field context table
+---@field watermark transforms.aggregate.watermark
+---@field spill transforms.aggregate.spill_file?
 ---@field windows transforms.aggregate.windows
 ---@field closed { [1]: integer, [2]: string }[] Finished groups not yet at all destinations, as { number, JSON }.
+---@field closed_bytes integer
 ---@field last_closed integer The number of the last closed group.
 ---@field last_stored integer The number of the last group that is stored.
 ---@field last_acked integer The number of the last group that all destinations have.
 ---@field last_write_ms number When records last arrived.
----@field lag fun(): number? Returns how much input is still unread.
 ---@field input_ended boolean?
+---@field is_finished boolean? The input has ended, and all windows are closed.
+---@field on_ack fun()? Resumes the task that waits in destination.flush().
 ---@field wake fun()? Resumes the task that waits in source.read().
 
 -- The destination side and the source side of a step share one options table, which is the key to their shared state.
@@ -36,55 +46,101 @@ local states_by_options <const> = setmetatable({}, { __mode = "k" })
 
 -- ── Destination side ──
 
-local destination <const> = { returns = true }
+local destination <const> = { returns = true, one_writer = true }
 
 function destination.open(options, context)
-  local saved = context.place and context.place.state and value.decode(context.place.state) or {}
-  local self = {
-    options = options, once = context.once, windows = windows.new(options, saved.windows, context.log),
+  local saved <const> = context.place and context.place.state and value.decode(context.place.state) or {}
+  local spill, message, code
+  if context.folder then spill, message, code = spill_file.open(context.folder, saved.spill) end
+  if message then return nil, message, code end
+  local self <const> = {
+    options = options, context = context, windows = windows.new(options, saved.windows, context.log, spill),
     closed = saved.closed or {}, last_closed = saved.last or 0, last_stored = saved.last or 0, last_acked = 0,
-    last_write_ms = loop.now_ms(), lag = context.lag,
+    closed_bytes = 0, last_write_ms = loop.now_ms(), spill = spill, watermark = watermark.new(context.backlog),
   }
+  for _, group in ipairs(self.closed) do self.closed_bytes = self.closed_bytes + #group[2] end
   states_by_options[options] = self
   return self
 end
 
-function destination.write(self, batch)
+function destination.write(self, batch, at)
   self.last_write_ms = loop.now_ms()
-  local failures = self.windows:add(batch, math.floor(loop.wall_ms()))
-  if failures then return true, failures end
-  return nil, ("more than %d aggregation groups are open: increase the option `groups`, or shorten the time window "
-    .. "(`every`)"):format(self.options.groups),
-    "EINVAL"
+  local failures <const> = self.windows:add(batch, math.floor(loop.wall_ms()))
+  if not failures then
+    return nil, ("a time window has more than %d aggregation groups: increase the option `groups`, or shorten the "
+      .. "window (`every`)"):format(self.options.groups), "EINVAL"
+  end
+  if at.place then self.watermark:observe(at.identity .. "/" .. at.place, self.windows.batch_high_ms) end
+  return true, failures
 end
 
 -- Returns true if no record has arrived for the length of a window. If there is unread input, waits longer, because a
--- busy machine may just be slow to read it.
+-- busy machine may just be slow to read it. A run that ends with its input never gives up on unread input.
 local function is_idle(self)
   local idle_ms <const> = loop.now_ms() - self.last_write_ms
   local window_ms <const> = (self.options.every + self.options.late) * 1000
-  return idle_ms >= window_ms and ((self.lag and self.lag() or 0) == 0 or idle_ms >= BUSY_TIMEOUT_FACTOR * window_ms)
+  if idle_ms < window_ms then return false end
+  local backlog <const> = self.context.backlog()
+  if self.context.once then return backlog ~= nil and not backlog[1] end
+  return backlog ~= nil and (self.context.lag() or 0) == 0 or idle_ms >= BUSY_TIMEOUT_FACTOR * window_ms
+end
+
+-- Returns the time up to which windows are due.
+local function due_until_ms(self)
+  if self.input_ended or self.options.every > 0 and is_idle(self) then return END_OF_TIME end
+  local high_ms <const> = self.windows.high_ms
+  return (self.options.time and self.watermark:advance(high_ms) or high_ms) - math.floor(self.options.late * 1000)
 end
 
 -- Returns whether the state holds closed groups that all destinations have received, and so can be discarded.
 local function has_acked_groups(self) return self.closed[1] ~= nil and self.closed[1][1] <= self.last_acked end
 
-function destination.due(self) return has_acked_groups(self) or self.windows:is_due(is_idle(self)) end
-
-function destination.flush(self, is_end)
-  local close_all <const> = is_end and self.once or self.options.every > 0 and is_idle(self)
-  for _, line in ipairs(self.windows:close_and_summarize(close_all)) do
-    self.last_closed = self.last_closed + 1
-    self.closed[#self.closed + 1] = { self.last_closed, line }
-  end
+local function discard_acked_groups(self)
   local first_unacked = 1
   while self.closed[first_unacked] and self.closed[first_unacked][1] <= self.last_acked do
-    first_unacked = first_unacked + 1
+    first_unacked, self.closed_bytes = first_unacked + 1, self.closed_bytes - #self.closed[first_unacked][2]
   end
   self.closed = table.move(self.closed, first_unacked, #self.closed, 1, {})
-  self.input_ended = is_end and self.once
-  local saved_state <const> = { windows = self.windows:export_state(), closed = self.closed, last = self.last_closed }
-  return { state = assert(value.encode(saved_state)) }
+end
+
+-- Applies the destinations' backpressure to the input. Groups that are not stored yet cannot be acknowledged.
+local function await_capacity(self)
+  while self.closed_bytes >= CLOSED_BYTES_MAX and self.last_acked < self.last_stored and self.context.is_running() do
+    task.deadline(STOP_CHECK_INTERVAL, task.await, function(callback)
+      self.on_ack = callback
+      return true
+    end)
+    self.on_ack, self.last_write_ms = nil, loop.now_ms()
+    discard_acked_groups(self)
+  end
+end
+
+function destination.due(self) return has_acked_groups(self) or self.windows:is_due(due_until_ms(self)) end
+
+function destination.urgent(self) return self.windows.count > self.options.groups end
+
+function destination.has_more(self)
+  return self.input_ended and self.context.is_running() and self.windows:is_due(END_OF_TIME)
+end
+
+function destination.flush(self, is_end)
+  self.input_ended = self.input_ended or is_end and self.context.once
+  local until_ms <const> = due_until_ms(self)
+  discard_acked_groups(self)
+  if (self.input_ended or destination.urgent(self)) and self.windows:is_due(until_ms) then await_capacity(self) end
+  local ok, message, code = self.windows:close(until_ms, function(line)
+    self.last_closed, self.closed_bytes = self.last_closed + 1, self.closed_bytes + #line
+    self.closed[#self.closed + 1] = { self.last_closed, line }
+  end, function() return self.closed_bytes < CLOSED_BYTES_MAX end)
+  if ok and destination.urgent(self) then ok, message, code = self.windows:spill_all() end
+  if not ok then return nil, message, code end
+  self.is_finished = self.input_ended and not self.windows:is_due(END_OF_TIME)
+  return {
+    state = assert(value.encode {
+      windows = self.windows:export_state(), closed = self.closed, last = self.last_closed,
+      spill = self.spill:export_state(),
+    }),
+  }
 end
 
 local function wake_reader(self)
@@ -96,10 +152,10 @@ end
 function destination.stored(self)
   self.last_stored = self.last_closed
   wake_reader(self)
-  return true
+  return self.spill:remove_if_empty()
 end
 
-function destination.close() end
+function destination.close(self) self.spill:close() end
 
 -- ── Source side ──
 
@@ -139,7 +195,7 @@ function source.read(self)
       assert(self.parser:parse(self.batch, true))
       return self.batch, PARTITION_NAME, { offset = self.at }
     end
-    if shared_state.input_ended and shared_state.last_stored == shared_state.last_closed then return nil end
+    if shared_state.is_finished and shared_state.last_stored == shared_state.last_closed then return nil end
     task.await(function(callback)
       shared_state.wake = callback
       return true
@@ -150,7 +206,12 @@ end
 -- Returns the position to rewind to. It is always 0, because a rewind also restores the counter that numbers groups.
 function source.since() return { [PARTITION_NAME] = { offset = 0 } } end
 
-function source.settled(self, _, position) states_by_options[self.options].last_acked = position.offset end
+function source.settled(self, _, position)
+  local state <const> = states_by_options[self.options]
+  local resume_flush <const> = state.on_ack
+  state.last_acked, state.on_ack = position.offset, nil
+  if resume_flush then resume_flush() end
+end
 
 return {
   name = "aggregate",
@@ -166,7 +227,11 @@ return {
       type = "duration", default = 0,
       doc = "length of each time window; 0 aggregates the whole input as one window, which requires an input that ends",
     },
-    time = { type = "string", doc = "field that contains the record's timestamp (default: the time of arrival)" },
+    time = {
+      type = "string", doc = "field that contains the record's timestamp or Unix time (default: the time of arrival)",
+    },
+    zone = time_options.zone("to which windows are aligned, and of times that have none", "UTC"),
+    unit = time_options.UNIT,
     late = {
       type = "duration", default = "5s",
       doc = "how long a time window stays open after its end to accept late records, measured by the records' "
@@ -174,15 +239,16 @@ return {
     },
     groups = {
       type = "integer", min = 1, max = 50000, default = 10000,
-      doc = "maximum number of groups that are aggregated in memory at the same time",
+      doc = "maximum number of groups in one time window, and in memory; further windows wait on disk",
     },
   },
   check = function(options) return select(2, functions.parse(options.fields)) end,
   gathers = {
     destination = destination, source = source,
     result = function(self)
-      local summary_lines = self.windows:close_and_summarize(true)
-      return summary_lines[1] and table.concat(summary_lines, "\n") .. "\n" or ""
+      local lines <const> = {}
+      assert(self.windows:close(END_OF_TIME, function(line) lines[#lines + 1] = line .. "\n" end))
+      return table.concat(lines)
     end,
   },
   examples = {

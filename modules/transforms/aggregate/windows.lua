@@ -1,16 +1,16 @@
--- The open groups of an aggregate step, keyed by time window and `by` values. A window closes when a record's time
--- passes the window's end plus the option `late`, or when the input has been idle for the length of a window.
+-- The open groups of an aggregate step, keyed by time window and `by` values. They are in memory, or in a spill file.
 
 local functions <const> = require "transforms.aggregate.functions"
 local json <const> = require "mycorrizal.json"
 local value_kinds <const> = require "transforms.aggregate.value_kinds"
 local record <const> = require "mycorrizal.record"
-local text <const> = require "mycorrizal.text"
+local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local EARLIEST_TIME_MS <const> = -(1 << 62) -- A time in ms that is earlier than all records.
 local STATE_VERSION <const> = 2
+local GROUPS_PER_YIELD <const> = 1000
 
 ---@class transforms.aggregate.group
 ---@field time integer The start of the group's window, in ms since 1970.
@@ -25,9 +25,13 @@ local STATE_VERSION <const> = 2
 ---@field private seen_kinds table<integer, integer> For each min() and max() field, a bit set of the value kinds seen.
 ---@field private warned table<string, boolean> The fields for which a warning was logged.
 ---@field private log fun(level: string, message: string)?
----@field groups table<string, transforms.aggregate.group>
----@field count integer
----@field high_ms integer The latest record time seen (the high watermark).
+---@field private calendar myco.record.calendar
+---@field private spill transforms.aggregate.spill_file?
+---@field private groups table<string, transforms.aggregate.group> The groups in memory.
+---@field private keys_by_window table<integer, string[]> Their keys, by the start of their window.
+---@field count integer The number of groups in memory.
+---@field high_ms integer The latest record time seen.
+---@field batch_high_ms integer The latest record time in the last batch.
 ---@field closed_ms integer Windows that end at or before this time are closed.
 local AggregateWindows <const> = {}
 AggregateWindows.__index = AggregateWindows
@@ -65,13 +69,17 @@ end
 ---@param options table
 ---@param saved { groups: table, high_ms: integer, closed_ms: integer, version: integer? }?
 ---@param log fun(level: string, message: string)?
+---@param spill transforms.aggregate.spill_file?
 ---@return transforms.aggregate.windows
-function M.new(options, saved, log)
+function M.new(options, saved, log, spill)
   local all_fields <const> = assert(functions.parse(options.fields))
   if saved and not saved.version then saved = upgrade_state(saved, all_fields) end
   saved = saved or { groups = {}, high_ms = EARLIEST_TIME_MS, closed_ms = EARLIEST_TIME_MS }
-  local group_count = 0
-  for _ in pairs(saved.groups) do group_count = group_count + 1 end
+  local group_count, keys_by_window <const> = 0, {}
+  for key, group in pairs(saved.groups) do
+    group_count, keys_by_window[group.time] = group_count + 1, keys_by_window[group.time] or {}
+    table.insert(keys_by_window[group.time], key)
+  end
   local seen_kinds <const> = {}
   for i, field in ipairs(all_fields) do
     if field.reduce == "min" or field.reduce == "max" then
@@ -84,29 +92,31 @@ function M.new(options, saved, log)
   return setmetatable({
     options = options, fields = all_fields, every_ms = math.floor(options.every * 1000),
     late_ms = math.floor(options.late * 1000), groups = saved.groups, count = group_count, high_ms = saved.high_ms,
-    closed_ms = saved.closed_ms, seen_kinds = seen_kinds, warned = {}, log = log,
+    closed_ms = saved.closed_ms, seen_kinds = seen_kinds, warned = {}, log = log, keys_by_window = keys_by_window,
+    calendar = assert(record.calendar { zone = options.zone, unit = options.unit }), spill = spill,
+    batch_high_ms = EARLIEST_TIME_MS,
   }, AggregateWindows)
 end
 
+local function window_end(self, start_ms)
+  return self.every_ms > 0 and self.calendar:window_end(self.every_ms, start_ms) or math.maxinteger
+end
+
 -- Adds partial results to the group of a time window. `by` has the group's values in canonical form, `by_as_written` as
--- the record spelled them. Returns false if the group is new and too many groups are open.
+-- the record spelled them. Returns false if the group is new and its window has too many groups.
 local function add_to_group(self, start_ms, by, by_as_written, partials)
   local key <const> = start_ms .. " " .. by
   local group = self.groups[key]
   if not group then
-    if self.count >= self.options.groups then return false end
+    local keys <const> = self.keys_by_window[start_ms] or {}
+    if #keys >= self.options.groups then return false end
+    self.keys_by_window[start_ms], keys[#keys + 1] = keys, key
     group = { time = start_ms, by = {}, states = {} }
     for value in by_as_written:gmatch "[^\0]+" do group.by[#group.by + 1] = value end
     self.groups[key], self.count = group, self.count + 1
   end
   merge_partials(self.fields, group.states, partials)
   return true
-end
-
--- Formats a time with a four-digit year, even before the year 1000.
-local function format_time(ms)
-  local time_text <const> = text.show_time(ms)
-  return ("0"):rep(#"1970-01-01T00:00:00Z" - #time_text) .. time_text
 end
 
 -- Returns the kind of value (number, time or text) that a group's min or max accepts. A new group takes the most
@@ -124,15 +134,15 @@ local function choose_value_kind(self, group_rows, i)
   return group_rows.kinds[i] or nil
 end
 
--- Resets a group's min or max if it is only a placeholder for missing data, such as "NA", now that a real value has
--- arrived. The record with the placeholder was accepted in an earlier batch, so it can no longer be rejected.
+-- Resets a group's min or max if it cannot be compared with values of `kind`, as with a placeholder such as "NA". The
+-- record with that value was accepted in an earlier batch, so it can no longer be rejected.
 local function drop_placeholder_min_max(self, group, i, kind)
   local current_extreme <const>, name <const> = group and group.states[i], self.fields[i].name
   if not current_extreme or value_kinds.kind_of(current_extreme) == kind then return end
   group.states[i] = false
   if self.warned[name] or not self.log then return end
   self.warned[name] = true
-  self.log("warn", ("%s: ignored the value %s, because it cannot be compared with later values of its group: set such "
+  self.log("warn", ("%s: ignored the value %s, because it cannot be compared with other values of its group: set such "
     .. "values to null in an earlier step"):format(name, current_extreme))
 end
 
@@ -140,10 +150,10 @@ end
 -- Returns the reason if the record fails, or nil and true if too many groups are open.
 local function add_record_to_group(self, time, group_rows, by_as_written, values)
   local start_ms <const> = group_rows.start
-  if self.every_ms > 0 and start_ms + self.every_ms <= self.closed_ms then
+  if window_end(self, start_ms) <= self.closed_ms then
     return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer for delayed "
       .. "records")
-      :format(format_time(start_ms))
+      :format(self.calendar:show(start_ms))
   end
   local partial_states = {}
   for i, field in ipairs(self.fields) do
@@ -162,7 +172,7 @@ local function add_record_to_group(self, time, group_rows, by_as_written, values
     end
   end
   if not add_to_group(self, start_ms, group_rows.by, by_as_written, partial_states) then return nil, true end
-  self.high_ms = math.max(self.high_ms, time)
+  self.high_ms, self.batch_high_ms = math.max(self.high_ms, time), math.max(self.batch_high_ms, time)
 end
 
 --- Adds records one by one, from the row `first_row` on. Returns the same as Windows:add().
@@ -180,13 +190,13 @@ function AggregateWindows:add_rows(batch, now_ms, first_row)
   local entries <const>, by_key <const> = {}, {}
   for _, row in ipairs(rows) do
     local time_ms = now_ms ---@type integer|false|nil
-    if options.time then time_ms = time_column[row] and text.read_time(time_column[row]) end
+    if options.time then time_ms = time_column[row] and self.calendar:read(time_column[row]) end
     if time_ms then
       local group_values, values = {}, {}
       for i, column in ipairs(columns) do group_values[i] = column[row] or "null" end
       for i in ipairs(self.fields) do values[i] = not field_columns[i] and "1" or field_columns[i][row] end
       local raw_key <const> = table.concat(group_values, "\0")
-      local start_ms <const> = self.every_ms > 0 and time_ms // self.every_ms * self.every_ms or 0
+      local start_ms <const> = self.every_ms > 0 and self.calendar:window_start(self.every_ms, time_ms) or 0
       local canonical_key <const> = record.canonical(raw_key)
       local key <const> = start_ms .. " " .. canonical_key
       local group_rows <const> = by_key[key] or { key = key, start = start_ms, by = canonical_key, kinds = {} }
@@ -200,7 +210,8 @@ function AggregateWindows:add_rows(batch, now_ms, first_row)
       reason, is_full = add_record_to_group(self, table.unpack(entries[row]))
       if is_full then return nil end
     else
-      reason = ("field %s: %s is not a valid time"):format(options.time, time_column[row] or "null")
+      local given <const> = time_column[row] or "null"
+      reason = ("field %s: %s is not a valid time%s"):format(options.time, given, select(2, self.calendar:read(given)))
     end
     if reason then failures[#failures + 1] = { row = row, reason = reason } end
   end
@@ -223,22 +234,23 @@ local function may_mix_value_types(self, summary, is_partial)
   return false
 end
 
---- Adds the records of a batch, and returns those that failed. Returns nil if too many groups are open.
+--- Adds the records of a batch, and returns those that failed. Returns nil if a window has too many groups.
 ---@param batch myco.record.batch
 ---@param now_ms integer
 ---@return { row: integer, reason: string }[]?
 function AggregateWindows:add(batch, now_ms)
   local summary <const>, high_ms <const>, next_row <const> = batch:summarize {
     by = self.options.by or {}, measures = self.fields, time = self.options.time, now_ms = now_ms,
-    every_ms = self.every_ms, closed_ms = self.closed_ms,
+    every_ms = self.every_ms, closed_ms = self.closed_ms, calendar = self.calendar,
   }
+  self.batch_high_ms = EARLIEST_TIME_MS
   if may_mix_value_types(self, summary, next_row ~= nil) then return self:add_rows(batch, now_ms, 1) end
   for _, partials in ipairs(summary) do
     if not add_to_group(self, partials.start_ms, partials.by, partials.written or partials.by, partials) then
       return nil
     end
   end
-  self.high_ms = math.max(self.high_ms, high_ms)
+  self.high_ms, self.batch_high_ms = math.max(self.high_ms, high_ms), math.max(self.batch_high_ms, high_ms)
   if next_row then return self:add_rows(batch, now_ms, next_row) end
   return {}
 end
@@ -247,7 +259,7 @@ end
 local function encode_group(self, group)
   local parts, options = {}, self.options
   if self.every_ms > 0 then
-    parts[1] = ('%s:"%s"'):format(json.encode(options.time or "time"), format_time(group.time))
+    parts[1] = ('%s:"%s"'):format(json.encode(options.time or "time"), self.calendar:show(group.time))
   end
   for i, name in ipairs(options.by or {}) do parts[#parts + 1] = ("%s:%s"):format(json.encode(name), group.by[i]) end
   for i, field in ipairs(self.fields) do
@@ -257,41 +269,111 @@ local function encode_group(self, group)
   return ("{%s}"):format(table.concat(parts, ","))
 end
 
---- Returns true if a window is ready to be closed.
----@param is_idle boolean No record has arrived for the length of a window.
----@return boolean
-function AggregateWindows:is_due(is_idle)
-  if self.every_ms == 0 or self.count == 0 then return false end
-  if is_idle then return true end
-  local watermark_ms <const> = self.high_ms - self.late_ms
-  for _, group in pairs(self.groups) do
-    if group.time + self.every_ms <= watermark_ms then return true end
-  end
-  return false
+local function sorted_keys(map)
+  local keys <const> = {}
+  for key in pairs(map) do keys[#keys + 1] = key end
+  table.sort(keys)
+  return keys
 end
 
---- Closes the windows that are due, or all windows, and returns the summary records of their groups as JSON.
----@param close_all boolean
----@return string[] lines
-function AggregateWindows:close_and_summarize(close_all)
-  local watermark_ms, closing_keys, lines = self.high_ms - self.late_ms, {}, {}
-  for key, group in pairs(self.groups) do
-    if close_all or self.every_ms > 0 and group.time + self.every_ms <= watermark_ms then
-      closing_keys[#closing_keys + 1] = key
+-- Returns the earlier of `start_ms` and the start of the first window on disk.
+local function earliest_with_spilled(self, start_ms)
+  local spilled_ms <const> = self.spill and self.spill:earliest()
+  return start_ms and spilled_ms and math.min(start_ms, spilled_ms) or start_ms or spilled_ms
+end
+
+--- Returns true if an open window ends at or before a time.
+---@param until_ms integer
+---@return boolean
+function AggregateWindows:is_due(until_ms)
+  local start_ms = earliest_with_spilled(self, nil)
+  for time in pairs(self.keys_by_window) do start_ms = math.min(start_ms or time, time) end
+  return start_ms ~= nil and window_end(self, start_ms) <= until_ms
+end
+
+local function groups_in_memory(self, start_ms)
+  local groups <const> = {}
+  for _, key in ipairs(self.keys_by_window[start_ms] or {}) do groups[key] = self.groups[key] end
+  return groups
+end
+
+local function remove_from_memory(self, start_ms)
+  for _, key in ipairs(self.keys_by_window[start_ms] or {}) do self.groups[key], self.count = nil, self.count - 1 end
+  self.keys_by_window[start_ms] = nil
+end
+
+-- Merges `later`, which summarizes later records of the same group, into `group`.
+local function merge_groups(self, group, later)
+  local partials <const> = {}
+  for i, field in ipairs(self.fields) do
+    local kind <const> = self.seen_kinds[i]
+      and (value_kinds.kind_unless_null(group.states[i]) or value_kinds.kind_unless_null(later.states[i]))
+    if kind then
+      drop_placeholder_min_max(self, group, i, kind)
+      drop_placeholder_min_max(self, later, i, kind)
+    end
+    partials[i] = later.states[i] and field.partial(later.states[i])
+  end
+  merge_partials(self.fields, group.states, partials)
+end
+
+-- Removes a window from memory and disk, and returns its groups.
+local function take_window(self, start_ms)
+  local pieces, message, code = {}, nil, nil
+  if self.spill then pieces, message, code = self.spill:take(start_ms) end
+  if not pieces then return nil, message, code end
+  pieces[#pieces + 1] = groups_in_memory(self, start_ms)
+  remove_from_memory(self, start_ms)
+  local groups <const> = pieces[1]
+  for i = 2, #pieces do
+    for key, later in pairs(pieces[i]) do
+      if groups[key] then merge_groups(self, groups[key], later) else groups[key] = later end
     end
   end
-  table.sort(closing_keys, function(a, b)
-    local group_a, group_b = self.groups[a], self.groups[b]
-    if group_a.time ~= group_b.time then return group_a.time < group_b.time end
-    return a < b
-  end)
-  for i, key in ipairs(closing_keys) do
-    local group = self.groups[key]
-    lines[i] = encode_group(self, group)
-    self.closed_ms = math.max(self.closed_ms, group.time + self.every_ms)
-    self.groups[key], self.count = nil, self.count - 1
+  return groups
+end
+
+--- Closes the windows that end at or before a time, earliest first.
+---@param until_ms integer With math.maxinteger, all windows are due.
+---@param emit fun(line: string) Receives the summary record of each group, as JSON.
+---@param has_capacity (fun(): boolean)? Called before each window. Closing stops if it returns false.
+---@return true?
+---@return string? message
+---@return string? code
+function AggregateWindows:close(until_ms, emit, has_capacity)
+  local starts <const>, next_start, emitted_count = sorted_keys(self.keys_by_window), 1, 0
+  while not has_capacity or has_capacity() do
+    local start_ms <const> = earliest_with_spilled(self, starts[next_start])
+    if not start_ms or window_end(self, start_ms) > until_ms then break end
+    local groups <const>, message, code = take_window(self, start_ms)
+    if not groups then return nil, message, code end
+    if start_ms == starts[next_start] then next_start = next_start + 1 end
+    if self.every_ms > 0 then self.closed_ms = math.max(self.closed_ms, window_end(self, start_ms)) end
+    for _, key in ipairs(sorted_keys(groups)) do
+      emit(encode_group(self, groups[key]))
+      emitted_count = emitted_count + 1
+    end
+    if has_capacity and emitted_count >= GROUPS_PER_YIELD then
+      emitted_count = 0
+      task.yield()
+    end
   end
-  return lines
+  return true
+end
+
+--- Moves all groups from memory to the spill file.
+---@return true?
+---@return string? message
+---@return string? code
+function AggregateWindows:spill_all()
+  local windows <const> = {}
+  for i, start_ms in ipairs(sorted_keys(self.keys_by_window)) do
+    windows[i] = { time = start_ms, groups = groups_in_memory(self, start_ms) }
+  end
+  local ok <const>, message, code = self.spill:append(windows)
+  if not ok then return nil, message, code end
+  self.groups, self.keys_by_window, self.count = {}, {}, 0
+  return true
 end
 
 --- Returns the state to store, from which M.new() resumes.

@@ -5,7 +5,6 @@
 -- inputs: after = "log", or after = { "web", "app" }. A connector that supports both roles is a source if it is the
 -- first step or has no inputs (after = {}).
 
-local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local core <const> = require "mycorrizal.core"
 
 local M <const> = {}
@@ -101,7 +100,7 @@ local function has_cycle(step, visited)
   return false
 end
 
---- Reports steps without input or output, cycles, and aggregating steps with several inputs.
+--- Reports steps without input or output, and cycles.
 ---@param builder myco.workflow.plan_builder
 function M.report_problems(builder)
   for _, step in ipairs(builder.steps) do
@@ -110,9 +109,6 @@ function M.report_problems(builder)
     elseif step.role ~= "destination" and #step.next == 0 then
       local error_format = "the output of step '%s' is not used: add a destination after it"
       builder:add_problem(error_format:format(step.name), step.index)
-    elseif aggregating_step.is_aggregating(step) and aggregating_step.count_input_paths(step) > 1 then
-      builder:add_problem(("step '%s' has several inputs but supports only one: add a separate step for each input")
-        :format(step.name), step.index)
     elseif has_cycle(step, {}) then
       builder:add_problem(("step '%s' is part of a cycle: check the `after` options"):format(step.name),
         step.index, "after")

@@ -2,7 +2,11 @@
 -- destination, which stores its unfinished groups with the positions. To the steps after it, it is a source. Both
 -- halves therefore have the usual delivery guarantees, and the workflow runs like two workflows in sequence.
 
+local loop <const> = require "mycorrizal.io.loop"
+
 local M <const> = {}
+
+local QUIET_AFTER_MS <const> = 500 -- A source that has waited this long for input may have none.
 
 ---@class myco.workflow.aggregator
 ---@field destination myco.workflow.side
@@ -49,6 +53,39 @@ function M.count_input_paths(step)
     path_count = path_count + (M.is_aggregating(input) and 1 or M.count_input_paths(input))
   end
   return path_count
+end
+
+-- Returns the partitions of a source that may have unread records, or nil if it cannot name them all.
+local function unread_partitions(source)
+  local side <const>, since_ms <const> = source.step.side, source.waiting_since_ms
+  if source.has_ended then return {} end
+  local is_quiet <const> = since_ms and loop.now_ms() - since_ms >= QUIET_AFTER_MS
+    and (side.backlog or not side.lag or (side.lag(source.handle) or 0) == 0)
+  local partitions = {}
+  if side.backlog then partitions = side.backlog(source.handle) end
+  if is_quiet or not partitions then return partitions end
+  -- The batch that was read last may still be in an earlier step.
+  partitions[#partitions + 1] = source.last_partition
+  return source.last_partition and partitions
+end
+
+--- Returns the inputs of an aggregating step that may have unread records, as "SOURCE/PLACE", or nil if some are not
+--- known.
+---@param run myco.workflow.run
+---@param step myco.workflow.step The step as a destination.
+---@return string[]?
+function M.backlog(run, step)
+  local inputs <const> = {}
+  for _, source in ipairs(run.sources) do
+    local is_input = false
+    for _, edge in ipairs(source.edges) do is_input = is_input or edge.step.origin == step.origin end
+    local partitions <const>, place <const> = not is_input and {} or unread_partitions(source), source.step.side.place
+    if not partitions then return nil end
+    for _, partition in ipairs(partitions) do
+      inputs[#inputs + 1] = source.step.name .. "/" .. (place and place(source.handle, partition) or partition)
+    end
+  end
+  return inputs
 end
 
 ---@class myco.workflow.aggregation

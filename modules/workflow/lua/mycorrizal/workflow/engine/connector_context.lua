@@ -1,5 +1,6 @@
 -- Builds the context that a run passes to a connector's open().
 
+local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local directory <const> = require "mycorrizal.io.directory"
 local name_on_disk <const> = require "mycorrizal.io.name_on_disk"
 
@@ -77,6 +78,8 @@ function M.new(run, step, overrides)
     batch_size = DEFAULT_BATCH_BYTES, machine = options.home and run.node.name or nil, drains = options.drains or false,
     linked = function() return M.reachable_endpoints(step) end,
     lag = function() return run:lag() end, -- the unread input of all sources
+    backlog = step.origin and function() return aggregating_step.backlog(run, step) end,
+    is_running = function() return run.status == "running" end,
     log = function(level, message) options.log(level, ("%s: %s"):format(step.name, message)) end,
   }
   for name, value in pairs(overrides) do context[name] = value end

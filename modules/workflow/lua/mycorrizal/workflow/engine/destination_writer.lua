@@ -259,7 +259,7 @@ local function store_positions(self, is_end)
   end
   if ok then ok, message, code = add_to_history(self) end
   if not ok then return nil, message, code end
-  self.is_holding = next(unflushed_from) ~= nil
+  self.is_holding = next(unflushed_from) ~= nil or side.has_more and side.has_more(self.handle) or false
   return self.is_holding
 end
 

@@ -136,6 +136,7 @@ function M.attach_edge(edge)
     flush = function(_, is_end) return flush_shared_destination(shared, edge, is_end) end,
     due = function() return not shared.is_locked and step.side.due ~= nil and step.side.due(shared.handle) end,
     urgent = function() return step.side.urgent ~= nil and step.side.urgent(shared.handle) end,
+    has_more = function() return step.side.has_more ~= nil and step.side.has_more(shared.handle) end,
     stored = false,
     close = close_shared,
   }, { __index = step.side })

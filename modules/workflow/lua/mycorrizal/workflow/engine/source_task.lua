@@ -108,14 +108,23 @@ local function read_without_waiting(run, source)
   return batch, partition, to
 end
 
+-- Tracks which partition has delivered records last, and since when none have arrived, for aggregating_step.backlog().
+local function note_batch(source, batch, partition)
+  if batch and batch:count() > 0 then source.last_partition, source.waiting_since_ms = partition, nil end
+end
+
 -- Returns the next batch. The wait for input ends immediately when the run stops.
 local function read_batch(run, source)
   local batch, partition, to = read_without_waiting(run, source)
+  note_batch(source, batch, partition)
   if batch or partition then return batch, partition, to end
   if run.status ~= "running" then return nil end -- Stopping has already cancelled the readers, so start no new one.
   local started_ms = loop.now_ms()
+  source.waiting_since_ms = source.waiting_since_ms or started_ms
   source.reader = task.spawn(function()
-    return run.retrier:read(source.step.name, source.step.side.read, source.handle)
+    batch, partition, to = run.retrier:read(source.step.name, source.step.side.read, source.handle)
+    note_batch(source, batch, partition)
+    return batch, partition, to
   end)
   while source.reader.status == "running" do -- While waiting for input, keep committing positions periodically.
     task.deadline(COMMIT_INTERVAL, source.reader.join, source.reader)
@@ -157,6 +166,7 @@ function M.run(run, source)
     if ok then ok, message, code = run_periodic_work(run, source) end
     if not ok then return nil, message, code end
   end
+  source.has_ended = run.status == "running"
   local ok, message, code = commit_positions(source, true, run.status == "running")
   for _, edge in ipairs(source.edges) do
     if ok then ok, message, code = edge:record_final_positions() end

@@ -3,6 +3,7 @@
 local bulk_sender <const> = require "mycorrizal.connector.bulk_sender"
 local field_template <const> = require "mycorrizal.connector.field_template"
 local json <const> = require "mycorrizal.json"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 
 local OPTIONS <const> = {
   index = {
@@ -15,6 +16,9 @@ local OPTIONS <const> = {
     doc = "bulk action: index replaces a document that has the same ID, and create rejects the record "
       .. "(default: index with id_field, otherwise create)",
   },
+  changes = keyed_changes.OPTION,
+  zone = field_template.ZONE_OPTION,
+  unit = field_template.UNIT_OPTION,
   api_key = {
     type = "string", secret = true, address = true, doc = "encoded Elasticsearch API key, for the Authorization header",
   },
@@ -24,39 +28,55 @@ local OPTIONS <const> = {
 local RESPONSE_FILTER_QUERY <const> = "filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,"
   .. "items.*.error.caused_by.reason"
 
--- Errors with a 4xx status that are the fault of the index, not of the record, so the record is not marked as failed.
+local DELETE_ACTION <const> = '{"delete":{'
 local INDEX_ERRORS <const> = { index_closed_exception = true, cluster_block_exception = true }
 
+-- Returns whether an error with a 4xx status is the fault of the index or the cluster, and not of the record. The shard
+-- limit has no error type of its own.
+local function is_server_fault(failure)
+  if type(failure) ~= "table" then return false end
+  return INDEX_ERRORS[failure.type] or tostring(failure.reason):find "^Validation Failed: .* maximum[%a ]* shards open"
+end
+
 local function open(options, context)
-  local index <const>, message = field_template.compile(options.index, "text", context.engine)
+  local index <const>, message = field_template.compile(options.index, "text", context.engine, nil, options)
   if not index then return nil, "index: " .. message end
   return {
     index = index, id_field = options.id_field, action = options.action or options.id_field and "index" or "create",
   }
 end
 
-local function new_encoder(state, batch)
+-- The action `create` never changes a document, so it stores change records as a log.
+local function change_key(options) return options.changes and options.action ~= "create" and options.id_field or nil end
+
+local function is_valid_id(id) return id and id ~= "" and utf8.len(id) end
+
+local function new_encoder(state, batch, changes)
   local index_names <const>, failures <const> = state.index:render(batch)
-  local reasons_by_row <const>, action_prefixes <const> = {}, {}
+  local reasons_by_row <const>, index_members <const> = {}, {}
   for _, failure in ipairs(failures) do reasons_by_row[failure.row] = "index: " .. failure.reason end
   local document_ids <const> = state.id_field and batch:column(state.id_field)
+  local function target_of(index, id) return index_members[index] .. ',"_id":' .. json.encode(id) .. "}}\n" end
+  local action <const> = ('{"%s":{'):format(state.action)
   return function(row, line)
     local index <const> = index_names[row]
     if not index then return nil, reasons_by_row[row] end
-    if not action_prefixes[index] then
+    if not index_members[index] then
       -- Elasticsearch evaluates <name> as date math, which would let a record's field select any index.
       if not utf8.len(index) or index == "" or index:find "^<" and not state.index.prefix:find "^<" then
         return nil, "index: the fields of the record do not form a valid index name"
       end
-      action_prefixes[index] = ('{"%s":{"_index":%s'):format(state.action, json.encode(index))
+      index_members[index] = '"_index":' .. json.encode(index)
     end
-    if not document_ids then return action_prefixes[index] .. "}}\n" .. line .. "\n" end
-    local id <const> = document_ids[row]
-    if not id or id == "" or not utf8.len(id) then
+    if not document_ids then return action .. index_members[index] .. "}}\n" .. line .. "\n" end
+    if not is_valid_id(document_ids[row]) then
       return nil, ("the field %s, which holds the document ID, is missing, empty or not UTF-8"):format(state.id_field)
     end
-    local action_line <const> = action_prefixes[index] .. ',"_id":' .. json.encode(id) .. "}}\n"
-    return action_line .. line .. "\n", state.action == "index" and action_line or nil
+    local target <const> = target_of(index, document_ids[row])
+    if changes.deletes[row] then return DELETE_ACTION .. target, target end
+    local old_target <const> = is_valid_id(changes.old_keys[row]) and target_of(index, changes.old_keys[row])
+    return action .. target .. line .. "\n", state.action == "index" and target or nil, nil,
+      old_target and { data = DELETE_ACTION .. old_target, key = old_target } or nil
   end
 end
 
@@ -77,8 +97,8 @@ local function parse_item_result(item)
   local result <const> = type(item) == "table" and select(2, next(item))
   if type(result) ~= "table" or math.type(result.status) ~= "integer" then return nil end
   if result.status >= 200 and result.status < 300 and not result.error then return false end
-  local code = bulk_sender.retry_code(result.status)
-  if not code and type(result.error) == "table" and INDEX_ERRORS[result.error.type] then code = "EDENIED" end
+  if result.status == 404 and item.delete then return false end -- The document or its index is already gone.
+  local code <const> = bulk_sender.retry_code(result.status) or is_server_fault(result.error) and "EDENIED" or nil
   return { reason = ("%d: %s"):format(result.status, describe_error(result.error) or "no reason"), code = code }
 end
 
@@ -100,6 +120,12 @@ local function explain_error(response)
   return type(decoded) == "table" and describe_error(decoded.error) or nil
 end
 
+local function error_code(response)
+  local decoded <const> = json.decode(response.body)
+  return bulk_sender.retry_code(response.status)
+    or type(decoded) == "table" and is_server_fault(decoded.error) and "EDENIED" or nil
+end
+
 return bulk_sender.destination {
   name = "elasticsearch", title = "Elasticsearch and OpenSearch",
   doc = "Writes records as documents to Elasticsearch or OpenSearch.",
@@ -107,4 +133,5 @@ return bulk_sender.destination {
   content_type = "application/x-ndjson",
   authorization = function(options) return options.api_key and "ApiKey " .. options.api_key end,
   open = open, encoder = new_encoder, body = build_body, read = read_response, explain = explain_error,
+  change_key = change_key, error_code = error_code,
 }

@@ -22,7 +22,10 @@ local OPTIONS <const> = {
     type = "string",
     doc = "top-level field that holds the text (body) of the log record (default: message, msg or line)",
   },
-  severity_field = { type = "string", doc = "field that holds the severity (default: severity or level)" },
+  severity_field = {
+    type = "string",
+    doc = "field that holds the severity (default: severity, level, severity_text, levelname or log.level)",
+  },
   time_field = log_fields.TIME_OPTION,
 }
 
@@ -32,7 +35,18 @@ local BODY_FIELD_RANKS <const> = { message = 1, msg = 2, line = 3 } -- The lowes
 local SEVERITY_NUMBERS <const> = {
   trace = 1, debug = 5, info = 9, information = 9, informational = 9, notice = 10, warn = 13, warning = 13, err = 17,
   error = 17, crit = 18, critical = 18, alert = 19, emerg = 21, emergency = 21, fatal = 21, panic = 21,
+  finest = 1, verbose = 1, finer = 5, fine = 6, config = 7, severe = 17, dpanic = 19,
 }
+for _, name in ipairs { "trace", "debug", "info", "warn", "error", "fatal" } do
+  for level = 2, 4 do SEVERITY_NUMBERS[name .. level] = SEVERITY_NUMBERS[name] + level - 1 end
+end
+local SEVERITY_FIELDS <const> = { "severity", "level", "severity_text", "levelname", "log.level" }
+local TRACE_ID_FIELDS <const> = { "trace_id", "traceId", "traceID", "TraceId", "traceid", "trace.id" }
+local SPAN_ID_FIELDS <const> = { "span_id", "spanId", "spanID", "SpanId", "spanid", "span.id" }
+local TRACE_FLAGS_FIELDS <const> = { "trace_flags", "traceFlags", "TraceFlags" }
+
+-- OTLP allows a retry only after these statuses.
+local RETRYABLE_STATUSES <const> = { [429] = true, [502] = true, [503] = true, [504] = true }
 
 local function open(options, context)
   local resource <const>, _, message = log_fields.labels(options, "resource", "resource_fields")
@@ -60,17 +74,53 @@ local function encode_body_and_attributes(line, body_ranks)
   return table.concat(attributes)
 end
 
-local function encode_severity(severity)
-  if not severity or not utf8.len(severity) then return "" end
-  return protobuf.number_field(2, SEVERITY_NUMBERS[severity:lower()] or 0) .. bytes_field(3, severity)
+-- Returns a function that gives a row's value in the first of the fields `names` that has one.
+local function first_of(batch, names)
+  local columns <const> = {}
+  for i, name in ipairs(names) do columns[i] = batch:column(name) end
+  return function(row)
+    for _, column in ipairs(columns) do
+      if column[row] then return column[row] end
+    end
+  end
+end
+
+-- A numeric level has no severity number, because logging libraries disagree about its meaning.
+local function encode_severity(name, number_text)
+  name = name and utf8.len(name) and name
+  local number = math.tointeger(tonumber(number_text or ""))
+  if not number or number < 1 or number > 24 then number = name and SEVERITY_NUMBERS[name:lower()] end
+  return (number and protobuf.number_field(2, number) or "") .. (name and bytes_field(3, name) or "")
+end
+
+local function decode_hex_byte(digits) return string.char(tonumber(digits, 16)) end
+
+-- Encodes an ID of `size` bytes. Returns "" for one that is not valid, which a receiver would reject.
+local function encode_id(field, hex, size)
+  if not hex or #hex ~= 2 * size or hex:find "%X" or not hex:find "[^0]" then return "" end
+  return bytes_field(field, (hex:gsub("..", decode_hex_byte)))
+end
+
+-- Returns a function that encodes the trace context of a row.
+local function trace_encoder(batch)
+  local trace_id_of <const>, span_id_of <const> = first_of(batch, TRACE_ID_FIELDS), first_of(batch, SPAN_ID_FIELDS)
+  local flags_of <const>, parents <const> = first_of(batch, TRACE_FLAGS_FIELDS), batch:column "traceparent"
+  return function(row)
+    local trace_id, span_id, flags = trace_id_of(row), span_id_of(row), flags_of(row)
+    if not trace_id and parents[row] then trace_id, span_id, flags = parents[row]:match "^%x%x%-(%x+)%-(%x+)%-(%x%x)" end
+    local encoded <const> = encode_id(9, trace_id, 16)
+    if encoded == "" then return "" end
+    return (flags and flags:find "^%x%x?$" and string.pack("<BI4", 8 << 3 | 5, tonumber(flags, 16)) or "")
+      .. encoded .. encode_id(10, span_id, 8)
+  end
 end
 
 local function new_encoder(state, batch)
   local options <const> = state.options
   local resource_for_row <const> = log_fields.label_encoder(batch, state.resource, encode_resource_attribute, "")
   local time_for_row <const> = log_fields.times(batch, options.time_field)
-  local severities <const> = batch:column(options.severity_field or "severity")
-  local levels <const> = options.severity_field and {} or batch:column "level"
+  local severity_of <const> = first_of(batch, options.severity_field and { options.severity_field } or SEVERITY_FIELDS)
+  local severity_numbers <const>, trace_for_row <const> = batch:column "severity_number", trace_encoder(batch)
   local now_ns <const> = log_fields.reserve_now(select(2, batch:sample(1, 0)))
   return function(row, line)
     local resource <const>, resource_problem <const> = resource_for_row(row)
@@ -81,7 +131,8 @@ local function new_encoder(state, batch)
     end
     local time_fields <const> = (time_ns and protobuf.fixed64_field(1, time_ns) or "")
       .. protobuf.fixed64_field(11, now_ns + row)
-    return bytes_field(2, time_fields .. encode_severity(severities[row] or levels[row]) .. content), nil, resource
+    local severity <const> = encode_severity(severity_of(row), severity_numbers[row])
+    return bytes_field(2, time_fields .. severity .. content .. trace_for_row(row)), nil, resource
   end
 end
 
@@ -128,10 +179,18 @@ local function explain_error(response)
   return type(message) == "string" and message or nil
 end
 
+-- The collector responds with 500 if its pipeline rejects the data. Any other status that is not about the records,
+-- such as 401, stops the workflow, so that it does not fail every record.
+local function error_code(response)
+  if RETRYABLE_STATUSES[response.status] then return "EBUSY" end
+  return response.status ~= 500 and bulk_sender.retry_code(response.status) and "EINVAL" or nil
+end
+
 return bulk_sender.destination {
   name = "otlp", title = "OpenTelemetry logs (OTLP)",
   doc = "Sends records as logs to an OpenTelemetry collector or another OTLP/HTTP receiver.",
   options = OPTIONS, api = "OTLP over HTTP", path = "/v1/logs", content_type = PROTOBUF_CONTENT_TYPE,
   check = function(options) return select(2, log_fields.labels(options, "resource", "resource_fields")) end,
   open = open, encoder = new_encoder, body = build_body, read = read_response, explain = explain_error,
+  error_code = error_code,
 }

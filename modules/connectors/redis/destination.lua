@@ -7,6 +7,7 @@ local connection <const> = require "connectors.redis.connection"
 local connector_positions <const> = require "mycorrizal.connector.positions"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 local redis <const> = require "mycorrizal.io.redis"
 
 local M <const> = {}
@@ -27,11 +28,7 @@ M.options = {
     doc = "how to store each record: as one JSON string, or as separate fields of a hash or stream entry (default: "
       .. "fields for a stream, otherwise JSON)",
   },
-  changes = {
-    type = "boolean", default = true,
-    doc = "with `key`, delete the Redis key of a change record (CDC) that deletes its row or changes its key; with "
-      .. "false, store change records as ordinary records",
-  },
+  changes = keyed_changes.OPTION,
   ttl = { type = "duration", default = 0, doc = "TTL of each stored key; 0 means no expiry" },
   length = {
     type = "integer", default = 0, min = 0,
@@ -127,7 +124,7 @@ local function add_fields(command, fields)
 end
 
 -- Appends the commands for one record to `commands`. Returns a reason if the record cannot be written.
-local function add_record_commands(self, commands, fields, line)
+local function add_record_commands(self, commands, fields, line, changes, row)
   local options <const>, as_json = self.options, self.as == "json"
   if options.list then
     commands[#commands + 1] = { "RPUSH", options.list, line }
@@ -146,12 +143,11 @@ local function add_record_commands(self, commands, fields, line)
       return ("the key field %s is missing, or is a list or map"):format(options.key)
     end
     local key <const> = options.prefix .. tostring(value)
-    local change_op <const> = options.changes and fields._op
-    if change_op == "delete" then
+    if changes.deletes[row] then
       commands[#commands + 1] = { "DEL", key }
       return nil
     end
-    if change_op == "update" and type(fields._old) == "table" and fields._old[options.key] ~= nil then
+    if changes.old_keys[row] then
       commands[#commands + 1] = { "DEL", options.prefix .. tostring(fields._old[options.key]) }
     end
     if as_json then
@@ -165,11 +161,11 @@ local function add_record_commands(self, commands, fields, line)
 end
 
 -- Returns the commands of the transaction, and the failures of the records that it omits.
-local function build_transaction(self, batch, batch_position)
+local function build_transaction(self, batch, batch_position, changes)
   local commands, failures = { { "MULTI" } }, {}
   local lines <const> = batch:sample(1, batch:count())
   for fields, row in batch:rows() do
-    local reason = add_record_commands(self, commands, fields, lines[row])
+    local reason = add_record_commands(self, commands, fields, lines[row], changes, row)
     if reason then failures[#failures + 1] = { row = row, reason = reason } end
   end
   commands[#commands + 1] = { "HSET", self.positions_key, batch_position.part, json.encode(batch_position.to) }
@@ -187,6 +183,9 @@ local function first_error(replies)
 end
 
 function M.write(self, batch, batch_position)
+  local changes <const>, problem, problem_code =
+    keyed_changes.read_or_stop(batch, self.options.changes and self.options.key, batch_position)
+  if not changes then return nil, problem, problem_code end
   local client, message, code = self.server:ensure_connected()
   if not client then return nil, message, code end
   local position_status
@@ -199,7 +198,7 @@ function M.write(self, batch, batch_position)
   end
   if not position_status then return nil, message, code end
   core.fault "redis.watched"
-  local commands <const>, failures = build_transaction(self, batch, batch_position)
+  local commands <const>, failures = build_transaction(self, batch, batch_position, changes)
   if failures[1] then
     local is_stored
     is_stored, message, code = batch_position.keep(failures)
@@ -231,9 +230,10 @@ function M.would(options, context, batch)
   if client then key_type, message = client:call("TYPE", options.stream or options.list or self.positions_key) end
   if key_type then message = check_key_type(options, key_type) end
   if not key_type or message then return nil, message end
-  local rejected_rows <const>, lines <const> = {}, batch:sample(1, batch:count())
+  local changes <const> = keyed_changes.read(batch, options.changes and options.key)
+  local rejected_rows <const>, lines <const> = { changes.problem }, batch:sample(1, batch:count())
   for fields, row in batch:rows() do
-    local reason <const> = add_record_commands(self, {}, fields, lines[row])
+    local reason <const> = add_record_commands(self, {}, fields, lines[row], changes, row)
     if reason then rejected_rows[#rejected_rows + 1] = { row = row, reason = reason } end
   end
   return rejected_rows

@@ -58,24 +58,28 @@ local function store_progress(self, key, progress)
     code or "EBUSY"
 end
 
--- Returns the last value of each key, among the messages whose sequence number is above `number`.
-local function latest_value_per_key(messages, number)
-  local entries, index_by_key = {}, {}
+-- Returns the entries to store and the keys to delete. The last message for a key above `number` decides.
+local function latest_change_per_key(messages, number)
+  local last_by_key, entries, deleted_keys = {}, {}, {}
   for _, message in ipairs(messages) do
-    if message.number > number and message.key then
-      index_by_key[message.key] = index_by_key[message.key] or #entries + 1
-      entries[index_by_key[message.key]] = { message.key, message.data }
+    if message.number > number and message.key then last_by_key[message.key] = message end
+  end
+  for _, message in ipairs(messages) do
+    if last_by_key[message.key] == message then
+      local is_delete <const> = message.subject == "delete"
+      table.insert(is_delete and deleted_keys or entries, is_delete and message.key or { message.key, message.data })
     end
   end
-  return entries
+  return entries, deleted_keys
 end
 
 local function put_messages(septum, progress, messages, name)
-  local entries = latest_value_per_key(messages, progress.number)
+  local entries <const>, deleted_keys <const> = latest_change_per_key(messages, progress.number)
+  local fence <const> = { name = "daemon/" .. name, epoch = progress.epoch }
+  local is_deleted <const>, delete_error, delete_code = septum:del_many(deleted_keys, { fence = fence })
+  if not is_deleted then return nil, delete_error, delete_code end
   if entries[1] then
-    local versions, message, code = septum:put_many(entries, {
-      raw = true, fence = { name = "daemon/" .. name, epoch = progress.epoch },
-    })
+    local versions, message, code = septum:put_many(entries, { raw = true, fence = fence })
     if not versions then return nil, message, code end
     for key, version in pairs(versions) do
       local shard = tostring(septum:hypha_of(key))

@@ -8,6 +8,7 @@ local base64 <const> = require "mycorrizal.util.base64"
 local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
 local http_client <const> = require "mycorrizal.io.http_client"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local redact <const> = require "mycorrizal.util.redact"
@@ -55,7 +56,8 @@ local COMMON_OPTIONS <const> = {
 ---@field code string? If set, the error is temporary and the entry is sent again. If nil, the record fails for good.
 
 --- Encodes one record. Returns its entry's `data`, `key` and `group`, or nil and the reason for rejecting the record.
----@alias myco.bulk_sender.encode fun(row: integer, json: string): string?, string?, string?
+--- A fourth result is the `data` and `key` of another entry, which is sent before the record's own.
+---@alias myco.bulk_sender.encode fun(row: integer, json: string): string?, string?, string?, table?
 
 ---@class myco.bulk_sender.protocol
 ---@field name string
@@ -70,7 +72,9 @@ local COMMON_OPTIONS <const> = {
 ---@field authorization (fun(options: table): string?)? The Authorization header for the protocol's own credentials.
 ---@field check (fun(options: table): string?, string?)? Returns an option that is wrong, and the reason.
 ---@field open fun(options: table, context: table): table?, string? Returns the state to pass to `encoder`, or an error.
----@field encoder fun(state: table, batch: myco.record.batch): myco.bulk_sender.encode
+---@field encoder fun(state: table, batch: myco.record.batch, changes: myco.keyed_changes): myco.bulk_sender.encode
+---@field change_key (fun(options: table): string?)? Returns the key field, if change records are applied.
+---@field error_code (fun(response: table): string?)? Replaces M.retry_code() for the response to a request.
 ---@field body fun(entries: myco.bulk_sender.entry[]): string
 ---@field read fun(response: table, count: integer): table<integer, myco.bulk_sender.result>?, string? Reads a 2xx
 --- response. Returns the results by index and an optional warning, or nil if the response does not confirm the request.
@@ -231,22 +235,33 @@ function BulkSender:error_message(response)
   return ("the endpoint %s %s with status %s"):format(self.shown_url, status_phrase, self:describe(response))
 end
 
+local function change_key(self) return self.protocol.change_key and self.protocol.change_key(self.options) end
+
+local function error_code(protocol, response)
+  if protocol.error_code then return protocol.error_code(response) end
+  return M.retry_code(response.status)
+end
+
 -- Encodes a batch and divides it into requests.
 ---@return myco.bulk_sender.job
-function BulkSender:prepare(batch)
-  local encode_row <const> = self.protocol.encoder(self.state, batch)
+function BulkSender:prepare(batch, changes)
+  local encode_row <const> = self.protocol.encoder(self.state, batch, changes)
   local lines <const>, last_row <const> = batch:sample(1, batch:count())
   local requests <const>, failures <const> = {}, {}
   local entries, size = nil, 0
+  local function add_entry(row, data, key, group)
+    if not entries or #entries == self.options.many or size + #data > self.options.request_size then
+      entries, size = {}, 0
+      table.insert(requests, 1, entries)
+    end
+    entries[#entries + 1], size = { row = row, data = data, key = key, group = group }, size + #data
+  end
   for row = 1, last_row do
-    local data, key_or_reason, group
-    if lines[row] then data, key_or_reason, group = encode_row(row, lines[row]) end
+    local data, key_or_reason, group, preceding
+    if lines[row] then data, key_or_reason, group, preceding = encode_row(row, lines[row]) end
     if data then
-      if not entries or #entries == self.options.many or size + #data > self.options.request_size then
-        entries, size = {}, 0
-        table.insert(requests, 1, entries)
-      end
-      entries[#entries + 1], size = { row = row, data = data, key = key_or_reason, group = group }, size + #data
+      if preceding then add_entry(row, preceding.data, preceding.key) end
+      add_entry(row, data, key_or_reason, group)
     elseif lines[row] then
       failures[#failures + 1] = { row = row, reason = key_or_reason }
     end
@@ -294,7 +309,7 @@ end
 
 function BulkSender:handle_response(job, response)
   if response.status >= 300 then
-    local code <const> = M.retry_code(response.status)
+    local code <const> = error_code(self.protocol, response)
     if code then return nil, self:error_message(response), code end
     return self:split(job, response)
   end
@@ -320,7 +335,9 @@ end
 
 function BulkSender:write(batch, at)
   if not self.job or self.job.at ~= at then
-    self.job = self:prepare(batch)
+    local changes <const>, message, code = keyed_changes.read_or_stop(batch, change_key(self), at)
+    if not changes then return nil, message, code end
+    self.job = self:prepare(batch, changes)
     self.job.at = at
   end
   local write_job <const> = self.job --[[@as myco.bulk_sender.job]]
@@ -345,7 +362,9 @@ local function dry_run(protocol, options, context, batch)
   local response <const>, message = sender:post {}
   if not response then return nil, message end
   if response.status >= 300 and M.retry_code(response.status) then return nil, sender:error_message(response) end
-  return batch and sender:prepare(batch).failures or {}
+  if not batch then return {} end
+  local changes <const> = keyed_changes.read(batch, change_key(sender))
+  return changes.problem and { changes.problem } or sender:prepare(batch, changes).failures
 end
 
 --- Returns the destination connector for a protocol.

@@ -67,6 +67,16 @@ function M.waits(options, has_key)
   return (options.failures or has_key and "wait") == "wait"
 end
 
+--- Returns where a record came from, for an error message.
+---@param batch myco.record.batch
+---@param at { part: string, place: string? }
+---@param row integer
+---@return string
+function M.locate(batch, at, row)
+  local line_number <const> = batch:origin(row).number
+  return line_number and ("%s:%d"):format(at.place or at.part, line_number) or ("record %d of a batch"):format(row)
+end
+
 --- Returns the error that pauses a workflow at a failed record, so that later records with its key do not overtake it.
 ---@param batch myco.record.batch
 ---@param at { part: string, place: string? }
@@ -75,9 +85,7 @@ end
 ---@return string message
 ---@return string code
 function M.stop_at(batch, at, failure)
-  local line_number = batch:origin(failure.row).number
-  local location = line_number and ("%s:%d"):format(at.place or at.part, line_number)
-    or ("record %d of a batch"):format(failure.row)
+  local location <const> = M.locate(batch, at, failure.row)
   local source_table <const> = batch:column("_table")[failure.row]
   local table_note <const> = source_table and (" (source table %s)"):format(source_table) or ""
   local change_op <const> = source_table and batch:column("_op")[failure.row]

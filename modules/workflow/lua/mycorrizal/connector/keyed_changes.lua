@@ -1,0 +1,68 @@
+-- Interprets change records (CDC) for destinations that store one whole value under each key, such as a document.
+
+local positions <const> = require "mycorrizal.connector.positions"
+
+local M <const> = {}
+
+--- The option `changes`.
+M.OPTION = {
+  type = "boolean", default = true,
+  doc = "apply change records (CDC): remove what is stored for a row that is deleted or gets another key; with false, "
+    .. "store change records as ordinary records",
+}
+
+local TRUNCATE <const> = "cannot apply a truncate, because this destination does not know which keys came from the "
+  .. "table: remove them yourself, filter out the records whose `_op` is truncate, and restart with --from start"
+local UNCHANGED <const> = "the update omits the unchanged columns %s, and this destination replaces whole values: set "
+  .. "`replica identity full` on the source table and restart with --from start, or `drop` those fields and `_unchanged`"
+local NO_KEY <const> = "cannot apply a delete without the key field %s: use the source table's primary key as the key, "
+  .. "or set `replica identity full` on that table and restart with --from start"
+
+---@class myco.keyed_changes What the records of a batch do besides storing a value, by row.
+---@field deletes table<integer, true> The record deletes its key, and stores nothing.
+---@field old_keys table<integer, string> The record's row had this key before, which must be deleted first.
+---@field problem { row: integer, reason: string }? The first change that cannot be applied.
+
+--- Returns the changes in a batch.
+---@param batch myco.record.batch
+---@param key_field string? Without it, all records are ordinary records.
+---@return myco.keyed_changes
+function M.read(batch, key_field)
+  local changes <const> = { deletes = {}, old_keys = {} }
+  local operations <const> = key_field and batch:column "_op" or {}
+  local keys, old_keys, unchanged
+  for row, operation in pairs(operations) do
+    if operation and not keys then
+      keys, old_keys, unchanged = batch:column(key_field), batch:column("_old." .. key_field), batch:column "_unchanged"
+    end
+    local reason
+    if operation == "truncate" then
+      reason = TRUNCATE
+    elseif operation == "delete" then
+      changes.deletes[row], reason = true, not keys[row] and NO_KEY:format(key_field)
+    elseif operation and unchanged[row] and unchanged[row] ~= "[]" then
+      reason = UNCHANGED:format(unchanged[row])
+    elseif operation == "update" and old_keys[row] and old_keys[row] ~= keys[row] then
+      changes.old_keys[row] = old_keys[row]
+    end
+    if reason and not (changes.problem and changes.problem.row < row) then
+      changes.problem = { row = row, reason = reason }
+    end
+  end
+  return changes
+end
+
+--- Like read(), but returns the results with which write() stops the workflow if a change cannot be applied.
+---@param batch myco.record.batch
+---@param key_field string?
+---@param at table The batch's position, as passed to write().
+---@return myco.keyed_changes?
+---@return string? message
+---@return string? code
+function M.read_or_stop(batch, key_field, at)
+  local changes <const> = M.read(batch, key_field)
+  if not changes.problem then return changes end
+  return nil, ("%s: %s"):format(positions.locate(batch, at, changes.problem.row), changes.problem.reason), "ERANGE"
+end
+
+return M

@@ -82,7 +82,7 @@ describe("http-poll", function()
       { "links.0.href", '"links":[{"href":"?p=2"}]', "^error: .*links is a list" },
       { "links[0].href", '"links":[{"href":"?p=2"}]', "^error: .*links is a list" },
       { "meta.next.href", '"meta":{"next":"?p=2"}', "^error: .*meta.next is not an object" },
-      { "next", '"meta":{"next_url":"?p=2"}', "^warn: .*next_url" },
+      { "next", '"meta":{"next_url":"?p=2"}', "^error: .*next_url" },
       { "meta.next.href", '"meta":{"next":null}', "^$" }, { "meta.next", '"meta":[]', "^$" },
       { "next", '"next_payment":"soon"', "^$" },
     } do

@@ -48,14 +48,86 @@ describe("http-poll", function()
     assert.equal(ids, found)
   end
 
-  it("warns if it reads only the first of several pages", function()
+  it("stops instead of reading only the first of several pages", function()
     for fields, name in pairs {
       ['"has_more":true'] = "has_more", ['"next":"http://a/?p=2"'] = "next", ['"nextPageToken":"a"'] = "nextPageToken",
       ['"meta":{"next_cursor":"a"}'] = "meta.next_cursor", ['"@odata.nextLink":"/2"'] = "@odata.nextLink",
+      ['"isLast":false'] = "isLast", ['"more":true'] = "more", ['"offset":"itr1"'] = "offset",
+      ['"startAt":0,"total":2'] = "total", ['"page":1,"total_pages":2'] = "total_pages", ['"count":"2"'] = "count",
+      ['"meta":{"pagination":{"total":2}}'] = "meta.pagination.total", ['"links":[{"rel":"next"}]'] = "links",
+      ['"_links":{"next":{"href":"/2"}}'] = "_links.next", ['"pageInfo":{"hasNextPage":true}'] = "pageInfo.hasNextPage",
       ['"has_more":false,"next_cursor":"a"'] = false, ['"next":null'] = false, ['"next_payment":"soon"'] = false,
+      ['"isLast":true'] = false, ['"startAt":7,"total":8'] = false, ['"page":3,"pages":3'] = false,
+      ['"total":59.90'] = false, ['"count":1'] = false, ['"links":{"next":{"href":null},"last":"/1"}'] = false,
     } do
-      respond = ('{"d":[{"id":1,"next":"/a","has_more":true}],%s}'):format(fields)
-      expect({ records = "d" }, "1", name and "^warn: .*only the first page.* field " .. name .. " ")
+      local page <const> = ('{"d":[{"id":1,"next":"/a","has_more":true}],%s}'):format(fields)
+      respond = page
+      expect({ records = "d" }, name and "" or "1", name and "^EINVAL: .* field " .. name .. " announces")
+      expect({ records = "d", next = "wrong" }, name and "" or "1", name and "^EINVAL: .* announces")
+      expect({ records = "d", partial = true }, "1")
+      respond = ('{"a":{"b":%s}}'):format(page)
+      expect({ records = "a.b.d" }, name and "" or "1", name and "^EINVAL: .* field a.b." .. name .. " announces")
+    end
+  end)
+
+  it("stops if a header announces more pages", function()
+    for header, has_more in pairs {
+      ["X-Total-Count: 2"] = true, ["X-Next-Page: 2"] = true, ["X-WP-TotalPages: 2"] = true,
+      ["Content-Range: items 0-0/2"] = true, ["Content-Range: 0-0/2"] = true, ["X-Ms-Continuation: a"] = true,
+      ["X-Total-Count: 1"] = false, ["Content-Range: 0-0/*"] = false, ["Content-Range: 4-4/5"] = false,
+    } do
+      local name <const>, value <const> = header:match "(.*): (.*)"
+      respond = { headers = { ["Content-Type"] = "application/json", [name] = value }, body = '[{"id":1}]' }
+      expect({}, has_more and "" or "1", has_more and "^EINVAL: .*the header .* announces" or nil)
+    end
+    respond = { headers = { Link = '</2>; rel="next"' }, body = '{"d":[{"id":1}]}' }
+    expect({ records = "d", next = "c" }, "", "^EINVAL: .*the header link announces")
+  end)
+
+  it("stops if the configured pages end before the announced total, and resumes there", function()
+    local options <const> = { records = "d", paging = "number", page = "p" }
+    local pages <const> = { '{"d":[{"id":1}],"total":2}' }
+    respond = function(query) return pages[tonumber(query.p)] or '{"d":[]}' end
+    expect(options, "1", "^EINVAL: .*announces 2 records, but the poll ends after 1")
+    expect(options, "", "^EINVAL: ")
+    pages[2], pages[3] = '{"d":[],"has_more":true}', '{"d":[{"id":2}],"total":2}'
+    expect(options, "2")
+    pages[3] = '{"d":[{"id":2}],"total":3}' -- A record was added behind the poll.
+    expect(options, "12")
+  end)
+
+  it("takes an omitted or null list for an empty one", function()
+    local options <const> = { records = "a.d", by = "id" }
+    respond = '{"count":0}'
+    expect(options, "", "^warn: .*no list a.d")
+    respond = '{"a":{"d":[{"id":1}]}}'
+    expect(options, "1")
+    for _, body in ipairs {
+      "{}", '{"a":null}', '{"a":{}}', '{"a":{"d":null},"count":0}', '{"kind":"list","warnings":[],"request":{"id":1}}',
+      '{"ok":true,"message":"All is well"}', '{"message":"No new records"}', '{"links":[{"rel":"self"}]}',
+    } do
+      respond = body
+      expect(options, "")
+    end
+    local pages <const> = { [""] = '{"c":"x"}', x = '{"a":{"d":[{"id":2}]},"c":"y"}', y = "{}" }
+    respond = function(query) return pages[query.c or ""] end
+    expect({ records = "a.d", next = "c", page = "c" }, "2")
+  end)
+
+  it("does not take an error or a wrong `records` for an empty list", function()
+    for _, body in ipairs { '{"items":[]}', '{"item":{"id":1}}', '{"a":"text"}' } do
+      respond = body
+      expect({ records = "a.d" }, "", "^EINVAL: .*correct the option `records`")
+    end
+    position = { offset = 1 }
+    for body, code in pairs {
+      ['{"items":[{"id":1}]}'] = "EINVAL", ['{"a":{"e":[{"id":1}]}}'] = "EINVAL", ['{"a":[{"d":[]}]}'] = "EINVAL",
+      ['{"error":"denied"}'] = "EDENIED", ['{"a":null,"errors":[{"message":"x"}]}'] = "EDENIED",
+      ['{"message":"Unauthorized"}'] = "EDENIED", ['{"code":429}'] = "EDENIED",
+      ['{"Note":"Please slow down"}'] = "EDENIED",
+    } do
+      respond = body
+      expect({ records = "a.d" }, "", "^" .. code)
     end
   end)
 

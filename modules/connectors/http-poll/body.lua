@@ -5,6 +5,7 @@ local content_encoding <const> = require "mycorrizal.io.content_encoding"
 local content_type <const> = require "mycorrizal.connector.content_type"
 local core <const> = require "mycorrizal.core"
 local format_detection <const> = require "mycorrizal.connector.format_detection"
+local json_object <const> = require "connectors.http-poll.json_object"
 local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
@@ -22,6 +23,7 @@ local HTML_TAGS <const> = { ["!doctype"] = true, html = true, head = true, body 
 ---@field is_array boolean? The body is a JSON array.
 ---@field is_object boolean? The body may be a single JSON object.
 ---@field path string? The path of the list of records within that object.
+---@field is_omitted boolean? The object has no value at `path`.
 
 -- Returns the start of a body without a byte order mark, leading spaces and the zero bytes of UTF-16.
 local function body_head(body)
@@ -118,6 +120,17 @@ local function parse_into_batch(self, batch, detection, body)
   return true
 end
 
+-- Returns a page without records if the body is an object whose list is missing or null, as idle APIs often send it.
+local function page_without_list(self, batch, body, body_start, encoding)
+  local path <const> = self.options.records
+  local is_omitted <const> = path and body_start:find "^{" and json_object.with(self.context.engine, body, encoding,
+    function(object) return json_object.value(object, path) == "null" end)
+  if not is_omitted then return nil end
+  batch:turn()
+  batch:seek(0, 0)
+  return { batch = batch, shape = SHAPE_OBJECT, encoding = encoding, path = path, is_object = true, is_omitted = true }
+end
+
 -- Decompresses a body such as orders.jsonl.gz. It has no Content-Encoding, so its first bytes identify it.
 local function decompress_file(response, size_max)
   local compression <const> = format_detection.packing(response.body:sub(1, format_detection.PACKING_BYTES))
@@ -165,6 +178,8 @@ function M.parse(self, response, batch)
   if not detection.format then return page end
   local ok
   ok, message, code = parse_into_batch(self, batch, detection, body)
+  local idle_page <const> = batch:count() == 0 and page_without_list(self, batch, body, body_start, detection.encoding)
+  if idle_page then return idle_page end
   page.path = detection.options.path
   page.is_array = content_kind == SHAPE_ARRAY
   page.is_object = content_kind == SHAPE_OBJECT and (page.path ~= nil or batch:count() == 1)

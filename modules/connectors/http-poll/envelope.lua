@@ -1,26 +1,22 @@
--- Reads the fields around the records of a JSON page, which can show that a response with status 200 is an error, or
--- that more pages follow. Records can use the same field names, so an uncertain match only causes a warning.
+-- Reads the fields around the records of a JSON page, which can show that a response with status 200 is an error.
+-- Records can use the same field names, so an uncertain match only causes a warning.
 
 local base64 <const> = require "mycorrizal.util.base64"
 local http_client <const> = require "mycorrizal.io.http_client"
+local json_object <const> = require "connectors.http-poll.json_object"
+local more_pages <const> = require "connectors.http-poll.more_pages"
 
 local M <const> = {}
 
-local function word_set(names)
-  local set <const> = {}
-  for word in names:gmatch "%S+" do set[word] = true end
-  return set
-end
+local has_value <const>, json_value <const> = json_object.has_value, json_object.value
+local normalize_name <const>, word_set <const> = json_object.normalize_name, json_object.word_set
 
 -- The field names in these sets are in lower case and without punctuation.
-local CONTAINER_FIELDS <const> = word_set "meta metadata responsemetadata links paging pagination pageinfo"
-local HAS_MORE_FIELDS <const> = word_set "hasmore hasnext hasnextpage hasmorepages hasmoreresults"
-local NEXT_LINK_FIELDS <const> = word_set [[next nextcursor nexthref nextlink nextpage nextpagetoken nextpageurl
-  nextpageuri nexttoken nexturi nexturl nextrecordsurl odatanextlink]]
+local MESSAGE_FIELDS <const> = word_set "errorcode errordescription errormessage message msg detail fault exception"
+local STATUS_FIELDS <const> = word_set "code status statuscode"
 local ERROR_FIELDS <const> = word_set [[error errors errorcode errordescription errormessage message code detail ok
   status success]]
 
-local EMPTY_JSON_VALUES <const> = word_set 'null false 0 "" "0" [] {}'
 local NO_ERROR_VALUES <const> = word_set '"none" "ok" "success" "false" 200'
 local FAILURE_STATUS_WORDS <const> = word_set '"error" "fail" "failed" "failure"'
 local LIST_NOUNS <const> = word_set "data items pages records results"
@@ -29,15 +25,9 @@ local LIST_NOUNS <const> = word_set "data items pages records results"
 ---@field failure string? The name of the field that reports an error.
 ---@field has_only_error boolean The response has only fields that are typical of an error, such as `code`.
 ---@field means_no_records boolean? The object is empty, or has a message such as "No more records".
----@field flag string? The path of a boolean field, such as has_more, that tells whether more pages follow.
----@field has_more boolean? The value of the field that `flag` names.
----@field link string? The path of a field that seems to identify the next page.
-
-local function normalize_name(name) return (name:lower():gsub("%A", "")) end
-
-local function json_value(batch, field) return batch:column(field, true)[1] or "null" end
-
-local function has_value(as_json) return not EMPTY_JSON_VALUES[as_json:gsub("%s", "")] end
+---@field signals connectors.http_poll.signals What the fields say about further pages.
+---@field complaint string? If the list of records is omitted, the name of a field that reads like an error message.
+---@field other_data string? If the list is omitted, the path of a field that seems to hold the records instead.
 
 local function is_error_field(batch, name)
   local normalized_name <const> = normalize_name(name)
@@ -57,35 +47,44 @@ end
 local function reports_end_of_list(batch)
   for _, field in ipairs { "error", "message", "error.message" } do
     local message <const> = json_value(batch, field):lower():gsub("_", " ")
-    if LIST_NOUNS[message:match '^"no more (%a+)%.?"$' or message:match '^"no (%a+) found%.?"$'] then return true end
+    local noun <const> = message:match '^"no more (%a+)%.?"$' or message:match '^"no new (%a+)%.?"$'
+      or message:match '^"no (%a+) found%.?"$' or message:match '^"no (%a+)%.?"$'
+    if LIST_NOUNS[noun] then return true end
   end
   return false
 end
 
-local function with_object(engine, source, encoding, callback)
-  local batch <const> = engine:batch()
-  local _ <close> = setmetatable({}, { __close = function() batch:shrink() end })
-  batch:encoding(encoding or "utf-8")
-  local ok <const> = batch:fill(source) and assert(engine:parser("json", {})):parse(batch, true)
-  if ok and batch:count() == 1 and not batch:failures()[1] then return callback(batch) end
-  return nil
-end
-
-local function find_paging(engine, batch, envelope, path_prefix, has_list)
+-- Returns the name of a field with a message or an HTTP error code, unless the response reports success.
+local function find_complaint(batch)
+  local complaint
   for _, name in ipairs(batch:names()) do
-    local normalized_name <const> = normalize_name(name)
-    local value <const> = (HAS_MORE_FIELDS[normalized_name] or NEXT_LINK_FIELDS[normalized_name]
-      or CONTAINER_FIELDS[normalized_name])
-      and json_value(batch, name) or "null"
-    if HAS_MORE_FIELDS[normalized_name] and (value == "true" or value == "false") then
-      envelope.flag, envelope.has_more = path_prefix .. name, value == "true"
-    elseif NEXT_LINK_FIELDS[normalized_name] and has_value(value)
-        and (has_list or value:find '^"https?:' or value:find '^"\\?[/?]') then
-      envelope.link = envelope.link or path_prefix .. name
-    elseif CONTAINER_FIELDS[normalized_name] and path_prefix == "" and value:find "^{" then
-      with_object(engine, value, nil, function(inner) find_paging(engine, inner, envelope, name .. ".", has_list) end)
+    local normalized_name <const>, value <const> = normalize_name(name), json_value(batch, name):lower()
+    local is_status <const> = STATUS_FIELDS[normalized_name]
+    local is_flag <const> = normalized_name == "ok" or normalized_name == "success"
+    if is_flag and value == "true" or is_status and NO_ERROR_VALUES[value] then return nil end
+    local is_message <const> = MESSAGE_FIELDS[normalized_name] and has_value(value) and not NO_ERROR_VALUES[value]
+    if is_message or is_status and value:find '^"?[45]%d%d' or value:find '^".-%a %a+ %a' then
+      complaint = complaint or name
     end
   end
+  return complaint
+end
+
+-- Returns the path of a field that shows `path` to be wrong: one with a list of objects, or, until `path` has led to
+-- records, one with any list or object.
+local function find_other_data(self, batch, path, prefix)
+  for _, name in ipairs(batch:names()) do
+    local field <const>, value <const> = prefix .. name, json_value(batch, name)
+    if path:sub(1, #field + 1) == field .. "." and value ~= "null" then
+      local other <const> = not value:find "^{" and field or json_object.with(self.context.engine, value, nil,
+        function(inner) return find_other_data(self, inner, path, field .. ".") end)
+      if other then return other end
+    elseif value:find "^[%[{]" and not more_pages.is_container(name) and not ERROR_FIELDS[normalize_name(name)]
+        and (self.position.offset == 0 or value:find "%[%s*{") then
+      return field
+    end
+  end
+  return nil
 end
 
 --- Returns the error and pagination fields of a response, or nil if the response is not one JSON object.
@@ -96,7 +95,7 @@ end
 function M.parse_envelope(self, response, body)
   if not body.is_object then return nil end
   local engine <const>, records_field <const> = self.context.engine, (self.options.records or ""):match "^[^.]*"
-  return with_object(engine, response.body, body.encoding, function(batch)
+  return json_object.with(engine, response.body, body.encoding, function(batch)
     local envelope <const> = { has_only_error = true }
     for _, name in ipairs(batch:names()) do
       if name ~= records_field and is_error_field(batch, name) then envelope.failure = envelope.failure or name end
@@ -104,7 +103,9 @@ function M.parse_envelope(self, response, body)
     end
     envelope.means_no_records = not batch:names()[1] or reports_end_of_list(batch)
     if envelope.means_no_records then envelope.failure = nil end
-    find_paging(engine, batch, envelope, "", body.path ~= nil)
+    envelope.signals = more_pages.from_fields(engine, batch, body.path)
+    if body.is_omitted and not envelope.means_no_records then envelope.complaint = find_complaint(batch) end
+    if body.is_omitted then envelope.other_data = find_other_data(self, batch, body.path, "") end
     return envelope
   end)
 end
@@ -150,29 +151,13 @@ function M.find_error(self, response, body, envelope, next_url)
   elseif envelope.failure then
     error_evidence = "reports an error in the field " .. envelope.failure
     is_certain = body.batch:count() == 0 or not next_url and (self.position.next or self.options.next) ~= nil
+  elseif envelope.complaint then
+    error_evidence, is_certain = ("has no list %s, but a message in the field %s"):format(body.path,
+      envelope.complaint), true
   end
   if not error_evidence then return nil end
   return ("the response %s%s%s"):format(error_evidence, body_excerpt(self.options, response),
     is_certain and "" or "; its records are delivered, but check that the request is correct"), is_certain
-end
-
---- Returns a message if the poll would end at this page, although the page says that more pages follow.
----@param self connectors.http_poll
----@param envelope connectors.http_poll.envelope
----@return string? message
----@return boolean? is_certain If this is false, the message is a warning.
-function M.unread_pages_message(self, envelope)
-  local options <const> = self.options
-  if options.next or options.paging or options.cursor or self.position.next then
-    if not envelope.has_more then return nil end
-    return ("the field %s announces more pages, but the response does not lead to a next page: check the options "
-      .. "`next`, `cursor` and `paging`"):format(envelope.flag),
-      options.cursor ~= nil or options.next ~= nil and self.position.next ~= nil
-  end
-  if envelope.has_more == false or not (envelope.has_more or envelope.link) then return nil end
-  return ("only the first page is read, although the field %s announces more pages: set the option `next`, `cursor` or "
-    .. "`paging`%s"):format(envelope.link or envelope.flag,
-    options.by and ". Then run the workflow once with `--from start` to read the older records" or ""), false
 end
 
 return M

@@ -10,13 +10,13 @@
 
 local core <const> = require "mycorrizal.core"
 local etags <const> = require "connectors.http-poll.etags"
-local format_detection <const> = require "mycorrizal.connector.format_detection"
 local http_client <const> = require "mycorrizal.io.http_client"
 local http_endpoint <const> = require "mycorrizal.connector.http_endpoint"
 local http_poll_body <const> = require "connectors.http-poll.body"
 local http_poll_envelope <const> = require "connectors.http-poll.envelope"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local more_pages <const> = require "connectors.http-poll.more_pages"
 local page_shifts <const> = require "connectors.http-poll.page_shifts"
 local paging <const> = require "connectors.http-poll.paging"
 local redact <const> = require "mycorrizal.util.redact"
@@ -31,45 +31,6 @@ local RATE_LIMIT_WAIT_MAX_SECONDS <const> = 3600
 -- The HTTP statuses with which an API may reject an expired cursor.
 local EXPIRED_STATUSES <const> = { [400] = true, [404] = true, [410] = true, [422] = true }
 
-local OPTIONS <const> = {
-  url = { type = "string", required = true, address = true, doc = "URL to poll, starting with http:// or https://" },
-  every = { type = "duration", default = "1m", min = 0.1, doc = "polling interval" },
-  by = { type = "string", doc = "field whose value increases with each new record, such as an ID or a timestamp" },
-  since = {
-    type = "string",
-    doc = "name of the query parameter that tells the API where to resume; each poll sets it to the highest value read "
-    .. "so far in the field that `by` names",
-  },
-  next = {
-    type = "string",
-    doc = "response field, such as meta.next, that holds the URL or the cursor of the next page (default: use the Link "
-      .. "header)",
-  },
-  page = {
-    type = "string",
-    doc = "name of the query parameter that selects the next page; it carries the cursor (see `next` and "
-      .. "`cursor`), or the page number or offset (see `paging`)",
-  },
-  cursor = {
-    type = "string",
-    doc = "record field, such as id, whose value in the last record of a page is the cursor of the next page; the "
-      .. "cursor is sent in the query parameter that `page` names",
-  },
-  paging = {
-    type = "string", choices = { "number", "offset" },
-    doc = "how pages are requested: 'number' sends a page number, and 'offset' sends a record offset, in the query "
-      .. "parameter that `page` names. The poll ends at the first empty page",
-  },
-  unique = {
-    type = "string",
-    doc = "field that uniquely identifies a record, used to tell apart records that have the same value in the `by` "
-      .. 'field (default: whole records are compared, unless `by` is "id")',
-  },
-  page_max = { type = "size", default = "16MiB", max = 48 << 20, doc = "maximum size of one response page" },
-}
-for name, option in pairs(format_detection.options) do OPTIONS[name] = option end
-for name, option in pairs(http_endpoint.options) do OPTIONS[name] = option end
-
 ---@alias connectors.http_poll.single_page { url: string, etag: string, read_ms: integer }
 ---@alias connectors.http_poll.page_etag { url: string, etag: string, next_url: string, seen: string? }
 
@@ -78,6 +39,8 @@ for name, option in pairs(http_endpoint.options) do OPTIONS[name] = option end
 ---@field again integer? Pages read again after a restart, for destinations that lack them. Not counted in `offset`.
 ---@field next string? The URL of the next page, during a poll.
 ---@field page integer? The number of that page within the poll.
+---@field count integer? The number of records on the pages before `next`. See more_pages.lua.
+---@field total integer? The number of records that those pages announced.
 ---@field previous string? The URL of the page before `next`, if records can move between pages. See page_shifts.lua.
 ---@field seen string? The fingerprint of the previous page. See page_shifts.lua.
 ---@field shape string? The kind of content that the previous page had. See body.lua.
@@ -109,7 +72,6 @@ for name, option in pairs(http_endpoint.options) do OPTIONS[name] = option end
 ---@field restarted_at integer? The number of the page at which an expired cursor last made this poll restart.
 ---@field is_done boolean? A poll has reached its last page.
 ---@field warned table<string, true> The topics of the warnings that were logged.
----@field is_next_checked boolean? The field that the option `next` names was found, or a warning about it was logged.
 
 local function is_position_before(a, b)
   return a.offset < b.offset or a.offset == b.offset and (a.again or 0) < (b.again or 0)
@@ -143,6 +105,8 @@ end
 ---@class connectors.http_poll.page: connectors.http_poll.body
 ---@field seen string? The page's fingerprint. See page_shifts.lua.
 ---@field next_url string? The URL of the next page.
+---@field count integer? The value for the position after this page, as is `total`.
+---@field total integer?
 ---@field response myco.io.http_client.response? Absent if the status was 204 or 304.
 
 -- Returns whether this poll has already seen the page, as when a server ignores the page parameter or its links loop.
@@ -171,12 +135,28 @@ local function back_off(self, response)
   return (http_endpoint.is_transient(status) or seconds and (status == 403 or status < 300)) and "EBUSY" or "EDENIED"
 end
 
+-- Returns an error message if the poll would end although more pages follow.
+local function check_last_page(self, shown_url, body, signals, record_count)
+  local announcement <const> = not self.options.partial and more_pages.announcement(self, signals, record_count)
+  if not announcement then return nil end
+  local message <const> = announcement .. ": set or correct the option `next`, `cursor` or `paging`. If the source "
+    .. "reads all that you need, set `partial = true`"
+  if not body.is_object or body.path or not announcement:find "^the field" then return message end
+  -- The object is itself the record, so the field may be ordinary data.
+  if signals.has_more or signals.link and signals.link.value:find '^"%a*:?\\?[/?]' then
+    warn_once(self, "pages", ("%s: %s"):format(shown_url, message))
+  end
+end
+
 local function read_page(self, url, response, batch)
   local shown_url <const> = redact.text(url)
   local body, message, code = http_poll_body.parse(self, response, batch)
   if not body then return nil, ("%s: %s"):format(shown_url, message), code, true end
-  local envelope <const> = http_poll_envelope.parse_envelope(self, response, body) or { has_only_error = false }
-  local following_url, problem = paging.next_url(self, url, response, body, envelope.has_more)
+  local envelope <const> = http_poll_envelope.parse_envelope(self, response, body)
+    or { has_only_error = false, signals = {} }
+  local signals <const> = envelope.signals
+  more_pages.add_headers(signals, response.fields)
+  local following_url, problem = paging.next_url(self, url, response, body, signals.has_more and signals.has_more.value)
   local record_count <const> = batch:count() + #batch:failures()
   -- Some APIs repeat the last cursor at the end.
   if following_url == url and record_count == 0 then following_url = nil end
@@ -187,17 +167,18 @@ local function read_page(self, url, response, batch)
     return nil, ("%s: %s"):format(shown_url, failure), back_off(self, response), mentions_cursor ~= nil
   end
   if failure then warn_once(self, "error", ("%s: %s"):format(shown_url, failure)) end
-  if not following_url and not problem then
-    local unread_message <const>, is_error <const> = http_poll_envelope.unread_pages_message(self, envelope)
-    if is_error then
-      problem = unread_message
-    elseif unread_message then
-      warn_once(self, "pages", ("%s: %s"):format(shown_url, unread_message))
-    end
+  if envelope.other_data then
+    problem = ("expected records at the path %s, but the response has %s instead: correct the option `records`")
+      :format(body.path, envelope.other_data)
+  elseif body.is_omitted and self.position.offset == 0 then
+    warn_once(self, "records", ("%s: the response has no list %s, so it counts as empty"):format(shown_url, body.path))
   end
+  problem = problem or not following_url and check_last_page(self, shown_url, body, signals, record_count)
   if problem then return nil, ("%s: %s"):format(shown_url, problem), "EINVAL" end
+  local count <const>, total <const> = more_pages.tally(self.position, signals, record_count)
   return {
     batch = batch, next_url = following_url, response = response, shape = body.shape, header = body.header,
+    count = count, total = total,
     seen = page_shifts.fingerprint(self.options, batch, following_url), is_array = body.is_array,
   }
 end
@@ -312,6 +293,7 @@ local function advance_past_page(self, url, page, limit)
   end
   new_position.next = page.next_url
   new_position.page = page.next_url and (position.page or not position.next and 1) and (position.page or 1) + 1 or nil
+  new_position.count, new_position.total = page.next_url and page.count, page.next_url and page.total
   new_position.seen = page.next_url and page.seen
   new_position.previous = new_position.seen and paging.same_origin_url(self, url)
   if page.shape then new_position.had_array = page.is_array or nil end
@@ -372,7 +354,7 @@ end
 return {
   name = "http-poll", title = "HTTP polling", kind = "source", native = "curl",
   doc = "Polls an HTTP API for records at a fixed interval, and follows its pagination.",
-  options = OPTIONS,
+  options = require "connectors.http-poll.options",
   before = is_position_before,
   open = open_source,
   read = read,

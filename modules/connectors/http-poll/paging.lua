@@ -8,12 +8,6 @@ local M <const> = {}
 local FIRST_PAGE_BY_MODE <const> = { number = 1, offset = 0 }
 local EMPTY_VALUES <const> = { ["false"] = true, ['""'] = true, ["[]"] = true }
 
--- Suffixes of "next" in the names of next-page fields, such as next_page_url: in lower case, without underscores.
-local NEXT_LINK_NAME_SUFFIXES <const> = {
-  [""] = true, cursor = true, href = true, link = true, page = true, pagetoken = true, pageurl = true, token = true,
-  uri = true, url = true,
-}
-
 local function has_parameter_name(parameter, name)
   local parameter_name <const> = parameter:match "^[^=]*"
   return parameter_name == name or parameter_name == http_client.escape(name)
@@ -88,17 +82,6 @@ local function check_next_field_path(batch, field)
   return nil
 end
 
--- Warns if the page has another field that looks like a link. A wrong option `next` otherwise looks like a last page.
-local function warn_of_unused_next_link(self, body)
-  for name, suffix in body:gmatch '([Nn]ext([%a_]*))"%s*:%s*["1-9][^"]' do
-    if NEXT_LINK_NAME_SUFFIXES[suffix:gsub("_", ""):lower()] then
-      self.is_next_checked = true
-      return self.context.log("warn", ("only the first page is read, because it has no value in the field %s. It has "
-        .. "a field whose name ends with '%s': check the option `next`"):format(self.options.next, name))
-    end
-  end
-end
-
 -- Reads the field `next` with the record parser, which accepts all of JSON and keeps every digit of a number.
 local function read_next_field(self, body, encoding)
   local field <const>, batch <const> = self.options.next, self.context.engine:batch()
@@ -113,12 +96,7 @@ local function read_next_field(self, body, encoding)
       :format(field, (failure or not ok) and ": " .. (failure and failure.reason or message) or "")
   end
   local as_json <const> = batch:column(field, true)[1]
-  if not as_json then
-    local problem <const> = check_next_field_path(batch, field)
-    if not problem and not self.is_next_checked and not self.position.next then warn_of_unused_next_link(self, body) end
-    return nil, problem
-  end
-  self.is_next_checked = true
+  if not as_json then return nil, check_next_field_path(batch, field) end
   if as_json == "false" or as_json == '""' then return nil end
   if as_json == "true" or as_json:find "^[%[{]" then
     return nil, ("the field %s is not a URL or a cursor for the next page: set `next` to a response field that holds a "
@@ -165,7 +143,7 @@ function M.next_url(self, url, response, body, has_more)
     return url_after_last_record(self, url, body.batch)
   end
   if options.paging then
-    if count == 0 then return nil end
+    if count == 0 and not (has_more and options.paging == "number") then return nil end
     local page_or_offset <const> = integer_parameter(url, options.page) or FIRST_PAGE_BY_MODE[options.paging]
     local page_increment <const> = options.paging == "offset" and count or 1
     return M.same_origin_url(self, M.with_parameter(url, options.page, page_or_offset + page_increment))

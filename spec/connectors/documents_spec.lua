@@ -77,6 +77,7 @@ describe("a workflow with documents", function()
     local side <const> = dofile "modules/connectors/documents/destination.lua"
     local handle <const> = side.open({ path = "out", name = "name", content = "content" }, { base = folder })
     assert(side.write(handle, require("mycorrizal.record").engine():rows { { name = "deep/a", content = "x" } }))
+    assert(side.flush(handle))
     assert.same({ ["/"] = true, ["/out/"] = true, ["/out/deep/"] = true }, synced)
   end)
 end)

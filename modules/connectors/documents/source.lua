@@ -3,14 +3,15 @@
 -- recognise the delivered version. A hash of the content reveals a replacement with the same size and time.
 
 local confinement <const> = require "mycorrizal.connector.confinement"
-local core <const> = require "mycorrizal.core"
 local directory_watch <const> = require "mycorrizal.io.directory_watch"
 local file <const> = require "mycorrizal.io.file"
 local glob <const> = require "mycorrizal.glob"
 local input_paths <const> = require "mycorrizal.connector.input_paths"
 local loop <const> = require "mycorrizal.io.loop"
 local partitions <const> = require "connectors.documents.partitions"
+local record <const> = require "mycorrizal.record" --[[@as any]] -- Its file functions are not in the public API.
 local relative_path <const> = require "mycorrizal.connector.relative_path"
+local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local unreadable_paths <const> = require "mycorrizal.connector.unreadable_paths"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
@@ -19,7 +20,6 @@ local M <const> = {}
 
 local FILE_SETTLE_TIME_MS <const> = 1000
 local FILE_RETRY_DELAY_MS <const> = 5000 -- the delay between attempts to read a file that has failed
-local CHUNK_BYTES <const> = 1 << 20
 
 M.near = "machine"
 M.options = {
@@ -65,6 +65,7 @@ M.options = {
 ---@field private needs_scan boolean the directories must be listed again
 ---@field private deleted string[] the partitions of deleted files that gone() has not returned yet
 ---@field private caught_up table<string, true> paths already moved to the latest position that any destination stored
+---@field private batch myco.record.batch the record of the current file
 ---@field private hash myco.record.steps
 
 -- Returns the files that match the patterns, without duplicates, and watches their directories.
@@ -102,7 +103,10 @@ function M.open(options, context)
     queue = {}, changing = {}, failures = {}, needs_scan = true, deleted = {}, caught_up = {},
     confinement = confinement.new(patterns, options.follow_links, context),
     partitions = partitions.new(options.path, context),
-    hash = assert(context.engine:steps { { "hash", fields = { "hash" } } }),
+    batch = context.engine:batch(),
+    hash = assert(context.engine:steps {
+      { "compute", fields = { hash = "content" } }, { "hash", fields = { "hash" } },
+    }),
   }
   for name, position in pairs(context.positions) do self.positions_by_path[self.partitions:path_of(name)] = position end
   if context.start == "now" and next(self.positions_by_path) == nil then
@@ -171,7 +175,16 @@ local function scan_files(self)
   self.queue, self.needs_scan, self.changing = queue, any_changing, changing_files
 end
 
--- Returns the whole content of a file, or nil and the reason why it cannot be read.
+-- Makes the batch hold the record of a file. With `has_content`, it has room for the fields that read_content() sets.
+local function start_record(self, entry, has_content)
+  local stat <const>, placeholder <const> = entry.stat, has_content and "" or nil
+  self.context.engine:rows { {
+    path = entry.path, name = entry.name, size = stat and stat.size, content = placeholder, hash = placeholder,
+    changed = stat and text.show_time(stat.changed // 1 * 1000),
+  } }:copy(self.batch)
+end
+
+-- Reads a file into the batch, and returns a hash of its content, or nil and the reason why it cannot be read.
 local function read_content(self, entry)
   if entry.stat.size > self.options.size_max then
     return nil, ("the file has %d bytes, which exceeds size_max (%d bytes)")
@@ -182,36 +195,27 @@ local function read_content(self, entry)
   local descriptor <const>, message = file.open(entry.path, "r")
   if not descriptor then return nil, message end
   local _ <close> = setmetatable({}, { __close = function() file.close(descriptor) end })
-  local chunks, size = {}, 0
-  while size < entry.stat.size do
-    local bytes, err = file.read(descriptor, math.min(CHUNK_BYTES, entry.stat.size - size), size)
-    if not bytes then return nil, err end
-    if bytes == "" then break end
-    chunks[#chunks + 1], size = bytes, size + #bytes
-  end
-  return table.concat(chunks)
+  start_record(self, entry, true)
+  return task.shield(task.await, record.read_file, self.batch, 1, "content", descriptor, entry.stat.size)
 end
 
-local function build_batch(self, entry, content, reason)
-  local stat <const> = entry.stat
-  local batch <const> = self.context.engine:rows { {
-    path = entry.path, name = entry.name, size = stat and stat.size, content = content, hash = content,
-    changed = stat and text.show_time(stat.changed // 1 * 1000),
-  } }
-  if content then self.hash:run(batch) elseif reason then batch:fail(1, reason) end
-  return batch
+-- Returns the batch for a file that read_content() has just read, or else for one without content.
+local function finish_record(self, entry, has_content, reason)
+  if has_content then self.hash:run(self.batch) else start_record(self, entry) end
+  if reason then self.batch:fail(1, reason) end
+  return self.batch
 end
 
--- Reads a file, and returns its position (without `offset`; nil if unreadable), content and any reason for failure.
+-- Reads a file, and returns its position (without `offset`; nil if unreadable) and any reason for failure.
 local function read_file_version(self, entry)
   local stat <const> = entry.stat
-  if not stat then return nil, nil, entry.reason end
+  if not stat then return nil, entry.reason end
   local position <const> = { size = stat.size, changed = stat.changed }
   if not self.options.content then return position end
-  local content <const>, reason = read_content(self, entry)
-  if not content and stat.size <= self.options.size_max then return nil, nil, reason or "the file cannot be read" end
-  position.touched, position.hash, position.is_too_large = stat.touched, content and core.hash(content), reason and true
-  return position, content, reason
+  local hash <const>, reason = read_content(self, entry)
+  if not hash and stat.size <= self.options.size_max then return nil, reason or "the file cannot be read" end
+  position.touched, position.hash, position.is_too_large = stat.touched, hash, reason and true
+  return position, reason
 end
 
 -- Returns whether two positions describe the same version of a file. Hashes are compared only if both have one.
@@ -230,7 +234,7 @@ local function report_failure(self, entry, reason)
   local position <const> = { offset = 0 }
   for name, value in pairs(self.positions_by_path[path] or {}) do position[name] = value end
   self.positions_by_path[path], position.offset = position, position.offset + 1
-  return build_batch(self, entry, nil, reason), path, position
+  return finish_record(self, entry, false, reason), path, position
 end
 
 -- Returns the batch, path and position for a file. If a restart left one destination's stored position ahead of the
@@ -240,21 +244,22 @@ local function deliver_file(self, entry)
   local offset <const> = previous and previous.offset or 0
   local furthest_position <const> = not self.caught_up[path]
     and unrepeatable_source.furthest(self.context, self.partitions:name_of(path))
-  local position <const>, content, reason = read_file_version(self, entry)
+  local position <const>, reason = read_file_version(self, entry)
   local is_new <const> = position and not is_same_version(previous, position)
   if furthest_position and furthest_position.offset > offset then
     -- For an unreadable file, store only the offset, so that destinations that lack the file still get it later.
     self.positions_by_path[path], self.caught_up[path] = position and furthest_position
       or { offset = furthest_position.offset }, true
     if is_new and is_same_version(furthest_position, position) then
-      return build_batch(self, entry, content, reason), path, furthest_position
+      return finish_record(self, entry, position.hash, reason), path, furthest_position
     end
     self.queue[#self.queue + 1] = entry
     return self.context.engine:batch(), path, furthest_position
   end
   if not position then return report_failure(self, entry, reason) end
   self.positions_by_path[path], self.failures[path], position.offset = position, nil, is_new and offset + 1 or offset
-  return is_new and build_batch(self, entry, content, reason) or self.context.engine:batch(), path, position
+  if not is_new then return self.context.engine:batch(), path, position end
+  return finish_record(self, entry, position.hash, reason), path, position
 end
 
 function M.read(self)
@@ -271,6 +276,7 @@ function M.read(self)
     end
     if not self.queue[1] then
       if self.context.once and not self.needs_scan then return nil end
+      self.batch:shrink()
       self.watch:wait_for_change()
     end
   end

@@ -164,6 +164,20 @@ describe("redis", function()
     assert.same({ "3", "0" }, run())
   end)
 
+  it("reads a list as a user who may not run scripts", function()
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    server:ask("acl", "setuser", "plain", "on", ">secret", "~*", "+@all", "-@scripting")
+    server:tell "rpush unscripted a b\n"
+    helper.write(folder .. "/password", "secret")
+    local definition <const> = helper.write(folder .. "/plain.lua",
+      ('return { { "redis", url = %q, password_file = "password", list = "unscripted" }, { "stdout" } }')
+        :format((server.url:gsub("//", "//plain@"))))
+    local ran <const> =
+      helper.run_program { helper.build .. "/bin/mycorrizal", "workflow", "run", definition, "--once" }
+    assert.same({ 0, '{"value":"a"}\n{"value":"b"}\n' }, { ran.status, ran.out }, ran.err)
+  end)
+
   it("deletes the key of a deleted row, and the old key of a row whose key changed", function()
     local folder <const> = helper.new_folder()
     finally(function() helper.remove(folder) end)

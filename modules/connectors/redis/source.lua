@@ -3,7 +3,7 @@
 -- List elements are moved to a processing list, where they stay until all destinations have acknowledged them. The
 -- offset of that list's first element is stored too, so no element is lost and no acknowledged one is repeated:
 --
---     orders ──LMOVE──→ orders:taken:WORKFLOW ──LTRIM, once acknowledged──→
+--     orders ──move──→ orders:taken:WORKFLOW ──LTRIM, once acknowledged──→
 
 local connection <const> = require "connectors.redis.connection"
 local gaps <const> = require "mycorrizal.connector.gaps"
@@ -16,6 +16,16 @@ local M <const> = {}
 
 local RECORD_SIZE_ESTIMATE <const>, PAGE_SIZE_MAX <const> = 128, 1000
 local BLMOVE_WAIT_S <const> = 5 -- how long BLMOVE waits for a new element
+
+-- Moves a page of elements atomically, at a fraction of the cost of one LMOVE each. It copies them before it removes
+-- them, because Redis does not undo a script that fails halfway.
+local MOVE_SCRIPT <const> = [[
+local elements = redis.call("LRANGE", KEYS[1], 0, ARGV[1] - 1)
+if #elements > 0 then
+  redis.call("RPUSH", KEYS[2], unpack(elements))
+  redis.call("LTRIM", KEYS[1], #elements, -1)
+end
+return elements]]
 
 M.options = {
   stream = {
@@ -50,6 +60,7 @@ for name, option in pairs(connection.options) do M.options[name] = option end
 ---@field private trimmed_offset integer lists: how many elements have been trimmed from the processing list
 ---@field private acked_offset integer? lists: the offset up to which the processing list may be trimmed
 ---@field private client myco.io.redis? lists: the connection of the previous read, to detect a reconnect
+---@field private is_script_rejected boolean? lists: the server does not run MOVE_SCRIPT for this user
 ---@field private reconnect_offset integer? lists: the offset at the last reconnect; see recheck_after_reconnect()
 ---@field private furthest table? keys: the position of the destination that is furthest ahead
 ---@field private lag integer? records that remain to be read; nil if unknown
@@ -107,21 +118,35 @@ local function reset_acks_on_reconnect(self, client)
   return load_trimmed_offset(self, client)
 end
 
+local function move_one_by_one(self, client, limit)
+  local commands <const>, elements <const> = {}, {}
+  for i = 1, limit do commands[i] = { "LMOVE", self.options.list, self.processing_key, "LEFT", "RIGHT" } end
+  local replies, message, code = client:pipeline(commands)
+  if replies then message, code = redis.reply_error(replies[1]) end
+  if message then return nil, message, code end
+  for _, reply in ipairs(replies) do elements[#elements + 1] = reply or nil end
+  return elements
+end
+
+-- Moves up to `limit` elements to the processing list, and returns them.
+local function move_elements(self, client, limit)
+  if not self.is_script_rejected then
+    local elements <const>, message, code =
+      client:call("EVAL", MOVE_SCRIPT, 2, self.options.list, self.processing_key, limit)
+    if code ~= "EDENIED" and code ~= "EINVAL" then return elements, message, code end
+    self.is_script_rejected = true -- If the cause is not the script, LMOVE reports it.
+  end
+  return move_one_by_one(self, client, limit)
+end
+
 local function read_list(self, client)
   local elements, message, code = reset_acks_on_reconnect(self, client)
   if elements then elements, message, code = trim_acknowledged(self, client) end
   if not elements then return nil, message, code end
   local first_index <const>, limit = self.position.offset - self.trimmed_offset, next_batch_element_limit(self)
   elements, message, code = client:call("LRANGE", self.processing_key, first_index, first_index + limit - 1)
+  if elements and not elements[1] then elements, message, code = move_elements(self, client, limit) end
   if not elements then return nil, message, code end
-  if not elements[1] then
-    local move_commands = {}
-    for i = 1, limit do move_commands[i] = { "LMOVE", self.options.list, self.processing_key, "LEFT", "RIGHT" } end
-    local replies, move_error, move_code = client:pipeline(move_commands)
-    if replies then move_error, move_code = redis.reply_error(replies[1]) end
-    if move_error then return nil, move_error, move_code end
-    for _, reply in ipairs(replies) do elements[#elements + 1] = reply or nil end
-  end
   self.lag = #elements < limit and 0 or client:call("LLEN", self.options.list) -- errors surface at the next read
   if not elements[1] and self.context.once then return false end
   if not elements[1] then -- Wait for an element. If one arrives, the next read returns it.

@@ -55,6 +55,19 @@ local function read_bytes(self, size)
   return table.concat(pieces):sub(1, -3)
 end
 
+-- Reads the leading elements of an array that are bulk strings and have arrived completely. Returns the next index.
+local function read_buffered_strings(self, elements, index, count)
+  local buffer <const>, position = self.buffer, self.position
+  while index <= count do
+    local size <const>, first <const> = buffer:match("^%$(%d%d?%d?%d?%d?%d?)\r\n()", position)
+    local after <const> = size and first + tonumber(size) + 2
+    if not after or after > #buffer + 1 then break end
+    elements[index], index, position = buffer:sub(first, after - 3), index + 1, after
+  end
+  self.position = position
+  return index
+end
+
 local function read_reply(self)
   local line = read_line(self)
   local kind, rest = line:sub(1, 1), line:sub(2)
@@ -66,8 +79,12 @@ local function read_reply(self)
   if header_number < 0 then return false end
   if kind == "$" then return read_bytes(self, header_number) end
   if kind ~= "*" then error(PROTOCOL_ERROR, 0) end
-  local elements = {}
-  for i = 1, header_number do elements[i] = read_reply(self) end
+  local elements <const> = {}
+  local index = read_buffered_strings(self, elements, 1, header_number)
+  while index <= header_number do
+    elements[index] = read_reply(self)
+    index = read_buffered_strings(self, elements, index + 1, header_number)
+  end
   return elements
 end
 

@@ -43,7 +43,7 @@ end
 function M.line(value, extra_fields)
   local line
   if type(value) == "string" and value:find "^%s*{" then
-    line = value:gsub("[\r\n]", " ")
+    line = (value:find("\n", 1, true) or value:find("\r", 1, true)) and value:gsub("[\r\n]", " ") or value
   elseif type(value) == "table" and (next(value) == nil or not json.is_array(value)) then
     line = next(value) == nil and "{}" or json.encode(value)
   else

@@ -189,6 +189,17 @@ describe("an input", function()
     assert.same({ 1250, 1002.5, 3 }, { table.unpack(reader:once():field "id", 1, 3) })
   end)
 
+  it("that is a JSON document is awaited wherever its copy pauses", function()
+    local text <const> = '{"Records":[{"id":1},{"id":2}],"count":12}'
+    for cut = 1, #text - 1 do
+      local path <const> = write("paused.json", text:sub(1, cut), os.time())
+      local reader <const> = new_reader(path):open({ once = true }):at_hand(10)
+      assert(next(reader.handle.partial_lines), cut)
+      assert(assert(assert(io.open(path, "ab")):write(text:sub(cut + 1))):close())
+      assert.same({ { 1, 2 }, {} }, { reader:close():once():field "id", reader.failures }, cut)
+    end
+  end)
+
   local DOCUMENTS <const> = '{"Records":[{"id":1},{"id":2}]}{"Records":[]}\n{"v":1,"Records":[{"id":3}],"w":2}\n'
 
   it("yields the selected records of each JSON document, whatever its length and line ends", function()

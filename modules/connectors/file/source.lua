@@ -215,8 +215,9 @@ local function read_batch(self, tail)
   local function read(is_last)
     return tail:read(self.batch, parser, self.context.batch_size, is_last, self.tracked:next_batch_boundary(tail))
   end
-  local status, detail, err_code = read(is_end_overdue or is_file_complete and not tail.is_compressed)
-  if not status and tail.found.format == "json" and not is_end_overdue then -- The document may only lack its end.
+  local is_document <const> = tail.found.format == "json" -- Its parser shows whether the file is complete.
+  local status, detail, err_code = read(is_end_overdue or not tail.is_compressed and (is_file_complete or is_document))
+  if not status and is_document and not is_end_overdue then -- The document may only lack its end.
     status, detail, err_code = read(false)
     tail.lacks_end, tail.has_partial_line = true, status == "end"
   end

@@ -332,9 +332,15 @@ static bool read_next_token(struct document_parse_state *state)
     }
 }
 
-static bool is_valid_end_of_input(const struct json_document *document)
+/* After a restart, the number of open maps is unknown, but the document must end with a brace. */
+static bool is_valid_end_of_input(
+    const struct json_document *document, const struct rec_batch *batch)
 {
-    return !document->depth || document->levels[document->depth - 1].kind == LEVEL_RESUMED;
+    if (!document->depth) return true;
+    uint32_t end = batch->input_size;
+    while (end > batch->parsed && batch->data[end - 1] <= ' ') end--;
+    return document->levels[document->depth - 1].kind == LEVEL_RESUMED && end &&
+           batch->data[end - 1] == '}';
 }
 
 static bool starts_with_bom(const struct rec_batch *batch, uint32_t size)
@@ -363,7 +369,7 @@ static bool read_tokens(struct document_parse_state *state)
         if (has_known_state) batch->scanned_end = state->offset + 1;
         if (state->offset >= batch->input_size) {
             state->needs_input = !state->is_eof;
-            bool is_open = has_known_state ? !is_valid_end_of_input(document)
+            bool is_open = has_known_state ? !is_valid_end_of_input(document, batch)
                                            : document->open_offset ==
                                                  rec_batch_input_offset(batch, batch->parsed);
             if (!state->is_eof || is_open)

@@ -150,12 +150,14 @@ return {
   },
   {
     name = "connectors", minutes = 2, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
-    covers = "modules/connectors/ modules/parquet/ modules/workflow/",
+    covers = "modules/connectors/ modules/parquet/ modules/s3 modules/workflow/",
+    setup = "scripts/tools/botocore install",
     tests = [[
       spec/connectors/file_identity_spec.lua spec/connectors/file_rotation_spec.lua
       spec/connectors/http_servers_spec.lua spec/connectors/multiline_spec.lua spec/connectors/outages_spec.lua
       spec/connectors/output_rotation_spec.lua spec/connectors/parquet_spec.lua
       spec/connectors/parquet_conformance_spec.lua spec/connectors/s3_quota_spec.lua
+      spec/connectors/s3_credentials_spec.lua spec/connectors/s3_stores_spec.lua
       spec/connectors/parquet_schema_spec.lua spec/connectors/schema_spec.lua
       spec/connectors/slow_servers_spec.lua spec/connectors/syslog_spec.lua spec/connectors/tcp_spec.lua
       spec/connectors/unreadable_paths_spec.lua]],

@@ -18,7 +18,7 @@ hyphens, as in `log_format = "json"`. A program that embeds a node uses
 
 -- Name, the programs that read it, and description. A final * stands for a family of variables.
 local VARIABLES <const> = {
-  { "AWS_*", "Nodes, workflows", "Credentials, region and endpoint for S3. See [Modules](../modules.md)." },
+  { "AWS_*", "Nodes, workflows", "Credentials, region and endpoint for [S3](../s3-credentials.md)." },
   { "HOME", "`pulse`", "Directory of the default history file." },
   { "HTTP_PROXY", "Nodes, workflows, daemons", "Proxy for outgoing HTTP requests." },
   { "HTTPS_PROXY", "Nodes, workflows, daemons", "Proxy for outgoing HTTPS requests." },

@@ -1,0 +1,93 @@
+-- The S3 source with stores that serve something other than what they list. No such object may block the source.
+
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local aws_mock <const> = require "spec.support.aws_mock"
+local read_ahead <const> = require "connectors.s3.read_ahead"
+local record <const> = require "mycorrizal.record"
+local source <const> = require "connectors.s3.source"
+
+local LARGE <const> = 2500 -- This many lines fill three chunks.
+
+local function lines(count)
+  local list <const> = {}
+  for id = 1, count do list[id] = ('{"id":%d,"text":"%s"}\n'):format(id, ("x"):rep(id > 1 and 1000 or 0)) end
+  return table.concat(list)
+end
+
+describe("an object of an S3 store", function()
+  local mock
+  setup(function() mock = aws_mock.start() end)
+  teardown(function() mock.stop() end)
+
+  -- Reads the object, and one after it. Returns the number of the object's records, its failures and the warnings.
+  local function read(object)
+    mock.set { objects = { ["a.jsonl"] = object, ["b.jsonl"] = { text = '{"id":0}\n' } } }
+    local ids <const>, failures <const>, warnings <const> = {}, {}, {}
+    local handle <const> = assert(source.open({
+      url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", every = 1, late = 86400,
+      record_max = 1 << 20,
+    }, {
+      engine = record.engine(), once = true, base = ".", positions = {}, stops = {}, batch_size = 1 << 16,
+      log = function(level, message) warnings[#warnings + 1] = level == "warn" and message or nil end,
+    }))
+    local _ <close> = setmetatable({}, { __close = function() source.close(handle) end })
+    while true do
+      local batch <const>, message = source.read(handle)
+      if not batch then
+        assert.is_nil(message)
+        break
+      end
+      for row in batch:rows() do ids[#ids + 1] = row.id end
+      for _, failure in ipairs(batch:failures()) do failures[#failures + 1] = failure.reason end
+    end
+    assert.equal(0, table.remove(ids))
+    for i, id in ipairs(ids) do assert(id == i, "the versions of the object were mixed") end
+    return #ids, table.concat(failures, "\n"), table.concat(warnings, "\n")
+  end
+
+  for _, quirk in ipairs {
+    "transcoded", "decoded", "decoded unconditional", "decoded unranged", "unranged", "other-etag",
+  } do
+    it("is read completely if it is served " .. quirk, function()
+      for _, count in ipairs { 1, LARGE } do
+        assert.same({ count, "", "" }, { read { text = lines(count), quirk = quirk, gzip = quirk:find "coded" } })
+      end
+    end)
+  end
+
+  for _, quirk in ipairs { "deleted", "overwritten", "overwritten unconditional" } do
+    local cause <const> = "a.jsonl was " .. quirk:match "%a+"
+    it("is skipped with a warning if it was " .. quirk .. " after the listing", function()
+      for _, object in ipairs { { text = lines(1) }, { text = lines(LARGE), gzip = true } } do
+        object.quirk = quirk
+        assert.same({ 0, "", cause .. " before it could be read" }, { read(object) })
+      end
+    end)
+
+    it("becomes a failed record if it is " .. quirk .. " in the middle", function()
+      for _, gzip in ipairs { false, true } do
+        local _, failures = read { text = lines(LARGE), gzip = gzip, quirk = quirk, after = 2 << 20 }
+        assert.matches(cause, failures)
+      end
+    end)
+  end
+
+  it("becomes a failed record if it is archived", function()
+    assert.matches("a.jsonl is archived", (select(2, read { text = lines(1), quirk = "archived" })))
+  end)
+
+  it("needs no ranges up to a limit", function()
+    local limit <const> = read_ahead.UNRANGED_BYTES_MAX
+    finally(function() read_ahead.UNRANGED_BYTES_MAX = limit end)
+    read_ahead.UNRANGED_BYTES_MAX = 1 << 20
+    assert.matches("does not serve a.jsonl in ranges", (select(2, read { text = lines(LARGE), quirk = "unranged" })))
+    assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
+  end)
+
+  it("is requested again after a reset or a long error page", function()
+    mock.set { faults = { ["/b/a.jsonl"] = { 503, 0, 429 } } }
+    assert.same({ 1, "", "" }, { read { text = lines(1) } })
+  end)
+end)

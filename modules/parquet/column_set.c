@@ -137,8 +137,9 @@ void pq_columns_declare(struct pq_column_set *set, struct pq_type *declared, boo
 static bool column_holds(struct pq_column_set *set, uint32_t index, const struct pq_value *value)
 {
     const struct pq_type *type = &set->types.children[index];
-    if (type->id == DUCK_TEXT && set->columns[index].stats.has_untyped_text &&
-        value->type <= REC_STRING)
+    if (type->id == DUCK_TEXT && value->type == REC_STRING) return true;
+    if (type->id == DUCK_TEXT && value->type < REC_STRING &&
+        set->columns[index].stats.has_untyped_text)
         return true; /* A CSV column can have numbers in one file and text in the next. */
     return is_incomplete(type) || pq_value_fits(&set->inference, type, *value);
 }
@@ -165,7 +166,7 @@ void pq_columns_observe(struct pq_column_set *set, struct pq_entry *row)
         }
         struct pq_column *column = &set->columns[index];
         include_column(set, column);
-        pq_observe(&set->inference, &column->stats, field.value, 0);
+        pq_observe(&set->inference, &column->stats, &field.value, 0);
         if (set->types.children[index].id != DUCK_UNKNOWN && !column->is_exact &&
             !column->has_mismatch)
             column->has_mismatch = !column_holds(set, (uint32_t)index, &field.value);

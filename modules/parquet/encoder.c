@@ -1,17 +1,23 @@
 /* See encoder.h. parquet_spool.lua is its only user. */
 #include "encoder.h"
 
+#include <errno.h>
+
 #include "base/utf8.h"
 #include "column_set.h"
 #include "connectors/batch.h"
+#include "platform/file.h"
 #include "record/json_string.h"
 #include "record/value.h"
 #include "scalar.h"
 
 #define ENCODER_TYPE "mycorrizal.parquet.columns"
+#define BUFFER_TYPE  "mycorrizal.parquet.buffer"
 
 /* The results of find_column(), apart from a column's index. */
 enum { OMITTED = -2, INVALID_NAME = -3, NOT_CACHED = -4 };
+
+enum { BUFFER_KEPT_MAX = 4 << 20 };
 
 struct encoder {
     struct pq_column_set set;
@@ -115,13 +121,23 @@ static int find_column(struct pq_column_set *set, struct myco_slice name, uint32
     return index >= 0 && set->columns[index].rank ? index : OMITTED;
 }
 
+/* Validates text of a batch. Its padding lets the usual short ASCII string be read in words. */
+static bool is_utf8(struct myco_slice text)
+{
+    const uint8_t *bytes = text.data;
+    uint64_t bits = 0, word;
+    for (size_t i = 0; text.size <= 64 && i < text.size; i += sizeof word, bits |= word)
+        memcpy(&word, bytes + i, sizeof word);
+    return (text.size <= 64 && !(bits & 0x8080808080808080)) || myco_is_utf8(bytes, text.size);
+}
+
 /* Appends a cell to the row. Returns false if its name or its value is not valid UTF-8. */
-static bool encode_cell(struct encoder *encoder, struct rec_batch *batch,
+static bool encode_cell(struct pq_column_set *set, struct myco_buf *out, struct rec_batch *batch,
     const struct rec_cell *cell, uint32_t position, int16_t *column_by_id)
 {
     int index = cell->id == REC_NO_ID ? NOT_CACHED : column_by_id[cell->id];
     if (index == NOT_CACHED) {
-        index = find_column(&encoder->set, rec_cell_name(batch, cell), position);
+        index = find_column(set, rec_cell_name(batch, cell), position);
         if (cell->id != REC_NO_ID) column_by_id[cell->id] = (int16_t)index;
     }
     if (index < -1) return index == OMITTED;
@@ -131,24 +147,22 @@ static bool encode_cell(struct encoder *encoder, struct rec_batch *batch,
     if (index < 0) field.name = rec_cell_name(batch, cell); /* It may move the batch's data. */
     if (cell->type > REC_TRUE) field.value.text = rec_cell_text(batch, plain);
     field.value.is_untyped = cell->type == REC_STRING && cell->flags & REC_UNTYPED;
-    if ((cell->type == REC_STRING || cell->type >= REC_MAP) &&
-        !myco_is_utf8(field.value.text.data, field.value.text.size))
+    if ((cell->type == REC_STRING || cell->type >= REC_MAP) && !is_utf8(field.value.text))
         return false;
-    pq_row_add_field(&encoder->out, &field);
+    pq_row_add_field(out, &field);
     return true;
 }
 
-/* Appends a row to the encoder's output, or marks the row as failed. */
-static void encode_row(
-    struct encoder *encoder, struct rec_batch *batch, struct rec_row *row, int16_t *column_by_id)
+/* Appends a row to `out`, or marks the row as failed. */
+static void encode_row(struct pq_column_set *set, struct myco_buf *out, struct rec_batch *batch,
+    struct rec_row *row, int16_t *column_by_id)
 {
     char label[PQ_TYPE_LABEL_MAX];
-    struct myco_buf *out = &encoder->out;
     size_t start = pq_entry_begin(out, PQ_ENTRY_ROW);
     for (uint32_t i = 0; i < row->cell_count; i++) {
         const struct rec_cell *cell = &batch->cells[row->first_cell + i];
         if (cell->type == REC_ABSENT || cell->type == REC_UNCHANGED) continue;
-        if (encode_cell(encoder, batch, cell, i, column_by_id)) continue;
+        if (encode_cell(set, out, batch, cell, i, column_by_id)) continue;
         out->size = start;
         rec_fail_row(
             batch, row, "a Parquet string must be valid UTF-8, but field %u is not", i + 1);
@@ -158,9 +172,9 @@ static void encode_row(
     if (out->failed || batch->failed) return;
     struct pq_entry entry = {PQ_ENTRY_ROW,
         {.at = out->data + start + PQ_ENTRY_PREFIX_SIZE, .end = out->data + out->size}};
-    const struct pq_type *violated = pq_columns_find_violation(&encoder->set, entry);
+    const struct pq_type *violated = pq_columns_find_violation(set, entry);
     if (!violated) {
-        pq_columns_observe(&encoder->set, &entry);
+        pq_columns_observe(set, &entry);
         return;
     }
     out->size = start;
@@ -168,19 +182,57 @@ static void encode_row(
         violated->name, pq_type_label(violated, label));
 }
 
-/* columns:encode(batch) returns the records as spool entries (see spool.h). */
+/* buffer() returns memory for encoded records. Reusing it is much cheaper than a string per batch. */
+static int new_buffer(lua_State *L)
+{
+    record_new_userdata(L, sizeof(struct myco_buf), BUFFER_TYPE, 0);
+    return 1;
+}
+
+static int free_buffer(lua_State *L)
+{
+    myco_buf_free(luaL_checkudata(L, 1, BUFFER_TYPE));
+    return 0;
+}
+
+/* buffer:text() */
+static int buffer_text(lua_State *L)
+{
+    record_push_slice(L, myco_buf_as_slice(luaL_checkudata(L, 1, BUFFER_TYPE)));
+    return 1;
+}
+
+/* buffer:write_now(fd) appends the content to a file, and returns its size. */
+static int write_buffer(lua_State *L)
+{
+    const struct myco_buf *buffer = luaL_checkudata(L, 1, BUFFER_TYPE);
+    int error = -myco_os_file_write((int)luaL_checkinteger(L, 2), buffer->data, buffer->size);
+    if (!error) {
+        lua_pushinteger(L, (lua_Integer)buffer->size);
+        return 1;
+    }
+    lua_pushnil(L);
+    lua_pushfstring(L, "write: %s", strerror(error));
+    lua_pushstring(L, error == ENOSPC ? "ENOSPC" : "EIO");
+    return 3;
+}
+
+/* columns:encode(batch, buffer, prefix) fills the buffer with the prefix and the batch's rows. */
 static int encode_batch(lua_State *L)
 {
     struct encoder *encoder = check_encoder(L);
     struct rec_batch *batch = connector_check_batch(L, 2);
+    struct myco_buf *out = luaL_checkudata(L, 3, BUFFER_TYPE);
+    const char *prefix = luaL_checkstring(L, 4);
     int16_t column_by_id[REC_NAMES_MAX];
     for (uint32_t id = 0; id < batch->keys->name_count; id++) column_by_id[id] = NOT_CACHED;
-    myco_buf_reserve(&encoder->out, batch->size + 4 * (size_t)batch->cell_count);
+    if (out->capacity > BUFFER_KEPT_MAX) myco_buf_free(out);
+    myco_buf_clear(out);
+    myco_buf_bytes(out, prefix, lua_rawlen(L, 4));
     for (uint32_t i = 0; i < batch->row_count; i++)
-        if (!batch->rows[i].flags) encode_row(encoder, batch, &batch->rows[i], column_by_id);
-    encoder->out.failed |= batch->failed;
-    push_buffer(L, &encoder->out);
-    return 1;
+        if (!batch->rows[i].flags)
+            encode_row(&encoder->set, out, batch, &batch->rows[i], column_by_id);
+    return out->failed || batch->failed ? luaL_error(L, "out of memory while encoding records") : 0;
 }
 
 /* columns:adapt() returns warnings, or an error if the encoded rows need a forbidden change. */
@@ -241,7 +293,10 @@ void pq_encoder_register(lua_State *L)
         {"encode", encode_batch}, {"adapt", adapt_columns}, {"publish", publish_columns},
         {"save", save_columns}, {"__gc", free_encoder}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
-        {"columns", new_encoder}, {"tables", list_tables}, {NULL, NULL}};
+        {"columns", new_encoder}, {"buffer", new_buffer}, {"tables", list_tables}, {NULL, NULL}};
+    static const luaL_Reg buffer_methods[] = {
+        {"text", buffer_text}, {"write_now", write_buffer}, {"__gc", free_buffer}, {NULL, NULL}};
     connector_define_type(L, ENCODER_TYPE, methods);
+    connector_define_type(L, BUFFER_TYPE, buffer_methods);
     luaL_setfuncs(L, functions, 0);
 }

@@ -3,5 +3,5 @@
 
 #include "connectors/lua_type.h"
 
-/* Adds the functions `columns` and `tables` to the table at the top of the stack. */
+/* Adds the functions `columns`, `buffer` and `tables` to the table at the top of the stack. */
 void pq_encoder_register(lua_State *L);

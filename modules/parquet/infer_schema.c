@@ -151,7 +151,7 @@ static void collect_member_type_stats(
     for (int index = -1; !stats->needs_json_column && pq_members_next(&members);) {
         if (value.type == REC_LIST) {
             if (!stats->element) stats->element = myco_alloc(sizeof *stats->element);
-            pq_observe(inference, stats->element, members.value, depth + 1);
+            pq_observe(inference, stats->element, &members.value, depth + 1);
             continue;
         }
         index = pq_type_find_child(&stats->child_names, members.key.text, (uint32_t)(index + 1));
@@ -161,7 +161,7 @@ static void collect_member_type_stats(
         if (index < 0)
             stats->needs_json_column = true;
         else
-            pq_observe(inference, &stats->children[index], members.value, depth + 1);
+            pq_observe(inference, &stats->children[index], &members.value, depth + 1);
     }
     pq_member_iter_free(&members);
 }
@@ -173,54 +173,54 @@ static void observe_digits(struct pq_stats *stats, int integer_digits, int fract
 }
 
 /* Returns true if the number is so short that the remaining candidates need no check. */
-static bool observe_number(struct pq_stats *stats, struct pq_value value)
+static bool observe_number(struct pq_stats *stats, const struct pq_value *value)
 {
     struct rec_small_number small = {0};
     int integer_digits = 0, fraction_digits = 0;
-    if (value.text.size > 15 ||
-        (value.type == REC_DECIMAL && !rec_small_read(&small, value.text))) {
-        if (pq_count_digits(value.text, &integer_digits, &fraction_digits))
+    if (value->text.size > 15 ||
+        (value->type == REC_DECIMAL && !rec_small_read(&small, value->text))) {
+        if (pq_count_digits(value->text, &integer_digits, &fraction_digits))
             observe_digits(stats, integer_digits, fraction_digits);
         else
             stats->integer_digits = PQ_DECIMAL_DIGITS_MAX + 1;
         return false;
     }
-    const char *text = value.text.data;
-    int sign_size = *text == '-', point_size = value.type == REC_DECIMAL;
+    const char *text = value->text.data;
+    int sign_size = *text == '-', point_size = value->type == REC_DECIMAL;
     if (sign_size) stats->excluded |= UNSIGNED_CANDIDATE;
     if (text[sign_size] != '0')
-        integer_digits = (int)value.text.size - sign_size - point_size - small.decimal_places;
+        integer_digits = (int)value->text.size - sign_size - point_size - small.decimal_places;
     observe_digits(stats, integer_digits, small.decimal_places);
     return true;
 }
 
 /* Returns whether a timestamp is from 2000 to 2099, which the nanosecond types can hold too. */
-static bool is_recent(struct pq_value value)
+static bool is_recent(const struct pq_value *value)
 {
-    const char *text = value.text.data;
-    return value.type == REC_TIMESTAMP && value.text.size > 4 && text[0] == '2' && text[1] == '0' &&
-           text[4] == '-' && text[value.text.size - 1] != 'C'; /* Not BC. */
+    const char *text = value->text.data;
+    return value->type == REC_TIMESTAMP && value->text.size > 4 && text[0] == '2' &&
+           text[1] == '0' && text[4] == '-' && text[value->text.size - 1] != 'C'; /* Not BC. */
 }
 
 void pq_observe(
-    struct pq_inference *inference, struct pq_stats *stats, struct pq_value value, int depth)
+    struct pq_inference *inference, struct pq_stats *stats, const struct pq_value *value, int depth)
 {
     MYCO_ASSERT(stats);
-    if (value.type == REC_NULL) return;
-    bool is_first = !(stats->seen_types & BIT(value.type));
-    stats->seen_types |= (uint16_t)BIT(value.type);
-    stats->has_untyped_text |= value.is_untyped;
+    if (value->type == REC_NULL) return;
+    bool is_first = !(stats->seen_types & BIT(value->type));
+    stats->seen_types |= (uint16_t)BIT(value->type);
+    stats->has_untyped_text |= value->is_untyped;
     for (unsigned i = 0; is_first && i < CANDIDATE_COUNT; i++)
-        if (!(candidates[i].allowed_types & BIT(value.type))) stats->excluded |= (uint16_t)BIT(i);
-    if (value.type == REC_LIST || value.type == REC_MAP) {
-        collect_member_type_stats(inference, stats, value, depth);
+        if (!(candidates[i].allowed_types & BIT(value->type))) stats->excluded |= (uint16_t)BIT(i);
+    if (value->type == REC_LIST || value->type == REC_MAP) {
+        collect_member_type_stats(inference, stats, *value, depth);
         return;
     }
-    if (BIT(value.type) & NUMBER_TYPES && observe_number(stats, value)) return;
+    if (BIT(value->type) & NUMBER_TYPES && observe_number(stats, value)) return;
     for (unsigned left = UINT16_MAX & ~(stats->excluded | (unsigned)UNCHECKED_CANDIDATES); left;
          left &= left - 1) {
         int i = __builtin_ctz(left);
-        if (!pq_value_fits(inference, &candidates[i].type, value))
+        if (!pq_value_fits(inference, &candidates[i].type, *value))
             stats->excluded |= (uint16_t)BIT(i);
         else if (!is_first && is_recent(value))
             break; /* The only other candidate is the same type in nanoseconds. */

@@ -26,8 +26,8 @@ bool pq_stats_unpack(
     struct pq_inference *inference, struct pq_stats *stats, struct myco_reader *in, int depth);
 
 /* Adds a value to the summary. */
-void pq_observe(
-    struct pq_inference *inference, struct pq_stats *stats, struct pq_value value, int depth);
+void pq_observe(struct pq_inference *inference, struct pq_stats *stats,
+    const struct pq_value *value, int depth);
 bool pq_value_fits(
     struct pq_inference *inference, const struct pq_type *type, struct pq_value value);
 /* Returns whether the summary proves that all of its values fit a type. */

@@ -256,6 +256,8 @@ static bool copy_rows(struct parquet_writer *writer, int fd, struct pq_failure *
         "DICTIONARY_SIZE_LIMIT %u, USE_TMP_FILE false)",
         MYCO_OS_DESCRIPTOR_DIRECTORY, fd, dictionary_size, dictionary_size / 64);
     if (duck_open(&session, failure)) {
+        /* Reuses one row group's memory for the next. Without that, writing is only slower. */
+        (void)duck.query(session.connection, "SET block_allocator_memory = '64MiB'", NULL);
         void *function = duck.create_table_function();
         duck.table_function_set_name(function, "spool");
         duck.table_function_set_extra_info(function, writer, NULL);

@@ -129,8 +129,10 @@ describe("the Parquet files of one destination", function()
     finally(function() server:stop() end)
     local url <const> = ("s3://spec/?endpoint=http://%s&path_style=yes"):format(server.upstream)
     local to_s3 <const> =
-      ('{ "file", path = "*.in" }, { "s3", url = %q, path = "{k}-{part}.parquet", template = true }'):format(url)
+      ([[{ "file", name = "odd", path = "[13].in" }, { "file", name = "even", path = "2.in", after = {} },
+      { "s3", url = %q, path = "{k}-{part}.parquet", template = true, after = { "odd", "even" } }]]):format(url)
     input '{"k":"a","x":1}\n{"k":"b","x":0.5}\n'
+    helper.write(folder .. "/2.in", "")
     once.succeed(folder, to_s3)
     input '{"k":"c","x":2}\n'
     once.succeed(folder, to_s3)

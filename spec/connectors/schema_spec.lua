@@ -105,6 +105,16 @@ describe("column types", function()
     assert.equal("id integer, cost numeric(9,2), mail text", postgres_types "d")
   end)
 
+  it("of a declaration give a workbook its columns, and keep text from becoming a date", function()
+    helper.write(folder .. "/in.jsonl", '{"code":"2026-03-01","day":"2026-03-01"}\n')
+    run [[schema = { code = "text", day = "date", late = "integer" },
+      { "file", path = "in.jsonl" }, { "file", path = "out.xlsx" }]]
+    local sheet <const> = parquet.python(folder, [[
+      import re, zipfile
+      print(re.sub("(<.*?>)+", " ", zipfile.ZipFile("out.xlsx").read("xl/worksheets/sheet1.xml").decode()))]])
+    assert.matches("code day late 2026%-03%-01 46082", sheet)
+  end)
+
   it("that do not exist are reported", function()
     assert.matches("schema: id: unknown type 'int'; valid types: integer",
       once.run(folder, 'schema = { id = "int" }, { "file", path = "in.jsonl" }, { "stdout" }').err)

@@ -321,6 +321,10 @@ function M.write(self, batch, at)
   if ok and self.output and is_full(self, batch:count()) then ok, message, code = finish_file(self) end
   if ok and not self.output then ok, message, code = open_next_file(self) end
   if not ok then return nil, message, code end
+  local sheet_options <const> =
+    self.workbook and self.workbook:options_for_types(batch, at and at.types, self.options.columns)
+  if sheet_options then self.writer, message, code = self.context.engine:writer("sheet", sheet_options) end
+  if sheet_options and not self.writer then return nil, message, code end
   local failures
   ok, failures, code = write_and_collect_rejected(self, batch, function()
     if self.workbook then return self.workbook:append(batch, self.writer, self.output) end

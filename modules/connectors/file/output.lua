@@ -59,17 +59,28 @@ local function format_write_error(self, message, code)
   return nil, ("%s: %s"):format(self.path, code == "ENOSPC" and "the disk is full" or message), code
 end
 
--- Writes a batch on the event loop, which is usually fast. After a slow write, the next writes use the thread pool.
-local function write_buffered(self, batch, writer)
+-- Writes on the event loop, which is usually fast. After a slow write, the next writes use the thread pool.
+local function write_buffered(self, records, writer, write_in_thread)
   if self.threaded_writes > 0 then
     self.threaded_writes = self.threaded_writes - 1
-    return task.await(batch.write_fd, batch, self.descriptor, writer)
+    return write_in_thread(records, self.descriptor, writer)
   end
   local start_ms = loop.now_ms()
-  local written_bytes, message, code = batch:write_now(self.descriptor, writer)
+  local written_bytes, message, code = records:write_now(self.descriptor, writer)
   if loop.now_ms() - start_ms > SLOW_WRITE_MS then self.threaded_writes = THREADED_WRITES_AFTER_SLOW_WRITE end
   return written_bytes, message, code
 end
+
+local function await_batch_write(batch, descriptor, writer)
+  return task.await(batch.write_fd, batch, descriptor, writer)
+end
+
+local function append_bytes(descriptor, bytes)
+  local ok, message, code = file.append(descriptor, bytes)
+  return ok and #bytes, message, code
+end
+
+local function await_buffer_write(buffer, descriptor) return append_bytes(descriptor, buffer:text()) end
 
 -- Calls `write` to append to the file. If that fails, truncates the file to remove the partial write.
 local function append_or_roll_back(self, write)
@@ -109,7 +120,7 @@ local function write_batch(self, batch, writer)
   if not self.was_large then
     ok, message, code = flush_bulk_writer(self)
     if not ok then return nil, message, code end
-    return append_or_roll_back(self, function() return write_buffered(self, batch, writer) end)
+    return append_or_roll_back(self, function() return write_buffered(self, batch, writer, await_batch_write) end)
   end
   if not self.bulk then self.bulk, message, code = record.bulk(self.descriptor, self.size) end
   if not self.bulk then return nil, message, code end
@@ -132,14 +143,14 @@ function Output:write(batch, writer)
 end
 
 --- Appends bytes. After an error, none of them remain in the file.
----@param bytes string
+---@param bytes string|myco.parquet_spool.buffer
 ---@return true?
 ---@return string? message
 ---@return string? code
 function Output:add(bytes)
   local written_bytes, message, code = append_or_roll_back(self, function()
-    local ok, err, err_code = file.append(self.descriptor, bytes)
-    return ok and #bytes, err, err_code
+    if type(bytes) == "string" then return append_bytes(self.descriptor, bytes) end
+    return write_buffered(self, bytes, nil, await_buffer_write)
   end)
   if not written_bytes then return format_write_error(self, message, code) end
   self.size = self.size + written_bytes

@@ -21,9 +21,9 @@ end
 ---@return string? message
 ---@return string? code
 function M.write(destination, batch, types)
-  local bytes <const>, message, code = destination.writer:encode(batch, types, destination.output.size == 0)
-  if not bytes then return nil, message, code end
-  return destination.output:add(bytes)
+  local buffer <const>, message, code = destination.writer:encode_to_buffer(batch, types, destination.output.size == 0)
+  if not buffer then return nil, message, code end
+  return destination.output:add(buffer)
 end
 
 --- Completes the temporary file with its column types. After an error, it can be called again.

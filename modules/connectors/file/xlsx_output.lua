@@ -1,5 +1,6 @@
 -- Writes an Excel workbook to an output file. Rows are compressed incrementally, and the checkpoint holds the state.
 
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local xlsx_writer <const> = require "mycorrizal.io.xlsx_writer"
 
 local M <const> = {}
@@ -8,6 +9,7 @@ local M <const> = {}
 ---@field columns string[]?
 ---@field is_finished boolean
 ---@field private writer_state myco.io.workbook_writer.position?
+---@field private types table? The column types to which the rows' writer has been adapted.
 ---@field private compressor any
 local Workbook <const> = {}
 Workbook.__index = Workbook
@@ -31,6 +33,31 @@ end
 ---@return boolean
 function Workbook:is_full(count)
   return self.is_finished or self.writer_state ~= nil and xlsx_writer.is_full(self.writer_state, count)
+end
+
+--- Returns the options of a writer that follows the column types, or nil if the current writer can stay. A new sheet
+--- gets a column for each field of the batch, and for each described column.
+---@param batch myco.record.batch
+---@param types table<string, myco.table_schema>?
+---@param columns string[]? The option `columns`.
+---@return table?
+function Workbook:options_for_types(batch, types, columns)
+  if not types or types == self.types and self.columns then return nil end
+  self.types = types
+  local _, description = next(types)
+  if next(types, (next(types))) then description = types[""] end -- The sheet may hold several tables.
+  local options <const> = {
+    columns = self.columns or columns or batch:names(), header = not self.columns, strict = not columns, text = {},
+  }
+  local has_column <const> = {}
+  for _, name in ipairs(options.columns) do has_column[name] = true end
+  for _, column in ipairs(description and description.columns or {}) do
+    local field <const> = table_schema.field_in(description, column.name)
+    local is_missing <const> = not (has_column[field] or column.is_optional or column.generated)
+    if is_missing and options.header and options.strict then table.insert(options.columns, field) end
+    if column.type == "text" and not column.is_loose then table.insert(options.text, field) end
+  end
+  return options
 end
 
 --- Appends the records of a batch. After a write error, the workbook's state is unchanged.

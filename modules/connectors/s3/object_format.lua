@@ -25,7 +25,7 @@ local function parquet_format(path, options, context)
   end
   local parquet_lib <const>, message, code = parquet.load_native_module()
   if not parquet_lib then return nil, message, code end
-  local series <const> = parquet_spool.series(options, context, context.place and context.place.parquet)
+  local series <const> = parquet_spool.shared_series(options, context, context.place and context.place.parquet)
   local function new_encoder() return series:encoder() end
   local function new_object(client, key) return parquet_object.new(client, key, context.log) end
   return { path = path, series = series, new_encoder = new_encoder, new_object = new_object }

@@ -43,6 +43,7 @@ struct sheet_writer {
     } settings;
     struct rec_columns columns;
     bool *has_codes; /* Per column: whether its numbers must stay text, like the code 007. */
+    bool *is_text;   /* Per column, if the option `text` is set: whether it is declared as text. */
     bool has_started;
 };
 
@@ -253,7 +254,9 @@ static void put_row(
     put_markup(out, "<row>");
     for (size_t i = 0; i < sheet->columns.column_count; i++) {
         struct rec_cell value = rec_columns_value(&sheet->columns, i, batch, row);
-        const char *reason = put_value(out, batch, value, sheet->has_codes[i]);
+        const char *reason = sheet->is_text && sheet->is_text[i] && value.type == REC_STRING
+                                 ? put_checked_text(out, rec_cell_text(batch, value))
+                                 : put_value(out, batch, value, sheet->has_codes[i]);
         if (!reason) continue;
         rec_fail_row(batch, row, "%s: %s", sheet->columns.refs[i].name, reason);
         out->size = row_start;
@@ -305,14 +308,27 @@ static void free_sheet(struct rec_writer *writer)
     struct sheet_writer *sheet = (struct sheet_writer *)writer;
     rec_columns_free(&sheet->columns);
     myco_free(sheet->has_codes);
+    myco_free(sheet->is_text);
     myco_options_release(scalar_options, &sheet->settings);
     myco_free(sheet);
+}
+
+/* Reads the option `text`, which lists those `columns` whose strings never become dates. */
+static void read_text_columns(struct sheet_writer *sheet, struct rec_options given)
+{
+    size_t cursor = 0;
+    for (const struct rec_option *option; (option = rec_options_next(given, "text", &cursor));) {
+        if (!sheet->columns.column_count) return;
+        if (!sheet->is_text) sheet->is_text = myco_alloc(sheet->columns.column_count);
+        for (size_t i = 0; i < sheet->columns.column_count; i++)
+            sheet->is_text[i] |= rec_text_equals(option->value, sheet->columns.refs[i].name);
+    }
 }
 
 static int create_sheet_writer(struct rec_writer **writer, struct rec_keys *keys,
     struct rec_options given, struct myco_err *err)
 {
-    static const char *const list_names[] = {"columns", NULL};
+    static const char *const list_names[] = {"columns", "text", NULL};
     struct sheet_writer *sheet = myco_alloc(sizeof *sheet);
     sheet->writer = (struct rec_writer){write_records, free_sheet, &sheet->columns};
     int result = rec_options_read(given, scalar_options, &sheet->settings, list_names, err);
@@ -321,6 +337,7 @@ static int create_sheet_writer(struct rec_writer **writer, struct rec_keys *keys
         free_sheet(&sheet->writer);
         return result;
     }
+    read_text_columns(sheet, given);
     if (sheet->settings.strict) sheet->columns.has_explicit_columns = false;
     *writer = &sheet->writer;
     return 0;

@@ -34,13 +34,19 @@ function M.schemas_of(types, previous)
 end
 
 --- A series in a checkpoint. `columns` has the saved column set of each group of files.
----@alias myco.parquet_series.state { path: string, columns: table<string, string> }
+---@alias myco.parquet_series.state { path: string, columns: table<string, string>, sequence: integer }
+
+---@class myco.parquet_spool.buffer Encoded records.
+---@field text fun(self: myco.parquet_spool.buffer): string
+---@field write_now fun(self: myco.parquet_spool.buffer, descriptor: integer): integer?, string?, string?
 
 ---@class myco.parquet_series
+---@field buffer myco.parquet_spool.buffer? The latest batch of any of its spools.
 ---@field private options table The destination's options.
 ---@field private log myco.io.parquet.log
 ---@field private has_table_groups boolean Each table has its own files, and therefore its own columns.
 ---@field private is_restarted boolean The saved columns belong to other files, and do not restrict the types.
+---@field private sequence integer Counts its states, of which each source's checkpoint has one.
 ---@field private saved table<string, string>
 ---@field private groups table<string, { columns: any, declared: table<string, myco.table_schema> }>
 local Series <const> = {}
@@ -52,6 +58,8 @@ Series.__index = Series
 local SpoolEncoder <const> = {}
 SpoolEncoder.__index = SpoolEncoder
 
+local series_by_engine <const> = setmetatable({}, { __mode = "k" })
+
 --- Returns the series of a destination. It needs the native module only once it encodes records.
 ---@param options table
 ---@param context table
@@ -60,9 +68,24 @@ SpoolEncoder.__index = SpoolEncoder
 function M.series(options, context, state)
   return setmetatable({
     options = options, log = context.log, saved = state and state.columns or {}, groups = {},
+    sequence = state and state.sequence or 0,
     has_table_groups = options.template and options.path:find "{_table[}:]" ~= nil,
     is_restarted = state ~= nil and (state.path ~= options.path or context.start == "start"),
   }, Series)
+end
+
+--- Like series(), for a destination that a run opens once for each of its sources. All get the same series, which
+--- continues from the latest of their states.
+---@param options table
+---@param context table
+---@param state myco.parquet_series.state?
+---@return myco.parquet_series
+function M.shared_series(options, context, state)
+  local series <const>, by_options <const> = M.series(options, context, state), series_by_engine[context.engine] or {}
+  local shared <const> = by_options[options] or series
+  series_by_engine[context.engine], by_options[options] = by_options, shared
+  for key, value in pairs(series.sequence > shared.sequence and series or {}) do shared[key] = value end
+  return shared
 end
 
 local function group_of(self, name)
@@ -87,7 +110,8 @@ function Series:state()
     columns[name] = self.is_restarted and group_of(self, name).columns:save() or saved
   end
   for name, group in pairs(self.groups) do columns[name] = group.columns:save() end
-  return next(columns) and { path = self.options.path, columns = columns } or nil
+  self.sequence = self.sequence + 1
+  return next(columns) and { path = self.options.path, columns = columns, sequence = self.sequence } or nil
 end
 
 --- Returns the encoder of one spool. parquet.load_native_module() must have succeeded.
@@ -120,17 +144,18 @@ local function take_new_descriptions(group, table_names, types)
   return descriptions
 end
 
---- Returns the bytes to append to the spool for a batch. Records that Parquet cannot hold are marked as failed in the
---- batch. Fails if the records need a change of the columns that the option `schema_changes` does not allow.
+--- Returns the bytes to append to the spool for a batch, in a buffer that the series uses again for the next one.
+--- Records that Parquet cannot hold are marked as failed in the batch. Fails if the records need a change of the
+--- columns that the option `schema_changes` does not allow.
 ---@param batch myco.record.batch
 ---@param types table<string, myco.table_schema>? The field `types` of the batch's range.
 ---@param is_first boolean The spool is empty.
----@return string?
+---@return myco.parquet_spool.buffer?
 ---@return string? message
 ---@return string? code
-function SpoolEncoder:encode(batch, types, is_first)
-  local series <const>, table_names <const> = self.series, {}
-  for name in pairs(assert(parquet.load_native_module()).tables(batch)) do table_names[#table_names + 1] = name end
+function SpoolEncoder:encode_to_buffer(batch, types, is_first)
+  local series <const>, library <const>, table_names <const> = self.series, assert(parquet.load_native_module()), {}
+  for name in pairs(library.tables(batch)) do table_names[#table_names + 1] = name end
   table.sort(table_names)
   self.group = self.group or series.has_table_groups and table_names[1] or ""
   local group <const> = group_of(series, self.group)
@@ -140,12 +165,22 @@ function SpoolEncoder:encode(batch, types, is_first)
     if not description.is_partial then declare_columns(group, description, true) end
     declare_columns(group, description, false)
   end
-  local rows <const> = group.columns:encode(batch)
+  series.buffer = series.buffer or library.buffer()
+  group.columns:encode(batch, series.buffer, is_first and M.HEADER or "")
   for _, description in ipairs(descriptions) do declare_columns(group, description, true) end
   local warnings <const>, message, code = group.columns:adapt()
   if not warnings then return nil, message, code end
   log_warnings(series, warnings)
-  return is_first and M.HEADER .. rows or rows
+  return series.buffer
+end
+
+--- Like encode_to_buffer(), but returns a string.
+---@return string?
+---@return string? message
+---@return string? code
+function SpoolEncoder:encode(...)
+  local buffer <const>, message, code = self:encode_to_buffer(...)
+  return buffer and buffer:text(), message, code
 end
 
 --- Returns the bytes that complete the spool. From now on, the series keeps the types of its columns.

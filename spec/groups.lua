@@ -153,6 +153,7 @@ return {
     covers = "modules/connectors/ modules/parquet/ modules/s3 modules/workflow/",
     setup = "scripts/tools/botocore install",
     tests = [[
+      spec/connectors/damaged_inputs_spec.lua
       spec/connectors/file_identity_spec.lua spec/connectors/file_rotation_spec.lua
       spec/connectors/http_servers_spec.lua spec/connectors/multiline_spec.lua spec/connectors/outages_spec.lua
       spec/connectors/output_rotation_spec.lua spec/connectors/parquet_spec.lua

@@ -5,12 +5,15 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 
 local driver <const> = require "spec.support.source_driver"
 local helper <const> = require "spec.support.helper"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local pod_logs <const> = require "spec.support.pod_logs"
 local side <const> = require "connectors.kubelet"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
 local cri <const> = pod_logs.cri
+
+local function fragment(stream, text) return ("%s %s P %s\n"):format(pod_logs.TIME, stream, text) end
 
 describe("the kubelet source", function()
   local pods, reader
@@ -72,6 +75,37 @@ describe("the kubelet source", function()
     assert.equal("exclude", (side.check { options = { exclude = { "a/b/c" } } }))
   end)
 
+  it("joins a split line once, whichever batches the destinations have stored", function()
+    local log <const> = pods:container("shop", "web", "app")
+    log:write(cri("stdout", "first") .. fragment("stdout", "order 7"))
+    log:rotate()
+    log:write(cri("stdout", " paid") .. cri("stdout", "last"))
+    local expected <const> = { "first", "order 7 paid", "last" }
+    for behind = 0, 3 do
+      for ahead = behind, 3 do
+        reader.positions, reader.rows = {}, {}
+        reader:open():at_hand(behind)
+        local positions <const>, rows <const> = merge_tables(reader.positions), merge_tables(reader.rows)
+        reader:at_hand(ahead - behind):close()
+        local stops <const> = {}
+        for part, position in pairs(reader.positions) do stops[part] = position ~= positions[part] and { position } or nil end
+        reader.positions, reader.rows = positions, rows
+        reader:open({ once = true, stops = stops }):to_end():close()
+        assert.same(expected, reader:field "message", ("%d and %d batches"):format(behind, ahead))
+      end
+    end
+  end)
+
+  it("delivers a line as partial if the next file does not complete it", function()
+    local log <const> = pods:container("shop", "web", "app")
+    log:write(fragment("stdout", "cut"))
+    log:rotate()
+    log:write(cri("stderr", "other"))
+    reader.options.multiline_timeout = 0.05
+    assert.same({ "cut", "other" }, reader:open():until_count(2):field "message")
+    assert.is_true(reader.rows[1].partial)
+  end)
+
   for name, pause in pairs {
     ["before the first start"] = function() end,
     ["while it runs"] = function()
@@ -84,6 +118,21 @@ describe("the kubelet source", function()
       if not next(reader.positions) then reader:open():at_hand(99):close() end
     end,
   } do
+    it("joins a line that is split by a rotation " .. name, function()
+      local log <const>, expected <const> = pods:container("shop", "web", "app"), {}
+      for id = 1, 4 do
+        log:write(fragment("stdout", "order " .. id))
+        pause()
+        log:rotate(pause)
+        log:write(cri("stderr", "warning " .. id) .. fragment("stdout", " was"))
+        pause()
+        log:write(cri("stdout", " paid"))
+        table.move({ ("order %d was paid"):format(id), "warning " .. id }, 1, 2, #expected + 1, expected)
+      end
+      assert.same(expected, reader:close():once():field "message")
+      assert.same({}, reader:field "partial")
+    end)
+
     it("reads each event once and in order across rotation " .. name, function()
       local log <const>, expected <const> = pods:container("shop", "web", "app"), {}
       reader.options.multiline_start = "^\\d"

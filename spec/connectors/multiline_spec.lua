@@ -78,6 +78,17 @@ describe("the file source", function()
     end)
   end)
 
+  it("joins a log message of several lines to its stack trace", function()
+    local events <const> = {
+      "08:00:01 ERROR payment failed\norder 7\njava.lang.IllegalStateException: no card\n\tat shop.Till.pay(Till.java:14)",
+      "08:00:02 INFO no trace follows", "a plain line",
+      'ERROR:root:first\nsecond\nTraceback (most recent call last):\n  File "a.py", line 1, in f\nKeyError: 1',
+      "08:00:03 INFO done",
+    }
+    append(table.concat(events, "\n") .. "\n")
+    assert.same(events, new_reader { multiline = ALL }:once():field "line")
+  end)
+
   it("joins lines by a pattern for the first line, or for the other lines", function()
     append "orphan\r\n1 a\r\n b\r\n\r\nc\r\n\r\n2 d\r\n"
     assert.same({ "orphan", "1 a\n b\n\nc", "2 d" }, new_reader { multiline_start = "^\\d" }:once():field "line")

@@ -124,6 +124,12 @@ function M.wrap(inner, fields_of)
     if resume_position then inner.settled(self, part, resume_position) end
   end
 
+  function source.backlog(self)
+    local parts <const> = inner.backlog(self)
+    if parts and input_readers[self] then return input_readers[self]:add_backlog(parts) end
+    return parts
+  end
+
   function source.gone(self)
     local deleted_partitions <const> = inner.gone(self)
     if input_readers[self] then input_readers[self]:forget(deleted_partitions) end

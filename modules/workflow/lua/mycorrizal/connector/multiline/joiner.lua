@@ -111,6 +111,10 @@ function Joiner:add(line)
   if not line.is_partial then join_fragments(self) end
 end
 
+--- Returns whether the last line still lacks its final fragment.
+---@return boolean
+function Joiner:has_open_line() return self.fragments[1] ~= nil end
+
 --- Returns the oldest line that has not been emitted.
 ---@return myco.multiline.line?
 function Joiner:oldest() return self.lines[1] or self.fragments[1] end

@@ -21,6 +21,8 @@ local M <const> = {}
 ---@field input table? the position after the last line that was read
 ---@field next_offset integer? where the next batch starts, unless the file was replaced
 ---@field read_until_ms number all lines that were written before this time have been read
+---@field continuation myco.multiline.continuation? set while this file's first lines wait for the rest of a split line
+---@field newer myco.multiline.part? the next file of the log, while its continuation is for this file
 ---@field private earlier_end { offset: number, time_ms: number }? where the file ended at `time_ms`; see observe()
 ---@field private last_position myco.multiline.position? the position of the last delivered batch
 ---@field private settings myco.multiline.settings
@@ -53,14 +55,7 @@ local function is_line_delivered(position, line)
   return not first_pending or line.number < first_pending
 end
 
----@param line myco.multiline.line
-function Partition:add(line)
-  local next_stop <const> = self.resumed or self.stops[1]
-  if next_stop and not is_line_delivered(next_stop, line) then
-    self.deferred[#self.deferred + 1] = line
-    return
-  end
-  if self.resumed then return end
+local function join_line(self, line)
   local stream_joiner = self.joiners[line.stream]
   if line.failure then
     if stream_joiner then stream_joiner:flush() end
@@ -73,6 +68,26 @@ function Partition:add(line)
     self.joiners[line.stream] = stream_joiner
   end
   stream_joiner:add(line)
+end
+
+---@param line myco.multiline.line
+function Partition:add(line)
+  local next_stop <const> = self.resumed or self.stops[1]
+  if next_stop and not is_line_delivered(next_stop, line) then
+    self.deferred[#self.deferred + 1] = line
+    return
+  end
+  if self.resumed then return end
+  if not self.continuation then return join_line(self, line) end
+  if self.continuation:add(line) then self:end_continuation() end
+end
+
+--- Returns the streams whose last line lacks its final fragment, or nil if there are none.
+---@return table<string, true>?
+function Partition:open_streams()
+  local streams <const> = {}
+  for stream, stream_joiner in pairs(self.joiners) do streams[stream] = stream_joiner:has_open_line() or nil end
+  return next(streams) and streams or nil
 end
 
 --- Treats the pending events as complete, so that the next call of publish() delivers them.
@@ -120,6 +135,7 @@ end
 
 --- Called if the file is gone, so unfinished multi-line events cannot be rebuilt from it. Leaves no event pending.
 function Partition:abandon()
+  self:end_continuation()
   if self.resumed then warn_of_lost_event(self) end
   self.input = multiline_position.input(self.stops[#self.stops] or self.resumed)
   deliver_up_to_stops(self, function() return true end)
@@ -162,12 +178,38 @@ local function current_position(self)
     if stream_joiner:oldest() then mark_pending(stream_joiner:oldest()) end
   end
   for _, line in ipairs(self.deferred) do mark_pending(line) end
+  for _, line in ipairs(self.continuation and self.continuation.lines or {}) do mark_pending(line) end
   return multiline_position.new(self.input, self.last_position, first_pending, oldest_line and oldest_line.from)
 end
 
 --- Ends and delivers a batch at each position that a destination had stored earlier and that reading has now reached.
 function Partition:deliver_reached_stops()
-  deliver_up_to_stops(self, function(stop) return self.input ~= nil and not self.settings.before(self.input, stop) end)
+  deliver_up_to_stops(self, function(stop)
+    if stop.continued and not self.resumed and self:open_streams() then return false end -- It needs the next file.
+    return self.input ~= nil and not self.settings.before(self.input, stop)
+  end)
+end
+
+-- Delivers the file's last events, completed with lines of the next file.
+local function finish_with_lines(self, lines, marker)
+  for _, line in ipairs(lines) do join_line(self, line) end
+  self.newer = nil
+  self:flush()
+  self:deliver_reached_stops()
+  if not self.events[1] then return end
+  local position <const> = current_position(self)
+  position.continued = lines[1] and marker or position.continued
+  deliver_events(self, position)
+end
+
+--- Stops waiting for the rest of the previous file's last line, and passes on what has arrived.
+function Partition:end_continuation()
+  local continuation <const> = self.continuation
+  if not continuation then return end
+  self.continuation = nil
+  local taken <const>, remaining <const> = continuation:split()
+  if continuation.older then finish_with_lines(continuation.older, taken, continuation.marker) end
+  for _, line in ipairs(remaining) do join_line(self, line) end
 end
 
 --- Delivers the complete events, with the current position.
@@ -188,6 +230,8 @@ function Partition:is_replaying() return self.resumed ~= nil or self.stops[1] ~=
 ---@param time_ms number
 ---@return boolean
 function Partition:has_event_idle_since(time_ms)
+  local waiting <const> = self.continuation and self.continuation.lines
+  if waiting and waiting[1] and waiting[1].read_ms <= time_ms then return true end
   for _, stream_joiner in pairs(self.joiners) do
     local latest_line <const> = stream_joiner:latest()
     if latest_line and latest_line.read_ms <= time_ms then return true end
@@ -201,7 +245,7 @@ function Partition:is_pending()
   for _, stream_joiner in pairs(self.joiners) do
     if stream_joiner:oldest() then return true end
   end
-  return self:is_replaying()
+  return self:is_replaying() or self.continuation ~= nil and self.continuation.lines[1] ~= nil
 end
 
 return M

@@ -21,6 +21,7 @@ local M <const> = {}
 ---@field path string?
 ---@field held table<string, integer>? the number of the first pending line of each stream
 ---@field from table? a position of the underlying source before all pending lines; nil for the start of the file
+---@field continued myco.multiline.marker? the lines of the next file that were joined to the last line of this one
 ---@field repeats integer? how many earlier batches ended at the same offset; it keeps the keys of records distinct
 ---@field text_found table? The file's detected format. As `found`, it would also be used to parse failed JSON records.
 
@@ -34,6 +35,7 @@ function M.new(input, previous, first_pending, from)
   position.found, position.text_found, position.held = nil, input.found, first_pending
   -- Omit `from` at offset 0: no content precedes it by which to recognise the file after a log rotation.
   position.from = from and from.offset > 0 and from.turn == input.turn and from or nil
+  position.continued = previous and previous.turn == input.turn and previous.continued or nil
   if previous and previous.turn == input.turn and previous.offset == input.offset then
     position.repeats = (previous.repeats or 0) + 1
   end
@@ -47,6 +49,7 @@ function M.input(position)
   local input_position <const> = merge_tables(position)
   input_position.found = position.found or position.text_found
   input_position.text_found, input_position.held, input_position.from, input_position.repeats = nil, nil, nil, nil
+  input_position.continued = nil
   return input_position
 end
 

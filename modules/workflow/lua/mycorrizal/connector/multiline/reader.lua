@@ -1,6 +1,8 @@
 -- Reads batches of lines from an underlying source, and returns batches of joined events.
 
 local container_lines <const> = require "mycorrizal.connector.multiline.container_lines"
+local continuation <const> = require "mycorrizal.connector.multiline.continuation"
+local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local multiline_part <const> = require "mycorrizal.connector.multiline.part"
@@ -24,6 +26,7 @@ local PADDING_LINES_MAX <const> = 1 << 20
 ---@field private fields_of (fun(path: string): string)?
 ---@field private parts table<string, myco.multiline.part>
 ---@field private latest table<string, myco.multiline.part> the newest file of each rotating log, by the log's path
+---@field private markers table<string, myco.multiline.marker> the markers of the stored positions, by their `file`
 ---@field private current myco.multiline.part? the part whose lines were read last
 ---@field private pending table<myco.multiline.part, true>
 ---@field private ready table[] batches to return, in order; the input is read only while this list is empty
@@ -40,6 +43,9 @@ Reader.__index = Reader
 
 local function get_or_add_part(self, name, stored, stops)
   self.parts[name] = self.parts[name] or multiline_part.new(name, self.settings, stored, stops)
+  for _, position in ipairs { stored or {}, table.unpack(stops or {}) } do
+    if position.continued then self.markers[position.continued.file] = position.continued end
+  end
   return self.parts[name]
 end
 
@@ -57,7 +63,7 @@ function M.new(inner, input, context, options, rules, fields_of)
     inner = inner, input = input, context = context, timeout_ms = options.multiline_timeout * 1000,
     fields_of = fields_of, decode = options.container and container_lines.decoder(context.engine) or nil, parts = {},
     pending = {}, ready = ready, next_ready = 1, next_check_ms = 0, latest = setmetatable({}, { __mode = "v" }),
-    batch = context.engine:batch(BATCH_BYTES_MAX), parser = assert(context.engine:parser "jsonl"),
+    markers = {}, batch = context.engine:batch(BATCH_BYTES_MAX), parser = assert(context.engine:parser "jsonl"),
     line_batch = context.engine:batch(BATCH_BYTES_MAX), line_parser = assert(context.engine:parser "lines"),
     settings = {
       rules = rules, size_max = options.multiline_max, before = inner.before, log = context.log,
@@ -100,19 +106,36 @@ local function add_lines(self, part, batch)
   end
 end
 
+local function is_fully_read(self, part) return (self.inner.end_of(self.input, part.name) or 0) <= part.input.offset end
+
 -- Ends the last event of a file that has been read to its end, so that it precedes the events of the next file.
 local function flush_if_fully_read(self, part)
-  if not part or not self.pending[part] or part:is_replaying() then return end
-  if (self.inner.end_of(self.input, part.name) or 0) <= part.input.offset and part:flush() then
-    deliver_part_events(self, part)
+  if not part or not self.pending[part] or part:is_replaying() or part.newer or not is_fully_read(self, part) then
+    return
   end
+  part:end_continuation()
+  part:flush()
+  deliver_part_events(self, part)
+end
+
+-- Lets the first lines of a container's log file complete the last line of the previous file.
+local function begin_continuation(self, part, older_part, origin, batch)
+  if older_part then older_part:end_continuation() end
+  if older_part and not is_fully_read(self, older_part) then older_part = nil end
+  local file <const> = core.hash(origin:match "[^/]*/?[^/]*/?[^/]*$" .. record.input(batch):match "^[^\n]*")
+  part.continuation = continuation.new(file, older_part, self.markers[file], self.settings.size_max)
+  if part.continuation and part.continuation.older then older_part.newer = part end
 end
 
 local function process_lines(self, part, batch, to)
-  local origin <const>, input <const> = to.origin or to.path, part.input
+  local origin <const>, input <const>, current <const> = to.origin or to.path, part.input, self.current
   local older_part <const> = self.latest[origin]
-  if self.context.once and self.current ~= part then flush_if_fully_read(self, self.current) end
-  if older_part ~= part and not (older_part and older_part.input.turn > to.turn) then
+  local is_newest <const> = older_part ~= part and not (older_part and older_part.input.turn > to.turn)
+  if self.decode and batch:begin() == 0 then begin_continuation(self, part, is_newest and older_part, origin, batch) end
+  if self.context.once and current ~= part and not (current and current:open_streams()) then
+    flush_if_fully_read(self, current)
+  end
+  if is_newest then
     if not input or input.offset == 0 or input.turn ~= to.turn then flush_if_fully_read(self, older_part) end
     self.latest[origin] = part
   end
@@ -139,6 +162,11 @@ local function process_batch(self, batch, name, to)
   deliver_part_events(self, part)
 end
 
+-- Returns whether the rest of a file's last line may be in a file that has not been read yet.
+local function may_be_continued(self, part)
+  return part.newer or part:open_streams() and not self.inner.backlog(self.input)
+end
+
 -- Delivers the multi-line events that have timed out. Abandons the replay of events whose file no longer exists.
 local function flush_timed_out(self)
   local now_ms <const> = loop.now_ms()
@@ -149,10 +177,16 @@ local function flush_timed_out(self)
         part:abandon()
         deliver_part_events(self, part)
       end
-    elseif not self.context.once and part:has_event_idle_since(now_ms - self.timeout_ms) then
+    elseif not part:is_pending() then
+      self.pending[part] = nil
+    elseif not self.context.once and part:has_event_idle_since(now_ms - self.timeout_ms)
+        and not may_be_continued(self, part) then
       part:observe(self.inner.end_of(self.input, part.name) or 0, now_ms)
       local flush_cutoff_ms <const> = part.read_until_ms - self.timeout_ms
-      if part:flush(function(line) return line.read_ms <= flush_cutoff_ms end) then deliver_part_events(self, part) end
+      local waiting <const> = part.continuation and part.continuation.lines[1]
+      if waiting and waiting.read_ms <= flush_cutoff_ms then part:end_continuation() end
+      part:flush(function(line) return line.read_ms <= flush_cutoff_ms end)
+      deliver_part_events(self, part)
     end
   end
 end
@@ -160,6 +194,7 @@ end
 local function finish_input(self)
   self.has_ended = true
   flush_timed_out(self)
+  for part in pairs(self.pending) do part:end_continuation() end
   for part in pairs(self.pending) do flush_if_fully_read(self, part) end
 end
 
@@ -272,6 +307,16 @@ function Reader:read()
       read_task:join()
     end
   end
+end
+
+--- Adds the files whose events have not all been returned to `parts`, and returns that list.
+---@param parts string[]
+---@return string[]?
+function Reader:add_backlog(parts)
+  if self.read_task and self.read_task.status ~= "running" then return nil end
+  for part in pairs(self.pending) do parts[#parts + 1] = part.name end
+  for i = self.next_ready, #self.ready do parts[#parts + 1] = self.ready[i].part.name end
+  return parts
 end
 
 --- Drops the state of files that no longer exist.

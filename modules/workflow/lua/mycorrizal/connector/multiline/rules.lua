@@ -16,10 +16,14 @@ local GROUP_TRACEBACK_REGEX <const> = [[^\s+\+ Exception Group Traceback \(most 
 local PYTHON_ERROR_REGEX <const> = [[^([\w<>]+\.)*\w*(Error|Exception)(: .*)?$]]
 local PYTHON_CLASS_NAME_REGEX <const> = [[^([\w<>]+\.)*[A-Z]\w*[a-z]\w*(: .*)?$]]
 local GOROUTINE_REGEX <const> = [=[^(goroutine \d+ .*\]|runtime stack):$]=]
+-- The first line of a log message has a time of day near its start, or begins with a level.
+local LOG_HEADER_REGEX <const> =
+  [[^(\S.{0,30})?\d\d:\d\d:\d\d|^\W?(TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|SEVERE|CRITICAL|FATAL)(\W|$)]]
 
 -- A rule is { states in which it applies, regular expression, verdict, next state }. The first match wins, in this
 -- order: the state's own rules, the rules for "*" (all states), and a rule without an expression. The state after an
--- ordinary line is "text", where "join" attaches a stack trace to the log message before it.
+-- ordinary line is "text", where "join" attaches a stack trace to the log message before it. The state
+-- "message" has the same rules. It follows a log header, so further ordinary lines may belong to that message.
 local PRESET_RULES <const> = {
   java = {
     { "text", JAVA_EXCEPTION_REGEX, "join", "java_message" },
@@ -85,12 +89,16 @@ end
 local function rules_from_presets(preset_names)
   local by_state <const>, names <const> = {}, table.move(preset_names, 1, #preset_names, 1, {})
   table.sort(names) -- Tries Java's rules first, as they match exception names more strictly than Python's.
+  local header <const> = assert(record.regex(LOG_HEADER_REGEX))
   return function(state, line)
-    by_state[state] = by_state[state] or rules_for_state(names, state)
+    by_state[state] = by_state[state] or rules_for_state(names, state == "message" and "text" or state)
     for _, rule in ipairs(by_state[state]) do
       if not rule.regex or rule.regex:matches(line) then return rule.verdict, rule.state end
     end
-    return "start", line:find "^{" and "json" or "text" -- Stack traces are never joined to a JSON line.
+    if line:find "^{" then return "start", "json" end -- Stack traces are never joined to a JSON line.
+    if header:matches(line) then return "start", "message" end
+    if state == "message" then return "maybe", "message" end
+    return "start", "text"
   end
 end
 

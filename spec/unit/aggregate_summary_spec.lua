@@ -46,6 +46,13 @@ local function new(options, kept)
   return windows.new(all, kept)
 end
 
+-- Returns the summaries of all windows, or of those that the latest record has passed.
+local function close(groups, is_all)
+  local lines <const> = {}
+  assert(groups:close(is_all and math.maxinteger or groups.high_ms, function(each) lines[#lines + 1] = each end))
+  return lines
+end
+
 describe("aggregating a batch in C", function()
   it("gives the same groups and failures as adding its records one by one", function()
     local shapes = { {}, { by = { "k" } }, { by = { "k", "in.k" }, every = 120, time = "at" }, { every = 60 } }
@@ -58,7 +65,7 @@ describe("aggregating a batch in C", function()
         for i = 1, 40 do lines[i] = line(math.max(0, minute - math.random(0, 1)), seed % 3 * 0.01) end
         local batch = parse(table.concat(lines))
         assert.same(plain:add_rows(batch, minute * 60000, 1), fast:add(batch, minute * 60000), "seed " .. seed)
-        assert.same(plain:close_and_summarize(minute == 8), fast:close_and_summarize(minute == 8), "seed " .. seed)
+        assert.same(close(plain, minute == 8), close(fast, minute == 8), "seed " .. seed)
       end
     end
   end)
@@ -79,7 +86,7 @@ describe("aggregating a batch in C", function()
     local sums = new { fields = { total = "sum(n)" } }
     assert.same({}, sums:add(parse(('{"n":900000000000000000}\n'):rep(10)), 0))
     assert.same({}, sums:add(parse(('{"n":99999999999999999}\n'):rep(3) .. '{"n":1}\n'), 0))
-    assert.same({ '{"total":9299999999999999998}' }, sums:close_and_summarize(true))
+    assert.same({ '{"total":9299999999999999998}' }, close(sums, true))
   end)
 
   it("reports too many groups", function()
@@ -98,7 +105,7 @@ local function check(options, values, expected)
     assert.same({}, resumed:add(parse(each), 0))
     resumed = new(options, value.decode(assert(value.encode(resumed:export_state()))))
   end
-  for _, each in ipairs { fast, plain, resumed } do assert.same(expected, each:close_and_summarize(true)) end
+  for _, each in ipairs { fast, plain, resumed } do assert.same(expected, close(each, true)) end
 end
 
 describe("aggregate", function()
@@ -120,7 +127,7 @@ describe("aggregate", function()
     local values = { "1", "10", '"1"', '"1.0"', '"a b"', '"ab"', "9007199254740992.0", "9007199254740993.0",
       '"2024-01-01T05:00:00Z"', '"2024-01-01T05:00:00"', '"2024-01-01T05:00:00.000000001Z"' }
     for _, each in ipairs(values) do groups:add(parse(('{"v":%s}\n'):format(each)), 0) end
-    assert.equal(#values, #groups:close_and_summarize(true))
+    assert.equal(#values, #close(groups, true))
   end)
 
   it("finds the minimum and maximum by value", function()
@@ -152,7 +159,7 @@ describe("aggregate", function()
           local failures = groups:add(batch(table.unpack(values)), 0)
           assert.same({ 1, row }, { #failures, failures[1].row })
           assert.matches("a: cannot compare the value " .. case[3], failures[1].reason, 1, true)
-          assert.same({ ('{"a":%s,"z":%s}'):format(case[1], case[2]) }, groups:close_and_summarize(true))
+          assert.same({ ('{"a":%s,"z":%s}'):format(case[1], case[2]) }, close(groups, true))
         end
       end
     end)
@@ -163,7 +170,7 @@ describe("aggregate", function()
       for _, each in ipairs { new(OPTIONS, groups:export_state()), groups } do
         assert.equal(1, #each:add(batch '"unknown"', 0))
       end
-      assert.same({ '{"a":9,"z":9}' }, groups:close_and_summarize(true))
+      assert.same({ '{"a":9,"z":9}' }, close(groups, true))
     end)
 
     it("replaces a placeholder from an earlier batch, with a warning", function()
@@ -171,14 +178,14 @@ describe("aggregate", function()
       local groups = windows.new(OPTIONS, nil, function(_, message) logged[#logged + 1] = message end)
       assert.same({}, groups:add(batch '"NA"', 0))
       assert.same({}, groups:add(batch("9", "10"), 0))
-      assert.same({ '{"a":9,"z":10}' }, groups:close_and_summarize(true))
+      assert.same({ '{"a":9,"z":10}' }, close(groups, true))
       assert.matches('ignored the value "NA"', logged[1])
     end)
 
     it("does not let placeholders outnumber numbers, and compares them with text", function()
       local groups = new(OPTIONS)
       assert.equal(2, #groups:add(batch('"NA"', '"NA"', "9"), 0))
-      assert.same({ '{"a":9,"z":9}' }, groups:close_and_summarize(true))
+      assert.same({ '{"a":9,"z":9}' }, close(groups, true))
       check(OPTIONS, { '"NA"', '"DE"' }, { '{"a":"DE","z":"NA"}' })
     end)
   end)
@@ -199,8 +206,8 @@ describe("aggregate", function()
       { '{"v":"0001-01-01T00:00:00Z","n":1}', '{"v":"1969-12-31T23:59:00Z","n":2}' })
     local old, batch = new(options), parse '{"v":"1969-12-31T23:59:30Z"}\n'
     old:add(batch, 0)
-    assert.same({}, old:close_and_summarize(false))
-    assert.equal(1, #old:close_and_summarize(true))
+    assert.same({}, close(old, false))
+    assert.equal(1, #close(old, true))
     assert.equal(1, #new(options, old:export_state()):add(batch, 0))
   end)
 
@@ -216,6 +223,6 @@ describe("aggregate", function()
     })
     assert.same({}, resumed:add(parse '{"v":1.0,"x":5}\n{"v":"\\u0061","x":1}\n', 0))
     assert.same({ '{"v":"\\u0061","mean":2.5,"n":2,"s":5}', '{"v":1,"mean":2.5,"n":4,"s":10}' },
-      resumed:close_and_summarize(true))
+      close(resumed, true))
   end)
 end)

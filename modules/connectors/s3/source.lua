@@ -310,6 +310,11 @@ end
 --- Returns the total size of the listed objects that have not been started yet.
 function M.lag(self) return self.finder.bytes end
 
+function M.backlog(self)
+  if self.listed_ms < 0 or self.finder.bytes > 0 or self.finder:has_more() then return nil end
+  return { self.object and PARTITION_NAME }
+end
+
 function M.close(self)
   if self.content then self.content:close() end
   self.client:close()

@@ -18,7 +18,7 @@ M.OPTION = {
 }
 
 --- The options `zone` and `unit`, for the time fields of a template.
-M.ZONE_OPTION, M.UNIT_OPTION = time_options.zone("in which the template formats times", "UTC"), time_options.UNIT
+M.ZONE_OPTION, M.UNIT_OPTION = time_options.zone("in which the template formats time fields", "UTC"), time_options.UNIT
 
 local NAME_MAX <const> = 220 -- File systems allow 255 bytes. The rest is for the suffixes of rotated and hidden files.
 local KEY_MAX <const> = 900 -- S3 allows 1024 bytes. The rest is for the placeholders that the connector fills in.

@@ -126,7 +126,7 @@ function M.attach_edge(edge)
     step = step, run = edge.run, edges = {}, ended = {}, sequence = 0, positions = {}, is_locked = false, waiting = {},
   }
   for _, other in ipairs(edge.run.edges) do
-    if other.step.shared and other.step.shared.step == step then shared = other.step.shared end
+    if other.step.shared and other.step.name == step.name then shared = other.step.shared end
   end
   shared.edges[#shared.edges + 1] = edge
   local shared_side <const> = setmetatable({

@@ -1,0 +1,89 @@
+-- `aggregate` over inputs that cover the same period. Catches: a window that closes before every input has passed it,
+-- and a group that is lost or counted twice on its way through the spill file.
+
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+
+local START_S <const>, MINUTES <const> = 1767225600, 1500
+local AGGREGATE <const> = [[{ "aggregate", %s every = "1m", time = "at", by = "kind", groups = 200,
+  fields = { n = "count()", total = "sum(v)", mean = "avg(v)", low = "min(v)" } }, { "file", path = "out.jsonl" }]]
+
+describe("a backfill with aggregate", function()
+  local folder, expected
+
+  -- Writes the log of a server, and adds its records to `expected`.
+  local function write_log(server)
+    local lines <const> = {}
+    for minute = 0, MINUTES - 1 do
+      for kind = 1, 2 do
+        local v <const>, time <const> = (minute * 7 + server * 13 + kind) % 50, START_S + minute * 60
+        lines[#lines + 1] = ('{"at":%d,"kind":%d,"v":%d}\n'):format(time + server, kind, v)
+        local at <const> = os.date("!%Y-%m-%dT%H:%M:%SZ", time)
+        local group <const> = expected[at .. kind] or { at = at, kind = kind, n = 0, total = 0, low = v }
+        group.n, group.total, group.low = group.n + 1, group.total + v, math.min(group.low, v)
+        expected[at .. kind], group.mean = group, group.total / group.n
+      end
+    end
+    helper.write(("%s/%s.jsonl"):format(folder, ("host-%c"):format(96 + server)), table.concat(lines))
+  end
+
+  local function output()
+    local groups <const>, file <close> = {}, io.open(folder .. "/out.jsonl")
+    local count = 0
+    for line in (file and file:read "a" or ""):gmatch "([^\n]+)\n" do
+      local group <const> = json.decode(line)
+      groups[group.at .. group.kind], count = group, count + 1
+    end
+    return groups, count
+  end
+
+  local function command(sources, after, ...)
+    local path <const> = helper.write(folder .. "/sums.lua", ("return { %s, %s }"):format(sources, AGGREGATE:format(after)))
+    return { helper.build .. "/bin/mycorrizal", "workflow", "run", path, ... }
+  end
+
+  local function spill_files()
+    local paths <const> = {}
+    for _, path in ipairs(helper.files_below(folder)) do paths[#paths + 1] = path:match ".*/windows$" end
+    return paths
+  end
+
+  local function finish(argv)
+    local result <const> = helper.run_program(argv)
+    assert.equal(0, result.status, result.err)
+    assert.same({ expected, 2 * MINUTES }, { output() })
+    assert.same({}, spill_files())
+  end
+
+  before_each(function()
+    folder, expected = helper.new_folder(), {}
+    for server = 1, 3 do write_log(server) end
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  it("merges the files of one source, through kill -9", function()
+    local argv <const> = command('{ "file", path = "host-*.jsonl" }', "", "--once")
+    for _, has_progress in ipairs { function() return spill_files()[1] end, function() return next((output())) end } do
+      local run <const> = helper.spawn(argv)
+      helper.wait_until("progress", 60, function() return has_progress() or next((output())) end, "5ms")
+      run:kill "sigkill"
+      run:wait_end()
+    end
+    finish(argv)
+  end)
+
+  it("merges several sources", function()
+    finish(command('{ "file", name = "a", path = "host-a.jsonl" }, { "file", name = "b", path = "host-[bc].jsonl" }',
+      'after = { "a", "b" },', "--once"))
+  end)
+
+  it("closes the windows that all files have passed while it follows them", function()
+    local run <const> = helper.spawn(command('{ "file", path = "host-*.jsonl" }', ""))
+    finally(function()
+      run:kill "sigkill"
+      run:wait_end()
+    end)
+    helper.wait_until("the closed windows", 50, function() return select(2, output()) >= 2 * (MINUTES - 2) end, "100ms")
+    for key, group in pairs((output())) do assert.same(expected[key], group) end
+  end)
+end)

@@ -44,6 +44,9 @@ local DML <const> = {
   function() return ("delete from parent where %s; %s"):format(some_rows(), insert("parent", 5)) end,
   function() return ("update ignore parent set id = id + 400 where %s"):format(some_rows()) end,
   function() return "insert ignore into child select id % 97, id from parent" end,
+  function() return "insert ignore into tree select id, null, id from parent" end,
+  function() return ("update ignore tree set up = id div 2 where %s"):format(some_rows()) end,
+  function() return ("delete from tree where id = %d"):format(math.random(400)) end,
 }
 
 local DDL <const> = {
@@ -57,11 +60,18 @@ local DDL <const> = {
     return ("alter table %s add x%d int %s"):format(name, math.random(1 << 30), pick { "", "default 7", "as (id + 1)" })
   end,
   function(name) return ("alter table %s add index (id); flush logs"):format(name) end,
+  function()
+    return ([[alter table tree drop foreign key to_parent; alter table tree add constraint to_parent foreign key (n)
+      references parent (id) on update cascade on delete %s]]):format(pick { "cascade", "set null" })
+  end,
 }
 
-local function work(session)
+-- DDL would wait forever for the copy of a table without a key, which holds a snapshot between batches.
+local function work(session, has_snapshot)
   local statements <const> = {}
-  for i = 1, math.random(6) do statements[i] = pick(math.random(6) == 1 and DDL or DML)(pick(NAMES)) end
+  for i = 1, math.random(6) do
+    statements[i] = pick(math.random(6) == 1 and not has_snapshot and DDL or DML)(pick(NAMES))
+  end
   local done <const>, failed <const> = session:execute(table.concat(statements, "; "))
   assert(done, not done and failed.message)
 end
@@ -93,6 +103,9 @@ local function run(session, source, edges, batches)
       break
     end
     assert(not from or source.side.before(from, to), "the position does not advance")
+    for name in table.concat(lines):gmatch '"_op":"copy","_table":"([^"]+)"' do
+      assert(source.side.copy_states(source.handle)[name] ~= "done", "a table that is being copied counts as done")
+    end
     for _, edge in ipairs(edges) do
       if not edge.ahead.changes then
         table.insert(edge.pending, { from = from, to = to, lines = lines,
@@ -101,7 +114,7 @@ local function run(session, source, edges, batches)
         edge.ahead.changes = nil
       end
     end
-    if batches and math.random(6) == 1 then work(session) end
+    if batches and math.random(6) == 1 then work(session, source.handle.snapshot ~= nil) end
   end
   source:close()
   for _, edge in ipairs(edges) do store(edge, math.random(batches and 0 or #edge.pending, #edge.pending)) end
@@ -110,15 +123,24 @@ end
 local BUSTED <const> = { describe = describe, pending = pending, setup = setup, teardown = teardown }
 
 changes.each_engine(BUSTED, "mysql-changes with random changes and interruptions", function(get_server)
-  for seed = SEED, SEED + ROUNDS - 1 do
-    it(("makes both destinations equal the source (seed %d)"):format(seed), function()
+  for run_number = 0, 2 * ROUNDS - 1 do
+    local seed <const>, repeats_actions <const> = SEED + run_number // 2, run_number % 2 == 1
+    it(("makes both destinations equal the source, with cascades as %s (seed %d)"):format(
+        repeats_actions and "records" or "copies", seed), function()
       math.randomseed(seed)
       local server <const>, edges <const> = get_server():fresh(), { new_edge(), new_edge() }
       server:ask(([[%s; %s; %s; create table parent (id int primary key, n int); %s;
         create table child (id int %s, n int, foreign key (n) references parent (id) on update cascade on delete %s);
         insert ignore into child select id %% 97, id from parent]]):format(create "a", create "b", create "c",
         insert("parent", 60), pick { "primary key", "not null" }, pick { "cascade", "set null" }))
+      server:ask [[create table tree (id int primary key, up int, n int,
+          foreign key (up) references tree (id) on delete cascade,
+          constraint to_parent foreign key (n) references parent (id) on update cascade on delete cascade);
+        insert into tree select id, null, id from parent]]
       local source <close> = changes.new(server)
+      source.context.linked = function()
+        return { { kind = repeats_actions and "sqlite" or "file", options = { changes = true }, after = {} } }
+      end
       local session <const> = assert(sessions.open(assert(addresses.read(source.options, source.context)), true))
       finally(function() session:close() end)
       assert(session:execute "set wait_timeout = 3600")
@@ -126,7 +148,7 @@ changes.each_engine(BUSTED, "mysql-changes with random changes and interruptions
         work(session)
         local is_complete <const> = round % (INTERRUPTIONS // 2) == 0
         run(session, source, edges, not is_complete and math.random(25) or nil)
-        for _, name in ipairs(is_complete and { "a", "b", "c", "parent", "child" } or {}) do
+        for _, name in ipairs(is_complete and { "a", "b", "c", "parent", "child", "tree" } or {}) do
           for _, edge in ipairs(edges) do
             assert.equal("", edge.replica:differences(server, name), ("%s after %d rounds"):format(name, round))
           end

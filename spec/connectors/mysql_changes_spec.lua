@@ -190,7 +190,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     assert.equal("insert u", operations(after [[create table u (id int primary key); insert into u values (1);
       create table if not exists t (id int); create table tmp_t like t; insert into tmp_t values (7, 7)]]))
     assert.equal("truncate t, copy t", operations(after "rename table t to tmp_old, tmp_t to t"))
-    assert.equal("truncate u, insert u", operations(after "drop table u; create table u as select * from tmp_old"))
+    assert.equal("truncate u, copy u", operations(after "drop table u; create table u as select * from tmp_old"))
     after "alter table u rename to `v ``w`"
     assert.matches("mycorrizal.u was dropped or renamed", table.concat(source.log, "\n"))
     assert.equal(2, #source.replica:rows "v `w")
@@ -207,7 +207,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
         "update t, copy t" },
       { "alter table t drop column a", "" }, { "alter table t add a int", "copy t" },
       { "set sql_mode = 'ANSI_QUOTES'; alter table \"t\" change n m char(4)", "copy t" },
-      { "alter table t modify id bigint", "truncate t, copy t" },
+      { "alter table t modify id bigint", "" }, { "alter table t modify id char(4)", "truncate t, copy t" },
       { "alter table p truncate partition a", "truncate p, copy p" },
     } do
       assert.equal(step[2], operations(after(step[1])), step[1])

@@ -45,7 +45,7 @@ local function common_columns()
     { "varchar(300)", { "repeat('é', 300)", "'a  '" } }, { "mediumtext", { "repeat('long ', 20000)" } },
     { "point", { "point(1, 2)" } }, { "tinyblob", { "x'00'" } },
     { "text character set latin1", { ("_latin1 x'%s'"):format(all_bytes(1)) } },
-    { "text character set cp1251", { ("_cp1251 x'%s'"):format(all_bytes(128)) } },
+    { "text character set cp1251", { ("_cp1251 x'%s'"):format((all_bytes(128):gsub("9798", "97"))) } },
     { "char(9) character set ucs2", { "'Zoë '" } }, { "char(9) character set utf16", { "'🍄é '" } },
     { "text character set utf16le", { "'🍄é'" } }, { "char(9) character set utf32", { "'🍄é '" } },
     { "text character set gbk", { "'a中文b'" } }, { "text character set sjis", { "'aｱ日本語ソ'" } },

@@ -84,6 +84,10 @@ function Mysql:ask(sql)
   return (out:gsub("\n$", ""):gsub("\t", "|"))
 end
 
+--- Returns the output of `mysqldump --no-data` for the database.
+---@return string
+function Mysql:dump_schema() return assert(run { "scripts/mysql-server", "dump", self.folder, self.database }) end
+
 --- An empty database; a new one where it is not there.
 ---@param name string?
 ---@return spec.mysql

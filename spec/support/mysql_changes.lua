@@ -70,22 +70,61 @@ local function remove_row(rows, wanted, columns)
   end
 end
 
+local cascade
+
+-- Applies one foreign key, which has one column, after its parent's value was deleted or changed to `new`.
+local function follow_key(self, keys, key, old, new)
+  local rows <const>, column <const>, matches <const> = self.tables[key.child] or {}, key.columns[1].name, {}
+  for _, list in pairs(rows) do
+    for i = #list, 1, -1 do
+      if text_of(list[i][column]) == old then table.insert(matches, table.remove(list, i)) end
+    end
+  end
+  local action <const> = new and key.on_update or key.on_delete
+  for _, row in ipairs(matches) do
+    if action == "cascade" and not new then
+      cascade(self, keys, key.child, text_of(row.id))
+    else
+      row[column] = action == "cascade" and tonumber(new) or nil
+      table.insert(rows[row.id], row)
+    end
+  end
+end
+
+-- Applies the foreign keys that refer to a row of `parent`. They all reference the column `id`.
+function cascade(self, keys, parent, old, new)
+  for _, key in ipairs(keys) do
+    if key.parent == parent and key[new and "on_update" or "on_delete"] then follow_key(self, keys, key, old, new) end
+  end
+end
+
+local function apply_cascade(self, change)
+  local is_update <const>, values <const> = change.actions.is_update, change.values
+  for i = 1, #values, is_update and 2 or 1 do
+    cascade(self, change.actions.keys, change._table, values[i], is_update and values[i + 1] or nil)
+  end
+end
+
+local function apply_change(self, change, line, schemas)
+  local rows <const>, columns <const> = self.tables[change._table] or {}, {}
+  local is_keyless <const> = schemas[change._table] and not schemas[change._table].key[1]
+  for name in line:gmatch '"([%w_]+)":' do -- The decoded record lacks its null fields.
+    if is_keyless and name:sub(1, 1) ~= "_" or name == "id" then columns[#columns + 1] = name end
+  end
+  if change._old then remove_row(rows, change._old, columns) end
+  if change._op == "delete" or not is_keyless then remove_row(rows, change, columns) end
+  rows[change.id or ""] = rows[change.id or ""] or {}
+  if change._op ~= "delete" then table.insert(rows[change.id or ""], change) end
+  self.tables[change._table] = change._op ~= "truncate" and rows or {}
+end
+
 --- Applies change records. A table whose description has a key is keyed by its column `id`.
 ---@param lines string[]
 ---@param schemas table<string, myco.table_schema>
 function Replica:apply(lines, schemas)
   for _, line in ipairs(lines) do
     local change <const> = json.decode(line)
-    local rows <const>, columns <const> = self.tables[change._table] or {}, {}
-    local is_keyless <const> = schemas[change._table] and not schemas[change._table].key[1]
-    for name in line:gmatch '"([%w_]+)":' do -- The decoded record lacks its null fields.
-      if is_keyless and name:sub(1, 1) ~= "_" or name == "id" then columns[#columns + 1] = name end
-    end
-    if change._old then remove_row(rows, change._old, columns) end
-    if change._op == "delete" or not is_keyless then remove_row(rows, change, columns) end
-    rows[change.id or ""] = rows[change.id or ""] or {}
-    if change._op ~= "delete" then table.insert(rows[change.id or ""], change) end
-    self.tables[change._table] = change._op ~= "truncate" and rows or {}
+    if change._op == "cascade" then apply_cascade(self, change) else apply_change(self, change, line, schemas) end
   end
 end
 

@@ -134,7 +134,8 @@ local function parse_change_clause(clause, alteration, settings)
   local new_spelling <const> = verb == "modify" and spelling or clause:read_name()
   local new_column <const> = verb ~= "rename" and define_column(clause, alteration, name)
   table.insert(alteration.redefined, name)
-  if new_spelling ~= spelling or new_column and not table_definition.preserves_values(old_column, new_column, settings) then
+  if new_spelling ~= spelling
+    or new_column and not table_definition.preserves_values(old_column, new_column, settings) then
     table.insert(alteration.changed, name)
   end
   if new_spelling:lower() ~= name then
@@ -212,11 +213,11 @@ function M.parse(tokens, database, settings, find_definition)
   for _, clause in ipairs(tokens:split_clauses()) do parse_clause(clause, alteration, actions, database, settings) end
   -- An added column also counts as filled if another clause sets a default, or drops an older column of that name.
   for _, name in ipairs(alteration.added) do
-    if alteration.sets_default or M.may_be_among(name, alteration.dropped) then alteration.fills_column = true end
+    local is_reused <const> = M.may_be_among(name, alteration.dropped)
+    if alteration.sets_default or is_reused then alteration.fills_column = true end
+    if is_reused then alteration.is_unpredictable = true end
   end
-  if not old or old.is_dropped or alteration.is_unpredictable or alteration.added[1] and alteration.dropped[1] then
-    alteration.definition = nil
-  end
+  if not old or old.is_dropped or alteration.is_unpredictable then alteration.definition = nil end
   return actions
 end
 

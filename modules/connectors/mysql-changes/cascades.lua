@@ -43,7 +43,7 @@ function M.find_foreign_keys(handle, reads_catalog)
     local name <const> = catalog.full_name(child)
     if is_visited[name] then return end
     is_visited[name] = true
-    if not handle.tables[name] and (reads_catalog or not definition_history.find(handle, name)) then
+    if not handle.tables[name] and (reads_catalog or not select(2, definition_history.find(handle, name))) then
       definition_history.read(handle, child)
     end
     local definition <const> = definition_history.find(handle, name)
@@ -136,11 +136,14 @@ local function trace(handle, parent, is_delete, first_obstacle)
     if visited[visit] then return end
     visited[visit] = true
     obstacle = obstacle or find_obstacle(handle, key, removes_rows)
-    -- Rows that are ahead may already have the result of this update and of later ones.
-    if not obstacle and is_assigning and handle.ahead[key.child] then obstacle = key.child .. " is being copied" end
+    local moves_rows <const> = tbl and has_overlap(key.columns, M.to_set(tbl.description.key))
+    -- Rows that are ahead may already have the result of later updates, and rows that move may escape a running copy.
+    if is_assigning and (handle.ahead[key.child] or moves_rows and positions.find_copy(handle.copies, key.child)) then
+      obstacle = obstacle or key.child .. " is being copied"
+    end
     if tbl and obstacle then
-      local is_replaced <const> = removes_rows or has_overlap(key.columns, M.to_set(tbl.description.key))
-        or not tbl.description.key[1] or recopies[key.child] and recopies[key.child].mode == "replace"
+      local is_replaced <const> = removes_rows or moves_rows or not tbl.description.key[1]
+        or recopies[key.child] and recopies[key.child].mode == "replace"
       recopies[key.child] = { mode = is_replaced and "replace" or "refresh", reason = obstacle }
     end
     if not keys[key] then keys[#keys + 1], keys[key] = key, true end

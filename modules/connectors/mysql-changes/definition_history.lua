@@ -17,7 +17,9 @@ local VERSIONS_MAX <const> = 4
 ---@field is_derived boolean? The version results from the statement that follows those transactions.
 ---@field definition connectors.binlog.definition? It is nil if the statement's result is unknown.
 
-local function delivered_gtids(handle) return handle.stream and handle.stream:gtids() or gtid.parse(handle.position.gtid) end
+local function delivered_gtids(handle)
+  return handle.stream and handle.stream:gtids() or gtid.parse(handle.position.gtid)
+end
 
 local function add_version(handle, name, version)
   local versions <const> = handle.registry.definitions[name] or {}

@@ -38,16 +38,16 @@ local TABLE_ACTIONS <const> = {}
 
 function TABLE_ACTIONS.truncate(handle, _, name) handle.stream.decoder:truncate(handle.batch, name, true) end
 
-local RECREATED <const> = { mode = "replace", is_resync = true, reason = "the table was dropped and created again" }
+local RECREATED <const> = { mode = "replace", is_resync = true, reason = "another table has taken its name" }
 
 function TABLE_ACTIONS.drop(handle, _, name, history, old)
-  if old and old.is_dropped then return end
+  if not history or old and old.is_dropped then return end
   stored_state.set_in_registry(handle, history, "was_dropped", true)
   local copy <const> = positions.find_copy(handle.copies, name)
   if not handle.tables[name] then
     handle.context.log("warn", ("%s was dropped or renamed; its rows remain in the destinations"):format(name))
     if copy and not copy.is_resync then positions.set_copy(handle.copies, name, nil) end
-  elseif copy then -- A later table has the name.
+  elseif copy or handle.options.copy then -- A later table has the name.
     recopies.schedule(handle, name, RECREATED)
   end
 end
@@ -97,7 +97,7 @@ function TABLE_ACTIONS.alter(handle, action, name, history, old)
       mode = is_keyless and "replace" or "refresh", is_stale = true, reason = "ALTER TABLE may have changed its values",
     })
   elseif copy and copy.rows and (action.converts_text or has_any_in_set(action.redefined, keys)) then
-    recopies.schedule(handle, name, { mode = "refresh", reason = "the order of its key may have changed during a copy" })
+    recopies.schedule(handle, name, { mode = "refresh", reason = "the order of its key may have changed" })
   end
   for _, column in ipairs(action.dropped) do
     history.lost_columns = history.lost_columns or {}
@@ -132,10 +132,11 @@ local function apply_table_action(handle, action)
   local name <const> = catalog.full_name(action)
   local is_selected <const>, history <const> = catalog.is_selected(handle, action), handle.registry.tables[name]
   local is_followed <const>, old <const> = handle.registry.definitions[name] ~= nil, exact_definition(handle, name)
-  if not is_followed and not history and (not is_selected or action.op == "drop") then return end
+  local is_new <const> = not is_followed and not history
+  if is_new and (not is_selected or action.op == "drop") then return end
   if action.may_exist and old and not old.is_dropped then return end
   if action.op ~= "truncate" then
-    local is_certain <const> = not action.may_exist or old or not is_followed and not history
+    local is_certain <const> = not action.may_exist or old or is_new
     definition_history.derive(handle, name,
       action.op == "drop" and table_definition.DROPPED or is_certain and action.definition or nil)
     update_children(handle, action, name)
@@ -144,11 +145,10 @@ local function apply_table_action(handle, action)
     recopies.discard_snapshot(handle, name)
     handle.sequences[name] = nil
     if stored_state.reload_table(handle, action) ~= false or history then
-      local new_history <const> = stored_state.ensure_table_history(handle, action)
-      TABLE_ACTIONS[action.op](handle, action, name, history or action.op == "drop" and new_history or nil, old)
+      stored_state.ensure_table_history(handle, action)
+      TABLE_ACTIONS[action.op](handle, action, name, history, old)
     end
   else
-    if handle.cascades[name] then definition_history.read(handle, action) end
     cascades.find_foreign_keys(handle)
   end
   -- Actions that passed through this table may have been missed, because only its later foreign keys were known.

@@ -63,8 +63,9 @@ local function is_widening(old, new)
   end
   if old.type == new.type and old.arguments == new.arguments then return old.unsigned == new.unsigned end
   if old.type == "enum" and new.type == "enum" then return new.arguments:find(old.arguments .. ",", 1, true) == 1 end
-  local function capacity(column) return TEXT_BYTES[column.type] or column.type == "varchar" and column.arguments * 4 end
-  return capacity(old) and capacity(new) and capacity(new) >= capacity(old)
+  if old.type == "varchar" and new.type == "varchar" then return tonumber(new.arguments) > tonumber(old.arguments) end
+  local old_bytes <const> = old.type == "varchar" and 4 * tonumber(old.arguments) or TEXT_BYTES[old.type]
+  return old_bytes and (TEXT_BYTES[new.type] or 0) > old_bytes
 end
 
 --- Returns whether redefining a column is certain to leave its values unchanged.

@@ -9,7 +9,7 @@ local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.util.value"
 
-local check_get <const> = known("get_many", { "fence" }, { "timeout" })
+local check_get <const> = known("get_many", { "fence" }, { "raw", "timeout" })
 local check_del <const> = known("del_many", { "fence" }, { "if_present", "timeout" }, {})
 
 local PART <const> = 4096 -- of one call
@@ -54,7 +54,8 @@ return function(methods)
   --- version. Keys that do not exist are omitted. If some reads fail, the call returns nil, the message and code of the
   --- first failure, and a table that maps each failed key to its `message` and `code`.
   ---@param keys string[] The keys to read.
-  ---@param options { timeout: number|string? }? `timeout` is the time limit, in seconds or as a string such as "5s".
+  ---@param options { timeout: number|string?, raw: boolean? }? `timeout` is the time limit, in seconds or as a string
+  --- such as "5s". With `raw = true`, values are returned as the stored bytes.
   ---@return table<string, any>? values the values by key
   ---@return table<string, integer>|string versions the versions by key, or the error message
   ---@return string? code
@@ -65,7 +66,9 @@ return function(methods)
     local list, values, versions = {}, {}, {}
     for i, key in ipairs(lists.check("get_many", keys)) do list[i] = { kind = "get", key = key } end
     local failures, message, code = gather(self, list, options, function(key, result)
-      if result.value then values[key], versions[key] = value.decode(result.value), result.version end
+      if not result.value then return end
+      values[key] = options and options.raw and result.value or value.decode(result.value)
+      versions[key] = result.version
     end)
     if code then return nil, message, code, failures end
     return values, versions

@@ -1,6 +1,8 @@
 -- Converts MQTT messages to records. A JSON payload becomes fields, and any other payload is stored in `payload`.
 -- Metadata is stored in fields that start with `_`, which a sender cannot forge.
 
+local typed_json <const> = require "mycorrizal.connector.typed_json"
+
 local M <const> = {}
 
 -- Metadata has temporary names while the payload is parsed, so that the payload's fields cannot overwrite it.
@@ -29,7 +31,7 @@ function M.new_converter(engine)
     end
     local batch <const> = engine:rows(rows)
     steps:run(batch)
-    return batch:json()
+    return typed_json.lines(batch)
   end
 end
 

@@ -109,6 +109,10 @@ void my_decode_text(struct rec_batch *batch, struct rec_cell *cell, enum my_deco
 {
     switch (decoding) {
     case MY_DECODE_NUMBER: decode_number(batch, cell, text); return;
+    case MY_DECODE_DECIMAL:
+        decode_number(batch, cell, text);
+        cell->flags |= REC_EXACT;
+        return;
     case MY_DECODE_FLOAT: decode_float(batch, cell, text); return;
     case MY_DECODE_BITS: decode_bits(batch, cell, text); return;
     case MY_DECODE_BYTES: rec_set_text(batch, cell, REC_BYTES, text); return;
@@ -141,7 +145,8 @@ static void push_literal(lua_State *L, struct myco_reader *values, enum my_decod
     }
     struct myco_slice text = myco_read_slice(values);
     const uint8_t *bytes = text.data;
-    if (decoding == MY_DECODE_NUMBER || decoding == MY_DECODE_FLOAT) {
+    if (decoding == MY_DECODE_NUMBER || decoding == MY_DECODE_DECIMAL ||
+        decoding == MY_DECODE_FLOAT) {
         lua_pushlstring(L, text.data, text.size);
         return;
     }

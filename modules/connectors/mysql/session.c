@@ -120,9 +120,9 @@ static enum my_decoding_kind choose_decoding(const MYSQL_FIELD *field)
     case MYSQL_TYPE_LONG:
     case MYSQL_TYPE_LONGLONG:
     case MYSQL_TYPE_YEAR:
-    case MYSQL_TYPE_DECIMAL:
-    case MYSQL_TYPE_NEWDECIMAL:
     case MYSQL_TYPE_DOUBLE: return MY_DECODE_NUMBER;
+    case MYSQL_TYPE_DECIMAL:
+    case MYSQL_TYPE_NEWDECIMAL: return MY_DECODE_DECIMAL;
     case MYSQL_TYPE_FLOAT: return MY_DECODE_FLOAT;
     case MYSQL_TYPE_BIT: return MY_DECODE_BITS;
     case MYSQL_TYPE_JSON: return MY_DECODE_JSON;

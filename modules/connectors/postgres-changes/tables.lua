@@ -43,7 +43,7 @@ local M <const> = {}
 ---@field filter string? The publication's row filter, as an SQL condition.
 
 local VALUE_FORM_BY_TYPE <const> = {
-  int2 = "number", int4 = "number", int8 = "number", float4 = "number", float8 = "number", numeric = "number",
+  int2 = "number", int4 = "number", int8 = "number", float4 = "number", float8 = "number", numeric = "decimal",
   bool = "boolean", bytea = "bytes", json = "json", jsonb = "json", date = "date", time = "time",
   timestamp = "timestamp", timestamptz = "timestamp", uuid = "uuid",
 }

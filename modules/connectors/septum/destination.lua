@@ -4,6 +4,7 @@ local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local outbox <const> = require "mycorrizal.connector.outbox"
 local positions <const> = require "mycorrizal.connector.positions"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
+local stored_records <const> = require "mycorrizal.connector.stored_records"
 
 local OPTIONS <const> = {
   septum = {
@@ -40,13 +41,13 @@ end
 
 local function write_batch(handle, batch, batch_position)
   local options, entries, index_by_key, row_by_key = handle.options, {}, {}, {}
-  for fields, row, item in record_encoding.each(batch, options.as) do
+  for fields, row, item in stored_records.each(batch, options.as) do
     local key, reason = record_key(options, fields)
     if not key then return positions.stop_at(batch, batch_position, { row = row, reason = reason }) end
     if not index_by_key[key] then index_by_key[key] = #entries + 1 end
     entries[index_by_key[key]], row_by_key[key] = { key, item }, row -- The last record for a key wins.
   end
-  local ok, message, code, failures = handle.septum:put_many(entries, { fence = handle.fence })
+  local ok, message, code, failures = handle.septum:put_many(entries, { fence = handle.fence, raw = true })
   if ok then return true end
   for key, failure in pairs(failures or {}) do
     if RECORD_ERROR_CODES[failure.code] then
@@ -58,7 +59,7 @@ end
 
 local function dry_run(options, _, batch)
   local rejected_rows = {}
-  for fields, row in record_encoding.each(batch, options.as) do
+  for fields, row in batch:rows() do
     local key, reason = record_key(options, fields)
     if not key then rejected_rows[#rejected_rows + 1] = { row = row, reason = reason } end
   end

@@ -1,7 +1,7 @@
 -- The lookup side of the septum connector: fetches the values of keys from a septum.
 
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
-local record_encoding <const> = require "mycorrizal.connector.record_encoding"
+local stored_records <const> = require "mycorrizal.connector.stored_records"
 
 return {
   is_inside = true,
@@ -16,16 +16,16 @@ return {
   open = function(options, context)
     local septum, message, code = context.node.mycel:septum(options.septum)
     if not septum then return nil, message, code end
-    return { septum = septum, prefix = options.prefix }
+    return { septum = septum, prefix = options.prefix, engine = context.engine }
   end,
   find = function(handle, keys)
     local prefixed_keys, lines_by_key = {}, {}
     for i, key in ipairs(keys) do prefixed_keys[i] = handle.prefix .. key end
-    local values, message, code = handle.septum:get_many(prefixed_keys)
+    local values, message, code = handle.septum:get_many(prefixed_keys, { raw = true })
     if not values then return nil, message, code end
     for i, key in ipairs(keys) do
       local value = values[prefixed_keys[i]]
-      lines_by_key[key] = value ~= nil and record_encoding.line(value) or nil
+      lines_by_key[key] = value and stored_records.line(handle.engine, value)
     end
     return lines_by_key
   end,

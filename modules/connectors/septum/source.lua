@@ -8,11 +8,10 @@
 -- A position holds the watch token from which to resume, and during the scan also the cursor of the next page.
 
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
-local record_encoding <const> = require "mycorrizal.connector.record_encoding"
+local stored_records <const> = require "mycorrizal.connector.stored_records"
 local shard_listing <const> = require "mycorrizal.mycel.shard_listing"
 local task <const> = require "mycorrizal.task"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
-local value <const> = require "mycorrizal.util.value"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local M <const> = {}
@@ -113,7 +112,7 @@ local function add_record_line(self, lines, key, stored_value)
   if stored_value == nil and not options.deleted then return end
   if options.key then extra_fields[options.key] = key end
   if stored_value == nil then extra_fields[options.deleted] = true end
-  lines[#lines + 1] = record_encoding.line(stored_value == nil and {} or stored_value, extra_fields)
+  lines[#lines + 1] = stored_records.line(self.context.engine, stored_value or "{}", extra_fields)
 end
 
 local function build_batch(self, lines)
@@ -123,6 +122,7 @@ local function build_batch(self, lines)
   local ok, message, code = self.batch:fill(lines[1] and table.concat(lines, "\n") .. "\n" or "")
   if ok then ok, message, code = self.parser:parse(self.batch, true) end
   if not ok then return nil, message, code end
+  self.batch:restore_types()
   return self.batch, PARTITION_NAME, { number = self.number, token = self.token, cursor = self.cursor }
 end
 
@@ -130,7 +130,7 @@ local function read_page(self)
   local page, cursor, code = self.septum:page(self.options.prefix, self.cursor, { limit = self.page_size })
   if not page then return nil, cursor, code end
   local lines = {}
-  for i = 1, #page, 3 do add_record_line(self, lines, page[i], value.decode(page[i + 1])) end
+  for i = 1, #page, 3 do add_record_line(self, lines, page[i], page[i + 1]) end
   local previous_cursor <const> = self.cursor
   self.cursor = cursor ~= "" and cursor or nil
   local batch, partition, position = build_batch(self, lines)
@@ -150,7 +150,7 @@ end
 
 local function read_changed_keys(self)
   local keys = table.move(self.round_keys, math.max(1, #self.round_keys - self.page_size + 1), #self.round_keys, 1, {})
-  local values, message, code = self.septum:get_many(keys)
+  local values, message, code = self.septum:get_many(keys, { raw = true })
   if not values then return nil, message, code end
   local lines = {}
   for _, key in ipairs(keys) do

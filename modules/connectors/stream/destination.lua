@@ -9,6 +9,7 @@ local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local core <const> = require "mycorrizal.core"
 local outbox <const> = require "mycorrizal.connector.outbox"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
+local stored_records <const> = require "mycorrizal.connector.stored_records"
 local task <const> = require "mycorrizal.task"
 
 local PUBLISHES_IN_FLIGHT_MAX <const> = 256
@@ -104,7 +105,7 @@ end
 local function publish_record(handle, source_partition, record_number, fields, item)
   local subject, key = subject_and_key(handle.options, fields)
   local offset, partition, code = handle.stream:publish(subject, item, {
-    key = key, fence = handle.fence,
+    key = key, fence = handle.fence, bytes = true,
     id = ("%s/%s/%d"):format(handle.born, core.hash(source_partition), record_number),
     headers = { From = handle.from, Born = handle.born, Part = source_partition, Number = tostring(record_number) },
   })
@@ -134,7 +135,7 @@ local function write_batch(handle, batch, batch_position)
   local source_partition, in_flight, failures = batch_position.part, {}, {}
   local published_numbers, number = handle.published[source_partition] or {}, handle.counts[source_partition] or 0
   handle.published[source_partition] = published_numbers
-  for fields, row, item in record_encoding.each(batch, handle.options.as) do
+  for fields, row, item in stored_records.each(batch, handle.options.as) do
     number = number + 1
     if not published_numbers[number] then
       in_flight[#in_flight + 1] = {

@@ -4,7 +4,7 @@
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local gaps <const> = require "mycorrizal.connector.gaps"
 local loop <const> = require "mycorrizal.io.loop"
-local record_encoding <const> = require "mycorrizal.connector.record_encoding"
+local stored_records <const> = require "mycorrizal.connector.stored_records"
 local task <const> = require "mycorrizal.task"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
@@ -175,7 +175,7 @@ end
 local function peek_message(self, partition)
   if partition.consumed_count == #partition.page then
     local page, message, code = self.stream:read {
-      partition = partition.number, from = partition.next_offset, count = MESSAGES_PER_PAGE,
+      partition = partition.number, from = partition.next_offset, count = MESSAGES_PER_PAGE, bytes = true,
     }
     local ok = page ~= nil
     if page then ok, message, code = check_page_for_gap(self, partition, page) end
@@ -211,7 +211,7 @@ local function read_partition(self, partition)
     -- On an error, first return any messages already read. If the error persists, the next read reports it.
     if delivery == nil and not lines[1] then return nil, message, code end
     if not delivery or delivery.offset >= stop then break end
-    lines[#lines + 1] = record_encoding.line(delivery.data, metadata_fields(self, delivery)) .. "\n"
+    lines[#lines + 1] = stored_records.line(self.context.engine, delivery.data, metadata_fields(self, delivery)) .. "\n"
     size, partition.consumed_count, last_delivery = size + #lines[#lines], partition.consumed_count + 1, delivery
     partition.next_offset, partition.time_ms = delivery.offset + 1, delivery.time_ms
   end
@@ -220,6 +220,7 @@ local function read_partition(self, partition)
   self.batch:seek(0, 0)
   local ok, message, code = self.batch:fill(table.concat(lines))
   if ok then ok, message, code = self.parser:parse(self.batch, true) end
+  if ok then self.batch:restore_types() end
   if ok then return self.batch, position_at(self, partition, last_delivery.offset + 1, last_delivery.time_ms) end
   partition.next_offset, partition.time_ms, partition.page, partition.consumed_count = start_offset, from_ms, {}, 0
   return nil, message, code

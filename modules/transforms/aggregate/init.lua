@@ -10,9 +10,11 @@
 
 local functions <const> = require "transforms.aggregate.functions"
 local loop <const> = require "mycorrizal.io.loop"
+local result_types <const> = require "transforms.aggregate.result_types"
 local spill_file <const> = require "transforms.aggregate.spill_file"
 local task <const> = require "mycorrizal.task"
 local time_options <const> = require "mycorrizal.connector.time_options"
+local typed_json <const> = require "mycorrizal.connector.typed_json"
 local value <const> = require "mycorrizal.util.value"
 local watermark <const> = require "transforms.aggregate.watermark"
 local windows <const> = require "transforms.aggregate.windows"
@@ -30,6 +32,7 @@ local END_OF_TIME <const> = math.maxinteger
 ---@field watermark transforms.aggregate.watermark
 ---@field spill transforms.aggregate.spill_file?
 ---@field windows transforms.aggregate.windows
+---@field types transforms.aggregate.seen_types
 ---@field closed { [1]: integer, [2]: string }[] Finished groups not yet at all destinations, as { number, JSON }.
 ---@field closed_bytes integer
 ---@field last_closed integer The number of the last closed group.
@@ -55,6 +58,7 @@ function destination.open(options, context)
   if message then return nil, message, code end
   local self <const> = {
     options = options, context = context, windows = windows.new(options, saved.windows, context.log, spill),
+    types = saved.types or {},
     closed = saved.closed or {}, last_closed = saved.last or 0, last_stored = saved.last or 0, last_acked = 0,
     closed_bytes = 0, last_write_ms = loop.now_ms(), spill = spill, watermark = watermark.new(context.backlog),
   }
@@ -65,6 +69,8 @@ end
 
 function destination.write(self, batch, at)
   self.last_write_ms = loop.now_ms()
+  local ok <const>, message, code = result_types.observe(self.types, self.options, batch)
+  if not ok then return nil, message, code end
   local failures <const> = self.windows:add(batch, math.floor(loop.wall_ms()))
   if not failures then
     return nil, ("a time window has more than %d aggregation groups: increase the option `groups`, or shorten the "
@@ -138,7 +144,7 @@ function destination.flush(self, is_end)
   return {
     state = assert(value.encode {
       windows = self.windows:export_state(), closed = self.closed, last = self.last_closed,
-      spill = self.spill:export_state(),
+      spill = self.spill:export_state(), types = self.types,
     }),
   }
 end
@@ -172,13 +178,14 @@ end
 -- Returns the next batch of finished groups as JSON lines, and advances the offset. Omits groups not yet stored.
 local function read_closed_groups(self, state)
   local lines, size, last_readable = {}, 0, state.last_stored
+  local types <const> = result_types.encode(state.types)
   for _, stop_position in ipairs(self.context.stops[PARTITION_NAME] or {}) do
     if stop_position.offset > self.at then last_readable = math.min(last_readable, stop_position.offset) end
   end
   for _, group in ipairs(state.closed) do
     if group[1] > last_readable or size >= self.context.batch_size then break end
     if group[1] > self.at then
-      lines[#lines + 1], self.at, size = group[2] .. "\n", group[1], size + #group[2]
+      lines[#lines + 1], self.at, size = typed_json.join(group[2], types) .. "\n", group[1], size + #group[2]
     end
   end
   return lines
@@ -193,6 +200,7 @@ function source.read(self)
       self.batch:seek(0, 0)
       assert(self.batch:fill(table.concat(lines)))
       assert(self.parser:parse(self.batch, true))
+      self.batch:restore_types()
       return self.batch, PARTITION_NAME, { offset = self.at }
     end
     if shared_state.is_finished and shared_state.last_stored == shared_state.last_closed then return nil end

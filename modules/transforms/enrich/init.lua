@@ -32,6 +32,13 @@ local function handle_no_match(options, batch, row, key)
   end
 end
 
+local function parse_lines(handle, lines)
+  handle.matches:turn()
+  assert(handle.matches:fill(table.concat(lines, "\n") .. "\n"))
+  assert(handle.parser:parse(handle.matches, true))
+  handle.matches:restore_types()
+end
+
 -- Parses the rows that the lookup found into the batch `handle.matches`, and applies the option `otherwise` to records
 -- without a match. Returns a map from rows of `batch` to rows of `handle.matches`, or nil if nothing matched.
 local function parse_matches(handle, batch, keys, matches)
@@ -39,15 +46,17 @@ local function parse_matches(handle, batch, keys, matches)
   for row, key in pairs(keys) do
     local line = key and matches[key]
     if line and not index_by_key[key] then
-      lines[#lines + 1] = handle.into and handle.into:format(line) or line
+      lines[#lines + 1] = line
       index_by_key[key] = #lines
     end
     if line then rows[row] = index_by_key[key] else handle_no_match(handle.options, batch, row, key) end
   end
   if not lines[1] then return nil end
-  handle.matches:turn()
-  assert(handle.matches:fill(table.concat(lines, "\n") .. "\n"))
-  assert(handle.parser:parse(handle.matches, true))
+  parse_lines(handle, lines)
+  if handle.into then
+    for i, line in pairs(handle.matches:sample(1, #lines)) do lines[i] = handle.into:format(line) end
+    parse_lines(handle, lines)
+  end
   return rows
 end
 

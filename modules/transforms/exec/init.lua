@@ -4,54 +4,65 @@
 local json <const> = require "mycorrizal.json"
 local python_path <const> = require "transforms.exec.python_path"
 local subprocess <const> = require "mycorrizal.connector.subprocess"
+local typed_json <const> = require "mycorrizal.connector.typed_json"
 
 -- If the program replies with an array, the array is stored in this temporary field and then split into records.
 local ARRAY_FIELD <const>, ARRAY_WRAPPER <const> = "\1records", '{"\\u0001records":%s}'
+local LINE_FIELD <const> = "\1line" -- A temporary field with the number of the reply that a record comes from.
+-- With this reply, the Python module asks for records with their types. Each such line begins with TYPED_PREFIX.
+local TYPES_REQUEST <const>, TYPED_PREFIX <const> = '"\\u0001types"', "\1"
 
 local function open_transform(options, context)
   local process = subprocess.new {
     command = options.command, folder = context.base, memory = options.memory, timeout = options.timeout,
-    log = context.log, confirms = true, environment = { PYTHONPATH = python_path.search_path() },
+    log = context.log, confirms = true,
+    environment = { PYTHONPATH = python_path.search_path(), MYCORRIZAL_EXEC_TYPES = "1" },
   }
   local is_started, message, code = process:start()
   if not is_started then return nil, message, code end
   local engine <const> = context.engine
   return {
     process = process, options = options, parser = assert(engine:parser "jsonl"), replies = engine:batch(),
-    elements = engine:batch(), split = assert(engine:steps { { "split", field = ARRAY_FIELD, spread = true } }),
+    split = assert(engine:steps { { "split", field = ARRAY_FIELD, spread = true }, { "tag", line = LINE_FIELD } }),
+    untag = assert(engine:steps { { "drop", fields = { LINE_FIELD } } }),
+    program = { is_typed = false, has_exact_integers = false },
   }
 end
 
--- Adds an error to `errors` for each reply that is an array with an element that is not a JSON object.
-local function check_array_replies(handle, errors)
-  local elements <const> = handle.replies:copy(handle.elements)
-  handle.split:run(elements)
-  local element_texts <const> = elements:sample(1, elements:count())
-  for row, text in pairs(element_texts) do
-    if text:find '^{"\\u0001records":' then
-      errors[elements:origin(row).number] = "the reply is an array with an element that is not a JSON object; the "
-        .. "program must reply with records"
-    end
-  end
-end
-
--- Replaces records with the replies in `records`. `rows` maps each row of the batch to the index of its reply.
+-- Replaces records with the replies in `records`. `rows` has the row of the batch that each reply belongs to.
 local function replace_records(handle, batch, records, rows, has_arrays)
-  handle.replies:turn()
-  handle.replies:seek(0, 0)
-  assert(handle.replies:fill(table.concat(records, "\n") .. "\n"))
-  assert(handle.parser:parse(handle.replies, true))
-  local errors_by_row = {}
-  for _, failure in ipairs(handle.replies:failures()) do errors_by_row[failure.row] = failure.reason end
-  if has_arrays then check_array_replies(handle, errors_by_row) end
-  for row, reply_index in pairs(rows) do
-    if errors_by_row[reply_index] then
-      batch:fail(row, ("%s: %s"):format(handle.options.command[1], errors_by_row[reply_index]))
-      rows[row] = nil
+  local replies <const>, reply_rows <const>, errors <const> = handle.replies, {}, {}
+  replies:turn()
+  replies:seek(0, 0)
+  assert(replies:fill(table.concat(records, "\n") .. "\n"))
+  assert(handle.parser:parse(replies, true))
+  for _, failure in ipairs(replies:failures()) do errors[rows[failure.row]] = failure.reason end
+  local line_numbers
+  if has_arrays then
+    handle.split:run(replies)
+    line_numbers = replies:column(LINE_FIELD)
+    handle.untag:run(replies)
+  end
+  local texts, last_row = replies:sample(1, has_arrays and replies:count() or 0)
+  for i = 1, last_row do
+    local row <const> = rows[not line_numbers and i or tonumber(line_numbers[i] or 0)] -- nil for an invalid reply
+    if row then
+      reply_rows[row] = reply_rows[row] or {}
+      table.insert(reply_rows[row], i)
+    end
+    if texts[i] and texts[i]:find '^{"\\u0001records":' then
+      errors[row] = "the reply is an array with an element that is not a JSON object; the program must reply with "
+        .. "records"
     end
   end
-  batch:take(handle.replies, rows, true)
-  if has_arrays then handle.split:run(batch) end
+  for _, row in ipairs(rows) do
+    if errors[row] then
+      batch:fail(row, ("%s: %s"):format(handle.options.command[1], errors[row]))
+      reply_rows[row] = nil
+    end
+  end
+  if handle.program.is_typed then replies:restore_types() end
+  batch:replace(replies, reply_rows, handle.program)
 end
 
 -- Drops, replaces or fails each record according to the program's reply.
@@ -63,7 +74,7 @@ local function apply_replies(handle, batch, row_numbers, replies)
       batch:drop(row)
     elseif first_char == "{" or reply:find "^%s*%[%s*{" then
       records[#records + 1] = first_char == "{" and reply or ARRAY_WRAPPER:format(reply)
-      rows[row], has_arrays = #records, has_arrays or first_char == "["
+      rows[#records], has_arrays = row, has_arrays or first_char == "["
     elseif first_char == '"' then
       batch:fail(row, tostring(json.decode(reply) or reply))
     else
@@ -76,12 +87,21 @@ end
 
 local function process_batch(handle, batch)
   local lines, row_numbers = {}, {}
+  local is_typed <const> = handle.program.is_typed
   local records <const>, last_row <const> = batch:sample(1, batch:count())
+  local types <const> = is_typed and batch:types()
   for row = 1, last_row do
-    if records[row] then lines[#lines + 1], row_numbers[#row_numbers + 1] = records[row], row end
+    if records[row] then
+      lines[#lines + 1] = types and TYPED_PREFIX .. typed_json.join(records[row], types[row]) or records[row]
+      row_numbers[#row_numbers + 1] = row
+    end
   end
   local replies, message, code = handle.process:request(lines)
   if not replies then return nil, message, code end
+  if replies[1] == TYPES_REQUEST and not is_typed then
+    handle.program.is_typed = true
+    return process_batch(handle, batch)
+  end
   apply_replies(handle, batch, row_numbers, replies)
   return true
 end

@@ -18,7 +18,7 @@ static const char *const type_names[] = {[REC_DECIMAL] = "decimal",
     [REC_MAP] = "json",
     [REC_UNCHANGED] = "unchanged"};
 
-static const char *type_name(const struct rec_batch *batch, const struct rec_cell *cell)
+const char *rec_extra_type_name(const struct rec_batch *batch, const struct rec_cell *cell)
 {
     switch (cell->type) {
     case REC_INTEGER:
@@ -33,7 +33,7 @@ void rec_write_types(struct myco_buf *out, struct rec_batch *batch, const struct
 {
     size_t start = out->size;
     for (uint32_t i = row->first_cell; i < row->first_cell + row->cell_count; i++) {
-        const char *name = type_name(batch, &batch->cells[i]);
+        const char *name = rec_extra_type_name(batch, &batch->cells[i]);
         if (!name) continue;
         myco_buf_u8(out, out->size == start ? '{' : ',');
         rec_json_quote(out, rec_cell_name(batch, &batch->cells[i]));

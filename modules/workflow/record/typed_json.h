@@ -10,6 +10,8 @@
 
 #define REC_TYPES_FIELD "\1types"
 
+/* Returns the name of a value's type, or NULL if JSON has that type. */
+const char *rec_extra_type_name(const struct rec_batch *batch, const struct rec_cell *cell);
 /* Appends the types of a row's fields. Appends nothing if JSON has all of them. */
 void rec_write_types(struct myco_buf *out, struct rec_batch *batch, const struct rec_row *row);
 /* Applies and removes each row's REC_TYPES_FIELD. A value that does not fit its type is kept. */

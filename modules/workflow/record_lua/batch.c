@@ -387,7 +387,8 @@ void myco__define_batch_type(lua_State *L)
         {"write_now", myco__batch_write_blocking}, {"write_bulk", myco__batch_write_direct_io},
         {"keyed", myco__batch_row_keys}, {"column", myco__batch_column_values},
         {"take", myco__batch_copy_fields}, {"drop", myco__batch_drop_row},
-        {"types", myco__batch_types}, {"restore_types", myco__batch_restore_types},
+        {"types", myco__batch_types}, {"column_types", myco__batch_column_types},
+        {"restore_types", myco__batch_restore_types},
         {"save_originals", myco__batch_save_originals},
         {"replace", myco__batch_replace_with_replies}, {"packed", myco__batch_pack_records},
         {"summarize", myco__batch_summarize}, {NULL, NULL}};

@@ -114,6 +114,7 @@ int myco__batch_column_values(lua_State *L);
 int myco__batch_copy_fields(lua_State *L);
 int myco__batch_drop_row(lua_State *L);
 int myco__batch_types(lua_State *L);
+int myco__batch_column_types(lua_State *L);
 int myco__batch_restore_types(lua_State *L);
 int myco__batch_save_originals(lua_State *L);
 int myco__batch_replace_with_replies(lua_State *L); /* replies.c */

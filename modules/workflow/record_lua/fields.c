@@ -95,6 +95,29 @@ int myco__batch_types(lua_State *L)
     return 1;
 }
 
+/* column_types(field, set): adds the field's types that JSON lacks, and "text" for a string. */
+int myco__batch_column_types(lua_State *L)
+{
+    struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
+    struct myco_err err = {0};
+    struct rec_field_ref ref;
+    const char *names[REC_UNCHANGED + 1] = {0};
+    luaL_checktype(L, 3, LUA_TTABLE);
+    lua_settop(L, 3);
+    if (rec_ref_init(&ref, batch->keys, myco__check_slice(L, 2), &err))
+        return luaL_error(L, "%s", err.message);
+    for (uint32_t i = 0; i < batch->row_count; i++) {
+        if (batch->rows[i].flags) continue;
+        struct rec_cell value = rec_ref_value(&ref, batch, &batch->rows[i]);
+        if (names[value.type]) continue;
+        names[value.type] = value.type == REC_STRING ? "text" : rec_extra_type_name(batch, &value);
+    }
+    rec_ref_free(&ref);
+    for (int type = 0; type < REC_MAP; type++)
+        if (names[type]) record_set_boolean(L, names[type], true);
+    return 0;
+}
+
 static int apply_to_batch(lua_State *L, void (*function)(struct rec_batch *batch))
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;

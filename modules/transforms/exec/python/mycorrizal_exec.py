@@ -12,12 +12,11 @@ Importing this module redirects standard output to standard error, which goes to
 Output from print(), libraries and child processes therefore cannot be taken for a reply.
 """
 
-import decimal
-import json
-import math
 import os
 import sys
 import traceback
+
+import mycorrizal_values as _values
 
 __all__ = ["run"]
 
@@ -29,44 +28,19 @@ with open(os.devnull, "rb") as _empty:
     os.dup2(_empty.fileno(), 0)
 
 
-class _Number(float):
-    """A float that is written with its original digits, unless the function replaces it."""
-
-    __slots__ = ("text",)
-
-
-def _parse_number(text):
-    number = _Number(text)
-    number.text = text
-    return number
-
-
-_decode = json.JSONDecoder(parse_float=_parse_number).decode
-_encode_plain = json.JSONEncoder(allow_nan=False, ensure_ascii=False).encode
-
-
-def _encode(value):
-    if isinstance(value, dict):
-        members = (_encode_plain(str(name)) + ":" + _encode(item) for name, item in value.items())
-        return "{" + ",".join(members) + "}"
-    if isinstance(value, (list, tuple)):
-        return "[" + ",".join(map(_encode, value)) + "]"
-    if isinstance(value, _Number) and hasattr(value, "text"):
-        return value.text
-    if isinstance(value, decimal.Decimal) and math.isfinite(value):
-        return str(value)
-    return _encode_plain(value)
+# The workflow sends plain JSON, until a program replies with this request. It then sends the records again with types.
+_TYPES_REQUEST = "\1types"
 
 
 def _apply(function, record):
-    """Returns the record, or the list of records, that replaces `record`."""
+    """Returns the list of records that replace `record`."""
     result = function(record)
     if result is None or result is True:
-        return record
+        return [record]
     if result is False:
         return []
     if isinstance(result, dict):
-        return result
+        return [result]
     is_iterable = hasattr(result, "__iter__") and not isinstance(result, (str, bytes))
     records = list(result) if is_iterable else [result]
     for item in records:
@@ -76,22 +50,36 @@ def _apply(function, record):
 
 
 def _describe(error):
-    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename != __file__]
+    own_files = (__file__, _values.__file__)
+    frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename not in own_files]
     place = f" ({os.path.basename(frames[0].filename)}:{frames[0].lineno})" if frames else ""
     return f"{type(error).__name__}: {error}{place}"
 
 
-def run(function):
+def _reply(function, line, typed):
+    is_typed_line = line.startswith("\1")
+    if typed and not is_typed_line and os.environ.get("MYCORRIZAL_EXEC_TYPES"):
+        return _TYPES_REQUEST
+    record = _values.decode_typed(line[1:]) if is_typed_line else _values.decode_plain(line)
+    records = _apply(function, record)
+    if is_typed_line:
+        records = [_values.with_types(item) for item in records]
+    return records[0] if len(records) == 1 else records
+
+
+def run(function, typed=True):
     """Calls `function` with each record, as a dict, until the input ends.
 
     The function returns a dict to replace the record, or returns or yields several dicts.
     False or an empty list drops the record. None or True keeps the record, with any changes that the function made.
     An exception fails only that record.
+
+    Fields can be bytes, datetime, date, time and Decimal. With typed=False, the function sees only the types of JSON.
     """
     for line in _records:
         try:
-            reply = _encode(_apply(function, _decode(line.decode())))
+            reply = _values.encode(_reply(function, line.decode(), typed))
         except Exception as error:  # The workflow reports the record as failed, with this reason.
-            reply = _encode_plain(_describe(error))
+            reply = _values.encode(_describe(error))
         _replies.write(reply.encode(errors="backslashreplace") + b"\n")
         _replies.flush()

@@ -10,6 +10,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local typed_json <const> = require "mycorrizal.connector.typed_json"
 
 local M <const> = {}
 
@@ -80,8 +81,9 @@ local function apply_transforms(self, lines)
   local batch = engine:batch()
   assert(batch:fill(table.concat(line_list, "\n") .. "\n"))
   assert(assert(engine:parser "jsonl"):parse(batch, true))
+  batch:restore_types()
   self.options.shape:run(batch)
-  local results_by_key, transformed_lines = {}, batch:sample(1, #keys)
+  local results_by_key, transformed_lines = {}, typed_json.by_row(batch)
   for row, key in ipairs(keys) do results_by_key[key] = transformed_lines[row] end
   return results_by_key
 end
@@ -137,7 +139,7 @@ local function add_records_to_cache(self, records, batch, size)
   local keys = batch:column(self.options.key)
   local canonical_keys <const> = M.shortest_numbers(batch, self.options.key, keys)
   if self.options.shape then self.options.shape:run(batch) end
-  local lines = batch:sample(1, batch:count())
+  local lines = typed_json.by_row(batch)
   for row, key in pairs(keys) do
     local line = lines[row]
     if key and line then
@@ -195,7 +197,7 @@ local function find_in_preloaded_records(self, key_set)
   return lines_by_key
 end
 
---- Returns the record of each key as JSON, or false for a key that has no record.
+--- Returns the record of each key as JSON with types (typed_json.lua), or false for a key that has no record.
 ---@param key_set table<string, any> the set of keys
 ---@return table<string, string|false>?
 ---@return string? message

@@ -9,8 +9,7 @@
 
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local core <const> = require "mycorrizal.core"
-local record_encoding <const> = require "mycorrizal.connector.record_encoding"
-local value <const> = require "mycorrizal.util.value"
+local stored_records <const> = require "mycorrizal.connector.stored_records"
 
 local M <const> = {}
 
@@ -89,11 +88,9 @@ end
 function Outbox:producer(part) return ("%s/%s"):format(self.instance_id, core.hash(self.edge_name .. "\0" .. part)) end
 
 -- Builds a record's stream message, or returns nil and the reason. Checks size limits now, before the cluster would.
-local function build_message(self, fields, item, sequence)
+local function build_message(self, fields, bytes, sequence)
   local subject, key = self.destination.address(self.options, fields)
   if not subject then return nil, key end
-  local bytes, err = value.encode(item)
-  if not bytes then return nil, err end
   if #bytes > VALUE_BYTES_MAX then return nil, "the record exceeds the limit of 4 MiB" end
   if key and #key > KEY_MAX then return nil, "the record's key exceeds the limit of 255 bytes" end
   return { number = sequence, subject = subject, key = key, data = bytes }
@@ -116,7 +113,7 @@ end
 function Outbox:write(batch, at)
   local producer, sequence = self:producer(at.part), self.counts[at.part] or 0
   local messages, size, failures = {}, 0, {}
-  for fields, row, item in record_encoding.each(batch, self.options.as) do
+  for fields, row, item in stored_records.each(batch, self.options.as) do
     sequence = sequence + 1
     local outbox_message, err = build_message(self, fields, item, sequence)
     if outbox_message then

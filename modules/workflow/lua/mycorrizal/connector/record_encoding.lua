@@ -6,8 +6,9 @@ local M <const> = {}
 
 M.OPTION = {
   type = "string", choices = { "table", "json" }, default = "table",
-  doc = "how each record is stored: 'table' stores it as a Lua table, and 'json' stores its JSON text unchanged. In a "
-    .. "Lua table, null becomes nil, and a number that Lua cannot represent exactly becomes a string",
+  doc = "how each record is stored: 'table' stores it as a Lua table, and 'json' stores its JSON text. A "
+    .. "workflow reads a table back without loss. For a Lua program, null is nil, and a number that Lua cannot "
+    .. "represent exactly is a string",
 }
 
 --- The option `guard_formulas` of destinations that write CSV.
@@ -15,25 +16,6 @@ M.GUARD_OPTION = {
   type = "boolean",
   doc = "in CSV output, put an apostrophe before text that a spreadsheet would run as a formula (default: false)",
 }
-
---- Iterates over a batch. Each step returns a record's fields, its row number, and the value to store or send.
----@param batch myco.record.batch
----@param value_format "table"|"json"
----@return fun(): table?, integer?, any
-function M.each(batch, value_format)
-  local rows = batch:rows()
-  if value_format == "table" then
-    return function()
-      local fields, row = rows()
-      return fields, row, fields
-    end
-  end
-  local lines = batch:json():gmatch("[^\n]+")
-  return function()
-    local fields, row = rows()
-    return fields, row, fields and lines()
-  end
-end
 
 --- Converts a value to a record. A table with named keys, or a string with a JSON object, becomes the record itself.
 --- Any other value becomes the field `value`.

@@ -5,6 +5,7 @@
 local lookup_cache <const> = require "mycorrizal.connector.lookup_cache"
 local sql_source <const> = require "mycorrizal.connector.sql_source"
 local task <const> = require "mycorrizal.task"
+local typed_json <const> = require "mycorrizal.connector.typed_json"
 
 local M <const> = {}
 
@@ -81,7 +82,7 @@ local function lock_session(self)
 end
 
 local function index_rows_by_key(self, batch, records)
-  local lines <const> = batch:sample(1, batch:count())
+  local lines <const> = typed_json.by_row(batch)
   local keys <const> = batch:column(self.key)
   for row, key in pairs(keys) do
     if key then records[key] = lines[row] end

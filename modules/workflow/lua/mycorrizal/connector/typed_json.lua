@@ -3,6 +3,19 @@
 
 local M <const> = {}
 
+--- The methods with which the workflow engine retains types. They are not part of the connector contract.
+---@class myco.record.batch
+---@field types fun(self: myco.record.batch): table<integer, string> By row: the types that JSON lacks, if any.
+---@field column_types fun(self: myco.record.batch, field: string, set: table<string, true>) Adds the names of the
+--- field's types that JSON lacks to `set`, and "text" if the field has strings.
+---@field restore_types fun(self: myco.record.batch) Applies and removes the types that join() has added.
+---@field save_originals fun(self: myco.record.batch) Makes failures report each record as it is now.
+---@field replace fun(self: myco.record.batch, replies: myco.record.batch, rows: table, program: table) See replies.c.
+---@field packed fun(self: myco.record.batch): table<integer, string> See packed_records.c.
+
+---@class myco.record.engine
+---@field unpack fun(self: myco.record.engine, bytes: string): string? See packed_records.c.
+
 --- Adds types to a record.
 ---@param line string The record as a JSON object.
 ---@param types string? A JSON object from field name to type, as batch:types() returns it.

@@ -151,6 +151,7 @@ local function read_batch(self)
   if size == 0 then return nil end
   local records, message, code = self.parser:parse(batch, true)
   if not records then return nil, message, code end
+  batch:restore_types() -- A source may keep records with types (connector/typed_json.lua).
   return batch, self.partition, { offset = self.offset }
 end
 

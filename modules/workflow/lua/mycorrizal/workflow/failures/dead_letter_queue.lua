@@ -55,7 +55,8 @@ function M.add_failures(store, workflow, range, failures)
   for i, failure in ipairs(failures) do
     local line = failure.line or ""
     entries[i] = { M.failed_record_key(workflow, range, failure.row or i, failure.edge), {
-      workflow = workflow, source = range.source, part = range.part, found = range.to.found, step = failure.step,
+      workflow = workflow, source = range.source, part = range.part, step = failure.step,
+      found = not failure.is_json and range.to.found or nil, types = failure.types,
       edge = failure.edge, record = line:sub(1, RECORD_BYTES_MAX), size = #line, reason = redact.text(failure.reason),
       number = failure.number, offset = failure.offset, holds = failure.holds, time_ms = time_ms,
       came_once = range.came_once,

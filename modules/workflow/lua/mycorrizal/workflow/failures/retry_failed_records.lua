@@ -13,6 +13,7 @@ local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local held_back_records <const> = require "mycorrizal.workflow.failures.held_back_records"
 local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
+local typed_json <const> = require "mycorrizal.connector.typed_json"
 
 local M <const> = {}
 
@@ -112,26 +113,34 @@ local function find_pending(store, workflow, source)
   return pending_records
 end
 
---- Parses a failed record into a batch, in the format in which its source read it.
----@param engine any
----@param record { record: string, found: table? }
----@return myco.record.batch?
----@return string? message
----@return string? code
-function M.parse_record(engine, record)
-  local format = record.found or { format = "jsonl", options = {} }
+-- Parses failed records of one format into a batch, one row per record.
+local function parse_records(engine, records)
+  local format <const>, lines <const> = records[1].found or { format = "jsonl", options = {} }, {}
+  local has_types = false
+  for i, record in ipairs(records) do
+    lines[i], has_types = typed_json.join(record.record, record.types), has_types or record.types ~= nil
+  end
   local parser, message, code = engine:parser(format.format, format.options)
   if not parser then return nil, message, code end
   local batch = engine:batch()
   local ok
-  ok, message, code = batch:fill(record.record .. "\n")
+  ok, message, code = batch:fill(table.concat(lines, "\n") .. "\n")
   if ok then ok, message, code = parser:parse(batch, true) end
   if ok and format.partitioned_path then
     ok, message, code = hive_partitions.add_fields(engine, batch, format.partitioned_path)
   end
   if not ok then return nil, message, code end
+  if has_types then batch:restore_types() end
   return batch
 end
+
+--- Parses a failed record into a batch, in the format in which its source read it.
+---@param engine any
+---@param record { record: string, found: table?, types: string? }
+---@return myco.record.batch?
+---@return string? message
+---@return string? code
+function M.parse_record(engine, record) return parse_records(engine, { record }) end
 
 --- Returns the destinations to replay a failed record to: the one that rejected it, or all after the step that failed.
 ---@param run { plan: myco.workflow.plan, edges: myco.workflow.edge[] }
@@ -180,9 +189,7 @@ end
 
 -- Parses failed records into one batch, one row per record. Returns nil if they must be replayed one at a time.
 local function parse_group(engine, records)
-  local lines = {}
-  for i, record in ipairs(records) do lines[i] = record.record end
-  local batch, message = M.parse_record(engine, { record = table.concat(lines, "\n"), found = records[1].found })
+  local batch, message = parse_records(engine, records)
   if not records[2] then return batch, message end
   return batch and batch:count() + #batch:failures() == #records and batch or nil
 end

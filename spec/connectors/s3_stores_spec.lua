@@ -1,12 +1,14 @@
--- The S3 source with stores that serve something other than what they list. No such object may block the source.
+-- The S3 connector with stores that have limits, or serve something other than what they list.
 
 package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
 local aws_mock <const> = require "spec.support.aws_mock"
+local destination <const> = require "connectors.s3.destination"
 local read_ahead <const> = require "connectors.s3.read_ahead"
 local record <const> = require "mycorrizal.record"
 local source <const> = require "connectors.s3.source"
+local upload <const> = require "connectors.s3.upload"
 
 local LARGE <const> = 2500 -- This many lines fill three chunks.
 
@@ -84,6 +86,25 @@ describe("an object of an S3 store", function()
     read_ahead.UNRANGED_BYTES_MAX = 1 << 20
     assert.matches("does not serve a.jsonl in ranges", (select(2, read { text = lines(LARGE), quirk = "unranged" })))
     assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
+  end)
+
+  it("is completed before it exceeds the number of parts that S3 accepts", function()
+    local engine <const>, limit <const> = record.engine(), upload.OBJECT_BYTES_MAX
+    local handle <const> = assert(destination.open({
+      url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", path = "{part}.jsonl",
+      size = 1 << 40, every = 300,
+    }, { engine = engine, name = "it", edge = "it", base = ".", log = function() end }))
+    finally(function()
+      upload.OBJECT_BYTES_MAX = limit
+      destination.close(handle)
+    end)
+    local batch <const> = engine:batch()
+    assert(batch:fill(lines(10)))
+    assert(assert(engine:parser "jsonl"):parse(batch, true))
+    assert(destination.write(handle, batch, { part = "p", from = { offset = 0 }, to = { offset = 1 } }))
+    assert.is_nil(destination.flush(handle, false).plan)
+    upload.OBJECT_BYTES_MAX = 100
+    assert.is_table(destination.flush(handle, false).plan)
   end)
 
   it("is requested again after a reset or a long error page", function()

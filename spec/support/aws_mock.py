@@ -103,7 +103,7 @@ class Handler(BaseHTTPRequestHandler):
         if quirk == "archived":
             return self.reply(403, error("InvalidObjectState"))
         if "overwritten" in quirk:
-            item = {"text": item["text"].replace("1", "7")}
+            item = {"text": item["text"].replace("1", "7"), "gzip": item.get("gzip")}
             if first == 0:
                 state["objects"][key] = item
         data, tag = stored(item), etag(item)

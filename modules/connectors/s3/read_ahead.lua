@@ -148,7 +148,7 @@ local function adapt_to_store(self, chunk, altered_count)
   return true
 end
 
---- Returns up to `size` bytes of an object, or "" at its end. Corrects `object.size` if the store serves another length.
+--- Returns up to `size` bytes of an object, or "" at its end. Sets `object.size` to the length that is served.
 ---@param object connectors.s3.object
 ---@param size integer
 ---@param offset integer

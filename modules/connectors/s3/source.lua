@@ -212,7 +212,7 @@ local function read_records(self)
   end
 end
 
--- Skips an object that is corrupt, archived, overwritten or deleted. Returns a batch with a failed record if data was lost.
+-- Skips a corrupt, archived, overwritten or deleted object. Returns a batch with a failed record if data was lost.
 local function abandon_object(self, message, code)
   if code ~= "ECONFLICT" and code ~= "ECORRUPT" then return nil, message, code end
   local has_lost_data = self.offset > 0 or code == "ECORRUPT"

@@ -85,7 +85,8 @@ describe("changes of SQLite", function()
     assert.matches("t: the triggers or the table that capture its changes were removed, so changes may be missing",
       select(2, run(options)), 1, true)
     assert.equal("", (run(options, nil, "--from", "now", "--yes")))
-    assert.equal('{"_op":"copy","_table":"t","id":2,"n":2}\n', (run(options, nil, "--from", "start", "--yes")))
+    assert.equal('{"_op":"truncate","_table":"t"}\n{"_op":"copy","_table":"t","id":2,"n":2}\n',
+      (run(options, nil, "--from", "start", "--yes")))
     run('slot = "it_2", ' .. options, nil, "--from", "start", "--yes")
     local removal <const> = require("connectors.sqlite-changes.triggers").removal_command("it", folder .. "/shop.db")
     assert.equal(0, helper.run_program({ "sh", "-c", removal }).status)

@@ -132,6 +132,23 @@ function Postgres:database(name)
   return setmetatable(other, { __index = self })
 end
 
+--- Returns the same database for a user who is not a superuser, and who owns the database.
+---@return spec.postgres
+function Postgres:as_owner()
+  self:ask(([[do $$ begin create role owner login password 'secret'; exception when duplicate_object then end $$;
+    alter database %s owner to owner]]):format(self.url:match "[^/]*$"))
+  return setmetatable({ url = self.url:gsub("//mycorrizal@", "//owner:secret@") }, { __index = self })
+end
+
+--- Returns the output of `pg_dump --schema-only` for the database, without owners and publications.
+---@return string
+function Postgres:dump_schema()
+  local dump <const> =
+    helper.run_program { self.bin .. "/pg_dump", "--schema-only", "--no-owner", "--no-publications", self.url }
+  assert(dump.status == 0, dump.err)
+  return (dump.out:gsub("\n\\u?n?restrict %w+", ""))
+end
+
 --- Ends it, and removes all that it held.
 function Postgres:stop()
   server("remove", self.folder)

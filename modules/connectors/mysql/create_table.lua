@@ -148,6 +148,43 @@ function M.alter(dest, changes)
   end)
 end
 
+--- Returns the clauses that add a primary key. A string column gets the type that create() gives to a key column.
+---@param dest myco.table_adapter
+---@param description myco.table_schema
+---@return string
+function M.add_key_clauses(dest, description)
+  local clauses <const>, names <const>, is_string <const> = {}, {}, {}
+  for _, column in ipairs(dest.target.columns) do is_string[column.name] = is_string_type(column.declared) end
+  for _, column in ipairs(description.columns) do
+    if is_string[column.name] and described_table.is_key(description, column.name) then
+      clauses[#clauses + 1] = ("modify %s %s not null, "):format(quote(column.name), M.type_of(column, description))
+    end
+  end
+  for i, name in ipairs(description.key) do names[i] = quote(name) end
+  return ("%sadd primary key (%s)"):format(table.concat(clauses), table.concat(names, ", "))
+end
+
+local function drop_key_clauses(target)
+  if target.computed[target_table.KEY_HASH_INDEX] then
+    return ("drop %s, drop index %s"):format(target_table.KEY_HASH_INDEX, target_table.KEY_PREFIX_INDEX)
+  end
+  for _, column in ipairs(target.columns) do -- AUTO_INCREMENT needs an index.
+    if column.is_counter then return "drop primary key, " .. modify_clause(column, column.declared, true) end
+  end
+  return "drop primary key"
+end
+
+---@param dest myco.table_adapter
+---@param key string[]
+---@param description myco.table_schema
+---@return true?
+---@return string? message
+---@return string? code
+function M.set_key(dest, key, description)
+  local clauses <const> = key[1] and M.add_key_clauses(dest, description) or drop_key_clauses(get_target(dest))
+  return run_ddl(dest.session(), function() return ("alter table %s %s"):format(get_target(dest).sql, clauses) end)
+end
+
 local HAS_NULLS_AND_IS_INDEXED_SQL <const> = [[select exists (select 1 from %s where %s is null),
   exists (select 1 from information_schema.statistics
     where table_schema = %s and table_name = %s and column_name = %s and seq_in_index = 1)]]

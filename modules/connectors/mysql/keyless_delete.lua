@@ -4,6 +4,7 @@
 
 local errors <const> = require "connectors.mysql.errors"
 local mysql_session <const> = require "connectors.mysql.session"
+local statement <const> = require "connectors.mysql.statement"
 
 local M <const> = {}
 
@@ -73,7 +74,8 @@ end
 function M.bulk_delete(session, group)
   if group.to - group.from + 1 >= BULK_DELETE_ROWS_MIN then
     local names <const>, substitutions <const> = sql_template_values(group)
-    local ok, err = session:execute(CREATE_TEMP_TABLES_SQL:format(names, substitutions.table))
+    local ok, err =
+      session:execute(CREATE_TEMP_TABLES_SQL:format(statement.temporary_columns_sql(group), substitutions.table))
     if not ok then return nil, err end
     local remaining_rows <const>, delete_error = delete_matching_rows(session, group, names, substitutions)
     if remaining_rows then return remaining_rows end

@@ -137,6 +137,18 @@ function M.record_creation(session, owner, name)
   return true
 end
 
+--- Returns the SQL that stores a note: a row of the positions table that has a text instead of a position.
+---@param session connectors.mysql.session
+---@param owner myco.workflow.position_owner
+---@param part string
+---@param text string?
+---@return string sql
+function M.note_sql(session, owner, part, text)
+  return ([[insert into mycorrizal_positions (home, workflow, edge, number, part, epoch, source)
+    values (%s, %s, %s, %d, %s) on duplicate key update source = values(source)]]):format(owner.key,
+    part_hash_sql(session, part), session:quote_text(part), owner.epoch, text and session:quote_text(text) or "null")
+end
+
 --- Deletes the positions of files or partitions that the source no longer has, unless a newer writer stored them.
 ---@param session connectors.mysql.session
 ---@param owner myco.workflow.position_owner

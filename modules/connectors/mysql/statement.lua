@@ -30,15 +30,29 @@ end
 
 local sql_builders <const> = {}
 
+-- Returns the condition that an inserted row has the key of the existing one, and whether a key column has a prefix.
+local function same_key_sql(target)
+  local conditions <const>, has_prefix = {}, false
+  for _, column in ipairs(target.columns) do
+    local name <const> = session.quote_name(column.name)
+    has_prefix = has_prefix or column.prefix ~= nil
+    conditions[#conditions + 1] = column.prefix
+      and ("left(%s, %d) <=> left(values(%s), %d)"):format(name, column.prefix, name, column.prefix)
+      or column.key and ("%s <=> values(%s)"):format(name, name) or nil
+  end
+  return table.concat(conditions, " and "), has_prefix
+end
+
 function sql_builders.put(group)
   local target <const>, tail = group.part.target, ""
   if #target.keys > 0 then
     local first_key <const> = session.quote_name(target.keys[1])
+    local same_key <const>, has_prefix <const> = same_key_sql(target)
     local assignments = format_columns(group, false, "N = values(N)")
+    if has_prefix then assignments = format_columns(group, nil, "N = values(N)") end
     if target.has_other_unique then
       assignments = ("%s = if(%s, %s, 1 / 0)%s"):format(
-        first_key, format_columns(group, true, "N <=> values(N)", " and "), first_key,
-        assignments ~= "" and ", " .. assignments or "")
+        first_key, same_key, first_key, assignments ~= "" and ", " .. assignments or "")
     end
     tail = " on duplicate key update "
       .. (assignments ~= "" and assignments or ("%s = %s"):format(first_key, first_key))
@@ -50,13 +64,27 @@ end
 -- replaced in place: InnoDB would retain deleted rows until the commit, and scan them for each comparison.
 local OLD_ROW_TABLE <const> = "mycorrizal_old_row"
 
+--- Returns the select list that defines a temporary table for a group's rows. An enum column becomes text, because it
+--- would reject the empty string that stands for an invalid value.
+---@param group myco.workflow.tables.group
+---@return string
+function M.temporary_columns_sql(group)
+  local parts <const> = {}
+  for i, index in ipairs(group.columns) do
+    local column <const> = group.part.target.columns[index]
+    local name <const> = session.quote_name(column.name)
+    parts[i] = column.type == "enum" and ("concat(%s) as %s"):format(name, name) or name
+  end
+  return table.concat(parts, ", ")
+end
+
 --- Returns the SQL that creates the temporary table for a group that deletes rows by value.
 ---@param group myco.workflow.tables.group
 ---@return string
 function M.old_row_table_sql(group)
   return ([[drop temporary table if exists %s;
     create temporary table %s (mycorrizal_row int default 1 primary key) select %s from %s where false]]):format(
-    OLD_ROW_TABLE, OLD_ROW_TABLE, format_columns(group, nil, "N"), group.part.target.sql)
+    OLD_ROW_TABLE, OLD_ROW_TABLE, M.temporary_columns_sql(group), group.part.target.sql)
 end
 
 --- Returns an expression that rounds a number to a FLOAT. A cast alone fails for 3.4028235e38, the largest FLOAT.

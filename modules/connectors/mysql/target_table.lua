@@ -16,6 +16,7 @@ local quote_name <const> = mysql_session.quote_name
 ---@field kind string How encode_value.c encodes the column's values.
 ---@field size integer? The width, length or precision, depending on `kind`. See kind_and_size().
 ---@field key boolean?
+---@field prefix integer? The length of the prefix of its values that the primary key uses.
 ---@field empty "missing"|"reject"|nil How an empty string is treated. See sql/rows_private.h.
 ---@field type string The type's name, such as "varchar".
 ---@field full_type string The type with its size, such as "varchar(20)".
@@ -36,7 +37,7 @@ local quote_name <const> = mysql_session.quote_name
 ---@field resolved connectors.mysql.table_name
 ---@field origin string? The source table that this table was created to mirror.
 ---@field counter string? The AUTO_INCREMENT column.
----@field has_other_unique boolean The table has a unique index in addition to the key.
+---@field triggers string? The names of its triggers.
 
 local INTEGER_BYTES <const> = { tinyint = 1, smallint = 2, mediumint = 3, int = 4, bigint = 8 }
 local FRACTIONAL_TIME_TYPES <const> = { time = true, datetime = true, timestamp = true }
@@ -127,7 +128,10 @@ local COLUMNS_SQL <const> = [[select column_name, data_type, column_type, charac
   from information_schema.columns
   where table_schema = %s and table_name = %s and coalesce(generation_expression, '') = '' order by ordinal_position]]
 
-local COLUMN_NAMES_SQL <const> = [[select column_name from information_schema.columns
+local TRIGGERS_SQL <const> = [[select group_concat(trigger_name separator ', ') from information_schema.triggers
+  where event_object_schema = %s and event_object_table = %s]]
+
+local COLUMN_NAMES_SQL <const> = [[select column_name, generation_expression <> '' from information_schema.columns
   where table_schema = %s and table_name = %s order by ordinal_position]]
 
 local STORAGE_ENGINE_SQL <const> = [[select t.engine, e.transactions, t.table_comment from information_schema.tables t
@@ -175,15 +179,19 @@ local function has_same_columns(index, keys)
 end
 
 local function set_key_columns(target, rows, keys)
+  local prefixes <const> = {}
+  for _, row in ipairs(keys and {} or rows) do -- Without `key`, a prefix identifies the row, as it does in the source.
+    if row[1] == "PRIMARY" then prefixes[row[2]], row[3] = to_integer(row[3]), nil end
+  end
   local indexes <const>, primary_key <const> = group_unique_indexes(rows)
   target.keys = keys or primary_key or {}
-  local is_unique = #target.keys == 0
+  local is_unique = #target.keys == 0 or target.origin and not primary_key -- See table_key.lua.
   for _, index in ipairs(indexes) do is_unique = is_unique or has_same_columns(index, target.keys) end
   for _, key in ipairs(target.keys) do
     local column
     for _, candidate in ipairs(target.columns) do column = candidate.name == key and candidate or column end
     if not column then return nil, connector_schema.no_column(target, key), "ENOTFOUND" end
-    column.key = true
+    column.key, column.prefix = true, prefixes[key]
   end
   if not is_unique then
     return nil, ("the key columns have no unique index in table %s: create one, or change `key`"):format(target.table),
@@ -206,9 +214,8 @@ function M.find(session, name, keys)
   if not resolved_name then return nil, message, code end
   local database <const> = resolved_name.database
   local results
-  results, message, code = session:query_all(
-    { COLUMNS_SQL, STORAGE_ENGINE_SQL, UNIQUE_INDEXES_SQL, session.is_mariadb and describe.JSON_CHECKS_SQL or nil },
-    database, resolved_name.table)
+  results, message, code = session:query_all({ COLUMNS_SQL, STORAGE_ENGINE_SQL, UNIQUE_INDEXES_SQL, COLUMN_NAMES_SQL,
+    TRIGGERS_SQL, session.is_mariadb and describe.JSON_CHECKS_SQL or nil }, database, resolved_name.table)
   if not results then return nil, message, code end
   local rows, engine = results[1], results[2][1]
   if #rows == 0 then return sql_destination.missing_table(session:execute(TABLE_NAMES_SQL:format(database)), name) end
@@ -218,9 +225,10 @@ function M.find(session, name, keys)
   end
   local target <const>, is_json <const> = {
     table = name, sql = resolved_name.sql, columns = {}, resolved = resolved_name,
-    origin = described_table.origin(engine and engine[3]),
+    origin = described_table.origin(engine and engine[3]), computed = {}, triggers = results[5][1][1],
   }, {}
-  for _, row in ipairs(results[4] or {}) do is_json[row[1]:match "^json_valid%(`(.*)`%)$" or ""] = true end
+  for _, row in ipairs(results[4]) do target.computed[row[1]] = row[2] == "1" or nil end
+  for _, row in ipairs(results[6] or {}) do is_json[row[1]:match "^json_valid%(`(.*)`%)$" or ""] = true end
   for i, row in ipairs(rows) do
     local type <const> = is_json[row[1]] and "json" or row[2]
     local kind, size = kind_and_size(type, row[3], to_integer(row[4]), to_integer(row[5]), to_integer(row[6]))

@@ -2,10 +2,12 @@
 -- statement is retried with fewer rows until the bad row is isolated.
 
 local core <const> = require "mycorrizal.core"
+local described_table <const> = require "mycorrizal.connector.described_table"
 local errors <const> = require "connectors.mysql.errors"
 local keyless_delete <const> = require "connectors.mysql.keyless_delete"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local statement <const> = require "connectors.mysql.statement"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
 
@@ -16,6 +18,7 @@ local MISSING_ROW_ERROR <const> = {
     .. "it",
 }
 local ER_DIVISION_BY_ZERO <const> = 1365 -- statement.lua raises it on purpose, for a conflict in another unique index.
+local ER_DATA_TRUNCATED <const> = 1265
 
 -- Runs one statement. Returns the number of the first unsent row, or nil and an error if the statement had no effect.
 local function run_statement(session, group, parts, from, to, rows_per_item)
@@ -29,6 +32,35 @@ local function run_statement(session, group, parts, from, to, rows_per_item)
   local ok, err = session:execute "rollback to piece"
   if not ok then return nil, err end
   return nil, MISSING_ROW_ERROR
+end
+
+-- Counts the empty strings that the rows `from` to `to` have for enum columns without such a label.
+local function count_empty_enums(batch, group, from, to)
+  local count = 0
+  for _, index in ipairs(group.columns) do
+    local column <const> = group.part.target.columns[index]
+    if column.type == "enum" and not column.full_type:find "[(,]''[,)]" then
+      local values <const> = batch:column(table_schema.field(column.name))
+      for number = from, to do count = count + (values[group.part.rows:row(number)] == "" and 1 or 0) end
+    end
+  end
+  return count
+end
+
+-- Outside strict mode, a source stores an invalid enum value as "". Only that mode can store it here, so this uses it,
+-- and undoes the statement unless those values explain all of its warnings. Returns false in that case.
+local function put_empty_enums(session, batch, group, parts, from, to)
+  if count_empty_enums(batch, group, from, to) == 0 then return false end
+  local rows, err = session:execute("savepoint lenient; set @strict = @@sql_mode; "
+    .. "set sql_mode = replace(@strict, 'STRICT_ALL_TABLES', '')")
+  if not rows then return nil, err end
+  local next_row <const> = session:write(parts, group.part.rows, from, to, 1)
+  rows, err = session:execute "select @@warning_count; set sql_mode = @strict"
+  if not rows then session:close() end
+  if not rows then return nil, err end
+  if next_row and tonumber(rows[1][1]) == count_empty_enums(batch, group, from, next_row - 1) then return next_row end
+  rows, err = session:execute "rollback to lenient"
+  return rows and false, err
 end
 
 local function rejection_reason(group, err)
@@ -71,9 +103,15 @@ end
 ---@param group myco.workflow.tables.group
 ---@param failures table[]
 ---@param stop_at_failure boolean Stop at the first rejected row.
+---@param batch any
 ---@return true?
 ---@return table? error An error that was not caused by the rows.
-function M.write_group(session, group, failures, stop_at_failure)
+function M.write_group(session, group, failures, stop_at_failure, batch)
+  if group.stage > 0 and group.part.target.triggers then
+    described_table.warn_once(group.part, ("the triggers of table %s (%s) run for change records. If the source has "
+      .. "them too, their effects are applied twice: drop them in the destination until the cut-over")
+      :format(group.part.options.table, group.part.target.triggers))
+  end
   if group.what == "truncate" then
     local ok, err = session:execute("delete from " .. group.part.target.sql)
     return ok and true, err
@@ -85,6 +123,10 @@ function M.write_group(session, group, failures, stop_at_failure)
   while first_row <= group.to do
     row_count = math.min(row_count, group.to - first_row + 1)
     local next_row, err = run_statement(session, group, parts, first_row, first_row + row_count - 1, rows_per_item)
+    if not next_row and err.code == ER_DATA_TRUNCATED and group.what == "put" and group.stage > 0 then
+      local after, problem = put_empty_enums(session, batch, group, parts, first_row, first_row + row_count - 1)
+      if after ~= false then next_row, err = after, problem end
+    end
     if next_row then
       first_row, row_count = next_row, row_count * 2
     elseif not errors.is_data_error(err) then

@@ -50,8 +50,6 @@ function M.deliver_truncate(handle)
   for i = #handle.copies, 1, -1 do
     local table_copy = handle.copies[i]
     if table_copy.must_empty then
-      handle.context.log("info",
-        ("emptying %s in the destinations before it is copied again"):format(table_copy.table.name))
       handle.batch:turn()
       handle.decoder:truncate(handle.batch, table_copy.table)
       table_copy.must_empty, table_copy.position = false, { offset = 0, change = 1 }

@@ -3,6 +3,7 @@
 
 local connection_options <const> = require "connectors.postgres.connection_options"
 local copy_scheduler <const> = require "connectors.postgres-changes.copy_scheduler"
+local copy_states <const> = require "connectors.postgres-changes.copy_states"
 local descriptions <const> = require "connectors.postgres-changes.descriptions"
 local errors <const> = require "connectors.postgres.errors"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
@@ -59,6 +60,7 @@ end
 ---@field position table The position after the last batch of the stream.
 ---@field stops table[] Later positions that some destinations stored before a restart. Batches must end at them.
 ---@field copies connectors.changes.copy[] The unfinished table copies.
+---@field copy_states connectors.changes.copy_states
 ---@field pending_copy connectors.changes.copy? The table copy whose latest chunk of rows is waiting in the decoder.
 ---@field cursor connectors.changes.cursor? The copy of a keyless table that is in progress.
 ---@field streamed table<integer, connectors.changes.table> The tables that the stream has described, by OID.
@@ -222,6 +224,9 @@ local function handle_idle_stream(handle)
   if handle.schemas ~= handle.delivered_schemas and not handle.copies[1] then return true end
   local has_lsn_advanced = lsn > handle.position.offset
   if handle.check then return lsn >= handle.check.lsn end
+  if not handle.copies[1] and not copy_states.are_all_done(handle) then
+    return has_lsn_advanced or copy_states.have_changed(handle)
+  end
   if handle.end_lsn and lsn >= handle.end_lsn and not handle.copies[1] then
     if handle.is_ending and not has_lsn_advanced then return nil end
     -- Before the run ends, refreshes the table schemas once more, to get the final sequence values.
@@ -255,7 +260,8 @@ local function read_changes(handle)
       initial_copy.drop_chunk(handle)
     elseif result == "mark" then
       handle.is_chunk_ready = true
-      if handle.batch:count() > 0 then return deliver_batch(handle) end
+      local ends_copy <const> = handle.pending_copy.next_position.done -- The stream's position must not lag behind it.
+      if handle.batch:count() > 0 or ends_copy then return deliver_batch(handle) end
       return copy_scheduler.deliver_chunk(handle)
     elseif result == "table" then
       local ok, message, code = streamed_tables.register_with_decoder(handle, detail)
@@ -332,6 +338,7 @@ end
 
 local function read(handle)
   local batch, part, position = next_batch(handle)
+  if batch and handle.copy_states then copy_states.update(handle, part) end
   if batch then handle.delivered_schemas = handle.schemas else lost_identity.repair_if_fatal(handle, position) end
   return batch, part, position
 end
@@ -352,6 +359,7 @@ return {
   inspect = inspect_source_database,
   resyncs = true,
   schemas = function(handle) return handle.schemas end,
+  copy_states = function(handle) return handle.copy_states and handle.copy_states.reported end,
 
   copies = function(handle)
     local copy_statuses = {}

@@ -58,8 +58,7 @@ end
 local function record_copy_start(handle, copy)
   local state, name = handle.state, copy.table.name
   if state.begun[name] == state.copy[name] or copy.position.offset > 0 or copy.stops[1] then
-    handle.context.log("info", ("%s has no key, so its interrupted copy starts again, after emptying the table in the "
-      .. "destinations"):format(name))
+    handle.context.log("info", name .. " has no key, so its interrupted copy starts again")
     initial_copy.schedule_copy(state, name, true)
     state.round = state.round + 1
     copy.part, copy.position = initial_copy.position_key(state, name), { offset = 0 }

@@ -13,7 +13,7 @@ local CANDIDATE_TABLES_SQL <const> = [[select c.oid, n.nspname, c.relname, pg_ta
   to_json(array(select confrelid::int8 from pg_constraint where conrelid = c.oid and contype = 'f' order by 1))
 from pg_class c join pg_namespace n on n.oid = c.relnamespace
 where c.relkind in ('r', 'p') and not c.relispartition and c.relpersistence <> 't'
-  and n.nspname not in ('pg_catalog', 'information_schema') and c.relname <> 'mycorrizal_positions'
+  and n.nspname not in ('pg_catalog', 'information_schema') and c.relname !~ '^mycorrizal_(positions$|shadow_)'
   and not exists (select from pg_depend where classid = 'pg_class'::regclass and objid = c.oid and deptype = 'e')
 order by n.nspname, c.relname]]
 

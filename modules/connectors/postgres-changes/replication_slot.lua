@@ -233,16 +233,16 @@ function M.create_or_resume(session, options, context, position, system, relatio
   if not state or context.start then state = stored_state.new(context, options, state) end
   position = position or state.begin
   local old_tables = state.tables
-  local removal_log = matched_tables.forget_missing(state, relations)
+  local log = matched_tables.forget_missing(state, relations)
   local ok, message, code = true, nil, nil
   if position then
     ok, message, code = M.check_resumable(session, state, position, system, filter_published_tables(state, relations))
   end
   if not ok then return nil, message, code end
-  local has_changed = stored_state.set_tables(state, relations, options.copy and context.start ~= "now")
+  local has_changed = stored_state.set_tables(state, relations, options.copy and context.start ~= "now", log)
   -- State from older versions may omit tables that were streamed, so treat no changes as superseded and skip none.
   if context.place and not context.place.superseded then state.superseded = {} end
-  has_changed = stored_state.schedule_resyncs(state, context) or has_changed or removal_log[1] ~= nil
+  has_changed = stored_state.schedule_resyncs(state, context) or has_changed or log[1] ~= nil
   ok, message, code = publication.create_or_update(session, options, state.publication, relations)
   if ok and position then
     ok, message, code = stored_state.record_unpublished_tables(session, state, old_tables, position)
@@ -256,7 +256,7 @@ function M.create_or_resume(session, options, context, position, system, relatio
     ok, message, code = recreate_slot(session, context, state, system)
   end
   if not ok then return nil, message, code end
-  for _, log_entry in ipairs(removal_log) do context.log(log_entry[1], log_entry[2]) end
+  for _, log_entry in ipairs(log) do context.log(log_entry[1], log_entry[2]) end
   warn_of_inactive_slots(session, context, state.slot)
   return state, position or state.begin
 end

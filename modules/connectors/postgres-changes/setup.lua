@@ -1,5 +1,6 @@
 -- Prepares the source's handle for reading: the tables, the publication, the slot and the copies.
 
+local copy_states <const> = require "connectors.postgres-changes.copy_states"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local descriptions <const> = require "connectors.postgres-changes.descriptions"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
@@ -92,7 +93,7 @@ function M.prepare_replication(handle)
   handle.stored_lsn, handle.next_check_ms, handle.inspections, handle.streamed = handle.position.offset, 0, {}, {}
   for part, position in pairs(context.positions) do handle.delivered[part], handle.stored[part] = position, position end
   local stops = context.stops[M.PART] or {}
-  handle.stops = table.move(stops, 1, #stops, 1, {})
+  handle.stops, handle.copy_states = table.move(stops, 1, #stops, 1, {}), copy_states.new(handle)
   list_copies(handle)
   local ok
   ok, message, code = M.check_no_lost_changes(handle)
@@ -140,7 +141,7 @@ local function update_tables(handle, state, log)
   local ok
   ok, message, code = replication_slot.check_same_tables(handle.control, handle.state, tracked_tables(state, relations))
   if not ok then return nil, message, code end
-  stored_state.set_tables(state, relations, handle.options.copy)
+  stored_state.set_tables(state, relations, handle.options.copy, log)
   ok, message, code = publication.create_or_update(handle.control, handle.options, state.publication, relations)
   if ok then
     ok, message, code =

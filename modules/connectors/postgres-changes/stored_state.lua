@@ -76,8 +76,9 @@ end
 ---@param state connectors.changes.state
 ---@param relations connectors.changes.table[]
 ---@param should_copy boolean
+---@param log table[] Receives { level, text } with the reason for each copy.
 ---@return boolean has_changed Whether `state` has changed.
-function M.set_tables(state, relations, should_copy)
+function M.set_tables(state, relations, should_copy, log)
   local is_removed, names, has_changed = {}, {}, false
   for _, name in ipairs(state.tables) do is_removed[name] = true end
   for i, relation in ipairs(relations) do
@@ -90,6 +91,10 @@ function M.set_tables(state, relations, should_copy)
       state.known[name], state.copy[name] = tables.column_types(relation), nil
       if should_copy or relation.is_matched and state.begin then
         initial_copy.schedule_copy(state, name, state.earlier[name])
+        log[#log + 1] = { "info", ("%s is copied%s"):format(name, not state.earlier[name]
+          and ", because the workflow has not read it before"
+          or state.begin and " again, because the destinations may have rows of an earlier table with this name"
+          or " again, because the workflow starts from the beginning") }
       end
       state.superseded[name] = state.copy[name] and not may_have_rows or nil
     end
@@ -112,6 +117,7 @@ function M.schedule_resyncs(state, context)
     if is_captured[name] then
       initial_copy.schedule_copy(state, name, true)
       has_changed, state.superseded[name] = true, true
+      context.log("info", name .. " is copied again, because a resync was requested")
     else
       context.log("warn", ("cannot copy %s again: the workflow does not read this table"):format(name))
     end

@@ -207,6 +207,23 @@ function M.alter(dest, changes)
   return true
 end
 
+---@param dest myco.table_adapter
+---@param key string[]
+---@return any ok
+---@return string? message
+---@return string? code
+function M.set_key(dest, key)
+  local session <const>, target <const>, names <const> = dest.session(), target_table_of(dest), {}
+  for i, name in ipairs(key) do names[i] = quote_name(name) end
+  if key[1] then
+    return session:query(("alter table %s add primary key (%s)"):format(target.sql, table.concat(names, ", ")))
+  end
+  local rows <const>, message, code =
+    session:query(("select conname from pg_constraint where conrelid = %s and contype = 'p'"):format(target.id))
+  if not rows or not rows[1] then return nil, message or "its key is not a primary key", code or "EINVAL" end
+  return session:query(("alter table %s drop constraint %s"):format(target.sql, quote_name(rows[1][1])))
+end
+
 --- Returns a statement that raises a column's sequence to the value of an SQL expression. It never lowers it.
 ---@param session connectors.postgres.session
 ---@param column { sequence: string? }

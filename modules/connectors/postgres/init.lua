@@ -19,13 +19,14 @@ local destination <const> = sql_writer.destination {
   dialect = require "connectors.postgres.create_table",
   positions = require "connectors.postgres.positions",
   targets = require "connectors.postgres.target_table",
+  shadows = require "connectors.postgres.shadow_table",
   preview = dry_run, literal = quote_literal, prepare = write.create_staging_table,
   open_session = function(handle) return session.open(handle.address, handle.options.patience) end,
   may_keep_positions = function(handle) return dry_run.may_keep_positions(handle.session) end,
   write = function(handle, batch, at)
     return write.write({
       session = handle.session, tables = handle.tables, owner = handle.owner, batch = batch, keep = at.keep,
-      role_sql = function() return replica_role.set_role_sql(handle.session, handle.options, handle.context.log) end,
+      handle = handle,
     }, at)
   end,
 }

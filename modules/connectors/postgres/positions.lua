@@ -10,6 +10,7 @@
 local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
 local positions <const> = require "mycorrizal.connector.positions"
+local shadow_tables <const> = require "mycorrizal.connector.shadow_tables"
 
 local M <const> = {}
 
@@ -67,8 +68,8 @@ function M.take(session, owner, must_reset)
   end
   message, code = positions.fenced(owner, math.tointeger(tonumber(rows[1] and rows[1][1])) or 0, true)
   if message then return roll_back(session, message, code) end
-  local reset_sql = must_reset and ("update mycorrizal_positions set position = null where %s;"):format(owner.where)
-    or ""
+  local reset_sql = must_reset and ([[update mycorrizal_positions set position = null,
+    source = case when not %s then source end where %s;]]):format(shadow_tables.NOTES_CONDITION, owner.where) or ""
   rows, message, code = session:query(("update mycorrizal_positions set epoch = %d, changed = now() where %s and "
     .. "part = ''; %sselect part, position from mycorrizal_positions where %s and position is not null; commit")
     :format(owner.epoch, owner.where, reset_sql, owner.where))
@@ -86,6 +87,34 @@ function M.lock_sql(session, owner, part)
   return ("select epoch from mycorrizal_positions where %s and part = '' for update; "
     .. "select position from mycorrizal_positions where %s and part = %s"):format(
     owner.where, owner.where, session:quote_text(part))
+end
+
+--- Begins a transaction, and compares the stored position with the batch's. See positions.verdict().
+---@param session connectors.postgres.session
+---@param owner myco.workflow.position_owner
+---@param at { part: string, from: table?, to: table }
+---@return "go"|"done"|"elsewhere"|nil
+---@return any position or message
+---@return string? code
+function M.begin(session, owner, at)
+  local rows <const>, message, code = session:query(([[begin isolation level read committed; %s;
+    select epoch, (select position from mycorrizal_positions where %s and part = %s)
+    from mycorrizal_positions where %s and part = '']]):format(
+    M.lock_sql(session, owner, at.part), owner.where, session:quote_text(at.part), owner.where))
+  if not rows then return nil, message, code end
+  return positions.verdict(owner, rows[1] and rows[1][1], rows[1] and rows[1][2], at)
+end
+
+--- Returns the SQL that stores a note: a row of the positions table that has a text instead of a position.
+---@param session connectors.postgres.session
+---@param owner myco.workflow.position_owner
+---@param part string
+---@param text string?
+---@return string sql
+function M.note_sql(session, owner, part, text)
+  return ([[insert into mycorrizal_positions (home, workflow, edge, part, epoch, source) values (%s, %s, %d, %s)
+    on conflict (home, workflow, edge, part) do update set source = excluded.source]]):format(
+    owner.key, session:quote_text(part), owner.epoch, text and session:quote_text(text) or "null")
 end
 
 --- Returns the SQL that stores the batch's end position.

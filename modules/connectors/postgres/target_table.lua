@@ -2,6 +2,7 @@
 
 local described_table <const> = require "mycorrizal.connector.described_table"
 local errors <const> = require "connectors.postgres.errors"
+local json <const> = require "mycorrizal.json"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local table_name <const> = require "connectors.postgres.table_name"
@@ -17,6 +18,8 @@ local M <const> = {}
 ---@field key boolean?
 ---@field empty "missing"|"reject"|nil How an empty string is treated. See sql/rows_private.h.
 ---@field identity boolean? The column is GENERATED ALWAYS AS IDENTITY.
+---@field is_identity boolean The column is an identity column of either kind.
+---@field default string? The expression of its default.
 ---@field declared string The type in the form that create_table.lua generates, so that the two can be compared.
 ---@field is_required boolean NOT NULL without a default.
 ---@field is_counter boolean A serial column.
@@ -35,6 +38,9 @@ local M <const> = {}
 ---@field origin string? The source table that this table was created to mirror.
 ---@field generated table<string, { declared: string, expression: string, comment: string? }>
 ---@field is_referenced boolean? Foreign keys of other tables refer to it, so the server rejects TRUNCATE.
+---@field has_cascades boolean A foreign key changes other rows when one of its rows is deleted or gets another key.
+---@field follows_deletes boolean Its foreign keys delete its rows with their parents, and have no other action.
+---@field triggers string[][] The table or partition, and the name, of each enabled trigger that the user may disable.
 
 -- The encoder's kind and size for each type. Values of all other types are sent as text, which the server parses.
 local ENCODING_BY_TYPE <const> = {
@@ -92,6 +98,19 @@ select a.attname from (select * from pg_index where indrelid = to_regclass(%s) a
   unnest(i.indkey::int2[]) with ordinality k(number, place) join pg_attribute a on a.attnum = k.number
 where a.attrelid = i.indrelid and k.place <= i.indnkeyatts order by k.place]]
 
+-- Selects the most unique indexes of a table or one of its partitions, its triggers, and the actions of foreign keys.
+local CONSTRAINTS_SQL <const> = [[
+with tables(id) as (select $1::oid union select relid from pg_partition_tree($1))
+select coalesce((select count(*) from pg_index where indrelid in (table tables) and (indisunique or indisexclusion)
+    group by indrelid order by 1 desc limit 1), 0),
+  exists (select from pg_constraint where confrelid in (table tables)
+    and not (confdeltype in ('a', 'r') and confupdtype in ('a', 'r'))),
+  to_json(array(select json_build_array(tgrelid::regclass::text, quote_ident(tgname))
+    from pg_trigger join pg_class c on c.oid = tgrelid where tgrelid in (table tables) and not tgisinternal
+      and tgenabled = 'O' and relkind in ('r', 'p') and pg_has_role(relowner, 'usage') order by tgrelid)),
+  (select bool_or(confdeltype = 'c') and bool_and(confdeltype in ('a', 'r', 'c') and confupdtype in ('a', 'r'))
+    from pg_constraint where conrelid = $1 and contype = 'f')]]
+
 local TABLE_NAMES_SQL <const> = [[select relname from pg_class where relkind in ('r', 'p', 'v', 'f')
   and pg_table_is_visible(oid) and relnamespace <> 'pg_catalog'::regnamespace limit 255]]
 
@@ -126,6 +145,7 @@ function M.find(session, name, keys)
       empty = row[3]:find(CATEGORIES_WITHOUT_EMPTY_VALUE) and "reject" or EMPTY_STRING_RULES[type],
       declared = row[14] or row[6], is_required = row[12] == "t", is_created = target.origin ~= nil,
       sequence = target.origin and row[3] == "N" and row[15] or nil, is_counter = row[16] == "t",
+      is_identity = row[5] ~= "", default = row[17],
     }
     if row[13] == "t" then
       target.generated[row[1]] = { declared = column.declared, expression = row[17], comment = row[18] }
@@ -142,6 +162,11 @@ function M.find(session, name, keys)
     if not columns_by_name[key] then return nil, schema.no_column(target, key), "ENOTFOUND" end
     columns_by_name[key].key, target.keys[i] = true, session:quote_name(key)
   end
+  rows, err = session:execute((CONSTRAINTS_SQL:gsub("%$1", target.id)))
+  if not rows then return nil, errors.explain(err) end
+  target.has_other_unique, target.has_cascades = tonumber(rows[1][1]) > (keys[1] and 1 or 0), rows[1][2] == "t"
+  target.triggers, target.follows_deletes = json.decode(rows[1][3]), rows[1][4] == "t"
+  target.computed = target.generated
   return target
 end
 

@@ -4,7 +4,6 @@ local columns <const> = require "connectors.postgres.columns"
 local errors <const> = require "connectors.postgres.errors"
 local native <const> = require "mycorrizal.modules.native"
 local paging <const> = require "connectors.postgres.paging"
-local replica_role <const> = require "connectors.postgres.replica_role"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -26,9 +25,6 @@ local PRIMARY_KEY_SQL <const> = [[select a.attname from pg_index i,
 
 local HEAP_PAGE_COUNT_SQL <const> = [[select max(pg_relation_size(oid)) / current_setting('block_size')::int
   from (select relid from pg_partition_tree(%s) union select %s) parts(oid)]]
-
-local CASCADING_TABLES_SQL <const> = [[select conrelid::regclass from pg_constraint
-  where contype = 'f' and confrelid = %s::regclass and conrelid <> confrelid and confdeltype in ('c', 'n', 'd')]]
 
 ---@class connectors.postgres.verify_reader : myco.verify.reader
 ---@field session connectors.postgres.session
@@ -55,18 +51,6 @@ end
 ---@param target connectors.postgres.target
 ---@return string
 function M.from(target) return target.only_sql end
-
---- Returns another table whose rows a foreign key would delete or change when `target` is emptied, or else false.
----@param session connectors.postgres.session
----@param target connectors.postgres.target
----@param options { triggers: boolean }
----@return string|false|nil
----@return string? message
-function M.find_cascade(session, target, options)
-  if replica_role.set_role_sql(session, options, function() end) ~= "" then return false end
-  local rows <const>, message = session:query(CASCADING_TABLES_SQL:format(session:quote_text(target.sql)))
-  return rows and (rows[1] and rows[1][1] or false), message
-end
 
 ---@param session connectors.postgres.session
 ---@param batch any

@@ -12,6 +12,7 @@ local core <const> = require "mycorrizal.core"
 local errors <const> = require "connectors.postgres.errors"
 local positions <const> = require "connectors.postgres.positions"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
+local replica_role <const> = require "connectors.postgres.replica_role"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local statement <const> = require "connectors.postgres.statement"
 
@@ -25,7 +26,9 @@ local M <const> = {}
 ---@field stop_at_failure boolean? Stop at a rejected row, because a later row with its key would overtake it.
 ---@field has_changes boolean? The batch contains change records.
 ---@field staging_sql string? The SQL that creates the temporary tables that last for one transaction.
----@field role_sql fun(): string Returns the SQL that disables triggers for change records. See replica_role.lua.
+---@field handle myco.sql_writer.handle
+---@field before_sql string? The SQL that disables triggers for change records. See replica_role.lua.
+---@field after_sql string? The SQL that enables them again.
 ---@field keep (fun(failures: table[], key: string[]?): true?, string?, string?)? Stores failed records durably.
 
 --- Creates the staging table for a target with a key. A pooled session creates it in each transaction instead.
@@ -75,9 +78,8 @@ end
 -- either `nil, server_error` or `nil, nil, results`, where `results` lists the values that M.write() must return.
 local function begin_transaction(writer, batch_span, next_sql)
   local session = writer.session
-  session:send(("begin isolation level read committed; %s%s; %s%s"):format(
-    writer.has_changes and writer.role_sql() or "", positions.lock_sql(session, writer.owner, batch_span.part),
-    writer.staging_sql, next_sql or ""))
+  session:send(("begin isolation level read committed; %s; %s%s%s"):format(
+    positions.lock_sql(session, writer.owner, batch_span.part), writer.before_sql, writer.staging_sql, next_sql or ""))
   local owner_rows, err = expect_result(session, "rows")
   if not owner_rows then return nil, err end
   core.fault "postgres.locked"
@@ -105,7 +107,8 @@ local function commit_batch(writer, batch_span, pending_sql, failures)
     local ok, message, code = writer.keep(failures, not writer.has_changes and writer.tables.options.key or nil)
     if not ok then return nil, nil, { nil, message, code } end
   end
-  session:send(pending_sql .. positions.store_sql(session, writer.owner, batch_span) .. "; commit")
+  session:send(pending_sql .. writer.after_sql .. writer.tables.shadows:notes_sql()
+    .. positions.store_sql(session, writer.owner, batch_span) .. "; commit")
   core.fault "postgres.committing"
   local err = session:discard_results()
   core.fault "postgres.committed"
@@ -239,12 +242,36 @@ local function write_in_chunks(writer, batch_span, groups, failures)
   return commit_batch(writer, batch_span, pending_sql, failures)
 end
 
+-- Returns whether a foreign key's action can change further rows. Changes must then keep their order: a merged delete
+-- would also remove the rows that referred to the row before the batch, but no longer did when it was deleted.
+local function has_cascades(writer, groups)
+  for _, group in ipairs(groups) do
+    if (group.what == "delete" or group.what == "move") and group.part.target.has_cascades then
+      return not replica_role.is_used(writer.handle)
+    end
+  end
+  return false
+end
+
 -- Splits the batch into groups of rows, and writes them with `write_groups`: write_whole_batch() or write_in_chunks().
 local function group_and_write_rows(writer, write_groups, batch_span, failures, in_order)
   local row_groups, rejected, code = writer.tables:take(writer.batch, in_order)
   if not row_groups then return nil, nil, { nil, rejected, code } end
+  if in_order ~= "moves" and has_cascades(writer, row_groups) then
+    return group_and_write_rows(writer, write_groups, batch_span, failures, "moves")
+  end
   table.move(rejected, 1, #rejected, 1, failures)
   writer.stop_at_failure, writer.has_changes = row_groups.waits, row_groups.has_changes
+  local targets <const> = {}
+  for _, group in ipairs(row_groups) do
+    local target <const> = group.part and group.part.target
+    targets[#targets + 1] = target
+    if in_order == "moves" and group.what == "delete" and target.follows_deletes then group.may_miss = true end
+  end
+  writer.before_sql, writer.after_sql = "", ""
+  if writer.has_changes then
+    writer.before_sql, writer.after_sql = replica_role.bypass_triggers_sql(writer.handle, targets)
+  end
   writer.staging_sql = create_staging_tables_sql(writer.session, row_groups)
   return write_groups(writer, batch_span, row_groups, failures)
 end

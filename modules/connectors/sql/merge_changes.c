@@ -21,7 +21,7 @@ struct merge_state {
     struct row_encoder *rows;
     struct rec_batch *batch;
     int rejected, unknown;
-    bool keeps_change_order;
+    bool keeps_change_order, moves_keys;
     uint32_t op_column; /* 1 + the index of a real column named _op, or 0 if there is none. */
     bool has_column_named_table; /* The table has its own column named _table. */
     bool has_table_field;        /* The current record has the field _table. */
@@ -300,12 +300,14 @@ static void upsert_row(struct merge_state *merge, const struct row_key *key)
 }
 
 /* Applies a change of primary key as a delete and an upsert. If the record omits unchanged columns,
- * updates the row's key instead, because a delete would lose their values. */
+ * updates the row's key instead, because a delete would lose their values. If the
+ * destination's foreign keys have actions, the key is always updated. An action may already have
+ * done that, so the row may be missing, and is written afterwards. */
 static void apply_key_change(
     struct merge_state *merge, const struct row_key *old, const struct row_key *new)
 {
     struct row_encoder *rows = merge->rows;
-    if (!omits_unchanged(rows)) {
+    if (!omits_unchanged(rows) && !merge->moves_keys) {
         delete_row(merge, old);
         upsert_row(merge, new);
         return;
@@ -314,6 +316,10 @@ static void apply_key_change(
     if (merge->keeps_change_order) merge->stage++;
     add_entry(merge, ROWS_MOVE, rows->present_columns, old);
     add_entry(merge, ROWS_MOVE, rows->present_columns, new);
+    if (!merge->moves_keys) return;
+    rows->entries[rows->entry_count - 2].may_be_missing = true;
+    rows->entries[rows->entry_count - 1].may_be_missing = true;
+    upsert_row(merge, new);
 }
 
 static void mark_unchanged_columns(struct merge_state *merge, const struct rec_cell *list)
@@ -499,7 +505,7 @@ static struct key_slot *push_key_hash_table(lua_State *L, size_t changes, size_t
 }
 
 void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batch *batch,
-    uint32_t partition, bool in_order, int rejected, int unknown)
+    uint32_t partition, enum change_order order, int rejected, int unknown)
 {
     const struct change_list *changes = rows->changes;
     struct merge_state merge = {.L = L,
@@ -507,7 +513,8 @@ void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batc
         .batch = batch,
         .rejected = rejected,
         .unknown = unknown,
-        .keeps_change_order = in_order,
+        .keeps_change_order = order != CHANGES_MERGED,
+        .moves_keys = order == CHANGES_WITH_MOVES,
         .op_column = rows_find_column(rows, batch, myco_str("_op_")),
         .has_column_named_table = rows_find_column(rows, batch, myco_str("_table_")) != 0,
         .stage = 1};
@@ -526,7 +533,7 @@ void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batc
         }
         bool is_in_partition = changes->tables[change->table_index].partition == partition;
         if (is_in_partition) {
-            if (in_order && !follows_same_table) merge.stage++;
+            if (merge.keeps_change_order && !follows_same_table) merge.stage++;
             merge.row = change->row_index;
             merge.has_table_field = changes->tables[change->table_index].has_table_name;
             apply_change(&merge, (enum operation)change->operation);

@@ -480,9 +480,11 @@ static int encode_batch(lua_State *L)
     if (rows->text.capacity > TEXT_SLACK_MAX + 2 * rows->text.size) myco_buf_free(&rows->text);
     myco_buf_clear(&rows->text);
     myco_buf_clear(&rows->reason);
+    enum change_order order = lua_toboolean(L, 6) ? CHANGES_IN_ORDER : CHANGES_MERGED;
+    if (lua_type(L, 6) == LUA_TSTRING) order = CHANGES_WITH_MOVES;
     if (changes)
-        merge_table_changes(L, rows, batch, (uint32_t)luaL_checkinteger(L, 5), lua_toboolean(L, 6),
-            REJECTED_SLOT, unknown_fields_slot);
+        merge_table_changes(L, rows, batch, (uint32_t)luaL_checkinteger(L, 5), order, REJECTED_SLOT,
+            unknown_fields_slot);
     else
         add_all_rows(L, rows, batch, REJECTED_SLOT, unknown_fields_slot);
     bool needs_sort = changes || (rows->set_count > 1 && !rows->format->keeps_input_order &&

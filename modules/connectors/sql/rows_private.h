@@ -134,8 +134,14 @@ struct change_list {
     uint32_t count, capacity, table_count, table_capacity;
 };
 
+enum change_order {
+    CHANGES_MERGED,
+    CHANGES_IN_ORDER,
+    CHANGES_WITH_MOVES, /* In order, and a key is changed by an update. */
+};
+
 /* Merges a batch's changes to one destination table into their net effect, in rows->entries. */
 void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batch *batch,
-    uint32_t partition, bool in_order, int rejected, int unknown);
+    uint32_t partition, enum change_order order, int rejected, int unknown);
 void change_list_register(lua_State *L); /* Adds effect(), which creates a change list. */
 struct change_list *change_list_check(lua_State *L, int index);

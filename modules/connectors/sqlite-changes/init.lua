@@ -3,11 +3,14 @@
 --
 --     copy rows in key order (position: offset, key)  →  read changes in number order (position: offset, number)
 --
--- Both phases read the table's current rows, so a destination that has received everything equals the table.
+-- Both phases read the table's current rows, so a destination that has received everything equals the table. The
+-- copy is done when a page of changes has reached the last change: the rows then agree with one instant.
 
 local connection_options <const> = require "connectors.sqlite.connection_options"
 local describe <const> = require "connectors.sqlite.describe"
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local native <const> = require "mycorrizal.modules.native"
+local pages <const> = require "connectors.sqlite-changes.pages"
 local sqlite_session <const> = require "connectors.sqlite.session"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
@@ -37,8 +40,9 @@ local OPTIONS <const> = {
 }
 
 ---@class connectors.sqlite.changes.position The position in one table.
----@field offset integer The number of records before this position.
----@field key string[]? During the copy: the key of the last copied row.
+---@field offset integer The number of records and empty batches before this position.
+---@field key string[]? During the copy: the key of the last copied row. It is empty after the truncate record.
+---@field settling boolean? All rows have been copied, but not all changes that were made meanwhile.
 ---@field number integer The number of the last change that the position covers.
 
 ---@class connectors.sqlite.changes.part
@@ -46,6 +50,7 @@ local OPTIONS <const> = {
 ---@field position connectors.sqlite.changes.position
 ---@field stops connectors.sqlite.changes.position[] Later positions that some destinations already have, in order.
 ---@field is_copying boolean?
+---@field must_truncate boolean? The copy replaces earlier rows, and its truncate record has not been delivered.
 ---@field needs_position boolean? The start position must be delivered, even without any records.
 ---@field end_number integer? With --once: the number of the last change to deliver.
 ---@field latest_number integer? The highest change number that has been seen.
@@ -62,11 +67,13 @@ local OPTIONS <const> = {
 ---@field parts connectors.sqlite.changes.part[]?
 ---@field schemas table<string, myco.table_schema>? The types of the tables' columns.
 ---@field schema_version any The database's schema_version when the tables were last checked.
+---@field replaced table<string, true> The tables that were restarted with --from start. This is the stored state.
+---@field copy_states table<string, myco.copy_state>? The states at the start of the last batch.
 
 -- Returns whether one position precedes another. All positions of the copy precede those of the changes.
 local function is_position_before(a, b)
   if (a.key == nil) ~= (b.key == nil) then return a.key ~= nil end
-  if a.key then return a.offset < b.offset end
+  if a.key or a.number == b.number then return a.offset < b.offset end
   return a.number < b.number
 end
 
@@ -97,8 +104,14 @@ local function open_table(handle, captured, is_installed)
   local is_copying <const> = not stored_position and handle.options.copy and context.start ~= "now"
     or stored_position and stored_position.key ~= nil
   local position <const> = stored_position or { offset = 0, number = latest_change_number }
+  local is_replaced <const> = handle.replaced[captured.name]
+  if is_copying and not stored_position and not context.dry then
+    context.log("info", captured.name .. (is_replaced and " is copied again, because the workflow starts from the "
+      .. "beginning" or " is copied, because the workflow has not read it before"))
+  end
   return {
     captured = captured, position = position, stops = stops, is_copying = is_copying,
+    must_truncate = is_copying and not stored_position and is_replaced,
     needs_position = not stored_position and not is_copying, stored_number = position.number, trimmed_number = 0,
   }
 end
@@ -188,79 +201,16 @@ local function open_source(options, context)
   local path <const> = connection_options.read(options, context)
   local handle <const> = {
     options = options, context = context, path = path, slot = slot_name, batch = context.engine:batch(BATCH_BYTES_MAX),
+    replaced = context.place and context.place.replaced or {},
   }
-  local ok
-  ok, message, code = connect_database(handle)
+  local ok = true
+  if context.start == "start" and not context.dry then
+    for _, name in ipairs(options.tables) do handle.replaced[name] = true end
+    ok, message, code = context.remember { replaced = handle.replaced }
+  end
+  if ok then ok, message, code = connect_database(handle) end
   if not ok then return nil, message, code end
   return handle
-end
-
-local function key_columns_sql(captured_table)
-  local names = {}
-  for i, key in ipairs(captured_table.keys) do names[i] = "r." .. sqlite_session.quote_name(key) end
-  return table.concat(names, ", ")
-end
-
--- Starts a table copy. Changes up to the latest change number are skipped, because the copied rows include them.
-local function begin_copy(handle, part)
-  local change_number = part.stops[1] and part.stops[1].number
-  local message, code
-  if not change_number then change_number, message, code = triggers.latest_number(handle.session, part.captured) end
-  if not change_number then return nil, message, code end
-  part.position = { offset = part.position.offset, number = change_number }
-  return true
-end
-
--- Reads the next page of a table's existing rows, in key order.
-local function read_copy_page(handle, part)
-  if not part.position.key then
-    local ok, message, code = begin_copy(handle, part)
-    if not ok then return nil, message, code end
-  end
-  local captured_table <const>, position <const>, stop <const> = part.captured, part.position, part.stops[1]
-  local order_by <const>, where = key_columns_sql(captured_table), { "true" }
-  if position.key then where[#where + 1] = ("(%s) > (%s)"):format(order_by, table.concat(position.key, ", ")) end
-  if stop and stop.key then where[#where + 1] = ("(%s) <= (%s)"):format(order_by, table.concat(stop.key, ", ")) end
-  local row_count, key, has_more = handle.session:page(
-    ("select 'copy' as _op, %s as _table, r.*, %s from %s as r where %s order by %s"):format(
-      sqlite_session.quote_text(captured_table.name), order_by, sqlite_session.quote_name(captured_table.name),
-      table.concat(where, " and "), order_by),
-    handle.context.batch_size, handle.batch, #captured_table.keys, 2 + #captured_table.keys)
-  if not row_count then return nil, key, has_more end
-  if stop and stop.key and not has_more then
-    part.position = table.remove(part.stops, 1)
-    return math.max(row_count, 1)
-  end
-  part.is_copying = has_more
-  if stop and not has_more and stop.number == position.number then
-    part.position = table.remove(part.stops, 1)
-    return math.max(row_count, 1)
-  end
-  part.position = { offset = position.offset + row_count, key = has_more and key or nil, number = position.number }
-  return row_count
-end
-
--- Reads the next page of changes in number order, each with the current values of its row.
-local function read_change_page(handle, part)
-  local captured <const>, position <const>, stop_position <const> = part.captured, part.position, part.stops[1]
-  local last_number <const>, keys = stop_position and stop_position.number or part.end_number, {}
-  for i, key in ipairs(captured.keys) do keys[i] = ("c.k%d as %s"):format(i, sqlite_session.quote_name(key)) end
-  local count, key, has_more = handle.session:page(([[select iif(r.%s is null, 'delete', c.op) as _op, %s as _table, %s,
-    r.*, c.number, (select max(number) from %s) from %s as c left join %s as r on %s
-    where c.number > %d %s order by c.number]]):format(
-      sqlite_session.quote_name(captured.keys[1]), sqlite_session.quote_text(captured.name), table.concat(keys, ", "),
-      captured.change_table, captured.change_table,
-      sqlite_session.quote_name(captured.name), triggers.join_condition(captured.keys), position.number,
-      last_number and "and c.number <= " .. last_number or ""),
-    handle.context.batch_size, handle.batch, 2, 2 + #keys)
-  if not count then return nil, key, has_more end
-  part.latest_number = count > 0 and math.tointeger(tonumber(key[2])) or position.number
-  if stop_position and not has_more then
-    part.position = table.remove(part.stops, 1)
-    return math.max(count, 1)
-  end
-  if count > 0 then part.position = { offset = position.offset + count, number = math.tointeger(tonumber(key[1])) } end
-  return count
 end
 
 -- Deletes the changes that all destinations have stored, if there are at least `min_count` of them.
@@ -272,29 +222,52 @@ local function delete_delivered_changes(handle, part, min_count)
   return ok, message, code
 end
 
-local function read_table(handle, part)
+local function read_table(handle, part, must_deliver)
   handle.batch:turn()
   if part.needs_position then
     part.needs_position = false
     return 1
   end
+  if part.must_truncate then return pages.read_truncate(handle, part) end
   if part.is_copying then
-    local row_count, message, code = read_copy_page(handle, part)
+    local row_count, message, code = pages.read_copy(handle, part)
     if row_count ~= 0 then return row_count, message, code end
     handle.batch:turn()
   end
   if handle.context.dry then return 0 end
   local ok, message, code = delete_delivered_changes(handle, part, CHANGE_ROWS_BEFORE_TRIM)
   if not ok then return nil, message, code end
-  return read_change_page(handle, part)
+  return pages.read_changes(handle, part, must_deliver)
+end
+
+local function current_copy_states(handle)
+  local states <const> = {}
+  for _, part in ipairs(handle.parts) do
+    states[part.captured.name] = part.is_copying and part.position.offset == 0 and not part.stops[1] and "new"
+      or (part.is_copying or part.position.settling) and "begun" or "done"
+  end
+  return deep_equal(states, handle.copy_states) and handle.copy_states or states
+end
+
+-- Returns the tables in the order of reading. Truncates precede all rows, as tables can share a destination table.
+local function tables_to_read(handle)
+  for i = #handle.parts, 1, -1 do
+    if handle.parts[i].must_truncate then return { handle.parts[i] } end
+  end
+  return handle.parts
 end
 
 local function read_next_batch(handle)
+  local states <const> = current_copy_states(handle)
   while true do
-    for _, part in ipairs(handle.parts) do
-      local row_count, message, code = read_table(handle, part)
+    for _, part in ipairs(tables_to_read(handle)) do
+      local must_deliver <const> = part == handle.parts[#handle.parts] and states ~= handle.copy_states
+      local row_count, message, code = read_table(handle, part, must_deliver)
       if not row_count then return nil, message, code end
-      if row_count > 0 then return handle.batch, part.captured.name, part.position end
+      if row_count > 0 then
+        handle.copy_states = states
+        return handle.batch, part.captured.name, part.position
+      end
     end
     for _, part in ipairs(handle.context.dry and {} or handle.parts) do
       local ok, message, code = delete_delivered_changes(handle, part, 1)
@@ -325,9 +298,11 @@ return {
   options = OPTIONS,
   forgets = "captured changes are deleted once they have been delivered",
   before = is_position_before,
+  remembers = true,
   open = open_source,
   read = read_batch,
   close = close_source,
+  copy_states = function(handle) return handle.copy_states end,
   schemas = function(handle) return handle.schemas end,
 
   settled = function(handle, name, position)

@@ -63,7 +63,7 @@ local INDEXES_AND_TRIGGERS_SQL <const> = [[select sql from sqlite_schema where t
   and type in ('index', 'trigger') and sql is not null]]
 
 -- Returns the SQL that recreates a table with its indexes and triggers, because SQLite cannot alter a column.
-local function rebuild_table_sql(session, target, changes)
+local function rebuild_table_sql(session, target, changes, new_key)
   local name <const> = quote(target.table)
   local columns, message, code = session:query(COLUMNS_SQL:format(sqlite_session.quote_text(target.table)))
   if not columns then return nil, message, code end
@@ -86,7 +86,7 @@ local function rebuild_table_sql(session, target, changes)
   if not dependent_ddl then return nil, message, code end
   local statements <const> = {
     ("create table mycorrizal_rebuilt as select * from %s; drop table %s;"):format(name, name),
-    create_table_sql(target.table, described_table.comment(target.origin), parts, key),
+    create_table_sql(target.table, described_table.comment(target.origin), parts, new_key or key),
     ("insert into %s select %s from mycorrizal_rebuilt;"):format(name, table.concat(values, ", ")),
     "drop table mycorrizal_rebuilt;",
   }
@@ -96,10 +96,11 @@ end
 
 ---@param dest myco.table_adapter
 ---@param changes myco.described_table.change[]
+---@param new_key string[]?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.alter(dest, changes)
+function M.alter(dest, changes, new_key)
   local session <const>, add_column_sql <const>, changes_by_column <const> = dest.session(), {}, {}
   for _, change in ipairs(changes) do
     if change.column then
@@ -110,8 +111,8 @@ function M.alter(dest, changes)
     end
   end
   local sql, message, code = session:query "begin immediate"
-  if sql and next(changes_by_column) then
-    sql, message, code = rebuild_table_sql(session, dest.target, changes_by_column)
+  if sql and (new_key or next(changes_by_column)) then
+    sql, message, code = rebuild_table_sql(session, dest.target, changes_by_column, new_key)
   elseif sql then
     sql = ""
   end
@@ -120,6 +121,8 @@ function M.alter(dest, changes)
   session:query "rollback"
   return nil, message, code
 end
+
+function M.set_key(dest, key) return M.alter(dest, {}, key) end
 
 --- Changes a column's type to text after it rejected a value. Only text can store more digits than a double has.
 ---@param dest myco.table_adapter

@@ -52,6 +52,7 @@ local destination_connector <const> = sql_writer.destination {
   dialect = require "connectors.sqlite.create_table",
   positions = require "connectors.sqlite.positions",
   preview = require "connectors.sqlite.dry_run",
+  shadows = require "connectors.sqlite.shadow_table",
   targets = target_table, open_session = open_session, write_group = write_group,
   may_keep_positions = function(handle) return writable_path.check_file(handle.address, true) end,
 }

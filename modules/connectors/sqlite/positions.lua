@@ -105,6 +105,16 @@ function M.record_creation(session, owner, name)
   return rows[1][1] == 1
 end
 
+--- Returns the SQL that stores a note: a row of the positions table that has a text instead of a position.
+---@param owner myco.workflow.position_owner
+---@param part string
+---@param text string?
+---@return string sql
+function M.note_sql(_, owner, part, text)
+  return ("insert or replace into mycorrizal_positions (home, workflow, edge, part, epoch, source) values "
+    .. "(%s, %s, %d, %s)"):format(owner.key, quote_text(part), owner.epoch, text and quote_text(text) or "null")
+end
+
 --- Deletes the positions of partitions that the source no longer has, except those that a newer writer has stored.
 ---@param session connectors.sqlite.session
 ---@param owner myco.workflow.position_owner

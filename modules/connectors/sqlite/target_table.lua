@@ -31,8 +31,9 @@ end
 local TABLE_NAMES_SQL <const> = "select name from sqlite_schema where type in ('table', 'view') limit 255"
 
 local COLUMNS_SQL <const> = [[select name, type, pk, "notnull" and dflt_value is null,
-    (select sql from sqlite_schema where type = 'table' and name = %s collate nocase)
-  from pragma_table_xinfo(%s) where hidden = 0]]
+    (select sql from sqlite_schema where type = 'table' and name = %s collate nocase), dflt_value, hidden,
+    (select count(*) from pragma_index_list(%s) where "unique" and origin <> 'pk')
+  from pragma_table_xinfo(%s) where hidden <> 1]]
 
 ---@param session connectors.sqlite.session
 ---@param name string
@@ -42,21 +43,26 @@ local COLUMNS_SQL <const> = [[select name, type, pk, "notnull" and dflt_value is
 ---@return string? code
 ---@return boolean? is_missing
 function M.find(session, name, keys)
-  local rows, message, code = session:query(COLUMNS_SQL:format(quote_text(name), quote_text(name)))
+  local rows, message, code = session:query(COLUMNS_SQL:format(quote_text(name), quote_text(name), quote_text(name)))
   if not rows then return nil, message, code end
   if #rows == 0 then return sql_destination.missing_table(session:query(TABLE_NAMES_SQL), name) end
-  local target, columns_by_name, primary_key = { table = name, columns = {} }, {}, {}
+  local target, columns_by_name, primary_key = { table = name, columns = {}, computed = {} }, {}, {}
   target.origin = described_table.origin((rows[1][5] or ""):match "%(/%* ([^*]*) %*/")
-  for i, row in ipairs(rows) do
+  for _, row in ipairs(rows) do
     local kind <const>, declared <const> = affinity_of(row[2]), row[2]:lower()
-    target.columns[i] = {
+    local column <const> = {
       name = row[1], kind = target.origin and declared == "json text" and "json" or kind,
-      empty = empty_string_rule(row[2], kind), declared = declared, is_required = row[4] == 1,
+      empty = empty_string_rule(row[2], kind), declared = declared, is_required = row[4] == 1, default = row[6],
     }
-    columns_by_name[row[1]] = target.columns[i]
+    if row[7] == 0 then
+      target.columns[#target.columns + 1], columns_by_name[row[1]] = column, column
+    else
+      target.computed[row[1]] = true
+    end
     if row[3] > 0 then primary_key[row[3]] = row[1] end
   end
   target.keys = keys or primary_key
+  target.has_other_unique = rows[1][8] + (primary_key[1] and 1 or 0) > (target.keys[1] and 1 or 0)
   for _, key in ipairs(target.keys) do
     if not columns_by_name[key] then return nil, schema.no_column(target, key), "ENOTFOUND" end
     columns_by_name[key].key = true

@@ -3,6 +3,8 @@
 -- created table gets an SQL comment that names its source table. A table without that comment belongs to the user, and
 -- is not altered here.
 
+local table_key <const> = require "mycorrizal.connector.table_key"
+
 local M <const> = {}
 
 local TABLE_COMMENT_PREFIX <const> = "Created by Mycorrizal from "
@@ -30,6 +32,8 @@ local IS_NUMERIC_TYPE <const> = { integer = true, decimal = true, float = true }
 ---@field create fun(adapter: myco.table_adapter, description: myco.table_schema, comment: string): true?, string?,
 ---string?
 ---@field alter fun(adapter: myco.table_adapter, changes: myco.described_table.change[]): true?, string?, string?
+---@field set_key fun(adapter: myco.table_adapter, key: string[], description: myco.table_schema): any, string?,
+---string? Drops the primary key if `key` is empty. Otherwise adds it.
 ---@field prepare (fun(adapter: myco.table_adapter, description: myco.table_schema): true?, string?, string?)? Creates
 ---the types that the columns need.
 ---@field computes (fun(adapter: myco.table_adapter, column: myco.table_schema.column, type: string): boolean)? Returns
@@ -174,21 +178,6 @@ local function plan_changes(dialect, target, description)
   return table.move(generated_changes, 1, #generated_changes, #changes + 1, changes)
 end
 
--- Fails if the table's key differs from the source's, because distinct rows would then overwrite each other.
-local function check_key(target, description, source)
-  local names <const>, is_same_key = {}, true
-  for _, column in ipairs(target.columns) do
-    if column.key then
-      names[#names + 1], is_same_key = column.name, is_same_key and M.is_key(description, column.name)
-    end
-  end
-  if is_same_key and #names == #description.key then return true end
-  return nil, ("table %s has %s, but its source table %s has %s: change the key of the destination table, or "
-    .. "drop that table. Then copy it again with `mycorrizal workflow resync`"):format(
-    target.table, names[1] and ("the key (%s)"):format(table.concat(names, ", ")) or "no key", source,
-    description.key[1] and ("the key (%s)"):format(table.concat(description.key, ", ")) or "no key"), "EINVAL"
-end
-
 -- Fails if a generated column has a different expression than in the source. A new copy cannot fix this, as records
 -- omit generated values. The column is not replaced automatically, because that would drop the user's indexes on it.
 local function check_generated_columns(adapter, description)
@@ -319,10 +308,11 @@ end
 ---@param source_description myco.table_schema
 ---@param source string The name of the source table.
 ---@param is_mapped boolean True if the options name this table explicitly, so it may receive several source tables.
+---@param copy_state myco.copy_state?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.follow(adapter, source_description, source, is_mapped)
+function M.follow(adapter, source_description, source, is_mapped, copy_state)
   local description <const>, err, err_code = override_key(source_description, adapter.options.key)
   if not description then return nil, err, err_code end
   local ok, message, code, is_missing = adapter:load()
@@ -335,10 +325,13 @@ function M.follow(adapter, source_description, source, is_mapped)
       .. "option `tables`, such as tables = { [%q] = \"another_table\" }"):format(
       adapter.options.table, table_origin, source, source), "EINVAL"
   end
-  ok, message, code = check_key(adapter.target, description, source)
+  ok, message, code = table_key.drop_old_key(adapter, description, source, copy_state)
   if ok then ok, message, code = check_generated_columns(adapter, description) end
   if ok and adapter:may_alter() then ok, message, code = alter_table(adapter, description) end
-  if ok and adapter.dialect.add_counter then ok, message, code = add_auto_increments(adapter, description) end
+  if ok then ok, message, code = table_key.add_new_key(adapter, description, source, copy_state) end
+  if ok and adapter.dialect.add_counter and not adapter.future_key then
+    ok, message, code = add_auto_increments(adapter, description)
+  end
   for _, column in ipairs(adapter.dialect.advance and description.columns or {}) do
     if ok and column.last_value then ok, message, code = adapter.dialect.advance(adapter, column) end
   end

@@ -41,6 +41,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field new_adapter fun(options: table): myco.table_adapter without `key`, the adapter uses the primary key
 ---@field engine "postgres"|"mysql"|"sqlite"
 ---@field private cascades table[]? The cascade records of the batch.
+---@field shadows myco.shadow_tables? Keeps unfinished copies away from the tables.
 ---@field private schemaless myco.workflow.tables.flat?
 ---@field private names table<string, string> The destination table of each source table that the options do not map.
 ---@field private sources table<string, string> For each destination table, the one source table that may write to it.
@@ -90,6 +91,8 @@ local function adapter_for(self, name)
   self.adapters[name] = self.adapters[name] or self.new_adapter(merge_tables(self.options, { table = name }))
   return self.adapters[name]
 end
+
+Tables.adapter = adapter_for
 
 -- Returns the adapter for records that are not change records.
 local function non_cdc_adapter(self)
@@ -148,17 +151,20 @@ local function destination_table(self, name, is_dry_run)
   local table_name, message, code = mapped_name, nil, nil
   if not table_name then table_name, message, code = default_table_name(self, name) end
   if not table_name then return nil, message, code end
-  adapter_for(self, table_name).types = table_schema.types_of(self.types, name)
+  local adapter <const> = adapter_for(self, table_name)
+  adapter.types, adapter.source = table_schema.types_of(self.types, name), name
   local description <const> = self.schemas[name]
   if not description or self.followed[name] == description then return table_name end
   if is_dry_run then
-    adapter_for(self, table_name).description = description
+    adapter.description = description
     return table_name
   end
   local ok <const>, err, err_code =
-    described_table.follow(adapter_for(self, table_name), description, name, mapped_name ~= nil)
+    described_table.follow(adapter, description, name, mapped_name ~= nil,
+      self.shadows and self.shadows:state_of(table_name, name))
   if not ok then return nil, err, err_code end
-  self.followed[name] = description
+  self.followed[name] = adapter.future_key or description -- A table that awaits its key must be followed again.
+  if adapter.future_key then self.applied_schemas = nil end
   return table_name
 end
 
@@ -181,11 +187,13 @@ function Tables:follow(at)
     if self.followed[name] or self.options.create and not at.is_filtered then names[#names + 1] = name end
   end
   table.sort(names)
+  local is_complete = true
   for _, name in ipairs(names) do
     local table_name <const>, message, code = destination_table(self, name)
     if not table_name then return nil, message, code end
+    is_complete = is_complete and self.followed[name] == self.schemas[name]
   end
-  self.applied_schemas = self.schemas
+  self.applied_schemas = is_complete and self.schemas or nil
   return true
 end
 
@@ -307,7 +315,7 @@ local function new_group_comparator(adapters)
   return function(a, b)
     if a.stage ~= b.stage then return a.stage < b.stage end
     if a.what ~= b.what then return OPERATION_ORDER[a.what] < OPERATION_ORDER[b.what] end
-    local depth_a, depth_b = depth_by_table[a.part], depth_by_table[b.part]
+    local depth_a, depth_b = depth_by_table[a.part] or 0, depth_by_table[b.part] or 0
     if depth_a ~= depth_b then return depth_a < depth_b == (OPERATION_ORDER[a.what] > OPERATION_ORDER.delete) end
     return a.number < b.number
   end
@@ -319,12 +327,13 @@ local function find_cascade_targets(self, source)
   local adapter <const> = adapter_for(self, table_name)
   local ok <const>, err, err_code = adapter:load()
   if not ok then return nil, err, err_code end
-  return adapter, { adapter.target, self.shadows and self.shadows:target_of(adapter) or nil }
+  return adapter, self.shadows and self.shadows:targets_of(adapter) or { adapter.target }
 end
 
 --- Divides a batch into groups, one per statement. Also returns the rows that their tables reject.
 ---@param batch any
----@param in_order boolean? each group contains only consecutive changes
+---@param in_order boolean|"moves"|nil Each group contains only consecutive changes. With "moves", a change of a key is
+--- an update, so that foreign keys do not take it for a delete.
 ---@return myco.workflow.tables.groups?
 ---@return any rejected the rejected rows, or an error message
 ---@return string? code
@@ -334,10 +343,15 @@ function Tables:take(batch, in_order)
   if not adapters then return nil, rejected, has_changes, is_missing end
   -- Pause the workflow on a failed change record, or a later key change or truncate could be applied before it.
   local stops_at_failure = has_changes and any_has_key(adapters) or positions.waits(self.options, any_has_key(adapters))
-  local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = in_order or false }
+  local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = not not in_order }
   for _, adapter in ipairs(adapters) do
-    for _, group in ipairs(adapter.rows:groups()) do
-      group.part, group.number = adapter, #groups
+    local table_groups <const> = adapter.rows:groups()
+    if has_changes and self.shadows then
+      local ok <const>, message, code = self.shadows:redirect(adapter, table_groups)
+      if not ok then return nil, message, code end
+    end
+    for _, group in ipairs(table_groups) do
+      group.part, group.number = group.part or adapter, #groups
       groups[#groups + 1] = group
       -- Without a key, an update is a delete and an insert. Pause on failure, as skipping one would commit half of it.
       if group.what == "delete" then groups.waits = true end

@@ -7,6 +7,7 @@ local native <const> = require "mycorrizal.modules.native"
 local positions <const> = require "mycorrizal.connector.positions"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
+local shadow_tables <const> = require "mycorrizal.connector.shadow_tables"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local table_adapter <const> = require "mycorrizal.connector.table_adapter"
 
@@ -24,13 +25,15 @@ local M <const> = {}
 ---@field may_keep_positions fun(handle: myco.sql_writer.handle): true?, string? Checks that positions can be stored.
 ---@field targets table Functions on destination tables: find, create, add and, optionally, widen (table_adapter.lua).
 ---@field prepare (fun(session: any, target: any): true?, string?, string?)? Prepares the session to write to a table.
----@field positions table Stores checkpoints: take, forget, record_creation and, in a database without schemas, claim.
+---@field positions table Stores checkpoints: take, begin, forget, note_sql, record_creation and, in a database without
+--- schemas, claim.
+---@field shadows myco.shadow_tables.dialect
 ---@field qualify (fun(session: any, name: string): string)? See myco.workflow.tables.flat.
 ---@field literal (fun(text: string): string)? Returns a string as an SQL literal. (default: standard SQL)
 ---@field write (fun(handle: myco.sql_writer.handle, batch: any, at: table): boolean?, any, any)? Runs the transaction
---- of a batch. A driver without this function needs begin and commit in `positions`, and the following fields.
----@field write_group (fun(session: any, group: table, failures: table[], stops: boolean): true?, string?, string?)?
---- Writes the rows of a group, and appends the rejected ones to `failures`.
+--- of a batch. A driver without this function needs commit in `positions`, and the following fields.
+---@field write_group (fun(session: any, group: table, failures: table[], stops: boolean, batch: any): true?, string?,
+--- string?)? Writes the rows of a group, and appends the rejected ones to `failures`.
 ---@field before_changes string? The statements that precede change records in a transaction.
 ---@field stops_at_failure boolean? If true, writing stops at once when a record fails that may not be skipped.
 
@@ -44,10 +47,15 @@ local M <const> = {}
 ---@field owner myco.workflow.position_owner
 ---@field tables myco.workflow.tables
 
+local function forget_tables(handle)
+  handle.tables:forget()
+  handle.tables.shadows:forget()
+end
+
 local function close_session(handle)
   if handle.session then handle.session:close() end
   handle.session = nil
-  handle.tables:forget()
+  forget_tables(handle)
 end
 
 local function connect_session(handle)
@@ -72,7 +80,7 @@ local function new_destination_tables(handle, library)
     return table_adapter.new {
       options = options, log = handle.context.log, library = library, dialect = driver.dialect,
       preview = driver.preview, session = function() return handle.session end,
-      find = function() return find_table(handle, name, keys) end,
+      find = function(future_key) return find_table(handle, name, future_key or keys) end,
       create = function(...) return targets.create(handle.session, name, keys or {}, ...) end,
       add = function(...) return targets.add(handle.session, ...) end,
       record_creation = function() return driver.positions.record_creation(handle.session, handle.owner, name) end,
@@ -101,6 +109,7 @@ local function open_writer(driver, options, context, is_preview)
     owner = positions.owner(context, options.home, driver.literal),
   }
   handle.tables = new_destination_tables(handle, native_library)
+  handle.tables.shadows = shadow_tables.new(handle)
   handle.tables.engine = driver.name
   ok, message, code = connect_session(handle)
   if ok and not options.create then ok, message, code = handle.tables:load() end
@@ -135,7 +144,7 @@ local function write_rows(handle, batch, groups, rejected)
     if group.what == "cascade" then
       ok, message, code = sql_cascade.apply(group)
     else
-      ok, message, code = driver.write_group(session, group, failures, groups.waits)
+      ok, message, code = driver.write_group(session, group, failures, groups.waits, batch)
     end
     if not ok then return nil, message, code end
     if driver.stops_at_failure and failures[1] and groups.waits then break end
@@ -166,11 +175,13 @@ local function run_transaction(handle, batch, at)
     local failures, ok
     failures, message, code = write_rows(handle, batch, groups, rejected)
     if failures then ok, message, code = store_failures(handle, batch, at, groups, failures) end
+    local notes_sql <const> = handle.tables.shadows:notes_sql()
+    if ok and notes_sql ~= "" then ok, message, code = session:query(notes_sql .. "select 1") end
     if ok then ok, message, code = driver.positions.commit(session, handle.owner, at) end
     core.fault(driver.name .. ".committed")
     if ok then return true, failures end
   end
-  handle.tables:forget()
+  forget_tables(handle)
   if not session.closed then session:query "rollback" end
   if write_decision == "done" then return true end
   if write_decision == "elsewhere" then return false, message end
@@ -179,9 +190,10 @@ end
 
 local function write_batch(handle, batch, at)
   local ok, message, code = connect_session(handle)
+  if ok then ok, message, code = handle.tables.shadows:begin_batch(at) end
   if ok then ok, message, code = handle.tables:follow(at) end
   if ok then ok, message, code = (handle.driver.write or run_transaction)(handle, batch, at) end
-  if ok == nil then handle.tables:forget() end -- The cause may be that a table was altered.
+  if not ok then forget_tables(handle) end -- The cause may be that a table was altered.
   return ok, message, code
 end
 

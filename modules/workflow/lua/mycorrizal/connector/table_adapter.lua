@@ -22,6 +22,8 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field parents string[]? tables that its foreign keys refer to
 ---@field origin string? The source table, if the table was created from a description. See described_table.lua.
 ---@field generated table<string, any>? The generated columns, which `columns` omits.
+---@field computed table<string, any>? The names of the generated columns. Fields with these names are omitted.
+---@field has_other_unique boolean? The table has a unique index or an exclusion constraint in addition to the key.
 
 --- The checks of a dry run that depend on the database. None of them changes the database.
 ---@class myco.workflow.preview
@@ -33,7 +35,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field options table the values of schema.OPTIONS for this table
 ---@field log fun(level: string, message: string)
 ---@field library any the connector's native module, which provides library.rows(columns)
----@field find fun(): myco.table_adapter.target?, string?, string?, boolean? See load().
+---@field find fun(key: string[]?): myco.table_adapter.target?, string?, string?, boolean? See load().
 ---@field create fun(types: table<string|integer, string>, sql_types: table<string, string>): true?, string?, string?
 ---@field add fun(target: myco.table_adapter.target, types: table<string|integer, string>,
 ---sql_types: table<string, string>): true?, string?, string?
@@ -45,6 +47,9 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field dialect myco.described_table.dialect
 ---@field description myco.table_schema? The source table's description, which a table created from it must match.
 ---@field types myco.table_schema? The known types of the columns that are created or added for fields.
+---@field source string? A source table whose change records this table receives.
+---@field future_key string[]? The key that the table gets after its copy. See table_key.lua.
+---@field lacks_shadow table? The states of the copies when it was found that the table cannot have a shadow.
 ---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.
 ---@field warned table<string, true>? The warnings that have been logged.
 ---@field record_creation fun(): boolean?, string?, string? Stores that the table was created; false if created before.
@@ -63,7 +68,7 @@ function M.new(fields) return setmetatable(fields, TableAdapter) end
 ---@return boolean? is_missing The table does not exist. The code ENOTFOUND can also mean a missing column or index.
 function TableAdapter:load()
   if self.target then return true end
-  local target_table, message, code, is_missing = self.find()
+  local target_table, message, code, is_missing = self.find(self.future_key)
   if not target_table then return nil, message, code, is_missing end
   self.target, self.rows = target_table, self.library.rows(target_table.columns)
   return true
@@ -137,6 +142,15 @@ local function make_columns_nullable(self)
   end
   if not column_changes[1] then return false end
   return self.dialect.alter(self, column_changes)
+end
+
+-- Loads a batch into self.rows. Returns the rejected rows, and the fields for which the table has no column.
+local function encode_rows(self, batch, ...)
+  local _, rejected, new_fields = self.rows:take(batch, self.options.columns == "ignore", ...)
+  for i = self.target.computed and not self.target.origin and #new_fields or 0, 1, -1 do
+    if self.target.computed[new_fields[i]] then new_fields[table.remove(new_fields, i)] = nil end
+  end
+  return rejected, new_fields
 end
 
 -- Alters the table so that it accepts the records. Returns whether it changed anything.
@@ -217,7 +231,7 @@ function TableAdapter:would(batch, ...)
   local ok, message, code, is_missing = self:load()
   if is_missing and self.options.create then return preview_create(self, batch, ...) end
   if not ok then return nil, message, code end
-  local _, rejected, new_fields = self.rows:take(batch, self.options.columns == "ignore", ...)
+  local rejected, new_fields = encode_rows(self, batch, ...)
   local column_mode = column_change_mode(self)
   local name = new_fields[1]
   if column_mode == "stop" and name then return nil, schema.no_column(self.target, name), "ENOTFOUND" end
@@ -266,7 +280,7 @@ function TableAdapter:take(batch, ...)
       if ok then ok, message, code = self:load() end
     end
     if not ok then return nil, message, code end
-    local _, rejected, new_fields = self.rows:take(batch, self.options.columns == "ignore", ...)
+    local rejected, new_fields = encode_rows(self, batch, ...)
     ok, message, code = alter_table_for_records(self, rejected, new_fields, added_columns)
     if not ok then
       if ok == nil then self.target = nil end

@@ -1,0 +1,70 @@
+-- MySQL's statements for shadow tables. Implements myco.shadow_tables.dialect.
+
+local create_table <const> = require "connectors.mysql.create_table"
+local mysql_session <const> = require "connectors.mysql.session"
+local target_table <const> = require "connectors.mysql.target_table"
+
+local quote_name <const> = mysql_session.quote_name
+
+local M <const> = {
+  delete = "delete t from $table t",
+  update = "update $table t join $shadow s on $same set $assignments where $differs",
+  assignment = "t.$name = s.$name",
+  insert = "insert into $table ($names)",
+}
+
+function M.quote_name(_, name) return quote_name(name) end
+
+function M.quote_text(session, text) return session:quote_text(text) end
+
+function M.is_equal(column)
+  if column.collation or column.kind == "json" then return "cast(t.$name as binary) <=> cast(s.$name as binary)" end
+  return "t.$name <=> s.$name"
+end
+
+-- Selects each index of a table, whether it is unique, and its columns.
+local INDEXES_SQL <const> = [[select index_name, non_unique = 0, column_name from information_schema.statistics
+  where table_schema = database() and table_name = '%s' order by index_name, seq_in_index]]
+
+-- The outer join makes the columns nullable, because a deleted row has only its key.
+local CREATE_DELETED_SQL <const> = [[create table %s (mycorrizal_row bigint auto_increment primary key)
+  engine = InnoDB select %s from (select 1) one left join %s t on false where false]]
+
+-- Returns the clauses that drop the indexes of a shadow, except those for its key. A counter needs an index of its own.
+local function drop_index_clauses(rows, target)
+  local is_key <const>, indexes <const>, clauses <const> = {}, {}, {}
+  for _, name in ipairs(target.keys) do is_key[name] = true end
+  for _, row in ipairs(rows) do
+    local index <const> = indexes[row[1]] or { is_for_key = row[2] == "1", count = 0 }
+    indexes[row[1]], index.is_for_key, index.count = index, index.is_for_key and is_key[row[3]], index.count + 1
+  end
+  indexes[target_table.KEY_HASH_INDEX], indexes[target_table.KEY_PREFIX_INDEX] = nil, nil
+  for name, index in pairs(indexes) do
+    if not (index.is_for_key and index.count == #target.keys) then
+      clauses[#clauses + 1] = "drop index " .. quote_name(name)
+    end
+  end
+  if clauses[1] and target.counter then clauses[#clauses + 1] = ("add key (%s)"):format(quote_name(target.counter)) end
+  return clauses
+end
+
+---@param adapter myco.table_adapter
+---@param shadow myco.shadow
+---@return any ok
+---@return string? message
+---@return string? code
+function M.create(adapter, shadow)
+  local session <const>, target <const> = adapter.session(), adapter.target --[[@as connectors.mysql.target]]
+  local rows <const>, message, code =
+    session:query(("create table %s like %s; "):format(shadow.name, target.sql) .. INDEXES_SQL:format(shadow.name))
+  if not rows then return nil, message, code end
+  local clauses <const>, names <const> = drop_index_clauses(rows, target), {}
+  if shadow.adds_key then
+    clauses[#clauses + 1] = create_table.add_key_clauses(adapter, assert(adapter.description))
+  end
+  for i, column in ipairs(target.columns) do names[i] = "t." .. quote_name(column.name) end
+  return session:query(("alter table %s %s; %s"):format(shadow.name, table.concat(clauses, ", "),
+    shadow.deleted and CREATE_DELETED_SQL:format(shadow.deleted, table.concat(names, ", "), target.sql) or "do 0"))
+end
+
+return M

@@ -170,6 +170,8 @@ return {
     tests = [[
       spec/connectors/changes_spec.lua spec/connectors/mysql_spec.lua spec/connectors/mysql_changes_spec.lua
       spec/connectors/mysql_changes_conformance_spec.lua spec/connectors/mysql_changes_random_spec.lua
+      spec/connectors/mysql_changes_cascades_spec.lua spec/connectors/mysql_changes_dump_random_spec.lua
+      spec/connectors/mysql_changes_statements_spec.lua
       spec/connectors/sql_create_spec.lua spec/connectors/sql_create_backlog_spec.lua
       spec/connectors/sql_create_from_mysql_spec.lua spec/connectors/sql_create_values_spec.lua
       spec/connectors/sql_names_spec.lua spec/connectors/sql_source_end_spec.lua spec/connectors/tables_spec.lua

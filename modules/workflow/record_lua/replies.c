@@ -69,9 +69,15 @@ static bool is_same_scalar(
     if (sent.type == REC_MAP) return reply.type == REC_NULL && batch->data[sent.offset] == 'n';
     if (sent.type < REC_STRING) return sent.type == reply.type;
     if (sent.type > REC_UUID || reply.type != REC_STRING) return false;
-    if (sent.type == REC_BYTES && compare->is_typed) return false;
-    sent = rec_cell_as_text(batch, sent);
+    sent = rec_cell_unescaped(batch, sent);
     reply = rec_cell_unescaped(batch, reply);
+    if (sent.type == REC_BYTES) { /* It is never nested, so `out` is free. */
+        myco_buf_clear(compare->out);
+        rec_write_base64(compare->out, rec_cell_text(batch, sent));
+        batch->failed |= compare->out->failed;
+        return !compare->is_typed &&
+               slices_equal(myco_buf_as_slice(compare->out), rec_cell_text(batch, reply));
+    }
     return slices_equal(rec_cell_text(batch, sent), rec_cell_text(batch, reply));
 }
 

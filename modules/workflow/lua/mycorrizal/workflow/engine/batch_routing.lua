@@ -180,7 +180,7 @@ end
 ---@return string? code
 function M.route_batch(node, batch, range, store_failures, known_count, sample_cursor)
   local ok, message, code = true, nil, nil
-  if not known_count then batch:save_originals() end -- A failed record is retried from the source's step.
+  if node.names[0] then batch:save_originals() end -- This is the source, from which a failed record is retried.
   if node.steps then
     ok, message, code = run_steps(node, batch, range.samples, sample_cursor)
     if not ok then return nil, message, code end

@@ -164,6 +164,24 @@ describe("redis", function()
     assert.same({ "3", "0" }, run())
   end)
 
+  it("makes one record of each list element, whatever it contains", function()
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local definition <const> = helper.write(folder .. "/odd.lua",
+      ('return { { "redis", url = %q, list = "odd" }, { "keep", fields = { "a", "value" } }, { "stdout" } }')
+        :format(server.url))
+    for elements, records in pairs {
+      [ [["{\"a\":\n1}" "" 7]] ] = '{"a": 1}\n{"value":""}\n{"value":"7"}\n',
+      [ [["x\n{\"a\":1}" ""]] ] = '{"value":"x\\n{\\"a\\":1}"}\n{"value":""}\n',
+      [ [["\xef\xbb\xbf{}"]] ] = '{"value":"\xef\xbb\xbf{}"}\n',
+    } do
+      server:tell(("rpush odd %s\n"):format(elements))
+      local ran <const> =
+        helper.run_program { helper.build .. "/bin/mycorrizal", "workflow", "run", definition, "--once" }
+      assert.equal(records, ran.out, ran.err)
+    end
+  end)
+
   it("reads a list as a user who may not run scripts", function()
     local folder <const> = helper.new_folder()
     finally(function() helper.remove(folder) end)

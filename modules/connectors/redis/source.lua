@@ -8,6 +8,7 @@
 local connection <const> = require "connectors.redis.connection"
 local gaps <const> = require "mycorrizal.connector.gaps"
 local read_stream <const> = require "connectors.redis.read_stream"
+local record <const> = require "mycorrizal.record" --[[@as any]] -- resp_lines() is not part of the public API.
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
 local redis <const> = require "mycorrizal.io.redis"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
@@ -25,7 +26,7 @@ if #elements > 0 then
   redis.call("RPUSH", KEYS[2], unpack(elements))
   redis.call("LTRIM", KEYS[1], #elements, -1)
 end
-return elements]]
+return #elements]]
 
 M.options = {
   stream = {
@@ -63,6 +64,7 @@ for name, option in pairs(connection.options) do M.options[name] = option end
 ---@field private is_script_rejected boolean? lists: the server does not run MOVE_SCRIPT for this user
 ---@field private reconnect_offset integer? lists: the offset at the last reconnect; see recheck_after_reconnect()
 ---@field private furthest table? keys: the position of the destination that is furthest ahead
+---@field private overflow string? why the current page does not fit in the batch
 ---@field private lag integer? records that remain to be read; nil if unknown
 
 function M.before(a, b)
@@ -119,45 +121,68 @@ local function reset_acks_on_reconnect(self, client)
 end
 
 local function move_one_by_one(self, client, limit)
-  local commands <const>, elements <const> = {}, {}
+  local commands <const>, count = {}, 0
   for i = 1, limit do commands[i] = { "LMOVE", self.options.list, self.processing_key, "LEFT", "RIGHT" } end
-  local replies, message, code = client:pipeline(commands)
-  if replies then message, code = redis.reply_error(replies[1]) end
-  if message then return nil, message, code end
-  for _, reply in ipairs(replies) do elements[#elements + 1] = reply or nil end
-  return elements
+  local replies <const>, message, code = client:pipeline(commands)
+  if not replies then return nil, message, code end
+  for _, reply in ipairs(replies) do count = count + (type(reply) == "string" and 1 or 0) end
+  if count == 0 and replies[1] then return nil, redis.reply_error(replies[1]) end
+  return count
 end
 
--- Moves up to `limit` elements to the processing list, and returns them.
+-- Moves up to `limit` elements to the end of the processing list, and returns their number.
 local function move_elements(self, client, limit)
   if not self.is_script_rejected then
-    local elements <const>, message, code =
+    local count <const>, message, code =
       client:call("EVAL", MOVE_SCRIPT, 2, self.options.list, self.processing_key, limit)
-    if code ~= "EDENIED" and code ~= "EINVAL" then return elements, message, code end
+    if code ~= "EDENIED" and code ~= "EINVAL" then return count, message, code end
     self.is_script_rejected = true -- If the cause is not the script, LMOVE reports it.
   end
   return move_one_by_one(self, client, limit)
 end
 
+local function clear_batch(self)
+  self.batch:turn()
+  self.batch:seek(0, 0)
+  self.overflow = nil
+end
+
+-- Appends JSON Lines to the batch. If they do not fit, the page is read again later.
+local function add_lines(self, lines)
+  local ok <const>, message = self.batch:fill(lines)
+  if not ok then self.overflow = message end
+end
+
+-- Reads a range of the processing list into the batch, and returns the number of elements.
+local function read_elements(self, client, first, last)
+  return client:call_into({
+    take = function(...) return record.resp_lines(self.batch, ...) end,
+    add = function(element) add_lines(self, record_encoding.line(element) .. "\n") end,
+  }, "LRANGE", self.processing_key, first, last)
+end
+
 local function read_list(self, client)
-  local elements, message, code = reset_acks_on_reconnect(self, client)
-  if elements then elements, message, code = trim_acknowledged(self, client) end
-  if not elements then return nil, message, code end
+  local ok, message, code = reset_acks_on_reconnect(self, client)
+  if ok then ok, message, code = trim_acknowledged(self, client) end
+  if not ok then return nil, message, code end
   local first_index <const>, limit = self.position.offset - self.trimmed_offset, next_batch_element_limit(self)
-  elements, message, code = client:call("LRANGE", self.processing_key, first_index, first_index + limit - 1)
-  if elements and not elements[1] then elements, message, code = move_elements(self, client, limit) end
-  if not elements then return nil, message, code end
-  self.lag = #elements < limit and 0 or client:call("LLEN", self.options.list) -- errors surface at the next read
-  if not elements[1] and self.context.once then return false end
-  if not elements[1] then -- Wait for an element. If one arrives, the next read returns it.
-    local moved
-    moved, message, code = client:call("BLMOVE", self.options.list, self.processing_key, "LEFT", "RIGHT", BLMOVE_WAIT_S)
-    if moved == nil then return nil, message, code end
-    return {}
+  local count
+  count, message, code = read_elements(self, client, first_index, first_index + limit - 1)
+  if count == 0 then
+    count, message, code = move_elements(self, client, limit)
+    if count and count > 0 then count, message, code = read_elements(self, client, -count, -1) end
   end
-  for i, value in ipairs(elements) do elements[i] = record_encoding.line(value) end
-  self.position = { offset = self.position.offset + #elements }
-  return elements
+  if not count then return nil, message, code end
+  self.lag = count < limit and 0 or client:call("LLEN", self.options.list) -- errors surface at the next read
+  if count > 0 then
+    self.position = { offset = self.position.offset + count }
+    return {}, true
+  end
+  if self.context.once then return false end
+  local moved -- Wait for an element. If one arrives, the next read returns it.
+  moved, message, code = client:call("BLMOVE", self.options.list, self.processing_key, "LEFT", "RIGHT", BLMOVE_WAIT_S)
+  if moved == nil then return nil, message, code end
+  return {}
 end
 
 -- Returns the values and the types of the keys, in two round trips. Only strings and hashes are fetched.
@@ -237,16 +262,15 @@ function M.read(self)
     if not client then return nil, message, code end
     local previous_position <const> = self.position
     local lines
+    clear_batch(self)
     lines, message, code = self.mode.read(self, client)
     if lines == nil then return nil, message, code end
     if not lines then return nil end
-    if lines[1] or message then -- Here `message` is not an error: if true, the position must be stored.
-      self.batch:turn()
-      self.batch:seek(0, 0)
-      if not lines[1] then return self.batch, self.part, self.position end
-      local ok
-      ok, message, code = self.batch:fill(table.concat(lines, "\n") .. "\n")
-      if ok then ok, message, code = self.parser:parse(self.batch, true) end
+    if lines[1] or message then -- Here `message` is not an error: if true, the batch is returned even without lines.
+      if lines[1] then add_lines(self, table.concat(lines, "\n") .. "\n") end
+      local ok = nil
+      message, code = self.overflow, "ENOMEM"
+      if not self.overflow then ok, message, code = self.parser:parse(self.batch, true) end
       if not ok then -- The page is too large, so it is read again with half the size.
         self.position, self.page_size = previous_position, math.max(1, self.page_size // 2)
         return nil, message, code

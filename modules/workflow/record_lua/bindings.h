@@ -135,6 +135,8 @@ void myco__push_comparison_function(lua_State *L);
 
 void myco__register_text_functions(lua_State *L); /* Adds text.c's functions to the table on top. */
 int myco__syslog_frames_to_lines(lua_State *L);
+int myco__resp_to_lines(lua_State *L);
+void myco__register_whole_file_functions(lua_State *L); /* Adds them to the table on top. */
 
 /* These functions register the userdata types when the module is opened. */
 void myco__define_record_type(

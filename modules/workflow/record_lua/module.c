@@ -6,7 +6,6 @@
 #include "base/err.h"
 #include "bridge/bind/bind.h"
 #include "record/parser.h"
-#include "record_lua/whole_files.h"
 
 #define MYCO_LUA_PARSER "mycorrizal.record.parser"
 
@@ -170,7 +169,7 @@ int luaopen_record(lua_State *L)
     static const luaL_Reg parser[] = {{"parse", parser_parse}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"engine", new_engine},
         {"find_header", myco__find_sheet_header}, {"syslog_lines", myco__syslog_frames_to_lines},
-        {NULL, NULL}};
+        {"resp_lines", myco__resp_to_lines}, {NULL, NULL}};
     bind_host_library(L);
     myco__define_record_type(L, MYCO_LUA_RECORD_ENGINE, engine, engine_gc);
     myco__define_record_type(L, MYCO_LUA_PARSER, parser, parser_gc);

@@ -1,8 +1,6 @@
 /* Reads a file into a field, or writes a field as a file, for the connector `documents`. Each takes
  * one job of the thread pool. The content never becomes a Lua string, whose size would make the
  * garbage collector run after every few files. */
-#include "record_lua/whole_files.h"
-
 #include <inttypes.h>
 #include <stdio.h>
 

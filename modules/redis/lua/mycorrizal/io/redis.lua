@@ -15,11 +15,18 @@ local PROTOCOL_ERROR <const> = { message = "the server's reply is not valid RESP
 local PERMANENT_ERRORS <const> = { WRONGTYPE = true, ERR = true, NOPROTO = true, CROSSSLOT = true }
 local AUTH_ERRORS <const> = { NOAUTH = true, WRONGPASS = true, NOPERM = true }
 
+--- Receives the elements of an array of strings.
+---@class myco.io.redis.sink
+---@field take fun(buffer: string, position: integer, count: integer): integer, integer Consumes up to `count` elements,
+--- which are still encoded in RESP. Returns the new position, and how many it has consumed.
+---@field add fun(element: string) Receives an element that take() has left.
+
 ---@class myco.io.redis
 ---@field private settings table
 ---@field private stream any
 ---@field private buffer string Received bytes.
 ---@field private position integer The index of the first unread byte in `buffer`.
+---@field private sink myco.io.redis.sink?
 local Client <const> = {}
 Client.__index = Client
 
@@ -55,20 +62,19 @@ local function read_bytes(self, size)
   return table.concat(pieces):sub(1, -3)
 end
 
--- Reads the leading elements of an array that are bulk strings and have arrived completely. Returns the next index.
-local function read_buffered_strings(self, elements, index, count)
-  local buffer <const>, position = self.buffer, self.position
-  while index <= count do
-    local size <const>, first <const> = buffer:match("^%$(%d%d?%d?%d?%d?%d?)\r\n()", position)
-    local after <const> = size and first + tonumber(size) + 2
-    if not after or after > #buffer + 1 then break end
-    elements[index], index, position = buffer:sub(first, after - 3), index + 1, after
+local read_reply
+
+local function read_into_sink(self, count)
+  local left = count
+  while left > 0 do
+    local position <const>, taken <const> = self.sink.take(self.buffer, self.position, left)
+    self.position, left = position, left - math.max(taken, 1)
+    if taken == 0 then self.sink.add(read_reply(self)) end
   end
-  self.position = position
-  return index
+  return count
 end
 
-local function read_reply(self)
+function read_reply(self)
   local line = read_line(self)
   local kind, rest = line:sub(1, 1), line:sub(2)
   if kind == "+" then return rest end
@@ -79,12 +85,9 @@ local function read_reply(self)
   if header_number < 0 then return false end
   if kind == "$" then return read_bytes(self, header_number) end
   if kind ~= "*" then error(PROTOCOL_ERROR, 0) end
-  local elements <const> = {}
-  local index = read_buffered_strings(self, elements, 1, header_number)
-  while index <= header_number do
-    elements[index] = read_reply(self)
-    index = read_buffered_strings(self, elements, index + 1, header_number)
-  end
+  if self.sink then return read_into_sink(self, header_number) end
+  local elements = {}
+  for i = 1, header_number do elements[i] = read_reply(self) end
   return elements
 end
 
@@ -186,6 +189,18 @@ function Client:call(...)
   message, code = M.reply_error(replies[1])
   if message then return nil, message, code end
   return replies[1]
+end
+
+--- Like call(), for a command that returns an array of strings. Passes them to `sink`, and returns their number.
+---@param sink myco.io.redis.sink
+---@param ... string|number
+---@return integer? count
+---@return string? message
+---@return string? code
+function Client:call_into(sink, ...)
+  local _ <close> = setmetatable({}, { __close = function() self.sink = nil end })
+  self.sink = sink
+  return self:call(...)
 end
 
 function Client:close()

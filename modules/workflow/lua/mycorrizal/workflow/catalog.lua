@@ -52,6 +52,7 @@ local M <const> = {}
 ---@field schemas (fun(handle: any): table<string, table>?)? See connector/table_schema.lua.
 ---@field copies (fun(handle: any): myco.workflow.copy[])? The unfinished table copies, the current one first.
 ---@field inspect (fun(options: table, context: table): myco.verify.source?, string?)? See verify/databases.lua.
+---@field copy_states (fun(handle: any): table<string, myco.copy_state>?)? See connector/shadow_tables.lua.
 ---@field resyncs boolean? Whether open() schedules new copies of the tables in `context.resync`.
 ---@field lag fun(handle: any): number?
 ---@field backlog (fun(handle: any): string[]?)? Returns the parts with unread records, or nil if some are not known.

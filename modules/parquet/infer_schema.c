@@ -222,7 +222,7 @@ void pq_observe(
         int i = __builtin_ctz(left);
         if (!pq_value_fits(inference, &candidates[i].type, *value))
             stats->excluded |= (uint16_t)BIT(i);
-        else if (!is_first && is_recent(value))
+        else if (left == (BIT(i) | BIT(i + 2)) && is_recent(value))
             break; /* The only other candidate is the same type in nanoseconds. */
     }
 }

@@ -34,7 +34,8 @@ local function write_input(path, first, last)
   assert(batch:fill(table.concat(lines)))
   assert(assert(engine:parser "jsonl"):parse(batch, true))
   local encoder <const> = spools.series({ path = path }, { log = error }):encoder()
-  assert(output.convert_spool(helper.write(path, encoder:encode(batch, SCHEMAS, true) .. encoder:finish()), path, error))
+  helper.write(path, encoder:encode(batch, SCHEMAS, true) .. encoder:finish())
+  assert(output.convert_spool(path, path, error))
   return path
 end
 

@@ -43,6 +43,7 @@ end
 ---@class myco.parquet_series
 ---@field buffer myco.parquet_spool.buffer? The latest batch of any of its spools.
 ---@field private options table The destination's options.
+---@field private step string The name of the destination's step.
 ---@field private log myco.io.parquet.log
 ---@field private has_table_groups boolean Each table has its own files, and therefore its own columns.
 ---@field private is_restarted boolean The saved columns belong to other files, and do not restrict the types.
@@ -67,8 +68,8 @@ local series_by_engine <const> = setmetatable({}, { __mode = "k" })
 ---@return myco.parquet_series
 function M.series(options, context, state)
   return setmetatable({
-    options = options, log = context.log, saved = state and state.columns or {}, groups = {},
-    sequence = state and state.sequence or 0,
+    options = options, log = context.log, step = context.step, saved = state and state.columns or {},
+    groups = {}, sequence = state and state.sequence or 0,
     has_table_groups = options.template and options.path:find "{_table[}:]" ~= nil,
     is_restarted = state ~= nil and (state.path ~= options.path or context.start == "start"),
   }, Series)
@@ -169,7 +170,7 @@ function SpoolEncoder:encode_to_buffer(batch, types, is_first)
   group.columns:encode(batch, series.buffer, is_first and M.HEADER or "")
   for _, description in ipairs(descriptions) do declare_columns(group, description, true) end
   local warnings <const>, message, code = group.columns:adapt()
-  if not warnings then return nil, message, code end
+  if not warnings then return nil, ("%s: %s"):format(series.step, message), code end
   log_warnings(series, warnings)
   return series.buffer
 end

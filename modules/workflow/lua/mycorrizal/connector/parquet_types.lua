@@ -59,7 +59,8 @@ function M.pack_file(columns) return pack_type("", { id = STRUCT_TYPE }, columns
 
 -- Returns the type at `pos`, whose children stay packed, and the position after it.
 local function unpack_type(packed, pos)
-  local type <const>, count = { children = {} }, nil
+  local type <const> = { children = {} }
+  local count
   type.id, type.flags, type.precision, type.scale, type.name, count, pos = PACKED_FORMAT:unpack(packed, pos)
   for i = 1, count do
     local _, next_pos <const> = unpack_type(packed, pos)

@@ -38,13 +38,14 @@ describe("a backfill with aggregate", function()
   end
 
   local function command(sources, after, ...)
-    local path <const> = helper.write(folder .. "/sums.lua", ("return { %s, %s }"):format(sources, AGGREGATE:format(after)))
+    local path <const> =
+      helper.write(folder .. "/sums.lua", ("return { %s, %s }"):format(sources, AGGREGATE:format(after)))
     return { helper.build .. "/bin/mycorrizal", "workflow", "run", path, ... }
   end
 
   local function spill_files()
     local paths <const> = {}
-    for _, path in ipairs(helper.files_below(folder)) do paths[#paths + 1] = path:match ".*/windows$" end
+    for _, path in ipairs(helper.files_below(folder)) do paths[#paths + 1] = path:match ".*/windows%-%x+$" end
     return paths
   end
 

@@ -4,6 +4,7 @@ local field_template <const> = require "mycorrizal.connector.field_template"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local record <const> = require "mycorrizal.record"
+local time_options <const> = require "mycorrizal.connector.time_options"
 
 -- Prints, around each change of the clocks: the zone, a Unix time, its local time, the start and the end of its day,
 -- a time without a zone, and that time in the zone.
@@ -47,7 +48,7 @@ describe("times", function()
     assert.equal(0, result.status, result.err)
     for line in result.out:gmatch "[^\n]+" do
       local zone, second, shown, day_start, day_end, naive, assumed = table.unpack(json.decode(line))
-      local calendar <const> = assert(record.calendar { zone = zone })
+      local calendar <const> = assert(time_options.calendar { zone = zone })
       local start_ms <const> = calendar:window_start(86400000, second * 1000)
       assert.same({ shown, assumed, day_start * 1000, day_end * 1000 }, {
         apply({ "cast", fields = { t = "timestamp" }, zone = zone }, second),
@@ -77,7 +78,9 @@ describe("times", function()
   end)
 
   it("are not guessed from other numbers", function()
-    for _, number in ipairs { "0", "45000", "20260101", "20260101120000", "946684800000", "-1767225600", '"0176722560"' } do
+    for _, number in ipairs {
+      "0", "45000", "20260101", "20260101120000", "946684800000", "-1767225600", '"0176722560"',
+    } do
       assert.matches("set `unit`", apply({ "cast", fields = { t = "timestamp" } }, number))
     end
     assert.matches("not a valid", apply({ "cast", fields = { t = "timestamp" }, unit = "s" }, "1767225600000"))

@@ -144,7 +144,7 @@ function destination.flush(self, is_end)
   return {
     state = assert(value.encode {
       windows = self.windows:export_state(), closed = self.closed, last = self.last_closed,
-      spill = self.spill:export_state(), types = self.types,
+      spill = self.spill.runs, types = self.types,
     }),
   }
 end
@@ -158,10 +158,10 @@ end
 function destination.stored(self)
   self.last_stored = self.last_closed
   wake_reader(self)
-  return self.spill:remove_if_empty()
+  return self.spill:remove_unused()
 end
 
-function destination.close(self) self.spill:close() end
+function destination.close() end
 
 -- ── Source side ──
 

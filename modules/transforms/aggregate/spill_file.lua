@@ -1,9 +1,9 @@
 -- Holds on disk the open windows that do not fit into memory, as in a backfill of files that cover the same period.
--- Each spill appends one run of windows, sorted by time. A window's entry ends with the header of the next one:
+-- Each spill writes one file, a run of windows that are sorted by time. An entry ends with the header of the next one:
 --
 --     groups │ next start, next size │ groups │ next start, next size │ … │ groups │ 0, 0
 --
--- The step's stored state has the file's length and a cursor for each run. Later bytes are discarded after a crash.
+-- The step's stored state has a cursor for each run. A file is deleted once the stored state no longer refers to it.
 
 local file <const> = require "mycorrizal.io.file"
 local value <const> = require "mycorrizal.util.value"
@@ -12,72 +12,75 @@ local M <const> = {}
 
 local HEADER <const> = "<i8I4"
 local HEADER_BYTES <const> = HEADER:packsize()
+local READ_AHEAD_BYTES <const> = 16 << 10
+local NAME_PREFIX <const> = "windows-"
 
----@class transforms.aggregate.spill_state
----@field id string Random, and the first bytes of the file. It exposes a state that belongs to an earlier file.
----@field length integer
----@field runs { time: integer, offset: integer, size: integer }[] The next window of each run, oldest run first.
+---@class transforms.aggregate.run The next window of a file.
+---@field name string
+---@field time integer
+---@field offset integer
+---@field size integer
 
 ---@class transforms.aggregate.spill_file
----@field state transforms.aggregate.spill_state? Nil while no windows are on disk.
+---@field runs transforms.aggregate.run[] Oldest first. This is the state to store.
 ---@field private directory string
----@field private path string
----@field private descriptor integer?
+---@field private buffers table<string, { offset: integer, bytes: string }> What was read last from each file.
+---@field private has_unused boolean Some file may have no run.
 local SpillFile <const> = {}
 SpillFile.__index = SpillFile
 
---- Opens the file to which a stored state refers, if any.
+local function path_of(self, name) return self.directory .. "/" .. name end
+
+--- Checks that the files of a stored state exist.
 ---@param directory string
----@param state transforms.aggregate.spill_state?
+---@param runs transforms.aggregate.run[]?
 ---@return transforms.aggregate.spill_file?
 ---@return string? message
 ---@return string? code
-function M.open(directory, state)
-  local self <const> = setmetatable({ directory = directory, path = directory .. "/windows", state = state }, SpillFile)
-  if not state then return self end
-  local message, code
-  self.descriptor, message, code = file.open(self.path, "r")
-  if not self.descriptor and code ~= "ENOTFOUND" then return nil, message, code end
-  local stat <const> = self.descriptor and file.stat_open(self.descriptor)
-  if stat and stat.size >= state.length and file.read(self.descriptor, #state.id, 0) == state.id then return self end
-  self:close()
-  return nil, ("the open windows of a backfill were in %s, which this machine does not have: run the workflow where it "
-    .. "ran before, or restart it with --from start"):format(self.path), "EINVAL"
+function M.open(directory, runs)
+  local self <const> =
+    setmetatable({ directory = directory, runs = runs or {}, buffers = {}, has_unused = true }, SpillFile)
+  for _, run in ipairs(self.runs) do
+    local stat <const>, message, code = file.stat(path_of(self, run.name))
+    if code == "ENOTFOUND" then
+      return nil, ("open time windows were stored in %s, which does not exist: run the workflow where it ran before, "
+        .. "or restart it with --from start"):format(path_of(self, run.name)), "EINVAL"
+    end
+    if not stat then return nil, message, code end
+  end
+  return self
 end
 
-local function write_at(path, offset, bytes)
+local function write_file(path, bytes)
   local descriptor <const>, open_error, open_code = file.open(path, "a")
   if not descriptor then return nil, open_error, open_code end
   local _ <close> = setmetatable({}, { __close = function() file.close(descriptor) end })
-  local ok, message, code = file.truncate(descriptor, offset)
+  local ok, message, code = file.truncate(descriptor, 0)
   if ok then ok, message, code = file.append(descriptor, bytes) end
   if ok then ok, message, code = file.sync(descriptor) end
   return ok, message, code
 end
 
---- Durably appends a run.
+--- Durably adds a run.
 ---@param windows { time: integer, groups: table }[] Sorted by time, and not empty.
 ---@return true?
 ---@return string? message
 ---@return string? code
 function SpillFile:append(windows)
-  local state <const> = self.state or { id = ("%016x"):format(math.random(0)), length = 0, runs = {} }
-  local pieces <const> = { self.state and "" or state.id }
+  local pieces <const> = {}
   for i, window in ipairs(windows) do
     local bytes <const> = assert(value.encode(window.groups))
-    pieces[#pieces + 1] = i > 1 and HEADER:pack(window.time, #bytes) or ""
+    if i > 1 then pieces[#pieces + 1] = HEADER:pack(window.time, #bytes) end
     pieces[#pieces + 1] = bytes
   end
-  local bytes <const> = table.concat(pieces) .. HEADER:pack(0, 0)
-  local ok, message, code = write_at(self.path, state.length, bytes)
-  if ok and not self.state then ok, message, code = file.sync_directory(self.directory) end
-  if ok and not self.descriptor then
-    ok, message, code = file.open(self.path, "r")
-    self.descriptor = ok
-  end
+  pieces[#pieces + 1] = HEADER:pack(0, 0)
+  local path <const> = path_of(self, NAME_PREFIX .. "new")
+  local name <const> = ("%s%016x"):format(NAME_PREFIX, math.random(0))
+  local ok, message, code = write_file(path, table.concat(pieces))
+  if ok then ok, message, code = file.rename(path, path_of(self, name)) end
+  if ok then ok, message, code = file.sync_directory(self.directory) end
   if not ok then return nil, message, code end
-  state.runs[#state.runs + 1] = { time = windows[1].time, offset = state.length + #pieces[1], size = #pieces[3] }
-  self.state, state.length = state, state.length + #bytes
+  self.runs[#self.runs + 1] = { name = name, time = windows[1].time, offset = 0, size = #pieces[1] }
   return true
 end
 
@@ -85,55 +88,71 @@ end
 ---@return integer?
 function SpillFile:earliest()
   local earliest
-  for _, run in ipairs(self.state and self.state.runs or {}) do earliest = math.min(earliest or run.time, run.time) end
+  for _, run in ipairs(self.runs) do earliest = math.min(earliest or run.time, run.time) end
   return earliest
 end
 
---- Removes a window, and returns its groups from each run, oldest run first. Changes nothing if it fails.
+-- Returns the bytes of a run's next entry. They are fewer if the file was truncated.
+local function read_entry(self, run)
+  local buffer, size <const> = self.buffers[run.name], run.size + HEADER_BYTES
+  if not buffer or run.offset + size > buffer.offset + #buffer.bytes then
+    local descriptor <const>, open_error, open_code = file.open(path_of(self, run.name), "r")
+    if not descriptor then return nil, open_error, open_code end
+    local _ <close> = setmetatable({}, { __close = function() file.close(descriptor) end })
+    local bytes <const>, message, code = file.read(descriptor, math.max(size, READ_AHEAD_BYTES), run.offset)
+    if not bytes then return nil, message, code end
+    buffer = { offset = run.offset, bytes = bytes }
+    self.buffers[run.name] = size < READ_AHEAD_BYTES and buffer or nil
+  end
+  return buffer.bytes:sub(run.offset - buffer.offset + 1, run.offset - buffer.offset + size)
+end
+
+--- Removes a window, and returns its groups from each run, oldest run first. Removes nothing if it fails.
 ---@param time integer No earlier window may be on disk.
 ---@return table<string, transforms.aggregate.group>[]?
 ---@return string? message
 ---@return string? code
 function SpillFile:take(time)
   local found <const>, runs <const> = {}, {}
-  if not self.state then return found end
-  for _, run in ipairs(self.state.runs) do
+  for _, run in ipairs(self.runs) do
     if run.time == time then
-      local bytes <const>, message, code = file.read(self.descriptor, run.size + HEADER_BYTES, run.offset)
+      local bytes <const>, message, code = read_entry(self, run)
       if not bytes then return nil, message, code end
       local groups <const> = #bytes == run.size + HEADER_BYTES and value.decode(bytes:sub(1, run.size))
       if type(groups) ~= "table" then
-        return nil, ("%s is corrupt: restart the workflow with --from start"):format(self.path), "EINVAL"
+        return nil, ("%s is corrupt: restart the workflow with --from start"):format(path_of(self, run.name)), "EINVAL"
       end
       local next_time <const>, size <const> = HEADER:unpack(bytes, run.size + 1)
       found[#found + 1] = groups
-      runs[#runs + 1] = size > 0 and { time = next_time, offset = run.offset + #bytes, size = size } or nil
+      if size > 0 then
+        runs[#runs + 1] = { name = run.name, time = next_time, offset = run.offset + #bytes, size = size }
+      else
+        self.buffers[run.name], self.has_unused = nil, true
+      end
     else
       runs[#runs + 1] = run
     end
   end
-  self.state.runs = runs
+  self.runs = runs
   return found
 end
 
---- Returns the state to store.
----@return transforms.aggregate.spill_state?
-function SpillFile:export_state() return self:earliest() and self.state or nil end
-
---- Deletes the file if all its windows were taken. Call it only after export_state()'s result is stored.
+--- Deletes the files that have no run. Call it only after `runs` is stored.
 ---@return true?
 ---@return string? message
 ---@return string? code
-function SpillFile:remove_if_empty()
-  if not self.state or self:earliest() then return true end
-  self:close()
-  self.state = nil
-  return file.remove(self.path)
-end
-
-function SpillFile:close()
-  if self.descriptor then file.close(self.descriptor) end
-  self.descriptor = nil
+function SpillFile:remove_unused()
+  if not self.has_unused then return true end
+  local is_used <const> = {}
+  for _, run in ipairs(self.runs) do is_used[run.name] = true end
+  for name in file.entries(self.directory) do
+    if name:sub(1, #NAME_PREFIX) == NAME_PREFIX and not is_used[name] then
+      local ok <const>, message, code = file.remove(path_of(self, name))
+      if not ok then return nil, message, code end
+    end
+  end
+  self.has_unused = false
+  return true
 end
 
 return M

@@ -5,6 +5,7 @@ local json <const> = require "mycorrizal.json"
 local value_kinds <const> = require "transforms.aggregate.value_kinds"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
+local time_options <const> = require "mycorrizal.connector.time_options"
 
 local M <const> = {}
 
@@ -93,7 +94,7 @@ function M.new(options, saved, log, spill)
     options = options, fields = all_fields, every_ms = math.floor(options.every * 1000),
     late_ms = math.floor(options.late * 1000), groups = saved.groups, count = group_count, high_ms = saved.high_ms,
     closed_ms = saved.closed_ms, seen_kinds = seen_kinds, warned = {}, log = log, keys_by_window = keys_by_window,
-    calendar = assert(record.calendar { zone = options.zone, unit = options.unit }), spill = spill,
+    calendar = assert(time_options.calendar(options)), spill = spill,
     batch_high_ms = EARLIEST_TIME_MS,
   }, AggregateWindows)
 end

@@ -1,8 +1,8 @@
 -- Validates a step's options against their declarations, converts them, and suggests corrections for misspelled names.
 
 local core <const> = require "mycorrizal.core"
-local record <const> = require "mycorrizal.record"
 local text <const> = require "mycorrizal.text"
+local time_options <const> = require "mycorrizal.connector.time_options"
 
 local M <const> = {}
 
@@ -47,8 +47,8 @@ local function convert_value(option, value)
     return ("must be one of %s, not '%s'"):format(table.concat(option.choices, ", "), tostring(value))
   end
   if option.is_zone then
-    local _, problem <const> = record.calendar { zone = converted }
-    if problem then return "names an " .. problem end
+    local _, problem <const> = time_options.calendar { zone = converted }
+    if problem then return "is an " .. problem end
   end
   if option.min and converted < option.min then return ("must be at least %s"):format(option.min) end
   if option.max and converted > option.max then return ("must be at most %s"):format(option.max) end

@@ -1,5 +1,6 @@
 -- Kafka, both ways, beside kcat.
 
+local backfill <const> = require "spec.support.backfill"
 local conformance <const> = require "mycorrizal.workflow.conformance"
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
@@ -75,6 +76,23 @@ describe("kafka", function()
     assert.equal("ENOTFOUND", select(3, open { topic = topic, home = topic }))
     new_topic() -- The controller handles requests in order, so it has now created any topic that was requested before.
     assert.not_matches(topic, helper.run_program { "kcat", "-b", broker.brokers, "-L" }.out, 1, true)
+  end)
+
+  it("aggregates partitions that cover the same period together", function()
+    local first <const>, second <const> = new_topic(1), new_topic(1)
+    for _, topic in ipairs { first, second } do broker:send(topic, backfill.lines()) end
+    backfill.check(('{ "kafka", brokers = %q, topic = { %q, %q } }'):format(broker.brokers, first, second), 2)
+  end)
+
+  it("writes a tombstone for a delete that has a value, and none for an unchanged value", function()
+    local topic <const> = new_topic(1)
+    local destination <const> = assert(open { topic = topic, home = topic, key = { "id" }, value = "text" })
+    finally(function() destination:close() end)
+    assert(destination:write('{"_op":"delete","id":1,"text":"old"}\n', nil, 1))
+    local _, message <const> = destination:write('{"_op":"update","id":2,"_unchanged":["text"]}\n', 1, 2)
+    assert.matches("omits the unchanged columns", message)
+    assert.equal("1 -1\n",
+      helper.run_program { "kcat", "-b", broker.brokers, "-C", "-e", "-t", topic, "-f", "%k %S\n" }.out)
   end)
 
   -- Only the check that cuts the connection uses a relay, because the others count this process's handles.

@@ -88,7 +88,9 @@ describe("the kubelet source", function()
         local positions <const>, rows <const> = merge_tables(reader.positions), merge_tables(reader.rows)
         reader:at_hand(ahead - behind):close()
         local stops <const> = {}
-        for part, position in pairs(reader.positions) do stops[part] = position ~= positions[part] and { position } or nil end
+        for part, position in pairs(reader.positions) do
+          stops[part] = position ~= positions[part] and { position } or nil
+        end
         reader.positions, reader.rows = positions, rows
         reader:open({ once = true, stops = stops }):to_end():close()
         assert.same(expected, reader:field "message", ("%d and %d batches"):format(behind, ahead))

@@ -5,6 +5,7 @@ local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.http"
 local json <const> = require "mycorrizal.json"
 local log_fields <const> = require "mycorrizal.connector.log_fields"
+local protobuf <const> = require "mycorrizal.protobuf"
 
 local PATHS <const> = { elasticsearch = "/_bulk", loki = "/loki/api/v1/push", otlp = "/v1/logs" }
 local PROTOBUF <const> = { ["Content-Type"] = "application/x-protobuf" }
@@ -84,9 +85,9 @@ describe("the log destination", function()
       assert.same({ "gzip", "\31\139" }, { requests[1].headers["content-encoding"], requests[1].body:sub(1, 2) })
     end)
 
-    it(name .. " retries only the request that got 429 or 5xx, and obeys Retry-After", function()
+    it(name .. " retries only the request that got 429, 502 or 503, and obeys Retry-After", function()
       local write <const> = open(name, { many = 1 })
-      local errors <const> = { [2] = { status = 429 }, [3] = { status = 500 } }
+      local errors <const> = { [2] = { status = 429 }, [3] = { status = 502 } }
       errors[6] = { status = 503, headers = { ["Retry-After"] = "3600" } }
       respond = function(request) return errors[#requests] or accept(request) end
       assert.equal("EBUSY", select(3, write(records(3))))
@@ -115,7 +116,7 @@ describe("the log destination", function()
       assert.matches("does not confirm the records.*200: <p>Log in", message)
       respond = function() return { status = 302, headers = { Location = "/login" } } end
       done, message, code = write()
-      assert.same({ nil, "EDENIED" }, { done, code })
+      assert.same({ nil, name == "otlp" and "EINVAL" or "EDENIED" }, { done, code })
       assert.matches("redirects to /login", message)
     end)
 
@@ -188,6 +189,60 @@ describe("the log destination", function()
     assert.matches("valid index name", failures[1].reason)
     assert.matches("needs the field at", failures[2].reason)
     assert.matches("document ID", failures[3].reason)
+  end)
+
+  it("elasticsearch deletes the documents of deleted rows and of old keys", function()
+    respond = function()
+      return { body = '{"errors":false,"items":[{"delete":{"status":404}},{"delete":{"status":200}},'
+        .. '{"index":{"status":201}}]}' }
+    end
+    local update <const> = '{"_op":"update","id":7,"_old":{"id":1}}\n'
+    assert.same({ true, {} }, { open("elasticsearch", { id_field = "id" })('{"_op":"delete","id":2}\n' .. update) })
+    assert.equal('{"delete":{"_index":"logs","_id":"2"}}\n{"delete":{"_index":"logs","_id":"1"}}\n'
+      .. '{"index":{"_index":"logs","_id":"7"}}\n' .. update, requests[1].body)
+  end)
+
+  it("elasticsearch waits at the cluster's shard limit", function()
+    local write <const>, failure <const> = open "elasticsearch", {
+      type = "validation_exception", reason = "Validation Failed: 1: this action would add [2] shards, but this "
+        .. "cluster currently has [1000]/[1000] maximum normal shards open;",
+    }
+    for _, response in ipairs {
+      { body = json.encode { errors = true, items = { { create = { status = 400, error = failure } } } } },
+      { status = 400, body = json.encode { error = failure } },
+    } do
+      respond = function() return response end
+      assert.equal("EDENIED", select(3, write(records(1))))
+    end
+  end)
+
+  it("otlp retries only the statuses that its specification allows", function()
+    local write <const> = open "otlp"
+    for status, code in pairs {
+      [429] = "EBUSY", [504] = "EBUSY", [401] = "EINVAL", [408] = "EINVAL", [501] = "EINVAL",
+    } do
+      respond = function() return { status = status } end
+      assert.equal(code, select(3, write(records(1))))
+    end
+    respond = function(request) return { status = request.body:find "m2;" and 500 or 200, body = "" } end
+    local done <const>, failures <const> = write(records(3))
+    assert.same({ true, 1, 2 }, { done, #failures, failures[1].row })
+  end)
+
+  it("otlp maps trace IDs and severities", function()
+    respond = function() return { body = "" } end
+    local write <const>, trace <const>, span <const> = open "otlp", ("61"):rep(16), ("62"):rep(8)
+    local function log_record(fields)
+      assert(write(json.encode(fields) .. "\n"))
+      local message = requests[#requests].body
+      for _, field in ipairs { 1, 2, 2 } do message = protobuf.decode(message)[field] end
+      local decoded <const> = protobuf.decode(message)
+      return { decoded[2], decoded[9], decoded[10] }
+    end
+    assert.same({ 17, ("a"):rep(16), ("b"):rep(8) }, log_record { level = "SEVERE", traceId = trace, span_id = span })
+    assert.same({ 14, ("a"):rep(16), ("b"):rep(8) },
+      log_record { severity_number = 14, traceparent = ("00-%s-%s-01"):format(trace, span) })
+    assert.same({}, log_record { level = 30, trace_id = "not hex", span_id = span })
   end)
 
   it("elasticsearch accepts no incomplete or contradictory response", function()

@@ -80,7 +80,7 @@ describe("the file source", function()
 
   it("joins a log message of several lines to its stack trace", function()
     local events <const> = {
-      "08:00:01 ERROR payment failed\norder 7\njava.lang.IllegalStateException: no card\n\tat shop.Till.pay(Till.java:14)",
+      "08:00:01 ERROR failed\norder 7\njava.lang.IllegalStateException: no card\n\tat shop.Till.pay(Till.java:14)",
       "08:00:02 INFO no trace follows", "a plain line",
       'ERROR:root:first\nsecond\nTraceback (most recent call last):\n  File "a.py", line 1, in f\nKeyError: 1',
       "08:00:03 INFO done",

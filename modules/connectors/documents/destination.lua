@@ -3,6 +3,8 @@
 
 local confinement <const> = require "mycorrizal.connector.confinement"
 local core <const> = require "mycorrizal.core"
+local file <const> = require "mycorrizal.io.file"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 local output_names <const> = require "mycorrizal.connector.output_names"
 local paths <const> = require "mycorrizal.io.path"
 local record <const> = require "mycorrizal.record" --[[@as any]] -- Its file functions are not in the public API.
@@ -23,6 +25,7 @@ M.options = {
     doc = "field that contains the file name, or the file's path relative to the directory",
   },
   content = { type = "string", default = "content", doc = "field that contains the file's content" },
+  changes = keyed_changes.OPTION,
   follow_links = confinement.OPTION,
 }
 
@@ -47,6 +50,13 @@ local function write_file(self, name, batch, row)
     paths.for_system(path), paths.for_system(temp_path))
   if not ok then return nil, ("%s: %s"):format(path, message), code end
   return true
+end
+
+local function remove_file(self, name)
+  local path <const> = ("%s/%s"):format(self.directory, name)
+  local ok <const>, message, code = file.remove(path)
+  if ok then self.unsynced_dirs[path:match "^.*/"] = true end
+  return ok or code == "ENOTFOUND" or nil, message, code
 end
 
 -- Returns whether `name` is unusable: it must be a relative file path that stays inside the destination directory.
@@ -78,9 +88,10 @@ end
 
 --- For a dry run: checks each record, and that its file could be created. Creates nothing.
 function M.would(options, context, batch)
-  local self <const>, rejected <const> = M.open(options, context), {}
+  local changes <const> = keyed_changes.read(batch, options.changes and options.name, options.content)
+  local self <const>, rejected <const> = M.open(options, context), { changes.problem }
   for row, name, has_content in each_file(self, batch) do
-    local reason <const> = find_problem(self, name, has_content)
+    local reason <const> = find_problem(self, name, has_content or changes.deletes[row])
     if not reason then
       local path <const> = ("%s/%s"):format(self.directory, name)
       local is_writable <const>, message = writable_path.check_directory(path:match "^(.*)/", true)
@@ -92,12 +103,18 @@ function M.would(options, context, batch)
   return rejected
 end
 
-function M.write(self, batch)
+function M.write(self, batch, at)
+  local changes <const>, problem, problem_code =
+    keyed_changes.read_or_stop(batch, self.options.changes and self.options.name, at, self.options.content)
+  if not changes then return nil, problem, problem_code end
   local failures <const> = {}
   for row, name, has_content in each_file(self, batch) do
-    local reason <const> = find_problem(self, name, has_content)
+    local reason <const> = find_problem(self, name, has_content or changes.deletes[row])
     if not reason then
-      local ok, message, code = write_file(self, name, batch, row)
+      local old_name <const> = changes.deletes[row] and name or changes.old_keys[row]
+      local ok, message, code = true, nil, nil
+      if old_name and not find_problem(self, old_name, true) then ok, message, code = remove_file(self, old_name) end
+      if ok and not changes.deletes[row] then ok, message, code = write_file(self, name, batch, row) end
       if not ok then return nil, message, code end
     else
       failures[#failures + 1] = { row = row, reason = reason }

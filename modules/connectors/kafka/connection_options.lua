@@ -90,6 +90,7 @@ function M.read(options, context)
     if not settings["sasl.password"] then return nil, message, code end
   end
   for name, value in pairs(options.settings) do settings[name] = value end
+  if context.dry then settings["allow.auto.create.topics"] = "false" end -- A dry run creates nothing.
   local sasl_mechanism <const> = settings["sasl.mechanism"] or settings["sasl.mechanisms"]
   if sasl_mechanism == "OAUTHBEARER" and not settings["sasl.oauthbearer.method"]
     and not settings["enable.sasl.oauthbearer.unsecure.jwt"] then -- librdkafka would wait for us to supply a token.

@@ -10,6 +10,7 @@ local connector_positions <const> = require "mycorrizal.connector.positions"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kafka_client <const> = require "connectors.kafka.client"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 local positions <const> = require "connectors.kafka.positions"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local table_topics <const> = require "connectors.kafka.table_topics"
@@ -120,7 +121,6 @@ M.unchecked = "the permission to write or create topics, or the size limit for m
 function M.would(options, context)
   local server <const>, options_error = read_options(options, context)
   if not server then return nil, options_error end
-  server.settings["allow.auto.create.topics"] = "false" -- A dry run creates nothing, whatever `settings` specifies.
   local client <const>, open_error = kafka_client.open(server, true, {})
   if not client then return nil, open_error end
   local _ <close> = setmetatable({}, { __close = function() client:close() end })
@@ -230,7 +230,10 @@ local function encode_batch(self, batch, schemas)
 end
 
 function M.write(self, batch, batch_position)
-  local ok, message, code = M.connect(self)
+  -- A message with only the field `value` cannot describe a truncate or an unchanged value.
+  local key <const>, value <const> = self.options.key, self.options.value
+  local ok, message, code = keyed_changes.read_or_stop(batch, value and key and key[1], batch_position, value)
+  if ok then ok, message, code = M.connect(self) end
   if not ok then return nil, message, code end
   local batch_status <const> = connector_positions.classify_batch(self.parts[batch_position.part], batch_position)
   if batch_status == "done" then return true end

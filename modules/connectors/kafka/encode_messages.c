@@ -120,9 +120,10 @@ static void write_plain_message(struct ka_draft *draft)
     struct myco_slice key_name = ka_draft_key_name(draft, 1);
     struct rec_cell key = ka_draft_get_field(draft, key_name);
     struct ka_message message = {.key = copy_cell_text(draft, &self->key, key)};
-    if (draft->value_field.data) {
+    bool is_delete = message.key.data && ka_draft_field_equals(draft, "_op", "delete");
+    if (!is_delete && draft->value_field.data) {
         message.value = cell_text(draft->batch, ka_draft_get_field(draft, draft->value_field));
-    } else if (!message.key.data || !ka_draft_field_equals(draft, "_op", "delete")) {
+    } else if (!is_delete) {
         myco_buf_clear(&self->scratch);
         rec_write_json_row(&self->scratch, draft->batch, draft->row);
         message.value = myco_buf_as_slice(&self->scratch);

@@ -107,7 +107,9 @@ local function trace_encoder(batch)
   local flags_of <const>, parents <const> = first_of(batch, TRACE_FLAGS_FIELDS), batch:column "traceparent"
   return function(row)
     local trace_id, span_id, flags = trace_id_of(row), span_id_of(row), flags_of(row)
-    if not trace_id and parents[row] then trace_id, span_id, flags = parents[row]:match "^%x%x%-(%x+)%-(%x+)%-(%x%x)" end
+    if not trace_id and parents[row] then
+      trace_id, span_id, flags = parents[row]:match "^%x%x%-(%x+)%-(%x+)%-(%x%x)"
+    end
     local encoded <const> = encode_id(9, trace_id, 16)
     if encoded == "" then return "" end
     return (flags and flags:find "^%x%x?$" and string.pack("<BI4", 8 << 3 | 5, tonumber(flags, 16)) or "")

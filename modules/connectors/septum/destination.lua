@@ -1,6 +1,7 @@
 -- Writes each record to a septum under its key. Writing a batch again is idempotent.
 
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 local outbox <const> = require "mycorrizal.connector.outbox"
 local positions <const> = require "mycorrizal.connector.positions"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
@@ -16,6 +17,7 @@ local OPTIONS <const> = {
   },
   prefix = { type = "string", default = "", doc = "prefix to add to each key" },
   as = record_encoding.OPTION,
+  changes = keyed_changes.OPTION,
   here = outbox.HERE,
   buffer = outbox.BUFFER,
 }
@@ -40,25 +42,39 @@ local function record_key(options, fields)
 end
 
 local function write_batch(handle, batch, batch_position)
-  local options, entries, index_by_key, row_by_key = handle.options, {}, {}, {}
+  local options, last_by_key, keys = handle.options, {}, {}
+  local changes <const>, problem, problem_code =
+    keyed_changes.read_or_stop(batch, options.changes and options.key, batch_position)
+  if not changes then return nil, problem, problem_code end
+  local function set_last(key, row, item) -- The last record for a key wins.
+    if not last_by_key[key] then keys[#keys + 1] = key end
+    last_by_key[key] = { item = item, row = row }
+  end
   for fields, row, item in stored_records.each(batch, options.as) do
     local key, reason = record_key(options, fields)
     if not key then return positions.stop_at(batch, batch_position, { row = row, reason = reason }) end
-    if not index_by_key[key] then index_by_key[key] = #entries + 1 end
-    entries[index_by_key[key]], row_by_key[key] = { key, item }, row -- The last record for a key wins.
+    local old_key <const> = changes.old_keys[row] and record_key(options, fields._old)
+    if old_key then set_last(old_key, row, nil) end
+    set_last(key, row, not changes.deletes[row] and item or nil)
+  end
+  local entries <const>, deleted_keys <const> = {}, {}
+  for _, key in ipairs(keys) do
+    local item <const> = last_by_key[key].item
+    if item then entries[#entries + 1] = { key, item } else deleted_keys[#deleted_keys + 1] = key end
   end
   local ok, message, code, failures = handle.septum:put_many(entries, { fence = handle.fence, raw = true })
+  if ok then ok, message, code, failures = handle.septum:del_many(deleted_keys, { fence = handle.fence }) end
   if ok then return true end
   for key, failure in pairs(failures or {}) do
     if RECORD_ERROR_CODES[failure.code] then
-      return positions.stop_at(batch, batch_position, { row = row_by_key[key], reason = failure.message })
+      return positions.stop_at(batch, batch_position, { row = last_by_key[key].row, reason = failure.message })
     end
   end
   return nil, message, code
 end
 
 local function dry_run(options, _, batch)
-  local rejected_rows = {}
+  local rejected_rows = { keyed_changes.read(batch, options.changes and options.key).problem }
   for fields, row in batch:rows() do
     local key, reason = record_key(options, fields)
     if not key then rejected_rows[#rejected_rows + 1] = { row = row, reason = reason } end

@@ -1,5 +1,6 @@
 -- Interprets change records (CDC) for destinations that store one whole value under each key, such as a document.
 
+local json <const> = require "mycorrizal.json"
 local positions <const> = require "mycorrizal.connector.positions"
 
 local M <const> = {}
@@ -14,7 +15,8 @@ M.OPTION = {
 local TRUNCATE <const> = "cannot apply a truncate, because this destination does not know which keys came from the "
   .. "table: remove them yourself, filter out the records whose `_op` is truncate, and restart with --from start"
 local UNCHANGED <const> = "the update omits the unchanged columns %s, and this destination replaces whole values: set "
-  .. "`replica identity full` on the source table and restart with --from start, or `drop` those fields and `_unchanged`"
+  .. "`replica identity full` on the source table and restart with --from start, or `drop` those fields and "
+  .. "`_unchanged`"
 local NO_KEY <const> = "cannot apply a delete without the key field %s: use the source table's primary key as the key, "
   .. "or set `replica identity full` on that table and restart with --from start"
 
@@ -26,8 +28,10 @@ local NO_KEY <const> = "cannot apply a delete without the key field %s: use the 
 --- Returns the changes in a batch.
 ---@param batch myco.record.batch
 ---@param key_field string? Without it, all records are ordinary records.
+---@param value_field string? The only field that the destination stores (default: all fields).
 ---@return myco.keyed_changes
-function M.read(batch, key_field)
+function M.read(batch, key_field, value_field)
+  local stored_name <const> = value_field and json.encode(value_field) or '"'
   local changes <const> = { deletes = {}, old_keys = {} }
   local operations <const> = key_field and batch:column "_op" or {}
   local keys, old_keys, unchanged
@@ -40,7 +44,7 @@ function M.read(batch, key_field)
       reason = TRUNCATE
     elseif operation == "delete" then
       changes.deletes[row], reason = true, not keys[row] and NO_KEY:format(key_field)
-    elseif operation and unchanged[row] and unchanged[row] ~= "[]" then
+    elseif operation and unchanged[row] and unchanged[row]:find(stored_name, 1, true) then
       reason = UNCHANGED:format(unchanged[row])
     elseif operation == "update" and old_keys[row] and old_keys[row] ~= keys[row] then
       changes.old_keys[row] = old_keys[row]
@@ -56,11 +60,12 @@ end
 ---@param batch myco.record.batch
 ---@param key_field string?
 ---@param at table The batch's position, as passed to write().
+---@param value_field string?
 ---@return myco.keyed_changes?
 ---@return string? message
 ---@return string? code
-function M.read_or_stop(batch, key_field, at)
-  local changes <const> = M.read(batch, key_field)
+function M.read_or_stop(batch, key_field, at, value_field)
+  local changes <const> = M.read(batch, key_field, value_field)
   if not changes.problem then return changes end
   return nil, ("%s: %s"):format(positions.locate(batch, at, changes.problem.row), changes.problem.reason), "ERANGE"
 end

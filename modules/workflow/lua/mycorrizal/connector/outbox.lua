@@ -9,6 +9,7 @@
 
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local core <const> = require "mycorrizal.core"
+local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
 local stored_records <const> = require "mycorrizal.connector.stored_records"
 
 local M <const> = {}
@@ -88,12 +89,12 @@ end
 function Outbox:producer(part) return ("%s/%s"):format(self.instance_id, core.hash(self.edge_name .. "\0" .. part)) end
 
 -- Builds a record's stream message, or returns nil and the reason. Checks size limits now, before the cluster would.
-local function build_message(self, fields, bytes, sequence)
+local function build_message(self, fields, bytes, sequence, is_delete)
   local subject, key = self.destination.address(self.options, fields)
   if not subject then return nil, key end
   if #bytes > VALUE_BYTES_MAX then return nil, "the record exceeds the limit of 4 MiB" end
   if key and #key > KEY_MAX then return nil, "the record's key exceeds the limit of 255 bytes" end
-  return { number = sequence, subject = subject, key = key, data = bytes }
+  return { number = sequence, subject = is_delete and "delete" or subject, key = key, data = bytes }
 end
 
 -- Publishes messages with their sequence numbers. The stream skips those that it has stored before.
@@ -112,16 +113,23 @@ end
 ---@return string? code
 function Outbox:write(batch, at)
   local producer, sequence = self:producer(at.part), self.counts[at.part] or 0
+  local changes <const>, problem, problem_code =
+    keyed_changes.read_or_stop(batch, self.options.changes and self.options.key, at)
+  if not changes then return nil, problem, problem_code end
   local messages, size, failures = {}, 0, {}
-  for fields, row, item in stored_records.each(batch, self.options.as) do
+  local function add_message(row, fields, item, is_delete)
     sequence = sequence + 1
-    local outbox_message, err = build_message(self, fields, item, sequence)
+    local outbox_message, err = build_message(self, fields, item, sequence, is_delete)
     if outbox_message then
       messages[#messages + 1], size = outbox_message, size + #outbox_message.data
     else
       failures[#failures + 1] = { row = row, reason = err }
     end
-    if #messages == PUBLISH_COUNT_MAX or size >= PUBLISH_BYTES_MAX then
+  end
+  for fields, row, item in stored_records.each(batch, self.options.as) do
+    if changes.old_keys[row] then add_message(row, fields._old, item, true) end
+    add_message(row, fields, item, changes.deletes[row])
+    if #messages >= PUBLISH_COUNT_MAX - 1 or size >= PUBLISH_BYTES_MAX then
       local ok, message, code = publish_messages(self, producer, messages)
       if not ok then return nil, message, code end
       messages, size = {}, 0

@@ -13,7 +13,6 @@
 #include "platform/text.h"
 
 #define PROCESS_OUTPUT_BYTES_MAX (64 * 1024)
-#define ROLE_CHAIN_LENGTH_MAX    16
 #define JSON_DEPTH_MAX           16
 #define DIGITS                   "0123456789"
 
@@ -181,7 +180,7 @@ struct step {
     struct myco_aws_chain *chain;
     const struct myco_aws_config *config;
     const char *profile;
-    unsigned depth; /* the number of roles that depend on this step */
+    const struct step *parent; /* the step whose role needs these credentials, or NULL */
 };
 
 static int read_source(const struct step *step, enum myco_aws_source source,
@@ -195,7 +194,7 @@ static const char *get(const struct step *step, const char *name)
 static const char *get_web_identity(const struct step *step, const char *variable, const char *name)
 {
     const char *value =
-        step->depth == 0 && step->chain->profile == NULL ? myco_aws_env(variable) : NULL;
+        step->parent == NULL && step->chain->profile == NULL ? myco_aws_env(variable) : NULL;
     return value != NULL ? value : get(step, name);
 }
 
@@ -210,7 +209,7 @@ static int select_in_profile(
 {
     const struct myco_aws_config *config = step->config;
     if (config->err.code != 0) return myco_err(err, MYCO_EDENIED, "%s", config->err.message);
-    if ((step->depth > 0 || config->is_profile_named) &&
+    if ((step->parent != NULL || config->is_profile_named) &&
         !myco_aws_has_profile(config, step->profile))
         return reject_profile(step,
             "does not exist: add [NAME] to the credentials file, or [profile NAME] to the config "
@@ -222,7 +221,7 @@ static int select_in_profile(
                    get(step, "login_session") != NULL;
     /* The keys of a source profile override its role, so that a profile can be its own source. */
     if (get(step, "role_arn") != NULL && get(step, "web_identity_token_file") == NULL &&
-        !(step->depth > 0 && has_keys))
+        !(step->parent != NULL && has_keys))
         *source = MYCO_AWS_ROLE;
     else if (get_web_identity(step, "AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file"))
         *source = MYCO_AWS_WEB_IDENTITY;
@@ -238,17 +237,26 @@ static int select_in_profile(
         *source = MYCO_AWS_PROCESS;
     else
         *source = has_keys ? MYCO_AWS_CONFIG_FILE_KEYS : MYCO_AWS_NO_SOURCE;
-    if (*source == MYCO_AWS_NO_SOURCE && (step->depth > 0 || step->chain->profile != NULL))
+    if (*source == MYCO_AWS_NO_SOURCE && (step->parent != NULL || step->chain->profile != NULL))
         return reject_profile(
             step, "has no credentials: add access keys, credential_process or role_arn", err);
     return 0;
+}
+
+/* Returns whether a source profile was visited before. One with keys may be its own source. */
+static bool is_loop(const struct step *step)
+{
+    for (const struct step *earlier = step->parent; earlier != NULL; earlier = earlier->parent)
+        if (strcmp(earlier->profile, step->profile) == 0)
+            return earlier != step->parent || get(step, "aws_access_key_id") == NULL;
+    return false;
 }
 
 /* Reads the credentials with which the profile's role is assumed. */
 static int read_caller(
     const struct step *step, struct myco_s3_credentials *out, struct myco_err *err)
 {
-    struct step next = {step->chain, step->config, get(step, "source_profile"), step->depth + 1};
+    struct step next = {step->chain, step->config, get(step, "source_profile"), step};
     const char *name = get(step, "credential_source");
     enum myco_aws_source source = MYCO_AWS_NO_SOURCE;
     if (get(step, "mfa_serial") != NULL)
@@ -259,7 +267,7 @@ static int read_caller(
     if ((name == NULL) == (next.profile == NULL))
         return reject_profile(step,
             "has role_arn, so it needs exactly one of source_profile and credential_source", err);
-    if (next.depth > ROLE_CHAIN_LENGTH_MAX)
+    if (name == NULL && is_loop(&next))
         return reject_profile(step, "is part of a loop of source_profile settings", err);
     if (name == NULL) {
         int rc = select_in_profile(&next, &source, err);
@@ -338,7 +346,7 @@ int myco_aws_chain_get(
     struct myco_aws_config config;
     enum myco_aws_source source;
     myco_aws_config_load(&config, chain->profile);
-    struct step step = {chain, &config, config.profile, 0};
+    struct step step = {chain, &config, config.profile, NULL};
     int rc = select_source(&step, &source, err);
     if (rc == 0 && chain->source != MYCO_AWS_NO_SOURCE && chain->source != source)
         rc = reject_profile(&step,

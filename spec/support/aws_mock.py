@@ -98,7 +98,8 @@ class Handler(BaseHTTPRequestHandler):
         first, last = map(int, re.findall(r"\d+", self.headers.get("Range", "0-0")))
         quirk = item.get("quirk", "") if first >= item.get("after", 0) else ""
         if quirk == "deleted":
-            state["objects"].pop(key, None)
+            if first == 0:  # Otherwise a request for an earlier range may still arrive.
+                state["objects"].pop(key, None)
             return self.reply(404, error("NoSuchKey"))
         if quirk == "archived":
             return self.reply(403, error("InvalidObjectState"))

@@ -16,6 +16,7 @@ local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_s
 local M <const> = {}
 
 local RECORD_SIZE_ESTIMATE <const>, PAGE_SIZE_MAX <const> = 128, 1000
+local LIST_PAGE_SIZE_MAX <const> = 4096 -- A script can pass a command fewer than 8,000 arguments.
 local BLMOVE_WAIT_S <const> = 5 -- how long BLMOVE waits for a new element
 
 -- Moves a page of elements atomically, at a fraction of the cost of one LMOVE each. It copies them before it removes
@@ -176,6 +177,8 @@ local function read_list(self, client)
   self.lag = count < limit and 0 or client:call("LLEN", self.options.list) -- errors surface at the next read
   if count > 0 then
     self.position = { offset = self.position.offset + count }
+    local fitting_count <const> = self.context.batch_size * count // math.max(1, self.batch:left())
+    if not self.overflow then self.page_size = math.max(1, math.min(fitting_count, LIST_PAGE_SIZE_MAX)) end
     return {}, true
   end
   if self.context.once then return false end

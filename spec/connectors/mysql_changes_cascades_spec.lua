@@ -77,12 +77,14 @@ changes.each_engine(BUSTED, "foreign key actions in mysql-changes", function(get
       { "datetime(3)", "'2026-01-01 10:00'", "'2026-01-01 10:00:00.5'", "'2026-01-01 10:00:00.25'" },
     } do
       sql[i] = ([[create table p# (n int, k %s primary key); insert into p# values (1, %s), (2, %s), (3, %s);
-        create table c# (n int, k %s primary key, foreign key (k) references p# (k) %s); insert into c# select * from p#;
+        create table c# (n int, k %s primary key, foreign key (k) references p# (k) %s);
+        insert into c# select * from p#;
         create table g# (n int primary key, k %s, foreign key (k) references c# (k) on delete cascade);
-        insert into g# select * from p# where n < 3]]):format(key[1], key[2], key[3], key[4], key[1], BOTH, key[1]):gsub("#", i)
+        insert into g# select * from p# where n < 3]])
+        :format(key[1], key[2], key[3], key[4], key[1], BOTH, key[1]):gsub("#", i)
       changed[i] = ("delete from p# where n = 1; update p# set k = %s where n = 3"):format(key[2]):gsub("#", i)
-      queries[i] = ("select c#.n, coalesce(p#.n, 0), (select sum(n) from g#) from c# left join p# using (k) order by 1")
-        :gsub("#", i)
+      queries[i] = ([[select c#.n, coalesce(p#.n, 0), (select sum(n) from g#) from c# left join p# using (k)
+        order by 1]]):gsub("#", i)
     end
     sync(table.concat(sql, "; "))
     assert.equal("", sync(table.concat(changed, "; ")))
@@ -97,6 +99,23 @@ changes.each_engine(BUSTED, "foreign key actions in mysql-changes", function(get
       alter table c drop foreign key f; delete from p where id = 3; insert into p values (3);
       alter table c add constraint f foreign key (p) references p (id) on delete set null; delete from p where id = 4]])
     expect_equal "select id, coalesce(p, 0) from c order by 1"
+  end)
+
+  it("work with PostgreSQL's own foreign keys, whether they are bypassed or enforced", function()
+    local schema <const> = ([[create table p (id int primary key);
+      create table c (id int primary key, p int, foreign key (p) references p (id) %s)]]):format(BOTH)
+    source:ask(schema .. "; insert into p values (1), (2), (3); insert into c select id, id from p")
+    copies.postgres:ask("create schema shop; set search_path = shop; " .. schema)
+    local function run(triggers, sql)
+      source:ask(sql)
+      return copied_tables(select(2, workflow.succeed(copies.folder,
+        ('%s, { "postgres", url = %q, triggers = %s }'):format(source_step(), copies.postgres.url, triggers))))
+    end
+    run(false, "do 0")
+    for _, triggers in ipairs { false, true } do
+      assert.equal("", run(triggers, "update p set id = id + 1 order by id desc; delete from p order by id limit 1"))
+      assert.equal(source:ask "select * from c order by 1", copies.postgres:ask "select * from c order by 1")
+    end
   end)
 
   local COLLATED <const> = ([[create table p (k varchar(9) collate utf8mb4_general_ci primary key);
@@ -114,7 +133,9 @@ changes.each_engine(BUSTED, "foreign key actions in mysql-changes", function(get
     workflow.succeed(copies.folder, steps)
     source:ask(COLLATED_CHANGES)
     assert.equal("", copied_tables(select(2, workflow.succeed(copies.folder, steps))))
-    for _, copy in ipairs { copies.mysql, dumped } do assert.equal(source:ask "select * from c", copy:ask "select * from c") end
+    for _, copy in ipairs { copies.mysql, dumped } do
+      assert.equal(source:ask "select * from c", copy:ask "select * from c")
+    end
   end)
 
   it("continue a copy after a delete, and repeat it if an update moves rows behind it", function()

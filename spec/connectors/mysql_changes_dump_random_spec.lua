@@ -46,7 +46,8 @@ local INSERTS <const> = {
 local CHANGES <const> = {
   "delete from users where id % 97 = # % 97", "delete from orders where id = #",
   "update ignore users set id = # where id >= # limit 1", "update ignore orders set id = # where id >= # limit 1",
-  "update ignore users set email = 'u#' where id >= # limit 1", "update ignore orders set code = # where id >= # limit 1",
+  "update ignore users set email = 'u#' where id >= # limit 1",
+  "update ignore orders set code = # where id >= # limit 1",
   "update ignore orders set user = # where id >= # limit 3", "delete from visits where user >= # limit 1",
   "replace into users (id, email, kind) values (#, 'u#', 'a')", table.unpack(INSERTS),
 }
@@ -67,7 +68,8 @@ local MIGRATIONS <const> = {
     alter table @ drop primary key, add primary key (id); update @ set n = #]],
   [[create table _new like settings; insert into _new values (#, #); rename table settings to _old, _new to settings;
     drop table _old]],
-  "drop table if exists settings; create table settings (id int primary key, n int); insert into settings values (#, #)",
+  [[drop table if exists settings; create table settings (id int primary key, n int);
+    insert into settings values (#, #)]],
 }
 
 local BUSTED <const> = { describe = describe, pending = pending, setup = setup, teardown = teardown }

@@ -23,8 +23,8 @@ local HARMLESS <const> = {
 local MIGRATIONS <const> = {
   ["create, fill, then add the key"] = { "m", "create table m (a int not null)", "insert into m values (7), (7)",
     "alter table m add id int not null auto_increment primary key first" },
-  ["a phpMyAdmin import"] = { "m", "create table m (id int not null, a text)", "insert into m values (0, 'a'), (1, 'b')",
-    "alter table m add primary key (id)",
+  ["a phpMyAdmin import"] = { "m", "create table m (id int not null, a text)",
+    "insert into m values (0, 'a'), (1, 'b')", "alter table m add primary key (id)",
     "set sql_mode = 'NO_AUTO_VALUE_ON_ZERO'; alter table m modify id int not null auto_increment, auto_increment = 5" },
   ["a mysqldump import"] = { "t", "drop table if exists t; create table t (id int primary key, n int)",
     "lock tables t write; /*!40000 alter table t disable keys */; insert into t values (5, 5); unlock tables" },
@@ -54,7 +54,9 @@ changes.each_engine(BUSTED, "statements in mysql-changes", function(get_server)
 
   local function copied_tables()
     local names <const> = {}
-    for name in table.concat(source.log, "\n"):gmatch "copying mycorrizal%.(%S+), because" do names[#names + 1] = name end
+    for name in table.concat(source.log, "\n"):gmatch "copying mycorrizal%.(%S+), because" do
+      names[#names + 1] = name
+    end
     return table.concat(names, " ")
   end
 
@@ -80,7 +82,9 @@ changes.each_engine(BUSTED, "statements in mysql-changes", function(get_server)
         end
         assert(source:run())
         assert.equal(migration[1], copied_tables())
-        for name in server:ask "show tables":gmatch "%S+" do assert.equal("", source.replica:differences(server, name)) end
+        for name in server:ask "show tables":gmatch "%S+" do
+          assert.equal("", source.replica:differences(server, name))
+        end
       end)
     end
   end
@@ -97,9 +101,10 @@ changes.each_engine(BUSTED, "statements in mysql-changes", function(get_server)
   end)
 
   it("do not cancel a resync", function()
-    for _, sql in ipairs { "create table u (id int primary key)", "drop table u; create table u (id int primary key)" } do
-      start(sql:find "^drop" and "create table u (id int primary key)" or SCHEMA)
-      server:ask(sql .. "; set sql_log_bin = 0; insert into u values (1), (2)")
+    local create <const> = "create table u (id int primary key)"
+    for _, is_recreated in ipairs { false, true } do
+      start(is_recreated and create or SCHEMA)
+      server:ask((is_recreated and "drop table u; " or "") .. create .. "; set sql_log_bin = 0; insert into u values (1), (2)")
       source.context.resync = { "mycorrizal.u" }
       assert(source:run())
       assert.equal("", source.replica:differences(server, "u"))

@@ -200,7 +200,7 @@ function M.plan(handle, parent, is_delete, logged_names)
       table.insert(actions.keys, {
         parent = catalog.full_name(key.parent), referenced = key.referenced, child = key.child,
         columns = describe_columns(handle, tbl, key.columns, true), on_delete = key.on_delete,
-        on_update = key.on_update,
+        on_update = key.on_update, is_parent_read = handle.tables[catalog.full_name(key.parent)] ~= nil,
         child_key = handle.cascades[key.child] and describe_columns(handle, tbl, tbl.description.key),
       })
     end

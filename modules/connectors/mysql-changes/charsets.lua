@@ -93,8 +93,8 @@ end
 ---@param column string
 ---@param row string Which row has the value.
 function M.raise_no_character(table_name, column, row)
-  failure.raise(("the column %s of %s has bytes that are not a character of its character set, in %s. Correct the value "
-    .. "or give the column a binary type, and then copy the table again with `mycorrizal workflow resync`")
+  failure.raise(("the column %s of %s has bytes that are not a character of its character set, in %s. Correct the "
+    .. "value or give the column a binary type, and then copy the table again with `mycorrizal workflow resync`")
     :format(column, table_name, row), "EINVAL")
 end
 

@@ -6,6 +6,7 @@
 -- `values` has the columns `actions.columns` of each parent row: before the change and, for an update, after it. Each
 -- value is a string, in hexadecimal for bytes, or false for NULL.
 
+local cascade_sql <const> = require "mycorrizal.connector.cascade_sql"
 local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local described_table <const> = require "mycorrizal.connector.described_table"
@@ -21,6 +22,7 @@ local M <const> = {}
 
 ---@class myco.sql_cascade.key A foreign key. Tables have their names in the source.
 ---@field parent string
+---@field is_parent_read boolean The source also delivers the changes of the parent.
 ---@field referenced string[] In lower case.
 ---@field child string
 ---@field columns myco.sql_cascade.column[]
@@ -92,97 +94,6 @@ function M.can_compare(kinds, column, collation)
   return not kinds.postgres and not kinds.sqlite and COMMON_COLLATIONS[collation:match "_(.*)"] ~= nil
 end
 
--- ── SQL ──
-
-local function quote_name(cascade, name)
-  local quote <const> = cascade.engine == "mysql" and "`" or '"'
-  return quote .. name:gsub(quote, quote .. quote) .. quote
-end
-
-local function table_sql(cascade, target) return target.only_sql or target.sql or quote_name(cascade, target.table) end
-
-local function find_column(target, name)
-  for _, column in ipairs(target.columns) do
-    if column.name == name then return column end
-  end
-  for _, column in ipairs(target.columns) do
-    if column.name:lower() == name:lower() then return column end
-  end
-end
-
--- A missing column gets a qualifier, so that the database reports it. SQLite would read the name alone as a string.
-local function column_sql(cascade, target, name)
-  local column <const> = find_column(target, name)
-  return (column and "" or "missing_column.") .. quote_name(cascade, column and column.name or name)
-end
-
-local function literal(cascade, target, column, value)
-  if not value then return "null" end
-  if column.type == "bytes" and value:find "^%x*$" then
-    return (cascade.engine == "postgres" and "decode('%s', 'hex')" or "x'%s'"):format(value)
-  end
-  -- MySQL may compare a quoted number as a float, and SQLite as text.
-  local is_number <const> = cascade.engine == "sqlite" and column.type == "integer" and value:find "^%-?%d+$"
-      and math.type(tonumber(value)) == "integer"
-    or cascade.engine == "mysql" and (column.type == "integer" or column.type == "decimal")
-      and value:find "^%-?%d+%.?%d*$" and not (find_column(target, column.name) or {}).collation
-  if is_number then return value end
-  return cascade.engine == "sqlite" and "'" .. value:gsub("'", "''") .. "'" or cascade.session:quote_text(value)
-end
-
--- Returns the SQL by which a column is compared, if it is not the column itself. Such a comparison uses no index.
-local function collated_sql(cascade, target, column)
-  local collation <const>, sql <const> = column.collation, column_sql(cascade, target, column.name)
-  if not collation or collation:find "_nopad_bin$" or collation:find "_0900_bin$" then return nil end
-  if cascade.engine ~= "mysql" then return ("rtrim(%s)"):format(sql) end
-  if (find_column(target, column.name) or {}).collation == collation then return nil end
-  return ("convert(%s using %s) collate %s"):format(sql, collation:match "^%w*", collation:match "^[%w_]*")
-end
-
--- Returns the condition for the rows in which the columns have one of the tuples of values.
-local function condition_sql(cascade, target, columns, tuples)
-  local alternatives <const>, operands <const>, is_trimmed <const> = {}, {}, {}
-  for i, column in ipairs(columns) do
-    local collated <const> = collated_sql(cascade, target, column)
-    operands[i] = collated or column_sql(cascade, target, column.name)
-    is_trimmed[i] = collated and cascade.engine ~= "mysql"
-  end
-  for n, tuple in ipairs(tuples) do
-    local terms <const> = {}
-    for i, column in ipairs(columns) do
-      local value <const> = (is_trimmed[i] and "rtrim(%s)" or "%s"):format(literal(cascade, target, column, tuple[i]))
-      terms[i] = #columns > 1 and ("%s = %s"):format(operands[i], value) or value
-    end
-    alternatives[n] = table.concat(terms, " and ")
-  end
-  if #columns > 1 then return table.concat(alternatives, " or ") end
-  return ("%s in (%s)"):format(operands[1], table.concat(alternatives, ", "))
-end
-
--- Returns a statement without its condition. It deletes rows or, if `values` is set, assigns them to the foreign key.
-local function change_sql(cascade, target, key, values)
-  if not values then return "delete from " .. table_sql(cascade, target) end
-  local assignments <const>, is_assigned <const> = {}, {}
-  for i, column in ipairs(key.columns) do
-    local name <const> = column_sql(cascade, target, column.name)
-    assignments[i], is_assigned[name] = ("%s = %s"):format(name, literal(cascade, target, column, values[i])), true
-  end
-  for _, column in ipairs(cascade.engine == "mysql" and target.columns or {}) do
-    local name <const> = quote_name(cascade, column.name)
-    if (column.type == "timestamp" or column.type == "datetime") and not is_assigned[name] then
-      table.insert(assignments, ("%s = %s"):format(name, name)) -- Suppresses ON UPDATE CURRENT_TIMESTAMP.
-    end
-  end
-  return ("update %s set %s"):format(table_sql(cascade, target), table.concat(assignments, ", "))
-end
-
-local function value_sql(cascade, target, column)
-  local sql <const> = column_sql(cascade, target, column.name)
-  if column.type ~= "bytes" then return cascade.engine == "sqlite" and ("cast(%s as text)"):format(sql) or sql end
-  if cascade.engine == "postgres" then return ("encode(%s, 'hex')"):format(sql) end
-  return ("case when %s is not null then hex(%s) end"):format(sql, sql)
-end
-
 -- ── Repeating the actions ──
 
 -- Returns the foreign keys that pass on a delete in `name`, or an update of the columns `assigned`.
@@ -216,9 +127,9 @@ local function read_rows(cascade, target, key, next_keys, condition, assigned)
     end
   end
   local expressions <const>, changes <const> = {}, {}
-  for i, column in ipairs(columns) do expressions[i] = value_sql(cascade, target, column) end
+  for i, column in ipairs(columns) do expressions[i] = cascade_sql.value(cascade, target, column) end
   local rows <const>, message, code = cascade.session:query(("select %s from %s where %s limit %d"):format(
-    table.concat(expressions, ", "), table_sql(cascade, target), condition, ROWS_PER_STATEMENT))
+    table.concat(expressions, ", "), cascade_sql.table(cascade, target), condition, ROWS_PER_STATEMENT))
   if not rows then return nil, message, code end
   for n, row in ipairs(rows) do
     local old <const> = {}
@@ -232,15 +143,15 @@ end
 local function change_rows(cascade, target, key, tuples, values)
   local assigned <const> = values and {}
   for i, column in ipairs(values and key.columns or {}) do assigned[column.name:lower()] = values[i] or false end
-  local condition <const> = condition_sql(cascade, target, key.columns, tuples)
-  local statement <const> = change_sql(cascade, target, key, values)
+  local condition <const> = cascade_sql.condition(cascade, target, key.columns, tuples)
+  local statement <const> = cascade_sql.change(cascade, target, key, values)
   local next_keys <const> = keys_of(cascade, key.child, assigned)
   if not next_keys[1] then return cascade.session:query(("%s where %s"):format(statement, condition)) end
   local previous_rows
   repeat
     local rows <const>, changes, code = read_rows(cascade, target, key, next_keys, condition, assigned)
     if not rows or not rows[1] then return rows, changes, code end
-    local these_rows <const> = condition_sql(cascade, target, key.child_key, rows)
+    local these_rows <const> = cascade_sql.condition(cascade, target, key.child_key, rows)
     if these_rows == previous_rows then
       return nil, ("the rows of table %s do not change: check its triggers and rules"):format(target.table), "EINVAL"
     end
@@ -253,7 +164,30 @@ local function change_rows(cascade, target, key, tuples, values)
   return true
 end
 
+-- Returns whether the destination's own foreign keys will apply an update at all levels. PostgreSQL enforces them for
+-- some users, and then rejects a child's new value until the parent has it.
+local function is_left_to_database(cascade, key, visited)
+  if cascade.engine ~= "postgres" or not key.is_parent_read then return false end
+  visited[key] = true
+  local rows <const>, message, code =
+    cascade.session:query(cascade_sql.is_enforced(cascade, cascade.targets[key.child][1], key))
+  if not rows or not rows[1] then return rows and false, message, code end
+  local assigned <const> = {}
+  for _, column in ipairs(key.columns) do assigned[column.name:lower()] = true end
+  for _, next_key in ipairs(keys_of(cascade, key.child, assigned)) do
+    if not visited[next_key] then
+      local is_left <const>, err, err_code = is_left_to_database(cascade, next_key, visited)
+      if not is_left then return is_left, err, err_code end
+    end
+  end
+  return true
+end
+
 local function change_children(cascade, key, tuples, values)
+  if values and values[1] then
+    local is_left <const>, message, code = is_left_to_database(cascade, key, {})
+    if is_left ~= false then return is_left, message, code end
+  end
   for _, target in ipairs(cascade.targets[key.child]) do
     local ok <const>, message, code = change_rows(cascade, target, key, tuples, values)
     if not ok then return nil, message, code end
@@ -307,8 +241,8 @@ function M.apply(cascade)
   local ok <const>, message, code =
     pass_on(cascade, keys_of(cascade, cascade.table, is_update and changes[1].old or nil), changes)
   if ok then return true end
-  return nil, ("cannot apply the foreign key actions of a change in %s: %s. If the destination's tables differ from the "
-    .. "source's, copy them again with `mycorrizal workflow resync`"):format(cascade.table, message), code
+  return nil, ("cannot apply the foreign key actions of a change in %s: %s. If the destination's tables differ from "
+    .. "the source's, copy them again with `mycorrizal workflow resync`"):format(cascade.table, message), code
 end
 
 -- ── Preparing a record ──
@@ -317,11 +251,11 @@ end
 local function ensure_index(cascade, adapter, target, key)
   local names <const> = {}
   for i, column in ipairs(key.columns) do
-    if collated_sql(cascade, target, column) then return end
-    names[i] = column_sql(cascade, target, column.name)
+    if cascade_sql.collated(cascade, target, column) then return end
+    names[i] = cascade_sql.column(cascade, target, column.name)
   end
   local columns_sql <const>, session <const> = table.concat(names, ", "), cascade.session
-  local sql <const> = target.sql or table_sql(cascade, target)
+  local sql <const> = target.sql or cascade_sql.table(cascade, target)
   local name <const> = "mycorrizal_cascade_" .. core.hash(sql .. columns_sql)
   adapter.target.indexed = adapter.target.indexed or {}
   if adapter.target.indexed[name] or target.keys[1] == key.columns[1].name then return end
@@ -333,7 +267,7 @@ local function ensure_index(cascade, adapter, target, key)
   end
   if ok then
     ok, message = session:query(("create index %s%s on %s (%s)"):format(
-      cascade.engine == "mysql" and "" or "if not exists ", quote_name(cascade, name), sql, columns_sql))
+      cascade.engine == "mysql" and "" or "if not exists ", cascade_sql.name(cascade, name), sql, columns_sql))
   end
   if ok then return end
   described_table.warn_once(adapter, ("each cascade scans table %s, because its index on %s cannot be created: %s")

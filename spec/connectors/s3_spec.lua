@@ -101,12 +101,6 @@ describe("objects of S3", function()
       read("book/", "Other", { id = "text" }).rows)
   end)
 
-  it("that cover the same period are aggregated together", function()
-    if why_not then return pending(why_not) end
-    for host = 1, 3 do put(("backfill/%d.jsonl"):format(host), require("spec.support.backfill").lines()) end
-    require("spec.support.backfill").check(('{ "s3", url = %q }'):format(direct:format "backfill/"), 3)
-  end)
-
   it("hold to the contract of a source", function()
     if why_not then return pending(why_not) end
     check(conformance.source(function()

@@ -153,6 +153,19 @@ describe("what a daemon forwards", function()
     wait_for_newest()
   end)
 
+  it("deletes the keys of deleted rows from a septum", function()
+    apply [[return { on = { site = "berlin" }, { "generate", count = 4, fields = { id = "number" } },
+      function(r)
+        if r.id == 3 then r._op, r.id = "delete", 1 elseif r.id == 4 then r._op, r._old = "update", { id = 2 } end
+      end,
+      { "septum", septum = "rows", key = "id" },
+    }]]
+    start_daemon(invite())
+    local function has(key) return cluster:pulse("n1", "get", "rows", key).status == 0 end
+    helper.wait_until("the last row", 60, function() return has "4" end)
+    assert.same({ false, false }, { has "1", has "2" })
+  end)
+
   -- pulse on the daemon itself.
   local function ask_daemon(...)
     local ended = helper.pulse({ socket = cluster.folder .. "/berlin.myco/pulse.sock" }, { ... })

@@ -1,8 +1,16 @@
 -- `aggregate` over inputs that cover the same period. Catches: a window that closes before every input has passed it,
 -- and a group that is lost or counted twice on its way through the spill file.
 
+package.path = package.path:find("./modules/?.lua", 1, true) and package.path
+  or "./modules/?.lua;./modules/?/init.lua;" .. package.path
+
+local backfill <const> = require "spec.support.backfill"
+local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
+local engine_run <const> = require "mycorrizal.workflow.engine.run"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local s3_client <const> = require "connectors.s3.client"
+local s3_server <const> = require "spec.support.s3"
 
 local START_S <const>, MINUTES <const> = 1767225600, 1500
 local AGGREGATE <const> = [[{ "aggregate", %s every = "1m", time = "at", by = "kind", groups = 200,
@@ -76,6 +84,39 @@ describe("a backfill with aggregate", function()
   it("merges several sources", function()
     finish(command('{ "file", name = "a", path = "host-a.jsonl" }, { "file", name = "b", path = "host-[bc].jsonl" }',
       'after = { "a", "b" },', "--once"))
+  end)
+
+  it("merges the partitions of a stream", function()
+    local node <const> = helper.open_node(folder)
+    finally(function() node:close() end)
+    local stream <const> = assert(node.cytoplasm:stream("logs", { partitions = 13 }))
+    for _, host in ipairs { "host-a", "host-b", "host-c" } do
+      local messages = {}
+      for line in io.lines(("%s/%s.jsonl"):format(folder, host)) do
+        messages[#messages + 1] = { "log", line }
+        if #messages == MINUTES // 2 then messages = assert(stream:publish_many(messages, { key = host })) and {} end
+      end
+    end
+    for _, partition in ipairs(assert(stream:info())) do
+      assert(partition.last <= 2 * MINUTES, "two keys share a partition")
+    end
+    local path <const> = command('{ "stream", stream = "logs" }', "")[4]
+    local run <const> = engine_run.start(assert(definition_plan.load_or_print_errors(path)), {
+      node = node, once = true, log = function() end, on_failure = function() end,
+    })
+    assert.same({ "done" }, { run:wait() })
+    assert.same({ expected, 2 * MINUTES }, { output() })
+  end)
+
+  it("merges the objects of a bucket", function()
+    if s3_server.why_not() then return pending(s3_server.why_not()) end
+    local server <const> = s3_server.start()
+    finally(function() server:stop() end)
+    local url <const> = ("s3://spec/?endpoint=http://%s&path_style=yes"):format(server.upstream)
+    local client <const> = assert(s3_client.open({ bucket = "spec", url = url }, {}, function() end))
+    for host = 1, 3 do assert(client:request { method = "PUT", key = host .. ".jsonl", body = backfill.lines() }) end
+    client:close()
+    backfill.check(('{ "s3", url = %q }'):format(url), 3)
   end)
 
   it("closes the windows that all files have passed while it follows them", function()

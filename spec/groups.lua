@@ -182,6 +182,11 @@ return {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
+    name = "values", minutes = 2, about = "Every type through every source, destination and kind of step",
+    covers = "modules/connectors/ modules/transforms/ modules/parquet/ modules/workflow/ spec/support/value_matrix/",
+    tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
+  },
+  {
     name = "database-matrix", minutes = 20,
     about = "The database and Parquet specs with both MySQL engines, every destination and more seeds",
     covers = "",

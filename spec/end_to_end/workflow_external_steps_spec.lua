@@ -7,6 +7,7 @@ local lookups <const> = require "mycorrizal.connector.lookup_cache"
 local record <const> = require "mycorrizal.record"
 local module <const> = require "mycorrizal.modules.loader"
 local task <const> = require "mycorrizal.task"
+local value <const> = require "mycorrizal.util.value"
 
 local function run(folder, ...)
   local argv <const> = { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/orders.lua", ... }
@@ -75,7 +76,7 @@ describe("a septum in which records are looked up", function()
         asked[#asked + 1] = table.concat(keys, " ")
         task.sleep(0.01)
         local found = {}
-        for _, key in ipairs(keys) do found[key] = values[key:sub(6)] end
+        for _, key in ipairs(keys) do found[key] = value.encode(values[key:sub(6)]) end
         return found
       end,
     }

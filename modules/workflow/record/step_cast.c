@@ -2,6 +2,7 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "base/utf8.h"
 #include "platform/text.h"
 #include "record/builtin_steps.h"
 #include "record/cast.h"
@@ -88,6 +89,8 @@ static bool cast_to_boolean(struct rec_batch *batch, struct rec_cell *value)
 
 static bool cast_to_text(struct rec_batch *batch, struct rec_cell *value)
 {
+    if (value->type == REC_BYTES && !myco_is_utf8(batch->data + value->offset, value->size))
+        return false;
     if (value->type != REC_STRING || value->flags & REC_UNTYPED)
         *value = rec_cell_as_text(batch, *value);
     value->flags &= (uint8_t)~REC_UNTYPED;

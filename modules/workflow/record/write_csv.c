@@ -57,8 +57,9 @@ static void put_text(const struct csv_writer *csv, struct myco_buf *out, struct 
 {
     const uint8_t *bytes = text.data;
     bool needs_formula_escape = csv->settings.guard_formulas && is_formula(text);
-    bool must_quote =
-        needs_formula_escape || text.size == 0 || bytes[0] == ' ' || bytes[text.size - 1] == ' ';
+    bool must_quote = needs_formula_escape || text.size == 0 || bytes[0] == ' ' ||
+                      bytes[text.size - 1] == ' ' ||
+                      rec_text_equals(text, "\\N"); /* Unquoted, it is null. */
     for (size_t i = 0; i < text.size && !must_quote; i++) must_quote = csv->needs_quotes[bytes[i]];
     if (must_quote)
         put_quoted(out, text, needs_formula_escape);

@@ -371,6 +371,16 @@ static int batch_mark_row_failed(lua_State *L)
     return 0;
 }
 
+/* keep_failures(count): undoes all but the first `count` failures. */
+static int batch_keep_failures(lua_State *L)
+{
+    struct rec_batch *batch = check_batch(L);
+    lua_Integer count = luaL_checkinteger(L, 2);
+    while (batch->failure_count && batch->failure_count > count)
+        batch->rows[batch->failures[--batch->failure_count].row].flags &= (uint16_t)~REC_FAILED;
+    return 0;
+}
+
 void myco__define_batch_type(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"fill", batch_append_input}, {"turn", batch_reset},
@@ -380,15 +390,15 @@ void myco__define_batch_type(lua_State *L)
         {"copy", batch_copy}, {"count", live_row_count}, {"size", batch_bytes},
         {"rows", batch_rows}, {"sample", batch_sample}, {"names", batch_field_names},
         {"json", myco__batch_to_json_lines}, {"failures", batch_failures},
-        {"fail", batch_mark_row_failed}, {"origin", batch_get_row_origin},
-        {"encoding", myco__batch_get_or_set_encoding}, {"read", myco__batch_read_from_fd},
-        {"read_now", myco__batch_read_from_page_cache}, {"decompress", myco__batch_decompress},
-        {"write", myco__batch_write}, {"write_fd", myco__batch_write_fd},
-        {"write_now", myco__batch_write_blocking}, {"write_bulk", myco__batch_write_direct_io},
-        {"keyed", myco__batch_row_keys}, {"column", myco__batch_column_values},
-        {"take", myco__batch_copy_fields}, {"drop", myco__batch_drop_row},
-        {"types", myco__batch_types}, {"column_types", myco__batch_column_types},
-        {"restore_types", myco__batch_restore_types},
+        {"fail", batch_mark_row_failed}, {"keep_failures", batch_keep_failures},
+        {"origin", batch_get_row_origin}, {"encoding", myco__batch_get_or_set_encoding},
+        {"read", myco__batch_read_from_fd}, {"read_now", myco__batch_read_from_page_cache},
+        {"decompress", myco__batch_decompress}, {"write", myco__batch_write},
+        {"write_fd", myco__batch_write_fd}, {"write_now", myco__batch_write_blocking},
+        {"write_bulk", myco__batch_write_direct_io}, {"keyed", myco__batch_row_keys},
+        {"column", myco__batch_column_values}, {"take", myco__batch_copy_fields},
+        {"drop", myco__batch_drop_row}, {"types", myco__batch_types},
+        {"column_types", myco__batch_column_types}, {"restore_types", myco__batch_restore_types},
         {"save_originals", myco__batch_save_originals},
         {"replace", myco__batch_replace_with_replies}, {"packed", myco__batch_pack_records},
         {"summarize", myco__batch_summarize}, {NULL, NULL}};

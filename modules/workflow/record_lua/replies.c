@@ -54,7 +54,7 @@ static bool is_same_number(
     struct myco_slice a = rec_cell_text(compare->batch, sent);
     struct myco_slice b = rec_cell_text(compare->batch, reply);
     if (slices_equal(a, b)) return !compare->is_typed || !(reply.flags & ~sent.flags & REC_EXACT);
-    if (compare->is_typed) return false;
+    if (compare->is_typed) return rec_text_equals(a, "-0") && rec_text_equals(b, "0");
     /* A library drops zeros or moves the point. A program that adds zeros means it. */
     if (rec_number_compare(a, b) == 0) return b.size < a.size || has_exponent(a) || has_exponent(b);
     if (sent.type == REC_INTEGER && compare->has_exact_integers) return false;

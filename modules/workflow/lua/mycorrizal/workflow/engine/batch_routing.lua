@@ -193,6 +193,7 @@ function M.route_batch(node, batch, range, store_failures, known_count, sample_c
   if node.edge then
     ok, message, code = node.edge:write(batch, range, store_failures)
     if not ok then return nil, message, code end
+    batch:keep_failures(known_count) -- The other destinations still receive what this one has rejected.
   end
   for i, child in ipairs(node.next) do
     local branch_batch = child.steps and i < #node.next and batch:copy() or batch

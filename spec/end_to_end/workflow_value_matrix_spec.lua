@@ -1,0 +1,37 @@
+-- Sends every type through every pair of source and destination, and through every kind of step.
+
+local endpoints <const> = require "spec.support.value_matrix.endpoints"
+local routes <const> = require "spec.support.value_matrix.routes"
+local value_matrix <const> = require "spec.support.value_matrix.init"
+
+local function sorted_keys(map)
+  local keys <const> = {}
+  for key in pairs(map) do keys[#keys + 1] = key end
+  table.sort(keys)
+  return keys
+end
+
+describe("each value arrives equal, or is reported", function()
+  for _, name in ipairs { "parquet", "postgres", "mysql", "kafka", "s3" } do
+    local reason <const> = require("spec.support." .. name).why_not()
+    if reason then return pending(reason) end
+  end
+  local matrix
+  setup(function() matrix = value_matrix.start() end)
+  teardown(function() matrix:stop() end)
+
+  local function check(...) assert.equal("", table.concat(matrix:check(...), "\n")) end
+
+  for _, label in ipairs(sorted_keys(endpoints.sources)) do
+    it("from " .. label, function() check(endpoints.sources[label], nil, endpoints.destinations) end)
+  end
+
+  -- Parquet has every type. SQLite's rows have no input line.
+  for _, label in ipairs(sorted_keys(routes)) do
+    it("through " .. label, function()
+      for _, source in ipairs { "file parquet", "sqlite" } do
+        check(endpoints.sources[source], routes[label], endpoints.local_destinations)
+      end
+    end)
+  end
+end)

@@ -129,7 +129,7 @@ local function inspect(handle)
     is_copying = function(stored_positions, name)
       local position <const> = stored_positions[setup.PART]
       if not position then return handle.options.copy end
-      return positions.find_copy(position.copies, name) ~= nil
+      return positions.find_copy(position.copies, name) ~= nil or (position.ahead or {})[name] ~= nil
     end,
   }
 end

@@ -8,7 +8,9 @@ local statement <const> = require "connectors.mysql.statement"
 local target_table <const> = require "connectors.mysql.target_table"
 local type_mapping <const> = require "connectors.mysql.type_mapping"
 
-local M <const> = { type_of = type_mapping.type_of, parse = type_mapping.parse }
+local M <const> = {
+  type_of = type_mapping.type_of, parse = type_mapping.parse, engines = { mysql = true, mariadb = true },
+}
 
 local quote <const> = mysql_session.quote_name
 

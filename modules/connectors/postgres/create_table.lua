@@ -5,11 +5,13 @@ local errors <const> = require "connectors.postgres.errors"
 local table_name <const> = require "connectors.postgres.table_name"
 local type_mapping <const> = require "connectors.postgres.type_mapping"
 
-local M <const> = { type_of = type_mapping.type_of, parse = type_mapping.parse }
+local M <const> = {
+  type_of = type_mapping.type_of, parse = type_mapping.parse, engines = { postgres = true }, name_bytes_max = 63,
+}
 
 local quote_name <const>, enum_name <const> = type_mapping.quote_name, type_mapping.enum_name
 
-local IDENTIFIER_BYTES_MAX <const> = 63 -- The server truncates longer names.
+local IDENTIFIER_BYTES_MAX <const> = M.name_bytes_max -- The server truncates longer names.
 
 ---@param dest myco.table_adapter
 ---@return connectors.postgres.target
@@ -285,15 +287,19 @@ end
 
 local DATE_KINDS <const> = { date = true, timestamp = true, timestamp_zone = true }
 
---- Changes a date column to text after it has rejected a value. Only text can store a MySQL date such as 2026-00-00.
+--- Changes a column's type after it has rejected a value. Only text can store a MySQL date such as 2026-00-00, and
+--- json, unlike jsonb, can store \u0000.
 ---@param dest myco.table_adapter
 ---@param column connectors.postgres.column
 ---@return boolean?
 ---@return string? message
 ---@return string? code
 function M.relax(dest, column)
-  if not DATE_KINDS[column.kind] or column.key then return false end
   local name <const> = quote_name(column.name)
+  if column.key or not DATE_KINDS[column.kind] and column.declared ~= "jsonb" then return false end
+  if column.declared == "jsonb" then
+    return dest.session():query(("alter table %s alter %s type json"):format(target_table_of(dest).sql, name))
+  end
   return dest.session():query(("alter table %s alter %s type text using replace(%s::text, '-infinity', '%s')"):format(
     target_table_of(dest).sql, name, name, column.kind == "date" and "0000-00-00" or "0000-00-00 00:00:00"))
 end

@@ -20,7 +20,8 @@ select a.attrelid, a.attname, a.attnotnull, e.typname, e.typtype, n.nspname, m.m
   (select json_agg(enumlabel order by enumsortorder) from pg_enum where enumtypid = e.oid),
   s.seqrelid::regclass, has_sequence_privilege(s.seqrelid, 'select'),
   (select pg_get_expr(adbin, adrelid) from pg_attrdef
-    where adrelid = a.attrelid and adnum = a.attnum and a.attgenerated <> '')
+    where adrelid = a.attrelid and adnum = a.attnum and a.attgenerated <> ''),
+  format_type(a.atttypid, a.atttypmod)
 from %s a join pg_type t on t.oid = a.atttypid
   join pg_type b on b.oid = case t.typtype when 'd' then t.typbasetype else t.oid end
   join pg_type e on e.oid = coalesce((select oid from pg_type where oid = b.typelem and typarray = b.oid), b.oid)
@@ -89,6 +90,7 @@ local function describe_column(row)
   end
   column.name, column.not_null = row[2], row[3] == "t" or nil
   column.generated = row[13] or nil
+  column.custom = row[14] ~= column.native and not (column.element or column).enum and row[14] or nil
   column.identity = row[11] and column.type == "integer" or nil
   return column
 end

@@ -8,6 +8,7 @@
 #include "postgres.h"
 #include "record/json_string.h"
 #include "record/nested_json.h"
+#include "record/remove_nul.h"
 
 #define REPEAT_BYTE(byte) (UINT64_C(0x0101010101010101) * (byte))
 
@@ -46,7 +47,7 @@ static enum rows_write_result write_text(
     if (memchr(text.data, 0, text.size)) {
         myco_buf_printf(reason,
             "the value contains a NUL character (\\u0000), which PostgreSQL cannot store in text: "
-            "change the column's type to bytea");
+            "set nul = \"remove\", or change the column's type to bytea");
         return ROWS_REJECTED;
     }
     write_escaped(out, text);
@@ -237,21 +238,41 @@ static bool is_valid_calendar_date(struct myco_slice text, struct myco_buf *reas
     return false;
 }
 
-static void write_json(struct myco_buf *out, const struct rec_cell *cell, struct myco_slice text)
+static void write_without_nul(struct myco_buf *out, struct myco_slice text, bool is_json)
+{
+    struct myco_buf storage = {0};
+    write_escaped(out, rec_remove_nul(text, is_json, &storage));
+    if (storage.failed) out->failed = true;
+    myco_buf_free(&storage);
+}
+
+/* The type modifier of a JSON column is 1 for jsonb, which cannot store \u0000, and 0 for json. */
+static enum rows_write_result write_json(struct myco_buf *out, const struct rec_cell *cell,
+    struct myco_slice text, const struct rows_column *column, struct myco_buf *reason)
 {
     bool is_raw = cell->type == REC_INTEGER || cell->type == REC_DECIMAL || cell->type == REC_MAP ||
                   cell->type == REC_LIST || cell->flags & REC_UNTYPED;
-    if (is_raw) {
-        write_escaped(out, text);
-        return;
+    if (column->type_modifier && !column->removes_nul &&
+        rec_find_nul(text, 0, is_raw) < text.size) {
+        myco_buf_printf(reason,
+            "the value contains a NUL character (\\u0000), which PostgreSQL cannot store in jsonb: "
+            "set nul = \"remove\", or change the column's type to json");
+        return ROWS_REJECTED;
     }
     struct myco_buf quoted = {0};
-    rec_json_escape(&quoted, text);
-    myco_buf_u8(out, '"');
-    write_escaped(out, myco_buf_as_slice(&quoted));
-    myco_buf_u8(out, '"');
+    if (!is_raw) {
+        myco_buf_u8(&quoted, '"');
+        rec_json_escape(&quoted, text);
+        myco_buf_u8(&quoted, '"');
+        text = myco_buf_as_slice(&quoted);
+    }
+    if (column->removes_nul)
+        write_without_nul(out, text, true);
+    else
+        write_escaped(out, text);
     if (quoted.failed) out->failed = true;
     myco_buf_free(&quoted);
+    return ROWS_WRITTEN;
 }
 
 /* Writes a JSON string or object as a quoted array element. */
@@ -333,7 +354,7 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
         myco_buf_bytes(out, "\\\\x", 3);
         rec_write_hex(out, text);
         return ROWS_WRITTEN;
-    case PG_JSON: write_json(out, cell, text); return ROWS_WRITTEN;
+    case PG_JSON: return write_json(out, cell, text, column, reason);
     case PG_ARRAY:
         if (cell->type != REC_LIST) break;
         write_array(out, text);
@@ -341,6 +362,13 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
     default:
         if (rows_is_text_too_long(text, (size_t)column->type_modifier, reason))
             return ROWS_TOO_WIDE;
+        if (column->is_microseconds && cell->type == REC_INTEGER) {
+            myco_buf_printf(out, "%.*s microseconds", (int)text.size, (const char *)text.data);
+            return ROWS_WRITTEN;
+        }
+        if (!column->removes_nul) break;
+        write_without_nul(out, text, false);
+        return ROWS_WRITTEN;
     }
     return write_text(out, text, reason);
 }

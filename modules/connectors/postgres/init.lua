@@ -12,8 +12,13 @@ local write <const> = require "connectors.postgres.write"
 -- after the server has parsed the first statements of a transaction.
 local function quote_literal(text) return "E'" .. text:gsub("['\\]", "%0%0") .. "'" end
 
+local NUL_OPTION <const> = {
+  type = "string", choices = { "reject", "remove" }, default = "reject",
+  doc = "what to do with NUL characters in text and JSON, which PostgreSQL cannot store in text and jsonb columns",
+}
+
 local destination <const> = sql_writer.destination {
-  name = "postgres", batch = "512KiB", options = { triggers = replica_role.OPTION },
+  name = "postgres", batch = "512KiB", options = { triggers = replica_role.OPTION, nul = NUL_OPTION },
   unchecked = "triggers, foreign keys, row security policies, partition bounds or conflicts with existing rows",
   connection = require "connectors.postgres.connection_options",
   dialect = require "connectors.postgres.create_table",

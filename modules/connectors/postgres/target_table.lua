@@ -45,7 +45,7 @@ local M <const> = {}
 -- The encoder's kind and size for each type. Values of all other types are sent as text, which the server parses.
 local ENCODING_BY_TYPE <const> = {
   int2 = { "integer", 2 }, int4 = { "integer", 4 }, int8 = { "integer", 8 }, numeric = { "numeric" },
-  float4 = { "float", 4 }, float8 = { "float", 8 }, bytea = { "bytes" }, json = { "json" }, jsonb = { "json" },
+  float4 = { "float", 4 }, float8 = { "float", 8 }, bytea = { "bytes" }, json = { "json" }, jsonb = { "json", 1 },
   date = { "date" }, time = { "time" }, timestamp = { "timestamp" }, timestamptz = { "timestamp_zone" },
 }
 -- Types for which "" is not a valid value, by pg_type.typcategory (arrays, booleans, composites, dates, shapes, network

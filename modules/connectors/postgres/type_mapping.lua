@@ -23,6 +23,7 @@ end
 function M.type_of(column, description)
   local type <const> = column.type
   if description.engine == "postgres" and column.native then return column.native end
+  if column.postgres then return column.postgres end
   if column.enum then return enum_name(column.enum) end
   if type == "array" then return M.type_of(column.element, description) .. "[]" end
   if type == "integer" then return integer_type(column) end
@@ -35,7 +36,7 @@ function M.type_of(column, description)
     return ("%s(%d) %s time zone"):format(type, column.precision, column.zone and "with" or "without")
   end
   -- MariaDB keeps JSON as text, including key order and duplicates, which the type json preserves and jsonb does not.
-  if type == "json" then return description.engine == "mariadb" and "json" or "jsonb" end
+  if type == "json" then return description.engine == "mariadb" and not column.is_cast and "json" or "jsonb" end
   if type == "text" and (column.length or 0) > 0 then return ("character varying(%d)"):format(column.length) end
   return SQL_TYPE_BY_PORTABLE_TYPE[type] or "text"
 end

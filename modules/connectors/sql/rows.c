@@ -61,6 +61,8 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows)
     lua_pop(L, 2);
     column->definition.type_modifier = (int)record_get_integer(L, -1, "size", 0);
     column->definition.is_created_from_source = record_get_boolean(L, -1, "is_created");
+    column->definition.removes_nul = record_get_boolean(L, -1, "removes_nul");
+    column->definition.is_microseconds = record_get_boolean(L, -1, "is_microseconds");
     column->is_key = record_get_boolean(L, -1, "key");
     column->key_index = rows->key_count;
     rows->key_count += column->is_key;

@@ -14,6 +14,8 @@ struct rows_column {
     int type_modifier; /* A size or precision, whose meaning depends on the format. */
     /* The table was created from the description of its source table. */
     bool is_created_from_source;
+    bool removes_nul;     /* NUL characters are removed from text and JSON. */
+    bool is_microseconds; /* An integer is a duration in microseconds. */
 };
 
 enum rows_write_result {

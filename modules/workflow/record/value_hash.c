@@ -2,6 +2,7 @@
 #include "record/value_hash.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,6 +12,7 @@
 #include "record/json.h"
 #include "record/json_string.h"
 #include "record/number.h"
+#include "record/remove_nul.h"
 
 /* Each class of values has its own seed, so that NULL differs from 'null', and 1 from "1". */
 enum hash_seed {
@@ -101,6 +103,35 @@ static uint64_t hash_datetime(struct myco_slice text)
     return hash_bytes(SEED_TEXT, is_zero ? myco_str("-infinity") : text);
 }
 
+static uint64_t hash_uuid(struct myco_slice text)
+{
+    const char *chars = text.data;
+    char digits[36];
+    size_t count = 0;
+    if (text.size > sizeof digits) return hash_bytes(SEED_TEXT, text);
+    for (size_t i = 0; i < text.size; i++)
+        if (chars[i] != '-') digits[count++] = (char)(chars[i] | (chars[i] >= 'A' ? 0x20 : 0));
+    return hash_bytes(SEED_TEXT, myco_bytes(digits, count));
+}
+
+/* Hashes a duration of the form [-]H:MM:SS[.F] like its number of microseconds. */
+static uint64_t hash_microseconds(struct myco_slice text)
+{
+    char chars[32] = {0}, *pos = chars;
+    if (text.size == 0 || text.size >= sizeof chars || !memchr(text.data, ':', text.size))
+        return hash_bytes(SEED_TEXT, text);
+    memcpy(chars, text.data, text.size);
+    bool is_negative = *pos == '-';
+    uint64_t count = strtoull(pos + is_negative, &pos, 10);
+    for (int i = 0; i < 2 && *pos == ':'; i++) count = count * 60 + strtoull(pos + 1, &pos, 10);
+    pos += *pos == '.';
+    for (int i = 0; i < 6; i++)
+        count = count * 10 + (uint64_t)(rec_is_digit(*pos) ? *pos++ - '0' : 0);
+    if (*pos) return hash_bytes(SEED_TEXT, text);
+    snprintf(chars, sizeof chars, "%s%llu", is_negative ? "-" : "", (unsigned long long)count);
+    return hash_bytes(SEED_TEXT, myco_str(chars));
+}
+
 struct json_hasher {
     struct myco_json json;
     struct myco_buf *scratch;
@@ -168,9 +199,8 @@ static uint64_t hash_json_value(struct json_hasher *hasher) /* NOLINT(misc-no-re
 /* Hashes a cell as JSON. A cell that is escaped, or that is not valid JSON, is hashed as the
  * content of a JSON string. (JSON columns are already decoded; a text column may hold either.) */
 static uint64_t hash_json(
-    struct rec_batch *batch, const struct rec_cell *cell, struct myco_buf *scratch)
+    struct myco_slice text, const struct rec_cell *cell, struct myco_buf *scratch)
 {
-    struct myco_slice text = rec_value_bytes(batch, cell);
     if (cell->flags & REC_ESCAPED || text.size == 0) return hash_bytes(SEED_TEXT, text);
     struct json_hasher hasher = {
         .json = myco_json_reader(text, REC_JSON_DEPTH_MAX), .scratch = scratch};
@@ -190,11 +220,12 @@ struct myco_slice rec_value_bytes(struct rec_batch *batch, const struct rec_cell
 }
 
 uint64_t rec_value_hash(struct rec_batch *batch, const struct rec_cell *cell,
-    enum rec_hash_kind kind, struct myco_buf *scratch)
+    enum rec_hash_kind kind, struct myco_buf *scratch, struct myco_buf *without_nul)
 {
     if (cell->type == REC_NULL) return SEED_NULL;
-    if (kind == REC_HASH_JSON) return hash_json(batch, cell, scratch);
     struct myco_slice text = rec_value_bytes(batch, cell);
+    bool is_json_text = kind == REC_HASH_JSON && !(cell->flags & REC_ESCAPED);
+    if (without_nul) text = rec_remove_nul(text, is_json_text, without_nul);
     uint64_t hash;
     switch (kind) {
     case REC_HASH_PADDED:
@@ -212,6 +243,9 @@ uint64_t rec_value_hash(struct rec_batch *batch, const struct rec_cell *cell,
     case REC_HASH_FLOAT64:
         if (hash_number(text, scratch, &hash)) return hash_float(text, kind);
         break;
+    case REC_HASH_JSON: return hash_json(text, cell, scratch);
+    case REC_HASH_UUID: return hash_uuid(text);
+    case REC_HASH_MICROSECONDS: return hash_microseconds(text);
     case REC_HASH_DATETIME: return hash_datetime(text);
     case REC_HASH_TIME: text = trim_fraction_zeros(text); break;
     default: break;

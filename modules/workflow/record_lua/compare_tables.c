@@ -38,6 +38,7 @@ struct checksum_bucket {
 
 struct column {
     enum rec_hash_kind kind;
+    bool ignores_nul;
     uint64_t hash; /* The hash of the current row's value. */
 };
 
@@ -46,7 +47,7 @@ struct table_comparison {
     uint32_t begin, end; /* The range of buckets in which differing keys are now being collected. */
     uint32_t next_bucket_to_report; /* The next bucket from which to return differing keys. */
     size_t memory_used, memory_max;
-    struct myco_buf scratch, key;
+    struct myco_buf scratch, without_nul, key;
     uint32_t *key_columns; /* The key columns, as indexes into `columns`. */
     uint32_t key_count, column_count;
     struct column columns[];
@@ -67,10 +68,12 @@ static uint64_t hash_row(lua_State *L, struct table_comparison *self, struct rec
     if (row->cell_count < self->column_count) luaL_error(L, "a row has too few columns");
     for (uint32_t i = 0; i < self->column_count; i++) {
         struct rec_cell cell = batch->cells[row->first_cell + i];
-        self->columns[i].hash = rec_value_hash(batch, &cell, self->columns[i].kind, &self->scratch);
+        self->columns[i].hash = rec_value_hash(batch, &cell, self->columns[i].kind, &self->scratch,
+            self->columns[i].ignores_nul ? &self->without_nul : NULL);
         checksum = myco_hash_mix(checksum, self->columns[i].hash);
     }
-    if (self->scratch.failed || batch->failed) luaL_error(L, "out of memory while comparing rows");
+    if (self->scratch.failed || self->without_nul.failed || batch->failed)
+        luaL_error(L, "out of memory while comparing rows");
     *id = self->key_count ? 0 : checksum;
     for (uint32_t i = 0; i < self->key_count; i++)
         *id = myco_hash_mix(*id, self->columns[self->key_columns[i]].hash);
@@ -239,15 +242,17 @@ static int close_comparison(lua_State *L)
     self->buckets = NULL;
     self->key_columns = NULL;
     myco_buf_free(&self->scratch);
+    myco_buf_free(&self->without_nul);
     myco_buf_free(&self->key);
     return 0;
 }
 
-/* record.comparison(kinds, key_column_numbers, memory_max) creates a comparison. */
+/* record.comparison(kinds, key_column_numbers, memory_max) creates a comparison. The optional
+ * field `kinds.ignores_nul` is the set of the numbers of the columns in which NUL is ignored. */
 static int new_comparison(lua_State *L)
 {
     static const char *const kinds[] = {"text", "padded", "number", "float32", "float64", "boolean",
-        "moment", "time", "json", NULL};
+        "moment", "time", "uuid", "microseconds", "json", NULL};
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checktype(L, 2, LUA_TTABLE);
     size_t memory_max = myco_clamp_size((uint64_t)luaL_checkinteger(L, 3));
@@ -264,7 +269,10 @@ static int new_comparison(lua_State *L)
     for (uint32_t i = 0; i < column_count; i++) {
         lua_rawgeti(L, 1, (lua_Integer)i + 1);
         self->columns[i].kind = (enum rec_hash_kind)luaL_checkoption(L, -1, NULL, kinds);
-        lua_pop(L, 1);
+        int top = lua_gettop(L);
+        self->columns[i].ignores_nul = lua_getfield(L, 1, "ignores_nul") == LUA_TTABLE &&
+                                       lua_rawgeti(L, -1, (lua_Integer)i + 1) != LUA_TNIL;
+        lua_settop(L, top - 1);
     }
     for (uint32_t i = 0; i < key_count; i++) {
         lua_rawgeti(L, 2, (lua_Integer)i + 1);

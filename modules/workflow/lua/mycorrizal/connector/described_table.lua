@@ -28,6 +28,8 @@ local IS_NUMERIC_TYPE <const> = { integer = true, decimal = true, float = true }
 ---@class myco.described_table.dialect
 ---@field type_of fun(column: myco.table_schema.column, description: myco.table_schema): string? Returns nil for a
 ---column that the destination leaves out.
+---@field engines table<string, true>? The source engines whose types this database has.
+---@field name_bytes_max integer? The server shortens longer names without an error.
 ---@field parse fun(sql: string): myco.described_table.type
 ---@field create fun(adapter: myco.table_adapter, description: myco.table_schema, comment: string): true?, string?,
 ---string?
@@ -152,6 +154,12 @@ local function wider_type(dialect, column, wanted_type, description)
   return sql ~= column.declared and sql or nil
 end
 
+-- Returns whether a column is not to be widened: it has exactly the source's type, or the user has chosen its type.
+local function has_final_type(dialect, column, source, description)
+  local is_same_engine <const> = dialect.engines and dialect.engines[description.engine]
+  return source.is_cast or is_same_engine and column.declared == (source.custom or source.native)
+end
+
 local function plan_changes(dialect, target, description)
   local changes <const>, existing_columns <const>, by_name <const> = {}, {}, {}
   local generated_changes <const> = {} -- These are added last, because their expressions may use the other columns.
@@ -169,7 +177,8 @@ local function plan_changes(dialect, target, description)
   for _, column in ipairs(target.columns) do
     local source <const> = by_name[column.name]
     local wanted_type <const> = source and dialect.type_of(source, description)
-    local type <const> = wanted_type and wider_type(dialect, column, wanted_type, description)
+    local type <const> = wanted_type and not has_final_type(dialect, column, source, description)
+      and wider_type(dialect, column, wanted_type, description) or nil
     local drops_not_null <const> = column.is_required and not column.key and not (wanted_type and source.not_null)
     if type or drops_not_null then
       changes[#changes + 1] = { name = column.name, column = column, type = type, drops_not_null = drops_not_null }

@@ -1,5 +1,6 @@
 -- The options of SQL destinations, and helpers for the names of their tables and columns.
 
+local casts <const> = require "mycorrizal.connector.casts"
 local core <const> = require "mycorrizal.core"
 
 local M <const> = {}
@@ -36,6 +37,7 @@ M.OPTIONS = {
     doc = "create tables that do not exist: from the source's schema if the source describes it, otherwise from the "
       .. "first records",
   },
+  casts = casts.OPTION,
   columns = {
     type = "string", choices = { "stop", "add", "ignore" },
     doc = "what to do when the table has no column for a field, or the column is too narrow for the value (default: "
@@ -53,11 +55,13 @@ local function outputs_change_records(step)
   return true
 end
 
---- Rejects failures = "keep" for a step that receives change records. Returns the option's name and the reason.
+--- Rejects invalid casts, and failures = "keep" for change records. Returns the option's name and the reason.
 ---@param step myco.workflow.step
 ---@return string? option
 ---@return string? message
 function M.check(step)
+  local mistake <const> = casts.check(step.options.casts, step.kind)
+  if mistake then return "casts", mistake end
   if step.options.failures ~= "keep" or not step.options.changes then return nil end
   for _, upstream in ipairs(step.after) do
     if outputs_change_records(upstream) then

@@ -6,6 +6,7 @@
 --
 -- If the order across tables matters, as with a foreign key, only consecutive changes are grouped into one statement.
 
+local casts <const> = require "mycorrizal.connector.casts"
 local described_table <const> = require "mycorrizal.connector.described_table"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "mycorrizal.connector.positions"
@@ -47,6 +48,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field private sources table<string, string> For each destination table, the one source table that may write to it.
 ---@field private schemas table<string, myco.table_schema> The latest descriptions of the source's tables.
 ---@field private types table<string, myco.table_schema>? The same, and the partial descriptions.
+---@field private apply_casts function
 ---@field private followed table<string, myco.table_schema> The last description applied for each source table.
 ---@field private applied_schemas table? The last value of `schemas` to which all destination tables were adapted.
 ---@field private changes any the native object that computes the net effect of change records
@@ -69,7 +71,7 @@ Tables.__index = Tables
 function M.new(options, library, new_adapter, schemaless)
   return setmetatable({
     options = options, new_adapter = new_adapter, schemaless = schemaless, adapters = {}, names = {}, sources = {},
-    schemas = {}, followed = {},
+    schemas = {}, followed = {}, apply_casts = casts.new_converter(options.casts),
     changes = options.changes and library.effect() or nil,
   }, Tables)
 end
@@ -152,6 +154,7 @@ local function destination_table(self, name, is_dry_run)
   if not table_name then table_name, message, code = default_table_name(self, name) end
   if not table_name then return nil, message, code end
   local adapter <const> = adapter_for(self, table_name)
+  if self.options.casts and not adapter.source then adapter.target = nil end -- Its encoding depends on the source.
   adapter.types, adapter.source = table_schema.types_of(self.types, name), name
   local description <const> = self.schemas[name]
   if not description or self.followed[name] == description then return table_name end
@@ -171,7 +174,9 @@ end
 --- Sets the source tables' descriptions for later batches. A destination table is altered only when its changes arrive.
 ---@param schemas table<string, myco.table_schema>?
 ---@param types table<string, myco.table_schema>?
-function Tables:describe(schemas, types) self.schemas, self.types = self.changes and schemas or {}, types end
+function Tables:describe(schemas, types)
+  self.schemas, self.types = self.changes and self.apply_casts(schemas) or {}, self.apply_casts(types)
+end
 
 --- Creates or alters a destination table for each described source table, even if no change has arrived for it. If an
 --- earlier step may filter out whole tables, a table is created only when its first change arrives.

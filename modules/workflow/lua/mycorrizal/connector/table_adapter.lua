@@ -5,6 +5,7 @@
 --     add     The column is added or widened.
 --     ignore  A field without a column is omitted.
 
+local casts <const> = require "mycorrizal.connector.casts"
 local described_table <const> = require "mycorrizal.connector.described_table"
 local new_columns <const> = require "mycorrizal.connector.new_columns"
 local schema <const> = require "mycorrizal.connector.schema"
@@ -61,6 +62,17 @@ TableAdapter.__index = TableAdapter
 ---@return myco.table_adapter
 function M.new(fields) return setmetatable(fields, TableAdapter) end
 
+-- Reports a name that the database shortens, because applications then need the short name, and names may collide.
+local function warn_of_long_names(self, names)
+  local bytes_max <const> = self.dialect and self.dialect.name_bytes_max
+  for _, name in ipairs(bytes_max and names or {}) do
+    if #name > bytes_max then
+      described_table.warn_once(self, ("table %s: the database shortens the name %s to %d bytes: choose a shorter name "
+        .. "with the option `tables` or a `rename` step"):format(self.options.table, name, bytes_max))
+    end
+  end
+end
+
 --- Reads the table's description from the database, unless it is cached.
 ---@return true?
 ---@return string? message
@@ -70,6 +82,12 @@ function TableAdapter:load()
   if self.target then return true end
   local target_table, message, code, is_missing = self.find(self.future_key)
   if not target_table then return nil, message, code, is_missing end
+  warn_of_long_names(self, { self.options.table:match "^[^.]*", self.options.table:match "%.([^.]*)$" })
+  for _, column in ipairs(target_table.columns) do
+    column.removes_nul = self.options.nul == "remove" or nil
+    column.is_microseconds = column.base == "interval"
+      and casts.is_microseconds(self.options.casts, self.source, column.name) or nil
+  end
   self.target, self.rows = target_table, self.library.rows(target_table.columns)
   return true
 end
@@ -155,6 +173,7 @@ end
 
 -- Alters the table so that it accepts the records. Returns whether it changed anything.
 local function alter_table_for_records(self, rejected, new_fields, added_names)
+  warn_of_long_names(self, new_fields)
   local column_mode = column_change_mode(self)
   if column_mode == "stop" and new_fields[1] then
     return nil, schema.no_column(self.target, new_fields[1]), "ENOTFOUND"

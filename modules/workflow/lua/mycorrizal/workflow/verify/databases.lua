@@ -92,11 +92,12 @@ function M.is_database(step) return VERIFIABLE_DATABASES[step.kind] == true end
 --- Opens a destination for which is_database() is true. The result must be closed.
 ---@param plan myco.workflow.plan
 ---@param step myco.workflow.step
+---@param ddl_timeout_s number? Opens the destination for changing its tables, with this statement timeout.
 ---@return myco.verify.destination?
 ---@return string? message
-function M.open_destination(plan, step)
+function M.open_destination(plan, step, ddl_timeout_s)
   -- `create` lets a destination open without its table. Nothing is created, because the context is that of a dry run.
-  local options <const> = { create = true }
+  local options <const> = { create = true, patience = ddl_timeout_s }
   for name, value in pairs(step.options) do options[name] = options[name] or value end
   local handle <const>, message = step.side.open(options, new_context(plan, step))
   if not handle then return nil, message end
@@ -105,6 +106,7 @@ function M.open_destination(plan, step)
     step = step, session = handle.session, tables = handle.tables, reader = M.load_table_reader(step.kind),
     workflow = plan.name, engine = record.engine(),
   }, Destination)
+  if ddl_timeout_s then return self end
   local ok <const>, err = self.reader.prepare(self.session)
   if ok then return self end
   self.session:close()

@@ -29,8 +29,11 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@field memory integer? See table_comparison.lua.
 ---@field report fun(result: myco.verify.result)
 
--- Returns the reason why a destination cannot be compared with the source, or nil if it can.
-local function reason_not_comparable(source_step, step)
+--- Returns the reason why a destination cannot be compared with the source, or nil if it can.
+---@param source_step myco.workflow.step
+---@param step myco.workflow.step
+---@return string?
+function M.reason_not_comparable(source_step, step)
   if not databases.is_database(step) then return "only postgres, mysql and sqlite destinations can be compared" end
   if not step.options.changes then return "with changes = false, the destination stores a log of changes" end
   for _, input in ipairs(step.after) do
@@ -101,7 +104,7 @@ local function compare_table(endpoints, source_table, options)
     }
   end
   local result <const> = table_comparison.compare(source_table, reader, failure.check(destination_reader, message), {
-    memory = options.memory,
+    memory = options.memory, casts = destination.step.options.casts, nul = destination.step.options.nul,
     catch_up = not options.is_stopped
       and function(on_poll) wait_for_catch_up(source, destination, options.timeout_ms, on_poll) end or nil,
   }) --[[@as myco.verify.result]]
@@ -119,7 +122,7 @@ local function compare_with_retry(endpoints, source_table, options)
 end
 
 local function compare_destination(plan, source, step, tables, options)
-  local skip_reason = reason_not_comparable(source.step, step)
+  local skip_reason = M.reason_not_comparable(source.step, step)
   local opened_destination
   if not skip_reason then opened_destination, skip_reason = databases.open_destination(plan, step) end
   local destination <close> = opened_destination

@@ -1,5 +1,6 @@
 -- Compares one source table with its destination table. Both are read in chunks, each in its own order.
 
+local casts <const> = require "mycorrizal.connector.casts"
 local failure <const> = require "mycorrizal.workflow.verify.failure"
 local recheck <const> = require "mycorrizal.workflow.verify.recheck"
 local record <const> = require "mycorrizal.record" --[[@as any]] -- comparison() is not part of the public API.
@@ -16,6 +17,7 @@ local HASH_KINDS <const> = {
   number = "number", bits = "number", float32 = "float64", float64 = "float64", boolean = "boolean", padded = "padded",
   moment = "moment", time = "time", json = "json",
 }
+local IS_TEXT <const> = { text = true, padded = true }
 local LOOKUP_KEY_KINDS <const> = { number = true, text = true, padded = true, uuid = true, bytes = true, moment = true }
 
 ---@class myco.verify.table
@@ -82,21 +84,33 @@ local function scan_tables(pair)
   return source.rows
 end
 
-local function new_table_pair(source_table, source, destination, memory)
-  local hash_kinds, column_numbers, keys = {}, {}, {}
+local function hash_kind_of(source_kind, destination_kind, has_casts)
+  -- A float column that became text in the destination still holds old float32 values, so compare it as float32.
+  local holds_float32 <const> = destination_kind == "float32" or destination_kind == "text"
+  if source_kind == "float32" and holds_float32 then return "float32" end
+  if IS_TEXT[source_kind] and destination_kind == "uuid" then return "uuid" end
+  local is_parsed <const> = has_casts and IS_TEXT[source_kind] and not IS_TEXT[destination_kind]
+  return is_parsed and HASH_KINDS[destination_kind] or HASH_KINDS[source_kind] or "text"
+end
+
+local function new_table_pair(source_table, source, destination, options)
+  local hash_kinds, column_numbers, keys, is_converted = { ignores_nul = {} }, {}, {}, {}
   for i, name in ipairs(source_table.columns) do
-    -- A float column that became text in the destination still holds old float32 values, so compare it as float32.
-    local is_float32 <const> = source.kinds[i] == "float32"
-      and (destination.kinds[i] == "float32" or destination.kinds[i] == "text")
-    hash_kinds[i], column_numbers[name] = is_float32 and "float32" or HASH_KINDS[source.kinds[i]] or "text", i
+    local kind <const>, destination_kind <const> = source.kinds[i], destination.kinds[i]
+    hash_kinds[i] = kind == "number" and casts.is_microseconds(options.casts, source_table.name, name)
+      and "microseconds" or hash_kind_of(kind, destination_kind, options.casts)
+    hash_kinds.ignores_nul[i] = options.nul == "remove" and (IS_TEXT[destination_kind] or destination_kind == "json")
+      or nil
+    column_numbers[name] = i
+    is_converted[i] = hash_kinds[i] ~= (HASH_KINDS[kind] or "text") or hash_kinds.ignores_nul[i]
   end
   local can_look_up = source_table.keys[1] ~= nil
   for i, name in ipairs(source_table.keys) do
     keys[i] = failure.check(column_numbers[name], ("the key column %s is not replicated"):format(name))
-    can_look_up = can_look_up and LOOKUP_KEY_KINDS[source.kinds[keys[i]]] or false
+    can_look_up = can_look_up and LOOKUP_KEY_KINDS[source.kinds[keys[i]]] and not is_converted[keys[i]] or false
   end
   return {
-    comparison = record.comparison(hash_kinds, keys, memory), source = source,
+    comparison = record.comparison(hash_kinds, keys, options.memory or DEFAULT_MEMORY), source = source,
     destination = destination, keys = keys, can_look_up = can_look_up,
   }
 end
@@ -105,10 +119,11 @@ end
 ---@param source_table myco.verify.table
 ---@param source myco.verify.reader
 ---@param destination myco.verify.reader
----@param options { catch_up: function?, memory: integer? } See myco.verify.recheck.
+---@param options { catch_up: function?, memory: integer?, casts: table?, nul: string? } See myco.verify.recheck, and the
+--- options of the destination.
 ---@return myco.verify.differences
 function M.compare(source_table, source, destination, options)
-  local pair <const> = new_table_pair(source_table, source, destination, options.memory or DEFAULT_MEMORY)
+  local pair <const> = new_table_pair(source_table, source, destination, options)
   local comparison <const> = pair.comparison
   local _ <close> = setmetatable({}, { __close = function() comparison:close() end })
   pair.catch_up = options.catch_up

@@ -166,7 +166,7 @@ return {
   {
     name = "databases", minutes = 5, about = "The PostgreSQL and MySQL connectors",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
-      modules/workflow/lua/mycorrizal/connector/sql_]],
+      modules/workflow/lua/mycorrizal/connector/sql_ modules/workflow/lua/mycorrizal/connector/shadow_]],
     tests = [[
       spec/connectors/changes_spec.lua spec/connectors/mysql_spec.lua spec/connectors/mysql_changes_spec.lua
       spec/connectors/mysql_changes_conformance_spec.lua spec/connectors/mysql_changes_random_spec.lua
@@ -178,6 +178,7 @@ return {
       spec/modules/changes_spec.lua spec/modules/postgres_changes_database_spec.lua
       spec/modules/postgres_changes_ddl_spec.lua spec/modules/postgres_changes_keys_spec.lua
       spec/modules/postgres_changes_random_spec.lua spec/modules/postgres_changes_safety_spec.lua
+      spec/modules/postgres_changes_schema_spec.lua spec/connectors/identical_tables_spec.lua
       spec/modules/postgres_copy_spec.lua spec/modules/postgres_types_spec.lua spec/modules/types_spec.lua
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },

@@ -193,7 +193,19 @@ describe("tables that are created from a PostgreSQL source", function()
     assert.equal(1, ran.status, ran.err)
     assert.matches("has the key (a), but its source table public.pairs has the key (a, b)", ran.err, 1, true)
     copies.postgres:ask "alter table pairs drop constraint pairs_pkey"
-    assert.matches("has no key, but its source table", workflow.run(copies.folder, copies:steps(changes())).err)
+    assert.matches("table public.pairs: adding the key (a, b)", copies:sync(changes()), 1, true)
+  end)
+
+  it("take the source's new key with a new copy", function()
+    sync "create table t (id int primary key); insert into t values (1), (2)"
+    source:ask [[alter table t drop constraint t_pkey, add name text, add primary key (id);
+      update t set name = 'n' || id; update t set id = 5 - id where id = 1;
+      alter table t drop constraint t_pkey, add primary key (name); update t set id = 1]]
+    assert.matches("copy it again with", workflow.run(copies.folder, copies:steps(changes())).err, 1, true)
+    assert.equal(0, helper.run({ "workflow", "resync", copies.folder .. "/flow.lua", "t" }).status)
+    copies:sync(changes())
+    sync "update t set id = 3 where name = 'n1'; delete from t where name = 'n2'"
+    assert.same(everywhere "3|n1", copies:ask "select id, name from t")
   end)
 
   it("are created through PgBouncer, while a user's own table stays as it is", function()

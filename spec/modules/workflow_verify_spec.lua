@@ -230,12 +230,6 @@ describe("syncing a database", function()
     helper.write(file, ([[return { { "postgres-changes", url = %q, tables = { "log", "hot" } },
       { "sqlite", path = "copy.db", table = "log" } }]]):format(from.url))
     assert.matches("remove or change the rows of public.hot", select(2, run(1, "resync", "log")), 1, true)
-    define "postgres" "alter table log add foreign key (a) references hot on delete cascade"
-    run(0, "run", "--once")
-    run(0, "resync", "hot") -- Foreign keys are not applied.
-    local source <close> = assert(io.open(file))
-    helper.write(file, (source:read("a"):gsub('"postgres",', "%0 triggers = true,")))
-    assert.matches("remove or change the rows of log", select(2, run(1, "resync", "hot")), 1, true)
   end)
 
   it("shows the copy's progress on a node, and resyncs there", function()

@@ -26,9 +26,17 @@ end
 local INDEXES_SQL <const> = [[select index_name, non_unique = 0, column_name from information_schema.statistics
   where table_schema = database() and table_name = '%s' order by index_name, seq_in_index]]
 
--- The outer join makes the columns nullable, because a deleted row has only its key.
-local CREATE_DELETED_SQL <const> = [[create table %s (mycorrizal_row bigint auto_increment primary key)
-  engine = InnoDB select %s from (select 1) one left join %s t on false where false]]
+-- A deleted row has only its key, so the outer join makes the columns nullable. MariaDB then gives them no default.
+local function create_deleted_sql(session, target, name)
+  local columns <const>, defaults <const> = {}, {}
+  for i, column in ipairs(target.columns) do
+    columns[i] = "t." .. quote_name(column.name)
+    defaults[i] = ("alter %s set default null"):format(quote_name(column.name))
+  end
+  return ([[create table %s (mycorrizal_row bigint auto_increment primary key) engine = InnoDB
+    select %s from (select 1) one left join %s t on false where false; alter table %s %s]]):format(
+    name, table.concat(columns, ", "), target.sql, name, session.is_mariadb and table.concat(defaults, ", ") or "")
+end
 
 -- Returns the clauses that drop the indexes of a shadow, except those for its key. A counter needs an index of its own.
 local function drop_index_clauses(rows, target)
@@ -44,7 +52,9 @@ local function drop_index_clauses(rows, target)
       clauses[#clauses + 1] = "drop index " .. quote_name(name)
     end
   end
-  if clauses[1] and target.counter then clauses[#clauses + 1] = ("add key (%s)"):format(quote_name(target.counter)) end
+  if clauses[1] and target.counter and target.counter ~= target.keys[1] then
+    clauses[#clauses + 1] = ("add key (%s)"):format(quote_name(target.counter))
+  end
   return clauses
 end
 
@@ -58,13 +68,12 @@ function M.create(adapter, shadow)
   local rows <const>, message, code =
     session:query(("create table %s like %s; "):format(shadow.name, target.sql) .. INDEXES_SQL:format(shadow.name))
   if not rows then return nil, message, code end
-  local clauses <const>, names <const> = drop_index_clauses(rows, target), {}
+  local clauses <const> = drop_index_clauses(rows, target)
   if shadow.adds_key then
     clauses[#clauses + 1] = create_table.add_key_clauses(adapter, assert(adapter.description))
   end
-  for i, column in ipairs(target.columns) do names[i] = "t." .. quote_name(column.name) end
   return session:query(("alter table %s %s; %s"):format(shadow.name, table.concat(clauses, ", "),
-    shadow.deleted and CREATE_DELETED_SQL:format(shadow.deleted, table.concat(names, ", "), target.sql) or "do 0"))
+    shadow.deleted and create_deleted_sql(session, target, shadow.deleted) or "do 0"))
 end
 
 return M

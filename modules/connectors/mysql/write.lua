@@ -18,7 +18,8 @@ local MISSING_ROW_ERROR <const> = {
     .. "it",
 }
 local ER_DIVISION_BY_ZERO <const> = 1365 -- statement.lua raises it on purpose, for a conflict in another unique index.
-local ER_DATA_TRUNCATED <const> = 1265
+local ER_DATA_TRUNCATED <const>, ER_DEPRECATED_SYNTAX <const> = 1265, 1287
+local WARNINGS_MAX <const> = 65535
 
 -- Runs one statement. Returns the number of the first unsent row, or nil and an error if the statement had no effect.
 local function run_statement(session, group, parts, from, to, rows_per_item)
@@ -52,13 +53,17 @@ end
 local function put_empty_enums(session, batch, group, parts, from, to)
   if count_empty_enums(batch, group, from, to) == 0 then return false end
   local rows, err = session:execute("savepoint lenient; set @strict = @@sql_mode; "
-    .. "set sql_mode = replace(@strict, 'STRICT_ALL_TABLES', '')")
+    .. "set sql_mode = replace(@strict, 'STRICT_ALL_TABLES', ''), max_error_count = " .. WARNINGS_MAX)
   if not rows then return nil, err end
   local next_row <const> = session:write(parts, group.part.rows, from, to, 1)
-  rows, err = session:execute "select @@warning_count; set sql_mode = @strict"
+  rows, err = session:execute "show warnings; set sql_mode = @strict"
   if not rows then session:close() end
   if not rows then return nil, err end
-  if next_row and tonumber(rows[1][1]) == count_empty_enums(batch, group, from, next_row - 1) then return next_row end
+  local unexplained = next_row and #rows < WARNINGS_MAX and -count_empty_enums(batch, group, from, next_row - 1)
+  for _, warning in ipairs(unexplained and rows or {}) do
+    if tonumber(warning[2]) ~= ER_DEPRECATED_SYNTAX then unexplained = unexplained + 1 end
+  end
+  if unexplained == 0 then return next_row end
   rows, err = session:execute "rollback to lenient"
   return rows and false, err
 end

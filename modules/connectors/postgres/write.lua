@@ -18,6 +18,8 @@ local statement <const> = require "connectors.postgres.statement"
 
 local M <const> = {}
 
+local UNIQUE_VIOLATION <const> = "23505"
+
 ---@class connectors.postgres.writer
 ---@field session connectors.postgres.session
 ---@field tables myco.workflow.tables
@@ -289,6 +291,11 @@ function M.write(writer, batch_span)
     roll_back(writer.session)
     failures = {}
     ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span, failures, true)
+  end
+  if err and err.state == UNIQUE_VIOLATION and writer.has_changes then
+    roll_back(writer.session)
+    failures = {}
+    ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span, failures, "reinserted")
   end
   if err and errors.is_data_error(err) then
     roll_back(writer.session)

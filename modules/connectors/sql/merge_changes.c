@@ -495,6 +495,24 @@ static void apply_change(struct merge_state *merge, enum operation operation)
         upsert_row(merge, &key);
 }
 
+/* Deletes each row whose columns are all replaced, so that such rows can exchange unique values. */
+static void delete_before_upserts(struct merge_state *merge)
+{
+    struct row_encoder *rows = merge->rows;
+    uint64_t key_columns[BITMAP_WORDS_MAX];
+    get_key_columns(rows, key_columns);
+    for (uint32_t i = 0, count = rows->entry_count; i < count; i++) {
+        struct row_entry upsert = rows->entries[i];
+        memcpy(rows->present_columns, rows->sets[upsert.column_set].columns,
+            rows->bitmap_words * sizeof *rows->present_columns);
+        if (upsert.action != ROWS_UPSERT || !has_all_columns(rows)) continue;
+        merge->row = upsert.row;
+        merge->stage = upsert.stage;
+        add_entry(merge, ROWS_DELETE, key_columns, NULL);
+        rows->entries[rows->entry_count - 1].key_cells = upsert.key_cells;
+    }
+}
+
 /* Pushes an empty hash table, sized to be at most half full if every change has two keys. */
 static struct key_slot *push_key_hash_table(lua_State *L, size_t changes, size_t *count)
 {
@@ -513,7 +531,7 @@ void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batc
         .batch = batch,
         .rejected = rejected,
         .unknown = unknown,
-        .keeps_change_order = order != CHANGES_MERGED,
+        .keeps_change_order = order == CHANGES_IN_ORDER || order == CHANGES_WITH_MOVES,
         .moves_keys = order == CHANGES_WITH_MOVES,
         .op_column = rows_find_column(rows, batch, myco_str("_op_")),
         .has_column_named_table = rows_find_column(rows, batch, myco_str("_table_")) != 0,
@@ -540,5 +558,6 @@ void merge_table_changes(lua_State *L, struct row_encoder *rows, struct rec_batc
         }
         follows_same_table = is_in_partition;
     }
+    if (order == CHANGES_REINSERTED && rows->key_count) delete_before_upserts(&merge);
     lua_pop(L, 1);
 }

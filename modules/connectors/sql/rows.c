@@ -482,8 +482,9 @@ static int encode_batch(lua_State *L)
     if (rows->text.capacity > TEXT_SLACK_MAX + 2 * rows->text.size) myco_buf_free(&rows->text);
     myco_buf_clear(&rows->text);
     myco_buf_clear(&rows->reason);
+    static const char *const orders[] = {"merged", "in order", "moves", "reinserted", NULL};
     enum change_order order = lua_toboolean(L, 6) ? CHANGES_IN_ORDER : CHANGES_MERGED;
-    if (lua_type(L, 6) == LUA_TSTRING) order = CHANGES_WITH_MOVES;
+    if (lua_type(L, 6) == LUA_TSTRING) order = luaL_checkoption(L, 6, NULL, orders);
     if (changes)
         merge_table_changes(L, rows, batch, (uint32_t)luaL_checkinteger(L, 5), order, REJECTED_SLOT,
             unknown_fields_slot);

@@ -138,6 +138,7 @@ enum change_order {
     CHANGES_MERGED,
     CHANGES_IN_ORDER,
     CHANGES_WITH_MOVES, /* In order, and a key is changed by an update. */
+    CHANGES_REINSERTED, /* Merged, and rows are deleted before they are written. */
 };
 
 /* Merges a batch's changes to one destination table into their net effect, in rows->entries. */

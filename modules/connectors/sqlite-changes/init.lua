@@ -9,6 +9,7 @@
 local connection_options <const> = require "connectors.sqlite.connection_options"
 local describe <const> = require "connectors.sqlite.describe"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local pages <const> = require "connectors.sqlite-changes.pages"
 local sqlite_session <const> = require "connectors.sqlite.session"
@@ -42,7 +43,7 @@ local OPTIONS <const> = {
 ---@class connectors.sqlite.changes.position The position in one table.
 ---@field offset integer The number of records and empty batches before this position.
 ---@field key string[]? During the copy: the key of the last copied row. It is empty after the truncate record.
----@field settling boolean? All rows have been copied, but not all changes that were made meanwhile.
+---@field settling boolean? The rows are from different instants, until the last change has been read.
 ---@field number integer The number of the last change that the position covers.
 
 ---@class connectors.sqlite.changes.part
@@ -265,8 +266,10 @@ local function read_next_batch(handle)
       local row_count, message, code = read_table(handle, part, must_deliver)
       if not row_count then return nil, message, code end
       if row_count > 0 then
-        handle.copy_states = states
-        return handle.batch, part.captured.name, part.position
+        local name <const> = part.captured.name
+        handle.copy_states = states[name] == "done" and part.position.settling
+          and merge_tables(states, { [name] = "new" }) or states
+        return handle.batch, name, part.position
       end
     end
     for _, part in ipairs(handle.context.dry and {} or handle.parts) do

@@ -87,8 +87,10 @@ end
 ---@return string? code
 function M.read_changes(handle, part, must_deliver)
   local captured <const>, position <const>, stop_position <const> = part.captured, part.position, part.stops[1]
-  local end_number <const> = not position.settling and part.end_number
-  local last_number <const>, keys = stop_position and stop_position.number or end_number, {}
+  -- Rows can share a unique value until the last change has been read, so a backlog must be treated like a copy.
+  local needs_all <const> = position.settling
+    or captured.has_other_unique and position.number < (part.end_number or math.huge)
+  local last_number <const>, keys = stop_position and stop_position.number or not needs_all and part.end_number, {}
   for i, key in ipairs(captured.keys) do keys[i] = ("c.k%d as %s"):format(i, sqlite_session.quote_name(key)) end
   local count, key, has_more = handle.session:page(([[select iif(r.%s is null, 'delete', c.op) as _op, %s as _table, %s,
     r.*, c.number, (select max(number) from %s) from %s as c left join %s as r on %s
@@ -106,7 +108,7 @@ function M.read_changes(handle, part, must_deliver)
   end
   if count == 0 and not position.settling and not must_deliver then return 0 end
   part.position = {
-    offset = position.offset + math.max(count, 1), settling = has_more and position.settling or nil,
+    offset = position.offset + math.max(count, 1), settling = has_more and needs_all or nil,
     number = count > 0 and math.tointeger(tonumber(key[1])) or position.number,
   }
   return math.max(count, 1)

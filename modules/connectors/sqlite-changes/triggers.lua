@@ -19,6 +19,7 @@ local OPERATIONS <const> = { "insert", "update", "delete" }
 ---@field name string
 ---@field change_table string The quoted name of its change table.
 ---@field keys string[]
+---@field has_other_unique boolean?
 
 --- Returns the prefix of the names of a workflow's triggers and change tables, which no other workflow's names have.
 ---@param slot_name string
@@ -80,8 +81,10 @@ function M.inspect_table(session, slot, name)
   rows, message, code = session:query(("select count(*) from sqlite_schema where name in (%s)"):format(
     table.concat(names, ", ")))
   if not rows then return nil, message, code end
-  return { name = name, keys = target.keys, change_table = sqlite_session.quote_name(M.name_prefix(slot) .. name) },
-    rows[1][1] == #names
+  return {
+    name = name, keys = target.keys, change_table = sqlite_session.quote_name(M.name_prefix(slot) .. name),
+    has_other_unique = target.has_other_unique,
+  }, rows[1][1] == #names
 end
 
 --- Creates a table's change table and triggers in one transaction, replacing any existing ones.

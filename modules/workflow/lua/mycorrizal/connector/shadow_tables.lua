@@ -199,7 +199,8 @@ function Shadows:begin_batch(at)
     if ok and state == "done" then ok, message, code = merge_shadow(self, shadow) end
     if ok and not state then ok, message, code = discard_shadow(self, shadow) end
   end
-  local before_batches <const>, copied_tables <const>, are_all_done = self.handle.driver.shadows.before_batches, {}, true
+  local before_batches <const> = self.handle.driver.shadows.before_batches
+  local copied_tables <const>, are_all_done = {}, true
   for name, state in pairs(self.states) do
     are_all_done = are_all_done and state == "done"
     if state ~= "done" and (old_states[name] or "done") == "done" then copied_tables[#copied_tables + 1] = name end
@@ -245,7 +246,8 @@ local function new_shadow(self, adapter)
   end
   return {
     name = name, deleted = key[1] and name .. "_deleted", table = adapter.options.table, source = adapter.source,
-    key = key, adds_key = adapter.future_key ~= nil, types = shadow_definition.types_of(target), defaulted = defaulted, columns = {},
+    key = key, adds_key = adapter.future_key ~= nil, types = shadow_definition.types_of(target),
+    defaulted = defaulted, columns = {},
   }
 end
 
@@ -291,7 +293,8 @@ local function find_shadow(self, adapter, has_truncate)
   local name <const>, target <const> = adapter.options.table, adapter.target
   local shadow, state = self.by_table[name], self:state_of(name, adapter.source)
   local ok, message, code = note_writer(self, name)
-  if ok and shadow and (has_truncate or state == "new") and not deep_equal(shadow_definition.key_of(target), shadow.key) then
+  local starts_again <const> = shadow and (has_truncate or state == "new")
+  if ok and starts_again and not deep_equal(shadow_definition.key_of(target), shadow.key) then
     ok, message, code = discard_shadow(self, shadow)
     shadow = nil
   end

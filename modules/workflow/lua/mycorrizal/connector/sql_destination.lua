@@ -31,6 +31,11 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field columns integer[]
 ---@field may_miss boolean True if changes to missing rows are skipped, because those rows have not been copied yet.
 
+--- How changes are grouped, unless they are simply merged. True: each group contains only consecutive changes. "moves":
+--- the same, but a key is changed by an update, which foreign keys do not take for a delete. "reinserted": the changes
+--- are merged, and rows are deleted before they are written, so that they can exchange unique values.
+---@alias myco.workflow.tables.order boolean|"moves"|"reinserted"
+
 ---@class myco.workflow.tables.groups
 ---@field [integer] myco.workflow.tables.group|myco.sql_cascade
 ---@field waits boolean a failed record pauses the workflow instead of being skipped
@@ -337,18 +342,18 @@ end
 
 --- Divides a batch into groups, one per statement. Also returns the rows that their tables reject.
 ---@param batch any
----@param in_order boolean|"moves"|nil Each group contains only consecutive changes. With "moves", a change of a key is
---- an update, so that foreign keys do not take it for a delete.
+---@param order myco.workflow.tables.order?
 ---@return myco.workflow.tables.groups?
 ---@return any rejected the rejected rows, or an error message
 ---@return string? code
 ---@return boolean? is_missing The failure is that a table does not exist.
-function Tables:take(batch, in_order)
-  local adapters, rejected, has_changes, is_missing = call_adapters(self, "take", batch, in_order)
+function Tables:take(batch, order)
+  local in_order <const> = order and order ~= "reinserted"
+  local adapters, rejected, has_changes, is_missing = call_adapters(self, "take", batch, order)
   if not adapters then return nil, rejected, has_changes, is_missing end
   -- Pause the workflow on a failed change record, or a later key change or truncate could be applied before it.
   local stops_at_failure = has_changes and any_has_key(adapters) or positions.waits(self.options, any_has_key(adapters))
-  local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = not not in_order }
+  local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = in_order or false }
   for _, adapter in ipairs(adapters) do
     local table_groups <const> = adapter.rows:groups()
     if has_changes and self.shadows then

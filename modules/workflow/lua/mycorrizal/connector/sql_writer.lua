@@ -130,9 +130,8 @@ local function dry_run(driver, options, context, batch)
   return can_store_positions and rejections, reason
 end
 
--- Writes the batch's rows, one statement per group, and returns the rejected rows. If change records fail, retries them
--- in their original order, because merging and reordering them may be what violated a constraint.
-local function write_rows(handle, batch, groups, rejected)
+-- Writes the batch's rows, one statement per group, and returns the rejected rows.
+local function write_groups(handle, batch, groups, rejected)
   local driver <const>, session <const> = handle.driver, handle.session
   local failures <const> = table.move(rejected, 1, #rejected, 1, {})
   if groups.has_changes then
@@ -149,12 +148,34 @@ local function write_rows(handle, batch, groups, rejected)
     if not ok then return nil, message, code end
     if driver.stops_at_failure and failures[1] and groups.waits then break end
   end
-  if not groups.has_changes or #failures == #rejected or groups.in_order then return failures end
-  local ok, message, code = session:query "rollback to changes"
+  return failures
+end
+
+local function write_again(handle, batch, order)
+  local ok <const>, message, code = handle.session:query "rollback to changes"
   if not ok then return nil, message, code end
-  groups, rejected, code = handle.tables:take(batch, true)
-  if not groups then return nil, rejected, code end
-  return write_rows(handle, batch, groups, rejected)
+  local groups <const>, rejected <const>, take_code <const> = handle.tables:take(batch, order)
+  if not groups then return nil, rejected, take_code end
+  return write_groups(handle, batch, groups, rejected)
+end
+
+local function has_other_unique(groups)
+  for _, group in ipairs(groups) do
+    if group.part and group.part.target.has_other_unique then return true end
+  end
+  return false
+end
+
+-- If change records fail, retries them in their original order, because merging and reordering them may be what
+-- violated a constraint. If rows exchange unique values, no order may work, so the last attempt reinserts them.
+local function write_rows(handle, batch, groups, rejected)
+  local failures, message, code = write_groups(handle, batch, groups, rejected)
+  if not (failures and groups.has_changes and #failures > #rejected) then return failures, message, code end
+  failures, message, code = write_again(handle, batch, true)
+  local may_exchange <const> = failures and failures[1] and groups.waits and has_other_unique(groups)
+  if not may_exchange then return failures, message, code end
+  local remaining <const>, err, err_code = write_again(handle, batch, "reinserted")
+  return remaining and (remaining[1] and failures or remaining), err, err_code
 end
 
 -- Stores the failed records before the position passes them. If failures must pause the workflow, returns an error.

@@ -1,6 +1,7 @@
 -- The conformance checks for sources. The test records are numbered, which reveals missing and duplicate records.
 
 local common <const> = require "mycorrizal.workflow.conformance.common"
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
@@ -131,7 +132,8 @@ local function check_orders_positions(fixture)
   local batch_ends = read_all(fixture, { batch_size = 512 }).batch_ends
   local is_before = fixture.side.before or function(a, b) return a.offset < b.offset end
   for i = 2, #batch_ends do
-    if batch_ends[i].part == batch_ends[i - 1].part then
+    local is_repeated <const> = deep_equal(batch_ends[i], batch_ends[i - 1]) -- An empty batch need not advance.
+    if batch_ends[i].part == batch_ends[i - 1].part and not is_repeated then
       expect(is_before(batch_ends[i - 1].to, batch_ends[i].to),
         "the source's before(a, b) returned false, although position a is earlier than position b")
       expect(not is_before(batch_ends[i].to, batch_ends[i - 1].to),

@@ -1,0 +1,181 @@
+-- A differential test of postgres-changes with a destination that `pg_dump --schema-only` has made. The schema has
+-- unique values that move, cascades, self-referencing and cyclic foreign keys, and triggers. An application writes and
+-- migrates tables while the workflow copies them and is killed. A reader checks that no table is ever seen partial.
+--
+-- With an even seed, the destination's user is not a superuser. CHANGES_SEEDS=1-100 runs more seeds.
+
+local helper <const> = require "spec.support.helper"
+local postgres <const> = require "spec.support.postgres"
+local random_tables <const> = require "spec.support.postgres_random_tables"
+local task <const> = require "mycorrizal.task"
+
+local FIRST <const>, LAST <const> = (os.getenv("CHANGES_SEEDS") or "1-2"):match("^(%d+)-(%d+)$")
+local KILL_POINTS <const> = { "shadow.created", "shadow.closing", "shadow.closed", "shadow.dropped", "changes.piece" }
+local TABLES <const> = { "teams", "people", "seats", "lines", "events", "readings", "audit" }
+local DEFINITION <const> = [[return {
+  { "postgres-changes", url = %q, tables = "public.*", exclude = "scratch*", keyless = "alter", columns = "add" },
+  { "postgres", url = %q, create = true },
+}]]
+
+-- The rows with the IDs 1 to 300 are never deleted, so a reader must always find them.
+local SCHEMA <const> = [[
+create sequence ids start 1000;
+create table teams (id int primary key, leader int, name text unique);
+create table people (id int primary key, team int references teams on delete cascade on update cascade,
+  boss int references people on delete set null on update cascade, photo text, touched timestamptz,
+  doubled int generated always as (2 * id) stored);
+alter table people alter photo set storage external;
+alter table teams add foreign key (leader) references people on delete set null on update cascade;
+comment on constraint teams_leader_fkey on teams is 'cyclic';
+create table seats (id int generated always as identity primary key, holder int unique, team int references teams);
+create table lines (id int references people on delete cascade on update cascade, number int, primary key (id, number));
+create table events (id int, seat int references seats on delete cascade);
+alter table events replica identity full;
+create table readings (id int primary key, team int references teams, value int) partition by hash (id);
+create table readings_0 partition of readings for values with (modulus 2, remainder 0);
+create table readings_1 partition of readings for values with (modulus 2, remainder 1);
+create table audit (id serial primary key, person int);
+create function touch() returns trigger language plpgsql as $$ begin
+  new.touched = clock_timestamp(); insert into public.audit (person) values (new.id); return new; end $$;
+create trigger touch before insert or update of photo on people for each row execute function touch();
+create view leaders as select name, leader from teams;
+grant select on teams to public;
+insert into teams select n, null, 'team ' || n from generate_series(1, 300) n;
+insert into people select n, n, null, repeat('x', n % 50 / 49 * 3000) from generate_series(1, 300) n;
+update people set boss = 301 - id; update teams set leader = 301 - id;
+insert into seats (holder, team) select n, n from generate_series(1, 300) n;
+insert into lines select n, 1 from generate_series(1, 300) n;
+insert into events select n, n from generate_series(1, 300) n;
+insert into readings select n, n, n from generate_series(1, 300) n]]
+
+-- N stands for a random number from 1 to 300.
+local CHANGES <const> = {
+  "update seats set holder = -holder; update seats set holder = (N - holder) % 300 + 1 where id <= 300",
+  "update teams set name = 'x' || name; update teams set name = 'team ' || (id + N) % 300 where id <= 300",
+  [[insert into teams values (nextval('ids')); insert into people (id, team, boss, photo)
+    values (currval('ids'), currval('ids'), N, repeat('y', 3000)); insert into lines values (currval('ids'), 1);
+    update teams set leader = currval('ids') where id in (N, currval('ids'))]],
+  "update people set id = nextval('ids') where id = (select min(id) from people where id > 300)",
+  "update teams set id = nextval('ids') where id = (select min(id) from teams where id > 300)",
+  "delete from teams where id = (select max(id) from teams where id > 300)",
+  [[update people set team = N where team > 300; delete from teams where id > 300]],
+  "update people set photo = photo || 'z', boss = N where id % 60 = N % 60",
+  "insert into seats (team) values (N); insert into events select lastval(), lastval() from generate_series(1, 2)",
+  "delete from seats where id > 300",
+  "update readings set value = N where id % 10 = N % 10",
+}
+
+-- What migration tools do with a table that only the source has at first.
+local MIGRATIONS <const> = {
+  "create table m as select n as id, N as value from generate_series(1, 300) n; alter table m replica identity full",
+  "alter table m add primary key (id)",
+  [[create table scratch_m (id int primary key, value int, extra int default N);
+    insert into scratch_m select id, value + 1 from m; drop table m; alter table scratch_m rename to m]],
+  "alter table m alter value type bigint using value + N; create index on m (value)",
+  [[create table scratch_new (like m including all); insert into scratch_new select * from m;
+    alter table m rename to scratch_old; alter table scratch_new rename to m; drop table scratch_old]],
+}
+
+local function checksums_sql(names)
+  local sql <const> = {}
+  for i, name in ipairs(names) do
+    sql[i] = ("select '%s', count(*), sum(hashtextextended(to_jsonb(t)::text, 0)) from %s t;"):format(name, name)
+  end
+  return table.concat(sql)
+end
+
+-- Fails in the first moment in which a table lacks one of the permanent rows. Ends when the table `stop` has a row.
+local READER <const> = [[do $$ declare name text; found int; begin
+  while not exists (select from reader.stop) loop
+    foreach name in array '{%s}'::text[] loop
+      execute format('select count(*) from %%I where id <= 300', name) into found;
+      assert found >= 300, format('table %%s has %%s rows', name, found);
+      commit;
+    end loop;
+    perform pg_sleep(0.005);
+  end loop; end $$]]
+
+describe("postgres-changes with the source's schema in the destination", function()
+  local server
+
+  if postgres.why_not() then return pending(postgres.why_not()) end
+  setup(function() server = postgres.start_logical() end)
+  teardown(function() server:stop() end)
+
+  for seed = tonumber(FIRST), tonumber(LAST) do
+    it(("copies under writes, and never shows a partial table (seed %d)"):format(seed), function()
+      local from, to = server:database("from" .. seed), server:database("to" .. seed)
+      if seed % 2 == 0 then to = to:as_owner() end
+      local random <const>, folder <const>, history <const> = random_tables.new(seed, false), helper.new_folder(), {}
+      local file <const>, process = helper.write(folder .. "/copy.lua", DEFINITION:format(from.url, to.url)), nil
+      finally(function()
+        if process then process:kill("sigkill") end
+        server:drop_slots()
+        server:ask(("drop database from%d with (force); drop database to%d with (force)"):format(seed, seed))
+        helper.remove(folder)
+      end)
+
+      local function transaction(sql)
+        return ("begin; %s; commit;"):format(sql:gsub("%f[%w]N%f[%W]", random:random(300)))
+      end
+
+      local function change(count)
+        local sql <const> = {}
+        for i = 1, count do sql[i] = transaction(random:pick(CHANGES)) end
+        from:ask(table.concat(sql, "select pg_sleep(0.01);"))
+      end
+
+      local function run(kill_point, ...)
+        process = helper.spawn {
+          "env", "MYCO_DIE_AT=" .. (kill_point or "nowhere:1"), helper.build .. "/bin/mycorrizal", "workflow", "run",
+          file, "--once", "--patience", "5s", ...,
+        }
+        if kill_point then change(30) end
+        local status <const> = task.deadline(120, function() return process:wait_end() end)
+        table.insert(history, ("-- exit status %s\n%s"):format(status, process.err))
+        process = not status and process or nil
+        assert(status == 0 or status == 137 and kill_point, table.concat(history, "\n"))
+      end
+
+      local function run_with_kill(...) run(("%s:%d"):format(random:pick(KILL_POINTS), random:random(3)), ...) end
+
+      local function assert_equal(names)
+        run "nowhere:1"
+        run()
+        assert.equal(from:ask(checksums_sql(names)), to:ask(checksums_sql(names)), table.concat(history, "\n"))
+        assert.equal("", to:ask "select relname from pg_class where relname like 'mycorrizal_shadow%'")
+      end
+
+      local function start_reader(names)
+        return task.spawn(function() return pcall(to.ask, to, READER:format(table.concat(names, ","))) end)
+      end
+
+      from:ask(SCHEMA)
+      to:ask(from:dump_schema() .. "create schema reader; create table reader.stop ()")
+      local schema <const> = to:dump_schema()
+      run_with_kill()
+      assert_equal(TABLES)
+
+      local readers <const> = { start_reader(TABLES) }
+      for _ = 1, 2 do
+        assert.equal(0, helper.run({ "workflow", "resync", file, random:pick(TABLES) }).status)
+        run_with_kill()
+      end
+      assert_equal(TABLES)
+      server:drop_slots()
+      change(10)
+      run_with_kill("--from", "start", "--yes")
+      assert_equal(TABLES)
+      assert.equal(schema, (to:dump_schema():gsub("%-%-\n%-%- Name: mycorrizal_positions.-;\n\n\n", "")))
+
+      for i, migration in ipairs(MIGRATIONS) do
+        from:ask(transaction(migration))
+        run()
+        if i == 1 then readers[2] = start_reader { "m" } end
+      end
+      assert_equal { "m", table.unpack(TABLES) }
+      to:ask "insert into reader.stop default values"
+      for _, reader in ipairs(readers) do assert(reader:join()) end
+    end)
+  end
+end)

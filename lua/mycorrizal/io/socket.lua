@@ -96,15 +96,16 @@ end
 function Stream:is_held() return self.held or false end
 
 --- What has come, at least one byte; nil, message, code at the end.
+---@param is_unjoined boolean? Returns only the oldest chunk, which saves copying the bytes.
 ---@return string? bytes
 ---@return string? message
 ---@return string? code
-function Stream:read()
+function Stream:read(is_unjoined)
   if self.room and self.taken > 0 then self.room:release(self, self.taken) end
   self.taken = 0
-  local bytes, message, code = self.intake:read()
+  local bytes, message, code = self.intake:read(is_unjoined)
   self.taken = #(bytes or "")
-  if self.paused then
+  if self.paused and self.intake.size == 0 then
     self.paused = false
     read_on(self)
   end

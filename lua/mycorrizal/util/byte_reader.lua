@@ -57,16 +57,21 @@ function Intake:finish(why, is_complete)
 end
 
 --- What has come, at least one byte; nil, message, code at the end.
+---@param is_unjoined boolean? Returns only the oldest chunk, which saves copying the bytes.
 ---@return string? bytes
 ---@return string? message
 ---@return string? code
-function Intake:read()
+function Intake:read(is_unjoined)
   while #self.chunks == 0 do
     if self.ended then return nil, self.ended, "ECLOSED" end
     task.await(function(callback)
       self.waiting = callback
       return true
     end)
+  end
+  if is_unjoined then
+    self.size = self.size - #self.chunks[1]
+    return table.remove(self.chunks, 1)
   end
   local bytes = text.join(self.chunks)
   self.chunks, self.size = {}, 0

@@ -2,6 +2,7 @@
 -- after each change. A file's stored position counts its deliveries, and holds its size and modification time to
 -- recognise the delivered version. A hash of the content reveals a replacement with the same size and time.
 
+local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local confinement <const> = require "mycorrizal.connector.confinement"
 local directory_watch <const> = require "mycorrizal.io.directory_watch"
 local file <const> = require "mycorrizal.io.file"
@@ -262,12 +263,19 @@ local function deliver_file(self, entry)
   return finish_record(self, entry, position.hash, reason), path, position
 end
 
+--- Returns the next queued file, without waiting for a change.
+function M.at_hand(self)
+  while self.queue[1] do
+    local batch <const>, path, position = deliver_file(self, table.remove(self.queue))
+    backlog_gc.set(self, self.queue[1])
+    if batch then return batch, self.partitions:name_of(path), position end
+  end
+end
+
 function M.read(self)
   while true do
-    while self.queue[1] do
-      local batch <const>, path, position = deliver_file(self, table.remove(self.queue))
-      if batch then return batch, self.partitions:name_of(path), position end
-    end
+    local batch <const>, partition, position = M.at_hand(self)
+    if batch then return batch, partition, position end
     local changed_paths, needs_listing, is_tick = self.watch:take_changes()
     if self.needs_scan or needs_listing or is_tick or next(changed_paths) then
       scan_files(self)
@@ -298,6 +306,9 @@ end
 
 function M.lag(self) return #self.queue end
 
-function M.close(self) self.watch:close() end
+function M.close(self)
+  backlog_gc.set(self, false)
+  self.watch:close()
+end
 
 return M

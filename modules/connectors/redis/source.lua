@@ -5,6 +5,7 @@
 --
 --     orders ──move──→ orders:taken:WORKFLOW ──LTRIM, once acknowledged──→
 
+local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local connection <const> = require "connectors.redis.connection"
 local gaps <const> = require "mycorrizal.connector.gaps"
 local read_stream <const> = require "connectors.redis.read_stream"
@@ -267,6 +268,7 @@ function M.read(self)
     local lines
     clear_batch(self)
     lines, message, code = self.mode.read(self, client)
+    backlog_gc.set(self, lines and (self.lag or 0) > 0)
     if lines == nil then return nil, message, code end
     if not lines then return nil end
     if lines[1] or message then -- Here `message` is not an error: if true, the batch is returned even without lines.
@@ -290,6 +292,7 @@ function M.settled(self, _, position)
 end
 
 function M.close(self)
+  backlog_gc.set(self, false)
   -- Trim on a new connection, as the current one may be blocked. If that fails, the next run trims instead.
   self.server:close()
   local client <const> = self.options.list and self.server:ensure_connected()

@@ -31,7 +31,7 @@ local Client <const> = {}
 Client.__index = Client
 
 local function fill_buffer(self)
-  local bytes, message, code = self.stream:read()
+  local bytes, message, code = self.stream:read(true)
   if not bytes then error({ message = message, code = code }, 0) end
   self.buffer = self.position > #self.buffer and bytes or self.buffer:sub(self.position) .. bytes
   self.position = 1

@@ -1,5 +1,7 @@
 -- A workflow resumes after its directory was moved or copied, together with its state, its inputs and its outputs.
 
+local file <const> = require "mycorrizal.io.file"
+local file_clock <const> = require "spec.support.file_clock"
 local helper <const> = require "spec.support.helper"
 local uv <const> = require "luv"
 
@@ -56,6 +58,22 @@ describe("a workflow whose directory has moved", function()
         assert.equal(("%d\n%d\n%d\n"):format(2 * number, number, number), count_lines(tostring(number)))
       end
       if uv.fs_stat(top .. "/1") then assert.equal("2\n1\n1\n", count_lines "1") end
+    end)
+  end
+
+  for _, move in ipairs { "mv", "cp -Rp" } do
+    it(("discards what it wrote before a crash, after `%s`"):format(move), function()
+      shell "mkdir -p 1/out"
+      helper.write(top .. "/1/it.lua", [[return { { "file", path = "in.jsonl" },
+        { "file", path = "out/{k}.jsonl", template = true } }]])
+      shell [[echo '{"k":"a"}' >1/in.jsonl; $M workflow run $PWD/1/it.lua --once
+        printf '{"k":"a"}\n{"k":"b"}\n' >>1/in.jsonl
+        MYCO_DIE_AT=workflow.written:1 $M workflow run $PWD/1/it.lua --once || true]]
+      file_clock.tick()
+      if move ~= "mv" and not file.stat(top).born then return pending "the file system has no creation times" end
+      shell(move .. " 1 2; $M workflow run $PWD/2/it.lua --once")
+      assert.equal("2\n1\n", shell "grep -c . 2/out/a.jsonl; grep -c . 2/out/b.jsonl")
+      if move ~= "mv" then assert.equal("2\n1\n", shell "grep -c . 1/out/a.jsonl; grep -c . 1/out/b.jsonl") end
     end)
   end
 end)

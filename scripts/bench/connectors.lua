@@ -27,7 +27,7 @@ local rounds <const>, wanted <const> = math.tointeger(tonumber((...))), {}
 for _, name in ipairs { select(2, ...) } do wanted[name] = true end
 for _, way in ipairs(ways) do
   local name <const>, tool <const> = way[1], way[2]
-  if not next(wanted) or wanted[name:match "^[%w-]+"] then
+  if not next(wanted) or wanted[name] or wanted[name:match "^[%w-]+"] then
     local count <const>, ours <const>, theirs <const>, finish <const> = way[3]()
     local took <const> = { ours = {}, theirs = {} }
     for i = 1, rounds do took.ours[i], took.theirs[i] = ours(), theirs() end

@@ -48,7 +48,9 @@ local function workbook_read()
   end), lines(count, function(place) return kit.into_file(nil, place, PYTHON, "-c", READ, made .. "/out.xlsx") end)
 end
 
--- Files of 64 KiB; both look at their hashes.
+local COPY_AND_SYNC <const> = 'build/copy/usr/bin/rclone --config /dev/null copy "$1" "$2" && sync -d "$2"/* "$2"'
+
+-- Copies files of 64 KiB. Both tools hash them, and each file is synced, which rclone does not do by itself.
 local function documents()
   local count <const>, from <const> = 1000, kit.new_place()
   for number = 1, count do
@@ -59,14 +61,13 @@ local function documents()
       local place <const> = kit.new_place()
       local took <const> = copy(place)
       kit.call("diff", "-r", from, place .. "/out")
-      helper.remove(place)
-      return took
+      return took -- The copy stays until the end, as ext4 is slow to create files soon after others were deleted.
     end
   end
   return count, copied(function(place)
     return kit.workflow(nil, place, ("{ 'documents', path = %q }, { 'documents', path = 'out' }"):format(from))
   end), copied(function(place)
-    return kit.run(nil, "build/copy/usr/bin/rclone", "--config", "/dev/null", "copy", from, place .. "/out")
+    return kit.run(nil, "bash", "-c", COPY_AND_SYNC, "-", from, place .. "/out")
   end)
 end
 

@@ -128,7 +128,9 @@ local function of_redis()
     load = function()
       return { "bash", "-c", 'in=$1; shift; exec "$@" <"$in"', "-", commands, table.unpack(server:client "--pipe") }
     end,
-    dump = function() return server:client("lpop", "orders", COUNT) end,
+    dump = function() -- The elements have left the server, so their file must be synced.
+      return { "bash", "-c", '"$@" && sync -d /dev/stdout', "-", table.unpack(server:client("lpop", "orders", COUNT)) }
+    end,
     stop = function() server:stop() end,
   }
 end

@@ -18,6 +18,9 @@ local M <const> = {}
 ---@field name string? The column's name; nil for an array's element. M.field() gives its name in change records.
 ---@field type myco.table_schema.type Source types that match none of these are described as "text".
 ---@field native string? The type in the source's SQL, if every server of that engine has it.
+---@field custom string? The name of the source's domain, composite or extension type.
+---@field is_cast boolean? The type is from the option `casts`.
+---@field postgres string? The type in PostgreSQL, for a cast to a type that only PostgreSQL has.
 ---@field not_null boolean?
 ---@field bits integer? The size of an integer or a float.
 ---@field unsigned boolean?

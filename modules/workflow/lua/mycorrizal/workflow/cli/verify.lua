@@ -73,8 +73,9 @@ function M.run(file, options)
   local differing_tables, is_listed, has_unknown = {}, {}, false
   local settings <const> = {
     tables = options.tables, is_stopped = data_directory.is_in_use(data_directory.path(plan, options)) == false,
-    timeout_ms = text.duration_ms(options.patience or "30s"),
+    only_databases = options.is_part_of_finish, timeout_ms = text.duration_ms(options.patience or "30s"),
     report = function(result)
+      result.event = options.is_part_of_finish and "verified" or nil
       if options.json then print(json.encode(result)) else print_result(result, destination_count > 1) end
       has_unknown = has_unknown or result.status == "unknown"
       if result.status == "different" and not is_listed[result.table] then

@@ -32,7 +32,7 @@ local POSITIONS_QUERY <const> = [[select home, workflow, edge, part, position fr
 ---@field reader table
 ---@field private tables myco.workflow.tables
 ---@field private engine myco.record.engine
----@field private workflow string
+---@field workflow string
 local Destination <const> = {}
 Destination.__index = Destination
 

@@ -26,6 +26,7 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@field is_stopped boolean The workflow is known not to be running, so no changes are in flight. run() clears
 --- this field if a destination receives changes.
 ---@field timeout_ms number How long to wait for a destination whose positions do not change.
+---@field only_databases boolean? Omit the destinations that do not apply changes to a database.
 ---@field memory integer? See table_comparison.lua.
 ---@field report fun(result: myco.verify.result)
 
@@ -177,7 +178,9 @@ function M.run(plan, options)
       selected_tables[#selected_tables + 1] = selected_names[source_table.name] and source_table or nil
     end
     for _, step in ipairs(selected_tables[1] and connector_context.reachable_endpoints(source.step) or {}) do
-      compare_destination(plan, source, step, selected_tables, options)
+      if not options.only_databases or databases.is_database(step) and step.options.changes then
+        compare_destination(plan, source, step, selected_tables, options)
+      end
     end
   end
   return true

@@ -146,7 +146,8 @@ return {
       spec/end_to_end/workflow_keys_spec.lua spec/end_to_end/workflow_kills_spec.lua
       spec/end_to_end/workflow_mirror_spec.lua spec/end_to_end/workflow_node_spec.lua
       spec/modules/added_destination_spec.lua spec/modules/live_spec.lua spec/connectors/conformance_spec.lua
-      spec/connectors/source_buffer_spec.lua spec/connectors/unrepeatable_source_spec.lua]],
+      spec/connectors/source_buffer_spec.lua spec/connectors/unrepeatable_source_spec.lua
+      spec/end_to_end/workflow_backfill_spec.lua]],
   },
   {
     name = "connectors", minutes = 2, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",

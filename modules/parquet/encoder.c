@@ -147,6 +147,7 @@ static bool encode_cell(struct pq_column_set *set, struct myco_buf *out, struct 
     if (index < 0) field.name = rec_cell_name(batch, cell); /* It may move the batch's data. */
     if (cell->type > REC_TRUE) field.value.text = rec_cell_text(batch, plain);
     field.value.is_untyped = cell->type == REC_STRING && cell->flags & REC_UNTYPED;
+    field.value.is_exact = cell->flags & REC_EXACT;
     if ((cell->type == REC_STRING || cell->type >= REC_MAP) && !is_utf8(field.value.text))
         return false;
     pq_row_add_field(out, &field);

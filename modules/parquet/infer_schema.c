@@ -71,7 +71,7 @@ void pq_stats_pack(const struct pq_stats *stats, struct myco_buf *out)
     myco_buf_u8(out, stats->integer_digits);
     myco_buf_u8(out, stats->fraction_digits);
     myco_buf_u8(out, (uint8_t)(stats->needs_json_column | stats->has_untyped_text << 1 |
-                               (stats->element != NULL) << 2));
+                               (stats->element != NULL) << 2 | stats->has_exact_numbers << 3));
     if (stats->element) pq_stats_pack(stats->element, out);
     myco_buf_u16(out, (uint16_t)stats->child_names.child_count);
     for (uint32_t i = 0; i < stats->child_names.child_count; i++) {
@@ -91,6 +91,7 @@ bool pq_stats_unpack(
     uint8_t flags = myco_read_u8(in);
     stats->needs_json_column = flags & 1;
     stats->has_untyped_text = flags & 2;
+    stats->has_exact_numbers = flags & 8;
     if (depth > INFERRED_DEPTH_MAX) return false;
     if (flags & 4) {
         stats->element = myco_alloc(sizeof *stats->element);
@@ -210,6 +211,7 @@ void pq_observe(
     bool is_first = !(stats->seen_types & BIT(value->type));
     stats->seen_types |= (uint16_t)BIT(value->type);
     stats->has_untyped_text |= value->is_untyped;
+    stats->has_exact_numbers |= value->is_exact;
     for (unsigned i = 0; is_first && i < CANDIDATE_COUNT; i++)
         if (!(candidates[i].allowed_types & BIT(value->type))) stats->excluded |= (uint16_t)BIT(i);
     if (value->type == REC_LIST || value->type == REC_MAP) {
@@ -252,6 +254,7 @@ static bool choose_decimal(const struct pq_stats *stats, struct pq_type *type)
 
 static bool infer_scalar_type(const struct pq_stats *stats, struct pq_type *type)
 {
+    if (stats->has_exact_numbers && choose_decimal(stats, type)) return true;
     for (unsigned i = 0; i < CANDIDATE_COUNT; i++) {
         const struct candidate *candidate = &candidates[i];
         if (stats->excluded & BIT(i) || !(stats->seen_types & candidate->required_types)) continue;

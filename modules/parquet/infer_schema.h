@@ -10,6 +10,7 @@ struct pq_stats {
     uint8_t integer_digits, fraction_digits; /* The maximum digits before and after the point. */
     bool needs_json_column;                  /* Its objects or lists can only be stored as JSON. */
     bool has_untyped_text;                   /* A format without types, such as CSV, gave text. */
+    bool has_exact_numbers;                  /* A decimal column gave numbers. */
     struct pq_type child_names;              /* The names of `children`. */
     struct pq_stats *children, *element;
 };

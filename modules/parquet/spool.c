@@ -38,6 +38,7 @@ bool pq_row_next_field_slow(struct pq_entry *row, struct pq_field *field)
     uint8_t type = myco_read_u8(in), size = is_named ? PQ_LONG_TEXT : myco_read_u8(in);
     field->value = (struct pq_value){.type = type & 15,
         .is_untyped = type & PQ_UNTYPED_BIT,
+        .is_exact = type & PQ_EXACT_BIT,
         .text = size == PQ_LONG_TEXT ? myco_read_slice(in) : myco_read_bytes(in, size)};
     set_boolean_text(&field->value);
     return !in->failed;

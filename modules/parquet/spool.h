@@ -26,7 +26,8 @@ enum {
     PQ_ENTRY_NAMED_ROW = 'R',
     PQ_ENTRY_DECLARATION = 'D',
 };
-enum { PQ_ENTRY_PREFIX_SIZE = 5, PQ_NO_COLUMN = 0xffff, PQ_LONG_TEXT = 255, PQ_UNTYPED_BIT = 0x80 };
+enum { PQ_ENTRY_PREFIX_SIZE = 5, PQ_NO_COLUMN = 0xffff, PQ_LONG_TEXT = 255 };
+enum { PQ_EXACT_BIT = 0x40, PQ_UNTYPED_BIT = 0x80 };
 
 struct pq_value {
     uint8_t type;           /* enum rec_type */
@@ -34,6 +35,7 @@ struct pq_value {
     bool is_key;            /* It is a map key, which JSON writes as a string whatever its type. */
     bool follows_space;     /* A null after a space is a JSON null, and otherwise an SQL NULL. */
     bool is_untyped;        /* It is a string from a format without types (REC_UNTYPED). */
+    bool is_exact;          /* It is a number from a decimal column (REC_EXACT). */
     struct myco_slice text; /* The value's text, with JSON escapes decoded. */
 };
 
@@ -63,7 +65,8 @@ static inline void pq_row_add_field(struct myco_buf *out, const struct pq_field 
     out->size += 2;
     if (field->column == PQ_NO_COLUMN) myco_buf_slice(out, field->name);
     uint8_t *at = out->data + out->size;
-    at[0] = (uint8_t)(field->value.type | (field->value.is_untyped ? PQ_UNTYPED_BIT : 0));
+    at[0] = (uint8_t)(field->value.type | (field->value.is_untyped ? PQ_UNTYPED_BIT : 0) |
+                      (field->value.is_exact ? PQ_EXACT_BIT : 0));
     at[1] = text.size < PQ_LONG_TEXT ? (uint8_t)text.size : PQ_LONG_TEXT;
     out->size += 2;
     if (text.size >= PQ_LONG_TEXT) myco_buf_u32(out, (uint32_t)text.size);
@@ -84,8 +87,10 @@ static inline bool pq_row_next_field(struct pq_entry *row, struct pq_field *fiel
         at[2] == REC_TRUE || at[3] == PQ_LONG_TEXT || at[3] > left - 4)
         return pq_row_next_field_slow(row, field);
     field->column = (uint16_t)(at[0] | at[1] << 8);
-    field->value = (struct pq_value){
-        .type = at[2] & 15, .is_untyped = at[2] & PQ_UNTYPED_BIT, .text = {at + 4, at[3]}};
+    field->value = (struct pq_value){.type = at[2] & 15,
+        .is_untyped = at[2] & PQ_UNTYPED_BIT,
+        .is_exact = at[2] & PQ_EXACT_BIT,
+        .text = {at + 4, at[3]}};
     row->content.at += 4 + at[3];
     return true;
 }

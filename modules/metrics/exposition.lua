@@ -161,6 +161,14 @@ local function write_workflows(out, workflows)
   write_family(out, "mycorrizal_workflow_stalled", "gauge",
     "1 if the workflow makes no progress because a step keeps failing or does not respond, otherwise 0.",
     by_workflow(function(workflow) return bit(workflow.state == "stalled") end))
+  local paused_tables <const> = {}
+  for _, workflow in ipairs(workflows) do
+    for _, pause in ipairs(workflow.paused_tables or {}) do
+      paused_tables[#paused_tables + 1] = { 1, "workflow", workflow.name, "table", pause.table, "step", pause.step }
+    end
+  end
+  write_family(out, "mycorrizal_workflow_table_paused", "gauge",
+    "1 for each table that the workflow has paused because of an error in that step.", paused_tables)
   for _, row in ipairs {
     { "read", "records", "Records read since the workflow started." },
     { "written", "written", "Records written to all destinations since the workflow started." },

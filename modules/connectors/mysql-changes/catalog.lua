@@ -5,6 +5,7 @@ local describe <const> = require "connectors.mysql.describe"
 local failure <const> = require "connectors.mysql-changes.failure"
 local mysql_session <const> = require "connectors.mysql.session"
 local table_definition <const> = require "connectors.mysql-changes.table_definition"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
@@ -59,14 +60,18 @@ local function find_explicit_table_option(handle, name)
   end
 end
 
---- Returns whether the options select a table.
+local function is_in_options(handle, name)
+  if find_explicit_table_option(handle, name) then return true end
+  if SYSTEM_DATABASES[name.database] or name.table:find "^mycorrizal_" then return false end
+  return table_patterns.selects(handle.options, to_matchable_name(handle, name)) ~= nil
+end
+
+--- Returns whether the options select a table, and the table is not paused.
 ---@param handle connectors.binlog.handle
 ---@param name connectors.binlog.name
 ---@return boolean
 function M.is_selected(handle, name)
-  if find_explicit_table_option(handle, name) then return true end
-  if SYSTEM_DATABASES[name.database] or name.table:find "^mycorrizal_" then return false end
-  return table_patterns.selects(handle.options, to_matchable_name(handle, name)) ~= nil
+  return is_in_options(handle, name) and not table_errors.is_paused(handle.context, M.full_name(name))
 end
 
 --- Returns the output of SHOW CREATE TABLE, or nil if the table does not exist. The statement waits for DDL that is in
@@ -138,11 +143,7 @@ local function read_table_details(handle, tbl)
   return true
 end
 
---- Reads a table's definition. Returns nil if it does not exist, and false if it is a view or a sequence.
----@param handle connectors.binlog.handle
----@param name connectors.binlog.name
----@return connectors.binlog.table|false|nil
-function M.read_table(handle, name)
+local function read_stable_definition(handle, name)
   local create_sql = M.show_create_table(handle.control, name)
   while create_sql do
     local tbl <const> = {
@@ -158,6 +159,16 @@ function M.read_table(handle, name)
     end
   end
   return nil
+end
+
+--- Reads a table's definition. Returns nil if it does not exist, and false if it is a view or a sequence.
+---@param handle connectors.binlog.handle
+---@param name connectors.binlog.name
+---@return connectors.binlog.table|false|nil
+function M.read_table(handle, name)
+  local tbl <const>, message, code = failure.catch(read_stable_definition, handle, name)
+  if not code or table_errors.set_aside(handle.context, M.full_name(name), message, code) then return tbl end
+  return failure.check(table_errors.check(handle.context, M.full_name(name), nil, message, code))
 end
 
 -- Sorts tables so that each comes after the tables that its foreign keys refer to.
@@ -181,10 +192,14 @@ end
 ---@return connectors.binlog.table[]
 ---@return string[] unmatched
 function M.read_selected_tables(handle)
-  local tables <const>, by_name <const> = {}, {}
+  local tables <const>, by_name <const>, existing <const> = {}, {}, {}
   for _, row in ipairs(query_or_raise(handle.control, TABLES_SQL)) do
     local name <const> = { database = row[1], table = row[2] }
     local tbl <const> = M.is_selected(handle, name) and M.read_table(handle, name)
+    if tbl or is_in_options(handle, name) and (table_errors.is_paused(handle.context, M.full_name(name))
+        or (handle.context.unreadable or {})[M.full_name(name)]) then
+      existing[#existing + 1] = name
+    end
     if tbl and by_name[tbl.name] then
       reject_table(handle, tbl, ("%s and %s have the same name in records. Rename one"):format(by_name[tbl.name].sql,
         tbl.sql))
@@ -194,8 +209,8 @@ function M.read_selected_tables(handle)
   local unmatched_entries <const> = {}
   for _, entry in ipairs(handle.options.tables) do
     local is_matched = false
-    for _, tbl in ipairs(tables) do
-      is_matched = is_matched or table_patterns.matches(entry, to_matchable_name(handle, tbl))
+    for _, name in ipairs(existing) do
+      is_matched = is_matched or table_patterns.matches(entry, to_matchable_name(handle, name))
     end
     if not is_matched then unmatched_entries[#unmatched_entries + 1] = entry end
   end

@@ -2,6 +2,7 @@
 -- their failures, and its entry points turn them into the usual `nil, message, code`.
 
 local errors <const> = require "connectors.mysql.errors"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
@@ -64,5 +65,18 @@ end
 ---@param ... any
 ---@return any ...
 function M.catch(fn, ...) return convert_pcall_results(pcall(fn, ...)) end
+
+--- Calls `fn`, which concerns only one table, and returns its first two results. A failure may pause that table.
+---@param handle connectors.binlog.handle
+---@param name string
+---@param fn function
+---@param ... any
+---@return any
+---@return any
+function M.for_table(handle, name, fn, ...)
+  local first <const>, second <const>, code <const> = M.catch(fn, ...)
+  if code then M.check(table_errors.check(handle.context, name, nil, second, code)) end
+  return first, second
+end
 
 return M

@@ -11,6 +11,7 @@ local reader <const> = require "connectors.mysql-changes.reader"
 local server_status <const> = require "connectors.mysql-changes.server_status"
 local setup <const> = require "connectors.mysql-changes.setup"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
@@ -22,7 +23,7 @@ local OPTIONS <const> = {
     type = "list", required = true,
     doc = 'names or patterns of the tables to capture, such as { "orders", "shop.items" } or "shop.*"',
   },
-  exclude = table_patterns.EXCLUDE_OPTION,
+  exclude = table_patterns.EXCLUDE_OPTION, table_errors = table_errors.OPTION,
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
 }
 for name, option in pairs(connection_options.OPTIONS) do OPTIONS[name] = option end

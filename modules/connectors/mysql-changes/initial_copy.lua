@@ -22,6 +22,7 @@ local positions <const> = require "connectors.mysql-changes.positions"
 local recopies <const> = require "connectors.mysql-changes.recopies"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
 local server_status <const> = require "connectors.mysql-changes.server_status"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 
@@ -283,12 +284,14 @@ end
 function M.run_next_step(handle, copy)
   local snapshot <const> = handle.snapshot
   if snapshot and not snapshot.visible_gtids and snapshot.table == handle.tables[copy.name] then
-    return M.read_snapshot(handle)
+    return (failure.for_table(handle, copy.name, M.read_snapshot, handle))
   end
   recopies.discard_snapshot(handle)
   local tbl <const> = find_table(handle, copy.name)
   if not tbl then -- The table is gone, and the log contains the statement that removed it.
-    handle.context.log("warn", ("cannot copy %s: the table does not exist"):format(copy.name))
+    if not table_errors.is_paused(handle.context, copy.name) then
+      handle.context.log("warn", ("cannot copy %s: the table does not exist"):format(copy.name))
+    end
     positions.set_copy(handle.copies, copy.name, nil)
     handle.read_until = server_status.binlog_end_location(handle.control)
     return false
@@ -298,7 +301,7 @@ function M.run_next_step(handle, copy)
     open_table_snapshot(handle, tbl)
     return false
   end
-  local has_read <const>, has_more <const> = read_chunk(handle, copy, tbl)
+  local has_read <const>, has_more <const> = failure.for_table(handle, copy.name, read_chunk, handle, copy, tbl)
   if has_read and not has_more then finish_copy(handle, copy) end
   if has_read then handle.read_until = server_status.binlog_end_location(handle.control) end
   return has_read == true
@@ -338,7 +341,8 @@ function M.replay_to_stop(handle, copy, stop_position)
       { mode = copy.again, is_stale = true, reason = "a foreign key may have changed its rows" })
     return false
   elseif not copy_at_stop or copy_at_stop.key then
-    local has_read_chunk <const>, has_more <const> = read_chunk(handle, copy, tbl, copy_at_stop and copy_at_stop.key)
+    local has_read_chunk <const>, has_more <const> =
+      failure.for_table(handle, copy.name, read_chunk, handle, copy, tbl, copy_at_stop and copy_at_stop.key)
     if has_read_chunk and not has_more then positions.set_copy(handle.copies, copy.name, copy_at_stop) end
     return has_read_chunk == true
   elseif copy.must_empty then

@@ -201,15 +201,17 @@ function DECODER_RESULT_HANDLERS.deleted(handle, map_event) row_layout.schedule_
 function DECODER_RESULT_HANDLERS.updated(handle, map_event) row_layout.schedule_cascades(handle, map_event, false) end
 
 function DECODER_RESULT_HANDLERS.no_character(handle, map_event, column)
-  charsets.raise_no_character(table_name_in(map_event), row_layout.column_name(handle, map_event, column),
+  local name <const> = table_name_in(map_event)
+  failure.for_table(handle, name, charsets.raise_no_character, name, row_layout.column_name(handle, map_event, column),
     "a changed row")
 end
 
 local function stop_at_unreadable_event(handle, result, detail)
   if result ~= "corrupt" and handle.batch:count() > 0 then return true end -- A corrupt event may have added bad rows.
-  local cause <const> =
-    UNREADABLE_EVENTS[result][1]:format(type(detail) == "string" and table_name_in(detail) or detail)
-  failure.raise_gap(("%s (after '%s')"):format(cause, gtid.format(handle.stream:gtids())), UNREADABLE_EVENTS[result][2])
+  local name <const>, event <const> = type(detail) == "string" and table_name_in(detail), UNREADABLE_EVENTS[result]
+  local cause <const> = ("%s (after '%s')"):format(event[1]:format(name or detail), gtid.format(handle.stream:gtids()))
+  if handle.tables[name] then failure.for_table(handle, name, failure.raise_gap, cause, event[2]) end
+  failure.raise_gap(cause, event[2])
 end
 
 local function decode_next_binlog_events(handle)
@@ -234,7 +236,7 @@ function M.read(handle)
   if not handle.stream then setup.start_stream(handle) end
   if handle.snapshot and handle.snapshot.is_reading then
     setup.ensure_query_session(handle)
-    initial_copy.read_snapshot(handle)
+    failure.for_table(handle, handle.snapshot.table.name, initial_copy.read_snapshot, handle)
     return deliver_batch(handle)
   end
   handle.is_finished = false

@@ -36,8 +36,9 @@ local function read_columns(handle, name, map_event)
       failure.raise_gap(("the binary log has changes of %s without column names"):format(name),
         "set binlog_row_metadata = 'FULL'")
     elseif not column.kind then
-      failure.raise_gap(("the binary log has the column %s of %s in a format that the source cannot read (type %d)")
-        :format(column.name, name, column.type), "change the column's type or run ALTER TABLE … FORCE")
+      failure.for_table(handle, name, failure.raise_gap,
+        ("the binary log has the column %s of %s in a format that the source cannot read (type %d)")
+          :format(column.name, name, column.type), "change the column's type or run ALTER TABLE … FORCE")
     end
   end
   return columns
@@ -173,7 +174,9 @@ function M.build_definition(handle, map_event)
   local is_selected <const> = catalog.is_selected(handle, table_name) and register_table(handle, table_name, name)
   if not is_selected and not handle.cascades[name] then return {} end
   local definition <const> = { name = name, columns = read_columns(handle, name, map_event) }
-  if is_selected then configure_record_fields(handle, definition, handle.registry.tables[name]) end
+  if is_selected then
+    failure.for_table(handle, name, configure_record_fields, handle, definition, handle.registry.tables[name])
+  end
   if handle.cascades[name] then configure_cascades(handle, definition) end
   return definition
 end

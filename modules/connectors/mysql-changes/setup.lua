@@ -10,6 +10,7 @@ local recopies <const> = require "connectors.mysql-changes.recopies"
 local stored_state <const> = require "connectors.mysql-changes.stored_state"
 local server_status <const> = require "connectors.mysql-changes.server_status"
 local binlog_stream <const> = require "connectors.mysql-changes.binlog_stream"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local task <const> = require "mycorrizal.task"
 
@@ -36,6 +37,13 @@ function M.disconnect(handle)
   handle.stream, handle.control = nil, nil
 end
 
+local function check_missing_table(handle, entry, problem, is_first_start)
+  local context <const> = handle.context
+  local name <const> = entry:find(".", 1, true) and entry or ("%s.%s"):format(handle.address.database, entry)
+  if table_errors.is_paused(context, name) or table_errors.set_aside(context, name, problem, "EINVAL") then return end
+  if is_first_start then failure.check(table_errors.check(context, name, nil, problem, "EINVAL")) end
+end
+
 --- Returns the selected tables. At the first start, each name must exist, and the patterns must match something.
 ---@param handle connectors.binlog.handle
 ---@param is_first_start boolean
@@ -45,7 +53,11 @@ function M.find_tables(handle, is_first_start)
   for _, entry in ipairs(unmatched_patterns) do
     local problem <const> = ("%s '%s', or the user lacks the SELECT privilege on it"):format(
       table_patterns.is_pattern(entry) and "no table matches" or "there is no table", entry)
-    if is_first_start and not (table_patterns.is_pattern(entry) and tables[1]) then failure.raise(problem, "EINVAL") end
+    if not table_patterns.is_pattern(entry) then
+      check_missing_table(handle, entry, problem, is_first_start)
+    elseif is_first_start and not tables[1] then
+      failure.raise(problem, "EINVAL")
+    end
     handle.context.log("warn", problem)
   end
   local databases <const> = {}

@@ -6,6 +6,7 @@ local keyless_changes <const> = require "connectors.postgres-changes.keyless_cha
 local keyless_copy <const> = require "connectors.postgres-changes.keyless_copy"
 local loop <const> = require "mycorrizal.io.loop"
 local setup <const> = require "connectors.postgres-changes.setup"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
@@ -23,7 +24,7 @@ function M.deliver_chunk(handle)
   handle.batch:turn()
   if handle.cursor then
     local ok, message, code = keyless_copy.read_next_rows(handle, table_copy)
-    if not ok then return nil, message, code end
+    if not ok then return table_errors.check(handle.context, table_copy.table.name, nil, message, code) end
   else
     handle.decoder:rows(handle.batch)
     handle.pending_copy, handle.is_chunk_ready = nil, nil
@@ -77,7 +78,8 @@ local function begin_chunk(handle, can_pause)
     if ok then ok, message, code = try_begin_chunk() end
   end
   if ok then handle.retry = nil end
-  return ok, message, code
+  if code == "ENOTFOUND" then return ok, message, code end -- The next catalog check handles the altered table.
+  return table_errors.check(handle.context, table_copy.table.name, ok, message, code)
 end
 
 -- Retries a chunk of the initial copy later, because its snapshot would miss a commit that the replication stream has

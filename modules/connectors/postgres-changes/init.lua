@@ -20,6 +20,7 @@ local schema_changes <const> = require "connectors.postgres-changes.schema_chang
 local setup <const> = require "connectors.postgres-changes.setup"
 local streamed_tables <const> = require "connectors.postgres-changes.streamed_tables"
 local superseded_changes <const> = require "connectors.postgres-changes.superseded_changes"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local task <const> = require "mycorrizal.task"
 local wal_retention <const> = require "connectors.postgres-changes.wal_retention"
@@ -34,7 +35,7 @@ local OPTIONS <const> = {
   tables = {
     type = "list", doc = 'names or patterns of the tables to capture, such as { "orders", "shop.items" } or "public.*"',
   },
-  exclude = table_patterns.EXCLUDE_OPTION,
+  exclude = table_patterns.EXCLUDE_OPTION, table_errors = table_errors.OPTION,
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
   slot = { type = "string", doc = "name of the replication slot (default: derived from the workflow's name)" },
   publication = {
@@ -172,7 +173,7 @@ local function start_stream(handle)
   handle.system = system
   local ok, message
   ok, message, code = replication_slot.check_resumable(handle.control, handle.state, handle.position, system,
-    handle.tables)
+    handle.tables, handle.context)
   if ok then ok, message, code = setup.check_no_lost_changes(handle) end
   if not ok then
     session:close()
@@ -308,7 +309,7 @@ local function inspect_source_database(options, context)
   local handle = { options = options, parameters = connect_params }
   local result
   result, message, code = connect_source(handle)
-  if result then result, message, code = inspection.new(handle.control, options) end
+  if result then result, message, code = inspection.new(handle.control, options, context) end
   if not result then close(handle) end
   return result, message, code
 end

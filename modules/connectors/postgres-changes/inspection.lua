@@ -22,11 +22,12 @@ end
 --- Describes the source's tables and positions, for its inspect() function. The caller closes the session.
 ---@param session connectors.postgres.session
 ---@param options table
+---@param context table
 ---@return table?
 ---@return string? message
 ---@return string? code
-function M.new(session, options)
-  local relations, message, code = publication.list_tables(session, options)
+function M.new(session, options, context)
+  local relations, message, code = publication.list_tables(session, options, nil, context)
   if not relations then return nil, message, code end
   local descriptions = {}
   for i, relation in ipairs(relations) do

@@ -6,6 +6,7 @@ local errors <const> = require "connectors.postgres.errors"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
 local replica_identity <const> = require "connectors.postgres-changes.replica_identity"
 local superseded_changes <const> = require "connectors.postgres-changes.superseded_changes"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
@@ -108,8 +109,9 @@ function M.accept_partition_changes(handle, state, relations, log)
       local reason = ("the new partition %s of %s received rows before it was published")
         :format(leaf_partition.sql, relation.name)
       if may_have_rows and is_ignored then
-        return nil, reason .. '. The table has no key, so only a complete copy can add them: set partitions = "copy". '
-          .. "The copy removes the rows of dropped partitions from the destinations", "EINVAL"
+        return table_errors.check(handle.context, relation.name, nil, reason .. ". The table has no key, so only a "
+          .. 'complete copy can add them: set partitions = "copy". The copy removes the rows of dropped partitions '
+          .. "from the destinations", "EINVAL")
       elseif may_have_rows then
         initial_copy.schedule_copy(state, relation.name, true)
         state.round = state.round + 1

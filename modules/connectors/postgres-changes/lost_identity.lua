@@ -41,7 +41,7 @@ end
 function M.ensure_replica_identity(handle, relations)
   local warnings, keyless, code = replica_identity.check(handle.control, relations, handle.options.keyless == "alter")
   if not warnings then return nil, keyless, code end
-  return replica_identity.set_identity_full(handle.control, keyless, handle.context.log)
+  return replica_identity.set_identity_full(handle.control, keyless, { log = handle.context.log })
 end
 
 local function unpublish_tables(handle, state)

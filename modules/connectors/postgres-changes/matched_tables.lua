@@ -3,6 +3,7 @@
 
 local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local tables <const> = require "connectors.postgres-changes.tables"
 
@@ -107,16 +108,17 @@ end
 ---@param session connectors.postgres.session
 ---@param options table
 ---@param state connectors.changes.state
+---@param context table
 ---@return boolean?
 ---@return string? message
 ---@return string? code
-function M.have_matches_changed(session, options, state)
+function M.have_matches_changed(session, options, state, context)
   local matches, message, code = find_matches(session, options)
   if not matches then return nil, message, code end
   local is_captured, names = {}, {}
   for _, schema in pairs(state.schemas) do is_captured[schema.oid] = true end
   for _, match in ipairs(matches) do
-    if not is_captured[match.oid] then return true end
+    if not is_captured[match.oid] and not table_errors.is_paused(context, match.name) then return true end
     names[match.oid] = match.name
   end
   for name, schema in pairs(state.schemas) do
@@ -128,13 +130,14 @@ end
 --- Removes from `state` the tables that a pattern matched but whose names no longer exist, or belong to other tables.
 ---@param state connectors.changes.state
 ---@param relations connectors.changes.table[]
+---@param context table
 ---@return table[] log A list of { level, text }.
-function M.forget_missing(state, relations)
+function M.forget_missing(state, relations, context)
   local tables_by_name, remaining_names, log = {}, {}, {}
   for _, relation in ipairs(relations) do tables_by_name[relation.name] = relation end
   for _, name in ipairs(state.tables) do
     local schema, current_table = state.schemas[name], tables_by_name[name]
-    local log_entry = schema and schema.is_matched and not current_table
+    local log_entry = schema and schema.is_matched and not current_table and not table_errors.is_paused(context, name)
       and { "warn", name .. " was dropped, renamed or excluded; its rows remain in the destinations" }
       or schema and current_table and current_table.is_matched and current_table.oid ~= schema.oid
       and { "info", name .. " was replaced by another table, whose rows replace those in the destinations" }

@@ -6,6 +6,7 @@ local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
 local matched_tables <const> = require "connectors.postgres-changes.matched_tables"
 local replica_identity <const> = require "connectors.postgres-changes.replica_identity"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_patterns <const> = require "mycorrizal.connector.table_patterns"
 local tables <const> = require "connectors.postgres-changes.tables"
 
@@ -96,31 +97,40 @@ function M.find_table(session, options, state, name)
 end
 
 -- Finds a table that the option `tables` lists. If no table has that name now, finds the table that had it before.
-local function find_listed_table(session, options, state, name)
+-- Returns false if that table was dropped, and the source can continue without it.
+local function find_listed_table(session, options, state, name, context)
   local relation, message, code = M.find_table(session, options, state, name)
-  if relation or not state or code ~= "ENOTFOUND" and code ~= "EINVAL" then return relation, message, code end
-  for _, known_name in ipairs(state.tables) do
+  if relation or code ~= "ENOTFOUND" and code ~= "EINVAL" then return relation, message, code end
+  if table_errors.set_aside(context, name, message, code) then return false end
+  for known_name in pairs(state and state.known or {}) do
+    local is_same <const> = known_name == name or known_name:sub(-#name - 1) == "." .. name
+    if is_same and table_errors.is_paused(context, known_name) then return false end
+  end
+  for _, known_name in ipairs(state and state.tables or {}) do
     local schema = state.schemas[known_name]
     if schema and schema.listed == name then
       local renamed_table, reason, err_code = M.find_table(session, options, state, schema.oid)
       if err_code ~= "ENOTFOUND" then return renamed_table, reason, err_code end
+      return table_errors.check(context, known_name, nil, message, code)
     end
   end
   return nil, message, code
 end
 
 -- Returns the tables that the option `tables` selects, and those that inherit from them, each under its own name.
-local function listed_tables(session, options, state)
+local function listed_tables(session, options, state, context)
   local relations, seen = {}, {}
   local function add_once(relation)
     if not seen[relation.oid] then relations[#relations + 1], seen[relation.oid] = relation, true end
   end
   for _, name in ipairs(options.tables) do
     if not table_patterns.is_pattern(name) then
-      local relation, message, code = find_listed_table(session, options, state, name)
-      if not relation then return nil, message, code end
-      relation.listed = name
-      add_once(relation)
+      local relation, message, code = find_listed_table(session, options, state, name, context)
+      if relation == nil then return nil, message, code end
+      if relation then
+        relation.listed = name
+        add_once(relation)
+      end
     end
   end
   for _, parent in ipairs(relations) do -- The loop also visits the tables that it adds.
@@ -155,17 +165,18 @@ end
 ---@param session connectors.postgres.session
 ---@param options table
 ---@param state connectors.changes.state? The stored state from earlier runs.
+---@param context table?
 ---@return connectors.changes.table[]?
 ---@return string? message
 ---@return string? code
-function M.list_tables(session, options, state)
+function M.list_tables(session, options, state, context)
   local is_valid, message, code = table_patterns.check(options)
   if not is_valid then return nil, message, code end
   if options.publication and options.tables then
     return nil, "publication and tables cannot both be set: the publication determines which tables are read", "EINVAL"
   end
   if options.publication then return published_tables(session, options, state) end
-  if options.tables and options.tables[1] then return listed_tables(session, options, state) end
+  if options.tables and options.tables[1] then return listed_tables(session, options, state, context) end
   return nil, 'tables is missing: list the tables to read, such as tables = { "orders" }', "EINVAL"
 end
 
@@ -278,15 +289,28 @@ local function change_publication(session, name, sql, relations)
   return session:query("commit")
 end
 
+-- Attributes a denied change to a new table that the user does not own, unless the user owns none of the tables.
+local function blame_foreign_table(session, context, relations, published, message)
+  local owned <const> = query_oids(session, "select oid from pg_class where pg_has_role(relowner, 'usage') "
+    .. "and relkind in ('r', 'p')")
+  local is_owned <const>, is_published <const>, culprit, owns_any = oid_set(owned or {}), oid_set(published), nil, false
+  for _, relation in ipairs(relations) do
+    owns_any = owns_any or is_owned[relation.oid]
+    if not is_owned[relation.oid] and not is_published[relation.oid] then culprit = culprit or relation.name end
+  end
+  return table_errors.check(owns_any and culprit and context or nil, culprit, nil, message, "EDENIED")
+end
+
 --- Creates the publication, or updates its list of tables.
 ---@param session connectors.postgres.session
 ---@param options table
 ---@param name string
 ---@param relations connectors.changes.table[] Tables that have passed the check in replica_identity.lua.
+---@param context table?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.create_or_update(session, options, name, relations)
+function M.create_or_update(session, options, name, relations, context)
   if options.publication then return true end
   local oids, message, code = published_oids(session, name)
   if oids == nil then return nil, message, code end
@@ -297,6 +321,7 @@ function M.create_or_update(session, options, name, relations)
   if not sql then return nil, message, code end
   ok, message, code = change_publication(session, name, sql, relations)
   if not ok then session:execute("rollback") end
+  if code == "EDENIED" then return blame_foreign_table(session, context, relations, oids or {}, message) end
   return ok, message, code
 end
 

@@ -3,6 +3,7 @@
 
 local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
@@ -150,7 +151,7 @@ function M.check(session, relations, may_alter)
       local is_intermediate = member.kind == "p" and (member ~= members[1] and not members_by_oid[member.oid]
         or member == members[1] and relation.leaves)
       if not is_intermediate then
-        member.needs_full = needs_full_identity(member, members[1])
+        member.needs_full, member.root = needs_full_identity(member, members[1]), relation.name
         local problem = find_replication_problem(member, members[1], session:version(), members_by_oid)
         if problem then return nil, problem, "EINVAL" end
         if member.needs_full then table.insert(keyless_tables, member) end
@@ -164,21 +165,22 @@ end
 
 --- Sets replica identity full on the tables that check() has returned, each in its own transaction.
 ---@param session connectors.postgres.session
----@param keyless { name: string, sql: string }[]
----@param log fun(level: string, text: string)
+---@param keyless { name: string, sql: string, root: string }[]
+---@param context table
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.set_identity_full(session, keyless, log)
+function M.set_identity_full(session, keyless, context)
   for _, member in ipairs(keyless) do
     local ok, err = session:execute(
       ("%salter table only %s replica identity full"):format(M.SHORT_LOCK_TIMEOUT_SQL, member.sql))
     if not ok then
       local message, code = errors.explain(err)
-      return nil, ("cannot set replica identity full on %s: %s"):format(member.name, message),
-        code == "ENOTFOUND" and "ECONFLICT" or code
+      return table_errors.check(context, member.root, nil,
+        ("cannot set replica identity full on %s: %s"):format(member.name, message),
+        code == "ENOTFOUND" and "ECONFLICT" or code)
     end
-    log("info", ("set replica identity full on %s"):format(member.name))
+    context.log("info", ("set replica identity full on %s"):format(member.name))
   end
   return true
 end

@@ -10,6 +10,7 @@ local errors <const> = require "connectors.postgres.errors"
 local matched_tables <const> = require "connectors.postgres-changes.matched_tables"
 local publication <const> = require "connectors.postgres-changes.publication"
 local stored_state <const> = require "connectors.postgres-changes.stored_state"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local timeline <const> = require "connectors.postgres-changes.timeline"
@@ -173,10 +174,11 @@ end
 ---@param session connectors.postgres.session
 ---@param state connectors.changes.state
 ---@param relations connectors.changes.table[] The tables to read. Tables that are new to the workflow are not checked.
+---@param context table?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.check_same_tables(session, state, relations)
+function M.check_same_tables(session, state, relations, context)
   local is_captured, wanted = {}, {}
   for _, name in ipairs(state.tables) do is_captured[name] = true end
   for _, relation in ipairs(relations) do wanted[#wanted + 1] = is_captured[relation.name] and relation or nil end
@@ -184,12 +186,13 @@ function M.check_same_tables(session, state, relations)
     local unpublished_name, reason, err_code = publication.find_unpublished(session, state, wanted)
     if unpublished_name == nil then return nil, reason, err_code end
     if unpublished_name then
-      return M.gap_error(("the publication %s no longer contains %s, possibly because the table was recreated: its "
-        .. "changes are missing"):format(state.publication, unpublished_name))
+      return table_errors.check(context, unpublished_name, M.gap_error(("the publication %s no longer contains %s, "
+        .. "possibly because the table was recreated: its changes are missing"):format(
+        state.publication, unpublished_name)))
     end
   end
   local replaced_table = find_replaced_table(state, wanted)
-  if replaced_table then return M.table_replaced_error(replaced_table) end
+  if replaced_table then return table_errors.check(context, replaced_table, M.table_replaced_error(replaced_table)) end
   return true
 end
 
@@ -199,15 +202,16 @@ end
 ---@param position table
 ---@param system connectors.changes.system
 ---@param relations connectors.changes.table[]
+---@param context table?
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.check_resumable(session, state, position, system, relations)
+function M.check_resumable(session, state, position, system, relations, context)
   local slot, message, code = M.read_status(session, state.slot)
   if slot == nil then return nil, message, code end
   local gap_reason = find_gap_reason(state, position, slot, system)
   if gap_reason then return M.gap_error(gap_reason) end
-  return M.check_same_tables(session, state, relations)
+  return M.check_same_tables(session, state, relations, context)
 end
 
 local function filter_published_tables(state, relations)
@@ -233,17 +237,18 @@ function M.create_or_resume(session, options, context, position, system, relatio
   if not state or context.start then state = stored_state.new(context, options, state) end
   position = position or state.begin
   local old_tables = state.tables
-  local log = matched_tables.forget_missing(state, relations)
+  local log = matched_tables.forget_missing(state, relations, context)
   local ok, message, code = true, nil, nil
   if position then
-    ok, message, code = M.check_resumable(session, state, position, system, filter_published_tables(state, relations))
+    ok, message, code =
+      M.check_resumable(session, state, position, system, filter_published_tables(state, relations), context)
   end
   if not ok then return nil, message, code end
   local has_changed = stored_state.set_tables(state, relations, options.copy and context.start ~= "now", log)
   -- State from older versions may omit tables that were streamed, so treat no changes as superseded and skip none.
   if context.place and not context.place.superseded then state.superseded = {} end
   has_changed = stored_state.schedule_resyncs(state, context) or has_changed or log[1] ~= nil
-  ok, message, code = publication.create_or_update(session, options, state.publication, relations)
+  ok, message, code = publication.create_or_update(session, options, state.publication, relations, context)
   if ok and position then
     ok, message, code = stored_state.record_unpublished_tables(session, state, old_tables, position)
   end

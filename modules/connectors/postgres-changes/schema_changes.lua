@@ -12,6 +12,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local matched_tables <const> = require "connectors.postgres-changes.matched_tables"
 local publication <const> = require "connectors.postgres-changes.publication"
 local replication_slot <const> = require "connectors.postgres-changes.replication_slot"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local tables <const> = require "connectors.postgres-changes.tables"
 
 local M <const> = {}
@@ -118,7 +119,7 @@ function M.check_columns(handle, relation)
   end
   local log_lines, message, code = tables.check_column_changes(relation, state.known[relation.name],
     handle.options.columns)
-  if not log_lines then return nil, message, code end
+  if not log_lines then return table_errors.check(handle.context, relation.name, nil, message, code) end
   for _, text in ipairs(log_lines) do handle.context.log("info", text) end
   if log_lines[1] then handle.is_unsaved, handle.next_check_ms, handle.next_description_ms = true, 0, 0 end
   local schema = state.schemas[relation.name]
@@ -170,7 +171,8 @@ function M.poll_catalog(handle)
   for i, name in ipairs(state.tables) do stored_schemas[i] = state.schemas[name] end
   local since_lsn, message, code = handle.control:query_lsn("pg_current_wal_insert_lsn()")
   if not since_lsn then return nil, message, code end
-  local is_changed, reason, reason_code = matched_tables.have_matches_changed(handle.control, handle.options, state)
+  local is_changed, reason, reason_code =
+    matched_tables.have_matches_changed(handle.control, handle.options, state, handle.context)
   if is_changed == nil then return nil, reason, reason_code end
   -- If the check was requested early, compare all table definitions instead of only their fingerprint.
   local last_fingerprint = not is_changed and handle.next_check_ms > 0 and handle.fingerprint or nil
@@ -263,7 +265,7 @@ function M.apply_definition_changes(handle)
   local new_state, log = json.decode(json.encode(handle.state)), {}
   for _, name in ipairs(new_state.tables) do
     local ok, message, code = apply_table_definition(handle, new_state, name, log)
-    if not ok then return nil, message, code end
+    if not ok then return table_errors.check(handle.context, name, nil, message, code) end
   end
   new_state.round = new_state.round + 1
   return new_state, log

@@ -12,11 +12,26 @@ local replication_slot <const> = require "connectors.postgres-changes.replicatio
 local replication_stream <const> = require "connectors.postgres-changes.replication_stream"
 local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
 local stored_state <const> = require "connectors.postgres-changes.stored_state"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local timeline <const> = require "connectors.postgres-changes.timeline"
 
 local M <const> = {}
 
 M.PART = "changes"
+
+-- Attributes a failed check of the replica identities to the tables that fail it alone.
+local function blame_identities(handle, relations, message, code)
+  local context <const>, final_code = handle.context, code
+  for _, relation in ipairs(code == "EINVAL" and context.pauses and relations or {}) do
+    local ok <const>, reason, err_code =
+      replica_identity.check(handle.control, { relation }, handle.options.keyless == "alter")
+    if not ok and err_code == code then
+      final_code = select(3, table_errors.check(context, relation.name, nil, reason, code))
+      if final_code == code then return table_errors.check(context, relation.name, nil, message, code) end
+    end
+  end
+  return nil, message, final_code
+end
 
 --- Returns the tables to read, after checking that they are safe to publish.
 ---@param handle connectors.changes.handle
@@ -26,11 +41,14 @@ M.PART = "changes"
 ---@return string? message
 ---@return string? code
 function M.find_tables(handle, state, only_known)
-  local published_tables, message, code = publication.list_tables(handle.control, handle.options, state)
+  local published_tables, message, code = publication.list_tables(handle.control, handle.options, state, handle.context)
   if not published_tables then return nil, message, code end
   local relations = {}
   for _, relation in ipairs(published_tables) do
-    if not only_known or publication.table_name_of(state, relation.oid) then relations[#relations + 1] = relation end
+    local is_wanted <const> = not only_known or publication.table_name_of(state, relation.oid)
+    if is_wanted and not table_errors.is_paused(handle.context, relation.name) then
+      relations[#relations + 1] = relation
+    end
   end
   if not state then
     local are_patterns_ok, reason, err_code = matched_tables.check_patterns(handle.control, handle.options, relations,
@@ -40,10 +58,11 @@ function M.find_tables(handle, state, only_known)
   local warnings, keyless_tables, failure_code = replica_identity.check(handle.control, relations,
     handle.options.keyless == "alter")
   if not warnings then
-    return nil, keyless_tables .. matched_tables.exclusion_hint(handle.options, failure_code), failure_code
+    return blame_identities(handle, relations,
+      keyless_tables .. matched_tables.exclusion_hint(handle.options, failure_code), failure_code)
   end
   if not handle.context.dry then
-    local ok, reason, err_code = replica_identity.set_identity_full(handle.control, keyless_tables, handle.context.log)
+    local ok, reason, err_code = replica_identity.set_identity_full(handle.control, keyless_tables, handle.context)
     if not ok then return nil, reason, err_code end
   end
   for _, warning in ipairs(handle.state and {} or warnings) do handle.context.log("warn", warning) end
@@ -136,13 +155,15 @@ end
 local function update_tables(handle, state, log)
   local relations, message, code = M.find_tables(handle, state, handle.options.publication ~= nil)
   if not relations then return nil, message, code end
-  local removal_messages = matched_tables.forget_missing(state, relations)
+  local removal_messages = matched_tables.forget_missing(state, relations, handle.context)
   table.move(removal_messages, 1, #removal_messages, #log + 1, log)
   local ok
-  ok, message, code = replication_slot.check_same_tables(handle.control, handle.state, tracked_tables(state, relations))
+  ok, message, code = replication_slot.check_same_tables(handle.control, handle.state, tracked_tables(state, relations),
+    handle.context)
   if not ok then return nil, message, code end
   stored_state.set_tables(state, relations, handle.options.copy, log)
-  ok, message, code = publication.create_or_update(handle.control, handle.options, state.publication, relations)
+  ok, message, code = publication.create_or_update(handle.control, handle.options, state.publication, relations,
+    handle.context)
   if ok then
     ok, message, code =
       stored_state.record_unpublished_tables(handle.control, state, handle.state.tables, handle.position)

@@ -8,6 +8,7 @@ local keyless_changes <const> = require "connectors.postgres-changes.keyless_cha
 local publication <const> = require "connectors.postgres-changes.publication"
 local replication_slot <const> = require "connectors.postgres-changes.replication_slot"
 local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local tables <const> = require "connectors.postgres-changes.tables"
 
 local M <const> = {}
@@ -27,7 +28,9 @@ local function detect_renames(handle, schema, streamed_table)
     if current_name then
       local reason = ("column %s.%s was renamed %s"):format(
         streamed_table.name, name, current_name == name and "temporarily" or "to " .. current_name)
-      if handle.options.columns ~= "add" then return schema_changes.column_change_error(reason) end
+      if handle.options.columns ~= "add" then
+        return table_errors.check(handle.context, streamed_table.name, schema_changes.column_change_error(reason))
+      end
       schema.renamed, handle.is_unsaved, handle.next_check_ms = reason, true, 0
     end
   end
@@ -91,8 +94,9 @@ local function identify_table(handle, streamed)
   end
   streamed.copying = true
   streamed.ignore = register_if_partition(handle, streamed) or not handle.options.publication
+    or table_errors.is_paused(handle.context, streamed.name)
   if not streamed.ignore and schema and streamed.commit >= schema.lsn then
-    return replication_slot.table_replaced_error(streamed.name)
+    return table_errors.check(handle.context, streamed.name, replication_slot.table_replaced_error(streamed.name))
   elseif not streamed.ignore and schema then
     handle.context.log("warn", ("the stream has changes of an earlier table named %s, whose rows may remain in the "
       .. "destinations. To remove them, run `mycorrizal workflow resync` for this table"):format(streamed.name))

@@ -39,6 +39,16 @@ function M.is_data_error(err)
   return sqlstate_class == "22" or sqlstate_class == "23"
 end
 
+-- The SQLSTATE classes of unsupported features, triggers, privileges and definitions, views, and exceeded limits.
+local TABLE_ERROR_CLASSES <const> = {
+  ["0A"] = true, ["27"] = true, ["2F"] = true, ["42"] = true, ["44"] = true, ["54"] = true, P0 = true,
+}
+
+--- Returns whether an error of a statement was caused by its table, and not by the rows or the server's condition.
+---@param err table An error from a session.
+---@return boolean
+function M.is_table_error(err) return TABLE_ERROR_CLASSES[(err.state or ""):sub(1, 2)] or err.state == "55000" end
+
 --- Returns an error's message together with its column and its detail.
 ---@param err table
 ---@return string

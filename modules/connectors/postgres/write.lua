@@ -237,6 +237,7 @@ local function write_in_chunks(writer, batch_span, groups, failures)
       pending_sql = pending_sql and "release piece; savepoint piece; "
     else
       pending_sql, err = write_group_in_chunks(writer, group, failures, pending_sql)
+      if err and errors.is_table_error(err) then batch_span.failed_table = group.part.source end
     end
     if not pending_sql then return nil, err, final_results end
     if failures[1] and writer.stop_at_failure then break end
@@ -280,7 +281,7 @@ end
 
 --- Writes a batch. Returns the same values as a destination connector's write() function.
 ---@param writer connectors.postgres.writer
----@param batch_span { part: string, from: table?, to: table, identity: string? }
+---@param batch_span { part: string, from: table?, to: table, identity: string?, failed_table: string? }
 ---@return boolean? ok
 ---@return any
 ---@return any
@@ -297,7 +298,7 @@ function M.write(writer, batch_span)
     failures = {}
     ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span, failures, "reinserted")
   end
-  if err and errors.is_data_error(err) then
+  if err and (errors.is_data_error(err) or writer.has_changes and errors.is_table_error(err)) then
     roll_back(writer.session)
     failures = {}
     ok, err, final_results = group_and_write_rows(writer, write_in_chunks, batch_span, failures, writer.has_changes)

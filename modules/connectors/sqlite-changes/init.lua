@@ -13,6 +13,7 @@ local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local pages <const> = require "connectors.sqlite-changes.pages"
 local sqlite_session <const> = require "connectors.sqlite.session"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 local triggers <const> = require "connectors.sqlite-changes.triggers"
@@ -32,6 +33,7 @@ local OPTIONS <const> = {
       .. "capture changes",
   },
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
+  table_errors = table_errors.OPTION,
   slot = {
     type = "string",
     doc = "name that identifies this workflow's change tables and triggers in the SQLite database (default: the "
@@ -47,6 +49,7 @@ local OPTIONS <const> = {
 ---@field number integer The number of the last change that the position covers.
 
 ---@class connectors.sqlite.changes.part
+---@field name string The name under which the position is stored. Each resync has a new one.
 ---@field captured connectors.sqlite.captured_table
 ---@field position connectors.sqlite.changes.position
 ---@field stops connectors.sqlite.changes.position[] Later positions that some destinations already have, in order.
@@ -68,7 +71,8 @@ local OPTIONS <const> = {
 ---@field parts connectors.sqlite.changes.part[]?
 ---@field schemas table<string, myco.table_schema>? The types of the tables' columns.
 ---@field schema_version any The database's schema_version when the tables were last checked.
----@field replaced table<string, true> The tables that were restarted with --from start. This is the stored state.
+---@field replaced table<string, true> The tables that were restarted with --from start.
+---@field resyncs table<string, integer> The number of resyncs of each table. It is stored together with `replaced`.
 ---@field copy_states table<string, myco.copy_state>? The states at the start of the last batch.
 
 -- Returns whether one position precedes another. All positions of the copy precede those of the changes.
@@ -86,45 +90,60 @@ end
 -- Returns a table's reading state, and installs its triggers at the first start. Fails if they were removed later.
 local function open_table(handle, captured, is_installed)
   local context <const>, session <const> = handle.context, handle.session
-  local stored_position <const> = context.positions[captured.name]
+  local resyncs <const> = handle.resyncs[captured.name]
+  local part_name <const> = resyncs and ("%s\t%d"):format(captured.name, resyncs) or captured.name
+  local stored_position <const> = context.positions[part_name]
   local latest_change_number, message, code = 0, nil, nil
   if is_installed then latest_change_number, message, code = triggers.latest_number(session, captured) end
   if not latest_change_number then return nil, message, code end
   if stored_position and (not is_installed or latest_change_number < stored_position.number) then
-    return nil, ("%s: the triggers or the table that capture its changes were removed, so changes may be missing. Use "
-      .. "--from start to copy the table again, or --from now to continue without the missing "
-      .. "changes"):format(captured.name), "EINVAL"
+    return table_errors.check(context, captured.name, nil, ("%s: the triggers or the table that capture its changes "
+      .. "were removed, so changes may be missing. Use --from start to copy the table again, or --from now to continue "
+      .. "without the missing changes"):format(captured.name), "EINVAL")
   end
   if not is_installed and not context.dry then
     local ok
     ok, message, code = triggers.create_triggers(session, handle.slot, captured)
     if not ok then return nil, message, code end
   end
-  local stops <const> = table.move(context.stops[captured.name] or {}, 1, #(context.stops[captured.name] or {}), 1, {})
+  local stops <const> = table.move(context.stops[part_name] or {}, 1, #(context.stops[part_name] or {}), 1, {})
   table.sort(stops, is_position_before)
-  local is_copying <const> = not stored_position and handle.options.copy and context.start ~= "now"
+  local is_copying <const> = not stored_position and (handle.options.copy or resyncs) and context.start ~= "now"
     or stored_position and stored_position.key ~= nil
   local position <const> = stored_position or { offset = 0, number = latest_change_number }
-  local is_replaced <const> = handle.replaced[captured.name]
+  local is_replaced <const> = resyncs or handle.replaced[captured.name]
   if is_copying and not stored_position and not context.dry then
-    context.log("info", captured.name .. (is_replaced and " is copied again, because the workflow starts from the "
+    context.log("info", captured.name .. (resyncs and not context.start and " is copied again, because a resync was "
+      .. "requested" or is_replaced and " is copied again, because the workflow starts from the "
       .. "beginning" or " is copied, because the workflow has not read it before"))
   end
   return {
-    captured = captured, position = position, stops = stops, is_copying = is_copying,
+    name = part_name, captured = captured, position = position, stops = stops, is_copying = is_copying,
     must_truncate = is_copying and not stored_position and is_replaced,
     needs_position = not stored_position and not is_copying, stored_number = position.number, trimmed_number = 0,
   }
 end
 
+local function inspect_table(handle, name)
+  return table_errors.check(handle.context, name, triggers.inspect_table(handle.session, handle.slot, name))
+end
+
+local function add_table(handle, table_states, name)
+  if table_errors.is_paused(handle.context, name) then
+    return triggers.drop_triggers(handle.session, handle.slot, name)
+  end
+  local captured_table <const>, is_installed, code = inspect_table(handle, name)
+  if not captured_table then return nil, is_installed, code end
+  local part <const>, message, err_code = open_table(handle, captured_table, is_installed)
+  table_states[#table_states + 1] = part
+  return part, message, err_code
+end
+
 local function open_tables(handle)
   local table_states = {}
-  for i, name in ipairs(handle.options.tables) do
-    local captured_table, is_installed, code = triggers.inspect_table(handle.session, handle.slot, name)
-    if not captured_table then return nil, is_installed, code end
-    local message
-    table_states[i], message, code = open_table(handle, captured_table, is_installed)
-    if not table_states[i] then return nil, message, code end
+  for _, name in ipairs(handle.options.tables) do
+    local ok <const>, message, code = add_table(handle, table_states, name)
+    if not ok then return nil, message, code end
   end
   for _, part in ipairs(handle.context.once and table_states or {}) do
     local message, code
@@ -137,11 +156,11 @@ end
 -- Fails if a table's triggers are gone, which happens if the table is recreated or the file is replaced.
 local function check_triggers(handle)
   for _, part in ipairs(handle.parts) do
-    local captured_table, is_installed, code = triggers.inspect_table(handle.session, handle.slot, part.captured.name)
+    local captured_table, is_installed, code = inspect_table(handle, part.captured.name)
     if not captured_table then return nil, is_installed, code end
     if not is_installed then
-      return nil, ("%s: the triggers or the table that capture its changes no longer exist")
-        :format(captured_table.name), "EINVAL"
+      return table_errors.check(handle.context, captured_table.name, nil,
+        ("%s: the triggers or the table that capture its changes no longer exist"):format(captured_table.name), "EINVAL")
     end
     part.captured = captured_table
   end
@@ -203,11 +222,13 @@ local function open_source(options, context)
   local handle <const> = {
     options = options, context = context, path = path, slot = slot_name, batch = context.engine:batch(BATCH_BYTES_MAX),
     replaced = context.place and context.place.replaced or {},
+    resyncs = merge_tables(context.place and context.place.resyncs or {}),
   }
   local ok = true
-  if context.start == "start" and not context.dry then
-    for _, name in ipairs(options.tables) do handle.replaced[name] = true end
-    ok, message, code = context.remember { replaced = handle.replaced }
+  if (context.start == "start" or context.resync) and not context.dry then
+    for _, name in ipairs(context.start == "start" and options.tables or {}) do handle.replaced[name] = true end
+    for _, name in ipairs(context.resync or {}) do handle.resyncs[name] = (handle.resyncs[name] or 0) + 1 end
+    ok, message, code = context.remember { replaced = handle.replaced, resyncs = handle.resyncs }
   end
   if ok then ok, message, code = connect_database(handle) end
   if not ok then return nil, message, code end
@@ -269,7 +290,7 @@ local function read_next_batch(handle)
         local name <const> = part.captured.name
         handle.copy_states = states[name] == "done" and part.position.settling
           and merge_tables(states, { [name] = "new" }) or states
-        return handle.batch, name, part.position
+        return handle.batch, part.name, part.position
       end
     end
     for _, part in ipairs(handle.context.dry and {} or handle.parts) do
@@ -302,15 +323,17 @@ return {
   forgets = "captured changes are deleted once they have been delivered",
   before = is_position_before,
   remembers = true,
+  resyncs = true,
   open = open_source,
   read = read_batch,
   close = close_source,
   copy_states = function(handle) return handle.copy_states end,
+  place = function(_, part_name) return (part_name:gsub("\t%d+$", "")) end,
   schemas = function(handle) return handle.schemas end,
 
   settled = function(handle, name, position)
     for _, part in ipairs(handle.parts or {}) do
-      if part.captured.name == name and not position.key then
+      if part.name == name and not position.key then
         part.stored_number = math.max(part.stored_number, position.number)
       end
     end

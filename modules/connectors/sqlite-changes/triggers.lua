@@ -87,6 +87,24 @@ function M.inspect_table(session, slot, name)
   }, rows[1][1] == #names
 end
 
+local function drop_sql(slot, name)
+  local sql <const> = {}
+  for i, op in ipairs(OPERATIONS) do
+    sql[i] = "drop trigger if exists " .. sqlite_session.quote_name(trigger_name(slot, name, op))
+  end
+  sql[#sql + 1] = "drop table if exists " .. sqlite_session.quote_name(M.name_prefix(slot) .. name)
+  return table.concat(sql, ";\n")
+end
+
+--- Stops capturing a table's changes, and discards those that were captured.
+---@param session connectors.sqlite.session
+---@param slot string
+---@param name string
+---@return any done
+---@return string? message
+---@return string? code
+function M.drop_triggers(session, slot, name) return session:query(drop_sql(slot, name)) end
+
 --- Creates a table's change table and triggers in one transaction, replacing any existing ones.
 ---@param session connectors.sqlite.session
 ---@param slot string
@@ -95,11 +113,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.create_triggers(session, slot, captured)
-  local sql = { "begin immediate" }
-  for _, op in ipairs(OPERATIONS) do
-    sql[#sql + 1] = "drop trigger if exists " .. sqlite_session.quote_name(trigger_name(slot, captured.name, op))
-  end
-  sql[#sql + 1] = "drop table if exists " .. captured.change_table
+  local sql = { "begin immediate", drop_sql(slot, captured.name) }
   local key_columns_sql <const> = join_key_columns(captured.keys, "K")
   sql[#sql + 1] = ("create table %s (number integer primary key autoincrement, op text not null, %s, unique (%s))")
     :format(captured.change_table, key_columns_sql, key_columns_sql)

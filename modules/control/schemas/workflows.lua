@@ -22,6 +22,7 @@ return {
       nodes = "string[]?: The nodes that run the workflow. Present if the request has the parameter `all`.",
       daemons = "string[]?: The daemons that run the workflow. Present if the request has the parameter `all`.",
       stall = "Stall?", copy = "TableCopy?", is_retrying = "boolean?", is_busy = "boolean?",
+      paused_tables = "PausedTable[]?",
       is_opening = "boolean?: True while the workflow opens its sources and destinations.",
       missing_input = "string?: Present while a source waits for input that is `absent` or `unreadable`.",
       failed_total = "integer?: The number of records that have failed in all runs since the process started.",
@@ -33,6 +34,10 @@ return {
     Stall = {
       "The step at which a workflow is stalled, and the time at which it stalled.", step = "string?",
       since_ms = "number", outbox = "string?: The stream or septum to which a daemon cannot forward the records.",
+    },
+    PausedTable = {
+      "A table that the workflow does not deliver until it is copied again.", table = "string",
+      step = "string: The step that failed.", cause = "Text", since_ms = "number",
     },
     TableCopy = {
       "The progress of the table that a change source is copying.", table = "string",

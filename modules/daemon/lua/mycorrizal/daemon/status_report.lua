@@ -12,6 +12,17 @@ local function count_failed_records(node)
   return failed_septum and failed_septum:count() or 0
 end
 
+local function redact_causes(node, paused_tables)
+  local redacted <const> = {}
+  for i, pause in ipairs(paused_tables) do
+    redacted[i] = {
+      table = pause.table, step = pause.step, since_ms = pause.since_ms,
+      cause = remote_permissions.redact_records(node.remote, pause.cause),
+    }
+  end
+  return redacted
+end
+
 -- Marks a workflow as retrying or stalled if the cluster rejects its records. The workflow cannot notice that itself,
 -- because it only writes to a local outbox. A run that has ended can still have records in its outbox.
 local function add_forwarding_errors(node, forwarder, status, row)
@@ -64,6 +75,7 @@ function M.build(node, forwarder)
       of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
       stall = item.stall, is_retrying = item.is_retrying, is_busy = item.is_busy, waiting_for = item.waiting_for,
       is_opening = item.is_opening, failed_total = item.failed_total, missing_input = item.missing_input,
+      paused_tables = item.paused_tables and redact_causes(node, item.paused_tables),
     }
     if forwarder then add_forwarding_errors(node, forwarder, item, workflows[i]) end
   end

@@ -79,7 +79,7 @@ end
 
 --- Returns the error that pauses a workflow at a failed record, so that later records with its key do not overtake it.
 ---@param batch myco.record.batch
----@param at { part: string, place: string? }
+---@param at { part: string, place: string?, failed_table: string? } Receives the record's source table.
 ---@param failure { row: integer, reason: string }
 ---@return nil
 ---@return string message
@@ -91,6 +91,7 @@ function M.stop_at(batch, at, failure)
   local change_op <const> = source_table and batch:column("_op")[failure.row]
   local remedy <const> = change_op and change_op ~= "copy"
     and ". If the source table was altered after this change, copy it again with `mycorrizal workflow resync`" or ""
+  at.failed_table = source_table
   return nil, ("%s: %s%s%s"):format(location, failure.reason, table_note, remedy), "ERANGE"
 end
 

@@ -8,10 +8,12 @@
 
 local casts <const> = require "mycorrizal.connector.casts"
 local described_table <const> = require "mycorrizal.connector.described_table"
+local group_order <const> = require "mycorrizal.connector.group_order"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "mycorrizal.connector.positions"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
@@ -47,6 +49,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field new_adapter fun(options: table): myco.table_adapter without `key`, the adapter uses the primary key
 ---@field engine "postgres"|"mysql"|"sqlite"
 ---@field private cascades table[]? The cascade records of the batch.
+---@field at table? The positions and other properties of the batch that is being written.
 ---@field shadows myco.shadow_tables? Keeps unfinished copies away from the tables.
 ---@field private schemaless myco.workflow.tables.flat?
 ---@field private names table<string, string> The destination table of each source table that the options do not map.
@@ -92,6 +95,14 @@ function M.missing_table(rows, name)
   local names <const> = {}
   for i, row in ipairs(rows or {}) do names[i] = row[1] end
   return nil, schema.no_table(names, name), "ENOTFOUND", true
+end
+
+--- Returns an error. If it is lasting, names its source table, which the workflow may then pause.
+---@param source string?
+---@return nil, string?, string?, boolean?
+function Tables:blame(source, message, code, is_missing)
+  if self.at and table_errors.is_lasting(code) then self.at.failed_table = source end
+  return nil, message, code, is_missing
 end
 
 local function adapter_for(self, name)
@@ -200,7 +211,7 @@ function Tables:follow(at)
   local is_complete = true
   for _, name in ipairs(names) do
     local table_name <const>, message, code = destination_table(self, name)
-    if not table_name then return nil, message, code end
+    if not table_name then return self:blame(name, message, code) end
     is_complete = is_complete and self.followed[name] == self.schemas[name]
   end
   self.applied_schemas = is_complete and self.schemas or nil
@@ -212,7 +223,7 @@ local function adapters_for_tables(self, names, is_dry_run)
   local adapters, adapter_indexes, index_by_table = {}, {}, {}
   for i, name in ipairs(names) do
     local table_name <const>, message, code = destination_table(self, name, is_dry_run)
-    if not table_name then return nil, message, code end
+    if not table_name then return self:blame(name, message, code) end
     if not index_by_table[table_name] then
       adapters[#adapters + 1] = adapter_for(self, table_name)
       index_by_table[table_name] = #adapters
@@ -261,7 +272,7 @@ local function call_adapters(self, method, batch, in_order)
   for i, adapter in ipairs(adapters) do
     local rejections, message, is_missing
     rejections, message, code, is_missing = adapter[method](adapter, batch, self.changes, i, in_order)
-    if not rejections then return nil, message, code, is_missing end
+    if not rejections then return self:blame(adapter.source, message, code, is_missing) end
     table.move(rejections, 1, #rejections, #all_rejected + 1, all_rejected)
   end
   for i = #adapters, 1, -1 do
@@ -290,47 +301,6 @@ function Tables:would(batch)
   return rejected
 end
 
----@param a myco.workflow.tables.group
----@param b myco.workflow.tables.group
-local function is_before(a, b)
-  if a.row ~= b.row then return a.row < b.row end
-  return a.number < b.number
-end
-
--- Returns, for each table's adapter, the length of the longest chain of foreign keys that starts at that table.
-local function foreign_key_depths(adapters)
-  local by_id, depths = {}, {}
-  for _, adapter in ipairs(adapters) do by_id[adapter.target.id or adapter] = adapter end
-  local function foreign_key_depth(adapter)
-    if depths[adapter] then return depths[adapter] end
-    depths[adapter] = 0 -- This ends the recursion if tables refer to each other.
-    local max_depth = 0
-    for _, parent in ipairs(adapter.target.parents or {}) do
-      if by_id[parent] then max_depth = math.max(max_depth, foreign_key_depth(by_id[parent]) + 1) end
-    end
-    depths[adapter] = max_depth
-    return max_depth
-  end
-  for _, adapter in ipairs(adapters) do foreign_key_depth(adapter) end
-  return depths
-end
-
-local OPERATION_ORDER <const> = { truncate = 1, delete = 2, move = 3, update = 4, put = 5 }
-
--- Returns a comparator for groups. Rows are deleted before the rows that they refer to, and inserted after them.
-local function new_group_comparator(adapters)
-  local depth_by_table = foreign_key_depths(adapters)
-  ---@param a myco.workflow.tables.group
-  ---@param b myco.workflow.tables.group
-  return function(a, b)
-    if a.stage ~= b.stage then return a.stage < b.stage end
-    if a.what ~= b.what then return OPERATION_ORDER[a.what] < OPERATION_ORDER[b.what] end
-    local depth_a, depth_b = depth_by_table[a.part] or 0, depth_by_table[b.part] or 0
-    if depth_a ~= depth_b then return depth_a < depth_b == (OPERATION_ORDER[a.what] > OPERATION_ORDER.delete) end
-    return a.number < b.number
-  end
-end
-
 local function find_cascade_targets(self, source)
   local table_name <const>, message, code = destination_table(self, source)
   if not table_name then return nil, message, code end
@@ -352,13 +322,14 @@ function Tables:take(batch, order)
   local adapters, rejected, has_changes, is_missing = call_adapters(self, "take", batch, order)
   if not adapters then return nil, rejected, has_changes, is_missing end
   -- Pause the workflow on a failed change record, or a later key change or truncate could be applied before it.
-  local stops_at_failure = has_changes and any_has_key(adapters) or positions.waits(self.options, any_has_key(adapters))
+  local stops_at_failure = has_changes and (any_has_key(adapters) or self.at and self.at.pauses_tables)
+    or positions.waits(self.options, any_has_key(adapters))
   local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = in_order or false }
   for _, adapter in ipairs(adapters) do
     local table_groups <const> = adapter.rows:groups()
     if has_changes and self.shadows then
       local ok <const>, message, code = self.shadows:redirect(adapter, table_groups)
-      if not ok then return nil, message, code end
+      if not ok then return self:blame(adapter.source, message, code) end
     end
     for _, group in ipairs(table_groups) do
       group.part, group.number = group.part or adapter, #groups
@@ -367,7 +338,7 @@ function Tables:take(batch, order)
       if group.what == "delete" then groups.waits = true end
     end
   end
-  if has_changes and #groups > 1 then table.sort(groups, in_order and is_before or new_group_comparator(adapters)) end
+  if has_changes and #groups > 1 then group_order.sort(groups, adapters, in_order) end
   if not (has_changes and self.cascades[1]) then return groups, rejected end
   local ok <const>, message, code = sql_cascade.insert_into(groups, self.cascades, self.engine,
     function(source) return find_cascade_targets(self, source) end)

@@ -11,6 +11,7 @@ local M <const> = {}
 
 local PART_NAME <const> = "rows"
 local NULL_CHECK_INTERVAL_MS <const> = 60000
+local NULL_CHECK_PAUSE_FACTOR <const> = 10000 -- A check may scan the table, so a slow one is repeated rarely.
 
 M.OPTIONS = {
   table = { type = "string", essential = true, doc = "table or view to read; a view requires `key`" },
@@ -231,9 +232,11 @@ end
 -- may be intended, as with by = "shipped_at".
 local function warn_of_null_order_column(self)
   if not self.database.has_nulls or loop.now_ms() < (self.null_check_ms or 0) then return true end
+  local started_ms <const> = loop.now_ms()
   local has_nulls <const>, message, code = self.database.has_nulls()
   if has_nulls == nil then return nil, message, code end
-  self.null_check_ms = has_nulls and math.huge or loop.now_ms() + NULL_CHECK_INTERVAL_MS
+  self.null_check_ms = has_nulls and math.huge
+    or started_ms + math.max(NULL_CHECK_INTERVAL_MS, NULL_CHECK_PAUSE_FACTOR * (loop.now_ms() - started_ms))
   if has_nulls then
     self.context.log("warn", ("rows in which the column %s is null are not read until it gets a value. To read them, "
       .. "fill the column, or use a `query` that computes the `by` column with coalesce()"):format(self.options.by))

@@ -10,6 +10,7 @@ local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local shadow_tables <const> = require "mycorrizal.connector.shadow_tables"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local table_adapter <const> = require "mycorrizal.connector.table_adapter"
+local table_problems <const> = require "mycorrizal.connector.table_problems"
 
 local M <const> = {}
 
@@ -46,6 +47,7 @@ local M <const> = {}
 ---@field session any
 ---@field owner myco.workflow.position_owner
 ---@field tables myco.workflow.tables
+---@field noted_pauses table? The paused tables that table_problems.lua has stored.
 
 local function forget_tables(handle)
   handle.tables:forget()
@@ -145,7 +147,7 @@ local function write_groups(handle, batch, groups, rejected)
     else
       ok, message, code = driver.write_group(session, group, failures, groups.waits, batch)
     end
-    if not ok then return nil, message, code end
+    if not ok then return handle.tables:blame(group.part and group.part.source, message, code) end
     if driver.stops_at_failure and failures[1] and groups.waits then break end
   end
   return failures
@@ -210,11 +212,16 @@ local function run_transaction(handle, batch, at)
 end
 
 local function write_batch(handle, batch, at)
+  handle.tables.at = at
   local ok, message, code = connect_session(handle)
   if ok then ok, message, code = handle.tables.shadows:begin_batch(at) end
   if ok then ok, message, code = handle.tables:follow(at) end
   if ok then ok, message, code = (handle.driver.write or run_transaction)(handle, batch, at) end
   if not ok then forget_tables(handle) end -- The cause may be that a table was altered.
+  if ok or at.failed_table and not handle.session.closed then
+    local is_noted <const>, err = table_problems.update(handle, at, not ok and message or nil)
+    if not is_noted then handle.context.log("warn", "cannot update the notes for `verify`: " .. err) end
+  end
   return ok, message, code
 end
 

@@ -37,11 +37,26 @@ local function check_destination(source, name, step)
     .. "again, restart the workflow with --from start"):format(name, other_writer, step.name), "ENOTSUP"
 end
 
-local function build_request_for_source(plan, step, name)
+-- Returns a source's tables. One that cannot be read has the field `problem`.
+local function list_tables(plan, step)
+  local tables <const> = {}
+  if not step.side.inspect then
+    for i, name in ipairs(step.options.tables) do tables[i] = { name = name } end
+    return tables
+  end
   local source <close>, message = databases.open_source(plan, step)
-  if not source then return nil, message, "ENOTCONN" end
-  local source_table <const>, err = databases.find_table(source.tables, name)
+  if not source then return nil, message end
+  for name, problem in pairs(source.unreadable) do tables[#tables + 1] = { name = name, problem = problem } end
+  return table.move(source.tables, 1, #source.tables, #tables + 1, tables)
+end
+
+local function build_request_for_source(plan, step, name)
+  local tables <const>, message = list_tables(plan, step)
+  if not tables then return nil, message, "ENOTCONN" end
+  local source <const> = { step = step, tables = tables }
+  local source_table <const>, err = databases.find_table(tables, name)
   if not source_table then return false, err end
+  if source_table.problem then return nil, source_table.problem, "ENOTSUP" end
   for _, destination in ipairs(connector_context.reachable_endpoints(step)) do
     local is_safe <const>, reason, code = check_destination(source, source_table.name, destination)
     if not is_safe then return nil, reason, code end
@@ -56,9 +71,9 @@ end
 ---@return string? message
 ---@return string? code EINVAL if the workflow does not read the table.
 function M.build_request(plan, name)
-  local reason = "the workflow has no postgres-changes or mysql-changes source"
+  local reason = "the workflow has no postgres-changes, mysql-changes or sqlite-changes source"
   for _, step in ipairs(plan.steps) do
-    if step.role == "source" and step.side.resyncs and step.side.inspect then
+    if step.role == "source" and step.side.resyncs then
       local request <const>, message, code = build_request_for_source(plan, step, name)
       if request ~= false then return request, message, code end
       reason = message
@@ -103,14 +118,26 @@ end
 ---@return string? code
 function M.open_source(run, step, context)
   if not step.side.resyncs then return step.side.open(step.options, context) end
-  local resync_tables <const>, versions <const> = {}, {}
+  local resync_tables <const>, versions <const>, pauses <const> = {}, {}, context.pauses
   for key, request, version in run.store.positions:scan(key_prefix(run.name)) do
-    if request.source == step.name then resync_tables[#resync_tables + 1], versions[key] = request.table, version end
+    if request.source == step.name then
+      local has_failed <const> = pauses and pauses.is_new[request.table] and run.seen_resyncs[key] == version
+      resync_tables[#resync_tables + 1] = not has_failed and request.table or nil
+      versions[key], run.seen_resyncs[key] = version, version
+    end
   end
+  if pauses then pauses:begin_opening(resync_tables) end
   context.resync = resync_tables[1] and resync_tables
   local handle <const>, err, err_code = step.side.open(step.options, context)
   if not handle then return nil, err, err_code end
   context.resync = nil
+  if pauses then
+    local ok <const>, message, code = pauses:end_opening()
+    if not ok then
+      step.side.close(handle)
+      return nil, message, code
+    end
+  end
   for key, version in pairs(versions) do
     core.fault "resync.scheduled"
     local ok <const>, message, code = run.store.positions:del(key, { if_version = version })

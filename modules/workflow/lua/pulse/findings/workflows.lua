@@ -82,6 +82,18 @@ function M.cluster.workflow_stalled(report, facts)
   end
 end
 
+function M.cluster.workflow_table_paused(report, facts)
+  each_workflow(facts, function(status, subject)
+    for _, pause in ipairs(status.paused_tables or {}) do
+      local table_word <const> = pause.table:find "^[%w_.]+$" and pause.table
+        or ("'%s'"):format(pause.table:gsub("'", "'\\''"))
+      report("problem", ("the workflow %s has paused the table %s: %s: %s"):format(
+        status.name, pause.table, pause.step, pause.cause),
+        ("fix the cause, and then run: pulse workflow restart %s --resync %s"):format(status.name, table_word), subject)
+    end
+  end)
+end
+
 local function has_unreadable_input(status)
   if status.missing_input then return status.missing_input == "unreadable" end
   -- Older nodes and daemons report only a message, as in "file: waiting for a file that cannot be read (REASON)".

@@ -8,6 +8,7 @@ local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
 local directory <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local myco <const> = require "mycorrizal"
+local paused_tables <const> = require "mycorrizal.workflow.engine.paused_tables"
 local progress <const> = require "mycorrizal.workflow.cli.progress"
 local resync <const> = require "mycorrizal.workflow.cli.resync"
 local rewind <const> = require "mycorrizal.workflow.engine.rewind"
@@ -117,6 +118,11 @@ local function run_until_done(self, stop_at_end)
   if status == "failed" then print_error(reason) end
   if status == "done" and self.running.counts.failed > 0 then
     status, reason = "some failed", ("%d records failed"):format(self.running.counts.failed)
+  end
+  local paused <const> = status == "done" and not is_interrupted and paused_tables.list(self.running)
+  if paused then
+    status, reason = "failed", paused_tables.summarize(paused)
+    print_error(reason)
   end
   if not is_interrupted or status == "failed" then return status, reason end
   local next_status <const>, next_reason = run_until_done(self, stop_at_end)

@@ -20,6 +20,7 @@ local function pluralize(count, noun) return ("%d %s%s"):format(count, noun, cou
 
 local function summarize_result(result)
   if result.status == "unknown" then return "not compared: " .. result.message end
+  if result.status == "paused" then return "paused: " .. result.message end
   if result.message then return "different: " .. result.message end
   local changing_note <const> = result.changing > 0
     and ("; %d kept changing, so only their stable values were compared"):format(result.changing) or ""
@@ -39,6 +40,7 @@ local function print_result(result, show_destination)
     print_line(("  %-7s  %s%s"):format(example.problem, example.key,
       example.columns and (" (%s)"):format(table.concat(example.columns, ", ")) or ""))
   end
+  if result.blocked_by then print_line("  the workflow cannot write to this table: " .. result.blocked_by) end
 end
 
 local function shell_quote(word)
@@ -46,11 +48,8 @@ local function shell_quote(word)
   return word:find "^[%w_./][%w_./-]*$" and word or ("'%s'"):format(word:gsub("'", "'\\''"))
 end
 
-local function print_resync_advice(file, options, names, is_stopped)
-  if is_stopped then
-    print_line "The workflow is not running, so changes that it has not delivered yet count as differences."
-  end
-  print_line "To copy a table again, run:"
+local function print_resync_commands(heading, file, options, names)
+  if names[1] then print_line(heading) end
   for _, name in ipairs(names) do
     local words <const> = { "  mycorrizal workflow resync", shell_quote(file), shell_quote(name) }
     for _, option in ipairs { "data", "config" } do
@@ -58,6 +57,25 @@ local function print_resync_advice(file, options, names, is_stopped)
     end
     print_line(table.concat(words, " "))
   end
+end
+
+local function print_advice(file, options, findings, is_stopped)
+  if findings.is_blocked then
+    print_line("The workflow has stopped at the error above, so later changes are missing in all tables. Fix its "
+      .. "cause, and the workflow continues.")
+  elseif findings.different[1] then
+    if is_stopped then
+      print_line "The workflow is not running, so changes that it has not delivered yet count as differences."
+    end
+    print_resync_commands("To copy a table again, run:", file, options, findings.different)
+  end
+  print_resync_commands("To continue a paused table, fix the cause, and then run:", file, options, findings.paused)
+end
+
+local function add_finding(findings, result)
+  local names <const> = findings[result.status]
+  if not names[result.table] then names[#names + 1], names[result.table] = result.table, true end
+  findings.is_blocked = findings.is_blocked or result.blocked_by ~= nil
 end
 
 ---@param file string
@@ -70,17 +88,14 @@ function M.run(file, options)
   for _, step in ipairs(plan.steps) do
     destination_count = destination_count + (step.role == "destination" and 1 or 0)
   end
-  local differing_tables, is_listed, has_unknown = {}, {}, false
+  local findings <const> = { equal = {}, different = {}, paused = {}, unknown = {} }
   local settings <const> = {
     tables = options.tables, is_stopped = data_directory.is_in_use(data_directory.path(plan, options)) == false,
     only_databases = options.is_part_of_finish, timeout_ms = text.duration_ms(options.patience or "30s"),
     report = function(result)
       result.event = options.is_part_of_finish and "verified" or nil
       if options.json then print(json.encode(result)) else print_result(result, destination_count > 1) end
-      has_unknown = has_unknown or result.status == "unknown"
-      if result.status == "different" and not is_listed[result.table] then
-        differing_tables[#differing_tables + 1], is_listed[result.table] = result.table, true
-      end
+      add_finding(findings, result)
     end,
   }
   -- Catches errors, because an uncaught one would exit with status 1, which here means that the tables differ.
@@ -90,10 +105,9 @@ function M.run(file, options)
     io.stderr:write("mycorrizal: cannot verify: ", text.printable(message), "\n")
     return code == "EINVAL" and EXIT_INVALID or EXIT_UNKNOWN
   end
-  if differing_tables[1] and not options.json then
-    print_resync_advice(file, options, differing_tables, settings.is_stopped)
-  end
-  return differing_tables[1] and EXIT_DIFFERENT or has_unknown and EXIT_UNKNOWN or EXIT_EQUAL
+  if not options.json then print_advice(file, options, findings, settings.is_stopped) end
+  if findings.different[1] or findings.paused[1] then return EXIT_DIFFERENT end
+  return findings.unknown[1] and EXIT_UNKNOWN or EXIT_EQUAL
 end
 
 return M

@@ -140,6 +140,16 @@ local function is_already_written(self, range)
   return true
 end
 
+-- Writes a batch once. If the destination names the source table that made it fail, that table may be paused, but only
+-- after a second attempt, because the destination's description of the table may have been outdated.
+local function attempt_write(self, rejections, at, pauses, is_repeated)
+  at.failed_table = nil
+  local ok <const>, message, code = rejections:write(at)
+  if ok ~= nil or not (pauses and at.copy_states and at.copy_states[at.failed_table]) then return ok, message, code end
+  if pauses.is_enabled and not is_repeated then return attempt_write(self, rejections, at, pauses, true) end
+  return pauses:report(self.step.name, at.failed_table, message, code)
+end
+
 local function write_batch(self, batch, range, store_failures)
   local run, side = self.run, self.step.side
   local record_count = batch:count()
@@ -152,14 +162,16 @@ local function write_batch(self, batch, range, store_failures)
       -- position differently, for example with a file's current size.
       part = range.part, place = range.place, from = self.written[range.part] or range.from, to = range.to,
       identity = range.identity, keep = function(...) return rejections:store_rejections(...) end,
-      copy_states = range.copy_states,
+      copy_states = range.copy_states, paused_tables = range.pauses and range.pauses.tables,
+      pauses_tables = range.pauses and range.pauses.is_enabled,
     }
     if self.schema_flow then
       write_range.schemas, write_range.is_filtered, write_range.types = self.schema_flow:apply(range.schemas)
     end
     local started_ms = loop.now_ms()
     self.waiting = record_count
-    ok, failures, code = run.retrier:write(self.step.name, write_range, rejections.write, rejections, write_range)
+    ok, failures, code =
+      run.retrier:write(self.step.name, write_range, attempt_write, self, rejections, write_range, range.pauses)
     local took_ms <const> = loop.now_ms() - started_ms
     self.waiting, self.took_ms = 0, self.took_ms + took_ms
     if ok == nil then return nil, failures, code end

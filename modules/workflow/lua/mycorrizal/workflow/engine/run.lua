@@ -6,6 +6,7 @@ local batch_routing <const> = require "mycorrizal.workflow.engine.batch_routing"
 local connector_context <const> = require "mycorrizal.workflow.engine.connector_context"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
 local loop <const> = require "mycorrizal.io.loop"
+local paused_tables <const> = require "mycorrizal.workflow.engine.paused_tables"
 local record <const> = require "mycorrizal.record"
 local resume_position <const> = require "mycorrizal.workflow.engine.resume_position"
 local resync <const> = require "mycorrizal.workflow.resync"
@@ -30,7 +31,10 @@ local STOP_GRACE_PERIOD_MS <const> = 5000 -- How long a stopping run waits for r
 ---@field retrier myco.workflow.retrier
 ---@field edges myco.workflow.edge[]
 ---@field compiled table
----@field status "running"|"stopping"|"done"|"failed"
+---@field status "running"|"reopening"|"stopping"|"done"|"failed"
+---@field pauses table<myco.workflow.step, myco.workflow.pauses> The paused tables of each source that has tables.
+---@field seen_resyncs table<string, integer> The versions of the resync requests that the run has read.
+---@field private written_before integer The number of records written before the steps were last reopened.
 ---@field message string? Why the run failed.
 ---@field counts { read: integer, failed: integer, bytes: integer }
 ---@field epoch integer?
@@ -57,6 +61,8 @@ function Run:load_source_state(step, fields)
   end
   if not source_state then return nil, message, code end
   self.source_states[step], fields.place, fields.home = source_state, source_state.place, source_state.home
+  self.pauses[step] = self.pauses[step] or step.side.resyncs and paused_tables.new(self, step, source_state) or nil
+  fields.pauses = self.pauses[step]
   fields.remember = function(new_state)
     source_state.place = new_state
     local ok, err, err_code = self.store:put(source_state)
@@ -108,11 +114,19 @@ Run.step_directory, Run.context = connector_context.step_directory, connector_co
 
 function Run:fail(message, code)
   if self.status == "failed" then return end
+  if self.status == "reopening" and code ~= "ELUA" then return self:interrupt() end
   if self.status == "stopping" then -- Only a warning, because unwritten records are read again at the next start.
     return self.options.log("warn", message)
   end
   self.status, self.message, self.code = "failed", message, code
   self:interrupt()
+end
+
+--- Makes the run close its steps and open them again, unless it is ending. The caller must then fail.
+---@return boolean will_reopen
+function Run:request_reopening()
+  if self.status == "running" then self.status = "reopening" end
+  return self.status == "reopening"
 end
 
 function Run:interrupt()
@@ -142,10 +156,11 @@ local function run_sources(self)
       if not source then return self:fail(message, code) end
     end
   end
+  self.options.from = nil
   for i, source in ipairs(self.sources) do
     source_tasks[i] = task.spawn(function()
       local ok, err, err_code = source_task.run(self, source)
-      if not ok then self:fail(err, err_code) end
+      if not ok or self.status == "reopening" then self:fail(err, err_code) end
     end)
   end
   for _, child in ipairs(source_tasks) do child:join() end
@@ -163,6 +178,31 @@ local function close_steps(self)
     if not ok then self.status, self.message, self.code = "failed", message, code end
   end
   batch_routing.close(self)
+end
+
+local function store_pauses(self)
+  for _, pauses in pairs(self.pauses) do
+    local ok <const>, message, code = pauses:store()
+    if not ok then self.status, self.message, self.code = "failed", message, code end
+  end
+end
+
+local function run_to_end(self)
+  local work_task <const> = task.spawn(run_sources, self)
+  self.work = work_task
+  local ok, raised = pcall(work_task.join, work_task)
+  if not ok then self:fail(work_task.traceback or tostring(raised), "ELUA") end
+  if self.cancel_stop_timer then self.cancel_stop_timer() end
+  close_steps(self)
+  store_pauses(self)
+  if self.status == "reopening" then
+    self.written_before = self:written_count()
+    self.status, self.edges, self.sources, self.ahead, self.compiled = "running", {}, {}, {}, {}
+    return run_to_end(self)
+  end
+  local paused <const> = self.status == "running" and paused_tables.list(self)
+  if paused then self:fail(paused_tables.summarize(paused), "EINVAL") end
+  if self.status ~= "failed" then self.status = "done" end
 end
 
 ---@class myco.workflow.run.options
@@ -186,7 +226,8 @@ function M.new(plan, options)
   return setmetatable({
     name = plan.name, plan = plan, node = options.node, options = options, epoch = options.epoch,
     engine = record.engine(), edges = {}, sources = {}, ahead = {}, source_states = {}, compiled = {},
-    status = "running", counts = { read = 0, failed = 0, bytes = 0 },
+    status = "running", counts = { read = 0, failed = 0, bytes = 0 }, pauses = {}, seen_resyncs = {},
+    written_before = 0,
   }, Run)
 end
 
@@ -198,21 +239,13 @@ function M.start(plan, options)
   local self = M.new(plan, options)
   self.retrier = retry_with_backoff.new(options.log, options.retry_timeout_ms,
     function() return self.status ~= "running" end)
-  self.task = task.start(function()
-    local work_task <const> = task.spawn(run_sources, self)
-    self.work = work_task
-    local ok, raised = pcall(work_task.join, work_task)
-    if not ok then self:fail(work_task.traceback or tostring(raised), "ELUA") end
-    if self.cancel_stop_timer then self.cancel_stop_timer() end
-    close_steps(self)
-    if self.status ~= "failed" then self.status = "done" end
-  end)
+  self.task = task.start(run_to_end, self)
   return self
 end
 
 --- Stops the run after delivering the records in flight. If that times out, they are read again at the next start.
 function Run:stop()
-  if self.status ~= "running" then return end
+  if self.status ~= "running" and self.status ~= "reopening" then return end
   self.status = "stopping"
   self:interrupt()
   self.cancel_stop_timer = loop.after(STOP_GRACE_PERIOD_MS, function()
@@ -245,7 +278,7 @@ end
 --- Returns the number of records written, summed over all destinations.
 ---@return integer
 function Run:written_count()
-  local written_count = 0
+  local written_count = self.written_before
   for _, edge in ipairs(self.edges) do written_count = written_count + (edge.step.origin and 0 or edge.count) end
   return written_count
 end

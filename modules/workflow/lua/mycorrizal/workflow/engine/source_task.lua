@@ -59,7 +59,8 @@ local function process_batch(run, source, batch, partition, to)
   range.place = side.place and side.place(source.handle, partition) or partition -- a readable name, such as a path
   range.came_once = side.listens and true or nil -- The sender will not send these records again.
   range.schemas = side.schemas and side.schemas(source.handle)
-  range.copy_states = side.copy_states and side.copy_states(source.handle)
+  range.copy_states, range.pauses = side.copy_states and side.copy_states(source.handle), source.context.pauses
+  if range.pauses then range.copy_states = range.pauses:add_to_copy_states(range.copy_states) end
   local sampling_cursor = run.options.tap and run.options.tap:begin_sampling(range, name, batch)
   local ok, message, code = batch_routing.route_batch(source.route, batch, range, function(failures)
     return store_failures(run, source, range, failures)

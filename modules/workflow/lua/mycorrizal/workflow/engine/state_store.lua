@@ -17,6 +17,7 @@ local SEPTUM_OPTIONS <const> = { kind = "durable", hyphae = 8 }
 local RUN_HISTORY_MAX <const> = 20
 local STORED_FIELDS <const> = {
   "home", "epoch", "positions", "begin", "place", "time_ms", "records", "failed", "holds_back", "moved", "commit",
+  "paused",
 }
 local ACQUIRE_ATTEMPTS_MAX <const> = 100
 

@@ -3,6 +3,7 @@
 
 local copy_progress <const> = require "mycorrizal.workflow.engine.copy_progress"
 local loop <const> = require "mycorrizal.io.loop"
+local paused_tables <const> = require "mycorrizal.workflow.engine.paused_tables"
 local step_counters <const> = require "mycorrizal.workflow.engine.step_counters"
 
 local M <const> = {}
@@ -84,7 +85,8 @@ local function add_stall_state(supervisor, status)
     status.is_retrying, status.message = true, message .. "; retrying"
   elseif run and not status.message then
     status.message, status.missing_input = describe_missing_input(run)
-    status.message = status.message or status.copy and copy_progress.format_progress(status.copy)
+    status.message = status.message or status.paused_tables and paused_tables.summarize(status.paused_tables)
+      or status.copy and copy_progress.format_progress(status.copy)
   end
 end
 
@@ -118,6 +120,7 @@ function M.build(supervisor)
     status.records, status.failed, status.bytes = run.counts.read, run.counts.failed, run.counts.bytes
     status.written, status.lag, status.epoch = run:written_count(), supervisor.run and run:lag(), run.epoch
     status.buffer, status.leaves = step_counters.buffer_usage(run), step_counters.describe_leftovers(run)
+    status.paused_tables = supervisor.state ~= "elsewhere" and paused_tables.list(run) or nil
     status.copy = supervisor.run and copy_progress.active_progress(run)
   end
   add_stall_state(supervisor, status)

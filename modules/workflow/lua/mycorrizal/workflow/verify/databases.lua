@@ -5,6 +5,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loader <const> = require "mycorrizal.modules.loader"
 local record <const> = require "mycorrizal.record"
+local table_problems <const> = require "mycorrizal.connector.table_problems"
 
 local M <const> = {}
 
@@ -12,6 +13,7 @@ local VERIFIABLE_DATABASES <const> = { postgres = true, mysql = true, sqlite = t
 
 local POSITIONS_QUERY <const> = [[select home, workflow, edge, part, position from mycorrizal_positions
   where position is not null order by changed desc]]
+local NOTES_QUERY <const> = "select home, workflow, edge, part, source from mycorrizal_positions order by changed desc"
 
 --- What the function `inspect` of a source returns.
 ---@class myco.verify.inspection
@@ -24,6 +26,7 @@ local POSITIONS_QUERY <const> = [[select home, workflow, edge, part, position fr
 
 ---@class myco.verify.source : myco.verify.inspection
 ---@field step myco.workflow.step
+---@field unreadable table<string, string> With table_errors = "pause": the tables that `tables` omits, and why.
 ---@field reader table The engine's verify_reader.lua.
 
 ---@class myco.verify.destination
@@ -52,9 +55,11 @@ end
 ---@return myco.verify.source?
 ---@return string? message
 function M.open_source(plan, step)
-  local source <const>, message = step.side.inspect(step.options, new_context(plan, step))
+  local context <const> = new_context(plan, step)
+  context.unreadable = step.options.table_errors == "pause" and {} or nil
+  local source <const>, message = step.side.inspect(step.options, context)
   if not source then return nil, ("%s: %s"):format(step.name, message) end
-  source.step, source.reader = step, M.load_table_reader(source.engine)
+  source.step, source.reader, source.unreadable = step, M.load_table_reader(source.engine), context.unreadable or {}
   setmetatable(source, { __close = function() source.session:close() end })
   local ok <const>, err = source.reader.prepare(source.session)
   if ok then return source end
@@ -148,6 +153,23 @@ function Destination:positions()
     end
   end
   return positions
+end
+
+--- Returns the source tables that the workflow does not deliver, by name.
+---@return table<string, myco.table_problem>?
+---@return string? message
+function Destination:problems()
+  local rows <const>, message, code = self.session:query(NOTES_QUERY)
+  if not rows then return code == "ENOTFOUND" and {} or nil, message end
+  local problems, home = {}, self.step.options.home
+  for _, row in ipairs(rows) do
+    if matches_name(row[2], self.workflow, "@") and matches_name(row[3], self.step.name, "<") then
+      home = home or row[1]
+      local name <const>, problem <const> = table_problems.parse(row[4], row[5])
+      if row[1] == home and problem then problems[name] = problem end
+    end
+  end
+  return problems
 end
 
 return M

@@ -18,7 +18,8 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@class myco.verify.result : myco.verify.differences
 ---@field table string
 ---@field destination string The name of the step.
----@field status "equal"|"different"|"unknown"
+---@field status "equal"|"different"|"paused"|"unknown"
+---@field blocked_by string? The error that keeps the workflow from writing the table's records.
 ---@field message string? Why the table was not compared row by row.
 
 ---@class myco.verify.options
@@ -122,6 +123,17 @@ local function compare_with_retry(endpoints, source_table, options)
   return compare_table(endpoints, source_table, options)
 end
 
+local function check_table(endpoints, source_table, options)
+  endpoints.problems = endpoints.problems or failure.check(endpoints.destination:problems())
+  local problem <const> = endpoints.problems[source_table.name]
+  if not problem then return compare_with_retry(endpoints, source_table, options) end
+  if problem.is_paused then return { status = "paused", message = problem.cause } end
+  local result, message = failure.catch(compare_with_retry, endpoints, source_table, options)
+  result = result or { status = "unknown", message = message }
+  result.blocked_by = result.status ~= "equal" and problem.cause or nil
+  return result
+end
+
 local function compare_destination(plan, source, step, tables, options)
   local skip_reason = M.reason_not_comparable(source.step, step)
   local opened_destination
@@ -131,7 +143,7 @@ local function compare_destination(plan, source, step, tables, options)
   if destination then endpoints.sources = map_targets_to_sources(source, destination) end
   for _, source_table in ipairs(tables) do
     local result, message = nil, skip_reason
-    if destination then result, message = failure.catch(compare_with_retry, endpoints, source_table, options) end
+    if destination then result, message = failure.catch(check_table, endpoints, source_table, options) end
     result = result or { status = "unknown", message = message }
     result.table, result.destination = source_table.name, step.name
     options.report(result)
@@ -141,7 +153,10 @@ end
 -- Returns the set of tables with the given names, or of all tables if `names` is empty.
 local function select_tables(sources, names)
   local all_tables <const>, selected <const> = {}, {}
-  for _, source in ipairs(sources) do table.move(source.tables, 1, #source.tables, #all_tables + 1, all_tables) end
+  for _, source in ipairs(sources) do
+    table.move(source.tables, 1, #source.tables, #all_tables + 1, all_tables)
+    for name in pairs(source.unreadable) do all_tables[#all_tables + 1] = { name = name } end
+  end
   for _, source_table in ipairs(names[1] and {} or all_tables) do selected[source_table.name] = true end
   for _, name in ipairs(names) do
     local matched_table <const>, message = databases.find_table(all_tables, name)
@@ -173,6 +188,11 @@ function M.run(plan, options)
   if not selected_names then return nil, message, code end
   if not next(selected_names) then return nil, "the workflow's sources have no tables" end
   for _, source in ipairs(sources) do
+    for name, problem in pairs(source.unreadable) do
+      if selected_names[name] then
+        options.report { table = name, destination = source.step.name, status = "paused", message = problem }
+      end
+    end
     local selected_tables <const> = {}
     for _, source_table in ipairs(source.tables) do
       selected_tables[#selected_tables + 1] = selected_names[source_table.name] and source_table or nil

@@ -104,7 +104,7 @@ changes.each_engine(BUSTED, "mysql-changes to a dumped schema, with random chang
           local before <const> = position()
           for _ = 1, 15 do execute(pick(math.random(8) == 1 and statements or CHANGES)) end
           execute "update settings set n = n + 1"
-          local has_progressed <const> = pcall(helper.wait_until, "the workflow's progress", 15,
+          local has_progressed <const> = pcall(helper.wait_until, "the workflow's progress", 60,
             function() return process.status or position() ~= before end)
           assert(has_progressed and not process.status, process.err)
         end

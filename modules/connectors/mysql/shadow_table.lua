@@ -26,16 +26,15 @@ end
 local INDEXES_SQL <const> = [[select index_name, non_unique = 0, column_name from information_schema.statistics
   where table_schema = database() and table_name = '%s' order by index_name, seq_in_index]]
 
--- A deleted row has only its key, so the outer join makes the columns nullable. MariaDB then gives them no default.
-local function create_deleted_sql(session, target, name)
-  local columns <const>, defaults <const> = {}, {}
+-- A deleted row has only its key, so all columns are nullable.
+local function create_deleted_sql(target, name)
+  local columns <const> = {}
   for i, column in ipairs(target.columns) do
-    columns[i] = "t." .. quote_name(column.name)
-    defaults[i] = ("alter %s set default null"):format(quote_name(column.name))
+    columns[i] = ("%s %s%s null"):format(quote_name(column.name), column.full_type,
+      column.collation and " collate " .. column.collation or "")
   end
-  return ([[create table %s (mycorrizal_row bigint auto_increment primary key) engine = InnoDB
-    select %s from (select 1) one left join %s t on false where false; alter table %s %s]]):format(
-    name, table.concat(columns, ", "), target.sql, name, session.is_mariadb and table.concat(defaults, ", ") or "")
+  return ("create table %s (mycorrizal_row bigint auto_increment primary key, %s) engine = InnoDB"):format(
+    name, table.concat(columns, ", "))
 end
 
 -- Returns the clauses that drop the indexes of a shadow, except those for its key. A counter needs an index of its own.
@@ -73,7 +72,7 @@ function M.create(adapter, shadow)
     clauses[#clauses + 1] = create_table.add_key_clauses(adapter, assert(adapter.description))
   end
   return session:query(("alter table %s %s; %s"):format(shadow.name, table.concat(clauses, ", "),
-    shadow.deleted and create_deleted_sql(session, target, shadow.deleted) or "do 0"))
+    shadow.deleted and create_deleted_sql(target, shadow.deleted) or "do 0"))
 end
 
 return M

@@ -39,8 +39,8 @@ local function move_entry(entry, directory)
   entry.path, entry.target = in_directory(directory, entry.path), entry.target and in_directory(directory, entry.target)
 end
 
---- Makes the journal's entries after `mark` refer to their moved or copied files in `directory`. No checkpoint describes
---- their content, so a copy is accepted only if the journal was copied too. The original is then left alone.
+--- Makes the journal's entries after `mark` refer to their moved or copied files in `directory`. No checkpoint
+--- describes their content, so a copy is accepted only if the journal was copied too. The original is then left alone.
 ---@param journal connectors.file.journal
 ---@param mark connectors.file.mark?
 ---@param directory string

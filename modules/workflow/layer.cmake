@@ -18,5 +18,5 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   target_compile_options(myco_record PRIVATE $<$<BOOL:${MYCO_CAN_PLACE_JUMPS}>:-Wa$<COMMA>-mbranches-within-32B-boundaries>)
 endif()
 
-myco_module_commands(workflow_run workflow_try workflow_verify workflow_resync workflow_check workflow_test workflow_new
-  workflow_apply workflow_list workflow_export new_connector)
+myco_module_commands(workflow_run workflow_try workflow_verify workflow_resync workflow_finish workflow_check
+  workflow_test workflow_new workflow_apply workflow_list workflow_export new_connector)

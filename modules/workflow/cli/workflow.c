@@ -219,6 +219,34 @@ const struct myco_command myco_workflow_resync_command = {.name = "workflow resy
     .argument_name = "FILE.lua",
     .run = resync_command};
 
+static const struct myco_option finish_options[] = {DATA_DIR_OPTION, CONFIG_OPTION,
+    {"dry_run", MYCO_OPTION_BOOL, AT(dry_run),
+        .doc = "print the SQL statements without waiting, changing or verifying anything"},
+    {"patience", MYCO_OPTION_DURATION, AT(timeout_ms), .default_text = "30s",
+        .doc = "how long to wait for a destination that is behind and receives no changes"},
+    JSON_OPTION, {0}};
+
+static int finish_command(int argc, char **argv, struct myco_err *err)
+{
+    return run_subcommand(&myco_workflow_finish_command, argc, argv, err);
+}
+
+const struct myco_command myco_workflow_finish_command = {.name = "workflow finish",
+    .usage = "FILE.lua [OPTION…]",
+    .summary = "prepare a synced database for the cut-over",
+    .doc = "Waits until the postgres, mysql and sqlite destinations have caught up with a "
+           "postgres-changes or mysql-changes source. If the workflow is stopped, the command runs "
+           "it until then. It then gives the destination tables the source's column types, "
+           "defaults, indexes, constraints and sequences, verifies all rows, and lists what it "
+           "could not translate, such as views and triggers. The command is idempotent, and can be "
+           "interrupted and run again.\n\n"
+           "Exit status: 0 if all statements succeeded and all tables are equal; 1 if a statement "
+           "failed or a table differs; 2 if the arguments or the file are invalid; 3 if a "
+           "destination did not catch up, or could not be read or compared.",
+    .options = finish_options,
+    .argument_name = "FILE.lua",
+    .run = finish_command};
+
 static const struct myco_option json_options[] = {CONFIG_OPTION, JSON_OPTION, {0}};
 
 static int check_command(int argc, char **argv, struct myco_err *err)

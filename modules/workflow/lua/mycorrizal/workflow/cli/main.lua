@@ -38,6 +38,7 @@ function COMMANDS.run(...) return require("mycorrizal.workflow.cli.run_standalon
 function COMMANDS.test(...) return require("mycorrizal.workflow.cli.test").run(...) end
 function COMMANDS.verify(...) return require("mycorrizal.workflow.cli.verify").run(...) end
 function COMMANDS.resync(...) return require("mycorrizal.workflow.cli.resync").run(...) end
+function COMMANDS.finish(...) return require("mycorrizal.workflow.cli.finish").run(...) end
 function COMMANDS.try(...) return require("mycorrizal.workflow.cli.try").run(...) end
 for _, name in ipairs { "apply", "list", "export" } do
   COMMANDS[name] = function(...) return require("mycorrizal.workflow.cli.cluster_commands")[name](...) end

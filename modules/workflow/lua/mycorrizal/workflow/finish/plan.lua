@@ -1,0 +1,272 @@
+-- Compares the structure of a source with that of a destination. The result is the statements that remove the
+-- differences, and notes on what they cannot translate. Nothing is stored, so an interrupted run needs no recovery.
+
+local casts <const> = require "mycorrizal.connector.casts"
+local expression <const> = require "mycorrizal.workflow.finish.expression"
+local failure <const> = require "mycorrizal.workflow.verify.failure"
+local loader <const> = require "mycorrizal.modules.loader"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local objects <const> = require "mycorrizal.workflow.finish.objects"
+local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
+local structure <const> = require "mycorrizal.workflow.finish.structure"
+
+local M <const> = {}
+
+local PHASES <const> = { "drop", "sequence", "column", "default", "index", "check", "foreign_key", "position" }
+local IS_TEXT <const> = { text = true, enum = true }
+
+---@class myco.finish.pair A source table and its destination table.
+---@field name string As in the field _table.
+---@field source myco.finish.table
+---@field target myco.finish.table
+---@field description myco.table_schema The source's description, with the casts applied.
+---@field is_created boolean The workflow has created the destination table.
+---@field retyped table<string, string> The new type of each column whose type the plan changes.
+
+---@class myco.finish.statement
+---@field table string?
+---@field action string
+---@field sql string
+---@field violation string? The statement is a query, and a result row means this failure.
+---@field fallback string? If the statement fails, this is only noted.
+
+---@class myco.finish.note
+---@field table string?
+---@field kind string
+---@field name string?
+---@field message string
+
+--- What a column of the destination should be. The fields are in the destination's SQL.
+---@class myco.finish.wanted_column
+---@field source myco.finish.column
+---@field target myco.finish.column
+---@field described myco.table_schema.column
+---@field type string? The new type, if it differs.
+---@field default string|false|nil The new default, if it differs. False removes the default.
+
+---@class myco.finish.plan
+---@field source myco.finish.database
+---@field destination myco.finish.database
+---@field dialect table The destination connector's finish.lua.
+---@field is_same_engine boolean MySQL and MariaDB count as one engine.
+---@field pairs myco.finish.pair[]
+---@field by_source table<string, myco.finish.pair> By the ID of the source table.
+---@field sequences myco.finish.sequence[] Those of the source.
+---@field next_value table<string, string> By a source sequence's ID, the destination's SQL for its next value.
+---@field target_schemas string[]
+---@field notes myco.finish.note[]
+---@field statements myco.finish.statement[]
+---@field private phases table<string, myco.finish.statement[]>
+local Plan <const> = {}
+Plan.__index = Plan
+
+---@param phase string
+---@param pair myco.finish.pair?
+---@param action string
+---@param sql string
+---@return myco.finish.statement
+function Plan:add(phase, pair, action, sql)
+  local statement <const> = { table = pair and pair.name, action = action, sql = sql }
+  table.insert(self.phases[phase], statement)
+  return statement
+end
+
+---@param pair myco.finish.pair?
+---@param kind string
+---@param name string?
+---@param message string
+function Plan:note(pair, kind, name, message)
+  table.insert(self.notes, { table = pair and pair.name, kind = kind, name = name, message = message })
+end
+
+local function new_translation(self, pair, from)
+  return {
+    from = from, to = self.destination.engine, sequence = function(id) return self.next_value[id] end,
+    column = function(name)
+      local described <const> = structure.find(pair.description.columns, name)
+      return described and structure.find(pair.target.columns, name) and self.destination:quote_name(name), described
+    end,
+    is_number_as_boolean = function(name)
+      local is_cast <const> = structure.find(pair.description.columns, name).type == "boolean"
+      return self.destination.engine == "postgres"
+        and (is_cast or structure.find(pair.target.columns, name).type == "boolean")
+    end,
+  }
+end
+
+--- Returns an expression of a source table in the destination's SQL, or nil and the reason.
+---@param pair myco.finish.pair
+---@param sql string
+---@return string?
+---@return string? reason
+function Plan:translate(pair, sql)
+  if self.is_same_engine then return sql end
+  return expression.translate(sql, new_translation(self, pair, self.source.engine))
+end
+
+-- In a table that the user made, a column keeps its type across engines, and if it has a cast.
+local function wanted_type(self, pair, wanted)
+  if self.is_same_engine and not wanted.described.is_cast then return self.dialect.same_type(self, pair, wanted) end
+  if not pair.is_created then return nil end
+  local type <const> = self.dialect.type_of(wanted.described, pair.description)
+  return type and not self.dialect.has_type(pair, wanted.target, type) and type or nil
+end
+
+local function wanted_default(self, pair, wanted)
+  local source <const>, target <const> = wanted.source, wanted.target
+  if source.generated or wanted.described.identity and not self.is_same_engine then return nil end
+  if not source.default then
+    if target.default and self.is_same_engine then return false end
+    return nil
+  end
+  local described = wanted.described
+  if target.type == "boolean" and not pair.is_created then described = merge_tables(described, { type = "boolean" }) end
+  local default, reason = source.default, nil
+  if not self.is_same_engine then
+    default, reason = expression.translate_default(default, described, new_translation(self, pair, self.source.engine))
+  end
+  if not target.default then
+    if not default then self:note(pair, "default", source.name, reason) end
+    return default
+  end
+  if self.is_same_engine then return default end
+  -- Both defaults are compared in the translator's spelling. One that it cannot read was set by the user.
+  local existing <const> = expression.translate_default(target.default, described,
+    new_translation(self, pair, self.destination.engine))
+  local differs <const> = existing and default and sql_syntax.fingerprint(existing) ~= sql_syntax.fingerprint(default)
+  return (differs and pair.is_created or wanted.type) and default or nil
+end
+
+local function note_column_differences(self, pair, wanted, comparisons)
+  local source <const>, target <const> = wanted.source, wanted.target
+  if source.generated and not target.generated then
+    self:note(pair, "generated column", source.name, ("the destination stores its values, but does not compute %s")
+      :format(source.generated))
+  end
+  if self.is_same_engine then return end
+  if source.on_update then
+    self:note(pair, "ON UPDATE", source.name, ("the destination does not set the column to %s when a row is updated")
+      :format(source.on_update))
+  end
+  if IS_TEXT[wanted.described.type] and source.comparison and source.comparison ~= target.comparison then
+    local key <const> = source.collation or "default"
+    comparisons[#comparisons + 1] = not comparisons[key] and key or nil
+    comparisons[key] = comparisons[key] or { comparison = source.comparison }
+    table.insert(comparisons[key], source.name)
+  end
+end
+
+local function plan_columns(self, pair)
+  local columns <const>, comparisons <const> = {}, {}
+  for _, source in ipairs(pair.source.columns) do
+    local wanted <const> = {
+      source = source, target = structure.find(pair.target.columns, source.name),
+      described = structure.find(pair.description.columns, source.name),
+    }
+    if wanted.target and wanted.described then
+      wanted.type = wanted_type(self, pair, wanted)
+      wanted.default, pair.retyped[source.name] = wanted_default(self, pair, wanted), wanted.type
+      columns[#columns + 1] = wanted
+      note_column_differences(self, pair, wanted, comparisons)
+    else
+      self:note(pair, source.generated and "generated column" or "column", source.name, "the destination lacks it")
+    end
+  end
+  for _, collation in ipairs(comparisons) do
+    self:note(pair, "collation", collation, ("in the source, it %s, but the destination compares differently: %s")
+      :format(comparisons[collation].comparison, table.concat(comparisons[collation], ", ")))
+  end
+  for _, target in ipairs(pair.target.columns) do
+    if not structure.find(pair.source.columns, target.name) and not target.name:find "^mycorrizal_" then
+      self:note(pair, "column", target.name,
+        ("only the destination has it. To remove it: alter table %s drop column %s"):format(
+          pair.target.id, self.destination:quote_name(target.name)))
+    end
+  end
+  self.dialect.plan_columns(self, pair, columns)
+end
+
+local function read_pairs(self, source, destination)
+  local rules <const>, used_rules <const>, by_target <const> = destination.step.options.casts, {}, {}
+  for _, source_table in ipairs(source.tables) do
+    local found <const> = failure.check(destination:find_target(source_table.name))
+    local pair <const> = { name = source_table.name, is_created = found and found.origin ~= nil, retyped = {} }
+    pair.source = self.source.reader.read_table(self.source, source_table.from, true)
+    pair.description = casts.apply(rules, pair.name, pair.source.description)
+    pair.description.key = destination.step.options.key or pair.description.key
+    for _, column in ipairs(rules and pair.source.description.columns or {}) do
+      used_rules[casts.find_rule(rules, pair.name, column) or ""] = true
+    end
+    if found then
+      pair.target = self.destination.reader.read_table(self.destination, destination.reader.from(found))
+      local other <const> = by_target[pair.target.id]
+      if other then failure.check(nil, ("%s and %s are written to the same table"):format(other.name, pair.name)) end
+      self.pairs[#self.pairs + 1], self.by_source[pair.source.id], by_target[pair.target.id] = pair, pair, pair
+    else
+      self:note(pair, "table", nil, "the destination lacks it")
+    end
+  end
+  for key in pairs(rules or {}) do
+    if key:find(".", 1, true) and not used_rules[key] then self:note(nil, "cast", key, "there is no such column") end
+  end
+end
+
+local function note_other_objects(self, schemas)
+  local existing <const> = {}
+  for _, row in ipairs(self.destination.reader.list_other_objects(self.destination, self.target_schemas)) do
+    existing[row[1] .. " " .. row[3]] = true
+  end
+  for _, row in ipairs(self.source.reader.list_other_objects(self.source, schemas)) do
+    local kind <const>, id <const> = row[1], row[4]
+    local is_missing <const> = not existing[kind .. " " .. row[3]] and (kind ~= "extension" or self.is_same_engine)
+    if is_missing and not (kind == "table" and self.by_source[id]) then
+      self:note(nil, kind, row[2] .. "." .. row[3],
+        kind == "table" and "the workflow does not copy it" or "create it in the destination if it is needed")
+    end
+  end
+end
+
+local function list_schemas(self, side)
+  local schemas <const>, is_listed <const> = {}, {}
+  for _, pair in ipairs(self.pairs) do
+    local schema <const> = pair[side].schema
+    schemas[#schemas + 1], is_listed[schema] = not is_listed[schema] and schema or nil, true
+  end
+  return schemas
+end
+
+--- Builds the plan for one destination. It must run inside failure.catch().
+---@param source myco.verify.source
+---@param destination myco.verify.destination
+---@return myco.finish.plan
+function M.build(source, destination)
+  local kind <const> = destination.step.kind
+  local self <const> = setmetatable({
+    source = structure.new(source.engine, source.session), destination = structure.new(kind, destination.session),
+    dialect = loader.load_file("connectors." .. kind, "finish"), is_same_engine = source.engine == kind,
+    pairs = {}, by_source = {}, next_value = {}, notes = {}, statements = {}, phases = {},
+  }, Plan)
+  for _, phase in ipairs(PHASES) do self.phases[phase] = {} end
+  read_pairs(self, source, destination)
+  if not self.pairs[1] then return self end
+  local schemas <const> = list_schemas(self, "source")
+  self.target_schemas = list_schemas(self, "target")
+  self.sequences = self.source.reader.read_sequences(self.source, schemas, self.by_source)
+  self.dialect.plan_sequences(self)
+  for _, pair in ipairs(self.pairs) do
+    plan_columns(self, pair)
+    for _, property in ipairs(pair.source.special) do
+      if not table.concat(pair.target.special, " "):find(property, 1, true) then
+        self:note(pair, property, nil, "the destination table lacks it")
+      end
+    end
+  end
+  objects.plan(self)
+  note_other_objects(self, schemas)
+  for _, phase in ipairs(PHASES) do
+    table.move(self.phases[phase], 1, #self.phases[phase], #self.statements + 1, self.statements)
+  end
+  return self
+end
+
+return M

@@ -1,0 +1,296 @@
+-- `mycorrizal workflow finish` and the options `casts` and `nul`, between real PostgreSQL, MySQL and SQLite databases.
+
+require "spec.support.connector" -- Makes the modules of connectors available to require().
+local finish <const> = require "spec.support.finish"
+local helper <const> = require "spec.support.helper"
+local mysql <const> = require "spec.support.mysql"
+local postgres <const> = require "spec.support.postgres"
+
+local POSTGRES_SCHEMA <const> = [[
+create sequence shared start 500 increment 5; create sequence tickets as integer increment -1 maxvalue 9 start 9;
+create table users (id int generated always as identity (start 10) constraint users_key primary key,
+  email text not null, name varchar(50) default 'it''s', code varchar(20) collate "C", is_active boolean default true,
+  age int constraint adult check (age >= 18 and age <> -1), seen timestamptz default now(), doc jsonb default '{}',
+  unique (name, age));
+create unique index users_email on users (lower(email));
+create unique index users_code on users (code) where is_active;
+create index users_seen on users (seen desc, id) include (age);
+create index users_doc on users using gin (doc);
+create table orders (id bigserial primary key, user_id int not null references users on delete cascade,
+  state varchar(9) not null default 'new' check (state in ('new', 'paid')), total numeric(8,2) default 0, n text);
+create index on orders (user_id);
+create table a (id bigint primary key default nextval('shared'));
+create table b (id bigint primary key default nextval('shared'));
+insert into users (email, name, code, age) values ('a@x', 'A', 'c1', 20), ('b@x', 'B', 'c2', 30);
+insert into orders (user_id, n) values (10, '1'), (11, '2'), (11, '3'); delete from orders where id = 3;
+insert into a default values; insert into b default values; select nextval('tickets')]]
+local POSTGRES_EXTRAS <const> = [[create view adults as select id from users;
+create function touch() returns trigger language plpgsql as 'begin return new; end';
+create trigger touch before update on a for each row execute function touch()]]
+local POSTGRES_MIGRATION <const> = [[alter table users alter name type varchar(10);
+  alter table orders alter n type int using n::int; update orders set total = 1; update users set age = age + 1]]
+local FROM_POSTGRES <const> = [[{ "postgres-changes", url = %q, tables = "public.*", columns = "add" }, ]]
+
+local LONG_NAME <const> = ("n"):rep(64)
+local MYSQL_SCHEMA <const> = ([[
+create table users (id int auto_increment primary key, email varchar(100) not null, bio text,
+  code char(4) default 'a\\b', kind enum('x', 'y') not null default 'x', is_active tinyint(1) not null default 1,
+  age int unsigned comment 'in years',
+  seen timestamp(3) not null default current_timestamp(3) on update current_timestamp(3), doc json,
+  unique key name (email), unique key bio (bio(5)), key %s (age desc, email(10)), fulltext key words (bio),
+  constraint adult check (age between 18 and 150 or is_active = 0));
+create table orders (id bigint auto_increment primary key, user_id int not null, total decimal(8,2) default 0.5, n text,
+  key name (total), constraint owner foreign key (user_id) references users (id) on delete cascade);
+insert into users (email, bio, age) values ('a@x', 'hello world', 20), ('b@x', 'other', 30);
+insert into orders (user_id, n) values (1, '1'), (2, '2'), (2, '3');
+delete from orders where id = 3]]):format(LONG_NAME)
+local MYSQL_EXTRAS <const> = [[create view adults as select id from users; create procedure nothing() do 0;
+create trigger touch before update on orders for each row set @n = 1;
+create event nightly on schedule every 1 day do do 0]]
+local MYSQL_MIGRATION <const> = "alter table users modify email varchar(20) not null; alter table orders modify n int"
+local FROM_MYSQL <const> = [[{ "mysql-changes", url = %q, tables = "shop.*" }, ]]
+
+local function assert_rejected(ask, statements)
+  for _, sql in ipairs(statements) do
+    local ok <const>, message = pcall(ask, sql)
+    assert.is_false(ok, sql)
+    assert.truthy(tostring(message):lower():find "constraint" or tostring(message):find "Duplicate", message)
+  end
+end
+
+local function assert_has(list, items)
+  local text <const> = "\n" .. table.concat(list, "\n") .. "\n"
+  for _, item in ipairs(items) do assert(text:find("\n" .. item .. "\n", 1, true), item .. " is not in" .. text) end
+end
+
+local function sqlite_client(sync)
+  return function(sql)
+    local session <const> = assert(require("connectors.sqlite.session").open(sync.folder .. "/copy.db", 30, "write"))
+    local rows <const>, message = session:query("pragma foreign_keys = on; " .. sql)
+    session:close()
+    return table.concat((rows or error(message))[1] or {}, "|")
+  end
+end
+
+-- Copies, migrates the source, and finishes twice. The second run must find nothing to do.
+local function migrate_and_finish(sync, from, migration)
+  sync:run(0, "run", "--once")
+  from:ask(migration)
+  local events <const> = sync:finish(0)
+  assert.same({}, sync:finish(0).statement)
+  return events
+end
+
+describe("workflow finish", function()
+  if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
+  local server, servers, count = nil, {}, 0
+  setup(function() server = postgres.start_logical() end)
+  after_each(function() server:drop_slots() end)
+  teardown(function()
+    server:stop()
+    for _, started in pairs(servers) do started:stop() end
+  end)
+
+  local function new_postgres(sql)
+    count = count + 1
+    local database <const> = server:database("db" .. count)
+    database:ask(sql or "select 1")
+    return database
+  end
+
+  local function new_mysql(engine, name, sql)
+    servers[engine] = servers[engine] or mysql.start_with_binlog(engine)
+    local database <const> = servers[engine]:fresh(name)
+    database:ask(sql or "do 0")
+    return database
+  end
+
+  for _, made_by in ipairs { "the workflow", "a dump" } do
+    it(("gives PostgreSQL tables made by %s the schema of PostgreSQL"):format(made_by), function()
+      local from <const> = new_postgres(POSTGRES_SCHEMA)
+      local to <const> = new_postgres(made_by == "a dump" and from:dump_schema():gsub("\n\\[^\n]*", "") or nil)
+      local sync <close> = finish.new(FROM_POSTGRES .. [[{ "postgres", url = %q, create = true }]], from.url, to.url)
+      sync:run(0, "run", "--once")
+      local interrupted <const> = sync:start "finish"
+      helper.wait_until("the first statement", 60, function() return interrupted.out ~= "" end)
+      if not interrupted.status then interrupted:kill "sigkill" end
+      interrupted:wait_end()
+      local events <const> = migrate_and_finish(sync, from, POSTGRES_MIGRATION
+        .. "; drop index users_seen; create index users_seen on users (seen)")
+      assert.same({}, events.note)
+      assert.same(finish.schema_lines(from:dump_schema()), finish.schema_lines(to:dump_schema()))
+      local next_values <const> = [[select nextval('shared'), nextval('tickets'), nextval('users_id_seq'),
+        nextval('orders_id_seq')]]
+      assert.equal("510|8|12|4", to:ask(next_values))
+      sync:finish(0)
+      assert.equal("515|7|13|5", to:ask(next_values))
+    end)
+  end
+
+  it("follows the option tables, and shows its statements without running them", function()
+    local from <const>, to <const> = new_postgres(POSTGRES_SCHEMA .. ";" .. POSTGRES_EXTRAS), new_postgres()
+    local sync <close> = finish.new(FROM_POSTGRES .. [[{ "postgres", url = %q, create = true,
+      tables = { ["public.users"] = "crm.people", ["public.orders"] = "sales" } }]], from.url, to.url)
+    sync:run(0, "run", "--once")
+    local before <const> = to:dump_schema():gsub("\n\\[^\n]*", "")
+    local script <const> = sync:run(0, "finish", "--dry-run")
+    assert.equal(before, (to:dump_schema():gsub("\n\\[^\n]*", "")))
+    to:ask(script)
+    local events <const> = sync:finish(0)
+    assert.same({}, events.statement)
+    assert.same({ "function public.touch", "trigger public.a.touch", "view public.adults" }, events.note)
+    assert.equal("4|new", to:ask "insert into sales (user_id) values (10) returning id, state":match "[^\n]*")
+    assert_rejected(function(sql) to:ask(sql) end, { "insert into sales (user_id) values (99)" })
+  end)
+
+  it("fails for a rejected statement, a different row and a stalled workflow, and can then be run again", function()
+    local from <const>, to <const> = new_postgres(POSTGRES_SCHEMA), new_postgres()
+    local sync <close> = finish.new(FROM_POSTGRES .. [[{ "postgres", url = %q, create = true }]], from.url, to.url)
+    assert.matches("has not received anything", select(2, sync:run(3, "finish", "--patience", "100ms")))
+    sync:run(0, "run", "--once")
+    to:ask "update users set age = 1 where id = 10"
+    assert.same({ "create the check constraint adult" }, sync:finish(1).failed)
+    to:ask "update users set age = 21 where id = 10"
+    assert.same({}, sync:finish(1).failed)
+    to:ask "update users set age = 20 where id = 10; alter table orders add constraint small check (total < 5)"
+    from:ask "update orders set total = 9"
+    sync:run(3, "finish", "--patience", "100ms")
+    local workflow <const> = sync:start "run"
+    helper.wait_until("the stall", 30, function() return workflow.err:find "small" end)
+    assert.matches("behind the source", select(2, sync:run(3, "finish", "--patience", "300ms")))
+    to:ask "alter table orders drop constraint small"
+    sync:finish(0, "--patience", "90s")
+    from:ask "alter table orders alter n type int using n::int; alter table a add note text default 'x'"
+    sync:finish(0)
+    from:ask "update orders set n = 7"
+    sync:finish(0)
+    assert.equal("integer|7", to:ask "select distinct pg_typeof(n), n from orders")
+  end)
+
+  local function check_from_postgres(ask)
+    ask "insert into users (email, age) values ('c@x', 40); insert into orders (user_id) values (12)"
+    assert.equal("4|new|it's", ask "select o.id, state, name from orders o, users u where u.id = user_id and u.id = 12")
+    assert_rejected(ask, {
+      "update users set age = 17", "update orders set state = 'lost'", "update orders set user_id = 99",
+      "update users set name = 'A', age = 50",
+    })
+  end
+  local PARTIAL_AND_EXPRESSION <const> =
+    { "update users set code = 'c1'", "update users set email = 'A@X' where id = 11" }
+
+  it("translates PostgreSQL to SQLite", function()
+    local from <const> = new_postgres(POSTGRES_SCHEMA)
+    local sync <close> = finish.new(FROM_POSTGRES .. [[{ "sqlite", path = "copy.db", create = true }]], from.url)
+    assert_has(migrate_and_finish(sync, from, POSTGRES_MIGRATION).note, { "index users_doc", "sequence public.shared" })
+    local ask <const> = sqlite_client(sync)
+    check_from_postgres(ask)
+    assert_rejected(ask, PARTIAL_AND_EXPRESSION)
+    assert.equal("integer", ask "select typeof(n) from orders")
+  end)
+
+  local function check_from_mysql(ask)
+    ask "insert into users (email, age) values ('c@x', 40); insert into orders (user_id) values (3)"
+    assert.equal("4|x|3", ask [[select o.id, kind, length(code) from orders o join users u on u.id = user_id
+      where u.id = 3 and total = 0.5 and is_active and seen is not null]])
+    assert_rejected(ask, {
+      "update users set age = 17", "update users set email = 'a@x'", "update orders set user_id = 99",
+      "update users set bio = 'hello there' where id = 2",
+    })
+    ask "update users set age = 17, is_active = false; delete from users"
+    assert.equal("0", ask "select count(*) from orders")
+  end
+
+  for _, engine in ipairs { "mariadb", "mysql" } do
+    local it <const> = mysql.why_not_engine(engine) and pending or it
+
+    it("translates PostgreSQL to " .. engine, function()
+      local from <const>, to <const> = new_postgres(POSTGRES_SCHEMA), new_mysql(engine, "copy")
+      local sync <close> = finish.new(FROM_POSTGRES .. [[{ "mysql", url = %q, create = true }]], from.url, to.url)
+      local notes <const> = migrate_and_finish(sync, from, POSTGRES_MIGRATION).note
+      local function ask(sql) return to:ask(sql) end
+      check_from_postgres(ask)
+      assert.matches("`name` varchar%(10%).*", to:dump_schema())
+      if engine == "mysql" then return assert_rejected(ask, PARTIAL_AND_EXPRESSION) end
+      assert_has(notes, { "index users_code", "index users_email" })
+      assert.equal("8", ask "select nextval(tickets)")
+    end)
+
+    for _, made_by in ipairs { "the workflow", "a dump" } do
+      it(("gives tables made by %s the schema of %s"):format(made_by, engine), function()
+        local from <const> = new_mysql(engine, "shop", MYSQL_SCHEMA)
+        local dump <const> = made_by == "a dump" and from:dump_schema():gsub("^/%*M![^\n]*", "") or nil
+        local to <const> = new_mysql(engine, "copy", dump)
+        local sync <close> = finish.new(FROM_MYSQL .. [[{ "mysql", url = %q, create = true }]], from.url, to.url)
+        assert.same({}, migrate_and_finish(sync, from, MYSQL_MIGRATION).note)
+        assert.same(finish.schema_lines(from:dump_schema()), finish.schema_lines(to:dump_schema()))
+      end)
+    end
+
+    it(("translates %s to PostgreSQL, and lists the rest"):format(engine), function()
+      local from <const>, to <const> = new_mysql(engine, "shop", MYSQL_SCHEMA .. ";" .. MYSQL_EXTRAS), new_postgres()
+      local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true,
+        casts = { ["tinyint(1)"] = "boolean" } }]], from.url, to.url)
+      local notes <const> = migrate_and_finish(sync, from, MYSQL_MIGRATION).note
+      assert_has(notes, {
+        "ON UPDATE seen", "event shop.nightly", "index words", "name " .. LONG_NAME, "name name", "enum kind",
+        "procedure shop.nothing", "trigger shop.orders.touch", "view shop.adults",
+      })
+      assert.matches("collation utf8mb4_", table.concat(notes))
+      assert.matches("n integer.*email character varying%(20%)", to:dump_schema())
+      check_from_mysql(function(sql) return (to:ask("set search_path = shop; " .. sql):gsub("^SET\n", "")) end)
+    end)
+
+    it(("translates %s to SQLite"):format(engine), function()
+      local from <const> = new_mysql(engine, "shop", MYSQL_SCHEMA)
+      local sync <close> = finish.new(FROM_MYSQL .. [[{ "sqlite", path = "copy.db", create = true }]], from.url)
+      migrate_and_finish(sync, from, MYSQL_MIGRATION)
+      check_from_mysql(sqlite_client(sync))
+    end)
+  end
+
+  local VALUES <const> = [[create table t (id char(32) primary key, s text, doc json, span bigint, flag tinyint(1));
+    insert into t values ('A0EEBC999C0B4EF8BB6D6BB9BD380A11', 'a\0b', '{"k": "x\\u0000\\\\u0000"}', -90000000001, 1)]]
+
+  it("verifies casts and removed NUL characters, and still finds a wrong value", function()
+    local from <const>, to <const> = new_mysql("mariadb", "shop", VALUES), new_postgres()
+    local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true, nul = "remove", casts = {
+      ["char(32)"] = "uuid", json = "json", ["t.span"] = "interval", tinyint = "boolean",
+      ["shop.t.flag"] = false } }]],
+      from.url, to.url)
+    sync:run(0, "run", "--once")
+    assert.equal([[a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11|ab|{"k": "x\\u0000"}|-25:00:00.000001|1]],
+      to:ask "table shop.t")
+    sync:run(0, "verify")
+    to:ask "update shop.t set s = 'a', doc = '{}', span = '-25:00:00'"
+    assert.matches("changed .*%(s, doc, span%)", (sync:run(1, "verify")))
+  end)
+
+  it("stores JSON with a NUL character as json, and reports a shortened table name", function()
+    local from <const>, to <const> = new_mysql("mariadb", "shop", VALUES .. "; update t set s = ''; create table "
+      .. LONG_NAME .. " (id int primary key)"), new_postgres()
+    local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true,
+      casts = { json = "json" } }]], from.url, to.url)
+    assert.matches("shortens the name " .. LONG_NAME, select(2, sync:run(0, "run", "--once")))
+    assert.same({ "type shop.t" }, { table.unpack(sync:finish(0).note, 2) })
+    assert.equal([[{"k": "x\u0000\\u0000"}]], to:ask "select doc from shop.t")
+  end)
+
+  it("changes nothing while a table is paused", function()
+    local from <const>, to <const> = new_mysql("mariadb", "shop", VALUES .. "; create index by_span on t (span)"),
+      new_postgres()
+    local sync <close> = finish.new([[{ "mysql-changes", url = %q, tables = "shop.*", table_errors = "pause" },
+      { "postgres", url = %q, create = true }]], from.url, to.url)
+    local workflow <const> = sync:start "run"
+    helper.wait_until("the pause", 60, function() return workflow.err:find "paused" end)
+    local out <const>, err <const> = sync:run(3, "finish")
+    assert.matches("table shop.t is paused.*NUL", err)
+    assert.is_nil(out:find "by_span")
+  end)
+
+  it("rejects invalid casts, and a workflow that is not a sync", function()
+    local sync <close> = finish.new(FROM_MYSQL .. [[{ "sqlite", path = "a", casts = { int = "bool" } }]], "mysql://a/b")
+    assert.matches("casts: int: unknown type 'bool'", select(2, sync:run(2, "finish")))
+    local other <close> = finish.new [[{ "stdin" }, { "stdout" }]]
+    other:run(2, "finish")
+  end)
+end)

@@ -42,7 +42,8 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
         select kind + 0, n, twice from b order by 1, 2; select * from c order by 1]]
       for _, database in ipairs { source, copy } do
         database:ask [[create table a (name text, n int unique, twice int as (2 * n) stored,
-            next int as (n + 1) virtual, hidden int invisible, kind enum('x', 'y') not null, day date, primary key (name(3)));
+            next int as (n + 1) virtual, hidden int invisible, kind enum('x', 'y') not null, day date,
+            primary key (name(3)));
           create table b (kind enum('x', 'y'), n int, twice int as (2 * n));
           create table c (id int auto_increment primary key, n int) partition by hash (id) partitions 3]]
       end
@@ -57,6 +58,21 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
       for _, name in ipairs { "a", "b", "c" } do resync(name) end
       sync "do 0"
       assert_equal(query)
+    end)
+
+    it("replaces the values of every type, whatever indexes and checks the table has", function()
+      for _, database in ipairs { source, copy } do
+        database:ask [[create table t (id bigint auto_increment, name varchar(9), shape point not null, bits bit(9),
+          tags set('a', 'b'), f float check (f > 0), doc json, body text, at timestamp default now() on update now(),
+          primary key (name, id), unique (id), spatial (shape), fulltext (body))]]
+      end
+      sync [[insert into t values (1, 'a', point(1, 2), 5, 'a,b', 1.0000001, '[1]', 'text', '2020-01-01')]]
+      for _, change in ipairs { "shape = point(1, 3)", "f = 1", "name = 'A', body = 'text '", "doc = '[1.0]'" } do
+        copy:ask("update t set at = at, " .. change)
+        resync "t"
+        sync "do 0"
+        assert_equal "select id, name, st_astext(shape), bits + 0, tags, f + 0e0, doc, hex(body), at from t"
+      end
     end)
 
     it("retains the old rows until a new copy is complete, whenever the workflow is killed", function()
@@ -104,7 +120,8 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
       sync("update t set name = 'c' where name = 'a'", "create = true")
       assert_equal "select name from t order by 1"
       assert.equal("mine|name\nPRIMARY|name", copy:ask [[select index_name, column_name
-        from information_schema.statistics where table_schema = 'copy' and table_name = 't' order by lower(index_name)]])
+        from information_schema.statistics where table_schema = 'copy' and table_name = 't'
+        order by lower(index_name)]])
     end)
   end, mysql_changes.CHOSEN_ENGINES)
 

@@ -8,6 +8,7 @@ local helper <const> = require "spec.support.helper"
 local postgres <const> = require "spec.support.postgres"
 local random_tables <const> = require "spec.support.postgres_random_tables"
 local task <const> = require "mycorrizal.task"
+local workflow <const> = require "spec.support.workflow_once"
 
 local FIRST <const>, LAST <const> = (os.getenv("CHANGES_SEEDS") or "1-2"):match("^(%d+)-(%d+)$")
 local KILL_POINTS <const> = { "shadow.created", "shadow.closing", "shadow.closed", "shadow.dropped", "changes.piece" }
@@ -102,6 +103,72 @@ describe("postgres-changes with the source's schema in the destination", functio
   setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
 
+  describe("and a user who is not a superuser", function()
+    local from, to, user, folder
+
+    local function run(...)
+      helper.write(folder .. "/flow.lua", ([[return { { "postgres-changes", url = %q, tables = "public.*" },
+        { "postgres", url = %q } }]]):format(from.url, user.url))
+      return helper.run { "workflow", "run", folder .. "/flow.lua", "--once", "--patience", "1ms", ... }
+    end
+
+    before_each(function()
+      from, to, folder = server:database "small_from", server:database "small_to", helper.new_folder()
+      user = to:as_owner()
+      from:ask [[create table a (id int primary key); create table b (id int primary key, a int);
+        insert into a values (1), (2); insert into b values (1, 1)]]
+    end)
+    after_each(function()
+      server:drop_slots()
+      server:ask "drop database small_from with (force); drop database small_to with (force)"
+      helper.remove(folder)
+    end)
+
+    local CONSTRAINED <const> = [[create table a (id int primary key);
+      create table b (id int primary key, a int references a on delete cascade);]]
+
+    it("waits if the copied rows violate a foreign key", function()
+      user:ask(CONSTRAINED)
+      from:ask "insert into b values (2, 7)"
+      assert.matches("cannot restore the foreign key b_a_fkey of table public.b", run().err, 1, true)
+      user:ask "insert into a values (7)"
+      assert.equal(0, run().status)
+      assert.equal("t", to:ask "select convalidated from pg_constraint where conname = 'b_a_fkey'")
+    end)
+
+    it("copies in place if it cannot suspend a foreign key, unless that would cascade", function()
+      to:ask(CONSTRAINED .. "grant all on a, b to owner")
+      from:ask "alter table b add foreign key (a) references a"
+      assert.equal(0, run().status)
+      assert.equal(0, helper.run({ "workflow", "resync", folder .. "/flow.lua", "a" }).status)
+      assert.matches("copying table public.a again would change other tables", run().err, 1, true)
+      assert.matches("table public.a is copied in place", run("--from", "start", "--yes").err, 1, true)
+      assert.equal("2|1", to:ask "select (select count(*) from a), count(*) from b")
+    end)
+
+    it("copies in place if it cannot create tables", function()
+      to:ask "create table a (id int primary key); create table b (id int primary key, a int unique)"
+      to:ask "grant all on a, b to owner"
+      assert.equal(0, run().status)
+      to:ask "alter schema public owner to mycorrizal; revoke create on schema public from public, owner"
+      from:ask "delete from a where id = 2"
+      assert.matches("cannot create its shadow table", run("--from", "start", "--yes").err, 1, true)
+      assert.equal("1|1", to:ask "select (select count(*) from a), count(*) from b")
+    end)
+
+    it("copies in place if several sources write to a table", function()
+      local other <const> = server:database "small_other"
+      finally(function() other:drop_slots() end)
+      other:ask "create table a (id int primary key); insert into a values (3)"
+      user:ask "create table a (id int primary key)"
+      workflow.succeed(folder, ([[{ "postgres-changes", name = "x", url = %q, tables = { "a" }, slot = "x" },
+        { "postgres-changes", name = "y", url = %q, tables = { "a" }, slot = "y" },
+        { "postgres", url = %q, after = { "x", "y" } }]]):format(from.url, other.url, user.url))
+      local ran <const> = helper.run { "workflow", "run", folder .. "/flow.lua", "--once", "--from", "start", "--yes" }
+      assert.matches("table public.a is copied in place", ran.err, 1, true)
+    end)
+  end)
+
   for seed = tonumber(FIRST), tonumber(LAST) do
     it(("copies under writes, and never shows a partial table (seed %d)"):format(seed), function()
       local from, to = server:database("from" .. seed), server:database("to" .. seed)
@@ -147,7 +214,7 @@ describe("postgres-changes with the source's schema in the destination", functio
       end
 
       local function start_reader(names)
-        return task.spawn(function() return pcall(to.ask, to, READER:format(table.concat(names, ","))) end)
+        return helper.spawn { server.bin .. "/psql", "-Xc", READER:format(table.concat(names, ",")), to.url }
       end
 
       from:ask(SCHEMA)
@@ -168,6 +235,11 @@ describe("postgres-changes with the source's schema in the destination", functio
       assert_equal(TABLES)
       assert.equal(schema, (to:dump_schema():gsub("%-%-\n%-%- Name: mycorrizal_positions.-;\n\n\n", "")))
 
+      from:ask [[create table if not exists teams (); create index on seats (team); vacuum full people;
+        alter table lines alter number set default 1; comment on table audit is ''; delete from events where false]]
+      run()
+      assert.not_matches("copied", history[#history])
+
       for i, migration in ipairs(MIGRATIONS) do
         from:ask(transaction(migration))
         run()
@@ -175,7 +247,7 @@ describe("postgres-changes with the source's schema in the destination", functio
       end
       assert_equal { "m", table.unpack(TABLES) }
       to:ask "insert into reader.stop default values"
-      for _, reader in ipairs(readers) do assert(reader:join()) end
+      for _, reader in ipairs(readers) do assert.equal(0, reader:wait_end(), reader.err) end
     end)
   end
 end)

@@ -15,6 +15,21 @@ M.REMEDY = "on PostgreSQL 15 or later, ask a superuser to run: grant set on para
 local NO_PERMISSION_WARNING <const> = "the destination's foreign key checks, and the triggers of tables that this user "
   .. "does not own, run for change records, because the user may not set session_replication_role. To bypass them "
 
+-- Disables the enabled triggers of some tables and their partitions, and stores the statements that enable them again.
+local DISABLE_TRIGGERS_SQL <const> = [[do $$ declare template text; begin
+  select coalesce(string_agg(replace(format('alter table %%s ', tgrelid::regclass), '%%', '%%%%') || '%%1$s trigger '
+    || replace(quote_ident(tgname), '%%', '%%%%'), '; '), 'select') into template
+  from unnest('{%s}'::oid[]) id, lateral (select id union select relid from pg_partition_tree(id)) tables(part)
+    join pg_trigger on tgrelid = part join pg_class c on c.oid = part
+  where not tgisinternal and tgenabled = 'O' and relkind in ('r', 'p') and pg_has_role(relowner, 'usage');
+  execute format(template, 'disable');
+  perform set_config('mycorrizal.enable_triggers', format(template, 'enable'), true);
+end $$; ]]
+
+-- A table cannot be altered while checks of its constraints are deferred.
+local ENABLE_TRIGGERS_SQL <const> = [[set constraints all immediate;
+  do $$ begin execute current_setting('mycorrizal.enable_triggers'); end $$; ]]
+
 --- Returns whether change records are applied with the replica role. The first call must not be in a transaction.
 ---@param handle myco.sql_writer.handle
 ---@return boolean
@@ -39,16 +54,12 @@ end
 ---@return string after_sql
 function M.bypass_triggers_sql(handle, targets)
   if M.is_used(handle) then return "set local session_replication_role = replica; ", "" end
-  local disable <const>, enable <const>, is_listed <const> = {}, {}, {}
+  local ids <const> = {}
   for _, target in ipairs(handle.options.triggers and {} or targets) do
-    for _, trigger in ipairs(not is_listed[target] and target.triggers or {}) do
-      disable[#disable + 1] = ("alter table %s disable trigger %s; "):format(trigger[1], trigger[2])
-      enable[#enable + 1] = ("alter table %s enable trigger %s; "):format(trigger[1], trigger[2])
-    end
-    is_listed[target] = true
+    if target.has_triggers and not ids[target.id] then ids[#ids + 1], ids[target.id] = target.id, true end
   end
-  -- A table cannot be altered while checks of its constraints are deferred.
-  return table.concat(disable), enable[1] and "set constraints all immediate; " .. table.concat(enable) or ""
+  if not ids[1] then return "", "" end
+  return DISABLE_TRIGGERS_SQL:format(table.concat(ids, ",")), ENABLE_TRIGGERS_SQL
 end
 
 return M

@@ -2,7 +2,6 @@
 
 local described_table <const> = require "mycorrizal.connector.described_table"
 local errors <const> = require "connectors.postgres.errors"
-local json <const> = require "mycorrizal.json"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local table_name <const> = require "connectors.postgres.table_name"
@@ -40,7 +39,7 @@ local M <const> = {}
 ---@field is_referenced boolean? Foreign keys of other tables refer to it, so the server rejects TRUNCATE.
 ---@field has_cascades boolean A foreign key changes other rows when one of its rows is deleted or gets another key.
 ---@field follows_deletes boolean Its foreign keys delete its rows with their parents, and have no other action.
----@field triggers string[][] The table or partition, and the name, of each enabled trigger that the user may disable.
+---@field has_triggers boolean The table or one of its partitions has a trigger.
 
 -- The encoder's kind and size for each type. Values of all other types are sent as text, which the server parses.
 local ENCODING_BY_TYPE <const> = {
@@ -105,9 +104,7 @@ select coalesce((select count(*) from pg_index where indrelid in (table tables) 
     group by indrelid order by 1 desc limit 1), 0),
   exists (select from pg_constraint where confrelid in (table tables)
     and not (confdeltype in ('a', 'r') and confupdtype in ('a', 'r'))),
-  to_json(array(select json_build_array(tgrelid::regclass::text, quote_ident(tgname))
-    from pg_trigger join pg_class c on c.oid = tgrelid where tgrelid in (table tables) and not tgisinternal
-      and tgenabled = 'O' and relkind in ('r', 'p') and pg_has_role(relowner, 'usage') order by tgrelid)),
+  exists (select from pg_trigger where tgrelid in (table tables) and not tgisinternal),
   (select bool_or(confdeltype = 'c') and bool_and(confdeltype in ('a', 'r', 'c') and confupdtype in ('a', 'r'))
     from pg_constraint where conrelid = $1 and contype = 'f')]]
 
@@ -165,7 +162,7 @@ function M.find(session, name, keys)
   rows, err = session:execute((CONSTRAINTS_SQL:gsub("%$1", target.id)))
   if not rows then return nil, errors.explain(err) end
   target.has_other_unique, target.has_cascades = tonumber(rows[1][1]) > (keys[1] and 1 or 0), rows[1][2] == "t"
-  target.triggers, target.follows_deletes = json.decode(rows[1][3]), rows[1][4] == "t"
+  target.has_triggers, target.follows_deletes = rows[1][3] == "t", rows[1][4] == "t"
   target.computed = target.generated
   return target
 end

@@ -252,8 +252,8 @@ local function new_shadow(self, adapter)
 end
 
 local function write_in_place(self, adapter, reason)
-  adapter.lacks_shadow = self.copy_states
   if adapter.future_key then return nil, reason, "EDENIED" end
+  adapter.lacks_shadow = self.copy_states
   described_table.warn_once(adapter, ("table %s is copied in place, so it is incomplete until its copy ends: %s")
     :format(adapter.options.table, reason))
   return false
@@ -301,8 +301,8 @@ local function find_shadow(self, adapter, has_truncate)
   if ok and shadow then ok, message, code = shadow_definition.follow(self.handle.tables, target, shadow) end
   if not ok or shadow then return ok and shadow, message, code end
   local may_conflict <const> = state == "new" and target.has_other_unique and target.keys[1] ~= nil
-    and adapter.lacks_shadow ~= self.copy_states
-  if not state or state == "done" or not (has_truncate or may_conflict or adapter.future_key) then return false end
+  if not state or state == "done" or adapter.lacks_shadow == self.copy_states then return false end
+  if not (has_truncate or may_conflict or adapter.future_key) then return false end
   return open_shadow(self, adapter, has_truncate)
 end
 
@@ -313,7 +313,7 @@ local function redirect(adapter, name)
   return setmetatable({
     target = merge_tables(adapter.target, {
       table = name, sql = name, only_sql = name, columns = columns, has_other_unique = false, is_referenced = false,
-      has_cascades = false, triggers = false,
+      has_cascades = false, has_triggers = false, triggers = false,
     }),
   }, { __index = adapter })
 end

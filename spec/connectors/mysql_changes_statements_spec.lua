@@ -104,7 +104,8 @@ changes.each_engine(BUSTED, "statements in mysql-changes", function(get_server)
     local create <const> = "create table u (id int primary key)"
     for _, is_recreated in ipairs { false, true } do
       start(is_recreated and create or SCHEMA)
-      server:ask((is_recreated and "drop table u; " or "") .. create .. "; set sql_log_bin = 0; insert into u values (1), (2)")
+      server:ask((is_recreated and "drop table u; " or "") .. create
+        .. "; set sql_log_bin = 0; insert into u values (1), (2)")
       source.context.resync = { "mycorrizal.u" }
       assert(source:run())
       assert.equal("", source.replica:differences(server, "u"))

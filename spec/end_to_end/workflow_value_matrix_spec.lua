@@ -26,6 +26,21 @@ describe("each value arrives equal, or is reported", function()
     it("from " .. label, function() check(endpoints.sources[label], nil, endpoints.destinations) end)
   end
 
+  it("as a Python type, from each database", function()
+    local route <const> = { steps = function(_, _, source)
+      return { source, { "exec", timeout = "60s", command = { "python3", "-c", [[
+import datetime, decimal, mycorrizal_exec
+types = {"v_decimal": decimal.Decimal, "v_bytes": bytes, "v_timestamp": datetime.datetime, "v_float": (int, float, str)}
+def check(row):
+    assert all(row[name] is None or isinstance(row[name], kind) for name, kind in types.items()), row
+mycorrizal_exec.run(check)]] } } }
+    end }
+    local destinations <const> = { ["file jsonl"] = endpoints.destinations["file jsonl"] }
+    for _, label in ipairs { "postgres", "postgres-changes", "mysql", "mysql-changes" } do
+      check(endpoints.sources[label], route, destinations)
+    end
+  end)
+
   -- Parquet has every type. SQLite's rows have no input line.
   for _, label in ipairs(sorted_keys(routes)) do
     it("through " .. label, function()

@@ -119,7 +119,8 @@ end)
 describe("a conversion to text", function()
   it("does not turn a string into CSV's null, or bytes into invalid UTF-8", function()
     assert.equal('s\n"\\N"\n', (parse [[{"s":"\\N"}]]:write "csv":gsub("\r", "")))
-    assert.matches("b is bytes, which is not", run('{"b":"/w=="}', { "cast", fields = { b = "text" } }, '{"b":"bytes"}'))
+    assert.matches("b is bytes, which is not",
+      run('{"b":"/w=="}', { "cast", fields = { b = "text" } }, '{"b":"bytes"}'))
   end)
 end)
 

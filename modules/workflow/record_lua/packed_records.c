@@ -20,19 +20,19 @@
 #define VALUE_MARK "\xc1M"
 
 enum {
-    FIXMAP = 0x80,
-    FIXARRAY = 0x90,
-    FIXSTR = 0xa0,
-    NIL = 0xc0,
-    BOOLEAN_FALSE = 0xc2,
-    BOOLEAN_TRUE = 0xc3,
-    BIN32 = 0xc6,
-    FLOAT64 = 0xcb,
-    INT32 = 0xd2,
-    INT64 = 0xd3,
-    STR32 = 0xdb,
-    ARRAY32 = 0xdd,
-    MAP32 = 0xdf
+    TAG_FIXMAP = 0x80,
+    TAG_FIXARRAY = 0x90,
+    TAG_FIXSTR = 0xa0,
+    TAG_NIL = 0xc0,
+    TAG_FALSE = 0xc2,
+    TAG_TRUE = 0xc3,
+    TAG_BIN32 = 0xc6,
+    TAG_FLOAT64 = 0xcb,
+    TAG_INT32 = 0xd2,
+    TAG_INT64 = 0xd3,
+    TAG_STR32 = 0xdb,
+    TAG_ARRAY32 = 0xdd,
+    TAG_MAP32 = 0xdf
 };
 
 struct packer {
@@ -49,8 +49,10 @@ static void put_tagged(struct myco_buf *out, uint8_t tag, uint64_t value, int si
 
 static void put_count(struct myco_buf *out, uint8_t tag, size_t count)
 {
-    uint8_t short_tag = tag == STR32 ? FIXSTR : tag == MAP32 ? FIXMAP : FIXARRAY;
-    if (tag != BIN32 && count < (tag == STR32 ? 32u : 16u))
+    uint8_t short_tag = tag == TAG_STR32   ? TAG_FIXSTR
+                        : tag == TAG_MAP32 ? TAG_FIXMAP
+                                           : TAG_FIXARRAY;
+    if (tag != TAG_BIN32 && count < (tag == TAG_STR32 ? 32u : 16u))
         myco_buf_u8(out, short_tag | (uint8_t)count);
     else
         put_tagged(out, tag, count, 4);
@@ -72,21 +74,21 @@ static void pack_number(struct packer *packer, struct rec_cell value, bool is_fi
     int64_t integer = strtoll(digits, NULL, 10);
     printed = myco_bytes(digits, rec_integer_write(integer, digits));
     if (value.type == REC_INTEGER && rec_number_compare(printed, text) == 0) {
-        if (integer >= 0 && integer < FIXMAP)
+        if (integer >= 0 && integer < TAG_FIXMAP)
             myco_buf_u8(packer->out, (uint8_t)integer);
         else if (integer == (int32_t)integer)
-            put_tagged(packer->out, INT32, (uint64_t)integer, 4);
+            put_tagged(packer->out, TAG_INT32, (uint64_t)integer, 4);
         else
-            put_tagged(packer->out, INT64, (uint64_t)integer, 8);
+            put_tagged(packer->out, TAG_INT64, (uint64_t)integer, 8);
     } else {
         double number = rec_float_read(text.data, text.size);
         uint64_t bits;
         memcpy(&bits, &number, sizeof bits);
         printed.size = isfinite(number) ? rec_float_write(number, digits) : 0;
         if (is_field && (!printed.size || rec_number_compare(printed, text) != 0))
-            put_string(packer->out, STR32, text);
+            put_string(packer->out, TAG_STR32, text);
         else
-            put_tagged(packer->out, FLOAT64, bits, 8);
+            put_tagged(packer->out, TAG_FLOAT64, bits, 8);
     }
     if (printed.size == text.size && memcmp(digits, text.data, text.size) == 0) return;
     myco_buf_u8(packer->notes, 0);
@@ -99,24 +101,24 @@ static void pack_value(struct packer *packer, struct rec_cell value, bool is_fie
     struct rec_batch *batch = packer->batch;
     packer->value_count++;
     if (value.type == REC_NULL || (value.type == REC_MAP && batch->data[value.offset] == 'n')) {
-        myco_buf_u8(packer->out, NIL);
+        myco_buf_u8(packer->out, TAG_NIL);
     } else if (value.type <= REC_TRUE) {
-        myco_buf_u8(packer->out, value.type == REC_TRUE ? BOOLEAN_TRUE : BOOLEAN_FALSE);
+        myco_buf_u8(packer->out, value.type == REC_TRUE ? TAG_TRUE : TAG_FALSE);
     } else if (value.type <= REC_DECIMAL) {
         pack_number(packer, value, is_field);
     } else if (value.type < REC_MAP) {
-        put_string(
-            packer->out, value.type == REC_BYTES ? BIN32 : STR32, rec_plain_text(batch, &value));
+        put_string(packer->out, value.type == REC_BYTES ? TAG_BIN32 : TAG_STR32,
+            rec_plain_text(batch, &value));
     } else {
         size_t count = 0;
         struct rec_json_iter iter = rec_json_iter(batch, &value);
         while (rec_json_iter_next(&iter)) count++;
-        put_count(packer->out, iter.is_list ? ARRAY32 : MAP32, count);
+        put_count(packer->out, iter.is_list ? TAG_ARRAY32 : TAG_MAP32, count);
         for (iter = rec_json_iter(batch, &value); rec_json_iter_next(&iter);
              iter.data = batch->data) {
             struct rec_cell member = rec_json_iter_cell(&iter);
             member.key_offset = iter.key_offset;
-            if (!iter.is_list) put_string(packer->out, STR32, rec_cell_name(batch, &member));
+            if (!iter.is_list) put_string(packer->out, TAG_STR32, rec_cell_name(batch, &member));
             pack_value(packer, member, false);
         }
     }
@@ -130,14 +132,14 @@ static void pack_row(struct packer *packer, const struct rec_row *row, struct my
     rec_write_types(packer->notes, batch, row);
     for (uint32_t i = row->first_cell; i < row->first_cell + row->cell_count; i++) {
         if (batch->cells[i].type == REC_ABSENT || batch->cells[i].type == REC_UNCHANGED) continue;
-        put_string(packer->out, STR32, rec_cell_name(batch, &batch->cells[i]));
+        put_string(packer->out, TAG_STR32, rec_cell_name(batch, &batch->cells[i]));
         pack_value(packer, batch->cells[i], true);
         entry_count++;
     }
     myco_buf_bytes(message, VALUE_MARK, 2);
-    put_count(message, MAP32, entry_count);
-    put_string(message, STR32, myco_buf_as_slice(packer->notes));
-    myco_buf_u8(message, NIL);
+    put_count(message, TAG_MAP32, entry_count);
+    put_string(message, TAG_STR32, myco_buf_as_slice(packer->notes));
+    myco_buf_u8(message, TAG_NIL);
     myco_buf_bytes(message, packer->out->data, packer->out->size);
 }
 
@@ -164,7 +166,7 @@ int myco__batch_pack_records(lua_State *L)
 struct unpacker {
     struct myco_reader input;
     struct myco_buf *out;
-    const char *note, *notes_end; /* The next number's note. The byte at `notes_end` is NIL. */
+    const char *note, *notes_end; /* The next number's note. The byte at `notes_end` is TAG_NIL. */
     unsigned value_count;
 };
 
@@ -179,19 +181,23 @@ static uint64_t read_big_endian(struct myco_reader *input, int size)
 static uint8_t read_tag(struct myco_reader *input, uint64_t *value)
 {
     uint8_t tag = myco_read_u8(input);
-    *value = tag & (tag < FIXMAP ? 127 : tag < FIXSTR ? 15 : 31);
-    if (tag < NIL)
-        return tag < FIXMAP ? INT64 : tag < FIXARRAY ? MAP32 : tag < FIXSTR ? ARRAY32 : STR32;
-    if (tag > BOOLEAN_TRUE) *value = read_big_endian(input, tag == INT64 || tag == FLOAT64 ? 8 : 4);
-    if (tag != INT32) return tag;
+    *value = tag & (tag < TAG_FIXMAP ? 127 : tag < TAG_FIXSTR ? 15 : 31);
+    if (tag < TAG_NIL)
+        return tag < TAG_FIXMAP     ? TAG_INT64
+               : tag < TAG_FIXARRAY ? TAG_MAP32
+               : tag < TAG_FIXSTR   ? TAG_ARRAY32
+                                    : TAG_STR32;
+    if (tag > TAG_TRUE)
+        *value = read_big_endian(input, tag == TAG_INT64 || tag == TAG_FLOAT64 ? 8 : 4);
+    if (tag != TAG_INT32) return tag;
     *value = (uint64_t)(int64_t)(int32_t)*value;
-    return INT64;
+    return TAG_INT64;
 }
 
 static struct myco_slice read_key(struct myco_reader *input)
 {
     uint64_t size;
-    input->failed |= read_tag(input, &size) != STR32;
+    input->failed |= read_tag(input, &size) != TAG_STR32;
     return myco_read_bytes(input, (size_t)size);
 }
 
@@ -236,30 +242,31 @@ static void unpack_value(struct unpacker *unpacker, int depth)
     uint64_t value;
     double number;
     uint8_t tag = read_tag(&unpacker->input, &value);
-    if (tag == STR32 || tag == BIN32) text = myco_read_bytes(&unpacker->input, (size_t)value);
+    if (tag == TAG_STR32 || tag == TAG_BIN32)
+        text = myco_read_bytes(&unpacker->input, (size_t)value);
     unpacker->value_count++;
     if (write_noted_number(unpacker)) return;
     switch (tag) {
-    case NIL: myco_buf_bytes(out, "null", 4); break;
-    case BOOLEAN_FALSE: myco_buf_bytes(out, "false", 5); break;
-    case BOOLEAN_TRUE: myco_buf_bytes(out, "true", 4); break;
-    case INT64: myco_buf_bytes(out, digits, rec_integer_write((int64_t)value, digits)); break;
-    case FLOAT64:
+    case TAG_NIL: myco_buf_bytes(out, "null", 4); break;
+    case TAG_FALSE: myco_buf_bytes(out, "false", 5); break;
+    case TAG_TRUE: myco_buf_bytes(out, "true", 4); break;
+    case TAG_INT64: myco_buf_bytes(out, digits, rec_integer_write((int64_t)value, digits)); break;
+    case TAG_FLOAT64:
         memcpy(&number, &value, sizeof number);
         unpacker->input.failed |= !isfinite(number);
         if (isfinite(number)) myco_buf_bytes(out, digits, rec_float_write(number, digits));
         break;
-    case STR32: rec_json_quote(out, text); break;
-    case BIN32:
+    case TAG_STR32: rec_json_quote(out, text); break;
+    case TAG_BIN32:
         myco_buf_u8(out, '"');
         rec_write_base64(out, text);
         myco_buf_u8(out, '"');
         break;
-    case ARRAY32:
-    case MAP32:
-        myco_buf_u8(out, tag == MAP32 ? '{' : '[');
-        unpack_members(unpacker, value, tag == MAP32, depth);
-        myco_buf_u8(out, tag == MAP32 ? '}' : ']');
+    case TAG_ARRAY32:
+    case TAG_MAP32:
+        myco_buf_u8(out, tag == TAG_MAP32 ? '{' : '[');
+        unpack_members(unpacker, value, tag == TAG_MAP32, depth);
+        myco_buf_u8(out, tag == TAG_MAP32 ? '}' : ']');
         break;
     default: unpacker->input.failed = true;
     }
@@ -273,11 +280,11 @@ int myco__engine_unpack_record(lua_State *L)
     struct unpacker unpacker = {.input = myco_reader(bytes.data, bytes.size), .out = out};
     uint64_t count;
     if (!rec_text_equals(myco_read_bytes(&unpacker.input, 2), VALUE_MARK) ||
-        read_tag(&unpacker.input, &count) != MAP32 || !count)
+        read_tag(&unpacker.input, &count) != TAG_MAP32 || !count)
         return 0;
     struct myco_slice notes = read_key(&unpacker.input);
     const char *types = notes.data;
-    if (myco_read_u8(&unpacker.input) != NIL || unpacker.input.failed || *types++ != 1 ||
+    if (myco_read_u8(&unpacker.input) != TAG_NIL || unpacker.input.failed || *types++ != 1 ||
         memchr(notes.data, '\n', notes.size))
         return 0;
     unpacker.notes_end = types + notes.size - 1;

@@ -33,6 +33,7 @@ void myco__origins_add(
     struct myco_buf *entries = &origins->entries;
     struct origin origin = identify(L, -1);
     origin.cell = *cell;
+    origins->has_strings |= origin.lua_type == LUA_TSTRING;
     if (origin.lua_type == LUA_TTABLE) {
         lua_pushvalue(L, -1);
         lua_rawseti(L, tables, ++origins->table_count);

@@ -11,12 +11,14 @@
 struct myco__origins {
     struct myco_buf entries;
     uint32_t count, sorted_count;
+    bool has_strings;
     uint32_t table_count; /* The tables that are anchored, so that no other takes their address. */
 };
 
 static inline void myco__origins_clear(struct myco__origins *origins)
 {
     origins->count = origins->sorted_count = origins->table_count = 0;
+    origins->has_strings = false;
 }
 
 /* Records that the value on top of the stack was read from `cell`. A table is appended to the table

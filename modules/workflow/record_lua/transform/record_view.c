@@ -110,7 +110,8 @@ struct rec_cell myco__view_make_cell(
     if (type == LUA_TTABLE) return myco__nested_to_cell(L, &view->nested_cache, batch, index);
     bool is_ambiguous = false;
     struct rec_cell cell = {.type = REC_ABSENT};
-    if (view->nested_cache.origins.count)
+    if (type == LUA_TSTRING ? view->nested_cache.origins.has_strings
+                            : view->nested_cache.origins.count > 0)
         cell = myco__origins_find(L, &view->nested_cache.origins, batch, index, &is_ambiguous);
     if (field >= 0) {
         const struct rec_cell *previous = &batch->cells[view->row->first_cell + (uint32_t)field];

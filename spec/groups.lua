@@ -184,6 +184,12 @@ return {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
+    name = "table-errors", minutes = 4, about = "Paused tables and large values, between all databases",
+    covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
+      modules/workflow/lua/mycorrizal/connector/table_ modules/workflow/lua/mycorrizal/workflow/engine/paused_]],
+    tests = "spec/connectors/table_errors_spec.lua",
+  },
+  {
     name = "values", minutes = 2, about = "Every type through every source, destination and kind of step",
     covers = "modules/connectors/ modules/transforms/ modules/parquet/ modules/workflow/ spec/support/value_matrix/",
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",

@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: "Workflow {{ $labels.workflow }} is stalled on {{ $labels.instance }}"
           description: "Run `pulse workflow list` to see the reason."
+      - alert: MycorrizalWorkflowTablePaused
+        expr: mycorrizal_workflow_table_paused == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Workflow {{ $labels.workflow }} has paused the table {{ $labels.table }} on {{ $labels.instance }}"
+          description: "Run `pulse doctor` to see the cause and the remedy."
       # Every control node reports the whole fleet, so these rules aggregate over the nodes.
       - alert: MycorrizalFleetWorkflowNotDelivering
         expr: max by (job, workflow, state) (mycorrizal_fleet_workflow_daemons{state=~"stalled|failed"}) > 0

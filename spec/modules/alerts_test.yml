@@ -101,10 +101,11 @@ tests:
       - { series: mycorrizal_certificate_expires_seconds, values: 86400x70 }
       - { series: 'mycorrizal_workflow_broken{workflow="w"}', values: 1x70 }
       - { series: 'mycorrizal_workflow_stalled{workflow="v"}', values: 1x70 }
+      - { series: 'mycorrizal_workflow_table_paused{workflow="v",table="t",step="s"}', values: 1x70 }
       - { series: 'mycorrizal_workflow_records_failed_total{workflow="w"}', values: 0+1x70 }
       - { series: mycorrizal_stream_dead_total, values: 0+1x70 }
       - { series: mycorrizal_dropped_total, values: 0+1x70 }
     promql_expr_test:
       - expr: count(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 65m
-        exp_samples: [{ labels: '{}', value: 13 }]
+        exp_samples: [{ labels: '{}', value: 14 }]

@@ -67,7 +67,8 @@ function M.is_too_large(err) return err.code == ER_PACKET_TOO_LARGE end
 ---@param packet_max integer
 ---@return table
 function M.too_large_error(packet_max)
-  local message <const> = ("the row is larger than the server accepts (max_allowed_packet is %d)"):format(packet_max)
+  local message <const> = ("the row is larger than the server accepts (max_allowed_packet is %d): raise that setting "
+    .. "on the server"):format(packet_max)
   return { code = ER_PACKET_TOO_LARGE, message = message }
 end
 

@@ -148,7 +148,7 @@ local function apply_cascade(writer, cascade, pending_sql)
     if not ok then return nil, err end
   end
   local ok <const>, message, code = sql_cascade.apply(cascade)
-  if not ok then return nil, nil, { nil, message, code } end
+  if not ok then return nil, nil, { writer.tables:blame(cascade.failed_table, message, code) } end
   return ""
 end
 

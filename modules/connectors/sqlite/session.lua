@@ -27,6 +27,8 @@ local KNOWN_ERRORS <const> = {
   [11] = { "the database file is corrupt: %s", "ECORRUPT" },
   [13] = { "the disk is full: %s", "ENOSPC" },
   [14] = { "cannot open the database file: %s", "ENOTFOUND" },
+  [19] = { "%s", "ERANGE" }, -- a constraint
+  [20] = { "%s", "ERANGE" }, -- a key of the wrong type
   [26] = { "the file is not an SQLite database: %s", "EINVAL" },
 }
 

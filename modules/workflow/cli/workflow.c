@@ -143,8 +143,8 @@ const struct myco_command myco_workflow_run_command = {.name = "workflow run",
            "immediately. After a restart, it resumes from its saved position. Only the workflow's "
            "`stdout` destination writes to standard output. Progress, the log and the summary are "
            "written to standard error.\n\n"
-           "Exit status: 0 if every record was delivered; 1 if some records failed or the workflow "
-           "could not continue; 2 if the arguments or the file are invalid.",
+           "Exit status: 0 if every record was delivered; 1 if some records failed, a table is "
+           "paused or the workflow could not continue; 2 if the arguments or the file are invalid.",
     .options = run_options,
     .argument_name = "FILE.lua",
     .run = run_command};
@@ -189,13 +189,13 @@ static int verify_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_workflow_verify_command = {.name = "workflow verify",
     .usage = "FILE.lua [TABLE…] [OPTION…]",
     .summary = "compare a synced database with its source",
-    .doc =
-        "Compares the tables of a postgres-changes or mysql-changes source with those of its "
-        "postgres, mysql and sqlite destinations, by checksums. The command only reads. The "
-        "workflow can keep running, and the source can keep changing: rows that differ are "
-        "checked again after the destination has caught up.\n\n"
-        "Exit status: 0 if all tables are equal; 1 if a table differs; 2 if the arguments or the "
-        "file are invalid; 3 if no table differs, but a table could not be compared.",
+    .doc = "Compares the tables of a postgres-changes or mysql-changes source with those of its "
+           "postgres, mysql and sqlite destinations, by checksums. The command only reads. The "
+           "workflow can keep running, and the source can keep changing: rows that differ are "
+           "checked again after the destination has caught up.\n\n"
+           "Exit status: 0 if all tables are equal; 1 if a table differs or is paused; 2 if the "
+           "arguments or the file are invalid; 3 if no table differs, but a table could not be "
+           "compared.",
     .options = verify_options,
     .argument_name = "FILE.lua",
     .run = verify_command};

@@ -239,7 +239,7 @@ return {
         "Position to restart from: the beginning (start), new records only (now), a time such as 2026-12-24T10:00:00Z, "
           .. "or an age such as 90m.",
       },
-      resync = { "TABLE", "Empty this table of a synced database in the destinations, and copy it again." },
+      resync = { "TABLE", "Copy this table of a synced database again. If the table is paused, it continues." },
       yes = { false, "Discard the saved position without asking for confirmation." },
     },
   },

@@ -169,7 +169,8 @@ local function merge_shadow(self, shadow)
   if ok ~= nil then return ok end
   local remedy <const> = is_missing and ". Create the table, or copy it again with `mycorrizal workflow resync`"
     or code == "ENOTCONN" and ". If the table is large, raise the destination's option `patience`" or ""
-  return nil, ("cannot apply the copy of table %s: %s%s"):format(shadow.table, message, remedy), code
+  return handle.tables:blame(shadow.source,
+    ("cannot apply the copy of table %s: %s%s"):format(shadow.table, message, remedy), code)
 end
 
 local function index_states(self, copy_states)

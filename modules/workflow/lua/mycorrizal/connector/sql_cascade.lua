@@ -44,6 +44,7 @@ local M <const> = {}
 ---@field targets table<string, table[]> The destination tables that hold the rows of each child table.
 ---@field engine "postgres"|"mysql"|"sqlite"
 ---@field session any
+---@field failed_table string? The child table in which apply() has failed.
 
 local ROWS_PER_STATEMENT <const> = 200
 
@@ -214,7 +215,10 @@ function pass_on(cascade, keys, changes)
         ok, message, code = change_children(cascade, key, deleted, key.on_delete == "set" and {} or nil)
         deleted = {}
       end
-      if not ok then return nil, message, code end
+      if not ok then
+        cascade.failed_table = cascade.failed_table or key.child
+        return nil, message, code
+      end
     end
   end
   return true

@@ -303,10 +303,10 @@ end
 
 local function find_cascade_targets(self, source)
   local table_name <const>, message, code = destination_table(self, source)
-  if not table_name then return nil, message, code end
+  if not table_name then return self:blame(source, message, code) end
   local adapter <const> = adapter_for(self, table_name)
   local ok <const>, err, err_code = adapter:load()
-  if not ok then return nil, err, err_code end
+  if not ok then return self:blame(source, err, err_code) end
   return adapter, self.shadows and self.shadows:targets_of(adapter) or { adapter.target }
 end
 

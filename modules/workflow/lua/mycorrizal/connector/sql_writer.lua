@@ -147,7 +147,7 @@ local function write_groups(handle, batch, groups, rejected)
     else
       ok, message, code = driver.write_group(session, group, failures, groups.waits, batch)
     end
-    if not ok then return handle.tables:blame(group.part and group.part.source, message, code) end
+    if not ok then return handle.tables:blame(group.part and group.part.source or group.failed_table, message, code) end
     if driver.stops_at_failure and failures[1] and groups.waits then break end
   end
   return failures

@@ -5,7 +5,6 @@
 -- To pause a table, the run closes its steps, stores the pause and opens them again. The source then skips the table,
 -- so nothing accumulates for it. The pause ends with a new copy, or when the options no longer select the table.
 
-local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
@@ -115,7 +114,6 @@ function Pauses:report(step, name, message, code)
   local cause <const> = M.format_cause(message)
   self.tables = merge_tables(self.tables, { [name] = { step = step, cause = cause, since_ms = loop.wall_ms() // 1 } })
   self.is_new[name] = true
-  core.fault "table.pausing"
   return nil, message, "ECANCELED"
 end
 

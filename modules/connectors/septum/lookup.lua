@@ -25,7 +25,7 @@ return {
     if not values then return nil, message, code end
     for i, key in ipairs(keys) do
       local value = values[prefixed_keys[i]]
-      lines_by_key[key] = value and stored_records.line(handle.engine, value)
+      lines_by_key[key] = value ~= nil and stored_records.line(handle.engine, value) or nil
     end
     return lines_by_key
   end,

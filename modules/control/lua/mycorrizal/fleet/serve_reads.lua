@@ -44,7 +44,7 @@ local function get_values(septum, request)
   for _, key in ipairs(request.keys) do
     if type(key) ~= "string" then return nil, "invalid lookup request: each key must be a string", "EPROTO" end
   end
-  return septum:get_many(request.keys)
+  return septum:get_many(request.keys, { raw = request.raw == true })
 end
 
 local HANDLERS_BY_KIND <const> = {

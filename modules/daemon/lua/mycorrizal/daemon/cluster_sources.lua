@@ -46,7 +46,9 @@ function StreamProxy:read(options)
     waits = options.wait ~= nil,
   })
   if not page then return nil, message, code end
-  for _, message_entry in ipairs(page.messages) do message_entry.data = value.decode(message_entry.data) end
+  for _, message_entry in ipairs(options.bytes and {} or page.messages) do
+    message_entry.data = value.decode(message_entry.data)
+  end
   page.messages.next = page.next
   return page.messages
 end
@@ -68,10 +70,13 @@ local SeptumProxy <const> = {}
 SeptumProxy.__index = SeptumProxy
 
 ---@param keys string[]
+---@param options { raw: boolean? }
 ---@return table<string, any>?
 ---@return string? message
 ---@return string? code
-function SeptumProxy:get_many(keys) return call_cluster(self, { verb = "values", keys = keys }) end
+function SeptumProxy:get_many(keys, options)
+  return call_cluster(self, { verb = "values", keys = keys, raw = options.raw })
+end
 
 local function proxy_node(node)
   local function open(kind, class)

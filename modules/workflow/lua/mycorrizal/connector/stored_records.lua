@@ -21,10 +21,11 @@ end
 
 --- Converts stored bytes to a record, as record_encoding.line() does. After parsing, call batch:restore_types().
 ---@param engine myco.record.engine
----@param bytes string
+---@param bytes any A control plane of an earlier version sends a daemon the decoded value instead.
 ---@param extra_fields table<string, string|number>?
 ---@return string line
 function M.line(engine, bytes, extra_fields)
+  if type(bytes) ~= "string" then return record_encoding.line(bytes, extra_fields) end
   return record_encoding.line(engine:unpack(bytes) or value.decode(bytes), extra_fields)
 end
 

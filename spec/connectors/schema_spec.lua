@@ -115,6 +115,21 @@ describe("column types", function()
     assert.matches("code day late 2026%-03%-01 46082", sheet)
   end)
 
+  it("of a declaration keep a CSV source from guessing, unless a step overwrites the field", function()
+    helper.write(folder .. "/in.csv", "code;ref;price\n1.250;25/12/2024;2,5\n")
+    assert.equal('{"code":"1.250","name":"25/12/2024","price":"5.0"}\n', (run [[
+      schema = { code = "text", name = "text", price = "text" }, { "file", path = "in.csv" }, function() end,
+      { "rename", fields = { ref = "name" } }, { "compute", fields = { price = "price * 2" } }, { "stdout" }]]))
+  end)
+
+  it("of a declaration do not make a number of an ambiguous text cell", function()
+    helper.write(folder .. "/in.jsonl", '{"kg":"1.250"}\n')
+    run [[{ "file", path = "in.jsonl" }, { "file", path = "in.xlsx" }]]
+    local steps <const> = [[schema = { kg = "number" }, { "file", path = "in.xlsx", %s }, { "stdout" }]]
+    assert.matches("the text 1.250 is ambiguous", once.run(folder, steps:format "").err)
+    assert.equal('{"kg":1250}\n', (run(steps, 'decimal = ","')))
+  end)
+
   it("that do not exist are reported", function()
     assert.matches("schema: id: unknown type 'int'; valid types: integer",
       once.run(folder, 'schema = { id = "int" }, { "file", path = "in.jsonl" }, { "stdout" }').err)

@@ -92,7 +92,7 @@ describe("the workbook reader", function()
   it("names the cause if it cannot read a workbook", function()
     for name, cause in pairs {
       doctype = "document type declaration", malformed = "not valid XML", ["missing-text"] = "string that is missing",
-      expanding = "limit of 200 times",
+      expanding = "limit of 200 times", ["no-data"] = "no element sheetData",
     } do
       assert.matches(cause, (select(2, read(name))))
     end

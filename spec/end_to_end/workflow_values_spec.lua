@@ -51,7 +51,7 @@ describe("a workflow", function()
       pyarrow.parquet.write_table(pyarrow.table({"b": [b"a"], "price": [decimal.Decimal("1.10")],
         "at": pyarrow.array([1_000_000_001], pyarrow.timestamp("ns", "UTC"))}), "in.parquet")]])
     helper.write(folder .. "/step.py", [[
-import mycorrizal_exec, sys
+import copy, mycorrizal_exec, sys
 from datetime import datetime, timedelta
 from decimal import Decimal
 
@@ -59,6 +59,7 @@ def typed(row):
     assert isinstance(row["price"], Decimal) and isinstance(row["at"], datetime)
     assert row["at"][:4] == "1970" and row["at"] < "1971" and row["at"].startswith("19") and row["price"] == 1.1
     row.update(b=row["b"] + b"\xff", gross=row["price"] * 1.5, day=(row["at"] + timedelta(1)).date())
+    row["at"] = copy.copy(copy.deepcopy(row)["at"])
 
 def plain(row):
     row["seen"] = " ".join(type(value).__name__ for value in row.values())
@@ -73,6 +74,13 @@ mycorrizal_exec.run(typed) if sys.argv[1] == "typed" else mycorrizal_exec.run(pl
         table = pyarrow.parquet.read_table(glob.glob("out*.parquet")[0])
         row = table.drop_columns("at").to_pylist()[0]
         print(row["b"], row["price"], table["at"][0].value, float(row["gross"]), repr(row["day"]), row["seen"])]]))
+  end)
+
+  it("distinguishes empty bytes from null in CSV", function()
+    helper.write(folder .. "/in.db", "")
+    workflow.succeed(folder, [[{ "sqlite", path = "in.db", query = "select 1 as id, x'' as empty, null as none",
+      key = "id" }, { "file", path = "out.csv" }]])
+    assert.equal('id,empty,none\n1,"",\n', helper.read(folder .. "/out.csv"))
   end)
 
   it("delivers a record to the other destinations if one rejects it", function()

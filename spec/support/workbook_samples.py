@@ -82,7 +82,7 @@ def links(*targets):
         f"<Relationship Target='{to}' Type='urn:x/{kind}' Id='{kind}'/>" for kind, to in targets)
 
 
-def assemble(name, rows, prolog="", encoding="utf-8"):
+def assemble(name, rows, prolog="", encoding="utf-8", data="x:sheetData"):
     with zipfile.ZipFile(name + ".xlsx", "w", zipfile.ZIP_DEFLATED) as archive:
         for part, text in {
             "_rels/.rels": links(("officeDocument", "/book/main.xml")),
@@ -91,7 +91,7 @@ def assemble(name, rows, prolog="", encoding="utf-8"):
             "book/_rels/main.xml.rels": links(
                 ("chartsheet", "chart.xml"), ("worksheet", "../My%20Sheet.xml"), ("sharedStrings", "texts.xml")),
             "book/Texts.xml": "<sst><si/><si><r><t>a</t></r><r><t/></r><r><t>b</t></r><rPh><t>no</t></rPh></si></sst>",
-            "My Sheet.xml": f"{prolog}<x:worksheet xmlns:x='urn:x'><x:sheetData>{rows}</x:sheetData></x:worksheet>",
+            "My Sheet.xml": f"{prolog}<x:worksheet xmlns:x='urn:x'><{data}>{rows}</{data}></x:worksheet>",
         }.items():
             with archive.open(part, "w", force_zip64=name == "zip64") as out:
                 out.write(text.encode(encoding))
@@ -109,6 +109,7 @@ assemble("utf-16", ODD, encoding="utf-16")
 assemble("doctype", HEADER, prolog="<!DOCTYPE x [<!ENTITY a 'b'>]>")
 assemble("malformed", HEADER + "<x:row>")
 assemble("missing-text", HEADER + row(("s", 7)))
+assemble("no-data", HEADER, data="x:other")
 assemble("expanding", HEADER + " " * (17 << 20))
 zipfile.ZIP64_LIMIT = 0
 assemble("zip64", ODD)

@@ -75,6 +75,43 @@ describe("format detection", function()
     assert.equal("2023-02-01", column(days)[1])
   end)
 
+  it("follows other columns only if no later row of the file shows the column's own format", function()
+    for _, case in ipairs {
+      { "1,5;1.250", "1,5;0.75", "1.250" }, { "1,5;1.250", "1,5;2.500", 1250 }, { "1.5;1,250", "1.5;0,75", 1.25 },
+      { "25/12/2024;03/04/2024", "25/12/2024;04/25/2024", "2024-03-04" },
+    } do
+      local found <const> = assert(detect("a.csv", "other;v\n" .. (case[1] .. "\n"):rep(15000) .. case[2] .. "\n"))
+      local text <const> = ("other;v\n%s\n%s\n"):format(case[1], case[2])
+      local rows <const>, reasons <const> = parse(found, text, #text)
+      assert.same({ case[3], {} }, { rows[1].v, reasons })
+    end
+  end)
+
+  it("casts doubt on earlier values if a column contradicts the format that it took from the file", function()
+    local _, reasons = read("a.csv", "other;v\n1,5;\n", nil, "1,5;1.250\n1,5;0.75\n")
+    assert.matches("0.75 is not a number with a decimal comma.*earlier values may have been misread", reasons[1])
+  end)
+
+  it("guesses only what the declared type of a column allows", function()
+    local declared <const> = { code = "text", day = "date", absent = "integer" }
+    assert.same({ { code = "1.250", day = "1750-04-25", sum = 2.5 } },
+      (read("a.csv", "code;day;sum\n1.250;25/04/1750;2,5\n", { declared = declared })))
+    assert.same({ "03/04/2024" }, column({ "03/04/2024" }, { declared = { v = "text" } }))
+    assert.same({ { code = 1 } }, (read("a", '{"code":1}\n', { declared = declared })))
+    assert.equal("lines", detect("a.log", "one\ntwo\n", { declared = declared }).format)
+  end)
+
+  it("rejects UTF-32, and text under the name of a Parquet file or workbook", function()
+    for _, text in ipairs { "\xff\xfe\0\0a\0\0\0\n\0\0\0", "\0\0\xfe\xff\0\0\0a\0\0\0\n" } do
+      assert.matches("UTF%-32 is not supported", refusal("a.csv", text))
+    end
+    for _, name in ipairs { "a.parquet", "A.XLSX" } do
+      assert.matches("contains text, not the format", refusal(name, "<html>Not found</html>\n"))
+      assert.equal("lines", detect(name, "<html>Not found</html>\n", { format = "lines" }).format)
+      assert.equal("jsonl", detect(name, '{"id":1}\n').format)
+    end
+  end)
+
   it("fails a later row whose century is unclear", function()
     local _, reasons = read("a.csv", "born\n12/24/99\n", nil, "6/17/58\n")
     assert.matches("the century of 6/17/58 is unclear", reasons[1])

@@ -75,8 +75,8 @@ function M.detect(tail, format_options, is_last, waits_for_newline)
   local detection <const>, message, code =
     format_detection.detect(tail.path, read_bytes, format_options, nil, is_last, waits_for_newline)
   local former <const> = tail.former
-  if tail.kind == "parquet" then
-    if detection then detection.says = "parquet" end
+  if tail.kind == "parquet" or tail.kind == "xlsx" and detection then
+    if detection then detection.says = tail.kind end
     return detection, message, code
   end
   if not detection and not message then

@@ -10,7 +10,7 @@ local function reader_settings(options, context)
   local last_messages <const> = {} -- Suppresses repeated messages: a workbook is opened several times.
   return {
     sheet = options.sheet, header = options.header, columns = options.columns, types = options.types,
-    decimal = options.decimal,
+    decimal = options.decimal, declared = options.declared,
     log = function(level, message)
       if last_messages[level] ~= message then context.log(level, message) end
       last_messages[level] = message

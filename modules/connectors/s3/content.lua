@@ -93,7 +93,7 @@ local function open_stream(self)
   local options <const> = self.settings
   local settings <const> = {
     sheet = options.sheet, header = options.header, types = options.types, columns = options.columns,
-    decimal = options.decimal,
+    decimal = options.decimal, declared = options.declared,
   }
   local stream, message, code = decompress.new(self.temp_file, "xlsx", next(settings) and settings --[[@as any]])
   return stream, message, code == "EUNAVAILABLE" and "ECORRUPT" or code

@@ -123,7 +123,7 @@ local function detect_format(self)
     format_detection.detect(self.object.key, read_range, format_options, nil, true, true)
   if read_error then return nil, read_error, read_code end
   if not detected then return nil, message, code end
-  if self.content:parquet_reader() then detected.says = "parquet" end
+  if self.content:is_xlsx_or_parquet() then detected.says = self.content:parquet_reader() and "parquet" or "xlsx" end
   if not self.previous_format or self.previous_format.says ~= detected.says then
     self.context.log("info", ("%s: %s"):format(self.object.key, detected.says))
   end

@@ -121,9 +121,12 @@ static void reject_wrong_notation(const struct csv_parser *csv, struct rec_batch
             (int)name.size, (const char *)name.data, rec_truncated_size(text, 40),
             (const char *)text.data);
     else
-        rec_fail_row(batch, row, "column %.*s: %.*s is not a %s, which is this column's format",
-            (int)name.size, (const char *)name.data, rec_truncated_size(text, 40),
-            (const char *)text.data, descriptions[notation]);
+        rec_fail_row(batch, row, "column %.*s: %.*s is not a %s, which is %s", (int)name.size,
+            (const char *)name.data, rec_truncated_size(text, 40), (const char *)text.data,
+            descriptions[notation],
+            csv->columns[column].notation
+                ? "this column's format"
+                : "the file's format. This column's earlier values may have been misread");
 }
 
 /* Converts a cell to its column's type. Returns false if that fails the row. */

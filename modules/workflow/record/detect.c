@@ -227,11 +227,20 @@ static int load_input_head(struct rec_sniffer *sniffer, size_t bom_size)
     return myco_err(&sniffer->err, MYCO_ENOMEM, "out of memory while reading the first rows");
 }
 
+static bool starts_with_utf32_mark(const struct myco_buf *head)
+{
+    return head->size >= 4 && (memcmp(head->data, "\xff\xfe\0\0", 4) == 0 ||
+                                  memcmp(head->data, "\0\0\xfe\xff", 4) == 0);
+}
+
 static int decode_input_head(struct rec_sniffer *sniffer, bool is_eof)
 {
     const struct myco_buf *head = &sniffer->input_head;
     const char *binary_format = rec_guess_binary_format(myco_buf_as_slice(head));
     if (binary_format) return reject_binary(sniffer, binary_format);
+    if (starts_with_utf32_mark(head))
+        return myco_err(&sniffer->err, MYCO_EINVAL,
+            "the encoding UTF-32 is not supported; convert the text to UTF-8 first");
     unsigned bom_size = 0;
     int guessed_encoding = rec_encoding_guess(head->data, head->size, is_eof, &bom_size);
     bool is_encoding_given = rec_options_count(sniffer->input.given, "encoding") > 0;
@@ -349,18 +358,31 @@ static enum rec_column_kind column_kind_for_type(struct myco_slice type)
     return values == REC_UNDECIDED_NUMBERS ? REC_COLUMN_NUMBERS : REC_COLUMN_OTHER;
 }
 
+/* Tells the profile the type of the column that `option` names. Returns false if there is none. */
+static bool set_column_kind(struct rec_sniffer *sniffer, const struct rec_option *option)
+{
+    struct myco_reader reader = myco_reader(sniffer->table.names.data, sniffer->table.names.size);
+    for (uint32_t i = 0; myco_read_left(&reader); i++) {
+        struct myco_slice name = myco_read_slice(&reader);
+        if (name.size != option->key.size || memcmp(name.data, option->key.data, name.size) != 0)
+            continue;
+        sniffer->profile.columns[i].kind = column_kind_for_type(option->value);
+        return true;
+    }
+    return false;
+}
+
 /* Applies an entry of the option `types` to the profile, and passes it on to the parser. */
 static int apply_type_option(struct rec_sniffer *sniffer, const struct rec_option *option)
 {
+    if (set_column_kind(sniffer, option)) {
+        rec_sniffer_add_option(sniffer, "types", option->key, option->value);
+        return 0;
+    }
     struct myco_reader reader = myco_reader(sniffer->table.names.data, sniffer->table.names.size);
     char names[160] = "";
-    for (uint32_t i = 0; myco_read_left(&reader); i++) {
+    while (myco_read_left(&reader)) {
         struct myco_slice name = myco_read_slice(&reader);
-        if (name.size == option->key.size && memcmp(name.data, option->key.data, name.size) == 0) {
-            sniffer->profile.columns[i].kind = column_kind_for_type(option->value);
-            rec_sniffer_add_option(sniffer, "types", option->key, option->value);
-            return 0;
-        }
         size_t size = strlen(names);
         if (size + name.size + 8 <= sizeof names)
             snprintf(names + size, sizeof names - size, "%s%.*s", size ? ", " : "", (int)name.size,
@@ -388,6 +410,9 @@ static int begin_profiling_rows(struct rec_sniffer *sniffer)
     if (rec_profile_init(&sniffer->profile, sniffer->table.width) < 0)
         return myco_err(&sniffer->err, MYCO_ENOMEM, "out of memory while analysing the columns");
     const struct rec_option *type;
+    /* Unlike `types`, these types convert nothing, and the table need not have their columns. */
+    for (size_t cursor = 0; (type = rec_options_next(sniffer->input.given, "declared", &cursor));)
+        set_column_kind(sniffer, type);
     for (size_t cursor = 0; (type = rec_options_next(sniffer->input.given, "types", &cursor));)
         if ((result = apply_type_option(sniffer, type)) < 0) return result;
     if (sniffer->table.has_data_above) {

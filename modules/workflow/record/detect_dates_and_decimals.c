@@ -211,8 +211,13 @@ static enum rec_notation guess_decimal_by_iso_dates(const struct rec_profile *pr
     return REC_AS_WRITTEN;
 }
 
-/* VERDICT_UNPROVEN: no value so far can be misread, but none shows the column's notation. */
-enum notation_verdict { VERDICT_CLEAR, VERDICT_AMBIGUOUS, VERDICT_UNPROVEN, VERDICT_CONFLICT };
+enum notation_verdict {
+    VERDICT_CLEAR,
+    VERDICT_AMBIGUOUS,
+    VERDICT_UNPROVEN, /* No value so far can be misread, but none shows the column's notation. */
+    VERDICT_BORROWED, /* Only indirect evidence converts its values. A later row can overrule it. */
+    VERDICT_CONFLICT
+};
 
 static enum notation_verdict choose_date_notation(const struct rec_profile *profile,
     const struct rec_column_profile *column, enum rec_notation *notation)
@@ -221,9 +226,10 @@ static enum notation_verdict choose_date_notation(const struct rec_profile *prof
     if ((*notation = profile->dates)) return VERDICT_CLEAR;
     if ((*notation = infer_date_order(column))) return VERDICT_CLEAR;
     if (has_hint(column, REC_HINT_DAY_FIRST)) return VERDICT_CONFLICT;
-    if ((*notation = find_common_notation(profile, true))) return VERDICT_CLEAR;
-    if (has_hint(column, REC_HINT_AMBIGUOUS_DATE)) return VERDICT_AMBIGUOUS;
-    return count_dates(column) ? VERDICT_UNPROVEN : VERDICT_CLEAR;
+    *notation = find_common_notation(profile, true);
+    if (has_hint(column, REC_HINT_AMBIGUOUS_DATE))
+        return *notation ? VERDICT_BORROWED : VERDICT_AMBIGUOUS;
+    return !*notation && count_dates(column) ? VERDICT_UNPROVEN : VERDICT_CLEAR;
 }
 
 /* Returns whether "12,5" may be two values: the separator is a comma, and no 1.234,5 was seen. */
@@ -277,8 +283,10 @@ static enum notation_verdict choose_number_notation(const struct rec_profile *pr
     if (decimal == REC_DECIMAL_COMMA && !may_have_pairs &&
         (has_comma || has_ambiguous_comma || either_point || has_many_points))
         *notation = decimal;
-    return !*notation && !column->kind && (has_comma || has_ambiguous_comma) ? VERDICT_UNPROVEN
-                                                                             : VERDICT_CLEAR;
+    if (*notation)
+        return !profile->decimal && has_only_three_digit_groups(column) ? VERDICT_BORROWED
+                                                                        : VERDICT_CLEAR;
+    return !column->kind && (has_comma || has_ambiguous_comma) ? VERDICT_UNPROVEN : VERDICT_CLEAR;
 }
 
 /* Returns whether the option `dates` applies to a column whose values may or may not be dates. It
@@ -313,7 +321,7 @@ bool rec_profile_needs_more_rows(const struct rec_profile *profile)
     enum rec_notation notation;
     for (uint32_t i = 0; i < profile->width; i++) {
         enum notation_verdict verdict = choose_notation(profile, &profile->columns[i], &notation);
-        if (verdict == VERDICT_AMBIGUOUS || verdict == VERDICT_UNPROVEN) return true;
+        if (verdict != VERDICT_CLEAR && verdict != VERDICT_CONFLICT) return true;
     }
     return false;
 }

@@ -114,12 +114,13 @@ static int add_notation_options(
     return result;
 }
 
-/* Forwards the user's options to the parser, except `format` and `encoding`. */
+/* Forwards the user's options to the parser, except those that only detection uses. */
 static void forward_options_to_parser(struct rec_sniffer *sniffer)
 {
     for (size_t i = 0; i < sniffer->input.given.item_count; i++) {
         const struct rec_option *option = &sniffer->input.given.items[i];
         if (strcmp(option->name, "format") == 0 || strcmp(option->name, "encoding") == 0) continue;
+        if (strcmp(option->name, "declared") == 0) continue;
         rec_sniffer_add_option(sniffer, option->name, option->key, option->value);
     }
 }

@@ -78,7 +78,12 @@ static void put_value(const struct csv_writer *csv, struct myco_buf *out,
     case REC_FALSE: myco_buf_bytes(out, "false", 5); break;
     case REC_INTEGER:
     case REC_DECIMAL: myco_buf_bytes(out, text.data, text.size); break;
-    case REC_BYTES: rec_write_base64(out, text); break;
+    case REC_BYTES:
+        if (text.size)
+            rec_write_base64(out, text);
+        else
+            put_quoted(out, text, false);
+        break;
     default: put_text(csv, out, text);
     }
 }

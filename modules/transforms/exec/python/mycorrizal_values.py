@@ -53,6 +53,12 @@ class _Temporal:
             raise AttributeError(f"a date or time has no attribute {name!r}")
         return getattr(str(self), name)
 
+    def __copy__(self):  # The inherited way to copy would lose the text. The value is immutable.
+        return self
+
+    def __deepcopy__(self, memo):
+        return self
+
     def __getitem__(self, index):
         return str(self)[index]
 

@@ -59,11 +59,12 @@ M.options = {
 --- The option `format` of the sources that also read Parquet.
 M.FORMAT_WITH_PARQUET = { type = "string", doc = (M.options.format.doc:gsub("tsv,", "tsv, parquet,")) }
 
---- Returns the format options that the user has set, with `records` renamed to `path` for the parser.
+--- Returns the format options that the user has set, with `records` renamed to `path` for the parser. The field
+--- `declared` has the types that the workflow's `schema` gives to the source's columns.
 ---@param options table
 ---@return table
 function M.format_options(options)
-  local format_options = {}
+  local format_options = { declared = options.declared }
   for name in pairs(M.options) do format_options[name] = options[name] end
   format_options.path, format_options.records = format_options.records, nil
   return format_options
@@ -142,6 +143,13 @@ local function check_header_row(name, read, header)
   end
 end
 
+-- Returns whether a file that is named like a Parquet file or a workbook holds other text, such as the error page of a
+-- download. Earlier releases wrote JSON Lines and CSV to such names.
+local function is_misnamed(name, format)
+  local kind <const> = FILE_FORMAT_BY_EXTENSION[name:lower():match "%.(%w+)$"]
+  return (kind == "parquet" or kind == "xlsx") and format ~= nil and format ~= "jsonl" and format ~= "csv"
+end
+
 --- Detects the format of a file, reading only as much from its start as is necessary.
 ---@param name string
 ---@param read fun(size: integer, offset: integer): string?, string?, string?
@@ -177,6 +185,10 @@ function M.detect(name, read, format_options, _, is_complete, waits_for_newline)
   local detection
   detection, message, code = detector:found()
   if not detection then return nil, ("cannot detect the format of %s: %s"):format(name, message), code end
+  if not format_options.format and is_misnamed(name, detection.format) then
+    return nil, ("%s contains text, not the format that its extension indicates. To read the text, set `format`")
+      :format(name), "ECORRUPT"
+  end
   if requires_csv and detection.format ~= "csv" then return nil end
   if not detection.format and is_complete and type(format_options.header) == "number" then
     return check_header_row(name, read, format_options.header)

@@ -12,6 +12,7 @@ local ROW_SIZE_MAX <const> = 16 << 20
 local COLUMNS_MAX <const> = 16384
 local HEADER_SEARCH_ROWS <const> = 200 -- Header detection examines this many rows.
 local EMPTY_COLUMNS_MAX <const> = 256 -- If more trailing columns than this are formatted but empty, they are ignored.
+local NO_TYPES <const> = {}
 local DAY_SECONDS <const> = 86400
 local SERIAL_DATE_MAX <const> = 2958466 -- The day after 9999-12-31.
 local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 to day 0 of the two date systems.
@@ -21,7 +22,8 @@ local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 
 ---@field header integer|boolean|nil The number of the header row, or whether there is one.
 ---@field columns string[]? Names that replace those of the header.
 ---@field types table<string, string>? Each of these columns must exist.
----@field decimal "."|","|nil The decimal separator of text cells in the columns that `types` makes numbers.
+---@field declared table<string, string>? The types from the workflow's `schema`, whose columns need not exist.
+---@field decimal "."|","|nil The decimal separator of text cells in the columns that have a numeric type.
 ---@field log fun(level: string, message: string)?
 
 ---@class myco.io.workbook A stream like those of decompress.lua.
@@ -38,7 +40,7 @@ local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 
 ---@field private pieces string[]? The pieces of an inline string.
 ---@field private has_formula boolean?
 ---@field private is_phonetic boolean?
----@field private is_in_data boolean?
+---@field private is_in_data boolean? Nil until the element that holds the rows has begun.
 ---@field private has_warned boolean?
 ---@field private names string[]?
 ---@field private keys string[] The names as JSON, each with its colon.
@@ -182,6 +184,9 @@ end
 local function parse_next_xml_events(self)
   local xml_events <const>, message, code = self.package.read_events()
   if xml_events == nil then return set_failure(self, message, code) end
+  if not xml_events and self.is_in_data == nil then
+    return set_failure(self, "the workbook is corrupt: the sheet has no element sheetData")
+  end
   self.is_finished = not xml_events
   for i = 1, xml_events and #xml_events or 0, 2 do
     local name <const>, detail <const> = xml_events[i], xml_events[i + 1]
@@ -268,7 +273,7 @@ local function unnamed_column_key(self, column)
   return self.keys[column]
 end
 
--- Rewrites a text cell that `types` will convert to a number, so that it has a decimal point and no other separator.
+-- Rewrites a text cell that will be converted to a number, so that it has a decimal point and no other separator.
 -- Returns nil if the text is ambiguous.
 local function normalize_number(text, decimal)
   if not decimal then return not text:find "^%s*[+-]?[1-9]%d?%d?%.%d%d%d%s*$" and text or nil end
@@ -280,18 +285,17 @@ end
 
 -- Returns a row as a line of JSON, or nil after it has set a failure.
 local function encode_row(self, row)
-  local types <const> = self.settings.types
+  local types <const>, declared <const> = self.settings.types or NO_TYPES, self.settings.declared or NO_TYPES
   local parts <const>, named_count <const> = {}, #self.names
   for column = 1, math.max(named_count, row.last) do
-    local value = row.values[column]
-    local column_type <const> = types and row.kinds[column] == "text" and types[self.names[column]]
+    local value, name <const> = row.values[column], self.names[column]
+    local column_type <const> = row.kinds[column] == "text" and (types[name] or declared[name])
     if column_type == "number" or column_type == "integer" then
       value = normalize_number(value, self.settings.decimal)
       if not value then
         self.rows = {}
         return set_failure(self, ('column %s, row %d: the text %s is ambiguous, because its separator could mark '
-          .. 'decimals or thousands; set decimal = "." or ","'):format(self.names[column], row.number,
-            row.values[column]), "EINVAL")
+          .. 'decimals or thousands; set decimal = "." or ","'):format(name, row.number, row.values[column]), "EINVAL")
       end
     end
     if value and row.kinds[column] ~= "literal" then value = json.encode(value) end

@@ -7,10 +7,12 @@ local cron_schedule <const> = require "mycorrizal.workflow.supervisor.cron_sched
 local declared_types <const> = require "mycorrizal.connector.declared_types"
 local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
+local format_detection <const> = require "mycorrizal.connector.format_detection"
 local named_connections <const> = require "mycorrizal.workflow.definition.named_connections"
 local nested_source <const> = require "mycorrizal.workflow.definition.nested_source"
 local option_validation <const> = require "mycorrizal.workflow.definition.option_validation"
 local record <const> = require "mycorrizal.record"
+local schema_flow <const> = require "mycorrizal.workflow.engine.schema_flow"
 local step_graph <const> = require "mycorrizal.workflow.definition.step_graph"
 local text <const> = require "mycorrizal.text"
 
@@ -211,6 +213,15 @@ local function resolve_workflow_fields(builder, content)
     function(option, message) builder:add_problem(message, option) end)
 end
 
+-- Passes the declared types to the sources that detect the format of text.
+local function declare_source_types(steps, schema)
+  for _, step in ipairs(steps) do
+    if step.role == "source" and (step.side.options or {}).types == format_detection.options.types then
+      step.options.declared = schema_flow.source_types(step, steps, schema)
+    end
+  end
+end
+
 --- Builds the plan of a definition. It reports all problems, not just the first.
 ---@param definition myco.workflow.definition
 ---@param connections myco.workflow.connections? The connections that the workflow may use.
@@ -250,6 +261,7 @@ function M.build(definition, connections, access_level)
   local is_valid, message = cron_schedule.check(fields.schedule)
   if not is_valid then builder:add_problem("schedule: " .. message, "schedule") end
   if #builder.problems > 0 then return nil, definition_load.sort_problems(builder.problems), builder.steps end
+  if schema then declare_source_types(builder.steps, schema) end
   return {
     name = fields.name or definition.name, doc = fields.doc, schedule = fields.schedule, examples = fields.examples,
     failures = fields.failures, on = fields.on, schema = schema, definition = definition, steps = builder.steps,

@@ -181,6 +181,37 @@ local function declaration_after(declared, effect, schema)
   return result
 end
 
+-- Returns the declaration with which a field of the output of `step` reaches a destination, unless steps overwrite it.
+local function final_declaration(step, field, column, schema)
+  column = schema[field] or column
+  if step.role == "destination" then return column end
+  for _, successor in ipairs(step.next) do
+    local effect <const> = successor.role == "transform" and step_effects.of(successor) or {}
+    local new_field <const> = (effect.assigned or effect.converted or {})[field] == nil and name_after(effect, field)
+    local found <const> = new_field and final_declaration(successor, new_field, column, schema)
+    if found then return found end
+  end
+  return nil
+end
+
+--- Returns the types that the workflow's `schema` gives to the fields of a source, as the transform `cast` names them.
+--- A source that guesses dates and numbers needs them, or the text 1.250 could arrive as "1250".
+---@param source myco.workflow.step
+---@param steps myco.workflow.step[] All steps of the workflow.
+---@param schema table<string, myco.table_schema.column>
+---@return table<string, string>
+function M.source_types(source, steps, schema)
+  local fields <const>, types <const> = merge_tables(schema), {}
+  for _, step in ipairs(steps) do
+    for field in pairs(step.kind == "rename" and step.options.fields or {}) do fields[field] = true end
+  end
+  for field in pairs(fields) do
+    local column <const> = final_declaration(source, field, nil, schema)
+    types[field] = column and (declared_types.cast_type(column) or "text")
+  end
+  return types
+end
+
 ---@param path myco.workflow.step[] A source, and the transforms between it and the destination.
 ---@param schema table<string, myco.table_schema.column>? The workflow's `schema`.
 ---@return myco.workflow.schema_flow

@@ -31,6 +31,7 @@ describe("a Django application", function()
     end
     wait_for_writes()
     local workflow <const> = sync:start "run"
+    helper.wait_until("the copy to start", 60, function() return workflow.err:find "creating table" end)
     sync:finish(0) -- A rehearsal: the sync must continue into the finished tables.
     finish.expect(0, manage(from, "2", "upgrade"))
     wait_for_writes()

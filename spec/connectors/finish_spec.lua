@@ -248,6 +248,57 @@ describe("workflow finish", function()
     end)
   end
 
+  local UNUSUAL_POSTGRES <const> = [[create type mood as enum ('sad', 'ok');
+    create domain small as int check (value < 9);
+    create table "We'ird %s" ("i d" serial primary key, "a""b" text default E'x\\y''%s' check ("a""b" like 'x%'),
+      m mood default 'ok' check (m <> 'sad'), d small, list int[] default '{}', u uuid default gen_random_uuid(),
+      raw bytea default '\x00ff', n numeric default -1.50, day date default current_date, span interval default '1 day',
+      at timestamp default '2020-01-01', twice int generated always as ("i d" * 2) stored, c char(3) default 'a',
+      r int4range, exclude using gist (r with &&), unique (day, at) deferrable, check (length(c) > 0 or n / 2 > 1));
+    create index "by %s" on "We'ird %s" ("a""b" text_pattern_ops, (n + 1) desc nulls last) where m = 'ok';
+    create unique index on "We'ird %s" ("a""b");
+    create table names (name text primary key, up text references names, n int8, other int8 references "We'ird %s");
+    alter table names add check (n > 0) not valid;
+    create table parts (id int primary key, n int) partition by range (id); create index on parts (n);
+    create table part1 partition of parts default;
+    insert into "We'ird %s" default values; insert into names values ('a', 'a', 1, 1)]]
+  local UNUSUAL_MYSQL <const> = [[create table `we'ird %s` (`i d` int unsigned auto_increment,
+      k varchar(900) charset latin1,
+      b bit(3) default b'101', raw varbinary(4) default 'ab', s set('a', 'b') default 'a,b', f double default -1.5,
+      t text default ('x'), u char(36) default (uuid()), day date default '2020-01-01', span time default '01:00:00',
+      y year default 2020, n int default -1 check (n <> 0), twice int as (n * 2) stored, j json default (json_array()),
+      z int(4) zerofill, p point, primary key (`i d` desc), key (k), key (twice), check (k like 'a%' and n div 2 < 9));
+    create table child (id int primary key, n int,
+      constraint loose foreign key (n) references child (id) on update set null);
+    insert into `we'ird %s` (k) values ('a')]]
+
+  for _, route in ipairs {
+    "postgres postgres", "postgres mysql", "postgres mariadb", "postgres sqlite", "mysql postgres", "mysql mariadb",
+    "mariadb postgres", "mariadb mysql", "mariadb mariadb", "mariadb sqlite",
+  } do
+    local source <const>, destination <const> = route:match "(%a+) (%a+)"
+    local it <const> = route:find "mysql" and mysql.why_not_engine "mysql" and pending or it
+    it(("translates or lists everything in an unusual schema, from %s to %s"):format(source, destination), function()
+      local from <const> = source == "postgres" and new_postgres(UNUSUAL_POSTGRES)
+        or new_mysql(source, "shop", UNUSUAL_MYSQL)
+      if source == "mariadb" then from:ask "create sequence s; alter table child alter id set default (nextval(s))" end
+      local to <const> = destination == "postgres" and new_postgres()
+        or destination ~= "sqlite" and new_mysql(destination, "copy")
+      local sync <close> = finish.new((source == "postgres" and FROM_POSTGRES or FROM_MYSQL)
+        .. "{ %q, %s = %q, create = true }", from.url, destination == "mariadb" and "mysql" or destination,
+        to and "url" or "path", to and to.url or "copy.db")
+      local notes <const> = migrate_and_finish(sync, from, "select 1").note
+      if route == "postgres postgres" then
+        assert.same({ "domain public.small", "partitioning public.parts", "type d" }, notes)
+        to:ask "create domain small as int check (value < 9)"
+        assert.same({ "change the type of d to public.small" }, sync:finish(0).statement)
+        assert.same({}, sync:finish(0).statement)
+      else
+        assert_has(notes, { "generated column twice" })
+      end
+    end)
+  end
+
   local VALUES <const> = [[create table t (id char(32) primary key, s text, doc json, span bigint, flag tinyint(1));
     insert into t values ('A0EEBC999C0B4EF8BB6D6BB9BD380A11', 'a\0b', '{"k": "x\\u0000\\\\u0000"}', -90000000001, 1)]]
 

@@ -1,27 +1,51 @@
 -- The statements of MySQL and MariaDB for `mycorrizal workflow finish`. See workflow/finish/plan.lua.
 
 local describe <const> = require "connectors.mysql.describe"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local mysql_session <const> = require "connectors.mysql.session"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
-local structure <const> = require "mycorrizal.workflow.finish.structure"
 local target_table <const> = require "connectors.mysql.target_table"
+local text <const> = require "mycorrizal.text"
 local type_mapping <const> = require "connectors.mysql.type_mapping"
 
 local quote_name <const>, fingerprint <const> = mysql_session.quote_name, sql_syntax.fingerprint
 
 local M <const> = {
-  SESSION_SQL = "set wait_timeout = 86400, foreign_key_checks = 1", name_bytes_max = 64, type_of = type_mapping.type_of,
+  name_bytes_max = 64, type_of = type_mapping.type_of,
+  SESSION_SQL = "set wait_timeout = 86400, foreign_key_checks = 1, "
+    .. "sql_mode = replace(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')",
 }
+
+local function escape_strings(tokens, uses_hex, is_nested)
+  for _, token in ipairs(tokens) do
+    if token.kind ~= "string" then
+      escape_strings(token, uses_hex, true)
+    elseif uses_hex and is_nested and token.text:find "['\\]" then
+      token.sql = ("convert(x'%s' using utf8mb4)"):format(text.to_hex(token.text))
+    else
+      token.sql = token.sql:gsub("\\", "\\\\")
+    end
+  end
+  return tokens
+end
+
+--- Converts a statement from standard SQL to what a client with default settings sends. A translated expression avoids
+--- escapes, because MySQL 8 could then not open the table in the workflow's sessions, which use NO_BACKSLASH_ESCAPES.
+function M.escape(plan, sql)
+  local uses_hex <const> = plan.destination.engine == "mysql" and not plan.is_same_engine
+  return sql_syntax.format(escape_strings(sql_syntax.parse(sql), uses_hex))
+end
 
 local INDEXED_CHARS_MAX <const> = target_table.KEY_SIZE_MAX // 4
 local FIXED_PART_CHARS <const> = 8 -- The share of an index entry that is reserved for a column that is not a string.
 
 -- MySQL 8 omits the display width of an integer type, and MariaDB prints it.
 local function normalize_type(type)
-  return (type:gsub(" comment '.*", ""):gsub("^(%a*int)%(%d+%)", "%1"):gsub("^(%a+)%(0%)$", "%1"))
+  return (type:gsub(" comment '.*", ""):gsub("^(%a*int)%(%d+%)", "%1"):gsub("^(%a+)%(0%)$", "%1")
+    :gsub("^year%(4%)", "year"))
 end
 
-local function has_hashed_key(pair) return structure.find(pair.target.index, target_table.KEY_HASH_INDEX) ~= nil end
+local function has_hashed_key(pair) return find_named(pair.target.index, target_table.KEY_HASH_INDEX) ~= nil end
 
 function M.has_type(pair, column, type)
   return normalize_type(column.type) == normalize_type(type) or has_hashed_key(pair) and column.type:find "^long" ~= nil
@@ -64,15 +88,20 @@ local function attributes_sql(column)
   }
 end
 
+-- MySQL prints a number in a default with quotes, and MariaDB without.
+local function attributes_key(column)
+  return fingerprint((attributes_sql(column):gsub("default '([%d.-]+)'", "default %1")))
+end
+
 -- MySQL needs parentheses around an expression, and around any default of a TEXT, BLOB or JSON column.
 local function default_sql(default, type)
   local is_long <const> = type:find "^%a*text" or type:find "^%a*blob" or type == "json"
   local is_plain <const> = default:lower():find "^current_timestamp" and type:find "^%a*time"
-    or (#sql_syntax.parse(default) == 1 or tonumber(default)) and not is_long
+    or (#sql_syntax.parse(default) == 1 or tonumber(default) or default:find "^[bx]'%x*'$") and not is_long
   return is_plain and default or ("(%s)"):format(default)
 end
 
-local function wanted_attributes(plan, wanted, type)
+local function wanted_attributes(plan, pair, wanted, type)
   local source <const>, target <const> = wanted.source, wanted.target
   local result <const> = setmetatable({ not_null = source.not_null or target.not_null }, { __index = target })
   if plan.is_same_engine and not wanted.described.is_cast then
@@ -81,7 +110,10 @@ local function wanted_attributes(plan, wanted, type)
     result.default = source.default and (source.default:gsub("nextval(%b())", function(group)
       return plan.next_value[group:sub(2, -2)]
     end))
-    if result.default and plan.source.engine ~= plan.destination.engine then
+    if result.default and plan.destination.engine == "mysql" and result.default:find "nextval%(" then
+      result.default = target.default or false
+      plan:note(pair, "default", source.name, "MySQL has no sequences")
+    elseif result.default and plan.source.engine ~= plan.destination.engine then
       result.default = default_sql(result.default, type)
     end
     return result
@@ -118,9 +150,8 @@ function M.plan_columns(plan, pair, columns)
     local has_own_collation <const> = target.collation and target.collation ~= default_collation
     local type <const> = wanted.type and wanted.type:gsub(" comment '.*", "")
       or target.type .. (has_own_collation and " collate " .. target.collation or "")
-    local attributes <const> = wanted_attributes(plan, wanted, type)
-    local differs <const> = fingerprint(attributes_sql(attributes)) ~= fingerprint(attributes_sql(target))
-    if (wanted.type or differs) and not target.generated then
+    local attributes <const> = wanted_attributes(plan, pair, wanted, type)
+    if (wanted.type or attributes_key(attributes) ~= attributes_key(target)) and not target.generated then
       clauses[#clauses + 1] = ("modify %s %s%s"):format(quote_name(target.name), type, attributes_sql(attributes))
       names[#names + 1] = target.name
     end
@@ -164,7 +195,7 @@ function M.plan_sequences(plan)
       plan:note(nil, "sequence", sequence.id, "the columns that share it are numbered independently")
     end
     if not sequence.table and plan.destination.engine == "mariadb" then
-      plan_sequence(plan, sequence, structure.find(existing, sequence.name))
+      plan_sequence(plan, sequence, find_named(existing, sequence.name))
     elseif not sequence.table then
       plan:note(nil, "sequence", sequence.id, "MySQL has no sequences; its position is " .. sequence.last_value)
     end
@@ -187,7 +218,7 @@ local function chars_per_string(lengths, part_count)
   return math.huge
 end
 
-local function planned_type(pair, name) return pair.retyped[name] or structure.find(pair.target.columns, name).type end
+local function planned_type(pair, name) return pair.retyped[name] or find_named(pair.target.columns, name).type end
 
 -- Returns why MySQL cannot have a foreign key of another engine, or nil.
 local function find_type_mismatch(pair, key)

@@ -2,7 +2,6 @@
 -- parses SHOW CREATE TABLE, because information_schema garbles expressions, and differs between the two servers.
 
 local describe <const> = require "connectors.mysql.describe"
-local failure <const> = require "mycorrizal.workflow.verify.failure"
 local mysql_session <const> = require "connectors.mysql.session"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local target_table <const> = require "connectors.mysql.target_table"
@@ -132,7 +131,7 @@ function M.read_table(db, from, is_source)
   result.special[#result.special + 1] = find(tokens, "system", "versioning") and "system versioning" or nil
   result.collation = db:query("select table_collation from information_schema.tables where table_schema = %s and "
     .. "table_name = %s", schema, name)[1][1]
-  if is_source then result.description = failure.check(describe.describe_table(db.session, schema, name)) end
+  if is_source then result.description = db.check(describe.describe_table(db.session, schema, name)) end
   return result
 end
 

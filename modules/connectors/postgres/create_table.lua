@@ -2,6 +2,7 @@
 
 local described_table <const> = require "mycorrizal.connector.described_table"
 local errors <const> = require "connectors.postgres.errors"
+local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local table_name <const> = require "connectors.postgres.table_name"
 local type_mapping <const> = require "connectors.postgres.type_mapping"
 
@@ -116,13 +117,25 @@ local function warn_of_missing_generated_column(dest, name, err)
   dest.log("warn", ("table %s lacks the generated column %s: %s"):format(dest.options.table, name, err.message))
 end
 
+local SERIAL_BY_BITS <const> = { [16] = "smallserial", [32] = "serial", [64] = "bigserial" }
+
+local function is_used_in_expression(description, column)
+  for _, other in ipairs(description.columns) do
+    local words <const> = (" %s "):format(sql_syntax.fingerprint(other.generated))
+    if words:find((" %s "):format(column.name), 1, true) then return true end
+  end
+  return false
+end
+
 -- Returns the SQL that creates a table. Identity columns are created as bigserial, because a serial column can later be
 -- changed to any type. Their sequences remain bigint.
 local function create_table_sql(session, sql, description, with_generated)
   local parts <const>, follow_ups <const>, keys <const> = {}, {}, {}
   for _, column in ipairs(description.columns) do
     local type <const> = M.type_of(column, description)
-    if column.identity and column.not_null then
+    if column.identity and column.not_null and is_used_in_expression(description, column) then
+      parts[#parts + 1] = column_definition(column, SERIAL_BY_BITS[column.bits]) -- Its type cannot be altered.
+    elseif column.identity and column.not_null then
       parts[#parts + 1] = column_definition(column, "bigserial")
       follow_ups[#follow_ups + 1] = ("alter table %s alter %s type %s;"):format(sql, quote_name(column.name), type)
     elseif with_generated or not column.generated then

@@ -1,8 +1,8 @@
 -- PostgreSQL's statements for `mycorrizal workflow finish`. See workflow/finish/plan.lua.
 
+local find_named <const> = require "mycorrizal.connector.find_named"
 local finish_sequences <const> = require "connectors.postgres.finish_sequences"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
-local structure <const> = require "mycorrizal.workflow.finish.structure"
 local type_mapping <const> = require "connectors.postgres.type_mapping"
 
 local quote_name <const> = type_mapping.quote_name
@@ -104,7 +104,7 @@ end
 -- A prefix index becomes one on the whole value if that is short, because queries can then use it.
 local function part_sql(pair, index, part)
   if part.expression then return ("(%s)"):format(part.expression) end
-  local column <const>, name <const> = structure.find(pair.description.columns, part.column), quote_name(part.column)
+  local column <const>, name <const> = find_named(pair.description.columns, part.column), quote_name(part.column)
   local is_string <const> = column.type == "text" or column.type == "bytes"
   local is_long <const> = is_string and (column.length or math.huge) * #index.parts > INDEXED_CHARS_MAX
   if part.prefix and is_string and (index.is_unique or is_long) then

@@ -1,7 +1,7 @@
 -- Plans the sequences of a PostgreSQL destination for `mycorrizal workflow finish`. Once a sequence has the source's
 -- definition, its position only advances, because the application may already be using the destination.
 
-local structure <const> = require "mycorrizal.workflow.finish.structure"
+local find_named <const> = require "mycorrizal.connector.find_named"
 
 local M <const> = {}
 
@@ -35,8 +35,8 @@ end
 
 local function plan_identity(plan, pair, sequence, id, owned)
   local db <const> = plan.destination
-  local source <const> = structure.find(pair.source.columns, sequence.column)
-  local target <const> = structure.find(pair.target.columns, sequence.column)
+  local source <const> = find_named(pair.source.columns, sequence.column)
+  local target <const> = find_named(pair.target.columns, sequence.column)
   local alter_sql <const> = ("alter table %s alter %s"):format(pair.target.id, db:quote_name(sequence.column))
   local mode <const> = source.identity == "a" and "always" or "by default"
   if target.identity then
@@ -60,7 +60,7 @@ end
 
 local function plan_sequence(plan, sequence, existing)
   local db <const>, pair = plan.destination, plan.by_source[sequence.table]
-  if pair and not structure.find(pair.target.columns, sequence.column) then pair = nil end
+  if pair and not find_named(pair.target.columns, sequence.column) then pair = nil end
   local owned <const> = pair and existing[column_key(pair.target.id, sequence.column)]
   local id <const> = choose_id(plan, sequence, pair, owned, existing)
   local current <const> = owned or existing[id]

@@ -1,7 +1,6 @@
 -- Reads the structure of PostgreSQL tables for `mycorrizal workflow finish`. See workflow/finish/structure.lua.
 
 local describe <const> = require "connectors.postgres.describe"
-local failure <const> = require "mycorrizal.workflow.verify.failure"
 local json <const> = require "mycorrizal.json"
 
 local M <const> = {}
@@ -112,7 +111,7 @@ function M.read_table(db, from, is_source)
   read_constraints(db, oid, result)
   if is_source then
     local number <const> = math.tointeger(tonumber(oid))
-    result.description = failure.check(describe.describe_tables(db.session, { number }, true))[number]
+    result.description = db.check(describe.describe_tables(db.session, { number }, true))[number]
   end
   return result
 end

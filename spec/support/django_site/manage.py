@@ -34,12 +34,13 @@ settings.configure(
 )
 django.setup()
 
+from shop import jobs  # The models need the settings.
+
 if sys.argv[3] == "upgrade":
     os.makedirs("shop_migrations", exist_ok=True)
     open("shop_migrations/__init__.py", "a").close()
+    lock = jobs.lock_schema()
     for command in (["makemigrations", "shop"], ["migrate"]):
         execute_from_command_line(["manage.py", *command, "--noinput", "--skip-checks", "--verbosity=0"])
 else:
-    from shop import jobs
-
     getattr(jobs, sys.argv[3])(*sys.argv[4:])

@@ -1,6 +1,7 @@
 """What the application does with its database."""
 import datetime
 import decimal
+import fcntl
 import itertools
 import os
 import time
@@ -34,13 +35,21 @@ def add_order(n):
     return order
 
 
+def lock_schema():
+    """Keeps a migration and a transaction apart, which could deadlock. Closing the result releases the lock."""
+    lock = open("schema.lock", "w")
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    return lock
+
+
 def write(stop_file):
     """Inserts, updates and deletes rows until the file exists."""
     for n in itertools.count(1):
-        add_order(n)
-        Order.objects.filter(number=n - 1).update(quantity=n)
-        if n % 4 == 0:
-            User.objects.filter(username=f"user{n - 1}").delete()
+        with lock_schema():
+            add_order(n)
+            Order.objects.filter(number=n - 1).update(quantity=n)
+            if n % 4 == 0:
+                User.objects.filter(username=f"user{n - 1}").delete()
         print(n, flush=True)
         if os.path.exists(stop_file):
             add_order(n + 1).user.delete()  # The sequences are now ahead of the rows.

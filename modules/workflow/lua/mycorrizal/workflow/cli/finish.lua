@@ -39,10 +39,9 @@ end
 
 -- Runs a stopped workflow to the end of its input. Returns whether it did, or nil if the run failed.
 local function run_if_stopped(file, path, options)
-  local is_in_use <const> = data_directory.is_in_use(path)
-  if is_in_use or not directory.exists(path) then return false end
+  if data_directory.is_in_use(path) or not directory.exists(path) then return false end
   if run_standalone.run(file, merge_tables(options, { once = "true" })) == EXIT_OK then return true end
-  if is_in_use == nil then return false end -- Another process may have the directory.
+  if data_directory.is_in_use(path) ~= false then return false end -- Another process may have the directory.
 end
 
 local function finish(file, plan, options, report)

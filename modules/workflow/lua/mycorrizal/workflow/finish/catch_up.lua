@@ -2,8 +2,8 @@
 
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local failure <const> = require "mycorrizal.workflow.verify.failure"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local loop <const> = require "mycorrizal.io.loop"
-local structure <const> = require "mycorrizal.workflow.finish.structure"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -43,7 +43,7 @@ local function find_incomplete_table(source, destination)
     local target <const> = failure.check(destination:find_target(source_table.name))
     if not target then return source_table.name end
     for _, name in ipairs(target.origin and source_table.columns or {}) do
-      if not structure.find(target.columns, name) then return source_table.name end
+      if not find_named(target.columns, name) then return source_table.name end
     end
   end
 end

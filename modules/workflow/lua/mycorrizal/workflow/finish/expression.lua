@@ -3,6 +3,7 @@
 
 local failure <const> = require "mycorrizal.workflow.verify.failure"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
+local to_hex <const> = require("mycorrizal.text").to_hex
 
 local M <const> = {}
 
@@ -150,7 +151,8 @@ end
 function translate_tokens(context, tokens)
   local parts <const>, index = {}, 1
   while tokens[index] do
-    local start <const>, sql = index, nil
+    local start <const> = index
+    local sql
     sql, index = translate_item(context, tokens, index)
     while tokens[index] and tokens[index].sql == "::" do
       local type <const>, stop <const> = tokens[index + 1].text, sql_syntax.skip_cast(tokens, index)
@@ -182,6 +184,8 @@ local function literal_of(sql)
   return (tonumber(text) and not text:find "x" or text == "true" or text == "false") and text or nil
 end
 
+local function bytes_literal(context, hex) return (context.to == "postgres" and "'\\x%s'" or "x'%s'"):format(hex) end
+
 local IS_NUMBER <const> = set_of "integer decimal float"
 local DIGIT_BY_TRUTH <const> = { ["true"] = "1", ["false"] = "0" }
 
@@ -194,7 +198,7 @@ local DIGIT_BY_TRUTH <const> = { ["true"] = "1", ["false"] = "0" }
 function M.translate_default(sql, column, context)
   local bits <const> = context.from ~= "postgres" and sql:match "^b'([01]+)'$"
   local hex <const> = context.from ~= "postgres" and (sql:match "^0x(%x*)$" or sql:match "^[xX]'(%x*)'$")
-  if hex then return (context.to == "postgres" and "'\\x%s'" or "x'%s'"):format(hex) end
+  if hex then return bytes_literal(context, hex) end
   if column.type == "array" and sql:find "^'{}'::" then return "'[]'" end
   context.precision = column.precision
   local result, reason = bits and ("%d"):format(tonumber(bits, 2)), nil
@@ -209,12 +213,10 @@ function M.translate_default(sql, column, context)
     return text:find "^[^.eE]*%.%d*$" and (text:gsub("%.?0*$", "")) or text
   end
   if column.postgres == "interval" then text = text .. " microseconds" end
-  if column.type == "bytes" then
-    local digits <const> = text:gsub(".", function(char) return ("%02x"):format(char:byte()) end)
-    return (context.to == "postgres" and "'\\x%s'" or "x'%s'"):format(digits)
-  end
+  if column.type == "bytes" then return bytes_literal(context, to_hex(text)) end
   local is_date <const> = column.type == "date" or column.type == "timestamp"
   if is_date and context.to == "postgres" and text:find "^0000%-00%-00" then return "'-infinity'" end
+  if is_date or column.type == "time" then text = text:gsub("(:%d%d)%.0+$", "%1") end
   return sql_syntax.quote_text(text)
 end
 

@@ -2,9 +2,9 @@
 -- destination table has an equal one, or, across engines, one with its name: users may translate it by hand.
 
 local core <const> = require "mycorrizal.core"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
-local structure <const> = require "mycorrizal.workflow.finish.structure"
 
 local M <const> = {}
 
@@ -41,7 +41,7 @@ end
 
 local function translate_index(plan, pair, index)
   for i, part in ipairs(index.parts) do
-    if part.column and not structure.find(pair.target.columns, part.column) then
+    if part.column and not find_named(pair.target.columns, part.column) then
       return nil, ("the destination lacks the column %s"):format(part.column)
     elseif part.expression then
       local sql <const>, reason = plan:translate(pair, part.expression)
@@ -115,7 +115,7 @@ end
 
 local function find_by_name(list, names, is_matched)
   for _, name in ipairs(names) do
-    local existing <const> = structure.find(list, name)
+    local existing <const> = find_named(list, name)
     if existing and not is_matched[existing] then return existing end
   end
 end
@@ -200,7 +200,7 @@ end
 local function plan_unmatched(plan, state, pair, kind)
   for _, existing in ipairs(pair.target[kind]) do
     local is_implied <const> = existing.is_primary
-      or kind == "index" and structure.find(pair.target.foreign_key, existing.name)
+      or kind == "index" and find_named(pair.target.foreign_key, existing.name)
     if existing.name:find "^mycorrizal_cascade_" then
       plan:add("position", pair, "drop the workflow's index " .. existing.name,
         plan.dialect.drop(plan, pair, kind, existing))

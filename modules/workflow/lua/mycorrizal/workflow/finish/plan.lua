@@ -4,6 +4,7 @@
 local casts <const> = require "mycorrizal.connector.casts"
 local expression <const> = require "mycorrizal.workflow.finish.expression"
 local failure <const> = require "mycorrizal.workflow.verify.failure"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local loader <const> = require "mycorrizal.modules.loader"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local objects <const> = require "mycorrizal.workflow.finish.objects"
@@ -67,6 +68,7 @@ Plan.__index = Plan
 ---@return myco.finish.statement
 function Plan:add(phase, pair, action, sql)
   local statement <const> = { table = pair and pair.name, action = action, sql = sql }
+  if self.dialect.escape then statement.sql = self.dialect.escape(self, sql) end
   table.insert(self.phases[phase], statement)
   return statement
 end
@@ -83,13 +85,13 @@ local function new_translation(self, pair, from)
   return {
     from = from, to = self.destination.engine, sequence = function(id) return self.next_value[id] end,
     column = function(name)
-      local described <const> = structure.find(pair.description.columns, name)
-      return described and structure.find(pair.target.columns, name) and self.destination:quote_name(name), described
+      local described <const> = find_named(pair.description.columns, name)
+      return described and find_named(pair.target.columns, name) and self.destination:quote_name(name), described
     end,
     is_number_as_boolean = function(name)
-      local is_cast <const> = structure.find(pair.description.columns, name).type == "boolean"
+      local is_cast <const> = find_named(pair.description.columns, name).type == "boolean"
       return self.destination.engine == "postgres"
-        and (is_cast or structure.find(pair.target.columns, name).type == "boolean")
+        and (is_cast or find_named(pair.target.columns, name).type == "boolean")
     end,
   }
 end
@@ -160,8 +162,8 @@ local function plan_columns(self, pair)
   local columns <const>, comparisons <const> = {}, {}
   for _, source in ipairs(pair.source.columns) do
     local wanted <const> = {
-      source = source, target = structure.find(pair.target.columns, source.name),
-      described = structure.find(pair.description.columns, source.name),
+      source = source, target = find_named(pair.target.columns, source.name),
+      described = find_named(pair.description.columns, source.name),
     }
     if wanted.target and wanted.described then
       wanted.type = wanted_type(self, pair, wanted)
@@ -177,7 +179,7 @@ local function plan_columns(self, pair)
       :format(comparisons[collation].comparison, table.concat(comparisons[collation], ", ")))
   end
   for _, target in ipairs(pair.target.columns) do
-    if not structure.find(pair.source.columns, target.name) and not target.name:find "^mycorrizal_" then
+    if not find_named(pair.source.columns, target.name) and not target.name:find "^mycorrizal_" then
       self:note(pair, "column", target.name,
         ("only the destination has it. To remove it: alter table %s drop column %s"):format(
           pair.target.id, self.destination:quote_name(target.name)))

@@ -3,6 +3,7 @@
 
 local failure <const> = require "mycorrizal.workflow.verify.failure"
 local loader <const> = require "mycorrizal.modules.loader"
+local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 
 local M <const> = {}
 
@@ -95,9 +96,12 @@ function Database:query(sql, ...)
   return failure.check(self.session:query(literals[1] and sql:format(table.unpack(literals)) or sql))
 end
 
+--- Returns its first argument. If that is nil, it abandons the command with the message that follows.
+Database.check = failure.check
+
 ---@param text string
 ---@return string
-function Database:quote_text(text) return "'" .. text:gsub("'", "''") .. "'" end
+function Database.quote_text(_, text) return sql_syntax.quote_text(text) end
 
 ---@param name string
 ---@return string
@@ -112,17 +116,6 @@ function Database:quote_names(names)
   local quoted <const> = {}
   for i, name in ipairs(names) do quoted[i] = self:quote_name(name) end
   return table.concat(quoted, ", ")
-end
-
---- Returns the item of a list that has this name.
----@generic T
----@param list T[]
----@param name string?
----@return T?
-function M.find(list, name)
-  for _, item in ipairs(list) do
-    if item.name == name then return item end
-  end
 end
 
 return M

@@ -119,8 +119,8 @@ end
 ---@param source_table myco.verify.table
 ---@param source myco.verify.reader
 ---@param destination myco.verify.reader
----@param options { catch_up: function?, memory: integer?, casts: table?, nul: string? } See myco.verify.recheck, and the
---- options of the destination.
+---@param options { catch_up: function?, memory: integer?, casts: table?, nul: string? } See myco.verify.recheck, and
+--- the options of the destination.
 ---@return myco.verify.differences
 function M.compare(source_table, source, destination, options)
   local pair <const> = new_table_pair(source_table, source, destination, options)

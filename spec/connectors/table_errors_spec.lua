@@ -148,6 +148,10 @@ describe("a table that cannot continue", function()
       from:ask "delete from bad where id in (1, 3)"
       assert_paused(from, to, "bad_n_check")
       assert.equal(sum(from, "good"), sum(healthy, "good"))
+      local stopped <const> = start "run"
+      await(stopped, "the start", function() return stopped.err:find "bad is paused" end)
+      stopped:kill "sigterm"
+      assert.equal(1, stopped:wait_end())
       assert_resync_repairs(from, healthy, to)
     end)
   end

@@ -14,6 +14,7 @@ local KNOWN_ERRORS <const> = {
   ["53100"] = { "the server's disk is full: %s", "ENOSPC" },
   ["53200"] = { "the server is out of memory: %s", "EUNAVAILABLE" },
   ["53300"] = { "the server has too many connections: %s", "EUNAVAILABLE" },
+  ["54"] = { "a limit of the server is exceeded: %s", "ERANGE" },
   ["57P"] = { "the server is unreachable: %s", "ENOTCONN" },
   ["25006"] = { "the server is a read-only replica: %s", "EUNAVAILABLE" },
   ["55P03"] = { "timed out waiting for a lock that another session holds: %s", "EBUSY" },

@@ -24,6 +24,7 @@ local FACTS <const> = {
   health = { unavailable = {} },
   workflows = { {
     name = "", records = 0, written = 0, failed = 0, lag = 0, buffer = { used = 0, limit = 0, lost = 0 },
+    paused_tables = { { table = "", step = "" } },
     steps = { { name = "", role = "", received = 0, sent = 0, failed = 0, took_ms = 0, write_latency = HISTOGRAM } },
   } },
   operation_latency = { HISTOGRAM },

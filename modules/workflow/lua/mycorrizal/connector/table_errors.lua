@@ -1,6 +1,9 @@
 -- Lets a change source attribute an error to one table. The workflow can then pause that table, and reopen the source,
 -- which treats a paused table as if the options did not select it. See workflow/engine/paused_tables.lua.
 
+local redact <const> = require "mycorrizal.util.redact"
+local text <const> = require "mycorrizal.text"
+
 local M <const> = {}
 
 M.OPTION = {
@@ -9,6 +12,7 @@ M.OPTION = {
     .. "table until it is copied again with `resync`",
 }
 
+local CAUSE_BYTES_MAX <const> = 1000
 local LASTING_CODES <const> = { EINVAL = true, ENOTSUP = true, EDENIED = true, ENOTFOUND = true, ERANGE = true }
 
 --- Returns whether an error persists until somebody changes the table, its rows or its privileges.
@@ -47,6 +51,15 @@ function M.set_aside(context, name, message, code)
   if not (context and context.unreadable and LASTING_CODES[code]) then return false end
   context.unreadable[name] = message
   return true
+end
+
+--- Returns an error message as one line of limited length.
+---@param message string
+---@return string
+function M.format_cause(message)
+  local cause <const> = redact.text(message):gsub("%. No changes were skipped$", ""):gsub("%s+", " ")
+  if #cause <= CAUSE_BYTES_MAX then return text.printable(cause) end
+  return text.printable(cause:sub(1, CAUSE_BYTES_MAX):gsub("[\xc0-\xff][\x80-\xbf]*$", "") .. "…")
 end
 
 return M

@@ -5,7 +5,7 @@
 
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local json <const> = require "mycorrizal.json"
-local paused_tables <const> = require "mycorrizal.workflow.engine.paused_tables"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
@@ -64,7 +64,7 @@ end
 function M.update(handle, at, failure)
   if not failure and at.paused_tables == handle.noted_pauses or not at.paused_tables then return true end
   local problems <const> = {}
-  if failure then problems[at.failed_table] = { cause = paused_tables.format_cause(failure) } end
+  if failure then problems[at.failed_table] = { cause = table_errors.format_cause(failure) } end
   for name, pause in pairs(at.paused_tables) do
     problems[name] = { cause = ("%s: %s"):format(pause.step, pause.cause), is_paused = true }
   end

@@ -8,12 +8,10 @@
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
-local redact <const> = require "mycorrizal.util.redact"
-local text <const> = require "mycorrizal.text"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
-local CAUSE_BYTES_MAX <const> = 1000
 local OPTION_HINT <const> = '. To let the other tables continue, set table_errors = "pause" in the source'
 
 ---@class myco.workflow.paused_table
@@ -90,15 +88,6 @@ function Pauses:end_opening()
   return self:store()
 end
 
---- Returns an error message as one line of limited length.
----@param message string
----@return string
-function M.format_cause(message)
-  local cause <const> = redact.text(message):gsub("%. No changes were skipped$", ""):gsub("%s+", " ")
-  if #cause <= CAUSE_BYTES_MAX then return text.printable(cause) end
-  return text.printable(cause:sub(1, CAUSE_BYTES_MAX):gsub("[\xc0-\xff][\x80-\xbf]*$", "") .. "…")
-end
-
 --- Handles a lasting error of one table, and returns the error that the caller must pass on.
 ---@param step string
 ---@param name string
@@ -111,7 +100,7 @@ function Pauses:report(step, name, message, code)
   if not self.is_enabled and not message:find(OPTION_HINT, 1, true) then message = message .. OPTION_HINT end
   if not self.is_enabled then return nil, message, code end
   if self.skipped[name] ~= nil or not self.run:request_reopening() then return nil, message, code end
-  local cause <const> = M.format_cause(message)
+  local cause <const> = table_errors.format_cause(message)
   self.tables = merge_tables(self.tables, { [name] = { step = step, cause = cause, since_ms = loop.wall_ms() // 1 } })
   self.is_new[name] = true
   return nil, message, "ECANCELED"

@@ -60,7 +60,7 @@ def write(stop_file):
 def dump():
     """Prints all rows as Python values. Dictionaries are sorted, because jsonb reorders them."""
     for model in apps.get_models(include_auto_created=True):
-        for row in model.objects.order_by("pk").values_list():
+        for row in sorted(model.objects.values_list(), key=lambda row: row[0]):  # MariaDB sorts UUIDs its own way.
             values = [bytes(v) if isinstance(v, memoryview) else sorted(v.items()) if isinstance(v, dict) else v
                       for v in row]
             print(model.__name__, [v.isoformat() if isinstance(v, datetime.datetime) else v for v in values])

@@ -44,6 +44,58 @@ describe("a keyed destination", function()
     assert.equal("green tea", assert(json.decode(result.out), result.out .. result.err).content)
   end)
 
+  for step, key in pairs {
+    ['{ "rename", fields = { name = "k" } }'] = "k", ['{ "hash", fields = { "name" } }'] = "name",
+    ['{ "rename", fields = { name = "other", other = "name" } }'] = "other",
+    ['{ "hash", fields = { "name", "_old.name" } }'] = "name",
+    ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "name",
+  } do
+    it("removes the old key after " .. step, function()
+      local result = apply(CHANGES, ('%s, { "septum", septum = "items", key = %q }'):format(step, key))
+      assert.equal(0, result.status, result.err)
+      result = run('{ "septum", septum = "items" }, { "stdout" }', "--from", "start", "--yes")
+      assert.equal("green tea", assert(json.decode(result.out), result.out .. result.err).content)
+    end)
+  end
+
+  it("sqlite moves a row whose renamed key changes, without rounding it", function()
+    local result = apply('{"_op":"insert","id":7300000000000000123}\n'
+      .. '{"_op":"update","id":2,"_old":{"id":7300000000000000123}}\n',
+      '{ "rename", fields = { id = "k" } }, { "sqlite", path = "o.db", table = "t", key = "k", create = true }')
+    assert.equal(0, result.status, result.err)
+    assert.equal("2\n", helper.run_program { "sqlite3", folder .. "/o.db", "select k from t" }.out)
+  end)
+
+  for step, reason in pairs {
+    ['{ "keep", fields = { "name", "content" } }'] = "in.jsonl:3: .*removes the field _op",
+    ['{ "keep", fields = { "name", "_op" } }'] = "in.jsonl:3: .*removes the field _old",
+    ['{ "filter", where = "name != \'c\'" }, { "drop", fields = { "_op" } }'] = "in.jsonl:4: .*this delete",
+    ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "in.jsonl:6: .*removes the field _unchanged",
+    ['{ "format", fields = { name = "item-{name}" } }'] = "in.jsonl:3: .*cannot derive the previous key",
+  } do
+    it("stops instead of missing a change after " .. step, function()
+      local destination <const> = step .. ', { "septum", septum = "items", key = "name"%s }'
+      local result = apply(CHANGES .. '{"_op":"update","name":"c","_unchanged":["content"]}\n', destination:format "")
+      assert.equal(1, result.status)
+      assert.matches(reason, result.err)
+      result = apply("", destination:format ", changes = false")
+      assert.equal(0, result.status, result.err)
+    end)
+  end
+
+  it("retains its position when a step on one of its paths begins to prepare change records", function()
+    for _, kind in ipairs { "trim", "hash" } do
+      local result <const> = apply('{"a":"1"}\n', ([[{ "trim" }, { %q, name = "x", fields = { "a" } },
+        { "stdout", after = { "x", "file" } }]]):format(kind))
+      assert.equal(2, select(2, result.out:gsub("\n", "")), result.out .. result.err)
+    end
+  end)
+
+  it("is not needed for mask to hide the old key", function()
+    local result <const> = apply(CHANGES, '{ "mask", fields = { "name" } }, { "stdout" }')
+    assert.matches('"_old":{"name":"%*+"}', result.out)
+  end)
+
   for reason, line in pairs {
     ["cannot apply a truncate"] = '{"_op":"truncate","_table":"items"}\n',
     ["omits the unchanged columns"] = '{"_op":"update","name":"a","_unchanged":["content"]}\n',

@@ -3,6 +3,7 @@
 -- a destination that is reached through two branches has two edges.
 
 local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
+local change_fields <const> = require "mycorrizal.workflow.engine.change_fields"
 local destination_writer <const> = require "mycorrizal.workflow.engine.destination_writer"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
@@ -14,6 +15,7 @@ local M <const> = {}
 ---@class myco.workflow.node A node of the routing tree.
 ---@field steps any? The compiled steps.
 ---@field external myco.workflow.external_step? Set if the node is a single step that runs outside the record engine.
+---@field changes myco.workflow.change_fields? Prepares change records for the first step.
 ---@field names string[] The names of the steps.
 ---@field edge myco.workflow.edge?
 ---@field next myco.workflow.node[]
@@ -28,7 +30,7 @@ end
 -- Returns the longest unbranched sequence of steps, starting at `step`, that the record engine can run together.
 local function collect_step_sequence(step)
   local step_sequence = { step }
-  while can_fuse_with_next_step(step) do
+  while can_fuse_with_next_step(step) and not change_fields.is_needed(step.next[1]) do
     step = step.next[1]
     step_sequence[#step_sequence + 1] = step
   end
@@ -50,7 +52,10 @@ local function compile_step_sequence(run, steps)
   end
   local compiled_steps, message, code = run.engine:steps(step_specs)
   if not compiled_steps then return nil, message, code end
-  run.compiled[steps[1]] = { steps = compiled_steps, names = names }
+  local changes
+  if change_fields.is_needed(steps[1]) then changes, message, code = change_fields.new(run.engine, steps[1]) end
+  if message then return nil, message, code end
+  run.compiled[steps[1]] = { steps = compiled_steps, names = names, changes = changes }
   return run.compiled[steps[1]]
 end
 
@@ -82,10 +87,12 @@ local build_route_node
 -- Builds the subtrees that follow the steps of `route`. Destinations come first, as they rarely modify the batch.
 local function build_child_route_nodes(run, path, route)
   local step <const>, child_nodes <const> = route[#route], {}
+  -- Positions are stored under the path, which names only the last of the steps that can be fused.
+  if step.role ~= "transform" or not can_fuse_with_next_step(step) then path = ("%s.%s"):format(path, step.name) end
   for _, role in ipairs { "destination", "transform" } do
     for _, successor in ipairs(step.next) do
       if successor.role == role then
-        local node, message, code = build_route_node(run, successor, ("%s.%s"):format(path, step.name), route)
+        local node, message, code = build_route_node(run, successor, path, route)
         if not node then return nil, message, code end
         child_nodes[#child_nodes + 1] = node
       end
@@ -103,7 +110,10 @@ function build_route_node(run, step, path, route)
   local children
   children, message, code = build_child_route_nodes(run, path, extended(route, step_sequence))
   if not children then return nil, message, code end
-  return { steps = compiled.steps, external = compiled.external, names = compiled.names, next = children }
+  return {
+    steps = compiled.steps, external = compiled.external, changes = compiled.changes, names = compiled.names,
+    next = children,
+  }
 end
 
 --- Builds the routing tree of a source.
@@ -181,6 +191,8 @@ end
 function M.route_batch(node, batch, range, store_failures, known_count, sample_cursor)
   local ok, message, code = true, nil, nil
   if node.names[0] then batch:save_originals() end -- This is the source, from which a failed record is retried.
+  if node.changes then ok, message, code = node.changes:prepare(batch, range) end
+  if not ok then return nil, message, code end
   if node.steps then
     ok, message, code = run_steps(node, batch, range.samples, sample_cursor)
     if not ok then return nil, message, code end

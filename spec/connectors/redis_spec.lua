@@ -61,6 +61,17 @@ describe("redis", function()
     end)
   end
 
+  it("leaves a list as it is in a dry run", function()
+    local folder <const>, name <const> = helper.new_folder(), new_name()
+    finally(function() helper.remove(folder) end)
+    local file <const> = helper.write(folder .. "/flow.lua",
+      ('return { { "redis", url = %q, list = %q }, { "stdout" } }'):format(server.url, name))
+    server:ask("rpush", name, '{"id":7}')
+    assert.matches('{"id":7}', helper.run { "workflow", "try", file }.out, 1, true)
+    assert.matches("^1", server:ask("llen", name))
+    assert.matches("^0", server:ask("exists", name .. ":taken:flow"))
+  end)
+
   it("fails a dry run into a key of another type, and writes nothing", function()
     local folder <const>, name <const> = helper.new_folder(), new_name()
     finally(function() helper.remove(folder) end)

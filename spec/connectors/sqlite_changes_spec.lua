@@ -27,6 +27,14 @@ describe("changes of SQLite", function()
     return ran.out, ran.err, ran.status
   end
 
+  it("are shown by a dry run before the triggers exist", function()
+    ask "create table t (id integer primary key); insert into t values (7)"
+    helper.write(folder .. "/it.lua", 'return { { "sqlite-changes", path = "shop.db", tables = "t" }, { "stdout" } }')
+    local ran <const> = helper.run { "workflow", "try", folder .. "/it.lua" }
+    assert.matches('"id":7', ran.out .. ran.err)
+    assert.equal("t", ask "select name from sqlite_schema")
+  end)
+
   it("hold to the contract of connectors", function()
     local wrong = {}
     for _, each in ipairs(conformance.source(function()

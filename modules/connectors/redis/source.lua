@@ -155,12 +155,12 @@ local function add_lines(self, lines)
   if not ok then self.overflow = message end
 end
 
--- Reads a range of the processing list into the batch, and returns the number of elements.
-local function read_elements(self, client, first, last)
+-- Reads a range of a list (default: the processing list) into the batch, and returns the number of elements.
+local function read_elements(self, client, first, last, key)
   return client:call_into({
     take = function(...) return record.resp_lines(self.batch, ...) end,
     add = function(element) add_lines(self, record_encoding.line(element) .. "\n") end,
-  }, "LRANGE", self.processing_key, first, last)
+  }, "LRANGE", key or self.processing_key, first, last)
 end
 
 local function read_list(self, client)
@@ -170,7 +170,9 @@ local function read_list(self, client)
   local first_index <const>, limit = self.position.offset - self.trimmed_offset, next_batch_element_limit(self)
   local count
   count, message, code = read_elements(self, client, first_index, first_index + limit - 1)
-  if count == 0 then
+  if count == 0 and self.context.dry then -- A dry run reads once, and must leave the elements in their list.
+    count, message, code = read_elements(self, client, 0, limit - 1, self.options.list)
+  elseif count == 0 then
     count, message, code = move_elements(self, client, limit)
     if count and count > 0 then count, message, code = read_elements(self, client, -count, -1) end
   end

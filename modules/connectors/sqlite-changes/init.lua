@@ -145,7 +145,8 @@ local function open_tables(handle)
     local ok <const>, message, code = add_table(handle, table_states, name)
     if not ok then return nil, message, code end
   end
-  for _, part in ipairs(handle.context.once and table_states or {}) do
+  local has_end <const> = handle.context.once and not handle.context.dry
+  for _, part in ipairs(has_end and table_states or {}) do
     local message, code
     part.end_number, message, code = triggers.latest_number(handle.session, part.captured)
     if not part.end_number then return nil, message, code end

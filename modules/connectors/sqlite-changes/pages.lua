@@ -15,7 +15,7 @@ end
 
 -- Starts a table copy. Changes up to the latest change number are skipped, because the copied rows include them.
 local function begin_copy(handle, part)
-  local change_number = part.stops[1] and part.stops[1].number
+  local change_number = handle.context.dry and 0 or part.stops[1] and part.stops[1].number
   local message, code
   if not change_number then change_number, message, code = triggers.latest_number(handle.session, part.captured) end
   if not change_number then return nil, message, code end

@@ -202,6 +202,13 @@ describe("the log destination", function()
       .. '{"index":{"_index":"logs","_id":"7"}}\n' .. update, requests[1].body)
   end)
 
+  it("elasticsearch accepts a delete from an index that does not exist", function()
+    respond = function()
+      return { body = '{"errors":true,"items":[{"delete":{"status":404,"error":{"type":"index_not_found"}}}]}' }
+    end
+    assert.same({ true, {} }, { open("elasticsearch", { id_field = "id" }) '{"_op":"delete","id":2}\n' })
+  end)
+
   it("elasticsearch waits at the cluster's shard limit", function()
     local write <const>, failure <const> = open "elasticsearch", {
       type = "validation_exception", reason = "Validation Failed: 1: this action would add [2] shards, but this "

@@ -105,13 +105,13 @@ end
 local function read_response(response, count)
   local decoded <const> = json.decode(response.body)
   if type(decoded) ~= "table" or type(decoded.items) ~= "table" or #decoded.items ~= count then return nil end
-  local item_results <const> = {}
+  local item_results <const>, has_error = {}, false
   for i, item in ipairs(decoded.items) do
     local result <const> = parse_item_result(item)
     if result == nil then return nil end
-    item_results[i] = result or nil
+    item_results[i], has_error = result or nil, has_error or result or item.delete and item.delete.error
   end
-  if decoded.errors == true and not next(item_results) then return nil end
+  if decoded.errors == true and not has_error then return nil end
   return item_results
 end
 

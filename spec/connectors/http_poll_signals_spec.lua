@@ -56,6 +56,10 @@ describe("http-poll", function()
       ['"startAt":0,"total":2'] = "total", ['"page":1,"total_pages":2'] = "total_pages", ['"count":"2"'] = "count",
       ['"meta":{"pagination":{"total":2}}'] = "meta.pagination.total", ['"links":[{"rel":"next"}]'] = "links",
       ['"_links":{"next":{"href":"/2"}}'] = "_links.next", ['"pageInfo":{"hasNextPage":true}'] = "pageInfo.hasNextPage",
+      ['"metadata":{"continue":"a"}'] = "metadata.continue", ['"continue":{"from":"B"}'] = "continue",
+      ['"after":"t3_a"'] = "after", ['"cursor":"a"'] = "cursor", ['"has_more":"true"'] = "has_more",
+      ['"total":{"value":2,"relation":"eq"}'] = "total", ['"exceededTransferLimit":true'] = "exceededTransferLimit",
+      ['"total":{"value":2,"currency":"EUR"}'] = false, ['"after":null,"cursor":"","continue":""'] = false,
       ['"has_more":false,"next_cursor":"a"'] = false, ['"next":null'] = false, ['"next_payment":"soon"'] = false,
       ['"isLast":true'] = false, ['"startAt":7,"total":8'] = false, ['"page":3,"pages":3'] = false,
       ['"total":59.90'] = false, ['"count":1'] = false, ['"links":{"next":{"href":null},"last":"/1"}'] = false,
@@ -68,6 +72,11 @@ describe("http-poll", function()
       respond = ('{"a":{"b":%s}}'):format(page)
       expect({ records = "a.b.d" }, name and "" or "1", name and "^EINVAL: .* field a.b." .. name .. " announces")
     end
+  end)
+
+  it("does not take a repeated request parameter for a cursor", function()
+    respond = '{"d":[{"id":1}],"after":"0"}'
+    expect({ records = "d", by = "id", since = "after" }, "1")
   end)
 
   it("stops if a header announces more pages", function()
@@ -104,6 +113,7 @@ describe("http-poll", function()
     expect(options, "1")
     for _, body in ipairs {
       "{}", '{"a":null}', '{"a":{}}', '{"a":{"d":null},"count":0}', '{"kind":"list","warnings":[],"request":{"id":1}}',
+      "null", '{"message":"no new events"}',
       '{"ok":true,"message":"All is well"}', '{"message":"No new records"}', '{"links":[{"rel":"self"}]}',
     } do
       respond = body

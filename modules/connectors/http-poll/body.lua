@@ -163,7 +163,7 @@ function M.parse(self, response, batch)
     return nil, 'the response is an HTML page instead of records; to read HTML as text, set format = "lines"', "EPROTO"
   end
   local declared_format = content_type.format(media_type)
-  if declared_format == "json" and not options.records and body:find "^%s*null%s*$" then return { batch = batch } end
+  if declared_format == "json" and body:find "^%s*null%s*$" then return { batch = batch } end
   local first_line_hash <const> = core.hash(body_start:match "^[^\r\n]*")
   if self.position.next and first_line_hash == self.position.header then declared_format = declared_format or "csv" end
   local detection <const>, message, code = detect_format(self, body, declared_format, charset)

@@ -47,9 +47,9 @@ end
 local function reports_end_of_list(batch)
   for _, field in ipairs { "error", "message", "error.message" } do
     local message <const> = json_value(batch, field):lower():gsub("_", " ")
-    local noun <const> = message:match '^"no more (%a+)%.?"$' or message:match '^"no new (%a+)%.?"$'
-      or message:match '^"no (%a+) found%.?"$' or message:match '^"no (%a+)%.?"$'
-    if LIST_NOUNS[noun] then return true end
+    local noun <const> = message:match '^"no more (%a+)%.?"$' or message:match '^"no (%a+) found%.?"$'
+      or message:match '^"no (%a+)%.?"$'
+    if LIST_NOUNS[noun] or message:find '^"no new %a+%.?"$' then return true end
   end
   return false
 end

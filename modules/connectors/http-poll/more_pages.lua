@@ -12,11 +12,12 @@ local CONTAINER_DEPTH_MAX <const> = 4
 local ROLES <const> = {}
 for role, names in pairs {
   has_more = [[hasmore hasnext hasnextpage hasmorepages hasmoreresults hasmoreitems hasmoredata more moreresults
-    morerecords moreavailable moreitemsincollection nextpageexists istruncated]],
+    morerecords moreavailable moreitemsincollection nextpageexists istruncated exceededtransferlimit]],
   is_last = "islast islastpage last endofstream",
   link = [[next nextcursor nexthref nextlink nextpage nextpagetoken nextpageurl nextpageuri nextpagelink nextpagecursor
     nextpagenumber nexttoken nexturi nexturl nextrecordsurl nextoffset nextmarker nextkey nextstart odatanextlink
-    hydranext continuation continuationtoken nextcontinuationtoken lastevaluatedkey]],
+    hydranext continuation continuationtoken nextcontinuationtoken lastevaluatedkey continue]],
+  cursor = "cursor after", -- Some APIs only repeat the request's parameter in these.
   total = [[total totalcount totalresults totalitems totalrecords totalsize totalelements totalentries totalrows
     totalhits count odatacount hydratotalitems numfound]],
   pages = "totalpages pagecount pages lastpage numpages nbpages",
@@ -43,10 +44,15 @@ local function leads_somewhere(as_json)
 end
 
 local function add_signal(signals, role, name, as_json)
-  local value = math.tointeger(tonumber(as_json:match '^"?(%d+)"?$' or "")) ---@type any
-  if as_json == "true" or as_json == "false" then
+  -- Elasticsearch sends its total as {"value":9,"relation":"eq"}.
+  local digits <const> = as_json:match '^"?(%d+)"?$' or as_json:match '^{%s*"value"%s*:%s*(%d+)%s*,%s*"relation"'
+  local value = math.tointeger(tonumber(digits or "")) ---@type any
+  local flag <const> = as_json:lower():match '^"?(%a+)"?$'
+  if role == "cursor" then
+    value = as_json:find '^"[^"]' and json_object.has_value(as_json) and as_json or nil
+  elseif flag == "true" or flag == "false" then
     if role == "total" or role == "page" or role == "offset" then return end
-    role, value = "has_more", (as_json == "true") == (role == "has_more" or role == "link")
+    role, value = "has_more", (flag == "true") == (role == "has_more" or role == "link")
   elseif role == "link" or role == "offset" and not value and as_json:find '^"%a' then -- such an offset is a cursor
     role, value = "link", leads_somewhere(as_json) and as_json or nil
   elseif role == "has_more" and (value == 0 or value == 1) then
@@ -119,6 +125,11 @@ function M.tally(position, signals, count)
   return position.count + count, total or position.total
 end
 
+local function is_request_parameter(self, signal)
+  local name <const> = signal.name:match "%w+$"
+  return name == self.options.since or (self.position.next or self.options.url):find(("[?&]%s="):format(name)) ~= nil
+end
+
 --- Returns why a page that leads to no other page cannot be the last one, or nil.
 ---@param self connectors.http_poll
 ---@param signals connectors.http_poll.signals
@@ -130,6 +141,9 @@ function M.announcement(self, signals, count)
   -- Many APIs also link from an empty last page, and count all their records when none is new.
   local expects_empty_page <const> = position.next or self.options.paging or self.options.cursor
   if signals.link and (count > 0 or not expects_empty_page) then return signals.link.name .. " announces more pages" end
+  if signals.cursor and count > 0 and not is_request_parameter(self, signals.cursor) then
+    return signals.cursor.name .. " announces more pages"
+  end
   if count == 0 and not position.next then return nil end
   local pages <const>, pages_read <const> = signals.pages, position.page or not position.next and 1
   local page <const> = pages_read and math.max(pages_read, signals.page and signals.page.value or 0)

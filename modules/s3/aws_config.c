@@ -115,18 +115,19 @@ static void begin_section(struct parser *parser, char *header)
     add_setting(parser, "", "");
 }
 
-static void parse_line(struct parser *parser, char *line)
+/* Returns false for a setting that belongs to no section. */
+static bool parse_line(struct parser *parser, char *line)
 {
     size_t indent = strspn(line, WHITE_SPACE);
     char *rest = line + indent;
-    if (*rest == '#' || *rest == ';') return;
+    if (*rest == '#' || *rest == ';') return true;
     if (*rest == '[') {
         rest++;
         begin_section(parser, trim(myco_strsep(&rest, "]")));
-        return;
+        return true;
     }
     char *name = trim(myco_strsep(&rest, "=:"));
-    if (rest == NULL || parser->section == NULL) return;
+    if (rest == NULL || parser->section == NULL) return rest == NULL;
     if (indent <= parser->parent_indent) parser->parent = NULL;
     char *value = trim(rest);
     add_setting(parser, name, value);
@@ -134,6 +135,7 @@ static void parse_line(struct parser *parser, char *line)
         parser->parent = name;
         parser->parent_indent = indent;
     }
+    return true;
 }
 
 static void load_file(struct myco_aws_config *config, enum myco_aws_file file, const char *variable,
@@ -146,12 +148,20 @@ static void load_file(struct myco_aws_config *config, enum myco_aws_file file, c
     bool is_in_home = given[0] == '~' && (given[1] == '/' || given[1] == '\\');
     snprintf(path, sizeof config->credentials_path, "%s%s", is_in_home && home != NULL ? home : "",
         given + is_in_home);
-    if (myco_os_check_access(path, 0) != 0) return;
+    if (myco_os_check_access(path, 0) != 0) {
+        if (strchr(given, '$') != NULL) /* The AWS CLI would find another file. */
+            myco_err(&config->err, MYCO_EINVAL,
+                "cannot find %.150s: variables are not expanded in %s", path, variable);
+        return;
+    }
     if (myco_aws_read_file(path, &text, &config->err) != 0) return;
     struct parser parser = {.config = config, .file = file};
-    size_t size = strlen(text);
-    for (char *rest = text, *line; (line = myco_strsep(&rest, "\n")) != NULL;)
-        parse_line(&parser, line);
+    size_t size = strlen(text), number = 1;
+    for (char *rest = text, *line; (line = myco_strsep(&rest, "\n")) != NULL; number++)
+        if (!parse_line(&parser, line) && config->err.code == 0)
+            myco_err(&config->err, MYCO_EINVAL,
+                "line %zu of %.150s precedes the first section: add a header such as [default]",
+                number, path);
     myco_wipe(text, size);
     myco_free(text);
 }
@@ -179,7 +189,7 @@ void myco_aws_config_free(struct myco_aws_config *config)
     }
 }
 
-static const char *find(const struct myco_aws_config *config, unsigned files,
+static const char *find_own(const struct myco_aws_config *config, unsigned files,
     const char *section_type, const char *section, const char *name)
 {
     for (const struct myco_aws_setting *at = config->entries; at != NULL; at = at->next)
@@ -187,6 +197,21 @@ static const char *find(const struct myco_aws_config *config, unsigned files,
             strcmp(at->section, section) == 0 && myco_strcasecmp(at->name, name) == 0)
             return at->value;
     return NULL;
+}
+
+/* As in the AWS CLI, each section inherits from the section [DEFAULT] of its own file. */
+static const char *find(const struct myco_aws_config *config, unsigned files,
+    const char *section_type, const char *section, const char *name)
+{
+    const char *value = NULL;
+    for (unsigned file = MYCO_AWS_CREDENTIALS_FILE; file != 0 && value == NULL; file >>= 1) {
+        if (find_own(config, file & files, section_type, section, "") == NULL) continue;
+        value = find_own(config, file, section_type, section, name);
+        if (value != NULL) break;
+        value = file == MYCO_AWS_CONFIG_FILE ? find_own(config, file, "DEFAULT", "", name)
+                                             : find_own(config, file, "profile", "DEFAULT", name);
+    }
+    return value;
 }
 
 static const char *unless_empty(const char *value)

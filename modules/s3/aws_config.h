@@ -14,7 +14,7 @@ struct myco_aws_config {
     bool is_profile_named;            /* It was selected by name, so it must exist. */
     char credentials_path[4096];      /* for error messages */
     struct myco_aws_setting *entries; /* the last one in the files comes first */
-    struct myco_err err;              /* set if a file exists, but cannot be read */
+    struct myco_err err;              /* set if a file cannot be read or is malformed */
 };
 
 /* Reads the files, and selects `profile`, or else the one that the environment names. */

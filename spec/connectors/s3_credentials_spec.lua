@@ -101,6 +101,8 @@ describe("the credentials for S3", function()
       SSO = "[profile p]\nsso_session = s\nsso_account_id = 1\nsso_role_name = r\n",
       MFA = "[profile p]\nrole_arn = r\nmfa_serial = m\nsource_profile = p\n" .. KEYS,
       ["does not exist"] = "[p]\n" .. KEYS,
+      ["line 1 of .* precedes the first section"] = KEYS .. "[profile p]\n",
+      ["exactly one of source_profile"] = "[DEFAULT]\nrole_arn = r\n[profile p]\n",
       ["UTF%-16"] = "\xff\xfe[\0",
     } do
       configure(config, { AWS_PROFILE = "p" })
@@ -108,6 +110,8 @@ describe("the credentials for S3", function()
       assert.equal("EDENIED", code)
       assert.matches(reason, message)
     end
+    configure("", { AWS_SHARED_CREDENTIALS_FILE = "$HOME/keys" })
+    assert.matches("variables are not expanded", select(2, open "") or "")
   end)
 
   it("are requested with the configured certificate authorities", function()

@@ -76,6 +76,72 @@ describe("column types", function()
       postgres_types "b")
   end)
 
+  for step, program in pairs { ["function(r) r.x = 1 end"] = "Lua", ['{ "exec", command = { "cat" } }'] = "exec" } do
+    it("of untouched columns survive " .. program, function()
+      parquet.python(folder, [[
+        import datetime, decimal
+        pq.write_table(pa.table({"i": pa.array([1, 2], pa.int32()), "none": pa.array([None, None], pa.int16()),
+          "price": pa.array([decimal.Decimal(3), None], pa.decimal128(12, 2)), "f": [float("nan"), 1.0],
+          "nested": [{"day": datetime.date(2026, 1, 2), "raw": [b"\xff"]}, None]}), "in.parquet")]])
+      run([[{ "file", path = "in.parquet" }, %s, { "drop", fields = { "x" } }, { "file", path = "out.parquet" },
+        { "postgres", url = %q, table = "kept_%s", create = true }]], step, pg.url, program:lower())
+      assert.equal("i int32, none int16, price decimal128(12, 2), f double, "
+        .. "nested struct<day: date32[day], raw: list<element: binary>>", parquet_types())
+      assert.equal("i integer, none smallint, price numeric(12,2), f double precision, nested jsonb",
+        postgres_types("kept_" .. program))
+    end)
+  end
+
+  it("give way to the values that a step writes", function()
+    pg:ask [[create table e (id int primary key, n int2, price numeric(4,2), big numeric(4,2), r real, ip inet,
+      at timestamp, tags int[], same int[], share numeric(2,2) default 0);
+      insert into e select i, 1, 1.5, 1.5, 0.1, '::1', '2026-01-02', '{1}', '{1,null}' from generate_series(1, 2) i]]
+    local steps <const> = [[{ "postgres", url = %q, table = "e" }, function(r)
+        r.n, r.tags = "n" .. r.n, { 1.5 }
+        if r.id == 2 then r.price, r.big, r.r, r.ip = 1.005, 1000, 0.123456789, "hidden" end
+      end, { "postgres", url = %q, table = "f", create = true }, { "file", path = "out.parquet" }]]
+    run(steps, pg.url, pg.url)
+    assert.equal("id integer, n text, price numeric, big numeric, r double precision, ip text, "
+      .. "at timestamp(6) without time zone, tags jsonb, same integer[], share numeric(2,2)", postgres_types "f")
+    assert.equal("1.50 1.50 0.1 ::1,1.005 1000 0.123456789 hidden",
+      pg:ask "select string_agg(concat_ws(' ', price, big, r, ip), ',' order by id) from f")
+    assert.matches("^id int32, n string, price decimal128%(38, 3%), big decimal128%(38, %d%), r double",
+      parquet_types())
+  end)
+
+  it("of a numeric without a precision hold long values in Parquet", function()
+    local whole <const>, fraction <const> = ("9"):rep(25), "0." .. ("9"):rep(30)
+    pg:ask(("create table g as select 1 id, %s::numeric a, %s::numeric b"):format(whole, fraction))
+    run('{ "postgres", url = %q, table = "g", key = { "id" } }, { "file", path = "out.parquet" }', pg.url)
+    assert.equal(("1 %s %s\n"):format(whole, fraction),
+      parquet.python(folder, 'print(*pq.read_table("out.parquet").to_pylist()[0].values())'))
+  end)
+
+  it("of a declaration give Python a Decimal", function()
+    helper.write(folder .. "/in.csv", "name,price\ntea,0.10\n")
+    helper.write(folder .. "/step.py",
+      'import mycorrizal_exec\nmycorrizal_exec.run(lambda r: r.update(total=r["price"] * 3))\n')
+    assert.equal('{"name":"tea","price":0.10,"total":0.30}\n', (run [[schema = { price = "decimal(9,2)" },
+      { "file", path = "in.csv" }, { "exec", command = { "python3", "step.py" } }, { "stdout" }]]))
+  end)
+
+  it("of dates and timestamps survive a workbook", function()
+    helper.write(folder .. "/in.jsonl", '{"day":"2026-03-01","at":"2026-03-01T00:00:00"}\n')
+    run [[{ "file", path = "in.jsonl" }, { "file", path = "in.xlsx" }]]
+    assert.equal('{"day":"2026-03-01","at":"2026-03-01T00:00:00"}\n',
+      (run [[{ "file", path = "in.xlsx" }, { "stdout" }, { "file", path = "out.parquet" }]]))
+    assert.equal("day date32[day], at timestamp[us]", parquet_types())
+  end)
+
+  it("of binary values do not become invalid text", function()
+    for _, step in ipairs { '"format", fields = { s = "{b}" }', [["compute", fields = { s = "concat(b, 'x')" }]] } do
+      local steps <const> = [[{ "postgres", url = %q, query = "select 1 id, decode('ff', 'hex') b", key = { "id" } },
+        { %s }, { "stdout" }]]
+      helper.remove(folder .. "/flow.myco")
+      assert.matches("bytes that are not UTF%-8 text", once.run(folder, steps:format(pg.url, step)).err)
+    end
+  end)
+
   it("of a MySQL query reach a Parquet file and a table", function()
     my:ask [[create table m (id int unsigned primary key, price decimal(9,2), d double, at datetime(3), raw blob,
       name varchar(5), flags bit(9)); insert into m (id) values (1)]]

@@ -168,7 +168,7 @@ describe("postgres", function()
       { "on_", '"01/02/2026"', "not a date" }, { "on_", '"2026-02-30"', "out of range" },
       { "on_", '"2026-02-03T10:00"', "not a date" }, { "at", '"2026-12-24T18:30:00+01:00"', "has a time zone" },
       { "at", "1766600000", "not a time" }, { "at", '"now"', "not a time" },
-      { "tz", '"2026-12-24T18:30:00.1234Z"', "more precise" }, { "doc", '"\\u0000"', "Unicode" },
+      { "tz", '"2026-12-24T18:30:00.1234Z"', "more precise" }, { "doc", '"\\u0000"', "NUL character" },
       { "feeling", '"bad"', "enum" }, { "even", "3", "check constraint" }, { "id", '"x"', "uuid" },
     }
     local lines = { '{"n":1}' }

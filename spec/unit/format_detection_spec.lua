@@ -228,6 +228,10 @@ describe("format detection", function()
     assert.matches("unknown type 'int'", refusal("a.csv", "a\n1\n", { types = { a = "int" } }))
   end)
 
+  it("does not take 1.000 for 1 in a column of integers", function()
+    assert.matches("ambiguous", refusal("a.csv", "n;a\nx;1.000\ny;5678\n", { types = { a = "integer" } }))
+  end)
+
   it("rejects binary data, but not text with control characters", function()
     local noise = {}
     for i = 1, 500 do noise[i] = string.char(i * 37 % 256) end

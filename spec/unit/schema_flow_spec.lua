@@ -45,7 +45,7 @@ describe("column types", function()
     ["id:integer price:decimal doc:json site:text?"] = { "set", fields = { site = "a" } },
     ["id:integer price:decimal doc:text"] = { "cast", fields = { price = "number", doc = "text" } },
     ["price:decimal…"] = { "keep", fields = { "price" } },
-    ["…"] = { "function" },
+    ["id:integer? price:decimal? doc:json?…"] = { "function" },
   } do
     it(("after %s are %s"):format(step[1], expected), function()
       assert.equal(expected, columns_after({ step }, nil, SCHEMAS))
@@ -61,7 +61,8 @@ describe("column types", function()
   it("of a declaration follow renames, outlive functions, and override the source", function()
     local schema <const> = { price = "text", day = "date" }
     assert.equal("cost:text day:date…", columns_after({ { "rename", fields = { price = "cost" } } }, schema))
-    assert.equal("day:date price:text…", columns_after({ { "function" } }, schema, SCHEMAS))
+    assert.equal("id:integer? price:text doc:json? day:date?…",
+      columns_after({ { "function" } }, schema, SCHEMAS))
     assert.equal("day:date…", columns_after({ { "keep", fields = { "day" } } }, schema))
     assert.equal("id:integer price:text doc:json", columns_after({}, schema, SCHEMAS))
   end)

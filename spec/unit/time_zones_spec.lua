@@ -80,6 +80,7 @@ describe("times", function()
   it("are not guessed from other numbers", function()
     for _, number in ipairs {
       "0", "45000", "20260101", "20260101120000", "946684800000", "-1767225600", '"0176722560"',
+      '"2024010203"', "1999123123", "2401020304", "2024010203040506", "4915112345678",
     } do
       assert.matches("set `unit`", apply({ "cast", fields = { t = "timestamp" } }, number))
     end

@@ -199,7 +199,7 @@ function CompressedTail:read(batch, parser, size, is_last, stop_offset)
       local data = table.concat(chunks)
       local parquet_reader <const> = self.kind == "parquet" and stream --[[@as myco.io.parquet.reader]]
       local is_fully_read <const> = parquet_reader and used_bytes == #data and parquet_reader:is_at_end()
-      if parquet_reader then parquet_reader:restore_types(batch) end
+      if stream.restore_types then stream:restore_types(batch) end
       self.settings.column_types = parquet_reader and parquet_reader.types or nil
       self.partial_record = data:sub(used_bytes + 1)
       advance_offset(self, preceding_bytes, data:sub(1, used_bytes), batch:lines())

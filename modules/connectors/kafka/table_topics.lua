@@ -92,7 +92,7 @@ function M.new(options, workflow, name, description)
   end
   route.kinds, route.source = {}, source_members_json(name, description, workflow)
   for _, column in ipairs(description and description.columns or {}) do
-    local is_known <const> = not column.is_loose or column.type == "float"
+    local is_known <const> = not column.is_preferred and (not column.is_loose or column.type == "float")
     route.kinds[table_schema.field(column.name)] = is_known and column_encoding(column) or nil
   end
   if options.schema then add_schemas(route) end

@@ -85,10 +85,17 @@ static bool is_number_storable(
             excerpt_size, from, ellipsis);
         return false;
     }
-    int scale = column->kind == PG_NUMERIC && column->type_modifier >= 0 ? number_scale(text) : 0;
-    if (scale > 0 && scale > column->type_modifier) {
+    if (column->kind != PG_NUMERIC || column->type_modifier < 0) return true;
+    int scale = number_scale(text), column_scale = column->type_modifier & 0x7ff;
+    int integer_digits_max = (column->type_modifier >> 16) - column_scale;
+    if (integer_digits_max >= 0 && number_integer_digits(text) > integer_digits_max) {
+        myco_buf_printf(
+            reason, "%.*s%s would overflow the column's precision", excerpt_size, from, ellipsis);
+        return false;
+    }
+    if (scale > 0 && scale > column_scale) {
         myco_buf_printf(reason, "%.*s%s has %d decimal places, but the column stores only %d",
-            excerpt_size, from, ellipsis, scale, column->type_modifier);
+            excerpt_size, from, ellipsis, scale, column_scale);
         return false;
     }
     return true;

@@ -9,7 +9,7 @@
 enum pg_column_kind {
     PG_TEXT,    /* Sent as is, for the server to validate. At most `size` characters, unless 0. */
     PG_INTEGER, /* `size` bytes wide. */
-    PG_NUMERIC, /* The type modifier is the number of decimal places, or -1 for unlimited. */
+    PG_NUMERIC, /* The type modifier is precision << 16 | scale, or -1 for unlimited. */
     PG_FLOAT,   /* `size` bytes wide. */
     PG_BYTES,
     PG_JSON,

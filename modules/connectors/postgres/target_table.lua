@@ -65,7 +65,7 @@ local NEXT_WIDER_TYPE <const> = {
 }
 
 local function size_from_modifier(type, modifier)
-  if type == "numeric" then return modifier < 4 and -1 or (modifier - 4) & 0x7ff end
+  if type == "numeric" then return modifier < 4 and -1 or modifier - 4 end
   if FRACTIONAL_TIME_TYPES[type] then return modifier < 0 and 6 or modifier end
   if type == "varchar" or type == "bpchar" then return modifier < 4 and 0 or modifier - 4 end
   return (ENCODING_BY_TYPE[type] or {})[2]
@@ -231,8 +231,10 @@ function M.widen(session, target, name)
   for _, column in ipairs(target.columns) do
     if column.name == name then
       if not NEXT_WIDER_TYPE[column.base] then return false end
-      return run_ddl(session, ("alter table %s alter column %s type %s"):format(
-        target.sql, session:quote_name(name), NEXT_WIDER_TYPE[column.base]))
+      local quoted <const>, type <const> = session:quote_name(name), NEXT_WIDER_TYPE[column.base]
+      -- A direct cast would turn the real 0.1 into 0.10000000149, and round a double to 15 digits.
+      local using <const> = column.kind == "float" and (" using %s::text::%s"):format(quoted, type) or ""
+      return run_ddl(session, ("alter table %s alter column %s type %s%s"):format(target.sql, quoted, type, using))
     end
   end
   return false

@@ -115,6 +115,12 @@ function Content:parquet_reader()
   return self.kind == "parquet" and self.stream --[[@as myco.io.parquet.reader?]] or nil
 end
 
+--- Gives the values of a workbook or a Parquet file the types that JSON lacks.
+---@param batch myco.record.batch
+function Content:restore_types(batch)
+  if self.stream and self.stream.restore_types then self.stream:restore_types(batch) end
+end
+
 --- Closes the decompressor, and the temporary copy that is made of a spreadsheet file.
 function Content:close()
   close_stream(self)

@@ -196,7 +196,7 @@ local function read_records(self)
       self.offset, self.lines = self.batch:begin() + self.batch:used(), self.batch:lines()
       update_encoding(self)
       local reader <const> = self.content:parquet_reader()
-      if reader then reader:restore_types(self.batch) end
+      self.content:restore_types(self.batch)
       self.schemas = parquet_spool.schemas_of(reader and reader.types, self.schemas)
       if self.cast and self.content:is_xlsx_or_parquet() then self.cast:run(self.batch) end
       if self.batch:left() == 0 then self.pending = read_chunk(self) end -- Read ahead, to find the object's end early.

@@ -85,11 +85,29 @@ local function apply_replies(handle, batch, row_numbers, replies)
   if records[1] then replace_records(handle, batch, records, rows, has_arrays) end
 end
 
+local function is_plain_number(text)
+  return (text:find "^%-?%d+$" or text:find "^%-?%d+%.%d+$") and not text:find "^%-?0%d"
+end
+
+-- Returns the result of batch:types(), in which the numbers that the workflow's `schema` declares so are decimals.
+local function types_with_decimals(batch, declared)
+  local types <const> = batch:types()
+  for field, column in pairs(declared or {}) do
+    local member <const> = column.type == "decimal" and not field:find(".", 1, true) and json.encode(field)
+    for row, text in pairs(member and batch:column(field) or {}) do
+      if text and is_plain_number(text) then
+        types[row] = ('{%s:"decimal"%s'):format(member, types[row] and "," .. types[row]:sub(2) or "}")
+      end
+    end
+  end
+  return types
+end
+
 local function process_batch(handle, batch)
   local lines, row_numbers = {}, {}
   local is_typed <const> = handle.program.is_typed
   local records <const>, last_row <const> = batch:sample(1, batch:count())
-  local types <const> = is_typed and batch:types()
+  local types <const> = is_typed and types_with_decimals(batch, handle.options.declared)
   for row = 1, last_row do
     if records[row] then
       lines[#lines + 1] = types and TYPED_PREFIX .. typed_json.join(records[row], types[row]) or records[row]

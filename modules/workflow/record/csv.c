@@ -55,6 +55,9 @@ static int set_columns(struct csv_parser *csv, const struct myco_buf *names, str
         struct myco_slice name = myco_read_slice(&reader);
         csv->columns[i] = (struct column){
             .field_id = rec_intern_declared_name(csv->keys, name), .undecided = REC_DECIDED};
+        if (csv->columns[i].field_id == REC_NO_ID && memchr(name.data, 0, name.size))
+            return myco_err(err, MYCO_EINVAL,
+                "the header has NUL bytes, so the input is corrupt or is not text");
         if (csv->columns[i].field_id == REC_NO_ID)
             return myco_err(err, MYCO_EINVAL,
                 "column %u, \"%.*s\": the name is too long, or there are more than %u distinct "

@@ -150,11 +150,28 @@ static int read_exponent(struct cursor *cursor)
     return is_negative ? -exponent : exponent;
 }
 
+/* Returns whether digits start like MMDDhh. */
+static bool is_month_day_hour(const char *digits)
+{
+    int month = digits[0] * 10 + digits[1], day = digits[2] * 10 + digits[3];
+    return month >= 1 && month <= 12 && day >= 1 && day <= 31 && digits[4] * 10 + digits[5] < 24;
+}
+
+/* Returns whether ten digits are seconds before 2100, and cannot also be a time written as
+ * YYYYMMDDhh or, from 2020 on, as YYMMDDhhmm. */
+static bool is_surely_unix_time(const char *digits)
+{
+    int start = digits[0] * 10 + digits[1];
+    if ((start == 19 || start == 20) && is_month_day_hour(digits + 4)) return false;
+    if (start >= 20 && is_month_day_hour(digits + 2) && digits[8] < 6) return false;
+    return start >= 10 && start <= 40;
+}
+
 /* Reads a Unix time digit by digit, because a double cannot hold nanoseconds. */
 static bool read_unix_time(
     struct cursor *cursor, struct parsed_fields *parts, enum rec_unix_unit unit)
 {
-    char digits[40];
+    char digits[40] = {0};
     int count = 0, point = -1;
     bool is_negative = accept_char(cursor, '-');
     while (is_at_digit(cursor) && count < (int)sizeof digits) {
@@ -168,7 +185,8 @@ static bool read_unix_time(
     if (count == 0) return false;
     point = (point < 0 ? count : point) + read_exponent(cursor);
     if (unit == REC_UNIX_BY_LENGTH) {
-        if (is_negative || digits[0] == 0 || point < 10 || point > 19 || point % 3 != 1)
+        if (is_negative || point < 10 || point > 19 || point % 3 != 1 ||
+            !is_surely_unix_time(digits))
             return false;
         point = 10;
     } else {

@@ -367,6 +367,7 @@ static bool set_column_kind(struct rec_sniffer *sniffer, const struct rec_option
         if (name.size != option->key.size || memcmp(name.data, option->key.data, name.size) != 0)
             continue;
         sniffer->profile.columns[i].kind = column_kind_for_type(option->value);
+        sniffer->profile.columns[i].is_integer = rec_text_equals(option->value, "integer");
         return true;
     }
     return false;

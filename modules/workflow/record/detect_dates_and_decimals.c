@@ -164,7 +164,8 @@ static enum rec_notation infer_decimal(const struct rec_column_profile *column)
     has_comma |= has_millions(column, REC_HINT_MANY_POINTS, REC_HINT_EITHER_POINT);
     has_point |= has_millions(column, REC_HINT_MANY_COMMAS, REC_HINT_EITHER_COMMA);
     if (has_comma != has_point) return has_comma ? REC_DECIMAL_COMMA : REC_DECIMAL_POINT;
-    if (has_comma || !has_hint(column, REC_HINT_LONG_INTEGER)) return REC_AS_WRITTEN;
+    if (has_comma || column->is_integer || !has_hint(column, REC_HINT_LONG_INTEGER))
+        return REC_AS_WRITTEN;
     /* The column has an ungrouped integer like 5678, so the dot in 1.234 is a decimal point. */
     if (has_hint(column, REC_HINT_EITHER_COMMA) == has_hint(column, REC_HINT_EITHER_POINT))
         return REC_AS_WRITTEN;

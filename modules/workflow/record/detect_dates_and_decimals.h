@@ -21,6 +21,7 @@ struct rec_short_dates {
 
 struct rec_column_profile {
     enum rec_column_kind kind;
+    bool is_integer; /* Its specified type is `integer`. */
     struct rec_short_dates short_dates;
     uint64_t unlikely_year_count; /* See rec_has_unlikely_year(). */
     uint32_t grouped_sizes;       /* One bit per length seen among values such as 1.234.567. */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/option.h"
+#include "base/utf8.h"
 #include "platform/text.h"
 #include "record/expr_tree.h"
 #include "record/nested_json.h"
@@ -9,9 +10,18 @@
 #include "record/redact.h"
 #include "record/utf8.h"
 
-static inline struct rec_cell text_operand(struct rec_expr *expr, uint16_t node)
+/* Evaluates an operand that is only searched, and may therefore hold any bytes. */
+static inline struct rec_cell searched_operand(struct rec_expr *expr, uint16_t node)
 {
     return rec_cell_as_text(expr->batch, rec_eval(expr, node));
+}
+
+static inline struct rec_cell text_operand(struct rec_expr *expr, uint16_t node)
+{
+    struct rec_cell value = rec_eval(expr, node);
+    if (value.type == REC_BYTES && !myco_is_utf8(expr->batch->data + value.offset, value.size))
+        return rec_eval_fail(expr, "a value has bytes that are not UTF-8 text");
+    return rec_cell_as_text(expr->batch, value);
 }
 
 static struct rec_cell convert_case(struct rec_expr *expr, const struct rec_node *node, bool upper)
@@ -75,8 +85,9 @@ static const uint8_t *find_substring(struct myco_slice text, struct myco_slice n
 static inline bool eval_two_strings(struct rec_expr *expr, const struct rec_node *node,
     struct rec_cell *a, struct myco_slice *left, struct myco_slice *right)
 {
-    *a = text_operand(expr, node->first_child);
-    struct rec_cell b = text_operand(expr, rec_second_operand(expr, node));
+    *a = node->kind == REC_KIND_TEXT ? text_operand(expr, node->first_child)
+                                     : searched_operand(expr, node->first_child);
+    struct rec_cell b = searched_operand(expr, rec_second_operand(expr, node));
     if (rec_is_null(*a) || rec_is_null(b) || expr->batch->failed) return false;
     *left = rec_cell_text(expr->batch, *a);
     *right = rec_cell_text(expr->batch, b);
@@ -104,7 +115,7 @@ static struct rec_cell call_ends_with(struct rec_expr *expr, const struct rec_no
 
 static struct rec_cell call_matches(struct rec_expr *expr, const struct rec_node *node)
 {
-    struct rec_cell text = text_operand(expr, node->first_child);
+    struct rec_cell text = searched_operand(expr, node->first_child);
     if (rec_is_null(text) || expr->batch->failed) return rec_boolean(false);
     return rec_boolean(rec_regex_matches(node->regex, rec_cell_text(expr->batch, text)));
 }

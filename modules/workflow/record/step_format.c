@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/utf8.h"
 #include "record/builtin_steps.h"
 #include "record/field_ref.h"
 #include "record/number.h"
@@ -91,6 +92,10 @@ static bool write_segment(struct format_step *format, struct template_segment *s
     if (segment->kind == SEGMENT_TIME) return write_time(format, segment, batch, row, value);
     if (segment->kind == SEGMENT_NUMBER) return write_number(format, segment, batch, row, value);
     struct myco_slice text = rec_cell_text(batch, rec_cell_as_text(batch, value));
+    if (value.type == REC_BYTES && !myco_is_utf8(text.data, text.size)) {
+        rec_fail_row(batch, row, "%s has bytes that are not UTF-8 text", segment->ref.name);
+        return false;
+    }
     myco_buf_bytes(&format->text, text.data, text.size);
     return true;
 }

@@ -62,7 +62,13 @@ static void restore_string(struct rec_batch *batch, struct rec_cell *cell, enum 
         value = rec_commit_string(batch, (size_t)size, false);
     } else if (type == REC_UUID) {
         if (text.size != UUID_SIZE || !rec_text_json_safe_flag(text)) return;
-    } else if (!rec_datetime_read(&moment, text) || rec_datetime_type(&moment) != type) {
+    } else if (!rec_datetime_read(&moment, text)) {
+        return;
+    } else if (type == REC_TIMESTAMP && !moment.has_time) {
+        char midnight[REC_DATETIME_TEXT_MAX];
+        moment.has_time = true;
+        value = rec_copy_string(batch, myco_bytes(midnight, rec_datetime_write(&moment, midnight)));
+    } else if (rec_datetime_type(&moment) != type) {
         return;
     }
     value.type = (uint8_t)type;
@@ -70,9 +76,11 @@ static void restore_string(struct rec_batch *batch, struct rec_cell *cell, enum 
     rec_cell_assign(cell, value);
 }
 
-static void restore_field(
-    struct rec_batch *batch, struct rec_row *row, struct myco_slice name, enum rec_type type)
+void rec_restore_type(struct rec_batch *batch, struct rec_row *row, struct myco_slice name,
+    struct myco_slice type_name)
 {
+    enum rec_type type = find_type(type_name);
+    batch->matches_input = false;
     int index = rec_find_by_name(batch, row, name);
     if (index < 0) {
         struct rec_cell *added =
@@ -104,13 +112,14 @@ void rec_restore_types(struct rec_batch *batch)
         rec_remove_field(batch, row, index);
         batch->matches_input = false;
         for (; rec_json_iter_next(&iter); iter.data = batch->data) {
-            enum rec_type type = find_type(rec_cell_text(batch, rec_json_iter_cell(&iter)));
+            struct rec_cell type = rec_json_iter_cell(&iter);
             struct myco_slice key = rec_cell_name(
                 batch, &(struct rec_cell){.key_offset = iter.key_offset, .id = REC_NO_ID});
             myco_buf_clear(&name);
             myco_buf_bytes(&name, key.data, key.size);
             batch->failed |= name.failed;
-            restore_field(batch, row, name.size ? myco_buf_as_slice(&name) : myco_str(""), type);
+            rec_restore_type(batch, row, name.size ? myco_buf_as_slice(&name) : myco_str(""),
+                rec_cell_text(batch, type));
         }
     }
     myco_buf_free(&name);

@@ -16,6 +16,9 @@ const char *rec_extra_type_name(const struct rec_batch *batch, const struct rec_
 void rec_write_types(struct myco_buf *out, struct rec_batch *batch, const struct rec_row *row);
 /* Applies and removes each row's REC_TYPES_FIELD. A value that does not fit its type is kept. */
 void rec_restore_types(struct rec_batch *batch);
+/* Does the same for one field and the name of its type. A date can become a timestamp at midnight. */
+void rec_restore_type(struct rec_batch *batch, struct rec_row *row, struct myco_slice name,
+    struct myco_slice type_name);
 
 /* Saves the fields of each row that parsing its input line would not reproduce, so that a record
  * can be retried from the start after steps have changed it. Sets `failed` if memory runs out. */

@@ -125,9 +125,21 @@ static int apply_to_batch(lua_State *L, void (*function)(struct rec_batch *batch
     return batch->failed ? luaL_error(L, "out of memory while storing records") : 0;
 }
 
+/* restore_types([types]): applies the types that the records contain, or else those in `types`,
+ * which maps the input offset of a record's line to { [field] = type }. */
 int myco__batch_restore_types(lua_State *L)
 {
-    return apply_to_batch(L, rec_restore_types);
+    if (!lua_istable(L, 2)) return apply_to_batch(L, rec_restore_types);
+    struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
+    for (uint32_t i = 0; i < batch->row_count; i++) {
+        struct rec_row *row = &batch->rows[i];
+        lua_Integer offset = (lua_Integer)rec_batch_input_offset(batch, row->line_offset);
+        lua_settop(L, 2);
+        if (row->flags || lua_rawgeti(L, 2, offset) != LUA_TTABLE) continue;
+        for (lua_pushnil(L); lua_next(L, 3); lua_pop(L, 1))
+            rec_restore_type(batch, row, myco__check_slice(L, 4), myco__check_slice(L, 5));
+    }
+    return batch->failed ? luaL_error(L, "out of memory while reading records") : 0;
 }
 
 int myco__batch_save_originals(lua_State *L)

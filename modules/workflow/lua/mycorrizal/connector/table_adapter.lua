@@ -100,7 +100,7 @@ local function infer_columns(self, batch, ...)
       self.options.table), "ENOTFOUND"
   end
   local _, _, types = self.library.rows({}):take(batch, false, ...)
-  local sql_types <const> = new_columns.apply_known_types(types, self, types[1] ~= nil)
+  local sql_types <const> = new_columns.apply_known_types(types, self, batch, types[1] ~= nil)
   if #schema.typed(types) == 0 then
     return nil, "cannot create the table: no column types can be inferred, because all fields of the records are "
       .. "null", "ENOTFOUND"
@@ -165,21 +165,21 @@ end
 -- Loads a batch into self.rows. Returns the rejected rows, and the fields for which the table has no column.
 local function encode_rows(self, batch, ...)
   local _, rejected, new_fields = self.rows:take(batch, self.options.columns == "ignore", ...)
-  for i = self.target.computed and not self.target.origin and #new_fields or 0, 1, -1 do
+  for i = self.source and self.target.computed and not self.target.origin and #new_fields or 0, 1, -1 do
     if self.target.computed[new_fields[i]] then new_fields[table.remove(new_fields, i)] = nil end
   end
   return rejected, new_fields
 end
 
 -- Alters the table so that it accepts the records. Returns whether it changed anything.
-local function alter_table_for_records(self, rejected, new_fields, added_names)
+local function alter_table_for_records(self, batch, rejected, new_fields, added_names)
   warn_of_long_names(self, new_fields)
   local column_mode = column_change_mode(self)
   if column_mode == "stop" and new_fields[1] then
     return nil, schema.no_column(self.target, new_fields[1]), "ENOTFOUND"
   end
   if column_mode ~= "add" then return make_columns_nullable(self) end
-  local sql_types <const> = new_columns.apply_known_types(new_fields, self)
+  local sql_types <const> = new_columns.apply_known_types(new_fields, self, batch)
   local new_column_names = schema.typed(new_fields)
   for _, name in ipairs(new_column_names) do
     if added_names[name] then
@@ -300,7 +300,7 @@ function TableAdapter:take(batch, ...)
     end
     if not ok then return nil, message, code end
     local rejected, new_fields = encode_rows(self, batch, ...)
-    ok, message, code = alter_table_for_records(self, rejected, new_fields, added_columns)
+    ok, message, code = alter_table_for_records(self, batch, rejected, new_fields, added_columns)
     if not ok then
       if ok == nil then self.target = nil end
       if ok == nil then return nil, message, code end

@@ -36,6 +36,7 @@ local M <const> = {}
 ---@field last_value string? The highest generated value, in decimal digits, if the source can read it.
 ---@field is_loose boolean? The values decide the details of the type, such as a timestamp's zone.
 ---@field is_optional boolean? The type applies only if records have the field.
+---@field is_preferred boolean? A step may have changed the values, so the type applies only as far as they fit it.
 ---@field is_declared boolean? The type is from the workflow's `schema`.
 ---@field parquet table? The type in the source's Parquet file. See parquet_types.lua.
 

@@ -8,7 +8,8 @@ local M <const> = {}
 ---@field types fun(self: myco.record.batch): table<integer, string> By row: the types that JSON lacks, if any.
 ---@field column_types fun(self: myco.record.batch, field: string, set: table<string, true>) Adds the names of the
 --- field's types that JSON lacks to `set`, and "text" if the field has strings.
----@field restore_types fun(self: myco.record.batch) Applies and removes the types that join() has added.
+---@field restore_types fun(self: myco.record.batch, types: table?) Applies and removes the types that join() has
+--- added. With `types`, applies those instead: { [field] = type } by the input offset of a record's line.
 ---@field save_originals fun(self: myco.record.batch) Makes failures report each record as it is now.
 ---@field keep_failures fun(self: myco.record.batch, count: integer) Undoes all but the first `count` failures.
 ---@field replace fun(self: myco.record.batch, replies: myco.record.batch, rows: table, program: table) See replies.c.

@@ -11,6 +11,7 @@ local READ_CHUNK_BYTES <const> = 1 << 16
 ---@alias myco.io.decompressor.kind "gzip"|"zstd"|"xz"|"bzip2"|"xlsx"|"parquet"
 
 ---@class myco.io.decompressor
+---@field restore_types fun(self: myco.io.decompressor, batch: myco.record.batch)? For a workbook or a Parquet file.
 ---@field at integer The number of bytes that read() has returned.
 ---@field private source fun(size: integer, offset: integer): string?, string?, string?
 ---@field private decoder any

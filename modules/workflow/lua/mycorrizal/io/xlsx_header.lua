@@ -10,13 +10,13 @@ local TEXT_EDGE_BYTES <const> = 32 -- Header detection examines this many bytes 
 ---@class myco.io.xlsx_row
 ---@field number integer The row's number in the sheet.
 ---@field values table<integer, string> By column.
----@field kinds table<integer, "text"|"date"|"literal"> A literal is a number or a boolean, written as JSON.
+---@field kinds table<integer, "text"|"date"|"timestamp"|"time"|"literal"> A literal is a JSON number or boolean.
 ---@field last integer The last column that has a cell, even an empty one.
 ---@field size integer Bytes of all values.
 
 -- Returns a CSV field of the same type as the cell, for header detection. Text gets the prefix x, so 007 stays text.
 local function to_csv_field(value, kind)
-  if kind == "date" then return "2000-01-01" end
+  if kind == "date" or kind == "timestamp" or kind == "time" then return "2000-01-01" end
   if kind == "literal" then return value:find "^%d%d%d%d$" and value or "0.5" end
   local text_start <const> = value and value:find "%S"
   if not text_start then return "" end

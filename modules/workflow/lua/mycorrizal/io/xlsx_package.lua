@@ -12,7 +12,7 @@ local XML_PART_BYTES_MAX <const> = 256 << 20 -- The size limit for an XML file i
 local EXPANSION_RATIO_MAX <const>, UNCHECKED_SIZE_MAX <const> = 200, 16 << 20
 
 ---@class myco.io.xlsx_format A number format that shows a date, a time or a duration.
----@field kind "date"|"time"|"duration"
+---@field kind "date"|"timestamp"|"time"|"duration"
 
 ---@class myco.io.xlsx_package
 ---@field strings string[]
@@ -127,12 +127,12 @@ local function parse_date_format(code)
   if symbols:find "%[hh?%]" or symbols:find "%[mm?%]" or symbols:find "%[ss?%]" then return { kind = "duration" } end
   symbols = symbols:gsub("%[[^%]]*%]", "")
   if not symbols:find "[dmyhs]" then return false end
-  return { kind = not symbols:find "[dy]" and symbols:find "[hs]" and "time" or "date" }
+  return { kind = not symbols:find "[hs]" and "date" or symbols:find "[dy]" and "timestamp" or "time" }
 end
 
 local BUILT_IN_DATE_FORMATS <const> = {} -- The built-in date and time formats (ECMA-376 part 1, section 18.8.30).
 for _, range in ipairs {
-  { 14, 17, "d" }, { 18, 21, "h" }, { 22, 22, "d" }, { 27, 31, "d" }, { 32, 33, "h" }, { 34, 36, "d" },
+  { 14, 17, "d" }, { 18, 21, "h" }, { 22, 22, "d h" }, { 27, 31, "d" }, { 32, 33, "h" }, { 34, 36, "d" },
   { 45, 45, "s" }, { 46, 46, "[h]" }, { 47, 47, "s.0" }, { 50, 58, "d" },
 } do
   for id = range[1], range[2] do BUILT_IN_DATE_FORMATS[tostring(id)] = parse_date_format(range[3]) end

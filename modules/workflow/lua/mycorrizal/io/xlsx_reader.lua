@@ -1,5 +1,6 @@
 -- Reads a sheet of a workbook (.xlsx, ECMA-376 part 1, section 18) as JSON Lines. Values keep the types of their cells.
 -- Dates are written as 2026-12-24, durations as 38:30:00, and errors as their text, such as #N/A.
+-- Stored positions refer to these bytes, so the types of dates are passed separately, by restore_types().
 
 local json <const> = require "mycorrizal.json"
 local text_format <const> = require "mycorrizal.text"
@@ -13,6 +14,7 @@ local COLUMNS_MAX <const> = 16384
 local HEADER_SEARCH_ROWS <const> = 200 -- Header detection examines this many rows.
 local EMPTY_COLUMNS_MAX <const> = 256 -- If more trailing columns than this are formatted but empty, they are ignored.
 local NO_TYPES <const> = {}
+local TYPES_WINDOW_BYTES <const> = 4 << 20 -- The types of at least this many bytes of output are retained.
 local DAY_SECONDS <const> = 86400
 local SERIAL_DATE_MAX <const> = 2958466 -- The day after 9999-12-31.
 local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 to day 0 of the two date systems.
@@ -44,6 +46,10 @@ local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 
 ---@field private has_warned boolean?
 ---@field private names string[]?
 ---@field private keys string[] The names as JSON, each with its colon.
+---@field private fields string[] The names, including those of the columns to the right of the header.
+---@field private types table<integer, table<string, string>> The types of each line's dates, by the line's offset.
+---@field private types_start integer The offset from which `types` applies.
+---@field private earlier_types table<integer, table<string, string>> The same for the preceding lines.
 ---@field private output string JSON lines that are ready to be returned.
 ---@field private output_at integer The first byte of `output` that has not been returned.
 ---@field private is_finished boolean?
@@ -88,6 +94,11 @@ end
 
 local BOOLEAN_LITERALS <const> = { ["1"] = "true", ["true"] = "true", ["0"] = "false", ["false"] = "false" }
 
+local function date_kind(text, format_kind)
+  if not text:find "^%d%d%d%d%-" then return "time" end
+  return (#text > #"2026-12-24" or format_kind ~= "date") and "timestamp" or "date"
+end
+
 -- Returns the value of the current cell and its kind, nil for an empty cell, or false for a missing shared string.
 local function cell_value(self)
   local cell_type <const>, value <const> = self.cell.t or "n", self.value
@@ -95,12 +106,12 @@ local function cell_value(self)
   if not value or value == "" then return nil end
   if cell_type == "s" then return self.package.strings[(tonumber(value) or -1) + 1] or false, "text" end
   if cell_type == "b" and BOOLEAN_LITERALS[value] then return BOOLEAN_LITERALS[value], "literal" end
-  if cell_type == "d" then return value, "date" end
+  local format <const> = self.package.formats[tonumber(self.cell.s or "0")]
+  if cell_type == "d" then return value, date_kind(value, format and format.kind or "date") end
   local number <const> = cell_type == "n" and not value:find "[xX]" and tonumber(value)
   if not number or math.abs(number) == math.huge then return xlsx_package.unescape(value), "text" end
-  local format <const> = self.package.formats[tonumber(self.cell.s or "0")]
   local date_text <const> = format and format_date(number + 0.0, format, self.package.is_1904)
-  if date_text then return date_text, "date" end
+  if date_text then return date_text, date_kind(date_text, format.kind) end
   return format_number(value, number), "literal"
 end
 
@@ -254,6 +265,7 @@ local function find_column_names(self)
   local given_names <const> = settings.columns or header_index and head[header_index].values or {}
   self.names = xlsx_header.names(given_names, math.max(table_width(head, header_index or 1), #(settings.columns or {})))
   self.next_row = (header_index or 0) + 1
+  self.fields = self.names
   local is_column <const> = {}
   for column, name in ipairs(self.names) do self.keys[column], is_column[name] = json.encode(name) .. ":", true end
   for name in pairs(head[1] and settings.types or {}) do
@@ -268,8 +280,8 @@ end
 -- Returns the JSON key for a cell that is to the right of all named columns.
 local function unnamed_column_key(self, column)
   if self.keys[column] then return self.keys[column] end
-  local names <const> = xlsx_header.names(self.names, column)
-  for i = #self.keys + 1, column do self.keys[i] = json.encode(names[i]) .. ":" end
+  self.fields = xlsx_header.names(self.names, column)
+  for i = #self.keys + 1, column do self.keys[i] = json.encode(self.fields[i]) .. ":" end
   return self.keys[column]
 end
 
@@ -283,8 +295,8 @@ local function normalize_number(text, decimal)
   return whole:gsub(group, "") .. fraction:gsub("^%" .. decimal, ".")
 end
 
--- Returns a row as a line of JSON, or nil after it has set a failure.
-local function encode_row(self, row)
+-- Returns a row as the line of JSON that will be at `offset`, or nil after it has set a failure.
+local function encode_row(self, row, offset)
   local types <const>, declared <const> = self.settings.types or NO_TYPES, self.settings.declared or NO_TYPES
   local parts <const>, named_count <const> = {}, #self.names
   for column = 1, math.max(named_count, row.last) do
@@ -304,6 +316,10 @@ local function encode_row(self, row)
     elseif value then
       parts[#parts + 1] = unnamed_column_key(self, column) .. value
     end
+    if row.kinds[column] == "date" or row.kinds[column] == "timestamp" then
+      self.types[offset] = self.types[offset] or {}
+      self.types[offset][self.fields[column]] = row.kinds[column]
+    end
   end
   return "{" .. table.concat(parts, ",") .. "}\n"
 end
@@ -315,10 +331,13 @@ local function next_lines(self, size)
     self.rows, self.next_row = {}, 1
     parse_next_xml_events(self)
   end
-  local lines <const> = {}
-  while size > 0 and self.rows[self.next_row] do
-    lines[#lines + 1], self.next_row = encode_row(self, self.rows[self.next_row]) or "", self.next_row + 1
-    size = size - #lines[#lines]
+  if self.at - self.types_start > math.max(TYPES_WINDOW_BYTES, 2 * size) then
+    self.earlier_types, self.types, self.types_start = self.types, {}, self.at
+  end
+  local lines <const>, offset = {}, self.at
+  while offset - self.at < size and self.rows[self.next_row] do
+    lines[#lines + 1], self.next_row = encode_row(self, self.rows[self.next_row], offset) or "", self.next_row + 1
+    offset = offset + #lines[#lines]
   end
   return table.concat(lines)
 end
@@ -336,6 +355,13 @@ function WorkbookReader:read(size)
   return bytes
 end
 
+--- Gives dates and timestamps their types, in a batch that was parsed from the latest bytes.
+---@param batch myco.record.batch
+function WorkbookReader:restore_types(batch)
+  batch:restore_types(self.earlier_types)
+  batch:restore_types(self.types)
+end
+
 function WorkbookReader.close() end
 
 --- Opens a sheet of the workbook in an open file. The caller closes the file.
@@ -350,7 +376,7 @@ function M.new(descriptor, settings)
   if not workbook then return nil, message, code end
   return (setmetatable({
     package = workbook, settings = options, at = 0, rows = {}, next_row = 1, row_number = 0, column = 0, keys = {},
-    output = "", output_at = 1,
+    output = "", output_at = 1, types = {}, types_start = 0, earlier_types = {},
   }, WorkbookReader))
 end
 

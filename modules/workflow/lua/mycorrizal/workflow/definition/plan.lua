@@ -213,11 +213,17 @@ local function resolve_workflow_fields(builder, content)
     function(option, message) builder:add_problem(message, option) end)
 end
 
--- Passes the declared types to the sources that detect the format of text.
-local function declare_source_types(steps, schema)
+-- Passes the declared types to the sources that detect the format of text, or the text 1.250 could arrive as "1250".
+-- `exec` needs them so that a program does not calculate with a decimal as a float.
+local function declare_step_types(steps, schema)
   for _, step in ipairs(steps) do
     if step.role == "source" and (step.side.options or {}).types == format_detection.options.types then
-      step.options.declared = schema_flow.source_types(step, steps, schema)
+      step.options.declared = {}
+      for field, column in pairs(schema_flow.declarations_at(step, steps, schema)) do
+        step.options.declared[field] = declared_types.cast_type(column) or "text"
+      end
+    elseif step.kind == "exec" then
+      step.options.declared = schema_flow.declarations_at(step, steps, schema)
     end
   end
 end
@@ -261,7 +267,7 @@ function M.build(definition, connections, access_level)
   local is_valid, message = cron_schedule.check(fields.schedule)
   if not is_valid then builder:add_problem("schedule: " .. message, "schedule") end
   if #builder.problems > 0 then return nil, definition_load.sort_problems(builder.problems), builder.steps end
-  if schema then declare_source_types(builder.steps, schema) end
+  if schema then declare_step_types(builder.steps, schema) end
   return {
     name = fields.name or definition.name, doc = fields.doc, schedule = fields.schedule, examples = fields.examples,
     failures = fields.failures, on = fields.on, schema = schema, definition = definition, steps = builder.steps,

@@ -12,8 +12,7 @@ local NO_SCHEMAS <const>, NO_COLUMNS <const> = {}, { key = {}, columns = {}, is_
 local IS_NUMERIC <const> = { integer = true, decimal = true, float = true }
 
 ---@class myco.workflow.schema_flow
----@field private effects myco.workflow.step_effect[] The effects that follow the last step with an unknown one.
----@field private is_opaque boolean Some step has an unknown effect, so the source's descriptions do not apply.
+---@field private effects myco.workflow.step_effect[]
 ---@field private is_filtered boolean
 ---@field private declared table<string, myco.table_schema.column> The workflow's `schema`, at the end of the path.
 ---@field private derived table<myco.table_schema, myco.table_schema> The result for each description of the source.
@@ -59,11 +58,12 @@ end
 local function column_after(effect, column, field)
   local new_field <const>, types <const> = name_after(effect, field), effect.assigned or effect.converted or {}
   if column.generated then return nil end -- Its expression may refer to a column that has changed.
+  if effect.is_unknown then return merge_tables(column, { is_optional = true, is_preferred = true }) end
   if has_path_into(effect.kept or effect.removed or effect.renamed or types, field) then return false end
   if not new_field then return nil end
   if new_field ~= field then return merge_tables(column, { name = new_field }) end
   if effect.edits_text and (column.type == "text" or column.type == "enum") then
-    return { name = column.name, type = "text", is_optional = column.is_optional }
+    return { name = column.name, type = "text", is_optional = column.is_optional, is_preferred = column.is_preferred }
   end
   if not types[field] then return types[field] == nil and column end
   return effect.converted and convert_column(column, types[field]) or declared_types.column(column.name, types[field])
@@ -78,7 +78,7 @@ local function preserves_key(effect, description)
   for _, field in ipairs { "_op", "_table", table.unpack(description.key) } do
     if changes_field(effect, field) then return false end
   end
-  return description.key[1] ~= nil
+  return description.key[1] ~= nil and not effect.is_unknown
 end
 
 local function apply_effect(description, effect)
@@ -128,7 +128,6 @@ end
 
 -- Returns the source's descriptions as far as they apply. If a step changes `_table`, they no longer have names.
 local function applicable_schemas(self, schemas)
-  if self.is_opaque then return {} end
   for _, effect in ipairs(self.effects) do
     if changes_field(effect, "_table") then
       local name <const>, description <const> = next(schemas)
@@ -169,7 +168,7 @@ end
 -- Returns the declared columns after a step. A declaration follows a renamed field, unless the new name has its own.
 -- The declarations of fields that the step obscures are removed, also from `schema`.
 local function declaration_after(declared, effect, schema)
-  if not effect then return merge_tables(table_schema.as_optional(schema), declared) end
+  if effect.is_unknown then return merge_tables(table_schema.as_optional(schema), declared) end
   for field in pairs(effect.obscures and effect.converted or {}) do schema[field] = nil end
   local result <const> = {}
   for field, column in pairs(declared) do
@@ -194,22 +193,18 @@ local function final_declaration(step, field, column, schema)
   return nil
 end
 
---- Returns the types that the workflow's `schema` gives to the fields of a source, as the transform `cast` names them.
---- A source that guesses dates and numbers needs them, or the text 1.250 could arrive as "1250".
----@param source myco.workflow.step
+--- Returns the declarations that the workflow's `schema` gives to the fields of a step's output.
+---@param origin myco.workflow.step
 ---@param steps myco.workflow.step[] All steps of the workflow.
 ---@param schema table<string, myco.table_schema.column>
----@return table<string, string>
-function M.source_types(source, steps, schema)
-  local fields <const>, types <const> = merge_tables(schema), {}
+---@return table<string, myco.table_schema.column>
+function M.declarations_at(origin, steps, schema)
+  local fields <const>, columns <const> = merge_tables(schema), {}
   for _, step in ipairs(steps) do
     for field in pairs(step.kind == "rename" and step.options.fields or {}) do fields[field] = true end
   end
-  for field in pairs(fields) do
-    local column <const> = final_declaration(source, field, nil, schema)
-    types[field] = column and (declared_types.cast_type(column) or "text")
-  end
-  return types
+  for field in pairs(fields) do columns[field] = final_declaration(origin, field, nil, schema) end
+  return columns
 end
 
 ---@param path myco.workflow.step[] A source, and the transforms between it and the destination.
@@ -218,7 +213,7 @@ end
 function M.new(path, schema)
   schema = merge_tables(schema)
   local self <const> = setmetatable({
-    effects = {}, is_opaque = false, is_filtered = false,
+    effects = {}, is_filtered = false,
     -- An aggregating step has other fields than its input, which the declaration may also describe.
     declared = path[1].origin and table_schema.as_optional(schema) or merge_tables(schema),
     derived = setmetatable({}, { __mode = "k" }),
@@ -229,9 +224,7 @@ function M.new(path, schema)
   end
   for i = 2, #path do
     local effect <const> = step_effects.of(path[i])
-    if not effect then
-      self.effects, self.is_opaque = {}, true
-    elseif effect.filters then
+    if effect.filters then
       self.is_filtered = true
     else
       self.effects[#self.effects + 1] = effect

@@ -14,6 +14,7 @@ local M <const> = {}
 ---@field converted table<string, string|false>? The same for fields that it changes only if a record has them.
 ---@field obscures boolean? The converted values no longer have the meaning, or the type, of the originals.
 ---@field edits_text boolean? The step may change any string, or remove it.
+---@field is_unknown boolean? The step may change, add or remove any field, as a Lua function can.
 
 local function map_to(value, names)
   local map <const> = {}
@@ -77,9 +78,9 @@ function effects.enrich(options)
   return fields and { assigned = map_to(false, fields) }
 end
 
---- Returns the effect of a transform, or nil if it can change any field, as a Lua function can.
+--- Returns the effect of a transform.
 ---@param step myco.workflow.step
----@return myco.workflow.step_effect?
-function M.of(step) return effects[step.kind] and effects[step.kind](step.options) or nil end
+---@return myco.workflow.step_effect
+function M.of(step) return effects[step.kind] and effects[step.kind](step.options) or { is_unknown = true } end
 
 return M

@@ -112,6 +112,23 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
       assert.equal("mine", copy:ask "select concat(body) from t where id = 0")
     end)
 
+    it("does not begin while a trigger would change replicated rows, unless `triggers` is set", function()
+      for _, database in ipairs { source, copy } do
+        database:ask [[create table t (id int primary key, n int); create table log (id int)]]
+      end
+      copy:ask [[create table mine (id int); alter table t add extra int;
+        create trigger doubles after insert on t for each row insert into `log` values (new.id);
+        create trigger changes before update on t for each row set new.extra = 1, NEW.`n` = new.n + 1;
+        create trigger audits after delete on t for each row insert into mine values (old.id);
+        create trigger fills before insert on t for each row set new.extra = new.n]]
+      source:ask "insert into t values (1, 1)"
+      assert.matches("rows: changes (on t), doubles (on t). Drop", workflow.run(folder, steps()).err, 1, true)
+      assert.equal("0", copy:ask "select count(*) from t")
+      sync("do 0", "triggers = true")
+      sync "insert into t values (2, 2)"
+      assert.equal("2", copy:ask "select count(*) from log")
+    end)
+
     it("changes the key of a created table together with the source's", function()
       sync("create table t (id int auto_increment primary key, name varchar(20) not null)", "create = true")
       sync("insert into t values (1, 'a')", "create = true")

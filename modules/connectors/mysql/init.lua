@@ -7,10 +7,11 @@ local dry_run <const> = require "connectors.mysql.dry_run"
 local errors <const> = require "connectors.mysql.errors"
 local mysql_session <const> = require "connectors.mysql.session"
 local sql_writer <const> = require "mycorrizal.connector.sql_writer"
+local triggers <const> = require "connectors.mysql.triggers"
 local write <const> = require "connectors.mysql.write"
 
 local destination_connector <const> = sql_writer.destination {
-  name = "mysql", batch = "512KiB",
+  name = "mysql", batch = "512KiB", options = { triggers = triggers.OPTION },
   unchecked = "triggers, foreign keys, the ALTER privilege or conflicts with existing rows",
   connection = require "connectors.mysql.connection_options",
   dialect = require "connectors.mysql.create_table",

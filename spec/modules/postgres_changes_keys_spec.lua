@@ -50,7 +50,11 @@ describe("a workflow from postgres-changes", function()
         end)
         helper.wait_until("the copy", 60, function() return process.err:find "all tables have been copied" end)
         source:ask(case[1])
-        if case[2] then process:kill("sigterm") end
+        local continues <const> = keyless == "alter" and not case[2]
+        if continues then
+          helper.wait_until("the new copy", 60, function() return copy:ask "select count(*) from a" == "2" end)
+        end
+        if case[2] or continues then process:kill("sigterm") end
         helper.wait_until("the workflow's end", 60, function() return process.status end)
         source:ask "update a set v = v + 1"
         assert.equal(keyless == "alter" and "1" or "0", source:ask "select count(*) from pg_publication_tables")
@@ -66,6 +70,44 @@ describe("a workflow from postgres-changes", function()
     sync("update a set v = 7 where id = 1; update a set id = 9 where id = 2", "a")
     sync("update a set v = 8; delete from a where id = 1; insert into a values (4, 4)", "a")
   end)
+
+  for what, statements in pairs {
+    ["it is created, filled, and then gets its key"] = {
+      "create table b (id int not null, v int); insert into b values (1, 1), (2, 2)",
+      "alter table b add primary key (id); update b set v = 3 where id = 1", "delete from b where id = 2",
+    },
+    ["its key is replaced"] = {
+      "update a set v = v + 10",
+      "alter table a drop constraint a_pkey, add primary key (v); insert into a values (1, 3)",
+      "update a set id = 7 where v = 3; delete from a where v = 11",
+    },
+    ["its key is replaced in two transactions"] = {
+      "alter table a drop constraint a_pkey; insert into a values (1, 3)",
+      "alter table a add primary key (v); update a set id = 7 where v = 3", "delete from a where v = 1",
+    },
+    ["its key is renamed"] = {
+      "delete from a where id = 1", "alter table a rename id to k; update a set k = 3; alter table a add id int",
+    },
+    ["a bigint column takes the place of its key"] = {
+      "alter table a add new_id bigint; update a set new_id = id; alter table a alter new_id set not null",
+      "create unique index new_key on a (new_id); insert into a values (3, 3, 3)",
+      [[alter table a drop constraint a_pkey, add constraint a_pkey primary key using index new_key;
+        alter table a drop id; alter table a rename new_id to id; insert into a (id, v) values (5000000000, 4)]],
+      "update a set v = v + 1; delete from a where id = 1",
+    },
+  } do
+    for _, is_stepwise in ipairs { false, true } do
+      it(("follows a table if %s, with %s"):format(what, is_stepwise and "a run per step" or "one run"), function()
+        sync "create table a (id int primary key, v int not null); insert into a values (1, 1), (2, 2)"
+        for i, sql in ipairs(statements) do
+          if is_stepwise or i == #statements then sync(sql) else source:ask(sql) end
+        end
+        local name <const> = statements[1]:match "^create table (b)" or "a"
+        local rows <const> = ("select id, v from %s order by 1, 2"):format(name)
+        assert.equal(source:ask(rows), copy:ask(rows))
+      end)
+    end
+  end
 
   it("copies tables again after their enum or composite types change the stored values", function()
     sync([[create type mood as enum ('a', 'b'); create type pair as (x int, m mood); create domain moods as mood[];

@@ -35,6 +35,7 @@ local M <const> = {}
 ---@field file string The OID of the table's storage, which a rewrite replaces.
 ---@field key string The attribute numbers of the key columns, separated by spaces.
 ---@field had_key boolean? The table has lost the key that it had earlier.
+---@field has_new_key boolean? The key has changed since this definition was read. See key_changes.lua.
 ---@field width integer The highest attribute number.
 ---@field last_dropped integer The highest attribute number of a dropped column.
 ---@field columns table<string, connectors.changes.schema_column>
@@ -280,7 +281,7 @@ local function compare_columns(name, old_schema, current, is_ignored, difference
       table.insert(differences, { option = "columns", reason = reason, is_rename = is_rename, must_empty = is_key })
     end
   end
-  if current.key ~= old_schema.key then
+  if current.key ~= old_schema.key or old_schema.has_new_key then
     local reason = ("the key of %s changed"):format(name)
     table.insert(differences, { option = "columns", reason = reason, must_empty = true })
   end

@@ -2,6 +2,7 @@
 
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local describe <const> = require "connectors.postgres.describe"
+local key_changes <const> = require "connectors.postgres-changes.key_changes"
 local loop <const> = require "mycorrizal.io.loop"
 local lost_identity <const> = require "connectors.postgres-changes.lost_identity"
 local publication <const> = require "connectors.postgres-changes.publication"
@@ -64,7 +65,8 @@ local function find_undescribed(handle, schemas)
     local same_name_table <const> = by_name[relation.name]
     local is_latest <const> = not same_name_table or relation.commit > same_name_table.commit
       or relation.commit == same_name_table.commit and relation.oid > same_name_table.oid
-    if is_latest and not relation.ignore and not relation.root and not schemas[relation.name] then
+    local is_described <const> = schemas[relation.name] or key_changes.is_pending(handle, relation.name)
+    if is_latest and not relation.ignore and not relation.root and not is_described then
       by_name[relation.name] = relation
     end
   end
@@ -92,6 +94,20 @@ local function add_streamed_tables(handle, schemas, before)
   return schema_changes.save_state(handle)
 end
 
+-- Restores the earlier schema, if any, of each table whose new key must wait for its copy.
+local function withhold_new_keys(handle, schemas, before)
+  local stored_schemas <const> = {}
+  for name, description in pairs(handle.state and schemas or {}) do
+    local is_same_key <const> = before[name] and deep_equal(description.key, before[name].key)
+    if not is_same_key then stored_schemas[#stored_schemas + 1] = handle.state.schemas[name] end
+  end
+  local ok <const>, message, code = key_changes.compare_with_catalog(handle, stored_schemas)
+  for name in pairs(schemas) do
+    if key_changes.is_pending(handle, name) then schemas[name] = before[name] end
+  end
+  return ok, message, code
+end
+
 --- Updates `handle.schemas` if that is due. Set `handle.next_description_ms` to 0 after a table may have changed.
 ---@param handle connectors.changes.handle
 ---@return true?
@@ -114,7 +130,8 @@ function M.refresh_if_due(handle)
     schemas[relation.name] = description and not deep_equal(description, before[relation.name]) and description
       or before[relation.name]
   end
-  local ok <const>, reason, err_code = add_streamed_tables(handle, schemas, before)
+  local ok, reason, err_code = withhold_new_keys(handle, schemas, before)
+  if ok then ok, reason, err_code = add_streamed_tables(handle, schemas, before) end
   if not ok then return nil, reason, err_code end
   if not deep_equal(schemas, handle.schemas) then handle.schemas = schemas end
   handle.next_description_ms = loop.now_ms() + REFRESH_INTERVAL_MS

@@ -4,6 +4,7 @@
 
 local errors <const> = require "connectors.postgres.errors"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
+local key_changes <const> = require "connectors.postgres-changes.key_changes"
 local replica_identity <const> = require "connectors.postgres-changes.replica_identity"
 local superseded_changes <const> = require "connectors.postgres-changes.superseded_changes"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
@@ -17,9 +18,9 @@ function M.register_table(handle, relation)
   local part_name = initial_copy.position_key(handle.state, relation.name)
   local position = part_name and handle.delivered[part_name]
   relation.copied = position and position.snapshot and position or superseded_changes.snapshot_of(handle, relation.name)
-  relation.awaits_copy = false
+  relation.awaits_copy = key_changes.skips_changes(handle, relation.name)
   for _, copy in ipairs(handle.copies) do
-    if copy.table.oid == (relation.root or relation.oid) then relation.awaits_copy = copy.table.keyless end
+    if copy.table.oid == (relation.root or relation.oid) and copy.table.keyless then relation.awaits_copy = true end
   end
   handle.streamed[relation.oid] = relation
   handle.decoder:define(handle.batch, relation)

@@ -7,6 +7,7 @@ local catalog <const> = require "connectors.postgres-changes.catalog"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
 local json <const> = require "mycorrizal.json"
+local key_changes <const> = require "connectors.postgres-changes.key_changes"
 local keyless_changes <const> = require "connectors.postgres-changes.keyless_changes"
 local loop <const> = require "mycorrizal.io.loop"
 local matched_tables <const> = require "connectors.postgres-changes.matched_tables"
@@ -248,6 +249,7 @@ local function apply_table_definition(handle, state, name, log)
     must_copy, must_empty, state.unpublished[name] = true, true, nil
     table.insert(log, { "info", name .. " was not published for a while; the table is copied again" })
   end
+  if key_changes.skips_changes(handle, name) then state.superseded[name] = true end
   if must_copy then
     initial_copy.schedule_copy(state, name, must_empty or initial_copy.awaits_truncate(state, name, handle.stored))
   end

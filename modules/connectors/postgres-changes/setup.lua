@@ -4,6 +4,7 @@ local copy_states <const> = require "connectors.postgres-changes.copy_states"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local descriptions <const> = require "connectors.postgres-changes.descriptions"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
+local key_changes <const> = require "connectors.postgres-changes.key_changes"
 local keyless_changes <const> = require "connectors.postgres-changes.keyless_changes"
 local matched_tables <const> = require "connectors.postgres-changes.matched_tables"
 local publication <const> = require "connectors.postgres-changes.publication"
@@ -131,7 +132,8 @@ end
 function M.reload_copied_table(handle, copy)
   local relation, message, code = publication.find_table(handle.control, handle.options, handle.state, copy.table.oid)
   if not relation and code ~= "ENOTFOUND" then return nil, message, code end
-  if not relation or relation.sql ~= copy.table.sql or not deep_equal(relation.columns, copy.table.columns) then
+  if not relation or relation.sql ~= copy.table.sql or not deep_equal(relation.columns, copy.table.columns)
+    or key_changes.is_pending(handle, relation.name) then
     handle.next_check_ms = 0
     local ok, reason, err_code = schema_changes.poll_catalog(handle)
     if not ok then return nil, reason, err_code end

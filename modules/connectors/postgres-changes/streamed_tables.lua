@@ -4,6 +4,7 @@
 local catalog <const> = require "connectors.postgres-changes.catalog"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
+local key_changes <const> = require "connectors.postgres-changes.key_changes"
 local keyless_changes <const> = require "connectors.postgres-changes.keyless_changes"
 local publication <const> = require "connectors.postgres-changes.publication"
 local replication_slot <const> = require "connectors.postgres-changes.replication_slot"
@@ -66,6 +67,7 @@ local function compare_definition(handle, schema, streamed_table)
   schemas, message, code = catalog.read_definitions(handle.control, handle.state.publication, { schema })
   if not schemas then return nil, message, code end
   local current_schema, name = schemas[schema.oid], streamed_table.name
+  key_changes.compare(handle, schema, current_schema)
   if current_schema then
     local ok, reason, err_code = catalog.mark_attached_with_rows(handle.control, schema, current_schema)
     if not ok then return nil, reason, err_code end

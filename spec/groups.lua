@@ -180,6 +180,7 @@ return {
       spec/modules/postgres_changes_ddl_spec.lua spec/modules/postgres_changes_keys_spec.lua
       spec/modules/postgres_changes_random_spec.lua spec/modules/postgres_changes_safety_spec.lua
       spec/modules/postgres_changes_schema_spec.lua spec/connectors/identical_tables_spec.lua
+      spec/connectors/enforced_constraints_spec.lua
       spec/modules/postgres_copy_spec.lua spec/modules/postgres_types_spec.lua spec/modules/types_spec.lua
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },

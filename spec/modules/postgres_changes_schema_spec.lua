@@ -130,7 +130,7 @@ describe("postgres-changes with the source's schema in the destination", functio
     it("waits if the copied rows violate a foreign key", function()
       user:ask(CONSTRAINED)
       from:ask "insert into b values (2, 7)"
-      assert.matches("cannot restore the foreign key b_a_fkey of table public.b", run().err, 1, true)
+      assert.matches("cannot restore the constraint b_a_fkey of table public.b", run().err, 1, true)
       user:ask "insert into a values (7)"
       assert.equal(0, run().status)
       assert.equal("t", to:ask "select convalidated from pg_constraint where conname = 'b_a_fkey'")

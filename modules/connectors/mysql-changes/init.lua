@@ -162,4 +162,5 @@ return {
   schemas = function(handle) return handle.schemas end,
   copies = list_copies,
   copy_states = function(handle) return handle.copy_states end,
+  splits_transaction = function(handle) return handle.position ~= nil and handle.position.events ~= nil end,
 }

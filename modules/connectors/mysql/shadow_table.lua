@@ -3,6 +3,7 @@
 local create_table <const> = require "connectors.mysql.create_table"
 local mysql_session <const> = require "connectors.mysql.session"
 local target_table <const> = require "connectors.mysql.target_table"
+local triggers <const> = require "connectors.mysql.triggers"
 
 local quote_name <const> = mysql_session.quote_name
 
@@ -11,6 +12,7 @@ local M <const> = {
   update = "update $table t join $shadow s on $same set $assignments where $differs",
   assignment = "t.$name = s.$name",
   insert = "insert into $table ($names)",
+  before_copies = triggers.check_first_batch,
 }
 
 function M.quote_name(_, name) return quote_name(name) end

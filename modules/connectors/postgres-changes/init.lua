@@ -361,6 +361,7 @@ return {
   resyncs = true,
   schemas = function(handle) return handle.schemas end,
   copy_states = function(handle) return handle.copy_states and handle.copy_states.reported end,
+  splits_transaction = function(handle) return (handle.position and handle.position.change or 0) > 0 end,
 
   copies = function(handle)
     local copy_statuses = {}

@@ -2,6 +2,7 @@
 -- source position in the same transaction. The source is in source.lua. For the server's behaviour, see sql-copy.html,
 -- sql-insert.html and errcodes-appendix.html in https://www.postgresql.org/docs/current/.
 
+local constraints <const> = require "connectors.postgres.constraints"
 local dry_run <const> = require "connectors.postgres.dry_run"
 local replica_role <const> = require "connectors.postgres.replica_role"
 local session <const> = require "connectors.postgres.session"
@@ -29,10 +30,13 @@ local destination <const> = sql_writer.destination {
   open_session = function(handle) return session.open(handle.address, handle.options.patience) end,
   may_keep_positions = function(handle) return dry_run.may_keep_positions(handle.session) end,
   write = function(handle, batch, at)
-    return write.write({
+    local ok <const>, result, code = write.write({
       session = handle.session, tables = handle.tables, owner = handle.owner, batch = batch, keep = at.keep,
       handle = handle,
     }, at)
+    if not ok then return ok, result, code end
+    local is_restored <const>, message, err_code = constraints.restore(handle)
+    return is_restored, message or result, err_code
   end,
 }
 

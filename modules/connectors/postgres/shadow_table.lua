@@ -1,6 +1,6 @@
 -- PostgreSQL's statements for shadow tables. Implements myco.shadow_tables.dialect.
 
-local foreign_keys <const> = require "connectors.postgres.foreign_keys"
+local constraints <const> = require "connectors.postgres.constraints"
 local replica_role <const> = require "connectors.postgres.replica_role"
 
 local M <const> = {
@@ -8,7 +8,7 @@ local M <const> = {
   update = "update $only t set $assignments from $shadow s where $same and $differs",
   assignment = "$name = s.$name",
   insert = "insert into $table ($names) overriding system value",
-  before_batches = foreign_keys.suspend_during_copies,
+  before_copies = constraints.suspend_during_copies,
 }
 
 function M.quote_name(session, name) return session:quote_name(name) end

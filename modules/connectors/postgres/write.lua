@@ -5,9 +5,11 @@
 --
 -- A bad row aborts the transaction. The batch is then written again in chunks, each after a savepoint, and a chunk that
 -- fails is halved until the bad row is isolated. Change records are first retried in their original order, because only
--- their merged effect may have violated a constraint such as a foreign key.
+-- their merged effect may have violated a constraint such as a foreign key. Then they are retried without the
+-- constraints that need not hold after each row (constraints.lua).
 
 local connector_positions <const> = require "mycorrizal.connector.positions"
+local constraints <const> = require "connectors.postgres.constraints"
 local core <const> = require "mycorrizal.core"
 local errors <const> = require "connectors.postgres.errors"
 local positions <const> = require "connectors.postgres.positions"
@@ -18,7 +20,7 @@ local statement <const> = require "connectors.postgres.statement"
 
 local M <const> = {}
 
-local UNIQUE_VIOLATION <const> = "23505"
+local UNIQUE_VIOLATION <const>, EXCLUSION_VIOLATION <const> = "23505", "23P01"
 
 ---@class connectors.postgres.writer
 ---@field session connectors.postgres.session
@@ -29,8 +31,11 @@ local UNIQUE_VIOLATION <const> = "23505"
 ---@field has_changes boolean? The batch contains change records.
 ---@field staging_sql string? The SQL that creates the temporary tables that last for one transaction.
 ---@field handle myco.sql_writer.handle
----@field before_sql string? The SQL that disables triggers for change records. See replica_role.lua.
+---@field targets connectors.postgres.target[]? The tables that the batch writes to.
+---@field lifted connectors.postgres.constraint[]? The constraints that the transaction drops and adds again.
+---@field before_sql string? The SQL that disables those, and the triggers for change records. See replica_role.lua.
 ---@field after_sql string? The SQL that enables them again.
+---@field failures table[]? The rows that the latest attempt has rejected.
 ---@field keep (fun(failures: table[], key: string[]?): true?, string?, string?)? Stores failed records durably.
 
 --- Creates the staging table for a target with a key. A pooled session creates it in each transaction instead.
@@ -257,26 +262,59 @@ local function has_cascades(writer, groups)
 end
 
 -- Splits the batch into groups of rows, and writes them with `write_groups`: write_whole_batch() or write_in_chunks().
-local function group_and_write_rows(writer, write_groups, batch_span, failures, in_order)
+local function group_and_write_rows(writer, write_groups, batch_span, in_order)
   local row_groups, rejected, code = writer.tables:take(writer.batch, in_order)
   if not row_groups then return nil, nil, { nil, rejected, code } end
   if in_order ~= "moves" and has_cascades(writer, row_groups) then
-    return group_and_write_rows(writer, write_groups, batch_span, failures, "moves")
+    return group_and_write_rows(writer, write_groups, batch_span, "moves")
   end
-  table.move(rejected, 1, #rejected, 1, failures)
+  writer.failures = table.move(rejected, 1, #rejected, 1, {})
   writer.stop_at_failure, writer.has_changes = row_groups.waits, row_groups.has_changes
   local targets <const> = {}
   for _, group in ipairs(row_groups) do
     local target <const> = group.part and group.part.target
-    targets[#targets + 1] = target
+    if target and not targets[target] then targets[#targets + 1], targets[target] = target, true end
     if in_order == "moves" and group.what == "delete" and target.follows_deletes then group.may_miss = true end
   end
-  writer.before_sql, writer.after_sql = "", ""
+  writer.targets, writer.before_sql, writer.after_sql = targets, constraints.lift_sql(writer.session, writer.lifted)
   if writer.has_changes then
-    writer.before_sql, writer.after_sql = replica_role.bypass_triggers_sql(writer.handle, targets)
+    local ok <const>, message, err_code = constraints.suspend_actions(writer.handle, targets)
+    if ok == nil then return nil, nil, { nil, message, err_code } end
+    local before_sql <const>, after_sql <const> = replica_role.bypass_triggers_sql(writer.handle, targets)
+    writer.before_sql, writer.after_sql = writer.before_sql .. before_sql, writer.after_sql .. after_sql
   end
   writer.staging_sql = create_staging_tables_sql(writer.session, row_groups)
-  return write_groups(writer, batch_span, row_groups, failures)
+  return write_groups(writer, batch_span, row_groups, writer.failures)
+end
+
+local function write_again(writer, ...)
+  roll_back(writer.session)
+  return group_and_write_rows(writer, ...)
+end
+
+local function is_rejected_change(writer, err) return err and errors.is_data_error(err) and writer.has_changes end
+
+local function write_in_any_order(writer, batch_span)
+  local ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span)
+  if is_rejected_change(writer, err) then
+    ok, err, final_results = write_again(writer, write_whole_batch, batch_span, true)
+  end
+  if is_rejected_change(writer, err) and (err.state == UNIQUE_VIOLATION or err.state == EXCLUSION_VIOLATION) then
+    return write_again(writer, write_whole_batch, batch_span, "reinserted")
+  end
+  return ok, err, final_results
+end
+
+local function write_despite_constraints(writer, batch_span)
+  while true do
+    local ok <const>, err, final_results = write_in_any_order(writer, batch_span)
+    if not is_rejected_change(writer, err) then return ok, err, final_results end
+    roll_back(writer.session)
+    local is_suspended <const>, message, code =
+      constraints.suspend_violated(writer.handle, writer.targets, err, writer.lifted)
+    if is_suspended == nil then return nil, nil, { nil, message, code } end
+    if not is_suspended then return nil, err end
+  end
 end
 
 --- Writes a batch. Returns the same values as a destination connector's write() function.
@@ -286,24 +324,13 @@ end
 ---@return any
 ---@return any
 function M.write(writer, batch_span)
-  local failures = {}
-  local ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span, failures)
-  if err and errors.is_data_error(err) and writer.has_changes then
-    roll_back(writer.session)
-    failures = {}
-    ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span, failures, true)
-  end
-  if err and err.state == UNIQUE_VIOLATION and writer.has_changes then
-    roll_back(writer.session)
-    failures = {}
-    ok, err, final_results = group_and_write_rows(writer, write_whole_batch, batch_span, failures, "reinserted")
-  end
+  writer.lifted = {}
+  local ok, err, final_results = write_despite_constraints(writer, batch_span)
   if err and (errors.is_data_error(err) or writer.has_changes and errors.is_table_error(err)) then
-    roll_back(writer.session)
-    failures = {}
-    ok, err, final_results = group_and_write_rows(writer, write_in_chunks, batch_span, failures, writer.has_changes)
+    writer.lifted = {}
+    ok, err, final_results = write_again(writer, write_in_chunks, batch_span, writer.has_changes)
   end
-  if ok then return true, failures end
+  if ok then return true, writer.failures end
   roll_back(writer.session)
   if final_results then return final_results[1], final_results[2], final_results[3] end
   return nil, errors.explain(err)

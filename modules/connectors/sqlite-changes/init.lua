@@ -161,7 +161,7 @@ local function check_triggers(handle)
     if not captured_table then return nil, is_installed, code end
     if not is_installed then
       return table_errors.check(handle.context, captured_table.name, nil,
-        ("%s: the triggers or the table that capture its changes no longer exist"):format(captured_table.name), "EINVAL")
+        captured_table.name .. ": the triggers or the table that capture its changes no longer exist", "EINVAL")
     end
     part.captured = captured_table
   end
@@ -313,6 +313,14 @@ local function read_batch(handle)
   return batch, part, position
 end
 
+-- Tables are read one after another, so they agree with one instant only if none of them has further changes.
+local function splits_transaction(handle)
+  for _, part in ipairs(handle.context.dry and {} or handle.parts) do
+    if triggers.latest_number(handle.session, part.captured) ~= part.position.number then return true end
+  end
+  return false
+end
+
 return {
   name = "sqlite-changes", title = "SQLite changes (CDC)", native = "sqlite",
   kind = "source",
@@ -329,6 +337,7 @@ return {
   read = read_batch,
   close = close_source,
   copy_states = function(handle) return handle.copy_states end,
+  splits_transaction = splits_transaction,
   place = function(_, part_name) return (part_name:gsub("\t%d+$", "")) end,
   schemas = function(handle) return handle.schemas end,
 

@@ -46,7 +46,8 @@ M.NOTES_CONDITION = ("part like '%s%%'"):format(NOTE_PREFIX)
 ---@field create fun(adapter: myco.table_adapter, shadow: myco.shadow): any, string?, string?
 ---@field obstacle (fun(handle: table, target: table, is_partial: boolean): string|false|nil, string?, string?)? Returns
 --- why a table cannot have a shadow. `is_partial` is true if the source has tables that are not being copied.
----@field before_batches function? Called when the states of the copies change. See postgres/foreign_keys.lua.
+---@field before_copies (fun(handle: table, names: string[]): boolean?, string?, string?)? Called with the tables whose
+--- copies have become unfinished. Returns false if the batch is not the next one.
 
 ---@class myco.shadow_tables
 ---@field private handle myco.sql_writer.handle
@@ -156,6 +157,14 @@ function Shadows:state_of(table_name, source)
   return self.at and combine_states(self.states[table_name], self.at.copy_states[source])
 end
 
+--- Returns the names of the destination tables of all source tables.
+---@return string[]
+function Shadows:table_names()
+  local names <const> = {}
+  for name in pairs(self.states) do names[#names + 1] = name end
+  return names
+end
+
 local function merge_shadow(self, shadow)
   local handle <const> = self.handle
   local adapter <const> = handle.tables:adapter(shadow.table)
@@ -200,16 +209,11 @@ function Shadows:begin_batch(at)
     if ok and state == "done" then ok, message, code = merge_shadow(self, shadow) end
     if ok and not state then ok, message, code = discard_shadow(self, shadow) end
   end
-  local before_batches <const> = self.handle.driver.shadows.before_batches
-  local copied_tables <const>, are_all_done = {}, true
+  local before_copies <const>, copied_tables <const> = self.handle.driver.shadows.before_copies, {}
   for name, state in pairs(self.states) do
-    are_all_done = are_all_done and state == "done"
     if state ~= "done" and (old_states[name] or "done") == "done" then copied_tables[#copied_tables + 1] = name end
   end
-  if ok and before_batches then
-    ok, message, code =
-      before_batches(self.handle, copied_tables, are_all_done, function(work) return transact(self, work) end)
-  end
+  if ok and before_copies and copied_tables[1] then ok, message, code = before_copies(self.handle, copied_tables) end
   if ok == nil then return nil, message, code end
   if ok then self.copy_states = at.copy_states else self.at = nil end -- Otherwise the batch will not be written.
   return true

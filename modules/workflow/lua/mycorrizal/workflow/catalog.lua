@@ -53,6 +53,7 @@ local M <const> = {}
 ---@field copies (fun(handle: any): myco.workflow.copy[])? The unfinished table copies, the current one first.
 ---@field inspect (fun(options: table, context: table): myco.verify.source?, string?)? See verify/databases.lua.
 ---@field copy_states (fun(handle: any): table<string, myco.copy_state>?)? See connector/shadow_tables.lua.
+---@field splits_transaction (fun(handle: any): boolean)? Whether the last batch ends inside a source transaction.
 ---@field resyncs boolean? Whether open() schedules new copies of the tables in `context.resync`.
 ---@field lag fun(handle: any): number?
 ---@field backlog (fun(handle: any): string[]?)? Returns the parts with unread records, or nil if some are not known.

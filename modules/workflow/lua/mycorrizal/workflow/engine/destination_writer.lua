@@ -163,7 +163,7 @@ local function write_batch(self, batch, range, store_failures)
       part = range.part, place = range.place, from = self.written[range.part] or range.from, to = range.to,
       identity = range.identity, keep = function(...) return rejections:store_rejections(...) end,
       copy_states = range.copy_states, paused_tables = range.pauses and range.pauses.tables,
-      pauses_tables = range.pauses and range.pauses.is_enabled,
+      pauses_tables = range.pauses and range.pauses.is_enabled, splits_transaction = range.splits_transaction,
     }
     if self.schema_flow then
       write_range.schemas, write_range.is_filtered, write_range.types = self.schema_flow:apply(range.schemas)

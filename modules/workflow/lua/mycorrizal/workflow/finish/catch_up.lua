@@ -13,7 +13,7 @@ local POLL_INTERVAL <const> = "200ms"
 
 -- Selects the notes of unmerged copies (shadow_tables.lua) and of the foreign keys that are suspended during copies.
 local COPY_NOTES_SQL <const> = "select workflow from mycorrizal_positions where source is not null and "
-  .. "(part like '\tshadow %' or part like '\tforeign key %')"
+  .. "(part like '\tshadow %' or part like '\tconstraint %')"
 
 local function stop_if_paused(source, destination)
   local name, cause = next(source.unreadable or {})

@@ -75,14 +75,14 @@ describe("the kubelet source", function()
     assert.equal("exclude", (side.check { options = { exclude = { "a/b/c" } } }))
   end)
 
-  it("joins a split line once, whichever batches the destinations have stored", function()
+  local function assert_joined_from_any_batch(files, expected)
     local log <const> = pods:container("shop", "web", "app")
-    log:write(cri("stdout", "first") .. fragment("stdout", "order 7"))
-    log:rotate()
-    log:write(cri("stdout", " paid") .. cri("stdout", "last"))
-    local expected <const> = { "first", "order 7 paid", "last" }
-    for behind = 0, 3 do
-      for ahead = behind, 3 do
+    for i, text in ipairs(files) do
+      if i > 1 then log:rotate() end
+      log:write(text)
+    end
+    for behind = 0, 2 * #files do
+      for ahead = behind, 2 * #files do
         reader.positions, reader.rows = {}, {}
         reader:open():at_hand(behind)
         local positions <const>, rows <const> = merge_tables(reader.positions), merge_tables(reader.rows)
@@ -96,6 +96,20 @@ describe("the kubelet source", function()
         assert.same(expected, reader:field "message", ("%d and %d batches"):format(behind, ahead))
       end
     end
+  end
+
+  it("joins a split line once, whichever batches the destinations have stored", function()
+    assert_joined_from_any_batch({
+      cri("stdout", "first") .. fragment("stdout", "order 7"), cri("stdout", " paid") .. cri("stdout", "last"),
+    }, { "first", "order 7 paid", "last" })
+  end)
+
+  it("joins a line across several rotations, whichever batches the destinations have stored", function()
+    assert_joined_from_any_batch({
+      cri("stdout", "first") .. fragment("stdout", "order 7"), fragment("stdout", " was"),
+      cri("stderr", "slow") .. fragment("stderr", "very"),
+      cri("stdout", " paid") .. cri("stderr", " slow") .. cri("stdout", "last"),
+    }, { "first", "order 7 was paid", "slow", "very slow", "last" })
   end)
 
   it("delivers a line as partial if the next file does not complete it", function()
@@ -128,8 +142,9 @@ describe("the kubelet source", function()
         log:rotate(pause)
         log:write(cri("stderr", "warning " .. id) .. fragment("stdout", " was"))
         pause()
-        log:write(cri("stdout", " paid"))
-        table.move({ ("order %d was paid"):format(id), "warning " .. id }, 1, 2, #expected + 1, expected)
+        if id % 2 == 0 then log:rotate(pause) end
+        log:write(cri("stdout", " paid " .. id))
+        table.move({ ("order %d was paid %d"):format(id, id), "warning " .. id }, 1, 2, #expected + 1, expected)
       end
       assert.same(expected, reader:close():once():field "message")
       assert.same({}, reader:field "partial")

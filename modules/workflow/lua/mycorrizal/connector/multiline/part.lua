@@ -22,7 +22,7 @@ local M <const> = {}
 ---@field next_offset integer? where the next batch starts, unless the file was replaced
 ---@field read_until_ms number all lines that were written before this time have been read
 ---@field continuation myco.multiline.continuation? set while this file's first lines wait for the rest of a split line
----@field newer myco.multiline.part? the next file of the log, while its continuation is for this file
+---@field newer myco.multiline.part? the next file of the log, while it may complete a line of this file
 ---@field private earlier_end { offset: number, time_ms: number }? where the file ended at `time_ms`; see observe()
 ---@field private last_position myco.multiline.position? the position of the last delivered batch
 ---@field private settings myco.multiline.settings
@@ -88,6 +88,12 @@ function Partition:open_streams()
   local streams <const> = {}
   for stream, stream_joiner in pairs(self.joiners) do streams[stream] = stream_joiner:has_open_line() or nil end
   return next(streams) and streams or nil
+end
+
+--- Returns whether the rest of a line may be in the next file.
+---@return boolean
+function Partition:has_open_line()
+  return self:open_streams() ~= nil or self.continuation ~= nil and self.continuation.older ~= nil
 end
 
 --- Treats the pending events as complete, so that the next call of publish() delivers them.
@@ -185,14 +191,19 @@ end
 --- Ends and delivers a batch at each position that a destination had stored earlier and that reading has now reached.
 function Partition:deliver_reached_stops()
   deliver_up_to_stops(self, function(stop)
-    if stop.continued and not self.resumed and self:open_streams() then return false end -- It needs the next file.
+    local needs_next_file <const> = stop.continued and self:open_streams()
+      or not stop.held and self.continuation and self.continuation.older
+    if needs_next_file and not self.resumed then return false end
     return self.input ~= nil and not self.settings.before(self.input, stop)
   end)
 end
 
--- Delivers the file's last events, completed with lines of the next file.
+-- Delivers the file's last events, completed with lines of the next files, which are numbered as if they were its own.
 local function finish_with_lines(self, lines, marker)
-  for _, line in ipairs(lines) do join_line(self, line) end
+  for i, line in ipairs(lines) do
+    line.number = self.input.lines + i
+    join_line(self, line)
+  end
   self.newer = nil
   self:flush()
   self:deliver_reached_stops()
@@ -206,10 +217,22 @@ end
 function Partition:end_continuation()
   local continuation <const> = self.continuation
   if not continuation then return end
-  self.continuation = nil
-  local taken <const>, remaining <const> = continuation:split()
-  if continuation.older then finish_with_lines(continuation.older, taken, continuation.marker) end
-  for _, line in ipairs(remaining) do join_line(self, line) end
+  if self.newer then return self.newer:end_continuation() end
+  local parts <const>, older <const>, all_taken <const>, remaining <const> =
+    continuation.passed, continuation.older, {}, {}
+  parts[#parts + 1] = self
+  local marker <const> = parts[1].continuation.marker
+  for i, part in ipairs(parts) do
+    local taken
+    taken, remaining[i] = part.continuation:split()
+    table.move(taken, 1, #taken, #all_taken + 1, all_taken)
+    part.continuation, part.newer = nil, nil
+  end
+  if older then finish_with_lines(older, all_taken, marker) end
+  for i, part in ipairs(parts) do
+    for _, line in ipairs(remaining[i]) do join_line(part, line) end
+    if part ~= self then part:publish() end
+  end
 end
 
 --- Delivers the complete events, with the current position.

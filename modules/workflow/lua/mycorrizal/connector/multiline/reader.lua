@@ -44,7 +44,10 @@ Reader.__index = Reader
 local function get_or_add_part(self, name, stored, stops)
   self.parts[name] = self.parts[name] or multiline_part.new(name, self.settings, stored, stops)
   for _, position in ipairs { stored or {}, table.unpack(stops or {}) } do
-    if position.continued then self.markers[position.continued.file] = position.continued end
+    local first <const> = position.continued
+    for _, marker in ipairs { first, table.unpack(first and first.later or {}) } do
+      self.markers[marker.file] = marker
+    end
   end
   return self.parts[name]
 end
@@ -120,10 +123,14 @@ end
 
 -- Lets the first lines of a container's log file complete the last line of the previous file.
 local function begin_continuation(self, part, older_part, origin, batch)
-  if older_part then older_part:end_continuation() end
-  if older_part and not is_fully_read(self, older_part) then older_part = nil end
   local file <const> = core.hash(origin:match "[^/]*/?[^/]*/?[^/]*$" .. record.input(batch):match "^[^\n]*")
-  part.continuation = continuation.new(file, older_part, self.markers[file], self.settings.size_max)
+  local previous <const> = older_part and is_fully_read(self, older_part) and older_part or nil
+  if previous and previous.continuation and previous.continuation.older then
+    part.continuation = previous.continuation:pass_on(previous, file, self.markers[file])
+  else
+    if older_part then older_part:end_continuation() end
+    part.continuation = continuation.new(file, previous, self.markers[file], self.settings.size_max)
+  end
   if part.continuation and part.continuation.older then older_part.newer = part end
 end
 
@@ -132,7 +139,7 @@ local function process_lines(self, part, batch, to)
   local older_part <const> = self.latest[origin]
   local is_newest <const> = older_part ~= part and not (older_part and older_part.input.turn > to.turn)
   if self.decode and batch:begin() == 0 then begin_continuation(self, part, is_newest and older_part, origin, batch) end
-  if self.context.once and current ~= part and not (current and current:open_streams()) then
+  if self.context.once and current ~= part and not (current and current:has_open_line()) then
     flush_if_fully_read(self, current)
   end
   if is_newest then
@@ -164,7 +171,7 @@ end
 
 -- Returns whether the rest of a file's last line may be in a file that has not been read yet.
 local function may_be_continued(self, part)
-  return part.newer or part:open_streams() and not self.inner.backlog(self.input)
+  return part.newer or part:has_open_line() and not self.inner.backlog(self.input)
 end
 
 -- Delivers the multi-line events that have timed out. Abandons the replay of events whose file no longer exists.

@@ -40,6 +40,17 @@ describe("the file source", function()
     end)
   end
 
+  it("does not read a log before the rest of a rotated file that is being compressed", function()
+    logs:append("logs/app.log.1", lines(1, 20000))
+    logs:run "cd logs && gzip -c app.log.1 >../whole && rm app.log.1 && head -c 20000 ../whole >app.log.1.gz"
+    file_clock.tick()
+    logs:append("logs/app.log", lines(20001, 20001))
+    local reader <const> = logs:reader("logs/app.log*"):open():at_hand(1000)
+    finally(function() reader:close() end)
+    logs:run "tail -c +20001 whole >>logs/app.log.1.gz"
+    assert.same(numbers(1, 20001), reader:until_count(20001):field "n")
+  end)
+
   it("reads a generation of a log that it first saw empty, while an older one was being compressed", function()
     logs:append("logs/app.log", lines(1, 200))
     local reader <const> = logs:reader("logs/app.log"):open():until_count(200)

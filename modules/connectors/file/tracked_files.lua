@@ -142,6 +142,8 @@ function TrackedFiles:track_from_position(tail, slot, digest)
   start_tracking(self, tail)
 end
 
+local function is_being_compressed(tail) return tail.is_compressed and tail.lacks_end and tail.has_partial_line end
+
 local function unblock_next_file(self, tail)
   local successor <const> = tail.successor
   tail.successor = nil
@@ -264,7 +266,7 @@ function TrackedFiles:order_rotated_files(tails)
   local previous_tail
   for i, tail in ipairs(tails) do
     -- Queue open files and the newest one too, as lines that the source has not noticed yet may be appended to them.
-    local may_grow <const> = tail.descriptor or i == #tails and not tail.is_compressed
+    local may_grow <const> = tail.descriptor or is_being_compressed(tail) or i == #tails and not tail.is_compressed
     if tail.is_queued or tail.predecessor or tail.successor or may_grow then
       tail.predecessor, tail.successor, tail.handover_offset = previous_tail, nil, tail.size
       if previous_tail then previous_tail.successor = tail else self:enqueue(tail) end
@@ -293,9 +295,10 @@ function TrackedFiles:peek_queued()
 end
 
 --- Dequeues the first file, which has no more data for now, and queues the next newer file of the same rotated log.
+--- That file continues to wait while a compressor is still writing this one.
 function TrackedFiles:dequeue_exhausted()
   local tail <const> = self:pop_queued()
-  unblock_next_file(self, tail)
+  if not is_being_compressed(tail) then unblock_next_file(self, tail) end
   self:release_idle(tail)
 end
 

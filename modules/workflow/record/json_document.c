@@ -199,10 +199,11 @@ static bool read_value(struct document_parse_state *state)
     if (is_at_path && byte == '[' && !in_records) return enter_container(state, LEVEL_RECORDS);
     if (in_records) return reject_element(state);
     if (byte == '{' && document->path_offset != OFF_PATH) return enter_container(state, LEVEL_MAP);
-    if (is_at_path || !level)
+    if (!level)
         return set_error(state, state->offset, "expected an object {…} or a list of objects");
     uint32_t value_end = skip_value(state);
     if (!value_end) return fail_or_await_more_input(state);
+    if (is_at_path && byte == 'n') document->has_no_records = false; /* null is an empty list. */
     state->offset = value_end;
     document->expected = EXPECT_SEPARATOR;
     return true;
@@ -241,6 +242,25 @@ static void begin_document(struct json_document *document)
     document->saw_start = document->has_no_records = true;
 }
 
+/* Adds a failed row for a document without the list, whose last byte is at the offset. If it is the
+ * only document, the path is probably wrong, and an error leaves the input unconsumed. */
+static bool reject_document(struct document_parse_state *state)
+{
+    struct rec_batch *batch = state->batch;
+    uint32_t start = rec_json_skip_space(&state->json, batch->parsed), end = state->offset + 1;
+    char reason[256];
+    set_error(state, state->offset, "expected records at the configured path in the JSON document");
+    if (rec_batch_input_offset(batch, batch->parsed) == 0 &&
+        rec_json_skip_space(&state->json, end) >= batch->input_size)
+        return false;
+    rec_json_format_error(&state->json, reason, sizeof reason);
+    state->document->depth = 0;
+    struct rec_row *row = add_row(state, start, end);
+    if (row) rec_fail_row(batch, row, "%s", reason);
+    begin_document(state->document);
+    return !batch->failed;
+}
+
 static bool leave_container(struct document_parse_state *state)
 {
     struct json_document *document = state->document;
@@ -250,9 +270,7 @@ static bool leave_container(struct document_parse_state *state)
         return true;
     }
     bool is_path_missing = document->saw_start && document->has_no_records && document->path_size;
-    if (document->depth == 1 && is_path_missing)
-        return set_error(
-            state, state->offset, "expected records at the configured path in the JSON document");
+    if (document->depth == 1 && is_path_missing) return reject_document(state);
     state->offset++;
     if (--document->depth == 0) {
         begin_document(document);

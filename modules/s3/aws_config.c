@@ -224,6 +224,19 @@ bool myco_aws_has_profile(const struct myco_aws_config *config, const char *prof
     return find(config, BOTH_FILES, "profile", profile, "") != NULL;
 }
 
+const char *myco_aws_find_boto_keys(void)
+{
+    static const char *const paths[] = {"/etc/boto.cfg", "~/.boto"};
+    const char *found = NULL;
+    for (size_t i = 0; i < 2 && found == NULL; i++) {
+        struct myco_aws_config config = {0};
+        load_file(&config, MYCO_AWS_CREDENTIALS_FILE, "BOTO_CONFIG", paths[i]);
+        if (myco_aws_get(&config, "Credentials", "aws_access_key_id") != NULL) found = paths[i];
+        myco_aws_config_free(&config);
+    }
+    return found != NULL && myco_aws_env("BOTO_CONFIG") != NULL ? "BOTO_CONFIG" : found;
+}
+
 const char *myco_aws_env(const char *variable)
 {
     return unless_empty(myco_os_getenv(variable));

@@ -21,6 +21,9 @@ struct myco_aws_config {
 void myco_aws_config_load(struct myco_aws_config *config, const char *profile);
 void myco_aws_config_free(struct myco_aws_config *config);
 
+/* Returns the name of a configuration file of the old library boto that has keys, or NULL. */
+const char *myco_aws_find_boto_keys(void);
+
 bool myco_aws_has_profile(const struct myco_aws_config *config, const char *profile);
 
 /* These return a setting, or NULL if it is missing or empty. */

@@ -327,12 +327,29 @@ static int read_source(const struct step *step, enum myco_aws_source source,
     }
 }
 
+/* Fails if the AWS CLI would take its keys from a legacy file, instead of from `source`. */
+static int reject_legacy_keys(enum myco_aws_source source, struct myco_err *err)
+{
+    const char *name = NULL;
+    if (source != MYCO_AWS_NO_SOURCE && source != MYCO_AWS_CONFIG_FILE_KEYS) return 0;
+    if (myco_aws_env("AWS_CREDENTIAL_FILE") != NULL)
+        name = "AWS_CREDENTIAL_FILE";
+    else if (source == MYCO_AWS_NO_SOURCE)
+        name = myco_aws_find_boto_keys();
+    if (name == NULL) return 0;
+    return myco_err(err, MYCO_EDENIED,
+        "the legacy credentials in %s are not supported: move them to ~/.aws/credentials, or "
+        "remove them",
+        name);
+}
+
 static int select_source(
     const struct step *step, enum myco_aws_source *source, struct myco_err *err)
 {
     *source = MYCO_AWS_ENVIRONMENT_KEYS;
     if (step->chain->profile == NULL && myco_aws_env("AWS_ACCESS_KEY_ID") != NULL) return 0;
     int rc = select_in_profile(step, source, err);
+    if (rc == 0) rc = reject_legacy_keys(*source, err);
     if (rc || *source != MYCO_AWS_NO_SOURCE) return rc;
     bool has_agent = myco_aws_env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != NULL ||
                      myco_aws_env("AWS_CONTAINER_CREDENTIALS_FULL_URI") != NULL;

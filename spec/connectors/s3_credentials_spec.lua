@@ -17,7 +17,7 @@ describe("the credentials for S3", function()
 
   local function set_environment(variables)
     for name in pairs(uv.os_environ()) do
-      if name:match "^AWS_" or name:lower():match "_proxy$" then assert(uv.os_unsetenv(name)) end
+      if name:match "^AWS_" or name:match "^BOTO_" or name:lower():match "_proxy$" then assert(uv.os_unsetenv(name)) end
     end
     for name, value in pairs(variables) do assert(uv.os_setenv(name, value)) end
   end
@@ -112,6 +112,17 @@ describe("the credentials for S3", function()
     end
     configure("", { AWS_SHARED_CREDENTIALS_FILE = "$HOME/keys" })
     assert.matches("variables are not expanded", select(2, open "") or "")
+  end)
+
+  it("do not become the machine's when a legacy file has keys", function()
+    local path <const> = helper.write(folder .. "/boto", "[Credentials]\n" .. KEYS)
+    for _, variable in ipairs { "BOTO_CONFIG", "AWS_CREDENTIAL_FILE" } do
+      configure("", { [variable] = path })
+      assert.matches("legacy credentials in " .. variable, select(2, open "") or "")
+    end
+    helper.write(path, "[Credentials]\n#aws_access_key_id = key\ngs_access_key_id = key\n")
+    configure("", { BOTO_CONFIG = path })
+    assert(open ""):close()
   end)
 
   it("are requested with the configured certificate authorities", function()

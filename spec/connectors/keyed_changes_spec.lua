@@ -68,6 +68,7 @@ describe("a keyed destination", function()
 
   for step, reason in pairs {
     ['{ "keep", fields = { "name", "content" } }'] = "in.jsonl:3: .*removes the field _op",
+    ['function(r) r.size = 1 end, { "drop", fields = { "_op" } }'] = "in.jsonl:3: .*removes the field _op",
     ['{ "keep", fields = { "name", "_op" } }'] = "in.jsonl:3: .*removes the field _old",
     ['{ "filter", where = "name != \'c\'" }, { "drop", fields = { "_op" } }'] = "in.jsonl:4: .*this delete",
     ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "in.jsonl:6: .*removes the field _unchanged",
@@ -80,6 +81,23 @@ describe("a keyed destination", function()
       assert.matches(reason, result.err)
       result = apply("", destination:format ", changes = false")
       assert.equal(0, result.status, result.err)
+    end)
+  end
+
+  local KEEP <const> = '{ "keep", fields = { "id", "v" } }, '
+  for name, case in pairs {
+    ["a filter before the step"] = { '{ "filter", where = "_op != \'delete\'" }, ' .. KEEP, "1|a\n2|c\n" },
+    ["a filter after the step"] = { KEEP .. '{ "filter", where = "v != \'gone\'" }, ', "1|a\n2|c\n" },
+    ["a table without a key"] = { KEEP, "1|a\n1|gone\n2|b\n2|c\n", key = "" },
+    ["a field that is made from _op"] = { '{ "format", fields = { v = "{_op}" } }, ' .. KEEP, "1|delete\n2|update\n" },
+    ["a function that reads _op"] = { "function(r) r.v = r._op end, " .. KEEP, "1|delete\n2|update\n" },
+  } do
+    it("does not stop at the removal of _op with " .. name, function()
+      local result <const> = apply('{"_op":"insert","id":1,"v":"a"}\n{"_op":"insert","id":2,"v":"b"}\n'
+        .. '{"_op":"update","id":2,"v":"c","_old":{"id":2,"v":"b"}}\n{"_op":"delete","id":1,"v":"gone"}\n',
+        ('%s{ "sqlite", path = "o.db", table = "t", create = true, %s }'):format(case[1], case.key or 'key = "id"'))
+      assert.equal(0, result.status, result.err)
+      assert.equal(case[2], helper.run_program { "sqlite3", folder .. "/o.db", "select * from t order by 1, 2" }.out)
     end)
   end
 

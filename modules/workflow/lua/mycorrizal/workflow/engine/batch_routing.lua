@@ -191,13 +191,14 @@ end
 function M.route_batch(node, batch, range, store_failures, known_count, sample_cursor)
   local ok, message, code = true, nil, nil
   if node.names[0] then batch:save_originals() end -- This is the source, from which a failed record is retried.
-  if node.changes then ok, message, code = node.changes:prepare(batch, range) end
-  if not ok then return nil, message, code end
+  local lost_changes <const> = node.changes and node.changes:prepare(batch)
   if node.steps then
     ok, message, code = run_steps(node, batch, range.samples, sample_cursor)
     if not ok then return nil, message, code end
     sample_cursor = message
   end
+  if lost_changes then ok, message, code = node.changes:verify(batch, lost_changes, range) end
+  if not ok then return nil, message, code end
   local failures
   failures, known_count = unreported_failures(node, batch, known_count or 0)
   if #failures > 0 then ok, message, code = store_failures(failures) end

@@ -18,6 +18,7 @@ local DERIVED <const> = "the update changes the field %s, and the step cannot de
 ---@field private step myco.workflow.step
 ---@field private effect myco.workflow.step_effect
 ---@field private keys table<string, true> The key fields of the destinations, by their names after the step.
+---@field private needs_operation boolean A destination would store a delete without `_op` over the deleted row.
 ---@field private old_steps any? The compiled step that changes `_old`.
 local ChangeFields <const> = {}
 ChangeFields.__index = ChangeFields
@@ -45,6 +46,27 @@ local function keys_after(step, keys)
   return keys
 end
 
+-- Returns whether a step's option, which may be a Lua function, contains the name `_op`.
+local function mentions_operation(value)
+  if type(value) == "function" then value = select(2, pcall(string.dump, value, true)) end
+  for key, member in pairs(type(value) == "table" and value or {}) do
+    if key ~= "where" and mentions_operation(member) then return true end
+  end
+  return type(value) == "string" and value:find "%f[_]_op" ~= nil
+end
+
+-- Returns whether an earlier step derives a field from `_op`, such as a flag for deleted rows.
+local function is_operation_saved(step)
+  for _, earlier in ipairs(step.after) do
+    local effect <const> = earlier.role == "transform" and step_effects.of(earlier)
+    local may_assign <const> = earlier.fn or effect and (effect.assigned or effect.is_unknown)
+    if may_assign and mentions_operation(earlier.fn or earlier.options) or is_operation_saved(earlier) then
+      return true
+    end
+  end
+  return false
+end
+
 local function renaming_function(new_names)
   return function(change)
     local old <const>, values <const> = change._old, {}
@@ -70,61 +92,86 @@ local function step_for_old(step, effect)
 end
 
 -- Returns the reason why a change cannot pass a step that removes fields, or nil.
-local function check_removal(effect, operation, old, unchanged)
-  local kept <const> = effect.kept
-  local loses_operation <const> = kept and not kept._op or effect.removed and effect.removed._op
-  if loses_operation and (old or operation == "delete" or operation == "truncate") then
-    return REMOVED:format("_op", operation)
+local function check_removal(self, operation, has_new_key, unchanged)
+  local kept <const>, removed <const> = self.effect.kept, self.effect.removed
+  if kept and not kept._op or removed and removed._op then
+    if not self.needs_operation then return nil end
+    if has_new_key or operation == "delete" or operation == "truncate" then return REMOVED:format("_op", operation) end
   end
-  if kept and old and not kept._old then return REMOVED:format("_old", operation) end
+  if kept and has_new_key and not kept._old then return REMOVED:format("_old", operation) end
   for field in pairs(unchanged and kept and not kept._unchanged and kept or {}) do
     if unchanged:find(json.encode(field), 1, true) then return REMOVED:format("_unchanged", operation) end
   end
   return nil
 end
 
-local function find_lost_change(self, batch, olds)
-  local unchanged <const>, first_row, first_reason = batch:column "_unchanged", math.maxinteger, nil
-  for row, operation in pairs(batch:column "_op") do
-    local reason <const> = operation and row < first_row
-      and check_removal(self.effect, operation, olds[row], unchanged[row])
-    if reason then first_row, first_reason = row, reason end
+-- Returns the rows whose `_old` differs in a key field. If the key is unknown, these are all rows with `_old`.
+local function rows_with_new_key(self, batch, olds)
+  if not next(self.keys) or not next(olds) then return olds end
+  local rows <const> = {}
+  for key in pairs(self.keys) do
+    local values <const> = batch:column(key)
+    for row, old_value in pairs(batch:column("_old." .. key)) do
+      if old_value and old_value ~= values[row] then rows[row] = true end
+    end
   end
-  return first_reason and first_row, first_reason
+  return rows
 end
 
--- Finds an update that changes a field from which the step derives a key.
-local function find_derived_key_change(self, batch)
+local function find_lost_changes(self, batch, olds)
+  local unchanged <const>, has_new_key <const> = batch:column "_unchanged", rows_with_new_key(self, batch, olds)
+  local reasons <const> = {}
+  for row, operation in pairs(batch:column "_op") do
+    reasons[row] = operation and check_removal(self, operation, has_new_key[row], unchanged[row]) or nil
+  end
+  return reasons
+end
+
+-- Finds the updates that change a field from which the step derives a key.
+local function find_derived_key_changes(self, batch)
+  local reasons <const> = {}
   for key in pairs(self.keys) do
     local formula <const> = not self.effect.assigned["_old." .. key] and self.step.options.fields[key] or ""
     for field in formula:gmatch "[%w_\128-\255]+" do
       local values <const> = batch:column(field)
       for row, old_value in pairs(batch:column("_old." .. field)) do
-        if old_value and old_value ~= values[row] then return row, DERIVED:format(field, key, key) end
+        if old_value and old_value ~= values[row] then reasons[row] = DERIVED:format(field, key, key) end
       end
     end
   end
-  return nil
+  return reasons
 end
 
 --- Prepares a batch that is about to enter the step.
 ---@param batch myco.record.batch
+---@return table<integer, string>? reasons Why a destination would miss a change, by row.
+function ChangeFields:prepare(batch)
+  if not next(batch:keyed { "_op" }) then return nil end
+  local olds <const> = batch:keyed { "_old" }
+  if self.effect.kept or self.effect.removed then return find_lost_changes(self, batch, olds) end
+  if next(olds) and self.old_steps then
+    self.old_steps:run(batch)
+  elseif next(olds) and self.effect.assigned then
+    return find_derived_key_changes(self, batch)
+  end
+end
+
+--- Fails if a change that prepare() has found is still in the batch, after the steps that may have filtered it out.
+---@param batch myco.record.batch
+---@param reasons table<integer, string>
 ---@param at { part: string, place: string? }
 ---@return true?
 ---@return string? message
 ---@return string? code
-function ChangeFields:prepare(batch, at)
-  if not next(batch:keyed { "_op" }) then return true end
-  local olds <const>, row, reason = batch:keyed { "_old" }, nil, nil
-  if self.effect.kept or self.effect.removed then
-    row, reason = find_lost_change(self, batch, olds)
-  elseif next(olds) and self.old_steps then
-    self.old_steps:run(batch)
-  elseif next(olds) and self.effect.assigned then
-    row, reason = find_derived_key_change(self, batch)
+function ChangeFields:verify(batch, reasons, at)
+  if not next(reasons) then return true end
+  local lines <const>, last_row <const> = batch:sample(1, batch:count())
+  for row = 1, last_row do
+    if lines[row] and reasons[row] then
+      return nil, ("%s: %s: %s"):format(self.step.name, positions.locate(batch, at, row), reasons[row]), "EINVAL"
+    end
   end
-  if not row then return true end
-  return nil, ("%s: %s: %s"):format(self.step.name, positions.locate(batch, at, row), reason), "EINVAL"
+  return true
 end
 
 --- Returns whether batches must be prepared before a transform. A hidden value must not stay readable in `_old`, so
@@ -149,7 +196,11 @@ function M.new(engine, step)
   if old_step then old_steps, message, code = engine:steps { old_step } end
   if old_step and not old_steps then return nil, message, code end
   local keys <const> = keys_after(step) or {}
-  return setmetatable({ step = step, effect = effect, keys = keys, old_steps = old_steps }, ChangeFields)
+  -- Records without `_op` are appended if the destination has no key, or if its key includes the time of the change.
+  local needs_operation <const> = next(keys) ~= nil and not keys._time and not is_operation_saved(step)
+  return setmetatable({
+    step = step, effect = effect, keys = keys, needs_operation = needs_operation, old_steps = old_steps,
+  }, ChangeFields)
 end
 
 return M

@@ -100,11 +100,14 @@ describe("the log destination", function()
     end)
 
     it(name .. " isolates the records for which a request is rejected", function()
+      local status <const> = name == "otlp" and 413 or 400
       respond = function(request)
         if #numbers_in(request) > 4 then return { status = 413 } end
-        return request.body:find "m6;" and { status = 400, body = "too old\n" } or accept(request)
+        return request.body:find "m6;" and { status = status, body = "too old\n" } or accept(request)
       end
-      assert.same({ true, { { row = 6, reason = "400: too old" } } }, { open(name)(records(9)) })
+      local failures <const> = select(2, assert(open(name)(records(9))))
+      assert.same({ 1, 6 }, { #failures, failures[1].row })
+      assert.matches(status .. ": too old", failures[1].reason)
       assert.same({ { 1, 2, 3, 4 }, { 5 }, { 7, 8, 9 } }, { sent()[2], sent()[5], sent()[7] })
     end)
 
@@ -209,6 +212,20 @@ describe("the log destination", function()
     assert.same({ true, {} }, { open("elasticsearch", { id_field = "id" }) '{"_op":"delete","id":2}\n' })
   end)
 
+  for reason, options in pairs {
+    ["create only appends"] = { action = "create" }, ["contains a date"] = { index = "logs-{at:%Y}" },
+    ["lacks a field"] = { index = "logs-{app}" },
+  } do
+    it("elasticsearch stops at a delete that cannot reach its document: " .. reason, function()
+      options.id_field = "id"
+      for _, change in ipairs { '"_op":"delete"', '"_op":"update","_old":{"id":1}' } do
+        local line <const> = ('{%s,"id":2,"at":"2024-05-01T10:00:00Z"}\n'):format(change)
+        assert.matches(reason .. ".*changes = false", (select(2, open("elasticsearch", options)(line))))
+      end
+      assert.same({}, requests)
+    end)
+  end
+
   it("elasticsearch waits at the cluster's shard limit", function()
     local write <const>, failure <const> = open "elasticsearch", {
       type = "validation_exception", reason = "Validation Failed: 1: this action would add [2] shards, but this "
@@ -231,9 +248,12 @@ describe("the log destination", function()
       respond = function() return { status = status } end
       assert.equal(code, select(3, write(records(1))))
     end
-    respond = function(request) return { status = request.body:find "m2;" and 500 or 200, body = "" } end
-    local done <const>, failures <const> = write(records(3))
-    assert.same({ true, 1, 2 }, { done, #failures, failures[1].row })
+    for status, expected in pairs { [400] = { 1, 3 }, [500] = { 1, 3 }, [413] = { 5, 1 } } do
+      respond = function(request) return { status = request.body:find "m2;" and status or 200, body = "" } end
+      local sent_before <const> = #requests
+      local failures <const> = select(2, assert(write(records(3))))
+      assert.same(expected, { #requests - sent_before, #failures }, status)
+    end
   end)
 
   it("otlp maps trace IDs and severities", function()

@@ -26,9 +26,11 @@ local OPTIONS <const> = {
 
 -- Limits the response to what read_item() needs.
 local RESPONSE_FILTER_QUERY <const> = "filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,"
-  .. "items.*.error.caused_by.reason"
+  .. "items.*.error.caused_by.reason,items.delete._index"
 
 local DELETE_ACTION <const> = '{"delete":{'
+local CANNOT_DELETE <const> = "cannot delete the row's document, because %s: write to a single index with the action "
+  .. "index, filter out such changes, or set changes = false to store them as documents"
 local INDEX_ERRORS <const> = { index_closed_exception = true, cluster_block_exception = true }
 
 -- Returns whether an error with a 4xx status is the fault of the index or the cluster, and not of the record. The shard
@@ -43,11 +45,21 @@ local function open(options, context)
   if not index then return nil, "index: " .. message end
   return {
     index = index, id_field = options.id_field, action = options.action or options.id_field and "index" or "create",
+    is_dated = options.index:find "{[^{}]*:[^{}]*%%" or options.index:find "^<",
   }
 end
 
--- The action `create` never changes a document, so it stores change records as a log.
-local function change_key(options) return options.changes and options.action ~= "create" and options.id_field or nil end
+local function change_key(options) return options.changes and options.id_field or nil end
+
+local function removal_check(state, batch)
+  local index_names <const> = state.index:render(batch)
+  return function(row)
+    local obstacle <const> = state.action == "create" and "the action create only appends"
+      or state.is_dated and "`index` contains a date, so the document may be in another index"
+      or not index_names[row] and "the record lacks a field that `index` needs"
+    return obstacle and CANNOT_DELETE:format(obstacle) or nil
+  end
+end
 
 local function is_valid_id(id) return id and id ~= "" and utf8.len(id) end
 
@@ -99,16 +111,42 @@ local function parse_item_result(item)
   if result.status >= 200 and result.status < 300 and not result.error then return false end
   if result.status == 404 and item.delete then return false end -- The document or its index is already gone.
   local code <const> = bulk_sender.retry_code(result.status) or is_server_fault(result.error) and "EDENIED" or nil
-  return { reason = ("%d: %s"):format(result.status, describe_error(result.error) or "no reason"), code = code }
+  local reason <const> = describe_error(result.error) or "no reason"
+  if item.delete and not code then -- A data stream, for example, rejects deletes.
+    return { reason = ("%d: %s"):format(result.status, CANNOT_DELETE:format("of " .. reason)), code = "EDENIED" }
+  end
+  return { reason = ("%d: %s"):format(result.status, reason), code = code }
 end
 
-local function read_response(response, count)
+local function escape_byte(byte) return ("%%%02X"):format(byte:byte()) end
+
+-- Returns why a delete through an alias may have missed the document, or false. It reaches only the write index.
+local function check_alias(sender, alias)
+  local response <const>, message <const> = sender:get(("/%s/_alias"):format((alias:gsub("[^%w._-]", escape_byte))))
+  local indexes <const> = response and response.status == 200 and json.decode(response.body)
+  if type(indexes) ~= "table" then
+    local reason <const> = ("%s: cannot list the indexes of the alias %s to verify a delete: grant the privilege to "
+      .. "read its aliases, or name the index itself"):format(response and response.status or message, alias)
+    return { reason = reason, code = response and bulk_sender.retry_code(response.status) or "EBUSY" }
+  end
+  local obstacle <const> = ("the alias %s has several indexes"):format(alias)
+  return next(indexes, (next(indexes))) ~= nil
+    and { reason = "200: " .. CANNOT_DELETE:format(obstacle), code = "EDENIED" }
+end
+
+local function read_response(response, count, entries, sender)
   local decoded <const> = json.decode(response.body)
   if type(decoded) ~= "table" or type(decoded.items) ~= "table" or #decoded.items ~= count then return nil end
-  local item_results <const>, has_error = {}, false
+  local item_results <const>, alias_results <const>, has_error = {}, {}, false
   for i, item in ipairs(decoded.items) do
-    local result <const> = parse_item_result(item)
+    local result = parse_item_result(item)
     if result == nil then return nil end
+    local name <const> = not result and item.delete and item.delete._index
+      and json.decode(entries[i].data).delete._index
+    if name and name ~= item.delete._index then
+      if alias_results[name] == nil then alias_results[name] = check_alias(sender, name) end
+      result = alias_results[name]
+    end
     item_results[i], has_error = result or nil, has_error or result or item.delete and item.delete.error
   end
   if decoded.errors == true and not has_error then return nil end
@@ -133,5 +171,5 @@ return bulk_sender.destination {
   content_type = "application/x-ndjson",
   authorization = function(options) return options.api_key and "ApiKey " .. options.api_key end,
   open = open, encoder = new_encoder, body = build_body, read = read_response, explain = explain_error,
-  change_key = change_key, error_code = error_code,
+  change_key = change_key, removal_check = removal_check, error_code = error_code,
 }

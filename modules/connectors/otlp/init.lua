@@ -188,11 +188,14 @@ local function error_code(response)
   return response.status ~= 500 and bulk_sender.retry_code(response.status) and "EINVAL" or nil
 end
 
+-- OTLP forbids sending rejected records again. After 413, the receiver has not read them.
+local function may_split(response) return response.status == 413 end
+
 return bulk_sender.destination {
   name = "otlp", title = "OpenTelemetry logs (OTLP)",
   doc = "Sends records as logs to an OpenTelemetry collector or another OTLP/HTTP receiver.",
   options = OPTIONS, api = "OTLP over HTTP", path = "/v1/logs", content_type = PROTOBUF_CONTENT_TYPE,
   check = function(options) return select(2, log_fields.labels(options, "resource", "resource_fields")) end,
   open = open, encoder = new_encoder, body = build_body, read = read_response, explain = explain_error,
-  error_code = error_code,
+  error_code = error_code, may_split = may_split,
 }

@@ -74,10 +74,12 @@ local COMMON_OPTIONS <const> = {
 ---@field open fun(options: table, context: table): table?, string? Returns the state to pass to `encoder`, or an error.
 ---@field encoder fun(state: table, batch: myco.record.batch, changes: myco.keyed_changes): myco.bulk_sender.encode
 ---@field change_key (fun(options: table): string?)? Returns the key field, if change records are applied.
+---@field removal_check (fun(state: table, batch: myco.record.batch): myco.keyed_changes.removal_check)?
 ---@field error_code (fun(response: table): string?)? Replaces M.retry_code() for the response to a request.
+---@field may_split (fun(response: table): boolean)? Whether a rejected request may be sent again in halves (default).
 ---@field body fun(entries: myco.bulk_sender.entry[]): string
----@field read fun(response: table, count: integer): table<integer, myco.bulk_sender.result>?, string? Reads a 2xx
---- response. Returns the results by index and an optional warning, or nil if the response does not confirm the request.
+---@field read fun(response: table, count: integer, entries: table, sender: myco.bulk_sender): table?, string? Reads a
+--- 2xx response. Returns the results by index and an optional warning, or nil if it does not confirm the request.
 ---@field explain (fun(response: table): string?)? Extracts the message from an error response.
 
 ---@class myco.bulk_sender.job Tracks the delivery of one batch across retries.
@@ -210,6 +212,15 @@ function BulkSender:post(entries)
   }
 end
 
+--- Requests another resource of the server, with the same credentials.
+---@param path string Replaces the protocol's path.
+function BulkSender:get(path)
+  local headers <const>, base_url <const> = merge_tables(self.headers), self.url:match "^[^?]*"
+  headers["content-encoding"] = nil
+  local url <const> = base_url:sub(1, -#self.protocol.path - 1) .. path
+  return self.client:request { method = "GET", url = url, headers = headers }
+end
+
 -- Makes text from the server safe to log: removes secrets, line breaks and invalid UTF-8, and limits the length.
 function BulkSender:sanitize(message)
   local line <const> = redact.text(message:sub(1, 1 << 16), self.secrets):gsub("%s+", " "):sub(1, REASON_LENGTH_MAX)
@@ -235,7 +246,14 @@ function BulkSender:error_message(response)
   return ("the endpoint %s %s with status %s"):format(self.shown_url, status_phrase, self:describe(response))
 end
 
-local function change_key(self) return self.protocol.change_key and self.protocol.change_key(self.options) end
+local function read_changes(self, batch)
+  local protocol <const> = self.protocol
+  local changes <const> = keyed_changes.read(batch, protocol.change_key and protocol.change_key(self.options))
+  if protocol.removal_check and (next(changes.deletes) or next(changes.old_keys)) then
+    keyed_changes.check_removals(changes, protocol.removal_check(self.state, batch))
+  end
+  return changes
+end
 
 local function error_code(protocol, response)
   if protocol.error_code then return protocol.error_code(response) end
@@ -291,15 +309,18 @@ function BulkSender:apply_results(job, results)
     :format(self.shown_url, self:sanitize(retry_cause.reason)), retry_cause.code
 end
 
--- Splits a rejected request in two, to find the invalid records. If it has only one record, marks that one as failed.
+-- Splits a rejected request in two, to find the invalid records. If it cannot be split, its records fail.
 function BulkSender:split(job, response)
   local entries <const> = table.remove(job.requests)
   local half_count <const> = #entries // 2
-  if half_count == 0 then
+  if half_count == 0 or self.protocol.may_split and not self.protocol.may_split(response) then
     local reason = self:describe(response)
     if reason == tostring(response.status) then reason = "the endpoint rejects the record with status " .. reason end
     if response.status == 413 then reason = reason .. " (the record is larger than the server's limit)" end
-    job.failures[#job.failures + 1] = { row = entries[1].row, reason = reason }
+    if half_count > 0 then
+      reason = ("%s (all %d records of the request fail, and some may have been stored)"):format(reason, #entries)
+    end
+    for _, entry in ipairs(entries) do job.failures[#job.failures + 1] = { row = entry.row, reason = reason } end
   else
     job.requests[#job.requests + 1] = table.move(entries, half_count + 1, #entries, 1, {})
     job.requests[#job.requests + 1] = table.move(entries, 1, half_count, 1, {})
@@ -313,7 +334,8 @@ function BulkSender:handle_response(job, response)
     if code then return nil, self:error_message(response), code end
     return self:split(job, response)
   end
-  local results <const>, warning <const> = self.protocol.read(response, #job.requests[#job.requests])
+  local entries <const> = job.requests[#job.requests]
+  local results <const>, warning <const> = self.protocol.read(response, #entries, entries, self)
   if not results then return nil, self:error_message(response), "EDENIED" end
   if warning and warning ~= self.warning then
     self.warning = warning
@@ -335,8 +357,8 @@ end
 
 function BulkSender:write(batch, at)
   if not self.job or self.job.at ~= at then
-    local changes <const>, message, code = keyed_changes.read_or_stop(batch, change_key(self), at)
-    if not changes then return nil, message, code end
+    local changes <const> = read_changes(self, batch)
+    if changes.problem then return keyed_changes.stop(changes, batch, at) end
     self.job = self:prepare(batch, changes)
     self.job.at = at
   end
@@ -363,7 +385,7 @@ local function dry_run(protocol, options, context, batch)
   if not response then return nil, message end
   if response.status >= 300 and M.retry_code(response.status) then return nil, sender:error_message(response) end
   if not batch then return {} end
-  local changes <const> = keyed_changes.read(batch, change_key(sender))
+  local changes <const> = read_changes(sender, batch)
   return changes.problem and { changes.problem } or sender:prepare(batch, changes).failures
 end
 

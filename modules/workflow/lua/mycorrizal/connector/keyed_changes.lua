@@ -25,6 +25,12 @@ local NO_KEY <const> = "cannot apply a delete without the key field %s: use the 
 ---@field old_keys table<integer, string> The record's row had this key before, which must be deleted first.
 ---@field problem { row: integer, reason: string }? The first change that cannot be applied.
 
+local function note_problem(changes, row, reason)
+  if reason and not (changes.problem and changes.problem.row <= row) then
+    changes.problem = { row = row, reason = reason }
+  end
+end
+
 --- Returns the changes in a batch.
 ---@param batch myco.record.batch
 ---@param key_field string? Without it, all records are ordinary records.
@@ -49,11 +55,30 @@ function M.read(batch, key_field, value_field)
     elseif operation == "update" and old_keys[row] and old_keys[row] ~= keys[row] then
       changes.old_keys[row] = old_keys[row]
     end
-    if reason and not (changes.problem and changes.problem.row < row) then
-      changes.problem = { row = row, reason = reason }
-    end
+    note_problem(changes, row, reason)
   end
   return changes
+end
+
+---@alias myco.keyed_changes.removal_check fun(row: integer): string? Returns why a row's key cannot be removed.
+
+--- Sets the problem of `changes` if the destination cannot remove one of the keys.
+---@param changes myco.keyed_changes
+---@param check myco.keyed_changes.removal_check
+function M.check_removals(changes, check)
+  for row in pairs(changes.deletes) do note_problem(changes, row, check(row)) end
+  for row in pairs(changes.old_keys) do note_problem(changes, row, check(row)) end
+end
+
+--- Returns the results with which write() stops the workflow at the problem of `changes`.
+---@param changes myco.keyed_changes
+---@param batch myco.record.batch
+---@param at table The batch's position, as passed to write().
+---@return nil
+---@return string message
+---@return string code
+function M.stop(changes, batch, at)
+  return nil, ("%s: %s"):format(positions.locate(batch, at, changes.problem.row), changes.problem.reason), "ERANGE"
 end
 
 --- Like read(), but returns the results with which write() stops the workflow if a change cannot be applied.
@@ -67,7 +92,7 @@ end
 function M.read_or_stop(batch, key_field, at, value_field)
   local changes <const> = M.read(batch, key_field, value_field)
   if not changes.problem then return changes end
-  return nil, ("%s: %s"):format(positions.locate(batch, at, changes.problem.row), changes.problem.reason), "ERANGE"
+  return M.stop(changes, batch, at)
 end
 
 return M

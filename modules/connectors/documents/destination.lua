@@ -103,6 +103,7 @@ function M.would(options, context, batch)
   return rejected
 end
 
+---@param self table The handle from open(), whose `options` are values and not declarations.
 function M.write(self, batch, at)
   local changes <const>, problem, problem_code =
     keyed_changes.read_or_stop(batch, self.options.changes and self.options.name, at, self.options.content)

@@ -59,7 +59,7 @@ function M.is_format_provisional(tail)
 end
 
 --- Detects the format of a file. The other parameters and the results are those of format_detection.detect().
----@param tail connectors.file.tail
+---@param tail connectors.file.tail|connectors.file.compressed_tail
 ---@param format_options table
 ---@param is_last boolean
 ---@param waits_for_newline boolean

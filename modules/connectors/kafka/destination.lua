@@ -229,6 +229,7 @@ local function encode_batch(self, batch, schemas)
   return (self.client.handle:draft(batch, self.options, self.routes))
 end
 
+---@param self table The handle from open(), whose `options` are values and not declarations.
 function M.write(self, batch, batch_position)
   -- A message with only the field `value` cannot describe a truncate or an unchanged value.
   local key <const>, value <const> = self.options.key, self.options.value

@@ -204,8 +204,9 @@ function M.parse(tokens, database, settings, find_definition)
   local has_ignore <const> = tokens:accept "ignore" -- ALTER IGNORE deletes the rows that violate a new constraint.
   if not tokens:accept "table" then return {} end
   tokens:accept("if", "exists")
-  local alteration <const> = M.new(tokens:read_table_name(database), has_ignore)
-  local actions <const>, old <const> = { alteration }, find_definition(alteration)
+  local table_name <const> = tokens:read_table_name(database)
+  local old <const>, alteration <const> = find_definition(table_name), M.new(table_name, has_ignore)
+  local actions <const> = { alteration }
   alteration.definition = {
     columns = merge_tables(old and old.columns), foreign_keys = merge_tables(old and old.foreign_keys),
   }

@@ -293,12 +293,14 @@ end
 local function blame_foreign_table(session, context, relations, published, message)
   local owned <const> = query_oids(session, "select oid from pg_class where pg_has_role(relowner, 'usage') "
     .. "and relkind in ('r', 'p')")
-  local is_owned <const>, is_published <const>, culprit, owns_any = oid_set(owned or {}), oid_set(published), nil, false
+  local is_owned <const>, is_published <const>, owns_any = oid_set(owned or {}), oid_set(published), false
+  local culprit ---@type string?
   for _, relation in ipairs(relations) do
     owns_any = owns_any or is_owned[relation.oid]
     if not is_owned[relation.oid] and not is_published[relation.oid] then culprit = culprit or relation.name end
   end
-  return table_errors.check(owns_any and culprit and context or nil, culprit, nil, message, "EDENIED")
+  if not (owns_any and culprit) then return nil, message, "EDENIED" end
+  return table_errors.check(context, culprit, nil, message, "EDENIED")
 end
 
 --- Creates the publication, or updates its list of tables.

@@ -158,7 +158,8 @@ local function apply_cascade(writer, cascade, pending_sql)
 end
 
 local function write_whole_batch(writer, batch_span, groups, failures)
-  local session, pending_sql = writer.session, ""
+  local session <const> = writer.session
+  local pending_sql = "" ---@type string?
   if #groups == 0 or groups[1].what == "cascade" then
     local ok, err, final_results = begin_transaction(writer, batch_span)
     if not ok then return nil, err, final_results end

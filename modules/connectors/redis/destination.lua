@@ -182,6 +182,7 @@ local function first_error(replies)
   end
 end
 
+---@param self table The handle from open(), whose `options` are values and not declarations.
 function M.write(self, batch, batch_position)
   local changes <const>, problem, problem_code =
     keyed_changes.read_or_stop(batch, self.options.changes and self.options.key, batch_position)

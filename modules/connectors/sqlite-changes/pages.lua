@@ -30,11 +30,11 @@ end
 ---@return string? message
 ---@return string? code
 function M.read_truncate(handle, part)
-  local row_count, message, code = begin_copy(handle, part)
-  if row_count then
-    row_count, message, code = handle.session:page(("select 'truncate' as _op, %s as _table"):format(
-      sqlite_session.quote_text(part.captured.name)), handle.context.batch_size, handle.batch, 0)
-  end
+  local ok, message, code = begin_copy(handle, part)
+  if not ok then return nil, message, code end
+  local row_count
+  row_count, message, code = handle.session:page(("select 'truncate' as _op, %s as _table"):format(
+    sqlite_session.quote_text(part.captured.name)), handle.context.batch_size, handle.batch, 0)
   if not row_count then return nil, message, code end
   part.position.key, part.must_truncate = {}, false
   if deep_equal(part.stops[1], part.position) then table.remove(part.stops, 1) end

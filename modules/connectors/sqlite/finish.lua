@@ -15,6 +15,12 @@ local ADVANCE_SQL <const> = [[insert into sqlite_sequence select $name, 0
   where not exists (select 1 from sqlite_sequence where name = $name);
   update sqlite_sequence set seq = max(seq, $value) where name = $name]]
 
+---@class connectors.sqlite.finish_pair: myco.finish.pair
+---@field clauses string[] The definition of each column in the rebuilt table.
+---@field values string[] The expression that fills each column.
+---@field constraints string[]
+---@field counter string? The position of AUTOINCREMENT.
+
 function M.has_type(_, column, type) return column.type == type end
 
 function M.namespaces(_, target, kind) return { kind == "index" and "main" or target.id } end
@@ -29,7 +35,7 @@ function M.plan_sequences(plan)
 end
 
 ---@param plan myco.finish.plan
----@param pair myco.finish.pair
+---@param pair connectors.sqlite.finish_pair
 ---@param columns myco.finish.wanted_column[]
 function M.plan_columns(plan, pair, columns)
   local key <const>, by_name <const> = pair.target.key, {}
@@ -100,11 +106,12 @@ end
 
 --- Called after all objects have been planned.
 ---@param plan myco.finish.plan
----@param pair myco.finish.pair
+---@param pair connectors.sqlite.finish_pair
 function M.complete(plan, pair)
-  local db <const>, has_generated = plan.destination, false
-  for _, column in ipairs(pair.target.columns) do has_generated = has_generated or column.generated end
-  if not pair.is_created or has_generated then
+  local db <const> = plan.destination
+  local generated ---@type string?
+  for _, column in ipairs(pair.target.columns) do generated = generated or column.generated end
+  if not pair.is_created or generated then
     return plan:note(pair, "table", nil, "its columns, defaults, checks and foreign keys stay as you defined them")
   end
   local body <const> = table_body(pair)

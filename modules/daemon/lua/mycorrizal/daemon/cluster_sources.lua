@@ -36,7 +36,7 @@ StreamProxy.__index = StreamProxy
 
 function StreamProxy:info() return call_cluster(self, { verb = "look" }) end
 
----@param options { partition: integer, from: integer, count: integer, wait: any }
+---@param options { partition: integer, from: integer, count: integer, wait: any, bytes: boolean? }
 ---@return myco.delivery[]?
 ---@return string? message
 ---@return string? code

@@ -30,7 +30,9 @@ local function corrupt_directory_error()
   return corrupt_error "the directory of the ZIP archive (its list of files) is corrupt"
 end
 
--- Returns the offset and the size of the central directory.
+---@return { offset: integer, size: integer }?
+---@return string? message
+---@return string? code
 local function find_central_directory(descriptor, size)
   local tail_size <const> = math.min(size, END_OF_CENTRAL_DIR_SIZE + COMMENT_MAX)
   local tail_bytes, message, code = file.read(descriptor, tail_size, size - tail_size)
@@ -41,11 +43,11 @@ local function find_central_directory(descriptor, size)
         local offset <const> = ("<i8"):unpack(tail_bytes, at - 12)
         local zip64_end_record <const> = offset >= 0 and file.read(descriptor, 56, offset) or ""
         if #zip64_end_record == 56 and zip64_end_record:sub(1, 4) == ZIP64_END_SIGNATURE then
-          return ("<i8"):unpack(zip64_end_record, 49), (("<i8"):unpack(zip64_end_record, 41))
+          return { size = ("<i8"):unpack(zip64_end_record, 41), offset = ("<i8"):unpack(zip64_end_record, 49) }
         end
       end
       local directory_size, directory_offset = ("<I4I4"):unpack(tail_bytes, at + 12)
-      return directory_offset, directory_size
+      return { offset = directory_offset, size = directory_size }
     end
   end
   return nil, "the file is not a ZIP archive, or it is truncated", "EUNAVAILABLE"
@@ -77,12 +79,13 @@ end
 ---@return string? code
 function M.open(descriptor)
   local stat <const> = assert(file.stat_open(descriptor))
-  local directory_offset, size, code = find_central_directory(descriptor, stat.size)
-  if not directory_offset then return nil, size, code end
+  local extent, message, code = find_central_directory(descriptor, stat.size)
+  if not extent then return nil, message, code end
+  local directory_offset <const>, size <const> = extent.offset, extent.size
   if size < 0 or directory_offset < 0 or size > CENTRAL_DIR_SIZE_MAX or directory_offset > stat.size - size then
     return corrupt_directory_error()
   end
-  local directory, message
+  local directory
   directory, message, code = file.read(descriptor, size, directory_offset)
   if not directory then return nil, message, code end
   local entries, at = {}, 1

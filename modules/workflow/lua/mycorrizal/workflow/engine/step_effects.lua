@@ -79,7 +79,7 @@ function effects.enrich(options)
 end
 
 --- Returns the effect of a transform.
----@param step myco.workflow.step
+---@param step myco.workflow.step|{ kind: string, options: table }
 ---@return myco.workflow.step_effect
 function M.of(step) return effects[step.kind] and effects[step.kind](step.options) or { is_unknown = true } end
 

@@ -67,6 +67,7 @@ local M <const> = {}
 ---@field table string? The ID of the table that owns it.
 ---@field column string?
 ---@field is_identity boolean?
+---@field users string[]? The ID of the table of each column whose default uses it.
 
 ---@class myco.finish.database
 ---@field engine "postgres"|"mysql"|"mariadb"|"sqlite"

@@ -9,6 +9,7 @@
 --     sends    { workflows = { status, … } }   { id =, answer = } or { id =, message =, code = }
 --              { viewer =, seen = }: a sampled record for a viewer
 
+local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local core <const> = require "mycorrizal.core"
 local definition_origin <const> = require "mycorrizal.workflow.definition.origin"
 local definition_published <const> = require "mycorrizal.workflow.definition.published"
@@ -25,8 +26,6 @@ local FAST_INTERVAL_MS <const>, FAST_PERIOD_MS <const> = 100, 2500
 -- Pause 9 times as long as a report took, so that reports use at most 10% of the time.
 local REPORT_PAUSE_FACTOR <const> = 9
 local NODE_READY_TIMEOUT <const> = "1h"
--- Collect garbage when the heap reaches this percentage of its last live size. Batches allocate little, so it's cheap.
-local GC_PAUSE_PERCENT <const> = 120
 
 ---@class myco.workflow.runner
 ---@field node myco.node
@@ -243,7 +242,7 @@ local function initialize_runner(self)
 end
 
 return function(handle, send, finish, redirect)
-  collectgarbage("incremental", GC_PAUSE_PERCENT)
+  backlog_gc.use_normal_pause()
   local node <const> = node_module.new(handle, false)
   local self = setmetatable({
     node = node, supervisors = {}, paused = {}, send = send, fast_until_ms = 0, took_ms = 0, redirect = redirect,

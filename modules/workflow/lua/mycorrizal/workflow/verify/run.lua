@@ -15,12 +15,14 @@ local M <const> = {}
 local BATCH_BYTES_MAX <const> = 1 << 30
 local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 
----@class myco.verify.result : myco.verify.differences
+---@class myco.verify.outcome
 ---@field table string
 ---@field destination string The name of the step.
 ---@field status "equal"|"different"|"paused"|"unknown"
 ---@field blocked_by string? The error that keeps the workflow from writing the table's records.
 ---@field message string? Why the table was not compared row by row.
+
+---@class myco.verify.result : myco.verify.outcome, myco.verify.differences The outcome of a row-by-row comparison.
 
 ---@class myco.verify.options
 ---@field tables string[] If the list is empty, all tables are compared.
@@ -29,7 +31,7 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@field timeout_ms number How long to wait for a destination whose positions do not change.
 ---@field only_databases boolean? Omit the destinations that do not apply changes to a database.
 ---@field memory integer? See table_comparison.lua.
----@field report fun(result: myco.verify.result)
+---@field report fun(result: myco.verify.outcome)
 
 --- Returns the reason why a destination cannot be compared with the source, or nil if it can.
 ---@param source_step myco.workflow.step

@@ -147,7 +147,8 @@ local function read_response(response, count, entries, sender)
       if alias_results[name] == nil then alias_results[name] = check_alias(sender, name) end
       result = alias_results[name]
     end
-    item_results[i], has_error = result or nil, has_error or result or item.delete and item.delete.error
+    item_results[i] = result or nil
+    if result or item.delete and item.delete.error then has_error = true end
   end
   if decoded.errors == true and not has_error then return nil end
   return item_results

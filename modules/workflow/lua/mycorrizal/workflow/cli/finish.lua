@@ -37,10 +37,12 @@ local function print_event(event, options, shows_destination)
   if event.event == "statement" and options.dry_run then print_line(event.sql .. ";") end
 end
 
--- Runs a stopped workflow to the end of its input. Returns whether it did, or nil if the run failed.
+-- Runs a stopped workflow to the end of its input. Returns whether it did, or nil if it failed or was interrupted.
 local function run_if_stopped(file, path, options)
   if data_directory.is_in_use(path) or not directory.exists(path) then return false end
-  if run_standalone.run(file, merge_tables(options, { once = "true" })) == EXIT_OK then return true end
+  local status <const>, is_interrupted <const> = run_standalone.run(file, merge_tables(options, { once = "true" }))
+  if is_interrupted then return nil end
+  if status == EXIT_OK then return true end
   if data_directory.is_in_use(path) ~= false then return false end -- Another process may have the directory.
 end
 

@@ -60,7 +60,7 @@ local function main(command, file, ...)
     return EXIT_INVALID
   end
   options.connections = resolved_connections
-  return COMMANDS[command](file, options)
+  return (COMMANDS[command](file, options))
 end
 
 return main(...)

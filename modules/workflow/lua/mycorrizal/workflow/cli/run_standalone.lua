@@ -171,6 +171,7 @@ end
 ---@param file string
 ---@param options table The command-line options.
 ---@return integer status
+---@return boolean? is_interrupted A signal has stopped the run.
 function M.run(file, options)
   local _ <close> = setmetatable({}, { __close = sighup_reload.handle_sighup({ file, options.config }, print_error) })
   local plan = definition_plan.load_or_print_errors(file, options.connections)
@@ -199,7 +200,7 @@ function M.run(file, options)
   self.stop_watching()
   cancel_release_timer()
   node:close()
-  return status == "done" and EXIT_OK or EXIT_FAILED
+  return status == "done" and EXIT_OK or EXIT_FAILED, self.stopped
 end
 
 return M

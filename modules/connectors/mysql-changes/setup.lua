@@ -84,6 +84,10 @@ end
 
 local function request_first_copies(handle, tables)
   local start_mode <const>, names <const> = handle.context.start, {}
+  if start_mode == "now" and handle.context.place and handle.options.copy then
+    handle.context.log("warn", "--from now copies no table, and abandons any unfinished copy: use `verify` to find the "
+      .. "tables that lack rows, and `resync` to copy them")
+  end
   if start_mode == "now" or not handle.options.copy then return end
   for _, tbl in ipairs(tables) do
     if start_mode or not is_empty_keyed_table(handle, tbl) then names[#names + 1] = tbl.name end

@@ -162,5 +162,8 @@ return {
   schemas = function(handle) return handle.schemas end,
   copies = list_copies,
   copy_states = function(handle) return handle.copy_states end,
-  splits_transaction = function(handle) return handle.position ~= nil and handle.position.events ~= nil end,
+  -- A table that awaits a copy after a cascade can count as done, although it lacks a part of that transaction.
+  splits_transaction = function(handle)
+    return handle.position ~= nil and (handle.position.events or handle.position.copies) ~= nil
+  end,
 }

@@ -77,6 +77,16 @@ describe("a PostgreSQL destination whose user only owns the tables", function()
     sync "update p set id = 5 where id = 3"
   end)
 
+  it("accepts a table whose primary key is generated", function()
+    start([[create table p (n int, id int generated always as (2 * n) stored primary key);
+      create table c (a int, n int, b int generated always as (n + 1) stored, primary key (a, b))]],
+      "insert into p values (1), (2), (3); insert into c values (1, 1), (1, 2)")
+    sync "update p set n = n + 1 where n = 3; delete from p where n = 1; update c set n = 5 where n = 2"
+    to:ask "delete from c"
+    assert.equal(0, helper.run({ "workflow", "resync", folder .. "/flow.lua", "c" }).status)
+    sync "select"
+  end)
+
   it("does not apply a change that violates a foreign key that only it has", function()
     start("create table p (id int primary key); create table c (id int primary key, p int)", "select")
     to:ask "alter table c add foreign key (p) references p"

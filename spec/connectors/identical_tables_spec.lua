@@ -142,6 +142,31 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
     end)
   end, mysql_changes.CHOSEN_ENGINES)
 
+-- MariaDB allows no generated column in a primary key.
+mysql_changes.each_engine({ describe = describe, pending = pending, setup = setup, teardown = teardown },
+  "a MySQL destination with a generated key", function(server)
+    it("applies copies and changes", function()
+      local folder <const>, source <const>, copy <const> =
+        helper.new_folder(), server():fresh "app", server():fresh "copy"
+      finally(function() helper.remove(folder) end)
+      local function sync(sql)
+        source:ask(sql)
+        workflow.succeed(folder,
+          ('{ "mysql-changes", url = %q, tables = "app.*" }, { "mysql", url = %q }'):format(source.url, copy.url))
+        assert.equal(source:ask "select * from t order by id", copy:ask "select * from t order by id")
+      end
+      for _, database in ipairs { source, copy } do
+        database:ask "create table t (id char(9) as (lower(name)) stored primary key, name char(9), n int unique)"
+      end
+      sync "insert into t (name, n) values ('A', 1), ('B', 2), ('C', 3)"
+      sync [[update t set name = 'D' where n = 1; update t set name = 'b', n = 7 where n = 2; delete from t where n = 3;
+        insert into t (name, n) values ('E', 5)]]
+      copy:ask "update t set n = -n; update t set n = 8 + n; delete from t where id = 'e'"
+      assert.equal(0, helper.run({ "workflow", "resync", folder .. "/flow.lua", "t" }).status)
+      sync "do 0"
+    end)
+  end, { "mysql" })
+
 describe("an SQLite destination with the source's tables", function()
   local folder
 

@@ -47,7 +47,7 @@ describe("postgres-changes", function()
         PARTITIONED .. "alter table u add primary key (id); alter table u1 set unlogged", "public.u1 set logged",
       },
       ["a generated key"] = {
-        "create table u (id int, v int, k int generated always as (id * 2) stored primary key)", "generated column k",
+        "create table u (id int, v int, k int generated always as (id * 2) stored primary key)", "no primary key",
       },
     } do
       it("rejects " .. name, function()

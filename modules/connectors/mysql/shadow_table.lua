@@ -28,13 +28,15 @@ end
 local INDEXES_SQL <const> = [[select index_name, non_unique = 0, column_name from information_schema.statistics
   where table_schema = database() and table_name = '%s' order by index_name, seq_in_index]]
 
+local function column_sql(column)
+  return ("%s %s%s"):format(quote_name(column.name), column.full_type,
+    column.collation and " collate " .. column.collation or "")
+end
+
 -- A deleted row has only its key, so all columns are nullable.
 local function create_deleted_sql(target, name)
   local columns <const> = {}
-  for i, column in ipairs(target.columns) do
-    columns[i] = ("%s %s%s null"):format(quote_name(column.name), column.full_type,
-      column.collation and " collate " .. column.collation or "")
-  end
+  for i, column in ipairs(target.columns) do columns[i] = column_sql(column) .. " null" end
   return ("create table %s (mycorrizal_row bigint auto_increment primary key, %s) engine = InnoDB"):format(
     name, table.concat(columns, ", "))
 end
@@ -70,6 +72,9 @@ function M.create(adapter, shadow)
     session:query(("create table %s like %s; "):format(shadow.name, target.sql) .. INDEXES_SQL:format(shadow.name))
   if not rows then return nil, message, code end
   local clauses <const> = drop_index_clauses(rows, target)
+  for _, column in ipairs(target.columns) do -- A shadow stores the values of a generated key as it receives them.
+    clauses[#clauses + 1] = column.is_computed and ("modify %s not null"):format(column_sql(column)) or nil
+  end
   if shadow.adds_key then
     clauses[#clauses + 1] = create_table.add_key_clauses(adapter, assert(adapter.description))
   end

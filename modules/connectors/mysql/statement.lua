@@ -15,13 +15,13 @@ local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local M <const> = {}
 
 -- Expands `format` for each column of a group, replacing N with the column's name and P with its index, and joins the
--- results. `is_key` selects the key columns (true), the other columns (false) or all (nil).
+-- results. `is_key` selects the key columns (true), the other columns (false), the writable ones ("writable") or all.
 local function format_columns(group, is_key, format, separator, index_offset)
   local column_sqls <const> = {}
   for i, index in ipairs(group.columns) do
     local column = group.part.target.columns[index]
     local substitutions <const> = { N = session.quote_name(column.name), P = tostring(i + (index_offset or 0)) }
-    if is_key == nil or (column.key or false) == is_key then
+    if is_key == nil or (column.key or false) == is_key or is_key == "writable" and not column.is_computed then
       column_sqls[#column_sqls + 1] = format:gsub("%f[%u][NP]%f[%U]", substitutions)
     end
   end
@@ -43,21 +43,34 @@ local function same_key_sql(target)
   return table.concat(conditions, " and "), has_prefix
 end
 
+-- Returns a column that a statement without any other assignment can set to its own value.
+local function writable_column(target)
+  for _, column in ipairs(target.columns) do
+    if not column.is_computed then return session.quote_name(column.name) end
+  end
+end
+
 function sql_builders.put(group)
   local target <const>, tail = group.part.target, ""
   if #target.keys > 0 then
-    local first_key <const> = session.quote_name(target.keys[1])
+    local column <const> = writable_column(target)
     local same_key <const>, has_prefix <const> = same_key_sql(target)
     local assignments = format_columns(group, false, "N = values(N)")
-    if has_prefix then assignments = format_columns(group, nil, "N = values(N)") end
+    if has_prefix then assignments = format_columns(group, "writable", "N = values(N)") end
     if target.has_other_unique then
       assignments = ("%s = if(%s, %s, 1 / 0)%s"):format(
-        first_key, same_key, first_key, assignments ~= "" and ", " .. assignments or "")
+        column, same_key, column, assignments ~= "" and ", " .. assignments or "")
     end
-    tail = " on duplicate key update "
-      .. (assignments ~= "" and assignments or ("%s = %s"):format(first_key, first_key))
+    tail = " on duplicate key update " .. (assignments ~= "" and assignments or ("%s = %s"):format(column, column))
   end
-  return { ("insert into %s (%s) values "):format(target.sql, format_columns(group, nil, "N")), "(", ",", ")", tail }
+  local names <const> = format_columns(group, "writable", "N")
+  local insert <const> = ("insert into %s (%s) "):format(target.sql, names)
+  if names == format_columns(group, nil, "N") then return { insert .. "values ", "(", ",", ")", tail } end
+  return {
+    ("%sselect %s from (select %s from %s where false union all "):format(insert,
+      format_columns(group, "writable", "mycorrizal_P"), format_columns(group, nil, "N as mycorrizal_P"), target.sql),
+    "select ", " union all ", "", ") r" .. tail,
+  }
 end
 
 -- Temporary table for the row to delete, so that its values are compared in the types of their columns. Its one row is
@@ -191,7 +204,7 @@ function sql_builders.move(group)
   local column_count <const> = #group.columns
   return update_join_sql_fragments(group,
     format_columns(group, nil, "N as cP") .. ", " .. format_columns(group, nil, "N as cP", nil, column_count),
-    format_columns(group, nil, "t.N = r.cP", nil, column_count))
+    format_columns(group, "writable", "t.N = r.cP", nil, column_count))
 end
 
 --- Returns the fragments of the statement that writes a group of rows.

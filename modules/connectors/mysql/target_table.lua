@@ -26,6 +26,7 @@ local quote_name <const> = mysql_session.quote_name
 ---@field declared string The type in the form that create_table.lua generates, so that the two can be compared.
 ---@field not_null boolean
 ---@field is_required boolean NOT NULL without a default.
+---@field is_computed boolean A generated column of the key. Its values find rows, but are not written.
 ---@field is_counter boolean AUTO_INCREMENT.
 ---@field is_created boolean The workflow created the table to mirror a source table. See sql/rows.h.
 
@@ -124,9 +125,10 @@ end
 
 local COLUMNS_SQL <const> = [[select column_name, data_type, column_type, character_maximum_length,
     coalesce(datetime_precision, numeric_precision), numeric_scale, is_nullable, extra, column_default, collation_name,
-    column_comment
+    column_comment, generation_expression <> ''
   from information_schema.columns
-  where table_schema = %s and table_name = %s and coalesce(generation_expression, '') = '' order by ordinal_position]]
+  where table_schema = %s and table_name = %s and (coalesce(generation_expression, '') = '' or column_key = 'PRI')
+  order by ordinal_position]]
 
 local TRIGGERS_SQL <const> = [[select group_concat(trigger_name separator ', ') from information_schema.triggers
   where event_object_schema = %s and event_object_table = %s]]
@@ -201,6 +203,15 @@ local function set_key_columns(target, rows, keys)
   return target
 end
 
+-- Records need a value for a generated column only if it is part of the key.
+local function without_unused_generated(rows, index_rows, keys)
+  local is_key <const>, used <const> = {}, {}
+  for _, name in ipairs(keys or {}) do is_key[name] = true end
+  for _, row in ipairs(keys and {} or index_rows) do is_key[row[2] or ""] = is_key[row[2]] or row[1] == "PRIMARY" end
+  for _, row in ipairs(rows) do used[#used + 1] = (row[12] ~= "1" or is_key[row[1]]) and row or nil end
+  return used
+end
+
 --- Reads a destination table's columns and keys from the catalog.
 ---@param session connectors.mysql.session
 ---@param name string
@@ -229,7 +240,7 @@ function M.find(session, name, keys)
   }, {}
   for _, row in ipairs(results[4]) do target.computed[row[1]] = row[2] == "1" or nil end
   for _, row in ipairs(results[6] or {}) do is_json[row[1]:match "^json_valid%(`(.*)`%)$" or ""] = true end
-  for i, row in ipairs(rows) do
+  for i, row in ipairs(without_unused_generated(rows, results[3], keys)) do
     local type <const> = is_json[row[1]] and "json" or row[2]
     local kind, size = kind_and_size(type, row[3], to_integer(row[4]), to_integer(row[5]), to_integer(row[6]))
     if kind == "datetime" and row[11] == UTC_COMMENT then kind = "timestamp" end
@@ -244,7 +255,7 @@ function M.find(session, name, keys)
       declared = type == "json" and type
         or row[3] .. ((row[11] == UTC_COMMENT or is_json_text) and (" comment '%s'"):format(row[11]) or ""),
       not_null = not_null, is_required = not_null and not row[9] and not auto_increments, is_counter = auto_increments,
-      is_created = target.origin ~= nil,
+      is_created = target.origin ~= nil, is_computed = row[12] == "1",
     }
   end
   return set_key_columns(target, results[3], keys)

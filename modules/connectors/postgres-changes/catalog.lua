@@ -3,6 +3,7 @@
 
 local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
+local replica_identity <const> = require "connectors.postgres-changes.replica_identity"
 
 local M <const> = {}
 
@@ -81,6 +82,8 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'nam
   'file', c.relfilenode, 'width', c.relnatts,
   'key', coalesce((select string_agg(k::text, ' ') from pg_index i, unnest((i.indkey::int2[])[0:i.indnkeyatts - 1]) k
     where i.indrelid = c.oid and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end
+      and ]] .. replica_identity.IS_PUBLISHED_INDEX .. [[
+
       and not (w.stays_keyless and c.relkind = 'r' and c.relreplident = 'f')), ''),
   'last_dropped', (select coalesce(max(attnum), 0) from pg_attribute where attrelid = c.oid and attisdropped),
   'columns', (select coalesce(json_object_agg(a.attname, json_build_object('number', a.attnum,

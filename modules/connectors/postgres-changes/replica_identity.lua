@@ -18,6 +18,10 @@ M.OPTIONS = {
 --- Sets a short lock timeout, because the application's queries wait behind a lock request. The source retries later.
 M.SHORT_LOCK_TIMEOUT_SQL = "set local lock_timeout = '200ms'; "
 
+--- The condition that the index `i` of the table `c` has no generated column, which PostgreSQL would not publish.
+M.IS_PUBLISHED_INDEX = [[not exists (select from pg_attribute g
+  where g.attrelid = c.oid and g.attgenerated <> '' and g.attnum = any ((i.indkey::int2[])[0:i.indnkeyatts - 1]))]]
+
 -- Selects each table and then all its partitions, with the columns of the index that identifies their rows.
 local TABLES_AND_PARTITIONS_SQL <const> = [[
 with recursive tree(root, oid) as (
@@ -33,7 +37,8 @@ select tree.root, json_strip_nulls(json_build_object('oid', c.oid::int8, 'name',
     where attrelid = c.oid and attgenerated <> '' and not attisdropped)))
 from tree join pg_class c on c.oid = tree.oid join pg_namespace n on n.oid = c.relnamespace
   left join pg_index i on i.indrelid = c.oid and i.indisvalid
-    and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end
+    and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end and ]] .. M.IS_PUBLISHED_INDEX .. [[
+
 order by c.oid <> tree.root, c.oid]]
 
 local OTHER_INDEX_ADVICE <const> = "create a unique index on other NOT NULL columns and run: alter table %s replica "
@@ -52,16 +57,10 @@ local function deferrable_key_message(member)
 end
 
 local function generated_column_problem(member, version)
-  for _, name in ipairs(member.generated) do
-    if contains(member.key, name) then
-      return ("the key of %s contains the generated column %s, which PostgreSQL does not publish. Choose another "
-        .. "primary key, or " .. OTHER_INDEX_ADVICE):format(member.name, name, member.sql)
-    end
-  end
   if member.identity ~= "f" and not member.needs_full or not member.generated[1] or version < 180000 then return nil end
   return ("%s uses replica identity full and has the generated column %s: PostgreSQL rejects updates and deletes on "
-    .. "such a table once it is published. Give the table a primary key, and run: alter table %s replica identity "
-    .. "default"):format(member.name, member.generated[1], member.sql)
+    .. "such a table once it is published. Give the table a primary key without generated columns, and run: alter "
+    .. "table %s replica identity default"):format(member.name, member.generated[1], member.sql)
 end
 
 local function find_storage_problem(member)

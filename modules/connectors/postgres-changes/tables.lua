@@ -2,6 +2,7 @@
 
 local core <const> = require "mycorrizal.core"
 local errors <const> = require "connectors.postgres.errors"
+local replica_identity <const> = require "connectors.postgres-changes.replica_identity"
 local table_name <const> = require "connectors.postgres.table_name"
 
 local M <const> = {}
@@ -67,6 +68,8 @@ from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_type t on t.oi
   left join pg_type e on e.oid = coalesce(b.typelem, t.typelem) and coalesce(b.typcategory, t.typcategory) = 'A'
   left join pg_index i on i.indrelid = c.oid
     and case c.relreplident when 'i' then i.indisreplident else i.indisprimary end
+    and ]] .. replica_identity.IS_PUBLISHED_INDEX .. [[
+
 where a.attrelid = %d and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' order by a.attnum]]
 
 local TYPES_SQL <const> = [[select t.oid, format_type(t.oid, null), coalesce(b.typname, t.typname), e.typname

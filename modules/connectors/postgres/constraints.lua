@@ -45,7 +45,8 @@ local IS_NAMED_IN <const> = [[exists (with recursive family as (select k.oid, k.
 -- The source sends the effects of an action too, and these find a row without a key only if it is still unchanged.
 local CHANGES_KEYLESS_ROWS <const> = [[contype = 'f' and not (confdeltype in ('a', 'r') and confupdtype in ('a', 'r'))
   and not exists (select from pg_index
-    where indrelid = conrelid and (indisprimary or indisreplident) and indimmediate)]]
+    where indrelid = conrelid and (indisprimary or indisreplident) and indimmediate and not exists (
+      select from pg_attribute where attrelid = conrelid and attnum = any (indkey) and attgenerated <> ''))]]
 
 local STATE_SQL <const> = [[select to_regclass(%s) is not null, exists (select from pg_constraint
   where conrelid = to_regclass(%s) and quote_ident(conname) = %s)]]

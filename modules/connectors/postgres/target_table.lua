@@ -153,7 +153,10 @@ function M.find(session, name, keys)
   if not keys then
     keys, err = session:execute(KEY_COLUMNS_SQL:format(session:quote_text(sql)))
     if not keys then return nil, errors.explain(err) end
-    for i, row in ipairs(keys) do keys[i] = row[1] end
+    for i, row in ipairs(keys) do
+      keys[i], target.computed_key = row[1], target.computed_key or target.generated[row[1]] and row[1]
+    end
+    if target.computed_key then keys = {} end
   end
   for i, key in ipairs(keys) do
     if not columns_by_name[key] then return nil, schema.no_column(target, key), "ENOTFOUND" end

@@ -21,13 +21,14 @@ local IN_DELETED <const> = "exists (select 1 from $deleted s where $same)"
 local function expand(template, values) return (template:gsub("%$(%l+)", values)) end
 
 local function template_values(session, dialect, target, shadow)
-  local lists <const> = { same = {}, equal = {}, assignments = {}, written = {}, all = {}, merged = {} }
+  local lists <const> = { same = {}, equal = {}, assignments = {}, written = {}, all = {}, stored = {}, merged = {} }
   for _, column in ipairs(target.columns) do
     local name <const>, is_written <const> = dialect.quote_name(session, column.name), shadow.columns[column.name]
     table.insert(lists.all, name)
     table.insert(lists.merged, (is_written and "s." or "t.") .. name)
     if column.key then table.insert(lists.same, ("t.%s = s.%s"):format(name, name)) end
-    if is_written then
+    if not column.is_computed then table.insert(lists.stored, name) end
+    if is_written and not column.is_computed then
       table.insert(lists.written, name)
       table.insert(lists.equal, expand(dialect.is_equal(column), { name = name }))
       if not column.identity then table.insert(lists.assignments, expand(dialect.assignment, { name = name })) end
@@ -50,7 +51,7 @@ local function reinsert_statements(dialect)
   return "delete from $deleted",
     "insert into $deleted ($all) select $merged from $only t join $shadow s on $same where $differs",
     dialect.delete .. " where " .. IN_DELETED,
-    insert_sql(dialect, "all") .. " select $all from $deleted"
+    insert_sql(dialect, "stored") .. " select $stored from $deleted"
 end
 
 local function changes_identity(target, shadow)

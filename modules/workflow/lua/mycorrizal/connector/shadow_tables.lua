@@ -314,7 +314,9 @@ end
 -- Returns a stand-in for an adapter. It has the same rows, and writes them to the table `name`.
 local function redirect(adapter, name)
   local columns <const> = {}
-  for i, column in ipairs(adapter.target.columns) do columns[i] = merge_tables(column, { identity = false }) end
+  for i, column in ipairs(adapter.target.columns) do
+    columns[i] = merge_tables(column, { identity = false, is_computed = false })
+  end
   return setmetatable({
     target = merge_tables(adapter.target, {
       table = name, sql = name, only_sql = name, columns = columns, has_other_unique = false, is_referenced = false,

@@ -18,12 +18,16 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field table string
 ---@field key? string[]
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
----is_required: boolean?, is_counter: boolean? }[]
+---is_required: boolean?, is_counter: boolean?, is_computed: boolean?, declared: string?, default: string?,
+---base: string?, removes_nul: boolean?, is_microseconds: boolean? }[]
+---@field keys string[]?
 ---@field id string? the ID by which the `parents` of other tables refer to this table
 ---@field parents string[]? tables that its foreign keys refer to
 ---@field origin string? The source table, if the table was created from a description. See described_table.lua.
 ---@field generated table<string, any>? The generated columns, which `columns` omits.
 ---@field computed table<string, any>? The names of the generated columns. Fields with these names are omitted.
+---@field computed_key string? A generated column of the primary key, because of which the table counts as keyless. That
+--- suits only a source that omits the column, and sends all previous values of a row.
 ---@field has_other_unique boolean? The table has a unique index or an exclusion constraint in addition to the key.
 
 --- The checks of a dry run that depend on the database. None of them changes the database.
@@ -82,6 +86,10 @@ function TableAdapter:load()
   if self.target then return true end
   local target_table, message, code, is_missing = self.find(self.future_key)
   if not target_table then return nil, message, code, is_missing end
+  if target_table.computed_key and self.options.columns == "ignore" then
+    return nil, ('the key of table %s has the generated column %s: set the option `key`, or remove columns = "ignore"')
+      :format(self.options.table, target_table.computed_key), "EINVAL"
+  end
   warn_of_long_names(self, { self.options.table:match "^[^.]*", self.options.table:match "%.([^.]*)$" })
   for _, column in ipairs(target_table.columns) do
     column.removes_nul = self.options.nul == "remove" or nil
@@ -166,7 +174,10 @@ end
 local function encode_rows(self, batch, ...)
   local _, rejected, new_fields = self.rows:take(batch, self.options.columns == "ignore", ...)
   for i = self.source and self.target.computed and not self.target.origin and #new_fields or 0, 1, -1 do
-    if self.target.computed[new_fields[i]] then new_fields[table.remove(new_fields, i)] = nil end
+    local name <const> = new_fields[i]
+    if self.target.computed[name] and name ~= self.target.computed_key then
+      new_fields[table.remove(new_fields, i)] = nil
+    end
   end
   return rejected, new_fields
 end

@@ -156,6 +156,40 @@ changes.each_engine(BUSTED, "foreign key actions in mysql-changes", function(get
     assert.matches("truncate", records_after "update x set id = 0 where id = 99")
   end)
 
+  it("end the copies of a table although updates keep reaching it", function()
+    local database <const> = get_mysql():fresh()
+    database:ask(([[create table x (id int primary key); insert into x select seq from seq_1_to_99;
+      create table c (id int primary key, x int, foreign key (x) references x (id) %s);
+      insert into c select id, id from x]]):format(BOTH))
+    local reader <close> = changes.new(database, { tables = { "c" } })
+    reader.context.linked = function() return { { kind = "sqlite", options = { changes = true }, after = {} } } end
+    reader.replica = changes.replica()
+    local copied_rows = 0
+    for _ = 1, 4 do -- An update follows each batch of copied rows.
+      assert(reader:open())
+      for lines in function() return reader:take() end do
+        local count <const> = select(2, table.concat(lines):gsub('"_op":"copy"', ""))
+        copied_rows = copied_rows + count
+        if count > 0 then database:ask "update x set id = id + 100 order by id limit 1" end
+      end
+      reader:close()
+    end
+    assert.equal(2 * 99, copied_rows)
+    assert.equal("", reader.replica:differences(database, "c"))
+  end)
+
+  it("compare a text key that a cast has given another type", function()
+    local steps <const> = ('%s, { "postgres", url = %q, create = true, casts = { ["char(32)"] = "uuid" } }'):format(
+      source_step(), copies.postgres.url)
+    source:ask(([[create table p (k char(32) collate utf8mb4_bin primary key); insert into p values (md5(1)), (md5(2));
+      create table c (id int primary key, k char(32) collate utf8mb4_bin, foreign key (k) references p (k) %s);
+      insert into c values (1, md5(1)), (2, md5(2))]]):format(BOTH))
+    workflow.succeed(copies.folder, steps)
+    source:ask "delete from p where k = md5(1); update p set k = md5(3)"
+    assert.equal("", copied_tables(select(2, workflow.succeed(copies.folder, steps))))
+    assert.equal("2|t", copies.postgres:ask "select id, k = md5('3')::uuid from c")
+  end)
+
   it("cause a copy where the destinations cannot repeat them", function()
     sync(COLLATED .. ([[; create table a (id int primary key); insert into a values (1), (2);
       create table x (id int primary key, foreign key (id) references a (id) %s); insert into x select * from a;

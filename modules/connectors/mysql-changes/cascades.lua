@@ -17,6 +17,7 @@ local M <const> = {}
 ---@class connectors.binlog.recopy
 ---@field mode connectors.binlog.copy_mode
 ---@field reason string Why the destinations cannot repeat the action.
+---@field needs_snapshot boolean? A copy in chunks is the cause, so another one could be disturbed in the same way.
 
 --- Returns column names as a set, in lower case.
 ---@param names string[]
@@ -138,13 +139,15 @@ local function trace(handle, parent, is_delete, first_obstacle)
     obstacle = obstacle or find_obstacle(handle, key, removes_rows)
     local moves_rows <const> = tbl and has_overlap(key.columns, M.to_set(tbl.description.key))
     -- Rows that are ahead may already have the result of later updates, and rows that move may escape a running copy.
-    if is_assigning and (handle.ahead[key.child] or moves_rows and positions.find_copy(handle.copies, key.child)) then
-      obstacle = obstacle or key.child .. " is being copied"
-    end
+    local disturbs_copy <const> = not obstacle and is_assigning
+      and (handle.ahead[key.child] or moves_rows and positions.find_copy(handle.copies, key.child))
+    if disturbs_copy then obstacle = key.child .. " is being copied" end
     if tbl and obstacle then
       local is_replaced <const> = removes_rows or moves_rows or not tbl.description.key[1]
         or recopies[key.child] and recopies[key.child].mode == "replace"
-      recopies[key.child] = { mode = is_replaced and "replace" or "refresh", reason = obstacle }
+      recopies[key.child] = {
+        mode = is_replaced and "replace" or "refresh", reason = obstacle, needs_snapshot = disturbs_copy and true or nil,
+      }
     end
     if not keys[key] then keys[#keys + 1], keys[key] = key, true end
     if not handle.cascades[key.child] then return end

@@ -5,7 +5,8 @@
 --
 -- A table without a key is read in one snapshot, at the exact log location that the snapshot reflects. MariaDB reports
 -- that location. In MySQL, it lies between the GTIDs before the snapshot and the end of the log after it, so the source
--- uses a snapshot only if the table has no change in that range.
+-- uses a snapshot only if the table has no change in that range. A table with a key is also read like this after an
+-- ON UPDATE action has disturbed its chunks, because steady updates would disturb every further copy in chunks.
 
 local catalog <const> = require "connectors.mysql-changes.catalog"
 local charsets <const> = require "connectors.mysql-changes.charsets"
@@ -80,7 +81,7 @@ end
 
 local function finish_copy(handle, copy)
   positions.set_copy(handle.copies, copy.name, nil)
-  if copy.again then positions.schedule_cascade(handle.copies, copy.name, copy.again) end
+  if copy.again then positions.schedule_cascade(handle.copies, copy.name, copy.again, copy.needs_snapshot) end
   handle.copied_ms[copy.name], handle.chunk_rows = loop.now_ms(), nil
 end
 
@@ -141,7 +142,7 @@ local function discard_batch(handle, copies)
   handle.copies = copies
 end
 
--- ── Tables with a key ──
+-- ── Chunks ──
 
 -- Returns whether queries see all transactions read from the log. The server streams a commit before it is visible.
 local function are_commits_visible(handle)
@@ -180,7 +181,9 @@ local function read_chunk(handle, copy, tbl, last_key)
   end
   local order_terms <const>, where <const> = key_order_by_terms(tbl), { "true" }
   local order_sql <const>, limit <const> = table.concat(order_terms, ", "), handle.chunk_rows or ROWS_INITIAL
-  if copy.rows and copy.order ~= order_sql then return restart_copy(handle, copy.name, "its primary key changed") end
+  if copy.rows and copy.order ~= order_sql then
+    return restart_copy(handle, copy.name, copy.order and "its primary key changed" or "its snapshot was interrupted")
+  end
   last_key = last_key or copy_end_key(handle, tbl, order_terms)
   if copy.key then table.insert(where, columns.key_condition(order_terms, ">", copy.key)) end
   if last_key then table.insert(where, columns.key_condition(order_terms, "<=", last_key)) end
@@ -201,11 +204,11 @@ local function read_chunk(handle, copy, tbl, last_key)
   return true, has_more or row_count == limit
 end
 
--- ── Tables without a key ──
+-- ── Snapshots ──
 
 local function open_table_snapshot(handle, tbl)
   if handle.copy_wait then
-    wait_to_retry(handle, tbl.name, "a moment without commits to it, because it has no primary key")
+    wait_to_retry(handle, tbl.name, "a moment without commits to it, to take a snapshot")
   end
   handle.copy_wait = handle.copy_wait or { since_ms = loop.now_ms() }
   local session <const>, server <const> = server_status.connect(handle.address)
@@ -296,7 +299,7 @@ function M.run_next_step(handle, copy)
     handle.read_until = server_status.binlog_end_location(handle.control)
     return false
   end
-  if not tbl.description.key[1] then
+  if not tbl.description.key[1] or copy.needs_snapshot and not copy.rows then
     if copy.rows then restart_copy(handle, copy.name, "its copy was interrupted, and it has no primary key") end
     open_table_snapshot(handle, tbl)
     return false

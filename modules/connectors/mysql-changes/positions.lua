@@ -39,6 +39,7 @@ local M <const> = {}
 ---@field order string? The key's columns, as an ORDER BY list.
 ---@field is_cascade boolean? A foreign key's action caused the copy.
 ---@field again connectors.binlog.copy_mode? A foreign key cascade changed the table meanwhile, so another copy follows.
+---@field needs_snapshot boolean? The next copy from the first row uses a snapshot, which no cascade can disturb.
 
 --- Returns whether one position precedes another.
 ---@param a connectors.binlog.position
@@ -110,10 +111,12 @@ end
 ---@param copies connectors.binlog.copy[]
 ---@param name string
 ---@param mode connectors.binlog.copy_mode
-function M.schedule_cascade(copies, name, mode)
+---@param needs_snapshot boolean?
+function M.schedule_cascade(copies, name, mode, needs_snapshot)
   local copy <const> = merge_tables(M.find_copy(copies, name) or {
     name = name, is_cascade = true, is_stale = true, reason = "a foreign key may have changed its rows",
   })
+  copy.needs_snapshot = copy.needs_snapshot or needs_snapshot
   if copy.rows then
     copy.again = copy.again == "replace" and "replace" or mode
   else

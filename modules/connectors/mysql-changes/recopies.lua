@@ -47,6 +47,11 @@ local function cascade_reason(recopy)
   return ("the server does not log the rows that foreign keys change, and %s"):format(recopy.reason)
 end
 
+-- Returns whether the table has a snapshot that lacks the changes that the log delivers now.
+local function has_older_snapshot(handle, name)
+  return handle.snapshot and handle.snapshot.is_exact and handle.snapshot.table.name == name
+end
+
 --- Returns whether M.schedule_cascades() would have any effect.
 ---@param handle connectors.binlog.handle
 ---@param recopies table<string, connectors.binlog.recopy>
@@ -56,7 +61,8 @@ function M.needs_scheduling(handle, recopies)
     local copy <const> = positions.find_copy(handle.copies, name)
     if is_allowed(handle, name) then
       local mode <const> = copy and (copy.must_empty and "replace" or not copy.rows and "refresh" or copy.again)
-      if mode ~= "replace" and mode ~= recopy.mode or handle.snapshot and handle.snapshot.table.name == name then
+      if mode ~= "replace" and mode ~= recopy.mode or has_older_snapshot(handle, name)
+        or recopy.needs_snapshot and not copy.needs_snapshot then
         return true
       end
     elseif not handle.warned[copy_disabled_warning(name, cascade_reason(recopy))] then
@@ -77,8 +83,8 @@ function M.schedule_cascades(handle, recopies)
         warn_once(handle, ("%s is copied again whenever necessary, because %s"):format(name, reason))
         handle.postponed[name] = handle.is_past_end
       end
-      positions.schedule_cascade(handle.copies, name, recopy.mode)
-      M.discard_snapshot(handle, name)
+      positions.schedule_cascade(handle.copies, name, recopy.mode, recopy.needs_snapshot)
+      if has_older_snapshot(handle, name) then M.discard_snapshot(handle) end
     else
       warn_once(handle, copy_disabled_warning(name, reason))
     end

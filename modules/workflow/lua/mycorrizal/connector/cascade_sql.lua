@@ -2,6 +2,8 @@
 
 local M <const> = {}
 
+local POSTGRES_TEXT_TYPES <const> = { text = true, varchar = true, bpchar = true, citext = true }
+
 ---@param cascade myco.sql_cascade
 ---@param name string
 ---@return string
@@ -56,6 +58,8 @@ end
 function M.collated(cascade, target, column)
   local collation <const>, sql <const> = column.collation, M.column(cascade, target, column.name)
   if not collation or collation:find "_nopad_bin$" or collation:find "_0900_bin$" then return nil end
+  local base_type <const> = cascade.engine == "postgres" and (find_column(target, column.name) or {}).base
+  if base_type and not POSTGRES_TEXT_TYPES[base_type] then return nil end -- The column has a cast, such as to uuid.
   if cascade.engine ~= "mysql" then return ("rtrim(%s)"):format(sql) end
   if (find_column(target, column.name) or {}).collation == collation then return nil end
   return ("convert(%s using %s) collate %s"):format(sql, collation:match "^%w*", collation:match "^[%w_]*")

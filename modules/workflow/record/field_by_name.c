@@ -29,10 +29,13 @@ int rec_find_by_name(struct rec_batch *batch, const struct rec_row *row, struct 
     uint16_t id = rec_find_field_name_id(batch->keys, name);
     if (id != REC_NO_ID) return rec_find_field(batch, row, id);
     if (row->shape_id != REC_SHAPE_UNKNOWN) return -1;
+    uintptr_t name_offset = (uintptr_t)name.data - (uintptr_t)batch->data;
+    bool is_in_batch = name_offset < batch->size;
     for (int i = row->cell_count - 1; i >= 0; i--) {
         const struct rec_cell *cell = &batch->cells[row->first_cell + (uint32_t)i];
         if (cell->type == REC_ABSENT || cell->id != REC_NO_ID) continue;
-        struct myco_slice other = rec_cell_name(batch, cell);
+        struct myco_slice other = rec_cell_name(batch, cell); /* It may move the batch's data. */
+        if (is_in_batch) name.data = batch->data + name_offset;
         if (other.size == name.size && memcmp(other.data, name.data, name.size) == 0) return i;
     }
     return -1;

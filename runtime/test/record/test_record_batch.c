@@ -2,6 +2,7 @@
  * limits. */
 #include "base/utf8.h"
 #include "record/batch.h"
+#include "record/field_ref.h"
 #include "record/json_string.h"
 #include "tap.h"
 
@@ -54,6 +55,29 @@ static void check_fields(struct rec_keys *keys)
     ok(other->flags & REC_FAILED && batch.failure_count == 1 && batch.failures[0].row == 1 &&
             memcmp(batch.data + batch.failures[0].reason_offset, "row 2 is wrong", 14) == 0,
         "a failure has its row and reason");
+    rec_batch_free(&batch);
+}
+
+/* Names that are too long for an ID are unescaped into the batch, whose data then moves. */
+static void check_name_in_batch(struct rec_keys *keys)
+{
+    static char name[100000];
+    struct rec_batch batch;
+    rec_batch_init(&batch, keys, 0);
+    struct rec_row *row = rec_row_add(&batch, 0, 0);
+    memset(name, 'n', sizeof name);
+    name[0] = '"';
+    for (int i = 0; i < 9; i++) {
+        name[1] = (char)('0' + i);
+        rec_ensure_by_name(&batch, row, myco_bytes(name, sizeof name))->type = REC_NULL;
+    }
+    struct myco_slice first = rec_cell_name(&batch, &batch.cells[row->first_cell]);
+    uint32_t offset = (uint32_t)((const uint8_t *)first.data - batch.data);
+    uint32_t unused = batch.capacity - batch.size - REC_PAD;
+    rec_batch_reserve(&batch, unused);
+    rec_batch_commit_reserved(&batch, unused);
+    is_int(rec_find_by_name(&batch, row, myco_bytes(batch.data + offset, sizeof name)), 0,
+        "a field is found by a name that is stored in the batch");
     rec_batch_free(&batch);
 }
 
@@ -199,6 +223,7 @@ int main(void)
     struct rec_keys keys;
     rec_keys_init(&keys);
     check_fields(&keys);
+    check_name_in_batch(&keys);
     check_spare(&keys);
     check_limits();
     check_input(&keys);

@@ -269,7 +269,7 @@ static int list_tables(lua_State *L)
 {
     struct rec_batch *batch = connector_check_batch(L, 1);
     uint16_t id = rec_find_field_name_id(batch->keys, myco_str("_table"));
-    struct myco_slice previous = {NULL, SIZE_MAX};
+    struct myco_slice previous = {"", SIZE_MAX}; /* No name has this size. */
     lua_newtable(L);
     for (uint32_t i = 0; i < batch->row_count; i++) {
         const struct rec_row *row = &batch->rows[i];

@@ -15,8 +15,7 @@ enum { DICTIONARIES_BYTES = 32 << 20 };
 
 /* A column of the file, and its vector in the chunk that is being filled. */
 struct output_column {
-    const struct pq_type
-        *type; /* Its name is that of the field, and may differ from the column's. */
+    const struct pq_type *type; /* Its name is the field's, and may differ from the column's. */
     size_t value_size;
     void *vector;
     uint8_t *values;
@@ -161,7 +160,7 @@ static bool put_row(struct parquet_writer *writer, uint64_t row, struct pq_entry
 {
     const struct pq_column_set *set = &writer->set;
     struct myco_buf *overflow = &writer->overflow;
-    struct pq_field field;
+    struct pq_field field = {0};
     overflow->size = 0;
     for (int index = -1; pq_row_next_field(entry, &field);) {
         index = field.column != PQ_NO_COLUMN

@@ -24,7 +24,7 @@ static int close_changes(lua_State *L)
 
 static int new_change_list(lua_State *L)
 {
-    struct change_list *changes = record_new_userdata(L, sizeof *changes, CHANGE_LIST_METATABLE, 0);
+    record_new_userdata(L, sizeof(struct change_list), CHANGE_LIST_METATABLE, 0);
     return 1;
 }
 

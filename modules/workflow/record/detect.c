@@ -353,7 +353,9 @@ static int detect_table_layout(struct rec_sniffer *sniffer, struct myco_slice te
 
 static enum rec_column_kind column_kind_for_type(struct myco_slice type)
 {
-    enum rec_undecided values = rec_undecided_for_type(rec_cast_name(rec_cast_find_type(type)));
+    int cast = rec_cast_find_type(type);
+    if (cast < 0) return REC_COLUMN_OTHER;
+    enum rec_undecided values = rec_undecided_for_type(rec_cast_name(cast));
     if (values == REC_UNDECIDED_DATES) return REC_COLUMN_DATES;
     return values == REC_UNDECIDED_NUMBERS ? REC_COLUMN_NUMBERS : REC_COLUMN_OTHER;
 }

@@ -13,7 +13,7 @@ static bool is_zone_name(const char *name)
 {
     size_t size =
         strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789/_+-");
-    return name[size] == '\0' && size <= ZONE_NAME_MAX;
+    return size <= ZONE_NAME_MAX && name[size] == '\0';
 }
 
 int rec_time_options_load(struct rec_time_options *options, struct myco_err *err)

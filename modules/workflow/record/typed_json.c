@@ -62,14 +62,15 @@ static void restore_string(struct rec_batch *batch, struct rec_cell *cell, enum 
         value = rec_commit_string(batch, (size_t)size, false);
     } else if (type == REC_UUID) {
         if (text.size != UUID_SIZE || !rec_text_json_safe_flag(text)) return;
-    } else if (!rec_datetime_read(&moment, text)) {
-        return;
-    } else if (type == REC_TIMESTAMP && !moment.has_time) {
-        char midnight[REC_DATETIME_TEXT_MAX];
-        moment.has_time = true;
-        value = rec_copy_string(batch, myco_bytes(midnight, rec_datetime_write(&moment, midnight)));
-    } else if (rec_datetime_type(&moment) != type) {
-        return;
+    } else {
+        if (!rec_datetime_read(&moment, text)) return;
+        if (type == REC_TIMESTAMP && !moment.has_time) {
+            char midnight[REC_DATETIME_TEXT_MAX];
+            moment.has_time = true;
+            size_t size = rec_datetime_write(&moment, midnight);
+            value = rec_copy_string(batch, myco_bytes(midnight, size));
+        }
+        if (rec_datetime_type(&moment) != type) return;
     }
     value.type = (uint8_t)type;
     value.flags = 0;

@@ -212,8 +212,7 @@ function BulkSender:post(entries)
   }
 end
 
---- Requests another resource of the server, with the same credentials.
----@param path string Replaces the protocol's path.
+--- Requests the server's resource at `path`, with the same credentials.
 function BulkSender:get(path)
   local headers <const>, base_url <const> = merge_tables(self.headers), self.url:match "^[^?]*"
   headers["content-encoding"] = nil
@@ -253,11 +252,6 @@ local function read_changes(self, batch)
     keyed_changes.check_removals(changes, protocol.removal_check(self.state, batch))
   end
   return changes
-end
-
-local function error_code(protocol, response)
-  if protocol.error_code then return protocol.error_code(response) end
-  return M.retry_code(response.status)
 end
 
 -- Encodes a batch and divides it into requests.
@@ -317,9 +311,7 @@ function BulkSender:split(job, response)
     local reason = self:describe(response)
     if reason == tostring(response.status) then reason = "the endpoint rejects the record with status " .. reason end
     if response.status == 413 then reason = reason .. " (the record is larger than the server's limit)" end
-    if half_count > 0 then
-      reason = ("%s (all %d records of the request fail, and some may have been stored)"):format(reason, #entries)
-    end
+    if half_count > 0 then reason = reason .. " (the whole request fails, but this record may have been stored)" end
     for _, entry in ipairs(entries) do job.failures[#job.failures + 1] = { row = entry.row, reason = reason } end
   else
     job.requests[#job.requests + 1] = table.move(entries, half_count + 1, #entries, 1, {})
@@ -330,7 +322,8 @@ end
 
 function BulkSender:handle_response(job, response)
   if response.status >= 300 then
-    local code <const> = error_code(self.protocol, response)
+    local code = M.retry_code(response.status)
+    if self.protocol.error_code then code = self.protocol.error_code(response) end
     if code then return nil, self:error_message(response), code end
     return self:split(job, response)
   end

@@ -29,6 +29,24 @@ describe("the file source", function()
     assert.same(log_files.numbers(1, 202), reader:to_end():close():field "n")
   end)
 
+  it("does not repeat a copy whose compressed version gets the log's earlier modification time", function()
+    local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "NTFS"
+    logs:append("app.log", log_files.lines(1, 200))
+    local reader <const> = logs:reader("app.log"):open()
+    finally(function()
+      revert_rules()
+      reader:close()
+      logs:close()
+    end)
+    file_clock.tick()
+    logs:run "touch -r app.log written && cp app.log app.log.1 && : >app.log"
+    reader:until_count(200):at_hand(100)
+    logs:run "gzip -k app.log.1 && touch -r written app.log.1.gz && rm app.log.1"
+    logs:append("app.log", log_files.lines(201, 201))
+    reader.handle.finder:scan()
+    assert.same(log_files.numbers(1, 201), reader:until_count(201):field "n")
+  end)
+
   it("starts to read a log that grows during every scan, without creation times", function()
     local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
     logs:empty "app.log"

@@ -80,7 +80,10 @@ local function may_match_position(family, tail, slot, latest)
   if position.offset < WINDOW_BYTES and may_be_other_log(family, tail) then return false end
   if not tail.is_unmatched then return true end
   -- Compare times, as an older rotated file may start with the same text. Some compressors round the mtime down.
-  local slack_seconds <const> = position.size > position.offset and COPY_WINDOW_SECONDS
+  -- logrotate gives a compressed copy the mtime of the log, which is earlier than that of the copy itself.
+  local is_compressed_copy <const> = slot.file ~= family.origin and not position.file_size
+    and rotated_names.uncompressed_name(name) ~= name and position.offset >= WINDOW_BYTES
+  local slack_seconds <const> = (position.size > position.offset or is_compressed_copy) and COPY_WINDOW_SECONDS
     or tail.changed % 1 == 0 and 1 or 0
   return not identity.is_earlier(tail.changed + slack_seconds, position.changed)
 end

@@ -56,7 +56,7 @@ char *myco_aws_read_text(FILE *stream, size_t size_max)
     char *text = myco_alloc(bytes.size + 1);
     if (bytes.size > 0) memcpy(text, bytes.data, bytes.size);
     myco_wipe(chunk, sizeof chunk);
-    myco_wipe(bytes.data, bytes.size);
+    if (bytes.size > 0) myco_wipe(bytes.data, bytes.size);
     myco_buf_free(&bytes);
     return text;
 }
@@ -154,7 +154,7 @@ static void load_file(struct myco_aws_config *config, enum myco_aws_file file, c
                 "cannot find %.150s: variables are not expanded in %s", path, variable);
         return;
     }
-    if (myco_aws_read_file(path, &text, &config->err) != 0) return;
+    if (myco_aws_read_file(path, &text, &config->err) != 0 || text == NULL) return;
     struct parser parser = {.config = config, .file = file};
     size_t size = strlen(text), number = 1;
     for (char *rest = text, *line; (line = myco_strsep(&rest, "\n")) != NULL; number++)

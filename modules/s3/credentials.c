@@ -157,11 +157,12 @@ static int read_profile_keys(const struct myco_aws_config *config, enum myco_aws
         myco_aws_get_in(config, file, profile, "aws_access_key_id"), secret, token, out, err);
 }
 
+/* Errors omit the command, because its arguments may be secrets. */
 static int run_process(const char *command, struct myco_s3_credentials *out, struct myco_err *err)
 {
     struct myco_os_shell shell;
     int rc, error = myco_os_shell_start(&shell, command, "r");
-    if (error) return myco_err_sys(err, error, "credential_process %.100s", command);
+    if (error) return myco_err_sys(err, error, "cannot start the command");
     char *output = myco_aws_read_text(shell.stream, PROCESS_OUTPUT_BYTES_MAX);
     if ((error = myco_os_shell_wait(&shell)))
         rc = myco_err_sys(err, error, "cannot wait for the command");
@@ -170,7 +171,7 @@ static int run_process(const char *command, struct myco_s3_credentials *out, str
     else
         rc = myco_aws_response_finish(myco_aws_response_from_json(output), out, err);
     myco_aws_free_secret(output);
-    return rc ? myco_err_wrap(err, "credential_process %.100s", command) : 0;
+    return rc;
 }
 
 /* ── The chain ── */
@@ -322,7 +323,9 @@ static int read_source(const struct step *step, enum myco_aws_source source,
         return read_profile_keys(step->config, MYCO_AWS_CREDENTIALS_FILE, step->profile, out, err);
     case MYCO_AWS_CONFIG_FILE_KEYS:
         return read_profile_keys(step->config, MYCO_AWS_CONFIG_FILE, step->profile, out, err);
-    case MYCO_AWS_PROCESS: return run_process(get(step, "credential_process"), out, err);
+    case MYCO_AWS_PROCESS:
+        if (run_process(get(step, "credential_process"), out, err) == 0) return 0;
+        return myco_err_wrap(err, "credential_process of the AWS profile '%.40s'", step->profile);
     default: return fetch_from_server(step, source, out, err);
     }
 }

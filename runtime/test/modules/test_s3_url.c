@@ -89,6 +89,8 @@ static void elsewhere(const char *config)
         "and says until when");
     is_int(find("fails", &found, &err), MYCO_EDENIED, "one that fails: %s", err.message);
     is_int(find("talks", &found, &err), MYCO_EPROTO, "one that talks: %s", err.message);
+    ok(strstr(err.message, "'talks'") != NULL && strstr(err.message, "hello") == NULL,
+        "the error names the profile, but not the command's arguments");
     is_str(found.key_id, "A6", "what there was stays");
     myco_s3_credentials_free(&found);
 }

@@ -1,6 +1,7 @@
 -- `mycorrizal workflow run FILE`: runs one workflow without a cluster. A small private node stores its positions and
 -- failed records.
 
+local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local core <const> = require "mycorrizal.core"
 local cron_schedule <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
 local data_directory <const> = require "mycorrizal.workflow.cli.data_directory"
@@ -49,8 +50,6 @@ local function confirm_position_reset(plan, data_dir, options)
 end
 
 local RELEASE_INTERVAL_MS <const>, REQUEST_POLL_MS <const> = 1000, 1000
--- Collect garbage at this percentage of the last live heap size. It is low, as the heap consists of large strings.
-local GC_PAUSE_PERCENT <const> = 120
 
 -- Node configuration that moves most of a source's buffer from memory to an object store in the data directory.
 local BUFFERED_NODE_CONFIG <const> = 'return { policies = { persistence = "sparing" } }'
@@ -183,7 +182,7 @@ function M.run(file, options)
     print_error(data_dir, ": ", message)
     return EXIT_FAILED
   end
-  collectgarbage("incremental", GC_PAUSE_PERCENT)
+  backlog_gc.use_normal_pause()
   local self = { plan = plan, node = node, options = options, directory = data_dir }
   local cancel_release_timer
   local function release_library_memory()

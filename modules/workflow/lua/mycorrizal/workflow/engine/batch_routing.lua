@@ -181,7 +181,7 @@ end
 ---@param node myco.workflow.node
 ---@param batch any
 ---@param range { part: string, from: table?, to: table, identity: string, only: table?,
---- samples: myco.workflow.samples? }
+--- samples: myco.workflow.samples?, place: string? }
 ---@param store_failures fun(failures: table[]): true?, string?, string?
 ---@param known_count integer? The number of the batch's failures that are already stored.
 ---@param sample_cursor myco.workflow.sample_cursor? The sampling cursor, if the batch is being sampled.

@@ -198,9 +198,10 @@ function M.new(engine, step)
   local keys <const> = keys_after(step) or {}
   -- Records without `_op` are appended if the destination has no key, or if its key includes the time of the change.
   local needs_operation <const> = next(keys) ~= nil and not keys._time and not is_operation_saved(step)
-  return setmetatable({
+  local self <const> = setmetatable({
     step = step, effect = effect, keys = keys, needs_operation = needs_operation, old_steps = old_steps,
   }, ChangeFields)
+  return self
 end
 
 return M

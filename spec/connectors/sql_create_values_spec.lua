@@ -164,6 +164,22 @@ describe("created tables", function()
     assert.equal("", copies.sqlite:ask "select name from sqlite_schema where name = 'gone'")
   end)
 
+  it("do not turn a code into a number because earlier records had numbers", function()
+    local input <const> = '{ "file", name = "source", path = "*.jsonl" }'
+    for _, name in ipairs { "postgres", "mysql", "sqlite" } do
+      local folder <const> = helper.new_folder()
+      local steps <const> = ("%s, %s"):format(input, (step(name):gsub("create = true", '%0, table = "codes"')))
+      helper.write(folder .. "/1.jsonl", '{"zip":12345,"n":1.5}\n')
+      workflow.succeed(folder, steps)
+      helper.write(folder .. "/2.jsonl", '{"zip":"01234"}\n{"n":"+49"}\n{"zip":"10","n":"0.5"}\n{"zip":"0"}\n')
+      local ran <const> = workflow.run(folder, steps)
+      assert.matches("'01234' would be altered.*'%+49' would be altered.*\"failed\":2", ran.err)
+      helper.write(folder .. "/3.jsonl", '{"zip":"007"}\n')
+      assert.matches('"written":1', workflow.run(folder, steps .. ', schema = { zip = "integer" }').err)
+      helper.remove(folder)
+    end
+  end)
+
   it("store a day that no calendar has, and name the table of a value that they cannot store", function()
     local origin <close> = mysql.start_with_binlog "mariadb"
     local shop <const> = origin:fresh "shop"

@@ -15,6 +15,7 @@
 #include "connectors/sql/rows_private.h"
 #include "record/float.h"
 #include "record/utf8.h"
+#include "record/value.h"
 
 /* The text buffer is freed once its capacity exceeds 2 * (last batch's size) + TEXT_SLACK_MAX. */
 enum { TEXT_SLACK_MAX = 64 * 1024 };
@@ -49,7 +50,13 @@ void *rows_grow_array(lua_State *L, void *items, uint32_t count, uint32_t *capac
     return grown_items;
 }
 
-static void read_column_definition(lua_State *L, struct row_encoder *rows)
+static bool is_number_kind(const char *kind)
+{
+    return strcmp(kind, "integer") == 0 || strcmp(kind, "decimal") == 0 ||
+           strcmp(kind, "numeric") == 0 || strcmp(kind, "float") == 0;
+}
+
+static void read_column_definition(lua_State *L, struct row_encoder *rows, bool is_inferred)
 {
     static const char *const empty_rules[] = {"keep", "missing", "reject", NULL};
     struct column *column = &rows->columns[rows->column_count++];
@@ -63,6 +70,8 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows)
     column->definition.is_created_from_source = record_get_boolean(L, -1, "is_created");
     column->definition.removes_nul = record_get_boolean(L, -1, "removes_nul");
     column->definition.is_microseconds = record_get_boolean(L, -1, "is_microseconds");
+    column->rejects_codes = is_inferred && !column->definition.is_created_from_source &&
+                            is_number_kind(rows->format->kinds[column->definition.kind]);
     column->is_key = record_get_boolean(L, -1, "key");
     column->key_index = rows->key_count;
     rows->key_count += column->is_key;
@@ -71,11 +80,13 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows)
     lua_pop(L, 1);
 }
 
-/* rows({{name =, kind =, size =, key =, empty =, is_created =}, …}): creates a row encoder. */
+/* rows({{name =, kind =, size =, key =, empty =, is_created =}, …}, is_inferred): creates a row
+ * encoder. With `is_inferred`, the column types may have been chosen from earlier records. */
 static int new_row_encoder(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
     size_t column_count = lua_rawlen(L, 1);
+    bool is_inferred = lua_toboolean(L, 2);
     luaL_argcheck(L, column_count <= TABLE_COLUMNS_MAX, 1, "too many columns");
     const struct rows_format *format = lua_touserdata(L, lua_upvalueindex(1));
     /* The userdata references argument 1, which keeps the column names alive. */
@@ -85,7 +96,7 @@ static int new_row_encoder(lua_State *L)
     rows->cell_of = myco_alloc(column_count * sizeof *rows->cell_of);
     for (size_t i = 1; i <= column_count; i++) {
         lua_rawgeti(L, 1, (lua_Integer)i);
-        read_column_definition(L, rows);
+        read_column_definition(L, rows, is_inferred);
         lua_pop(L, 1);
     }
     rows->bitmap_words = (rows->column_count + 63) / 64;
@@ -370,6 +381,15 @@ static const struct rec_cell *get_entry_cell(const struct row_encoder *rows,
     return &batch->cells[rows->cell_of[column]];
 }
 
+/* Returns whether a string would lose a leading zero, plus sign or space if it became a number. */
+static bool is_code(struct myco_slice text)
+{
+    const char *pos = text.data, *end = pos + text.size;
+    pos += pos < end && *pos == '-';
+    return end - pos > 1 && (*pos == '0' || *pos == '+' || *pos == ' ') && pos[1] >= '0' &&
+           pos[1] <= '9';
+}
+
 /* Encodes a cell. Where the database would turn "" into 0 or false, writes NULL or rejects the
  * record instead. A key never becomes NULL, because the database might then generate a value. */
 static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_batch *batch,
@@ -385,6 +405,16 @@ static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_ba
                 "the field is empty, and an empty string is not a value of the column's type; %s",
                 column->is_key ? "this is a key column, so give the record a key"
                                : "to store NULL, add a `clean` step with empty = \"null\"");
+            return ROWS_REJECTED;
+        }
+    }
+    if (cell->type == REC_STRING && column->rejects_codes && !(cell->flags & REC_UNTYPED)) {
+        struct myco_slice text = rec_plain_text(batch, cell);
+        if (is_code(text)) {
+            myco_buf_printf(&rows->reason,
+                "'%.*s' would be altered if it were stored as a number; use a TEXT column, or "
+                "declare the field as a number in `schema`",
+                rec_truncated_size(text, 40), (const char *)text.data);
             return ROWS_REJECTED;
         }
     }

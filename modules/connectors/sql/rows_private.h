@@ -46,6 +46,7 @@ struct column {
     enum empty_string_rule empty_rule;
     struct myco_slice name; /* Kept alive by the userdata. */
     bool is_key;
+    bool rejects_codes; /* Its type is a number, and was inferred, so "007" need not mean 7. */
     uint32_t key_index; /* The index among the key columns. */
 };
 

@@ -96,7 +96,7 @@ function TableAdapter:load()
     column.is_microseconds = column.base == "interval"
       and casts.is_microseconds(self.options.casts, self.source, column.name) or nil
   end
-  self.target, self.rows = target_table, self.library.rows(target_table.columns)
+  self.target, self.rows = target_table, self.library.rows(target_table.columns, self.options.create)
   return true
 end
 

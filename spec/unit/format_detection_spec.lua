@@ -87,6 +87,17 @@ describe("format detection", function()
     end
   end)
 
+  it("gives the same values whether the rows that show a column's own format are first or last", function()
+    for _, case in ipairs {
+      { "1,5;", "1,5;1.250\n1,5;0.75\n" }, { "1,5;3", "1,5;1.250\n1,5;0.75\n" }, { "x;2,5", "x;1.250\nx;0.75\n" },
+      { "25/12/2024;", "25/12/2024;03/04/2024\n25/12/2024;12/25/2024\n" },
+    } do
+      local filler <const>, text <const> = (case[1] .. "\n"):rep(15000), "other;v\n" .. case[2]
+      assert.same({ parse(assert(detect("a.csv", text .. filler)), text, #text) },
+        { parse(assert(detect("a.csv", "other;v\n" .. filler .. case[2])), text, #text) })
+    end
+  end)
+
   it("casts doubt on earlier values if a column contradicts the format that it took from the file", function()
     local _, reasons = read("a.csv", "other;v\n1,5;\n", nil, "1,5;1.250\n1,5;0.75\n")
     assert.matches("0.75 is not a number with a decimal comma.*earlier values may have been misread", reasons[1])

@@ -7,6 +7,9 @@
 
 #include "base/mem.h"
 
+/* How far to look for values that contradict a local notation, which would convert other values. */
+#define LOCAL_SAMPLE_BYTES (16u * 1024 * 1024)
+
 int rec_profile_init(struct rec_profile *profile, uint32_t width)
 {
     size_t columns_size = (width + 1) * sizeof *profile->columns;
@@ -51,6 +54,7 @@ void rec_profile_add_rows(struct rec_profile *profile, const struct rec_batch *b
         for (uint32_t k = 0; k < row->cell_count && k < profile->width; k++) {
             const struct rec_cell *cell = &batch->cells[row->first_cell + k];
             struct rec_column_profile *column = &profile->columns[k];
+            profile->byte_count += cell->size + 1;
             if (cell->type != REC_STRING || column->kind == REC_COLUMN_OTHER) continue;
             enum rec_hint hint = rec_classify_notation(batch->data + cell->offset, cell->size);
             if (hint >= REC_HINT_DAY_FIRST && hint <= REC_HINT_DOTTED_DATE) {
@@ -323,6 +327,8 @@ bool rec_profile_needs_more_rows(const struct rec_profile *profile)
     for (uint32_t i = 0; i < profile->width; i++) {
         enum notation_verdict verdict = choose_notation(profile, &profile->columns[i], &notation);
         if (verdict != VERDICT_CLEAR && verdict != VERDICT_CONFLICT) return true;
+        bool is_given = notation >= REC_DECIMAL_COMMA ? profile->decimal : profile->dates;
+        if (notation && !is_given && profile->byte_count < LOCAL_SAMPLE_BYTES) return true;
     }
     return false;
 }

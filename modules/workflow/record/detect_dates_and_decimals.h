@@ -31,6 +31,7 @@ struct rec_column_profile {
 
 struct rec_profile {
     struct rec_column_profile *columns;
+    uint64_t byte_count; /* The size of the values that have been profiled. */
     uint32_t width;
     uint8_t separator;
     /* The user's date order and decimal separator, or REC_AS_WRITTEN to detect them. */
@@ -41,7 +42,7 @@ struct rec_profile {
 int rec_profile_init(struct rec_profile *profile, uint32_t width);
 void rec_profile_free(struct rec_profile *profile);
 void rec_profile_add_rows(struct rec_profile *profile, const struct rec_batch *batch);
-/* Returns whether a column's date or number format is still ambiguous, so more rows could help. */
+/* Returns whether a column's date or number format is still in doubt, so more rows could help. */
 bool rec_profile_needs_more_rows(const struct rec_profile *profile);
 /* Chooses each column's date or number format. `names` holds the column names as slices. If a
  * column's format is unclear, fails with EINVAL, naming the rows and the option to set. */

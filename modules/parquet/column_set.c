@@ -119,7 +119,8 @@ void pq_columns_declare(struct pq_column_set *set, struct pq_type *declared, boo
         struct pq_column *column = &set->columns[index];
         struct pq_type *type = &set->types.children[index];
         bool is_exact = wanted->flags & PQ_EXACT;
-        wanted->flags &= (uint8_t)~PQ_EXACT;
+        bool is_published = wanted->flags & PQ_PUBLISHED;
+        wanted->flags &= (uint8_t) ~(PQ_EXACT | PQ_PUBLISHED);
         bool has_type = only_adds_fields(wanted, type);
         if (!has_type && !column->is_published &&
             (is_incomplete(wanted) ? type->id == DUCK_UNKNOWN
@@ -128,6 +129,7 @@ void pq_columns_declare(struct pq_column_set *set, struct pq_type *declared, boo
             column->has_mismatch = false;
             has_type = true;
         }
+        column->is_published |= is_published && has_type;
         column->is_exact = is_exact && has_type;
         set->has_exact_columns |= column->is_exact;
         if (is_required) include_column(set, column);

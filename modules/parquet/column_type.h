@@ -12,6 +12,7 @@ enum {
     PQ_SPACED_NULL = 4, /* In JSON from Parquet input, " null" is JSON null; "null" is SQL NULL. */
     PQ_ANY_ZONE = 8,    /* In a declaration: the timestamp's values decide about PQ_UTC. */
     PQ_EXACT = 16,      /* In a declaration: a value that does not fit is an error. */
+    PQ_PUBLISHED = 32,  /* In a declaration: an existing file has this type. */
 };
 
 struct pq_type {

@@ -123,6 +123,38 @@ describe("the Parquet files of one destination", function()
     assert.equal("string text", column "y")
   end)
 
+  it("keep the types of existing files, but not their columns, when the stored state is lost", function()
+    local function to(path) return ('{ "file", path = "*.in" }, { "file", path = %q }'):format(path) end
+    input '{"x":0.5,"n":1,"gone":true}\n'
+    once.succeed(folder, to "out.parquet")
+    helper.remove(folder .. "/flow.myco")
+    helper.remove(folder .. "/1.in")
+    input '{"x":1,"n":2}\n'
+    once.succeed(folder, to "out.parquet")
+    assert.equal("double 1.0; double 0.5", column "x")
+    assert.equal("-; bool True", column "gone")
+    input '{"x":1,"n":2.5}\n'
+    assert.matches("column 'n' has the type INT64", once.run(folder, to "./out.parquet").err)
+  end)
+
+  it("are written beside an unreadable file, with a warning", function()
+    helper.write(folder .. "/a.parquet", "not Parquet at all")
+    input '{"k":"a","x":1}\n'
+    assert.matches("cannot check whether existing", select(2, once.succeed(folder, steps())))
+  end)
+
+  it("do not look for a finished file after a checkpoint without records", function()
+    assert(uv.fs_mkdir(folder .. "/own", 493))
+    local context <const> = { folder = folder .. "/own", base = folder, log = function(_, text) error(text) end }
+    for run = 1, 3 do
+      local output <const> = assert(connector.destination("file", { path = "out.parquet" }, context))
+      if run == 1 then assert(output:write { { x = 1 } }) end
+      context.place = json.decode(json.encode(assert(output.side.flush(output.handle, true))))
+      assert(output.side.stored(output.handle, context.place))
+      output:close()
+    end
+  end)
+
   it("agree in an object store too", function()
     if s3.why_not() then return pending(s3.why_not()) end
     local server <const> = s3.start()
@@ -141,5 +173,16 @@ describe("the Parquet files of one destination", function()
     local client <close> = assert(clients.open({ bucket = "spec", url = url }, {}, function() end))
     parquet.download(client, "", folder .. "/objects")
     assert.equal("double 1.0; double 0.5; double 2.0", column("x", "objects/*"))
+    helper.remove(folder .. "/flow.myco")
+    helper.remove(folder .. "/1.in")
+    assert.matches("column 'x' has the type DOUBLE", once.run(folder, to_s3).err)
+    local by_table <const> = ([[{ "file", path = "[45].in" },
+      { "s3", url = %q, path = "t/{_table}/{date}/{part}.parquet", template = true }]]):format(url)
+    input '{"_table":"a","id":"x"}\n{"_table":"b","id":1}\n'
+    helper.remove(folder .. "/flow.myco")
+    once.succeed(folder, by_table)
+    helper.remove(folder .. "/flow.myco")
+    helper.write(folder .. "/4.in", '{"_table":"b","id":0.5}\n')
+    assert.matches("column 'id' has the type INT64", once.run(folder, by_table).err)
   end)
 end)

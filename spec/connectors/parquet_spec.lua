@@ -235,6 +235,7 @@ describe("Parquet", function()
           "u": (pa.uuid(), ID.bytes), "days": (pa.list_(pa.date32()), [date(2020, 1, 2), None]),
           "doc": (pa.json_(), "[1]"), "unset": (pa.int64(), None), "_op_": (pa.string(), "own"),
           "_op": (pa.string(), "copy"), "raws": (pa.list_(pa.binary()), [b"\0\xff", b""]),
+          "_time": (pa.timestamp("us", "UTC"), None), "_unchanged": (pa.list_(pa.string()), None),
         }.items():
           assert found[name].combine_chunks().equals(pa.array([value], kind)), (name, found[name].type, found[name])]]
     end)

@@ -188,7 +188,7 @@ local function resume_output(self, checkpoint)
     if not ok then return nil, message, code end
   end
   self.mark = checkpoint.file
-  if is_last_file_finished(checkpoint) then return true end
+  if checkpoint.is_closed or is_last_file_finished(checkpoint) then return true end
   local path =
     output_paths.find_by_inode(self.path, checkpoint.file.device, checkpoint.file.inode, checkpoint.file.path)
   local opened, message, code
@@ -347,6 +347,7 @@ function M.flush(self, is_end)
   return self.mark and {
     file = self.mark, finished = finished_files, layout = self.layout, path = self.path,
     series = not self.options.template and self.series:state() or nil,
+    is_closed = self.is_hidden and not self.output or nil,
   }
 end
 

@@ -4,6 +4,7 @@
 
 local core <const> = require "mycorrizal.core"
 local file <const> = require "mycorrizal.io.file"
+local output_paths <const> = require "connectors.file.output_paths"
 local parquet <const> = require "mycorrizal.io.parquet"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
 
@@ -11,6 +12,22 @@ local M <const> = {}
 
 local function close_at_scope_exit(descriptor)
   return descriptor and setmetatable({}, { __close = function() file.close(descriptor) end })
+end
+
+local function find_existing_types(target)
+  local directory <const> = target:match "^.*/"
+  local first_path
+  for name in file.entries(directory) do
+    local path <const> = directory .. name
+    local is_finished <const> = path == target or name:sub(1, 1) ~= "." and output_paths.is_derived_from(path, target)
+    if is_finished and (not first_path or path < first_path) then first_path = path end
+  end
+  if not first_path then return false end
+  local descriptor <const>, reason = file.open(first_path, "r")
+  if not descriptor then return nil, reason, "EDENIED" end
+  local _ <close> = close_at_scope_exit(descriptor)
+  local types <const>, message, code = parquet.read_types(descriptor)
+  return types, message and ("%s: %s"):format(first_path, message), code
 end
 
 --- Appends a batch to the temporary file that is later converted to Parquet. After an error, no record was added.
@@ -21,6 +38,9 @@ end
 ---@return string? message
 ---@return string? code
 function M.write(destination, batch, types)
+  local is_ready <const>, problem, err_code =
+    destination.series:adopt_types(batch, find_existing_types, destination.path)
+  if not is_ready then return nil, problem, err_code end
   local buffer <const>, message, code = destination.writer:encode_to_buffer(batch, types, destination.output.size == 0)
   if not buffer then return nil, message, code end
   return destination.output:add(buffer)

@@ -12,6 +12,7 @@
 
 local address <const> = require "connectors.s3.address"
 local core <const> = require "mycorrizal.core"
+local existing_object <const> = require "connectors.s3.existing_object"
 local field_template <const> = require "mycorrizal.connector.field_template"
 local key_template <const> = require "connectors.s3.key_template"
 local loop <const> = require "mycorrizal.io.loop"
@@ -243,6 +244,18 @@ end
 
 function M.reached(self) return self.reached end
 
+local function adopt_types(self, batch, template)
+  template = template:gsub("{workflow}", { ["{workflow}"] = self.context.name })
+  return self.format.series:adopt_types(batch, existing_object.find_types, self.client, template)
+end
+
+-- Like adopt_types(), for a key with the name of a table, whose objects have their own columns.
+local function adopt_table_types(self, output, batch, group)
+  local series <const>, template <const> = self.format.series, self.prefix .. group.text
+  if not (series and series.has_table_groups) or output.upload.by_template[template] then return true end
+  return adopt_types(self, self.key_fields:select(batch, group.rows), template)
+end
+
 -- Adds a batch to an object, and returns the records that the format rejected.
 local function add_records(output, batch, batch_span)
   local prior_failures = #batch:failures()
@@ -274,6 +287,8 @@ local function add_records_by_key(self, output, batch, batch_span)
   local key_groups <const>, rejected_rows <const> = self.key_fields:group(batch)
   local unstored_groups <const> = {}
   for _, group in ipairs(key_groups) do
+    local is_ready <const>, problem, err_code = adopt_table_types(self, output, batch, group)
+    if not is_ready then return nil, problem, err_code end
     local exists <const>, message, code = is_already_uploaded(self, self.prefix .. group.text, batch_span)
     if exists == nil then return nil, message, code end
     if not exists then unstored_groups[#unstored_groups + 1] = group end
@@ -293,6 +308,8 @@ end
 function M.write(self, batch, batch_span)
   local output = output_for_batch(self, batch_span)
   local ok, message, code = output.upload:flush_buffered()
+  local series <const> = self.format.series
+  if ok and series and not series.has_table_groups then ok, message, code = adopt_types(self, batch, self.template) end
   if not ok then return nil, message, code end
   local rejected_rows
   if self.key_fields then

@@ -40,6 +40,15 @@ function M.render(template, values)
   end))
 end
 
+--- Returns a Lua pattern for all keys that a template can give.
+---@param template string
+---@return string
+function M.pattern(template)
+  return "^" .. template:gsub("%p", "%%%0"):gsub("%%{(.-)%%}", function(placeholder)
+    return placeholder == "part" and "%d+%-%x+" or "[^/]*" .. placeholder:gsub("[^/]", ""):gsub("/", "/[^/]*")
+  end) .. "$"
+end
+
 --- Returns the compression and the format that a template's extension implies.
 ---@param template string
 ---@return "gzip"|"zstd"|nil compression

@@ -16,7 +16,7 @@ local BUFFER_BYTES_MAX <const> = 1 << 18 -- Bytes to buffer for an object before
 ---@field size integer The total size of all objects so far, in bytes.
 ---@field mark string The random marker in the metadata of all its objects.
 ---@field members connectors.s3.member[]
----@field private by_template table<string, connectors.s3.member>
+---@field by_template table<string, connectors.s3.member>
 ---@field private finished_count integer
 ---@field private new_object fun(template: string): connectors.s3.upload
 local ObjectSet <const> = {}

@@ -3,6 +3,7 @@
 -- types (modules/parquet/column_set.h). The destination stores the series in each checkpoint, and publishes a file only
 -- after the checkpoint that follows the end of its spool.
 
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local parquet <const> = require "mycorrizal.io.parquet"
 local parquet_types <const> = require "mycorrizal.connector.parquet_types"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -19,6 +20,8 @@ M.CHANGES_OPTION = {
     .. "allows wider column types. Any other change stops the workflow",
 }
 
+local IS_UNREADABLE <const> = { ECORRUPT = true, EDENIED = true, ETOOBIG = true }
+
 local packed_types_by_schemas <const> = setmetatable({}, { __mode = "k" })
 
 --- Returns the result of `schemas()` for a Parquet source.
@@ -33,8 +36,11 @@ function M.schemas_of(types, previous)
   return schemas
 end
 
---- A series in a checkpoint. `columns` has the saved column set of each group of files.
----@alias myco.parquet_series.state { path: string, columns: table<string, string>, sequence: integer }
+---@class myco.parquet_series.state A series in a checkpoint.
+---@field path string
+---@field columns table<string, string> The saved column set of each group of files.
+---@field compared table<string, true>? The groups that have taken the types of the files that existed before them.
+---@field sequence integer
 
 ---@class myco.parquet_spool.buffer Encoded records.
 ---@field text fun(self: myco.parquet_spool.buffer): string
@@ -45,10 +51,11 @@ end
 ---@field private options table The destination's options.
 ---@field private step string The name of the destination's step.
 ---@field private log myco.io.parquet.log
----@field private has_table_groups boolean Each table has its own files, and therefore its own columns.
+---@field has_table_groups boolean Each table has its own files, and therefore its own columns.
 ---@field private is_restarted boolean The saved columns belong to other files, and do not restrict the types.
 ---@field private sequence integer Counts its states, of which each source's checkpoint has one.
 ---@field private saved table<string, string>
+---@field private compared table<string, true>
 ---@field private groups table<string, { columns: any, declared: table<string, myco.table_schema> }>
 local Series <const> = {}
 Series.__index = Series
@@ -67,11 +74,12 @@ local series_by_engine <const> = setmetatable({}, { __mode = "k" })
 ---@param state myco.parquet_series.state?
 ---@return myco.parquet_series
 function M.series(options, context, state)
+  local is_restarted <const> = state ~= nil and (state.path ~= options.path or context.start == "start")
   return setmetatable({
     options = options, log = context.log, step = context.step, saved = state and state.columns or {},
     groups = {}, sequence = state and state.sequence or 0,
     has_table_groups = options.template and options.path:find "{_table[}:]" ~= nil,
-    is_restarted = state ~= nil and (state.path ~= options.path or context.start == "start"),
+    is_restarted = is_restarted, compared = merge_tables(state and not is_restarted and state.compared or nil),
   }, Series)
 end
 
@@ -112,7 +120,39 @@ function Series:state()
   end
   for name, group in pairs(self.groups) do columns[name] = group.columns:save() end
   self.sequence = self.sequence + 1
-  return next(columns) and { path = self.options.path, columns = columns, sequence = self.sequence } or nil
+  return next(columns) and {
+    path = self.options.path, columns = columns, compared = merge_tables(self.compared), sequence = self.sequence,
+  } or nil
+end
+
+local function sorted_table_names(batch)
+  local names <const> = {}
+  for name in pairs(assert(parquet.load_native_module()).tables(batch)) do names[#names + 1] = name end
+  table.sort(names)
+  return names
+end
+
+--- Binds the columns of a batch's group to the types of a file from before the stored state, such as one of an earlier
+--- release. Call it before the batch is encoded. It looks for a file only once for each group.
+---@param batch myco.record.batch
+---@param find_types fun(...): string|false|nil, string?, string? Returns a file's packed types, or false for none.
+---@param ... any Its arguments.
+---@return true?
+---@return string? message
+---@return string? code
+function Series:adopt_types(batch, find_types, ...)
+  local name <const> = self.has_table_groups and sorted_table_names(batch)[1] or ""
+  if self.compared[name] then return true end
+  local types <const>, message, code = find_types(...)
+  if types then
+    group_of(self, name).columns:declare(parquet_types.as_published(types), false)
+  elseif IS_UNREADABLE[code] then
+    self.log("warn", "cannot check whether existing Parquet files have the same column types: " .. message)
+  elseif message then
+    return nil, message, code
+  end
+  self.compared[name] = true
+  return true
 end
 
 --- Returns the encoder of one spool. parquet.load_native_module() must have succeeded.
@@ -132,6 +172,15 @@ local function declare_columns(group, description, is_required)
     end
   end
   group.columns:declare(parquet_types.pack_file(columns), is_required)
+end
+
+-- Readers take the columns of all files from the first one, which usually has only the records of a table's copy.
+local function declare_change_columns(group, description)
+  local columns <const> = {}
+  for i, column in ipairs(table_schema.change_columns(description)) do
+    columns[i] = parquet_types.pack_column(column.name, column)
+  end
+  group.columns:declare(parquet_types.pack_file(columns), true)
 end
 
 -- Returns the descriptions of the named tables that the group has not been given yet.
@@ -155,9 +204,8 @@ end
 ---@return string? message
 ---@return string? code
 function SpoolEncoder:encode_to_buffer(batch, types, is_first)
-  local series <const>, library <const>, table_names <const> = self.series, assert(parquet.load_native_module()), {}
-  for name in pairs(library.tables(batch)) do table_names[#table_names + 1] = name end
-  table.sort(table_names)
+  local series <const>, library <const> = self.series, assert(parquet.load_native_module())
+  local table_names <const> = sorted_table_names(batch)
   self.group = self.group or series.has_table_groups and table_names[1] or ""
   local group <const> = group_of(series, self.group)
   local descriptions <const> = take_new_descriptions(group, table_names, types)
@@ -168,7 +216,10 @@ function SpoolEncoder:encode_to_buffer(batch, types, is_first)
   end
   series.buffer = series.buffer or library.buffer()
   group.columns:encode(batch, series.buffer, is_first and M.HEADER or "")
-  for _, description in ipairs(descriptions) do declare_columns(group, description, true) end
+  for _, description in ipairs(descriptions) do
+    declare_columns(group, description, true)
+    declare_change_columns(group, description)
+  end
   local warnings <const>, message, code = group.columns:adapt()
   if not warnings then return nil, ("%s: %s"):format(series.step, message), code end
   log_warnings(series, warnings)

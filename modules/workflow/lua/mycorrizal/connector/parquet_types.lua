@@ -10,6 +10,7 @@ local TYPE_ID_BY_SIMPLE_KIND <const> = { boolean = 1, date = 13, time = 14, byte
 local SIGNED_TYPE_IDS <const> = { [8] = 2, [16] = 3, [24] = 4, [32] = 4, [64] = 5 }
 local UNSIGNED_TYPE_ID_BY_BITS <const> = { [8] = 6, [16] = 7, [24] = 8, [32] = 8, [64] = 9 }
 local UTC_FLAG <const>, JSON_FLAG <const>, ANY_ZONE_FLAG <const>, EXACT_FLAG <const> = 1, 2, 8, 16
+local PUBLISHED_FLAG <const> = 32
 local DECIMAL_PRECISION_MAX <const> = 38
 local PACKED_FORMAT <const> = ">BBBBs4I4"
 
@@ -67,6 +68,27 @@ local function unpack_type(packed, pos)
     type.children[i], pos = packed:sub(pos, next_pos - 1), next_pos
   end
   return type, pos
+end
+
+local function has_struct(type)
+  for _, child in ipairs(type.children) do
+    if has_struct((unpack_type(child, 1))) then return true end
+  end
+  return type.id == STRUCT_TYPE
+end
+
+--- Returns the declaration that binds later files to the types of an existing one. It omits structs, because a further
+--- key can be told from a change of type only with the statistics of the earlier values.
+---@param packed string The file's type, from the Parquet reader.
+---@return string
+function M.as_published(packed)
+  local columns <const> = {}
+  for _, packed_column in ipairs(unpack_type(packed, 1).children) do
+    local type <const> = unpack_type(packed_column, 1)
+    type.flags = type.flags | PUBLISHED_FLAG
+    if not has_struct(type) then columns[#columns + 1] = pack_type(type.name, type, type.children) end
+  end
+  return M.pack_file(columns)
 end
 
 local function portable_type(type)

@@ -45,6 +45,7 @@ local M <const> = {}
 ---@field engine "postgres"|"mysql"|"mariadb"|"sqlite"|nil
 ---@field schema string? The PostgreSQL schema or the MySQL database.
 ---@field table string? It is nil for records that are not change records.
+---@field omitted table<string, true>? The fields of change records that a step may have removed or changed.
 ---@field key string[] The key columns in order. The list is empty for a table without a key.
 ---@field columns myco.table_schema.column[]
 
@@ -60,6 +61,19 @@ function M.field(column) return META_FIELDS[(column:gsub("_+$", ""))] and column
 ---@param column string
 ---@return string
 function M.field_in(description, column) return description.table and M.field(column) or column end
+
+--- Describes the fields that a table's change records have, but the records of its copy lack.
+---@param description myco.table_schema
+---@return myco.table_schema.column[]
+function M.change_columns(description)
+  local columns <const>, omitted <const> = {}, description.omitted or {}
+  if not description.table or not description.engine or description.engine == "sqlite" then return columns end
+  if not omitted._time then columns[1] = { name = "_time", type = "timestamp", zone = true } end
+  if description.engine == "postgres" and not omitted._unchanged then
+    columns[#columns + 1] = { name = "_unchanged", type = "array", element = { type = "text" } }
+  end
+  return columns
+end
 
 --- Returns a copy of a list or a map of columns, in which each type applies only if records have the field.
 ---@param columns table<any, myco.table_schema.column>

@@ -77,6 +77,19 @@ function M.convert_spool(spool, output, log)
   return ok and true, message, code
 end
 
+--- Returns the packed column types of an open Parquet file. The code is ECORRUPT if it is not a complete one.
+---@param descriptor integer
+---@return string?
+---@return string? message
+---@return string? code
+function M.read_types(descriptor)
+  local job <close>, start_error, start_code = start_parquet_job("read", descriptor)
+  if not job then return nil, start_error, start_code end
+  local types <const>, message, code = job:take()
+  if types then return types end
+  return nil, message, code == "EUNAVAILABLE" and "ECORRUPT" or code
+end
+
 --- Presents the rows of a Parquet file as JSON Lines, through the same interface as a decompressor.
 ---@class myco.io.parquet.reader
 ---@field at integer The number of bytes that read() has returned.

@@ -90,6 +90,11 @@ local function apply_effect(description, effect)
     result.columns[#result.columns + 1], has_field[field] = new_column or nil, true
     if new_column == false then is_complete = false end
   end
+  for _, column in ipairs(table_schema.change_columns(description)) do
+    if changes_field(effect, column.name) then
+      result.omitted = merge_tables(result.omitted or {}, { [column.name] = true })
+    end
+  end
   for field in pairs(effect.renamed or {}) do is_complete = is_complete and has_field[field] end
   local types <const> = effect.assigned or description.is_partial and effect.converted or {}
   for _, field in ipairs(sorted_names(types)) do
@@ -107,6 +112,9 @@ local function apply_declaration(description, declared)
   local result <const>, missing <const> = merge_tables(description, { columns = {} }), merge_tables(declared)
   for i, column in ipairs(description.columns) do
     result.columns[i], missing[column.name] = declared[column.name] or column, nil
+  end
+  for _, column in ipairs(table_schema.change_columns(description)) do
+    if declared[column.name] then result.omitted = merge_tables(result.omitted or {}, { [column.name] = true }) end
   end
   for _, name in ipairs(description.is_partial and sorted_names(missing) or {}) do
     local is_optional <const> = description.table ~= nil or name:find(".", 1, true) ~= nil

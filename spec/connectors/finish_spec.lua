@@ -203,6 +203,23 @@ describe("workflow finish", function()
   for _, engine in ipairs { "mariadb", "mysql" } do
     local it <const> = mysql.why_not_engine(engine) and pending or it
 
+    it(("keeps the characters of the defaults and checks of %s"):format(engine), function()
+      local from <const> = new_mysql(engine, "shop", [[set names utf8mb4; create table `t\` (id int primary key,
+        a varchar(9) not null default 'é😀', b varbinary(3) default 0x00ff27, c text default ('it''s 😀'),
+        d enum('😀', 'x') default '😀', e varchar(9) check (e <> '😀''\\'), n int check (n % 2 = 1));
+        insert into `t\` (id, e) values (1, 'a\\''\\n'); flush tables]])
+      local to_postgres <const>, to_mysql <const> = new_postgres(), new_mysql("mariadb", "copy")
+      local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true },
+        { "mysql", url = %q, create = true, after = "mysql-changes" }]], from.url, to_postgres.url, to_mysql.url)
+      assert_has(migrate_and_finish(sync, from, "flush tables").note, { "enum d" })
+      local query <const> = "insert into # (id) values (2); select a, lower(%s), c, d from # where id = 2"
+      local expected <const> = "é😀|00ff27|it's 😀|😀"
+      assert.equal(expected, to_postgres:ask((query:format("encode(b, 'hex')"):gsub("#", 'shop."t\\"'))))
+      assert.equal(expected, to_mysql:ask("set names utf8mb4; " .. query:format("hex(b)"):gsub("#", "`t\\`")))
+      assert_rejected(function(sql) return to_postgres:ask([[update shop."t\" set ]] .. sql) end,
+        { [[e = '😀''\']], "n = 2" })
+    end)
+
     it("translates PostgreSQL to " .. engine, function()
       local from <const>, to <const> = new_postgres(POSTGRES_SCHEMA), new_mysql(engine, "copy")
       local sync <close> = finish.new(FROM_POSTGRES .. [[{ "mysql", url = %q, create = true }]], from.url, to.url)

@@ -35,6 +35,12 @@ describe("mysql", function()
     return destination, message, code
   end
 
+  it("stores a home with backslashes and quotes unchanged", function()
+    server:fresh():ask "create table t (id int)"
+    assert(open { table = "t", home = [[C:\new's\]] })
+    assert.equal("433A5C6E657727735C", server:ask "select distinct hex(home) from mycorrizal_positions")
+  end)
+
   it("holds to the contract of connectors", function()
     local wrong = {}
     for _, each in ipairs(conformance.destination(function()

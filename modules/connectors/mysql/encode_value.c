@@ -1,7 +1,6 @@
 /* Encodes a value as an SQL literal for a column of a known type. It rejects values that MySQL
  * would silently alter, even in strict mode: 1.005 in a decimal(8,2) is rounded, 2 in an enum
- * becomes its second label, and 26 as a year becomes 2026. Backslashes need no escaping, because
- * the session sets NO_BACKSLASH_ESCAPES. */
+ * becomes its second label, and 26 as a year becomes 2026. */
 #include <errno.h>
 #include <math.h>
 #include <stdlib.h>
@@ -36,14 +35,15 @@ static enum rows_write_result reject_number(
 
 static enum rows_write_result write_text(struct myco_buf *out, struct myco_slice text)
 {
-    const char *cursor = text.data, *end = cursor + text.size, *quote;
+    const char *chars = text.data;
+    size_t start = 0;
     myco_buf_u8(out, '\'');
-    while (cursor < end && (quote = memchr(cursor, '\'', (size_t)(end - cursor))) != NULL) {
-        myco_buf_bytes(out, cursor, (size_t)(quote - cursor) + 1);
-        myco_buf_u8(out, '\'');
-        cursor = quote + 1;
+    for (size_t i = 0; i < text.size; i++) {
+        if (chars[i] != '\'' && chars[i] != '\\') continue;
+        myco_buf_bytes(out, chars + start, i + 1 - start);
+        start = i; /* The character is escaped by writing it twice. */
     }
-    myco_buf_bytes(out, cursor, (size_t)(end - cursor));
+    if (text.size) myco_buf_bytes(out, chars + start, text.size - start);
     myco_buf_u8(out, '\'');
     return ROWS_WRITTEN;
 }

@@ -5,35 +5,33 @@ local find_named <const> = require "mycorrizal.connector.find_named"
 local mysql_session <const> = require "connectors.mysql.session"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local target_table <const> = require "connectors.mysql.target_table"
-local text <const> = require "mycorrizal.text"
 local type_mapping <const> = require "connectors.mysql.type_mapping"
 
 local quote_name <const>, fingerprint <const> = mysql_session.quote_name, sql_syntax.fingerprint
 
 local M <const> = {
-  name_bytes_max = 64, type_of = type_mapping.type_of,
-  SESSION_SQL = "set wait_timeout = 86400, foreign_key_checks = 1, "
-    .. "sql_mode = replace(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')",
+  name_bytes_max = 64, type_of = type_mapping.type_of, SESSION_SQL = "set wait_timeout = 86400, foreign_key_checks = 1",
 }
 
-local function escape_strings(tokens, uses_hex, is_nested)
-  for _, token in ipairs(tokens) do
-    if token.kind ~= "string" then
-      escape_strings(token, uses_hex, true)
-    elseif uses_hex and is_nested and token.text:find "['\\]" then
-      token.sql = ("convert(x'%s' using utf8mb4)"):format(text.to_hex(token.text))
-    else
+-- MariaDB fails to escape a string after a character set prefix when it stores an expression, so it gets no prefix.
+local function escape_strings(tokens, is_mariadb)
+  for i, token in ipairs(tokens) do
+    if token.kind == "string" then
       token.sql = token.sql:gsub("\\", "\\\\")
+      local prefix <const> = is_mariadb and i > 1 and tokens[i - 1].sql:match "^_%w+$"
+      if prefix and prefix ~= "_binary" and token.text:find "['\\]" and utf8.len(token.text) then
+        tokens[i - 1].sql = ""
+      end
+    else
+      escape_strings(token, is_mariadb)
     end
   end
   return tokens
 end
 
---- Converts a statement from standard SQL to what a client with default settings sends. A translated expression avoids
---- escapes, because MySQL 8 could then not open the table in the workflow's sessions, which use NO_BACKSLASH_ESCAPES.
+--- Converts a statement from standard SQL to MySQL's, in which a backslash starts an escape.
 function M.escape(plan, sql)
-  local uses_hex <const> = plan.destination.engine == "mysql" and not plan.is_same_engine
-  return sql_syntax.format(escape_strings(sql_syntax.parse(sql), uses_hex))
+  return sql_syntax.format(escape_strings(sql_syntax.parse(sql), plan.destination.engine == "mariadb"))
 end
 
 local INDEXED_CHARS_MAX <const> = target_table.KEY_SIZE_MAX // 4
@@ -60,6 +58,8 @@ local function has_collation(plan, name)
   return plan.collations[name]
 end
 
+local HAS_EMOJI <const> = { utf8mb4 = true, utf16 = true, utf16le = true, utf32 = true }
+
 function M.same_type(plan, pair, wanted)
   local source <const>, target <const> = wanted.source, wanted.target
   local collation = source.collation
@@ -71,6 +71,10 @@ function M.same_type(plan, pair, wanted)
   if source.type:find "^uuid" and not is_same_server then return nil end
   local has_type <const> = source.type == target.type or not is_same_server and M.has_type(pair, target, source.type)
   if has_type and collation == target.collation then return nil end
+  if source.type:find("?", 1, true) and HAS_EMOJI[(source.collation or ""):match "^[^_]*"] then
+    plan:note(pair, "enum", source.name, "the server prints characters such as emoji as ?, so its labels are unknown")
+    return nil
+  end
   -- MySQL remembers that a collation was explicit, so the table's default is left out.
   return source.type .. (collation and collation ~= pair.source.collation and " collate " .. collation or "")
 end

@@ -18,7 +18,7 @@ local destination_connector <const> = sql_writer.destination {
   positions = require "connectors.mysql.positions",
   targets = require "connectors.mysql.target_table",
   shadows = require "connectors.mysql.shadow_table",
-  preview = dry_run, stops_at_failure = true,
+  preview = dry_run, stops_at_failure = true, literal = mysql_session.quote_text,
   before_changes = "set foreign_key_checks = 0; ", -- As on a replica: the source sends cascaded changes itself.
   open_session = function(handle) return mysql_session.open(handle.address) end,
   may_keep_positions = function(handle) return dry_run.may_keep_positions(handle.session) end,

@@ -16,16 +16,18 @@ local M <const> = {}
 ---@field poll myco.io.poll
 ---@field private busy boolean? A call is in progress.
 ---@field private keeps_sql_mode boolean The session uses the server's own sql_mode.
+---@field private has_escapes boolean A backslash in a string starts an escape, unless `keeps_sql_mode` prevents it.
 local Session <const> = {}
 Session.__index = Session
 
 -- Sessions always use strict mode and UTC. Zero dates (0000-00-00) stay allowed, as storing them loses no data.
+-- NO_BACKSLASH_ESCAPES would keep MySQL from opening a table that has a quote in a check or in a default expression.
 -- wait_timeout limits how long a client that died in a transaction keeps its workflow position locked.
 local STRICT_MODE_SQL <const> = "sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION,"
-  .. "ERROR_FOR_DIVISION_BY_ZERO,NO_BACKSLASH_ESCAPES',"
+  .. "ERROR_FOR_DIVISION_BY_ZERO',"
 local SESSION_SETTINGS_SQL <const> = [[set time_zone = '+00:00', %s autocommit = 1, wait_timeout = 60,
     lock_wait_timeout = 30, innodb_lock_wait_timeout = 30;
-  select @@max_allowed_packet, version(), coalesce(database(), '')]]
+  select @@max_allowed_packet, version(), coalesce(database(), ''), @@sql_mode]]
 
 -- Waits for the result of the request that was just submitted. Closes the session if the connection is lost.
 local function await_result(self)
@@ -59,7 +61,7 @@ local function configure_session(self)
   local rows, err = self:execute(SESSION_SETTINGS_SQL:format(self.keeps_sql_mode and "" or STRICT_MODE_SQL))
   if not rows then return nil, errors.explain(err) end
   self.packet_max, self.is_mariadb = math.tointeger(tonumber(rows[1][1])), rows[1][2]:find "MariaDB" ~= nil
-  self.database = rows[1][3]
+  self.database, self.has_escapes = rows[1][3], not rows[1][4]:find "NO_BACKSLASH_ESCAPES"
   rows, err = set_isolation_level(self)
   if not rows then return nil, errors.explain(err) end
   return true
@@ -205,10 +207,15 @@ end
 ---@return string
 function M.quote_name(name) return "`" .. name:gsub("`", "``") .. "`" end
 
+--- Quotes a string for a session that does not keep the server's sql_mode.
+---@param text string
+---@return string
+function M.quote_text(text) return "'" .. text:gsub("['\\]", "%0%0") .. "'" end
+
 ---@param text string
 ---@return string
 function Session:quote_text(text)
-  if self.keeps_sql_mode then text = text:gsub("\\", "\\\\") end
+  if self.has_escapes then return M.quote_text(text) end
   return "'" .. text:gsub("'", "''") .. "'"
 end
 

@@ -5,6 +5,7 @@ local describe <const> = require "connectors.mysql.describe"
 local mysql_session <const> = require "connectors.mysql.session"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local target_table <const> = require "connectors.mysql.target_table"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
@@ -13,6 +14,8 @@ local quote_name <const>, find <const>, format <const> = mysql_session.quote_nam
 local TYPE_SUFFIXES <const> = { unsigned = true, zerofill = true }
 local COLLATIONS_SQL <const> = [[select column_name, collation_name from information_schema.columns
   where table_schema = %s and table_name = %s]]
+-- Reads the default of a column even if the table is empty.
+local DEFAULT_SQL <const> = "select default(%s) from (select 1) a left join (select %s from %s limit 0) b on false"
 
 local function qualify(schema, name) return ("%s.%s"):format(quote_name(schema), quote_name(name)) end
 
@@ -104,6 +107,32 @@ local function parse_constraint(tokens, result)
   table.insert(result.foreign_key, object)
 end
 
+-- A conversion of the result would turn the emoji in expressions into question marks.
+local function show_create_table(db, id)
+  return db:query(("set character_set_results = binary; show create table %s; set character_set_results = utf8mb4")
+    :format(id))[1][2]
+end
+
+-- Returns the constant default of a string column in one spelling for both servers. If it is not text in utf8mb3, MySQL
+-- prints it in hexadecimal, and MariaDB as raw bytes or with question marks.
+local function exact_default(db, id, column)
+  local token <const>, other <const> = table.unpack(sql_syntax.parse(column.default))
+  local is_hex <const> = token.kind == "word" and token.text:find "^0x"
+  if other or not is_hex and token.kind ~= "string" then return column.default end
+  if column.type:find "^%a*binary" then
+    local bytes <const> = is_hex and db:query("select " .. token.text)[1][1] or token.text
+    return bytes:find "[^ -~]" and "0x" .. text.to_hex(bytes) or sql_syntax.quote_text(bytes)
+  end
+  local name <const>, sql = quote_name(column.name), nil
+  if is_hex and column.collation then
+    sql = ("select convert(%s using %s)"):format(token.text, column.collation:match "^[^_]*")
+  elseif db.engine == "mariadb" and token.text:find("?", 1, true) and not column.type:find "^%a*text" then
+    sql = DEFAULT_SQL:format(name, name, id)
+  end
+  local value <const> = sql and column.collation and db:query(sql)[1][1]
+  return value and sql_syntax.quote_text(value) or column.default
+end
+
 ---@param db myco.finish.database
 ---@param from string The table as it follows FROM.
 ---@param is_source boolean?
@@ -115,7 +144,7 @@ function M.read_table(db, from, is_source)
     id = qualify(schema, name), schema = schema, name = name, columns = {}, index = {}, check = {}, foreign_key = {},
   }
   for _, row in ipairs(db:query(COLLATIONS_SQL, schema, name)) do collations[row[1]] = row[2] or nil end
-  local tokens <const> = sql_syntax.parse(db:query("show create table " .. result.id)[1][2], true)
+  local tokens <const> = sql_syntax.parse(show_create_table(db, result.id), true)
   local body_index <const> = tokens[4].kind == "group" and 4 or 6
   for _, clause in ipairs(sql_syntax.split(tokens[body_index])) do
     if clause[1].kind == "name" then
@@ -125,6 +154,9 @@ function M.read_table(db, from, is_source)
     elseif find(clause, "key") then
       table.insert(result.index, parse_index(clause))
     end
+  end
+  for _, column in ipairs(result.columns) do
+    column.default = column.default and exact_default(db, result.id, column)
   end
   local options <const> = format(tokens, body_index + 1)
   result.special = { options:find "PARTITION BY" and "partitioning" or nil }

@@ -128,6 +128,8 @@ local function append_fingerprint(tokens, parts)
     local is_charset <const> = token.sql:find "^_%w+$" and following and following.kind == "string"
     if CLOSING_BY_KIND[token.kind] then
       append_fingerprint(token, parts)
+    elseif token.sql == "%" then
+      parts[#parts + 1] = "mod" -- MariaDB prints the operator like this.
     elseif token.sql ~= "::" and not is_charset then
       parts[#parts + 1] = token.kind == "string" and token.sql or token.text
     end

@@ -121,6 +121,7 @@ local function translate_word(context, tokens, index)
     return token.text == "true" and "1" or "0", index + 1 -- In MySQL, these are numbers.
   end
   if KEYWORDS[token.text] then return token.text, index + 1 end
+  if token.text == "mod" and context.from == "mariadb" then return "%", index + 1 end -- Its spelling of the operator.
   if following.kind == "string" and token.text:find "^_utf8" then return following.sql, index + 2 end
   if context.from == "postgres" and following.kind ~= "group" and context.column(token.text) then
     return translate_column(context, tokens, index), index + 1

@@ -102,7 +102,9 @@ Database.check = failure.check
 
 ---@param text string
 ---@return string
-function Database.quote_text(_, text) return sql_syntax.quote_text(text) end
+function Database:quote_text(text)
+  return self.connector == "mysql" and self.session:quote_text(text) or sql_syntax.quote_text(text)
+end
 
 ---@param name string
 ---@return string

@@ -375,5 +375,6 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     replica:ask "insert into t values (5, 5)"
     assert.equal(2, #assert(source:run()))
     assert.equal("", source.replica:differences(replica, "t"))
+    assert.equal(engine == "mariadb", table.concat(source.log):find "gtid_strict_mode is off" ~= nil)
   end)
 end)

@@ -11,8 +11,8 @@ local FailureMetatable <const> = {}
 --- The server's errors for a query of a table that was dropped or altered meanwhile.
 M.TABLE_CHANGED_ERRORS = { [1049] = true, [1054] = true, [1146] = true, [1412] = true }
 
-local RESTART_ADVICE <const> = "run the workflow with --from start to empty the destination tables and copy them "
-  .. "again, or with --from now to skip the missing changes"
+local RESTART_ADVICE <const> = "run the workflow with --from start to copy all tables again, or with --from now to "
+  .. "skip the missing changes"
 
 --- Raises a failure.
 ---@param message string

@@ -17,7 +17,7 @@ local COMMIT_WAIT_TRIES <const> = 20
 local VARIABLES_SQL <const> = [[show global variables where variable_name in ('log_bin', 'binlog_format',
   'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', 'binlog_transaction_compression',
   'log_bin_compress', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'server_id', 'server_uuid',
-  'lower_case_table_names', 'innodb_native_foreign_keys')]]
+  'lower_case_table_names', 'innodb_native_foreign_keys', 'gtid_strict_mode')]]
 
 -- The required values of server variables. A variable that the server does not have counts as correct.
 local REQUIRED_SETTINGS <const> = {

@@ -179,6 +179,13 @@ local function check_partial_transaction(handle, position)
     { mode = "replace", reason = "the server changed in the middle of a transaction" })
 end
 
+-- MariaDB resumes after a position's last transaction, and so omits what a replica had logged of its own before that.
+local function warn_of_errant_changes(handle, position)
+  if position.server == handle.server.id or handle.server.variables.gtid_strict_mode ~= "OFF" then return end
+  handle.context.log("warn", "the server has changed, and its gtid_strict_mode is off. Changes that were made directly "
+    .. "on it while it was a replica are not delivered: run `mycorrizal workflow verify` to find them")
+end
+
 --- Starts to read the log at `handle.position`.
 ---@param handle connectors.binlog.handle
 function M.start_stream(handle)
@@ -192,6 +199,7 @@ function M.start_stream(handle)
     server_status.check_has_transactions(handle.control, handle.server, position)
     check_partial_transaction(handle, position)
   end
+  warn_of_errant_changes(handle, resume_at)
   handle.copies = table.move(resume_at.copies or {}, 1, #(resume_at.copies or {}), 1, {})
   handle.prepared_xids = table.move(resume_at.prepared or {}, 1, #(resume_at.prepared or {}), 1, {})
   handle.applied_request = resume_at.requests

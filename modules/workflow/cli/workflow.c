@@ -210,9 +210,9 @@ static int resync_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_workflow_resync_command = {.name = "workflow resync",
     .usage = "FILE.lua TABLE [OPTION…]",
     .summary = "copy one table of a synced database again",
-    .doc = "Makes `workflow run` empty TABLE in the destinations and copy it again. A running "
-           "workflow starts the copy within seconds, and a stopped one when it next runs. The "
-           "command does not wait for the copy.\n\n"
+    .doc = "Makes `workflow run` copy TABLE again and replace its rows in the destinations. A "
+           "running workflow starts the copy within seconds, and a stopped one when it next runs. "
+           "The command does not wait for the copy.\n\n"
            "Exit status: 0 if the request was stored; 1 if it could not be stored; 2 if the "
            "arguments or the file are invalid.",
     .options = resync_options,

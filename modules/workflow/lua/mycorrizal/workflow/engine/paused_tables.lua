@@ -12,6 +12,11 @@ local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
 
+local function with_remedy(cause)
+  if cause:find "and then copy the table again" then return cause end
+  return cause .. ". Fix the cause, and then copy the table again with `resync`"
+end
+
 local OPTION_HINT <const> = '. To let the other tables continue, set table_errors = "pause" in the source'
 
 ---@class myco.workflow.paused_table
@@ -81,7 +86,7 @@ function Pauses:end_opening()
   for name, pause in pairs(self.tables) do
     if self.skipped[name] then remaining[name] = pause else self.skipped[name] = nil end
     self.run.options.log(remaining[name] and "warn" or "info", ("%s: %s"):format(self.source, remaining[name]
-      and ("%s is paused: %s. Fix the cause, and then copy the table again with `resync`"):format(name, pause.cause)
+      and ("%s is paused: %s"):format(name, with_remedy(pause.cause))
       or name .. " is no longer paused"))
   end
   self.tables = remaining
@@ -135,8 +140,7 @@ end
 ---@return string
 function M.summarize(list)
   local others <const> = list[2] and (" (and %d more table%s)"):format(#list - 1, list[3] and "s" or "") or ""
-  return ("%s is paused%s: %s: %s. Fix the cause, and then copy the table again with `resync`"):format(
-    list[1].table, others, list[1].step, list[1].cause)
+  return ("%s is paused%s: %s: %s"):format(list[1].table, others, list[1].step, with_remedy(list[1].cause))
 end
 
 return M

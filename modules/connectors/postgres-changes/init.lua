@@ -207,6 +207,7 @@ local function deliver_batch(handle)
   local lsn, change = handle.decoder:at()
   local next_stop = handle.stops[1]
   local position = { system = handle.system.id, timeline = handle.system.timeline, offset = lsn, change = change }
+  position.skips_copies = handle.state.begin.skips_copies
   handle.position = next_stop and next_stop.offset == lsn and next_stop.change == change and next_stop or position
   handle.delivered_ms = loop.now_ms()
   set_next_batch_end(handle)
@@ -239,6 +240,9 @@ end
 
 local function fail_ended_stream(handle)
   local result_kind, err = handle.stream.session:next_result()
+  if result_kind == "error" and err.state == "58P01" then -- A slot was copied to a standby that lacks its WAL.
+    return abort_stream(handle, select(2, replication_slot.gap_error(err.message)))
+  end
   if result_kind == "error" then return abort_stream(handle, errors.explain(err)) end
   return abort_stream(handle, "the server ended the replication stream", "ENOTCONN")
 end

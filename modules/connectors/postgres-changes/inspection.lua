@@ -41,7 +41,7 @@ function M.new(session, options, context)
     is_copying = function(positions, name)
       local position = initial_copy.latest_position(positions, name)
       if position then return not position.done end
-      return options.copy
+      return options.copy and not (positions[setup.PART] or {}).skips_copies
     end,
   }
 end

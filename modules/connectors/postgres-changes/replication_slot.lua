@@ -147,6 +147,7 @@ local function recreate_slot(session, context, state, system)
   if not lsn then return nil, message, code end
   core.fault "changes.slot"
   state.making, state.begin = nil, position_at(system, lsn)
+  state.begin.skips_copies = context.start == "now" or nil -- All later positions repeat it, for inspection.lua.
   ok, message, code = context.remember(state)
   core.fault "changes.begun"
   return ok, message, code
@@ -261,6 +262,10 @@ function M.create_or_resume(session, options, context, position, system, relatio
     ok, message, code = recreate_slot(session, context, state, system)
   end
   if not ok then return nil, message, code end
+  if context.start == "now" and context.place and options.copy then
+    context.log("warn", "--from now copies no table, and abandons any unfinished copy: use `verify` to find the tables "
+      .. "that lack rows, and `resync` to copy them")
+  end
   for _, log_entry in ipairs(log) do context.log(log_entry[1], log_entry[2]) end
   warn_of_inactive_slots(session, context, state.slot)
   return state, position or state.begin

@@ -80,7 +80,7 @@ function M.explain_connect_error(message)
   for line in message:gmatch("[^\n]+") do
     local candidate, remainder = line:match("%f[%w]([%d%u]*%d[%d%u]*):%s+(.*)$") -- As in "FATAL:  28P01: password …".
     if candidate and #candidate == 5 then sqlstate, server_message = candidate, remainder end
-    if not line:match("^LOCATION:") then last_line = line end
+    if not line:find "^LOCATION:" and not line:find "^\t" then last_line = line end -- Hints are indented.
   end
   if sqlstate then return M.explain { state = sqlstate, message = server_message } end
   for _, known_error in ipairs(CONNECT_ERRORS) do

@@ -196,11 +196,12 @@ return {
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
   },
   {
-    name = "cut-over", minutes = 4, about = "workflow finish between all databases, and the move of a Django site",
+    name = "cut-over", minutes = 5, about = "workflow finish between all databases, and the move of a Django site",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sqlite
       modules/workflow/lua/mycorrizal/workflow/finish/ modules/workflow/lua/mycorrizal/workflow/verify/]],
     setup = "scripts/tools/django install",
-    tests = "spec/connectors/finish_spec.lua spec/connectors/finish_django_spec.lua",
+    tests = [[spec/connectors/finish_spec.lua spec/connectors/finish_django_spec.lua
+      spec/connectors/finish_migrations_spec.lua]],
   },
   {
     name = "database-matrix", minutes = 20,

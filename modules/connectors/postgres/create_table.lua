@@ -239,15 +239,17 @@ function M.set_key(dest, key)
   return session:query(("alter table %s drop constraint %s"):format(target.sql, quote_name(rows[1][1])))
 end
 
---- Returns a statement that raises a column's sequence to the value of an SQL expression. It never lowers it.
+--- Returns a statement that raises a column's sequence to the value of an SQL expression, or to its maximum, which
+--- can be lower than in the source until `finish` runs again. It never lowers it.
 ---@param session connectors.postgres.session
 ---@param column { sequence: string? }
 ---@param value string
 ---@return string
 function M.raise_sequence_sql(session, column, value)
   local sequence <const> = session:quote_text(column.sequence)
-  return ([[select setval(%s, least(v, %d)::bigint) from (select %s as v) highest
-    where v > coalesce(pg_sequence_last_value(%s), 0);]]):format(sequence, math.maxinteger, value, sequence)
+  return ([[select setval(%s, least(v, seqmax)::bigint) from (select %s as v) highest, pg_sequence
+    where seqrelid = %s::regclass and v > coalesce(pg_sequence_last_value(seqrelid), 0);]]):format(
+    sequence, value, sequence)
 end
 
 ---@param dest myco.table_adapter

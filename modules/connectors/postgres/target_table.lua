@@ -20,6 +20,7 @@ local M <const> = {}
 ---@field is_identity boolean The column is an identity column of either kind.
 ---@field default string? The expression of its default.
 ---@field declared string The type in the form that create_table.lua generates, so that the two can be compared.
+---@field not_null boolean NOT NULL, and not an identity column.
 ---@field is_required boolean NOT NULL without a default.
 ---@field is_counter boolean A serial column.
 ---@field sequence string? The sequence of a serial column, if the workflow created the table.
@@ -85,7 +86,7 @@ select a.attname, coalesce(b.typname, t.typname), coalesce(b.typcategory, t.typc
     where has_sequence_privilege(s, 'update') and has_sequence_privilege(s, 'usage, select')),
   a.atthasdef and pg_get_serial_sequence(a.attrelid::regclass::text, a.attname) is not null,
   (select pg_get_expr(adbin, adrelid) from pg_attrdef where adrelid = a.attrelid and adnum = a.attnum),
-  col_description(a.attrelid, a.attnum)
+  col_description(a.attrelid, a.attnum), a.attnotnull and a.attidentity = ''
 from pg_attribute a join pg_type t on t.oid = a.atttypid
   left join pg_type b on t.typtype = 'd' and b.oid = t.typbasetype
 where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped order by a.attnum]]
@@ -142,7 +143,7 @@ function M.find(session, name, keys)
       empty = row[3]:find(CATEGORIES_WITHOUT_EMPTY_VALUE) and "reject" or EMPTY_STRING_RULES[type],
       declared = row[14] or row[6], is_required = row[12] == "t", is_created = target.origin ~= nil,
       sequence = target.origin and row[3] == "N" and row[15] or nil, is_counter = row[16] == "t",
-      is_identity = row[5] ~= "", default = row[17],
+      is_identity = row[5] ~= "", default = row[17], not_null = row[19] == "t",
     }
     if row[13] == "t" then
       target.generated[row[1]] = { declared = column.declared, expression = row[17], comment = row[18] }

@@ -2,6 +2,7 @@
 -- a constraint, so the definition of a table is collected, and the table is rebuilt if it has another one.
 
 local create_table <const> = require "connectors.sqlite.create_table"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local sqlite_session <const> = require "connectors.sqlite.session"
 
 local quote_name <const> = sqlite_session.quote_name
@@ -9,7 +10,7 @@ local quote_name <const> = sqlite_session.quote_name
 -- Without the legacy setting, renaming the rebuilt table fails if a view uses it.
 local M <const> = { SESSION_SQL = "pragma legacy_alter_table = on", type_of = create_table.type_of }
 
-local DEPENDENT_SQL <const> = [[select sql from sqlite_schema where tbl_name = %s collate nocase
+local DEPENDENT_SQL <const> = [[select sql, name from sqlite_schema where tbl_name = %s collate nocase
   and type in ('index', 'trigger') and sql is not null]]
 local ADVANCE_SQL <const> = [[insert into sqlite_sequence select $name, 0
   where not exists (select 1 from sqlite_sequence where name = $name);
@@ -98,7 +99,10 @@ local function plan_rebuild(plan, pair, body)
     "drop table " .. id, "alter table mycorrizal_rebuilt rename to " .. id,
   }
   for _, row in ipairs(plan.destination:query(DEPENDENT_SQL, pair.target.name)) do
-    table.insert(statements, row[1] .. "\n") -- The statement may end with a comment.
+    local index <const> = find_named(pair.target.index, row[2])
+    if not (index and index.is_replaced) then
+      table.insert(statements, row[1] .. "\n") -- The statement may end with a comment.
+    end
   end
   plan:add("column", pair, "rebuild the table with its defaults and constraints",
     table.concat(statements, "; ") .. "; commit")

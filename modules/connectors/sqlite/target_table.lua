@@ -32,7 +32,7 @@ local TABLE_NAMES_SQL <const> = "select name from sqlite_schema where type in ('
 
 local COLUMNS_SQL <const> = [[select name, type, pk, "notnull" and dflt_value is null,
     (select sql from sqlite_schema where type = 'table' and name = %s collate nocase), dflt_value, hidden,
-    (select count(*) from pragma_index_list(%s) where "unique" and origin <> 'pk')
+    (select count(*) from pragma_index_list(%s) where "unique" and origin <> 'pk'), "notnull"
   from pragma_table_xinfo(%s) where hidden <> 1]]
 
 ---@param session connectors.sqlite.session
@@ -53,6 +53,7 @@ function M.find(session, name, keys)
     local column <const> = {
       name = row[1], kind = target.origin and declared == "json text" and "json" or kind,
       empty = empty_string_rule(row[2], kind), declared = declared, is_required = row[4] == 1, default = row[6],
+      not_null = row[9] == 1,
     }
     if row[7] == 0 then
       target.columns[#target.columns + 1], columns_by_name[row[1]] = column, column

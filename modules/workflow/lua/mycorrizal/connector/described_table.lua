@@ -23,7 +23,7 @@ local IS_NUMERIC_TYPE <const> = { integer = true, decimal = true, float = true }
 ---@field drops_expression boolean? Turns a generated column into an ordinary one, as the source now sends its values.
 
 --- The database-specific functions. The tables that they describe (`adapter.target`) have the field `origin` (see
---- M.origin), and their columns have `declared` (the type in SQL) and `is_required` (NOT NULL without a default).
+--- M.origin), and their columns have `declared` (the SQL type), `not_null` and `is_required` (it also has no default).
 --- `create` and `alter` fail with EEXIST for a duplicate column name.
 ---@class myco.described_table.dialect
 ---@field type_of fun(column: myco.table_schema.column, description: myco.table_schema): string? Returns nil for a
@@ -84,6 +84,15 @@ function M.source_column(adapter, name)
     if column.name == name then return column end
   end
   return nil
+end
+
+--- Returns whether a column outside the key rejects a record without a value. A default does not help if the source
+--- has the column, because the record then says that the value is NULL.
+---@param column table
+---@param source myco.table_schema.column?
+---@return boolean?
+function M.rejects_null(column, source)
+  return not column.key and (column.is_required or source and column.not_null and not column.is_counter)
 end
 
 --- Logs a warning, unless it has already been logged for this table.
@@ -179,7 +188,8 @@ local function plan_changes(dialect, target, description)
     local wanted_type <const> = source and dialect.type_of(source, description)
     local type <const> = wanted_type and not has_final_type(dialect, column, source, description)
       and wider_type(dialect, column, wanted_type, description) or nil
-    local drops_not_null <const> = column.is_required and not column.key and not (wanted_type and source.not_null)
+    local drops_not_null <const> = M.rejects_null(column, wanted_type and source)
+      and not (wanted_type and source.not_null)
     if type or drops_not_null then
       changes[#changes + 1] = { name = column.name, column = column, type = type, drops_not_null = drops_not_null }
     end
@@ -269,6 +279,9 @@ local function alter_table(adapter, description)
       return alter_table(adapter, description)
     end
     message, code = M.name_conflict(message), "EINVAL"
+  elseif code == "EIO" then
+    message = message .. ". If a foreign key, an index, a check or a view uses the column, drop it in the destination. "
+      .. "`mycorrizal workflow finish` creates all but views again"
   end
   if not ok then return nil, ("cannot alter the table %s: %s"):format(adapter.options.table, message), code end
   ok, message, code = adapter:load()

@@ -91,8 +91,11 @@ function M.stop_at(batch, at, failure)
   local change_op <const> = source_table and batch:column("_op")[failure.row]
   local remedy <const> = change_op and change_op ~= "copy"
     and ". If the source table was altered after this change, copy it again with `mycorrizal workflow resync`" or ""
+  local reason <const> = failure.reason:lower()
+  local constraint_remedy <const> = change_op and (reason:find "constraint" or reason:find "unique")
+    and ". If the source has dropped the constraint, drop it in the destination too" or ""
   at.failed_table = source_table
-  return nil, ("%s: %s%s%s"):format(location, failure.reason, table_note, remedy), "ERANGE"
+  return nil, ("%s: %s%s%s%s"):format(location, failure.reason, table_note, constraint_remedy, remedy), "ERANGE"
 end
 
 ---@param position table? the stored position

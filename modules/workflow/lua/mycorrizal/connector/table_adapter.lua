@@ -18,7 +18,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field table string
 ---@field key? string[]
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
----is_required: boolean?, is_counter: boolean?, is_computed: boolean?, declared: string?, default: string?,
+---not_null: boolean?, is_required: boolean?, is_counter: boolean?, is_computed: boolean?, declared: string?, default: string?,
 ---base: string?, removes_nul: boolean?, is_microseconds: boolean? }[]
 ---@field keys string[]?
 ---@field id string? the ID by which the `parents` of other tables refer to this table
@@ -154,13 +154,14 @@ local function make_columns_nullable(self)
   local column_changes <const> = {}
   for _, index in ipairs(self.rows:nulls()) do
     local column <const> = self.target.columns[index]
-    local is_counter <const> = column.is_counter and not column.key and described_table.source_column(self, column.name)
+    local source <const> = described_table.source_column(self, column.name)
+    local is_counter <const> = column.is_counter and not column.key and source
     if is_counter and not self:may_alter() then
       return nil, ("a change record has no value for the column %s of table %s, so the database would generate one: "
         .. 'set columns = "add" to make the column an ordinary, nullable one'):format(column.name, self.target.table),
         "EINVAL"
     end
-    if is_counter or column.is_required and not column.key and self:may_alter() then
+    if is_counter or described_table.rejects_null(column, source) and self:may_alter() then
       self.log("warn", ("column %s of table %s: dropping NOT NULL%s, because a change record has no value for it")
         :format(column.name, self.target.table, is_counter and " and the automatic numbering" or ""))
       column_changes[#column_changes + 1] = { name = column.name, column = column, drops_not_null = true }

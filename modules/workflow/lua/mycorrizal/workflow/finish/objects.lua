@@ -137,12 +137,39 @@ local function is_in_the_way(pair, object)
   return false
 end
 
+local function is_on_columns(pair, index)
+  for _, part in ipairs(index.parts) do
+    local column <const> = part.column and find_named(pair.target.columns, part.column)
+    if not column or column.generated then return false end
+  end
+  return not index.where
+end
+
+-- Returns whether an index or a check of another engine is certainly not a translation of the source's: it uses a
+-- column that the source has renamed or dropped, or it indexes other columns.
+local function is_stale(pair, existing, object)
+  if existing.parts and is_on_columns(pair, existing) and is_on_columns(pair, object) then
+    return key_of(existing) ~= key_of(object) or not existing.is_unique ~= not object.is_unique
+  end
+  local words <const> = { "", sql_syntax.fingerprint(existing.expression or existing.where) }
+  for _, part in ipairs(existing.parts or {}) do
+    words[#words + 1] = part.column or sql_syntax.fingerprint(part.expression)
+  end
+  local text <const> = table.concat(words, " ") .. " "
+  for _, column in ipairs(pair.target.columns) do
+    local is_left_over <const> = not column.generated and not find_named(pair.source.columns, column.name)
+    if is_left_over and text:find((" %s "):format(column.name), 1, true) then return true end
+  end
+  return false
+end
+
 local function create(plan, state, pair, kind, object, replaced)
   local source_name <const> = object.name
   object.name = replaced and replaced.name or take_name(plan, state.taken, pair, kind, object)
   local sql <const>, reason = plan.dialect.create(plan, pair, kind, object)
   if sql == nil then return plan:note(pair, LABELS[kind], source_name, reason) end
   if replaced then
+    replaced.is_replaced = true
     plan:add("drop", pair, ("drop the %s %s, to create it again"):format(LABELS[kind], replaced.name),
       plan.dialect.drop(plan, pair, kind, replaced))
   end
@@ -190,6 +217,7 @@ local function plan_object(plan, state, pair, kind, source_object)
   end
   local is_comparable <const> = plan.is_same_engine or kind == "foreign_key" and pair.is_created
   local is_outdated = named and is_comparable and signature(plan, kind, named) ~= signature(plan, kind, object)
+  if named and pair.is_created and not is_comparable then is_outdated = is_stale(pair, named, object) end
   local existing <const> = named or find_equal(plan, list, kind, object, state.is_matched)
   if existing then state.is_matched[existing], is_outdated = true, is_outdated or is_in_the_way(pair, object) end
   if is_outdated or not existing and not find_equal(plan, state.planned, kind, object, {}) then

@@ -18,7 +18,8 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field table string
 ---@field key? string[]
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
----not_null: boolean?, is_required: boolean?, is_counter: boolean?, is_computed: boolean?, declared: string?, default: string?,
+---not_null: boolean?, is_required: boolean?, is_counter: boolean?,
+---is_computed: boolean?, declared: string?, default: string?,
 ---base: string?, removes_nul: boolean?, is_microseconds: boolean? }[]
 ---@field keys string[]?
 ---@field id string? the ID by which the `parents` of other tables refer to this table

@@ -1,7 +1,9 @@
 -- SQL destinations repeat the foreign key actions that MariaDB does not log.
 
 local changes <const> = require "spec.support.mysql_changes"
+local cascade_sql <const> = require "mycorrizal.connector.cascade_sql"
 local created <const> = require "spec.support.created_tables"
+local helper <const> = require "spec.support.helper"
 local postgres <const> = require "spec.support.postgres"
 local workflow <const> = require "spec.support.workflow_once"
 
@@ -176,6 +178,155 @@ changes.each_engine(BUSTED, "foreign key actions in mysql-changes", function(get
     end
     assert.equal(2 * 99, copied_rows)
     assert.equal("", reader.replica:differences(database, "c"))
+  end)
+
+  -- Writes after each batch of copied rows, and returns the tables of the copies that began. A migration needs a first
+  -- copy before it, which has no writes.
+  local function copy_under_writes(database, migration, write, ...)
+    local reader <close> = changes.new(database)
+    reader.context.linked = function() return { { kind = "sqlite", options = { changes = true }, after = {} } } end
+    reader.replica, reader.context.batch_size = changes.replica(), 4096
+    if migration then
+      assert(reader:run())
+      database:ask(migration)
+    end
+    local count = 0
+    for _ = 1, 3 do
+      assert(reader:open())
+      for lines in function() return reader:take() end do
+        if table.concat(lines):find '"_op":"copy"' then
+          count = count + 1
+          database:ask((write:gsub("#", count)))
+        end
+      end
+      reader:close()
+    end
+    for _, name in ipairs { ... } do assert.equal("", reader.replica:differences(database, name), name) end
+    return copied_tables((table.concat(reader.log, "\n"):gsub("copying mycorrizal", "copying shop")))
+  end
+
+  for _, action in ipairs { "cascade", "set null" } do
+    it(("restart the copy of a table that refers to itself only once (%s)"):format(action), function()
+      local database <const> = get_mysql():fresh()
+      database:ask(([[create table p (id int primary key); insert into p select seq from seq_1_to_99;
+        create table t (id int primary key, up int, p int, foreign key (up) references t (id) on delete %s,
+          foreign key (p) references p (id) on delete cascade);
+        insert into t select seq, null, 1 + seq %% 99 from seq_1_to_400; update t set up = 401 - id where id < 200;
+        create table u (id int primary key, t int, foreign key (t) references t (id) on delete cascade);
+        insert into u select id, id from t]]):format(action))
+      assert.equal("p t t u", copy_under_writes(database, nil, [[delete from p where id = 50 + #;
+        delete from t where id = 401 - #; insert into t values (401 - #, null, 1)]], "p", "t", "u"))
+    end)
+  end
+
+  it("end the copy that an ALTER TABLE causes although deletes keep reaching it", function()
+    local database <const> = get_mysql():fresh()
+    database:ask [[create table p (id int primary key); insert into p select seq from seq_1_to_300;
+      create table t (id int primary key, p int, foreign key (p) references p (id) on delete set null);
+      insert into t select id, id from p]]
+    assert.equal("p t t t", copy_under_writes(database, "alter table t add n int default 4",
+      "delete from p where id = #", "t"))
+  end)
+
+  it("copy each table of a chain once under deletes", function()
+    local database <const> = get_mysql():fresh()
+    database:ask [[create table z (id int primary key); insert into z select seq from seq_1_to_200;
+      create table y (id int primary key, z int, foreign key (z) references z (id) on delete cascade);
+      create table w (id int primary key, y int, foreign key (y) references y (id) on delete cascade);
+      insert into y select id, 201 - id from z; insert into w select id, 201 - id from y]]
+    assert.equal("w y z",
+      copy_under_writes(database, nil, "delete from z where id in (#, 201 - #)", "w", "y", "z"))
+  end)
+
+  it("fold only the collations in which printable ASCII differs by more than case", function()
+    local checks <const> = {}
+    for name in source:ask [[select full_collation_name from information_schema.collation_character_set_applicability
+        ]]:gmatch "%S+" do
+      local text <const> = ("convert(concat('a', char(seq), 'a') using %s) collate %s"):format(name:match "^%w+", name)
+      checks[#checks + 1] = cascade_sql.folds_ascii(name) and ([[select count(distinct %s),
+        count(distinct if(seq between 97 and 122, null, %s)), sum(%s = 'aa') from seq_32_to_126]])
+        :format(text, text, text) or nil
+    end
+    assert.equal("69|69|0", source:ask(table.concat(checks, " union ")))
+  end)
+
+  local TEXT_KEYS <const> = ([[create table p (k char(32) primary key); insert into p values ('e'), ('f'), ('g'), ('h');
+    create table c (k varchar(32) primary key, p char(32), note text, foreign key (p) references p (k) %s);
+    create table d (id int primary key, c varchar(32), foreign key (c) references c (k) on delete set null);
+    insert into c values ('i', 'E', 'é'), ('J', 'e', ''), ('k', 'F', ''), ('l', 'g', ''), ('m', 'h', '');
+    insert into d values (1, 'I'), (2, 'j'), (3, 'k'), (4, 'l'), (5, 'm')]]):format(BOTH)
+  local TEXT_QUERIES <const> = {
+    "select k, p from c order by lower(k)", "select id, coalesce(c, '') from d order by 1",
+  }
+
+  it("compare ASCII keys in the default collation without a copy, through an index", function()
+    assert.equal("c d p", sync(TEXT_KEYS))
+    assert.equal("", sync "insert into p values ('ü'); delete from p where k = 'e'; update p set k = 'X' where k = 'f'")
+    expect_equal(table.unpack(TEXT_QUERIES))
+    assert.matches("mycorrizal_cascade_", copies.sqlite:ask "explain query plan delete from c where lower(p) = 'a'")
+    assert.matches("mycorrizal_cascade_", copies.postgres:ask [[set enable_seqscan = off;
+      explain delete from c where lower(p collate "C") in (lower('a' collate "C"))]])
+    assert.equal("", sync "delete from p where k = 'x'")
+    expect_equal(table.unpack(TEXT_QUERIES))
+  end)
+
+  for title, sql in pairs {
+    ["a child's key"] = "update c set p = 'É' where k = 'i'",
+    ["a trailing space"] = "update d set c = 'i ' where id = 1",
+    ["a key in between"] = "update d set c = null where id = 1; update c set k = 'í' where k = 'i'; "
+      .. "update d set c = 'i' where id = 1",
+    ["the parent's key"] = "set foreign_key_checks = 0; update p set k = 'é' where k = 'e'; set foreign_key_checks = 1",
+  } do
+    for _, is_same_run in ipairs(title == "a trailing space" and { true, false } or { true }) do
+      it(("cause a copy after other text in %s, in %s run"):format(title, is_same_run and "the same" or "an earlier"),
+        function()
+          sync(TEXT_KEYS)
+          if is_same_run then source:ask(sql) else assert.equal("", sync(sql)) end
+          assert.matches("d$", sync "delete from p where k = 'e'")
+          expect_equal(table.unpack(TEXT_QUERIES))
+        end)
+    end
+  end
+
+  it("let a tree with text keys be copied under constant deletes, and be cut over", function()
+    source:ask [[create table t (k char(32) primary key, n int, up char(32),
+        foreign key (up) references t (k) on delete cascade);
+      insert into t select md5(seq), seq, if(seq > 1000, md5(seq div 2), null) from seq_1_to_6000]]
+    local definition <const> = helper.write(copies.folder .. "/flow.lua",
+      ("return { %s }"):format(copies:steps(source_step())))
+    local program <const>, deleted = helper.build .. "/bin/mycorrizal", 500
+    local process <const> = helper.spawn { program, "workflow", "run", definition, "--once" }
+    finally(function() if not process.status then process:kill "sigkill" end end)
+    helper.wait_until("the end of the copy", 120, function()
+      source:ask(("delete from t where k = md5(%d); do sleep(0.002); "):rep(20):gsub("%%d", function()
+        deleted = deleted + 1
+        return deleted
+      end) .. "do 0")
+      return process.status
+    end)
+    assert.equal(0, process:wait_end(), process.err)
+    assert.matches("^t ?t?$", copied_tables(process.err .. copies:sync(source_step())))
+    assert.equal("", sync "delete from t where n > 900 and up is null")
+    expect_equal "select count(*), sum(n) from t"
+    local finished <const> = helper.run_program { program, "workflow", "finish", definition }
+    assert.equal(0, finished.status, finished.out .. finished.err)
+    assert.matches("drop the workflow's index", finished.out .. finished.err)
+  end)
+
+  it("trust text keys only after a copy, and again after a resync", function()
+    source:ask(TEXT_KEYS)
+    local reader <close> = changes.new(source, { tables = { "c" } })
+    reader.context.linked = function() return { { kind = "sqlite", options = { changes = true }, after = {} } } end
+    local function is_copied_after(sql)
+      source:ask(sql)
+      return table.concat(assert(reader:run())):find "truncate" ~= nil
+    end
+    reader.context.start = "now"
+    assert(reader:run())
+    assert.is_true(is_copied_after "delete from p where k = 'e'")
+    reader.context.resync = { "shop.c" }
+    assert(reader:run())
+    assert.is_false(is_copied_after "delete from p where k = 'f'")
   end)
 
   it("compare a text key that a cast has given another type", function()

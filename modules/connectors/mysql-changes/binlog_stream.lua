@@ -31,6 +31,8 @@ local MARIADB_SETTINGS_SQL <const> =
 --- transaction, whether one is in progress, the location in the log, and the creation time of the log file.
 ---@field changed fun(self): string[] Returns the table maps of the current transaction.
 ---@field truncate fun(self, batch: any, name: string, has_time: boolean?) Adds a truncate record.
+---@field special_text fun(self, batch: any): table<string, table<string, true>>, table<string, boolean> Returns the
+--- fields with special text (plain_text.lua) by table, and whether the cascades' values are plain by their `actions`.
 ---@field close fun(self)
 
 ---@class connectors.binlog.stream

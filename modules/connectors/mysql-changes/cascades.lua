@@ -6,6 +6,7 @@ local catalog <const> = require "connectors.mysql-changes.catalog"
 local copy_states <const> = require "connectors.mysql-changes.copy_states"
 local definition_history <const> = require "connectors.mysql-changes.definition_history"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local plain_text <const> = require "connectors.mysql-changes.plain_text"
 local positions <const> = require "connectors.mysql-changes.positions"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 
@@ -79,18 +80,25 @@ local function feeds_generated_column(tbl, names)
 end
 
 -- Describes columns of a table for the destinations. Returns nil and the reason if they cannot compare the values.
-local function describe_columns(handle, tbl, names, is_foreign_key)
+local function describe_columns(handle, tbl, names, is_collated)
   local columns <const> = {}
   for i, name in ipairs(names) do
     local column <const> = find_column(tbl, name)
-    local collation <const> = column and is_foreign_key and tbl.collations[column.name] or nil
-    if not column or not sql_cascade.can_compare(handle.destinations, column, collation) then
+    local collation <const> = column and is_collated and tbl.collations[column.name] or nil
+    local comparison <const> = column and sql_cascade.can_compare(handle.destinations, column, collation)
+    if not comparison then
       return nil, ("the destinations cannot compare the column %s of %s as the server does"):format(name, tbl.name)
     end
-    columns[i] = { name = column.name, type = column.type, collation = collation }
+    local is_folded <const> = comparison == "folded" or nil
+    local doubt <const> = is_folded and plain_text.find_doubt(handle, tbl.name, name)
+    if doubt then return nil, doubt end
+    columns[i] = { name = column.name, type = column.type, collation = collation, is_folded = is_folded }
   end
   return columns
 end
+
+-- The obstacle that ends with a table's copy. It is reported last, because a snapshot only helps if there is no other.
+local function being_copied(name) return name .. " is being copied" end
 
 -- Returns why the destinations cannot apply a foreign key's action to its child table, or nil if they can.
 local function find_obstacle(handle, key, removes_rows)
@@ -100,25 +108,26 @@ local function find_obstacle(handle, key, removes_rows)
   if not select(2, definition_history.find(handle, key.child)) or not tbl.definition:find "\n%) ENGINE=InnoDB" then
     return ("the foreign keys that %s had at that time are unknown"):format(key.child)
   end
-  if copy and (not copy.rows or copy.is_stale) or copy_states.awaits_copy(handle, key.child, true) then
+  if copy and not copy.rows or copy_states.awaits_copy(handle, key.child, true) then
     return key.child .. " is outdated in the destinations"
   end
   if not removes_rows and feeds_generated_column(tbl, key.columns) then
     return ("a generated column of %s depends on the foreign key"):format(key.child)
   end
   return select(2, describe_columns(handle, tbl, key.columns, true))
+    or copy and copy.is_stale and being_copied(key.child) or nil
 end
 
 -- Returns why the destinations cannot look up the rows that an action changes, to pass it on to their children.
 local function find_lookup_obstacle(handle, key)
   local tbl <const> = handle.tables[key.child]
-  if copy_states.awaits_copy(handle, tbl.name) or handle.ahead[tbl.name] then return tbl.name .. " is being copied" end
   if not tbl.description.key[1] then return tbl.name .. " has no primary key" end
   for _, next_key in ipairs(handle.cascades[tbl.name]) do
-    local _, reason = describe_columns(handle, tbl, next_key.referenced)
+    local _, reason = describe_columns(handle, tbl, next_key.referenced, true)
     if reason then return reason end
   end
   return select(2, describe_columns(handle, tbl, tbl.description.key))
+    or (copy_states.awaits_copy(handle, tbl.name) or handle.ahead[tbl.name]) and being_copied(tbl.name) or nil
 end
 
 local function has_collated_column(tbl, names)
@@ -141,12 +150,13 @@ local function trace(handle, parent, is_delete, first_obstacle)
     -- Rows that are ahead may already have the result of later updates, and rows that move may escape a running copy.
     local disturbs_copy <const> = not obstacle and is_assigning
       and (handle.ahead[key.child] or moves_rows and positions.find_copy(handle.copies, key.child))
-    if disturbs_copy then obstacle = key.child .. " is being copied" end
+    if disturbs_copy then obstacle = being_copied(key.child) end
     if tbl and obstacle then
-      local is_replaced <const> = removes_rows or moves_rows or not tbl.description.key[1]
-        or recopies[key.child] and recopies[key.child].mode == "replace"
+      local earlier <const> = recopies[key.child] or {}
+      local is_replaced <const> = removes_rows or moves_rows or not tbl.description.key[1] or earlier.mode == "replace"
       recopies[key.child] = {
-        mode = is_replaced and "replace" or "refresh", reason = obstacle, needs_snapshot = disturbs_copy and true or nil,
+        mode = is_replaced and "replace" or "refresh", reason = obstacle,
+        needs_snapshot = obstacle == being_copied(key.child) or earlier.needs_snapshot,
       }
     end
     if not keys[key] then keys[#keys + 1], keys[key] = key, true end

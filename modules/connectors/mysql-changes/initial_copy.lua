@@ -5,8 +5,8 @@
 --
 -- A table without a key is read in one snapshot, at the exact log location that the snapshot reflects. MariaDB reports
 -- that location. In MySQL, it lies between the GTIDs before the snapshot and the end of the log after it, so the source
--- uses a snapshot only if the table has no change in that range. A table with a key is also read like this after an
--- ON UPDATE action has disturbed its chunks, because steady updates would disturb every further copy in chunks.
+-- uses a snapshot only if the table has no change in that range. A table with a key is also read like this after a
+-- foreign key's action has disturbed its chunks, because steady writes would disturb every further copy in chunks.
 
 local catalog <const> = require "connectors.mysql-changes.catalog"
 local charsets <const> = require "connectors.mysql-changes.charsets"
@@ -297,6 +297,14 @@ function M.run_next_step(handle, copy)
     end
     positions.set_copy(handle.copies, copy.name, nil)
     handle.read_until = server_status.binlog_end_location(handle.control)
+    return false
+  end
+  if copy.again and copy.needs_snapshot then -- The remaining chunks would be wasted.
+    positions.set_copy(handle.copies, copy.name, {
+      name = copy.name, must_empty = copy.again == "replace" or nil, is_stale = true, needs_snapshot = true,
+      reason = "a foreign key has changed its rows during its copy",
+    })
+    handle.stream.decoder:undefine()
     return false
   end
   if not tbl.description.key[1] or copy.needs_snapshot and not copy.rows then

@@ -10,6 +10,7 @@ local gtid <const> = require "connectors.mysql-changes.gtid"
 local initial_copy <const> = require "connectors.mysql-changes.initial_copy"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local plain_text <const> = require "connectors.mysql-changes.plain_text"
 local positions <const> = require "connectors.mysql-changes.positions"
 local recopies <const> = require "connectors.mysql-changes.recopies"
 local row_layout <const> = require "connectors.mysql-changes.row_layout"
@@ -60,6 +61,7 @@ end
 local function deliver_batch(handle)
   local delivered_gtids <const>, previous <const> = handle.stream:gtids(), handle.position
   local event_count <const>, _, location <const>, file_time <const> = handle.stream.decoder:progress()
+  plain_text.check_batch(handle)
   copy_states.catch_up(handle)
   local position <const> = {
     gtid = gtid.format(delivered_gtids), events = event_count > 0 and event_count or nil, copied = handle.copied_gtids,

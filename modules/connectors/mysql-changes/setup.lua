@@ -162,7 +162,9 @@ function M.load_start_state(handle)
   for _, tbl in ipairs(tables) do stored_state.add_table(handle, tbl) end
   for _, history in pairs(handle.registry.tables) do
     history.is_deselected = not catalog.is_selected(handle, history) or nil
-    if position and not state then history.was_dropped, history.lost_column = true, true end -- State lost: assume both.
+    if position and not state then -- The state was lost, so assume the worst.
+      history.was_dropped, history.lost_column, history.special_fields = true, true, nil
+    end
   end
   request_resyncs(handle)
   M.start_stream(handle)

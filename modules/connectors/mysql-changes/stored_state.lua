@@ -25,6 +25,7 @@ local M <const> = {}
 ---@field was_dropped boolean? The destinations may have rows of an earlier table with this name.
 ---@field lost_columns string[]? Columns that were dropped or renamed, whose values the destinations may have.
 ---@field lost_column boolean? There may be such columns with unknown names.
+---@field special_fields table<string, true>? In lower case, or nil if they are unknown: see plain_text.lua.
 ---@field is_deselected boolean? The options stopped selecting the table, so the destinations have missed changes.
 
 --- Sets a value in the registry, and marks the registry as unsaved if the value has changed.
@@ -49,7 +50,9 @@ end
 ---@return connectors.binlog.table_history
 function M.ensure_table_history(handle, name)
   local tables <const>, full_name <const> = handle.registry.tables, catalog.full_name(name)
-  M.set_in_registry(handle, tables, full_name, tables[full_name] or { database = name.database, table = name.table })
+  local starts_empty <const> = handle.options.copy and handle.context.start ~= "now"
+  M.set_in_registry(handle, tables, full_name,
+    tables[full_name] or { database = name.database, table = name.table, special_fields = starts_empty and {} or nil })
   return tables[full_name]
 end
 
@@ -97,6 +100,8 @@ function M.request_copies(handle, names, request)
   local registry <const> = handle.registry
   M.set_in_registry(handle, registry, "last_request", registry.last_request + 1)
   table.insert(registry.requests, merge_tables(request, { number = registry.last_request, names = names }))
+  -- No action is repeated in these tables until they are emptied, even if a run resumes from an older position.
+  for _, name in ipairs(request.is_resync and names or {}) do registry.tables[name].special_fields = {} end
 end
 
 --- Schedules the requested table copies. While replaying to a destination's position, applies only those it included.

@@ -268,13 +268,81 @@ static int add_truncate_record(lua_State *L)
     return batch->failed ? luaL_error(L, "the rows exceed the maximum batch size") : 0;
 }
 
+/* Returns whether text has only printable ASCII without backslashes, and no space at its end or
+ * before a quote. So a JSON list is plain only if its strings are. */
+static bool is_plain_text(struct myco_slice text)
+{
+    const uint8_t *bytes = text.data;
+    uint8_t previous = 0;
+    for (size_t i = 0; i < text.size; previous = bytes[i++]) {
+        uint8_t byte = bytes[i];
+        if (byte < ' ' || byte > '~' || byte == '\\' || (byte == '"' && previous == ' '))
+            return false;
+    }
+    return previous != ' ';
+}
+
+static void push_text(lua_State *L, struct myco_slice text)
+{
+    lua_pushlstring(L, text.data, text.size);
+}
+
+enum { FIELDS_RESULT = 3, CASCADES_RESULT };
+
+static void note_cascade(lua_State *L, struct rec_batch *batch, const struct rec_row *row)
+{
+    const struct rec_cell *cells = &batch->cells[row->first_cell];
+    int actions = rec_find_by_name(batch, row, myco_str("actions"));
+    int values = rec_find_by_name(batch, row, myco_str("values"));
+    if (actions < 0 || values < 0) return;
+    push_text(L, rec_plain_text(batch, &cells[actions]));
+    lua_pushvalue(L, -1);
+    bool was_plain = lua_rawget(L, CASCADES_RESULT) == LUA_TNIL || lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    lua_pushboolean(L, was_plain && is_plain_text(rec_plain_text(batch, &cells[values])));
+    lua_rawset(L, CASCADES_RESULT);
+}
+
+static void note_fields(lua_State *L, struct rec_batch *batch, const struct rec_row *row)
+{
+    const struct rec_cell *cells = &batch->cells[row->first_cell];
+    for (uint32_t i = 2; i < row->cell_count; i++) {
+        if (cells[i].type != REC_STRING || is_plain_text(rec_plain_text(batch, &cells[i])))
+            continue;
+        push_text(L, rec_plain_text(batch, &cells[1]));
+        luaL_getsubtable(L, FIELDS_RESULT, lua_tostring(L, -1));
+        push_text(L, rec_cell_name(batch, &cells[i]));
+        lua_pushboolean(L, true);
+        lua_rawset(L, -3);
+        lua_pop(L, 2);
+    }
+}
+
+/* Each record of this source begins with the fields _op and _table. */
+static int find_special_text(lua_State *L)
+{
+    struct rec_batch *batch = connector_check_batch(L, 2);
+    lua_settop(L, 2);
+    lua_newtable(L);
+    lua_newtable(L);
+    for (uint32_t i = 0; i < batch->row_count; i++) {
+        const struct rec_row *row = &batch->rows[i];
+        if (row->cell_count < 2) continue;
+        if (rec_text_equals(rec_plain_text(batch, &batch->cells[row->first_cell]), "cascade"))
+            note_cascade(L, batch, row);
+        else
+            note_fields(L, batch, row);
+    }
+    return 2;
+}
+
 void binlog_register(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"feed", feed_events}, {"take", decode_events},
         {"accept", skip_statement}, {"runs", take_gtid_ranges}, {"progress", get_binlog_position},
         {"changed", list_changed_tables}, {"define", define_table}, {"undefine", undefine_tables},
-        {"truncate", add_truncate_record}, {"close", close_decoder}, {"__gc", close_decoder},
-        {NULL, NULL}};
+        {"truncate", add_truncate_record}, {"special_text", find_special_text},
+        {"close", close_decoder}, {"__gc", close_decoder}, {NULL, NULL}};
     connector_define_type(L, DECODER_TYPE, methods);
     lua_pushcfunction(L, new_decoder);
     lua_setfield(L, -2, "binlog");

@@ -3,6 +3,10 @@
 local M <const> = {}
 
 local POSTGRES_TEXT_TYPES <const> = { text = true, varchar = true, bpchar = true, citext = true }
+local FOLDING_COLLATIONS <const> = {
+  general_ci = true, unicode_ci = true, unicode_520_ci = true, ["0900_ai_ci"] = true, ["0900_as_ci"] = true,
+  uca1400_ai_ci = true, uca1400_as_ci = true,
+}
 
 ---@param cascade myco.sql_cascade
 ---@param name string
@@ -50,7 +54,20 @@ local function literal(cascade, target, column, value)
   return cascade.engine == "sqlite" and "'" .. value:gsub("'", "''") .. "'" or cascade.session:quote_text(value)
 end
 
---- Returns the SQL by which a column is compared, if it is not the column itself. Such a comparison uses no index.
+-- Returns the expression with which PostgreSQL or SQLite imitates a column's collation. "C" folds only ASCII letters.
+local function collation_format(cascade, column)
+  if not column.is_folded then return "rtrim(%s)" end
+  return cascade.engine == "postgres" and 'lower(%s collate "C")' or "lower(%s)"
+end
+
+--- Returns whether a MySQL collation compares printable ASCII without trailing spaces as if it were in lower case.
+---@param collation string
+---@return boolean
+function M.folds_ascii(collation)
+  return collation == "latin1_swedish_ci" or FOLDING_COLLATIONS[collation:match "^utf8%w*_(.*)"] ~= nil
+end
+
+--- Returns the SQL by which a column is compared, if it is not the column itself, whose index is then of no use.
 ---@param cascade myco.sql_cascade
 ---@param target table
 ---@param column myco.sql_cascade.column
@@ -60,8 +77,10 @@ function M.collated(cascade, target, column)
   if not collation or collation:find "_nopad_bin$" or collation:find "_0900_bin$" then return nil end
   local base_type <const> = cascade.engine == "postgres" and (find_column(target, column.name) or {}).base
   if base_type and not POSTGRES_TEXT_TYPES[base_type] then return nil end -- The column has a cast, such as to uuid.
-  if cascade.engine ~= "mysql" then return ("rtrim(%s)"):format(sql) end
-  if (find_column(target, column.name) or {}).collation == collation then return nil end
+  if cascade.engine ~= "mysql" then return collation_format(cascade, column):format(sql) end
+  local own_collation <const> = (find_column(target, column.name) or {}).collation
+  if own_collation == collation or column.is_folded and M.folds_ascii(own_collation or "") then return nil end
+  if column.is_folded then return ("convert(%s using utf8mb4) collate utf8mb4_general_ci"):format(sql) end
   return ("convert(%s using %s) collate %s"):format(sql, collation:match "^%w*", collation:match "^[%w_]*")
 end
 
@@ -72,16 +91,16 @@ end
 ---@param tuples (string|false)[][]
 ---@return string
 function M.condition(cascade, target, columns, tuples)
-  local alternatives <const>, operands <const>, is_trimmed <const> = {}, {}, {}
+  local alternatives <const>, operands <const>, formats <const> = {}, {}, {}
   for i, column in ipairs(columns) do
     local collated <const> = M.collated(cascade, target, column)
     operands[i] = collated or M.column(cascade, target, column.name)
-    is_trimmed[i] = collated and cascade.engine ~= "mysql"
+    formats[i] = collated and cascade.engine ~= "mysql" and collation_format(cascade, column) or "%s"
   end
   for n, tuple in ipairs(tuples) do
     local terms <const> = {}
     for i, column in ipairs(columns) do
-      local value <const> = (is_trimmed[i] and "rtrim(%s)" or "%s"):format(literal(cascade, target, column, tuple[i]))
+      local value <const> = formats[i]:format(literal(cascade, target, column, tuple[i]))
       terms[i] = #columns > 1 and ("%s = %s"):format(operands[i], value) or value
     end
     alternatives[n] = table.concat(terms, " and ")

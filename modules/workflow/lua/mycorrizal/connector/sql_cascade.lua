@@ -19,6 +19,7 @@ local M <const> = {}
 ---@field name string
 ---@field type myco.table_schema.type
 ---@field collation string? The MySQL collation by which the source compares the values.
+---@field is_folded boolean? The values are printable ASCII, so it suffices to compare them in lower case.
 
 ---@class myco.sql_cascade.key A foreign key. Tables have their names in the source.
 ---@field parent string
@@ -88,11 +89,12 @@ end
 ---@param kinds table<string, true>
 ---@param column myco.table_schema.column
 ---@param collation string?
----@return boolean
+---@return boolean|"folded" result "folded" if they can only for printable ASCII without trailing spaces.
 function M.can_compare(kinds, column, collation)
   if not COMPARABLE_TYPES[column.type] or column.zone then return false end
   if not collation or collation:find "_bin$" then return true end
-  return not kinds.postgres and not kinds.sqlite and COMMON_COLLATIONS[collation:match "_(.*)"] ~= nil
+  if not kinds.postgres and not kinds.sqlite and COMMON_COLLATIONS[collation:match "_(.*)"] then return true end
+  return (column.native or ""):find "^%a*char" ~= nil and cascade_sql.folds_ascii(collation) and "folded"
 end
 
 -- ── Repeating the actions ──
@@ -255,14 +257,17 @@ end
 local function ensure_index(cascade, adapter, target, key)
   local names <const> = {}
   for i, column in ipairs(key.columns) do
-    if cascade_sql.collated(cascade, target, column) then return end
-    names[i] = cascade_sql.column(cascade, target, column.name)
+    local collated <const> = cascade_sql.collated(cascade, target, column)
+    if collated and cascade.engine == "mysql" then return end -- MariaDB cannot index an expression.
+    names[i] = collated or cascade_sql.column(cascade, target, column.name)
   end
   local columns_sql <const>, session <const> = table.concat(names, ", "), cascade.session
   local sql <const> = target.sql or cascade_sql.table(cascade, target)
   local name <const> = "mycorrizal_cascade_" .. core.hash(sql .. columns_sql)
   adapter.target.indexed = adapter.target.indexed or {}
-  if adapter.target.indexed[name] or target.keys[1] == key.columns[1].name then return end
+  local leads_primary_key <const> = target.keys[1] == key.columns[1].name
+    and not cascade_sql.collated(cascade, target, key.columns[1])
+  if adapter.target.indexed[name] or leads_primary_key then return end
   adapter.target.indexed[name] = true
   local ok, message = true, nil
   if cascade.engine == "mysql" then

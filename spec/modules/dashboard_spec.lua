@@ -20,7 +20,7 @@ describe("what operators look at", function()
     local found = assert(facts.collector(node, "1s") { connections = 0, refused = 0, answered = {} })
     found.workflows = {
       { name = "orders", state = "running", records = 1, written = 1, failed = 0, failed_total = 0,
-        lag = 0, steps = {} },
+        lag = 0, steps = {}, paused_tables = { { table = "public.orders", step = "postgres" } } },
     }
     found.consumer_lag = { { stream = "s", group = "g", partition = 0, lag = 0, in_flight = 0 } }
     found.fleet = { rollouts = {}, daemons = {

@@ -90,9 +90,9 @@ void myco__view_push_field(lua_State *L, struct record_view *view, int tables, i
         return;
     }
     myco__push_cell(L, view->batch, cell);
-    bool is_string = lua_type(L, -1) == LUA_TSTRING;
-    if (is_string ? cell->type != REC_STRING
-                  : lua_type(L, -1) == LUA_TNUMBER && !lua_isinteger(L, -1))
+    if (cell->type == REC_STRING) return;
+    int type = lua_type(L, -1);
+    if (type == LUA_TSTRING || (type == LUA_TNUMBER && !lua_isinteger(L, -1)))
         myco__origins_add(L, &view->nested_cache.origins, tables, cell);
 }
 
@@ -103,18 +103,19 @@ static inline bool has_hidden_details(const struct rec_cell *cell)
            cell->type == REC_DECIMAL || (cell->type == REC_INTEGER && cell->size >= 19);
 }
 
-struct rec_cell myco__view_make_cell(
-    lua_State *L, struct record_view *view, int field, int index, int type)
+/* Returns the cell that the Lua value at `index` was read from, or a REC_ABSENT cell. `previous` is
+ * the cell that the value replaces, or NULL. */
+__attribute__((noinline)) static struct rec_cell find_original_cell(
+    lua_State *L, struct record_view *view, const struct rec_cell *previous, int index)
 {
     struct rec_batch *batch = view->batch;
-    if (type == LUA_TTABLE) return myco__nested_to_cell(L, &view->nested_cache, batch, index);
+    struct myco__origins *origins = &view->nested_cache.origins;
+    int type = lua_type(L, index);
     bool is_ambiguous = false;
     struct rec_cell cell = {.type = REC_ABSENT};
-    if (type == LUA_TSTRING ? view->nested_cache.origins.has_strings
-                            : view->nested_cache.origins.count > 0)
-        cell = myco__origins_find(L, &view->nested_cache.origins, batch, index, &is_ambiguous);
-    if (field >= 0) {
-        const struct rec_cell *previous = &batch->cells[view->row->first_cell + (uint32_t)field];
+    if (type == LUA_TSTRING ? origins->has_strings : origins->count > 0)
+        cell = myco__origins_find(L, origins, batch, index, &is_ambiguous);
+    if (previous) {
         /* A rounded number may be another field's, and only look like the previous one. */
         bool is_other_number = type == LUA_TNUMBER && cell.type != REC_ABSENT && !is_ambiguous &&
                                rec_cell_compare(batch, cell, *previous) != REC_ORDER_EQUAL;
@@ -123,7 +124,24 @@ struct rec_cell myco__view_make_cell(
             return *previous;
     }
     if (is_ambiguous) myco__raise_ambiguous_number(L);
-    if (cell.type != REC_ABSENT) return cell;
+    return cell;
+}
+
+struct rec_cell myco__view_make_cell(
+    lua_State *L, struct record_view *view, int field, int index, int type)
+{
+    struct rec_batch *batch = view->batch;
+    if (type == LUA_TTABLE) return myco__nested_to_cell(L, &view->nested_cache, batch, index);
+    const struct myco__origins *origins = &view->nested_cache.origins;
+    const struct rec_cell *previous =
+        field >= 0 ? &batch->cells[view->row->first_cell + (uint32_t)field] : NULL;
+    bool may_have_origin =
+        type == LUA_TSTRING ? origins->has_strings : type == LUA_TNUMBER && origins->count > 0;
+    struct rec_cell cell;
+    if (may_have_origin || (previous && has_hidden_details(previous))) {
+        cell = find_original_cell(L, view, previous, index);
+        if (cell.type != REC_ABSENT) return cell;
+    }
     if (type != LUA_TSTRING) return myco__cell_from_lua_value(L, index, type, view->engine, batch);
     myco__make_string_cell(L, index, batch, &cell);
     return cell;

@@ -10,6 +10,7 @@
 
 local functions <const> = require "transforms.aggregate.functions"
 local loop <const> = require "mycorrizal.io.loop"
+local record_times <const> = require "transforms.aggregate.record_times"
 local result_types <const> = require "transforms.aggregate.result_types"
 local spill_file <const> = require "transforms.aggregate.spill_file"
 local task <const> = require "mycorrizal.task"
@@ -22,6 +23,7 @@ local windows <const> = require "transforms.aggregate.windows"
 local PARTITION_NAME <const> = "groups"
 -- While the source has unread records, it must be silent this many times longer before it counts as idle.
 local BUSY_TIMEOUT_FACTOR <const> = 10
+local CHECK_INTERVAL_MAX_MS <const> = 3000 -- A source that waits for input calls due() every second.
 local CLOSED_BYTES_MAX <const> = 1 << 20 -- No more windows close while the destinations lack this much of the output.
 local STOP_CHECK_INTERVAL <const> = "100ms"
 local END_OF_TIME <const> = math.maxinteger
@@ -38,7 +40,8 @@ local END_OF_TIME <const> = math.maxinteger
 ---@field last_closed integer The number of the last closed group.
 ---@field last_stored integer The number of the last group that is stored.
 ---@field last_acked integer The number of the last group that all destinations have.
----@field last_write_ms number When records last arrived.
+---@field idle_ms number For how long the sources have waited for records since the last ones.
+---@field checked_ms number When `idle_ms` was updated.
 ---@field input_ended boolean?
 ---@field is_finished boolean? The input has ended, and all windows are closed.
 ---@field on_ack fun()? Resumes the task that waits in destination.flush().
@@ -60,7 +63,8 @@ function destination.open(options, context)
     options = options, context = context, windows = windows.new(options, saved.windows, context.log, spill),
     types = saved.types or {},
     closed = saved.closed or {}, last_closed = saved.last or 0, last_stored = saved.last or 0, last_acked = 0,
-    closed_bytes = 0, last_write_ms = loop.now_ms(), spill = spill, watermark = watermark.new(context.backlog),
+    closed_bytes = 0, idle_ms = 0, checked_ms = loop.now_ms(), spill = spill,
+    watermark = watermark.new(context.backlog),
   }
   for _, group in ipairs(self.closed) do self.closed_bytes = self.closed_bytes + #group[2] end
   states_by_options[options] = self
@@ -68,22 +72,36 @@ function destination.open(options, context)
 end
 
 function destination.write(self, batch, at)
-  self.last_write_ms = loop.now_ms()
+  self.idle_ms, self.checked_ms = 0, loop.now_ms()
   local ok <const>, message, code = result_types.observe(self.types, self.options, batch)
   if not ok then return nil, message, code end
-  local failures <const> = self.windows:add(batch, math.floor(loop.wall_ms()))
+  local now_ms <const>, previous_high_ms <const> = math.floor(loop.wall_ms()), self.windows.high_ms
+  local failures <const> = self.windows:add(batch, now_ms)
   if not failures then
     return nil, ("a time window has more than %d aggregation groups: increase the option `groups`, or shorten the "
       .. "window (`every`)"):format(self.options.groups), "EINVAL"
+  end
+  if self.windows.high_ms > previous_high_ms and not self.context.once then
+    self.windows.is_live = record_times.is_present(self.windows.high_ms, now_ms)
   end
   if at.place then self.watermark:observe(at.identity .. "/" .. at.place, self.windows.batch_high_ms) end
   return true, failures
 end
 
+-- Returns for how long no record has arrived, without the time in which a step was failing or blocked the workflow.
+local function measure_idle_time(self)
+  local elapsed_ms <const> = loop.now_ms() - self.checked_ms
+  self.checked_ms = self.checked_ms + elapsed_ms
+  if elapsed_ms <= CHECK_INTERVAL_MAX_MS and not self.context.is_input_failing() then
+    self.idle_ms = self.idle_ms + elapsed_ms
+  end
+  return self.idle_ms
+end
+
 -- Returns true if no record has arrived for the length of a window. If there is unread input, waits longer, because a
 -- busy machine may just be slow to read it. A run that ends with its input never gives up on unread input.
 local function is_idle(self)
-  local idle_ms <const> = loop.now_ms() - self.last_write_ms
+  local idle_ms <const> = measure_idle_time(self)
   local window_ms <const> = (self.options.every + self.options.late) * 1000
   if idle_ms < window_ms then return false end
   local backlog <const> = self.context.backlog()
@@ -116,7 +134,7 @@ local function await_capacity(self)
       self.on_ack = callback
       return true
     end)
-    self.on_ack, self.last_write_ms = nil, loop.now_ms()
+    self.on_ack, self.idle_ms, self.checked_ms = nil, 0, loop.now_ms()
     discard_acked_groups(self)
   end
 end

@@ -4,6 +4,7 @@ local functions <const> = require "transforms.aggregate.functions"
 local json <const> = require "mycorrizal.json"
 local value_kinds <const> = require "transforms.aggregate.value_kinds"
 local record <const> = require "mycorrizal.record"
+local record_times <const> = require "transforms.aggregate.record_times"
 local task <const> = require "mycorrizal.task"
 local time_options <const> = require "mycorrizal.connector.time_options"
 
@@ -21,18 +22,19 @@ local GROUPS_PER_YIELD <const> = 1000
 ---@class transforms.aggregate.windows
 ---@field private options table
 ---@field private fields transforms.aggregate.field[]
----@field private every_ms integer The window length; 0 means one window for the whole input.
----@field private late_ms integer
+---@field every_ms integer The window length; 0 means one window for the whole input.
+---@field late_ms integer
 ---@field private seen_kinds table<integer, integer> For each min() and max() field, a bit set of the value kinds seen.
 ---@field private warned table<string, boolean> The fields for which a warning was logged.
 ---@field private log fun(level: string, message: string)?
----@field private calendar myco.record.calendar
+---@field calendar myco.record.calendar
 ---@field private spill transforms.aggregate.spill_file?
 ---@field private groups table<string, transforms.aggregate.group> The groups in memory.
 ---@field private keys_by_window table<integer, string[]> Their keys, by the start of their window.
 ---@field count integer The number of groups in memory.
 ---@field high_ms integer The latest record time seen.
 ---@field batch_high_ms integer The latest record time in the last batch.
+---@field is_live boolean? The last accepted records were from the present when they arrived.
 ---@field closed_ms integer Windows that end at or before this time are closed.
 local AggregateWindows <const> = {}
 AggregateWindows.__index = AggregateWindows
@@ -150,12 +152,6 @@ end
 -- Adds a record to its group, whole or not at all. `group_rows` lists the values of the group's records in the batch.
 -- Returns the reason if the record fails, or nil and true if too many groups are open.
 local function add_record_to_group(self, time, group_rows, by_as_written, values)
-  local start_ms <const> = group_rows.start
-  if window_end(self, start_ms) <= self.closed_ms then
-    return ("the record arrived after the window starting at %s was closed: increase `late` to wait longer for delayed "
-      .. "records")
-      :format(self.calendar:show(start_ms))
-  end
   local partial_states = {}
   for i, field in ipairs(self.fields) do
     local problem
@@ -172,7 +168,7 @@ local function add_record_to_group(self, time, group_rows, by_as_written, values
       if self.seen_kinds[i] ~= kind then drop_placeholder_min_max(self, self.groups[group_rows.key], i, kind) end
     end
   end
-  if not add_to_group(self, start_ms, group_rows.by, by_as_written, partial_states) then return nil, true end
+  if not add_to_group(self, group_rows.start, group_rows.by, by_as_written, partial_states) then return nil, true end
   self.high_ms, self.batch_high_ms = math.max(self.high_ms, time), math.max(self.batch_high_ms, time)
 end
 
@@ -208,7 +204,9 @@ function AggregateWindows:add_rows(batch, now_ms, first_row)
   for _, row in ipairs(rows) do
     local reason, is_full
     if entries[row] then
-      reason, is_full = add_record_to_group(self, table.unpack(entries[row]))
+      local time_ms <const>, start_ms <const> = entries[row][1], entries[row][2].start
+      reason = record_times.check(self, time_ms, start_ms, window_end(self, start_ms), now_ms)
+      if not reason then reason, is_full = add_record_to_group(self, table.unpack(entries[row])) end
       if is_full then return nil end
     else
       local given <const> = time_column[row] or "null"
@@ -245,7 +243,9 @@ function AggregateWindows:add(batch, now_ms)
     every_ms = self.every_ms, closed_ms = self.closed_ms, calendar = self.calendar,
   }
   self.batch_high_ms = EARLIEST_TIME_MS
-  if may_mix_value_types(self, summary, next_row ~= nil) then return self:add_rows(batch, now_ms, 1) end
+  if may_mix_value_types(self, summary, next_row ~= nil) or record_times.jumps_ahead(self, high_ms, now_ms) then
+    return self:add_rows(batch, now_ms, 1)
+  end
   for _, partials in ipairs(summary) do
     if not add_to_group(self, partials.start_ms, partials.by, partials.written or partials.by, partials) then
       return nil

@@ -69,12 +69,24 @@ local function unread_partitions(source)
   return source.last_partition and partitions
 end
 
+--- Returns whether a source or transform before a step is retrying, so that records may be waiting behind it.
+---@param run myco.workflow.run
+---@param step myco.workflow.step
+---@return boolean
+function M.is_input_failing(run, step)
+  for _, input in ipairs(step.after) do
+    if run.retrier.progress:is_failing(input.name, loop.now_ms()) or M.is_input_failing(run, input) then return true end
+  end
+  return false
+end
+
 --- Returns the inputs of an aggregating step that may have unread records, as "SOURCE/PLACE", or nil if some are not
 --- known.
 ---@param run myco.workflow.run
 ---@param step myco.workflow.step The step as a destination.
 ---@return string[]?
 function M.backlog(run, step)
+  if M.is_input_failing(run, step) then return nil end
   local inputs <const> = {}
   for _, source in ipairs(run.sources) do
     local is_input = false

@@ -79,6 +79,7 @@ function M.new(run, step, overrides)
     linked = function() return M.reachable_endpoints(step) end,
     lag = function() return run:lag() end, -- the unread input of all sources
     backlog = step.origin and function() return aggregating_step.backlog(run, step) end,
+    is_input_failing = step.origin and function() return aggregating_step.is_input_failing(run, step) end,
     is_running = function() return run.status == "running" end,
     log = function(level, message) options.log(level, ("%s: %s"):format(step.name, message)) end,
   }

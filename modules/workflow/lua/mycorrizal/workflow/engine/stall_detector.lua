@@ -118,6 +118,17 @@ function StallDetector:record_progress(step, now_ms)
   if self.inherited and self.inherited.step == step and not self.inherited.is_rejecting then self.inherited = nil end
 end
 
+--- Returns whether a call of a step is being retried.
+---@param step string
+---@param now_ms number
+---@return boolean
+function StallDetector:is_failing(step, now_ms)
+  for call in pairs(self.calls) do
+    if call.step == step and is_call_failing(call, now_ms) then return true end
+  end
+  return false
+end
+
 --- Marks this run as stalled from the start, because the previous run ended while stalled.
 ---@param stall myco.workflow.stored_stall
 ---@param now_ms number

@@ -49,6 +49,10 @@ describe("a keyed destination", function()
     ['{ "rename", fields = { name = "other", other = "name" } }'] = "other",
     ['{ "hash", fields = { "name", "_old.name" } }'] = "name",
     ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "name",
+    ['function(r) r.k = "x" .. r.name; if r._old then r._old.k = "x" .. r._old.name end end'] = "k",
+    ['function(r) r.size = 1 end'] = "name", ['{ "filter", where = "content != \'coffee\'" }'] = "name",
+    ['{ "filter", where = "_op == \'delete\' or content != null" }'] = "name",
+    ['{ "filter", where = "not starts_with(name, \'never stored\') and length(name) < 1e2" }'] = "name",
   } do
     it("removes the old key after " .. step, function()
       local result = apply(CHANGES, ('%s, { "septum", septum = "items", key = %q }'):format(step, key))
@@ -73,6 +77,9 @@ describe("a keyed destination", function()
     ['{ "filter", where = "name != \'c\'" }, { "drop", fields = { "_op" } }'] = "in.jsonl:4: .*this delete",
     ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "in.jsonl:6: .*removes the field _unchanged",
     ['{ "format", fields = { name = "item-{name}" } }'] = "in.jsonl:3: .*cannot derive the previous key",
+    ['function(r) r.name = "item-" .. r.name end'] = "in.jsonl:3: .*not the previous key",
+    ['{ "filter", where = "content != null and content != \'a\'" }'] = "in.jsonl:4: .*lacks the field content",
+    ['{ "filter", where = "_op != \'truncate\' and length(`content`) > 0" }'] = "in.jsonl:4: .*lacks the field content",
   } do
     it("stops instead of missing a change after " .. step, function()
       local destination <const> = step .. ', { "septum", septum = "items", key = "name"%s }'
@@ -98,6 +105,17 @@ describe("a keyed destination", function()
         ('%s{ "sqlite", path = "o.db", table = "t", create = true, %s }'):format(case[1], case.key or 'key = "id"'))
       assert.equal(0, result.status, result.err)
       assert.equal(case[2], helper.run_program { "sqlite3", folder .. "/o.db", "select * from t order by 1, 2" }.out)
+    end)
+  end
+
+  for _, steps in ipairs {
+    [[{ "filter", where = "_table == 'a' and v == 1" }]], [[{ "filter", where = "_op != 'delete' and v == 1" }]],
+    [[{ "filter", where = "v == 1" }, { "filter", where = "_op == 'insert'" }]],
+  } do
+    it("does not stop at a delete that is meant to be dropped by " .. steps, function()
+      local result <const> = apply('{"_op":"delete","_table":"b","id":1}\n',
+        steps .. ', { "septum", septum = "items", key = "id" }')
+      assert.equal(0, result.status, result.err)
     end)
   end
 

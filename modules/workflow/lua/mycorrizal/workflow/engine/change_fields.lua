@@ -1,4 +1,4 @@
--- Keeps change records (CDC) correct through built-in transforms. A step that renames or converts a field does the same
+-- Keeps change records (CDC) correct through transforms. A step that renames or converts a field does the same
 -- in `_old`, the row's previous key. A step that would make a destination miss a change stops the workflow instead.
 
 local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
@@ -13,12 +13,24 @@ local REMOVED <const> = "the step removes the field %s, without which the destin
   .. "the fields _op, _table, _old and _unchanged, or set changes = false on the destination"
 local DERIVED <const> = "the update changes the field %s, and the step cannot derive the previous key from it: compute "
   .. "%s in a Lua function that also sets _old.%s if the record has `_old`"
+local NOT_DERIVED <const> = "the update changes the row's key, and the function sets the field %s but not the previous "
+  .. "key: also set _old.%s if the record has `_old`"
+local DROPPED <const> = "the filter drops a delete that lacks the field %s, so the row would remain in the "
+  .. "destination: begin the condition with `_op in ('delete', 'truncate') or`, or with `_op != 'delete' and` to "
+  .. "retain deleted rows"
+local KEYWORDS <const> = {}
+for word in ("and or not in is null true false"):gmatch "%a+" do KEYWORDS[word] = true end
+
+--- Is called after the steps with a change's `_op`, which is false if they removed the field, and nil if the record is
+--- gone. Returns why a destination would miss the change, or nil.
+---@alias myco.workflow.change_check fun(operation: string|false|nil): string?
 
 ---@class myco.workflow.change_fields
 ---@field private step myco.workflow.step
 ---@field private effect myco.workflow.step_effect
 ---@field private keys table<string, true> The key fields of the destinations, by their names after the step.
 ---@field private needs_operation boolean A destination would store a delete without `_op` over the deleted row.
+---@field private columns string[]? The fields that a filter reads.
 ---@field private old_steps any? The compiled step that changes `_old`.
 local ChangeFields <const> = {}
 ChangeFields.__index = ChangeFields
@@ -67,6 +79,49 @@ local function is_operation_saved(step)
   return false
 end
 
+local function removes_operation(effect)
+  return effect.kept and not effect.kept._op or effect.removed and effect.removed._op
+end
+
+-- Returns whether the records that reach a step can still have the field `_op`.
+local function may_receive_operation(step)
+  for _, earlier in ipairs(step.after) do
+    if earlier.role ~= "transform" then return true end
+    if not removes_operation(step_effects.of(earlier)) and may_receive_operation(earlier) then return true end
+  end
+  return false
+end
+
+-- Returns whether a filter at or after `step` decides about deletes by their `_op`.
+local function filters_deletes(step)
+  local where <const> = step.kind == "filter" and step.options.where or ""
+  if mentions_operation(where) and (where:find "delete" or not where:find "truncate") then return true end
+  for _, successor in ipairs(step.next) do
+    if filters_deletes(successor) then return true end
+  end
+  return false
+end
+
+-- Returns the top-level fields that an expression reads, except those of the change itself, such as `_table`.
+local function columns_in(expression)
+  local names <const> = {}
+  local function add(name) names[#names + 1] = name:sub(1, 1) ~= "_" and name or nil end
+  local code <const> = expression:gsub("(['\"`])(.-)%1", function(quote, text)
+    if quote == "`" then add(text) end
+    return " "
+  end)
+  for word, call in code:gmatch "([%w_\128-\255]+)[%w_.\128-\255]*%s*(%(?)" do
+    if call == "" and not KEYWORDS[word:lower()] and not word:find "^%d" then add(word) end
+  end
+  return names
+end
+
+-- Returns whether a condition requires a table other than this one, as `_table == 'a' and …` does.
+local function selects_other_table(where, table_name)
+  return table_name and (where:find "_table%s*=" or where:find "_table%s+in") and not where:find "%Wor%W"
+    and not where:gsub('"', "'"):find(("'%s'"):format(table_name), 1, true)
+end
+
 local function renaming_function(new_names)
   return function(change)
     local old <const>, values <const> = change._old, {}
@@ -93,8 +148,8 @@ end
 
 -- Returns the reason why a change cannot pass a step that removes fields, or nil.
 local function check_removal(self, operation, has_new_key, unchanged)
-  local kept <const>, removed <const> = self.effect.kept, self.effect.removed
-  if kept and not kept._op or removed and removed._op then
+  local kept <const> = self.effect.kept
+  if removes_operation(self.effect) then
     if not self.needs_operation then return nil end
     if has_new_key or operation == "delete" or operation == "truncate" then return REMOVED:format("_op", operation) end
   end
@@ -118,36 +173,81 @@ local function rows_with_new_key(self, batch, olds)
   return rows
 end
 
+local function if_present(reason)
+  return reason and function(operation) return operation ~= nil and reason or nil end
+end
+
 local function find_lost_changes(self, batch, olds)
   local unchanged <const>, has_new_key <const> = batch:column "_unchanged", rows_with_new_key(self, batch, olds)
-  local reasons <const> = {}
+  local checks <const> = {}
   for row, operation in pairs(batch:column "_op") do
-    reasons[row] = operation and check_removal(self, operation, has_new_key[row], unchanged[row]) or nil
+    checks[row] = operation and if_present(check_removal(self, operation, has_new_key[row], unchanged[row])) or nil
   end
-  return reasons
+  return checks
 end
 
 -- Finds the updates that change a field from which the step derives a key.
 local function find_derived_key_changes(self, batch)
-  local reasons <const> = {}
+  local checks <const> = {}
   for key in pairs(self.keys) do
     local formula <const> = not self.effect.assigned["_old." .. key] and self.step.options.fields[key] or ""
     for field in formula:gmatch "[%w_\128-\255]+" do
       local values <const> = batch:column(field)
       for row, old_value in pairs(batch:column("_old." .. field)) do
-        if old_value and old_value ~= values[row] then reasons[row] = DERIVED:format(field, key, key) end
+        if old_value and old_value ~= values[row] then checks[row] = if_present(DERIVED:format(field, key, key)) end
       end
     end
   end
-  return reasons
+  return checks
+end
+
+-- Finds the deletes that a filter cannot judge, because they have only the row's key.
+local function find_partial_deletes(self, batch)
+  local checks <const>, where <const>, tables = {}, self.step.options.where, nil
+  for row, operation in pairs(batch:column "_op") do
+    tables = tables or operation == "delete" and batch:column "_table"
+    local line <const> = operation == "delete" and not selects_other_table(where, tables[row])
+      and batch:sample(row, 1)[row]
+    for _, name in ipairs(line and self.columns or {}) do
+      if not line:find(json.encode(name), 1, true) then
+        checks[row] = function(remaining) return remaining == nil and DROPPED:format(name) or nil end
+      end
+    end
+  end
+  return checks
+end
+
+local function read_keys(self, batch)
+  local columns <const> = {}
+  for key in pairs(self.keys) do columns[key] = { new = batch:column(key), old = batch:column("_old." .. key) } end
+  return columns
+end
+
+-- Finds the updates of a key, to check that a function which changes a destination's key also changes it in `_old`.
+local function find_key_updates(self, batch, olds)
+  local checks <const>, before <const> = {}, read_keys(self, batch)
+  local after
+  for row in pairs(olds) do
+    checks[row] = function(operation)
+      after = after or read_keys(self, batch)
+      for key, was in pairs(operation and before or {}) do
+        if after[key].new[row] ~= was.new[row] and after[key].old[row] == was.old[row] then
+          return NOT_DERIVED:format(key, key)
+        end
+      end
+    end
+  end
+  return checks
 end
 
 --- Prepares a batch that is about to enter the step.
 ---@param batch myco.record.batch
----@return table<integer, string>? reasons Why a destination would miss a change, by row.
+---@return table<integer, myco.workflow.change_check>? checks By row.
 function ChangeFields:prepare(batch)
   if not next(batch:keyed { "_op" }) then return nil end
+  if self.columns then return find_partial_deletes(self, batch) end
   local olds <const> = batch:keyed { "_old" }
+  if self.step.fn then return next(olds) and find_key_updates(self, batch, olds) end
   if self.effect.kept or self.effect.removed then return find_lost_changes(self, batch, olds) end
   if next(olds) and self.old_steps then
     self.old_steps:run(batch)
@@ -156,19 +256,22 @@ function ChangeFields:prepare(batch)
   end
 end
 
---- Fails if a change that prepare() has found is still in the batch, after the steps that may have filtered it out.
+--- Runs the checks from prepare() after the steps, and fails at the first change that a destination would miss.
 ---@param batch myco.record.batch
----@param reasons table<integer, string>
+---@param checks table<integer, myco.workflow.change_check>
 ---@param at { part: string, place: string? }
 ---@return true?
 ---@return string? message
 ---@return string? code
-function ChangeFields:verify(batch, reasons, at)
-  if not next(reasons) then return true end
-  local lines <const>, last_row <const> = batch:sample(1, batch:count())
-  for row = 1, last_row do
-    if lines[row] and reasons[row] then
-      return nil, ("%s: %s: %s"):format(self.step.name, positions.locate(batch, at, row), reasons[row]), "EINVAL"
+function ChangeFields:verify(batch, checks, at)
+  if not next(checks) then return true end
+  local operations <const>, rows <const> = batch:column "_op", {}
+  for row in pairs(checks) do rows[#rows + 1] = row end
+  table.sort(rows)
+  for _, row in ipairs(rows) do
+    local reason <const> = checks[row](operations[row])
+    if reason then
+      return nil, ("%s: %s: %s"):format(self.step.name, positions.locate(batch, at, row), reason), "EINVAL"
     end
   end
   return true
@@ -180,8 +283,9 @@ end
 ---@return boolean
 function M.is_needed(step)
   local effect <const> = step_effects.of(step) or {}
-  local is_relevant <const> = effect.kept or effect.removed and effect.removed._op or effect.renamed
+  local is_relevant <const> = effect.kept or removes_operation(effect) or effect.renamed
     or effect.converted or effect.edits_text or step.kind == "format" or step.kind == "compute"
+    or (step.fn or step.kind == "filter" and not filters_deletes(step)) and may_receive_operation(step)
   return effect.obscures or is_relevant and keys_after(step) ~= nil or false
 end
 
@@ -200,6 +304,7 @@ function M.new(engine, step)
   local needs_operation <const> = next(keys) ~= nil and not keys._time and not is_operation_saved(step)
   local self <const> = setmetatable({
     step = step, effect = effect, keys = keys, needs_operation = needs_operation, old_steps = old_steps,
+    columns = step.kind == "filter" and columns_in(step.options.where) or nil,
   }, ChangeFields)
   return self
 end

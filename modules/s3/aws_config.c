@@ -115,7 +115,16 @@ static void begin_section(struct parser *parser, char *header)
     add_setting(parser, "", "");
 }
 
-/* Returns false for a setting that belongs to no section. */
+static bool selects_identity(const char *name)
+{
+    static const char *const prefixes[] = {
+        "aws_", "role_", "credential_", "web_", "sso_", "login_"};
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (myco_strncasecmp(name, prefixes[i], strlen(prefixes[i])) == 0) return true;
+    return false;
+}
+
+/* Returns false for a setting that belongs to no section, and that would select an identity. */
 static bool parse_line(struct parser *parser, char *line)
 {
     size_t indent = strspn(line, WHITE_SPACE);
@@ -127,7 +136,7 @@ static bool parse_line(struct parser *parser, char *line)
         return true;
     }
     char *name = trim(myco_strsep(&rest, "=:"));
-    if (rest == NULL || parser->section == NULL) return rest == NULL;
+    if (rest == NULL || parser->section == NULL) return rest == NULL || !selects_identity(name);
     if (indent <= parser->parent_indent) parser->parent = NULL;
     char *value = trim(rest);
     add_setting(parser, name, value);
@@ -214,6 +223,27 @@ static const char *find(const struct myco_aws_config *config, unsigned files,
     return value;
 }
 
+/* Looks in a section that is named as in the other file: [profile NAME] in the credentials file, or
+ * [NAME] in the config file. The AWS CLI ignores these, so a role or SSO in them does not override
+ * the keys that it would use. */
+static const char *find_misnamed(
+    const struct myco_aws_config *config, unsigned files, const char *profile, const char *name)
+{
+    if (selects_identity(name) && find(config, BOTH_FILES, "profile", profile, "aws_access_key_id"))
+        return NULL;
+    char header[256];
+    snprintf(header, sizeof header, "profile %s", profile);
+    const char *value = find(config, files & MYCO_AWS_CREDENTIALS_FILE, "profile", header, name);
+    return value != NULL ? value : find(config, files & MYCO_AWS_CONFIG_FILE, profile, "", name);
+}
+
+static const char *find_in_profile(
+    const struct myco_aws_config *config, unsigned files, const char *profile, const char *name)
+{
+    const char *value = find(config, files, "profile", profile, name);
+    return value != NULL ? value : find_misnamed(config, files, profile, name);
+}
+
 static const char *unless_empty(const char *value)
 {
     return value != NULL && value[0] != '\0' ? value : NULL;
@@ -221,7 +251,7 @@ static const char *unless_empty(const char *value)
 
 bool myco_aws_has_profile(const struct myco_aws_config *config, const char *profile)
 {
-    return find(config, BOTH_FILES, "profile", profile, "") != NULL;
+    return find_in_profile(config, BOTH_FILES, profile, "") != NULL;
 }
 
 const char *myco_aws_find_boto_keys(void)
@@ -245,7 +275,7 @@ const char *myco_aws_env(const char *variable)
 const char *myco_aws_get_in(
     const struct myco_aws_config *config, unsigned files, const char *profile, const char *name)
 {
-    return unless_empty(find(config, files, "profile", profile, name));
+    return unless_empty(find_in_profile(config, files, profile, name));
 }
 
 const char *myco_aws_get(
@@ -296,8 +326,9 @@ void myco_aws_complete_url(struct myco_s3_url *url)
     set_default(&url->region, myco_aws_env("AWS_REGION"));
     set_default(&url->region, myco_aws_env_or_profile(&config, "AWS_DEFAULT_REGION", "region"));
     set_default(&url->region, "us-east-1");
-    set_default(&url->ca, myco_aws_env_or_profile(&config, "AWS_CA_BUNDLE", "ca_bundle"));
     set_default(&url->endpoint, myco_aws_endpoint(&config, "s3", "AWS_ENDPOINT_URL_S3"));
+    if (url->endpoint == NULL || strncmp(url->endpoint, "http://", 7) != 0)
+        set_default(&url->ca, myco_aws_env_or_profile(&config, "AWS_CA_BUNDLE", "ca_bundle"));
     size_t size = url->endpoint != NULL ? strlen(url->endpoint) : 0;
     if (size > 0 && url->endpoint[size - 1] == '/') url->endpoint[size - 1] = '\0';
     myco_aws_config_free(&config);

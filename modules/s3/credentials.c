@@ -373,8 +373,8 @@ int myco_aws_chain_get(
             "no longer selects the same source of credentials: restore it, or restart to change "
             "the identity",
             err);
-    if (rc == 0) rc = read_source(&step, source, out, err);
     if (rc == 0 && chain->source == MYCO_AWS_NO_SOURCE) chain->source = source;
+    if (rc == 0) rc = read_source(&step, source, out, err);
     myco_aws_config_free(&config);
     return rc;
 }

@@ -28,7 +28,7 @@ struct myco_aws_request {
 
 struct myco_aws_chain {
     const char *profile; /* If it is not NULL, only this profile is used. */
-    /* The first successful search sets the source. Later ones fail if they would use another, so
+    /* The first search sets the source. Later ones fail if they would use another, so
      * that a file which is deleted or half written does not change the identity. */
     enum myco_aws_source source;
     /* Sends a request. If it is NULL, the sources that need a server fail with ENOTSUP. */

@@ -32,7 +32,7 @@ static int open_store(struct myco_env *env, void *data, const struct myco_s3_url
     struct myco_object_store **store, struct myco_err *err)
 {
     struct curl_transport *transport = data;
-    int rc = myco_s3_provider_open(url, &transport->provider, err);
+    int rc = myco_s3_provider_open(url, true, &transport->provider, err);
     if (rc) return rc;
     struct myco_s3_options options = {.http = transport->http,
         .endpoint = url->endpoint,

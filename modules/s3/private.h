@@ -17,6 +17,7 @@ struct s3_store {
     bool path_style;
     struct myco_s3_credentials credentials;
     unsigned credentials_version; /* incremented when they are replaced */
+    bool lacks_credentials;       /* The provider has not responded since the store opened. */
     uint64_t renew_at_ms;
     bool is_google;         /* Cloud Storage has its own conditional headers. */
     int64_t clock_skew_ms;  /* the server's clock minus the local clock */

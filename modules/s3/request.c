@@ -154,6 +154,7 @@ static int read_credentials(struct s3_store *store, struct myco_err *err)
     myco_s3_credentials_free(&store->credentials);
     store->credentials = fresh;
     store->credentials_version++;
+    store->lacks_credentials = false;
     return 0;
 }
 
@@ -248,9 +249,9 @@ static void await_credentials(struct s3_call *call)
         call->attempt_count++;
         retry_with_backoff(call);
     } else {
-        snprintf(detail, sizeof(detail),
-            "the store rejected the credentials, and they cannot be renewed: %s", err.message);
-        fail_call(call, rc == MYCO_EBUSY ? MYCO_ETIMEDOUT : rc, detail, NULL);
+        /* The message omits the request, so that the cause fits into a node's status. */
+        snprintf(detail, sizeof(detail), "no valid S3 credentials: %s", err.message);
+        finish_call(call, rc == MYCO_EBUSY ? MYCO_ETIMEDOUT : rc, detail, NULL);
     }
 }
 
@@ -386,6 +387,9 @@ static void send_attempt(void *data)
 {
     struct s3_call *call = data;
     struct myco_buf path = {0}, url = {0};
+    if (call->store->lacks_credentials && call->credentials_deadline_ms == 0)
+        call->credentials_deadline_ms =
+            myco_now_ms(call->store->base.env) + timeout_ms(call->store);
     if (call->credentials_deadline_ms != 0) {
         await_credentials(call);
         return;

@@ -497,6 +497,8 @@ int myco_s3_store_open(struct myco_env *env, const struct myco_s3_options *optio
     myco__s3_set_region(store, options->region);
     myco_list_init(&store->tasks);
     rc = options->credentials(&store->credentials, err, options->credentials_data);
+    store->lacks_credentials = rc == MYCO_EBUSY;
+    if (store->lacks_credentials) rc = 0;
     if (rc)
         s3_close(&store->base);
     else

@@ -26,7 +26,7 @@ struct myco_s3_options {
     unsigned requests_max; /* unfinished operations before EFULL; default: 1,024 */
     /* Provides credentials, which the store then owns. It is called when the store opens, before
      * they expire, and when the server rejects them. It must not block: while a refresh is in
-     * progress, it fails with EBUSY. */
+     * progress, it fails with EBUSY, and the store then opens without credentials. */
     int (*credentials)(struct myco_s3_credentials *out, struct myco_err *err, void *data);
     void *credentials_data;
 };

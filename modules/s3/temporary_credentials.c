@@ -8,6 +8,7 @@
  * while the process exits. A running credential process is not waited for. */
 #include "s3/temporary_credentials.h"
 
+#include "base/http_proxy_and_retry.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "platform/thread.h"
@@ -91,8 +92,16 @@ static void start_refresh(struct myco_s3_provider *provider)
     provider->ref_count++;
 }
 
-int myco_s3_provider_open(
-    const struct myco_s3_url *url, struct myco_s3_provider **out, struct myco_err *err)
+/* An instance metadata service that does not respond may not exist. */
+static bool is_outage(const struct myco_aws_chain *chain, int rc)
+{
+    return rc == MYCO_EUNAVAILABLE ||
+           (chain->source > MYCO_AWS_PROCESS && chain->source != MYCO_AWS_INSTANCE &&
+               myco_http_error_is_transient(rc));
+}
+
+int myco_s3_provider_open(const struct myco_s3_url *url, bool outlasts_outage,
+    struct myco_s3_provider **out, struct myco_err *err)
 {
     struct myco_s3_provider *provider = myco_alloc(sizeof(*provider));
     myco_mutex_init(&provider->mutex);
@@ -108,7 +117,9 @@ int myco_s3_provider_open(
         .is_cancelled = is_closing,
         .data = provider};
     int rc = myco_aws_chain_get(&provider->chain, &provider->credentials, err);
-    provider->has_result = provider->client.is_refresh = true;
+    provider->has_result = rc == 0;
+    provider->client.is_refresh = true;
+    if (outlasts_outage && is_outage(&provider->chain, rc)) rc = 0;
     if (rc)
         provider_unref(provider);
     else

@@ -100,7 +100,7 @@ describe("the credentials for S3", function()
     for reason, config in pairs {
       SSO = "[profile p]\nsso_session = s\nsso_account_id = 1\nsso_role_name = r\n",
       MFA = "[profile p]\nrole_arn = r\nmfa_serial = m\nsource_profile = p\n" .. KEYS,
-      ["does not exist"] = "[p]\n" .. KEYS,
+      ["does not exist"] = "[q]\n" .. KEYS,
       ["line 1 of .* precedes the first section"] = KEYS .. "[profile p]\n",
       ["exactly one of source_profile"] = "[DEFAULT]\nrole_arn = r\n[profile p]\n",
       ["UTF%-16"] = "\xff\xfe[\0",
@@ -112,6 +112,33 @@ describe("the credentials for S3", function()
     end
     configure("", { AWS_SHARED_CREDENTIALS_FILE = "$HOME/keys" })
     assert.matches("variables are not expanded", select(2, open "") or "")
+  end)
+
+  it("come from the files that earlier versions accepted", function()
+    for _, files in ipairs {
+      { "[p]\n" .. KEYS, "" }, { "", "[profile p]\n" .. KEYS }, { "[profile p]\n", "[profile p]\n" .. KEYS },
+      { "[p]\nrole_arn = r\n", "[p]\n" .. KEYS }, { "output = json\n", "[p]\n" .. KEYS },
+      { "[p]\nca_bundle = missing\n", "[p]\n" .. KEYS },
+    } do
+      configure(files[1], {
+        AWS_PROFILE = "p", AWS_SHARED_CREDENTIALS_FILE = helper.write(folder .. "/credentials", files[2]),
+        AWS_EC2_METADATA_DISABLED = "true",
+      })
+      assert(open ""):close()
+    end
+    configure("[p]\nendpoint_url = " .. mock.url .. "\n[profile p]\n" .. KEYS, { AWS_PROFILE = "p" })
+    assert(uv.os_unsetenv "AWS_ENDPOINT_URL")
+    assert(uv.os_setenv("HTTPS_PROXY", "http://127.0.0.1:1")) -- A request to Amazon must not leave this machine.
+    local client <close> = assert(open "attempts=1")
+    assert.same({}, assert(client:list_objects ""))
+  end)
+
+  it("are awaited by a backup store whose provider is down when it opens", function()
+    each_provider(function(path)
+      mock.set { faults = { [path] = { 503, 503 } } }
+      local result <const> = helper.run { "backup", "list", "--store", "s3://b?path_style=yes&attempts=2" }
+      assert.equal(0, result.status, result.err)
+    end)
   end)
 
   it("do not become the machine's when a legacy file has keys", function()

@@ -200,7 +200,7 @@ static int open_store(struct s3_worker *worker, const struct myco_s3_url *url, s
         .credentials = get_static_keys,
         .credentials_data = worker};
     if (!worker->static_keys.key_id[0]) {
-        int rc = myco_s3_provider_open(url, &worker->credential_provider, err);
+        int rc = myco_s3_provider_open(url, false, &worker->credential_provider, err);
         if (rc) return rc;
         options.credentials = myco_s3_provider_get;
         options.credentials_data = worker->credential_provider;

@@ -61,6 +61,19 @@ describe("a workflow whose directory has moved", function()
     end)
   end
 
+  for _, pattern in ipairs { "in/*", "in/*.{gz,csv}" } do
+    it("resumes compressed and dated files in a copy, with the pattern " .. pattern, function()
+      shell "mkdir -p 1/in"
+      helper.write(top .. "/1/it.lua", ('return { { "file", path = %q }, { "stdout" } }'):format(pattern))
+      shell [[cd 1/in; echo '{"a":1}' | gzip >a.jsonl.gz; echo '{"a":2}' | gzip >b-20261224.jsonl.gz
+        for name in c c-2026 d-2026-12-23 d-2026-12-24 e.1; do printf 'n,x\n1,%s\n' $name >$name.csv; done
+        cd ..; $M workflow run it.lua --once]]
+      local output <const> = shell "cp -R 1 2; cd 2; echo 2,new >>in/c-2026.csv; $M workflow run it.lua --once 2>log"
+      assert.equal('{"n":"2","x":"new"}\n', output)
+      assert.not_matches("warn", shell "cat 2/log")
+    end)
+  end
+
   for _, move in ipairs { "mv", "cp -Rp" } do
     it(("discards what it wrote before a crash, after `%s`"):format(move), function()
       shell "mkdir -p 1/out"

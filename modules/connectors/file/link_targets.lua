@@ -27,15 +27,14 @@ end
 -- Returns a map from each symbolic link's path to the log file that it pointed to most recently.
 local function last_symlink_targets(tracked)
   local target_by_link <const> = {}
-  local function record_target(path, origin, sequence, mtime)
-    if origin and origin ~= path and (not target_by_link[path] or target_by_link[path].turn < sequence) then
-      target_by_link[path] = { origin = origin, turn = sequence, changed = mtime }
+  local function record_target(entry, mtime)
+    local path <const>, origin <const> = entry.path, entry.origin
+    if origin and origin ~= path and (not target_by_link[path] or target_by_link[path].turn < entry.turn) then
+      target_by_link[path] = { origin = origin, file = entry.file, turn = entry.turn, changed = mtime }
     end
   end
-  for _, tail in pairs(tracked.tails) do record_target(tail.path, tail.origin, tail.turn, tail.read_mtime) end
-  for _, slot in pairs(tracked.slots.free) do
-    record_target(slot.position.path, slot.position.origin, slot.position.turn, slot.position.changed)
-  end
+  for _, tail in pairs(tracked.tails) do record_target(tail, tail.read_mtime) end
+  for _, slot in pairs(tracked.slots.free) do record_target(slot.position, slot.position.changed) end
   return target_by_link
 end
 
@@ -62,7 +61,7 @@ function M.find_skipped_targets(finder, unidentified)
     if tail.path ~= tail.file then
       targets = targets or last_symlink_targets(finder.tracked)
       local old_target <const> = targets[tail.path]
-      local has_new_target <const> = old_target and old_target.origin ~= tail.file
+      local has_new_target <const> = old_target and old_target.origin ~= tail.file and old_target.file ~= tail.file
       if has_new_target and mask_numbers(old_target.origin) == mask_numbers(tail.file) then
         add_skipped_link_targets(finder, tail, old_target, skipped_files)
       elseif has_new_target and finder.is_starting and not finder.tracked.slots:find_by_file(tail.key) then

@@ -18,24 +18,33 @@ local function anchor_of(pattern, base)
   return { base = base, real_base = real_base, matches = glob.path_matcher("/" .. rest, paths) }
 end
 
--- Returns the position with its paths below the anchor, if its log was elsewhere and now has a counterpart there.
-local function move_to(anchor, position)
-  local origin <const> = position.origin or position.file or position.path
-  if has_prefix(origin, anchor.real_base) then return nil end
-  if has_prefix(position.path, anchor.base) and file.real_path(position.path) == origin then return nil end -- a link
-  for at in origin:gmatch "()/" do
-    local former_base <const>, rest <const> = origin:sub(1, at - 1), origin:sub(at)
-    local new_origin <const> = anchor.real_base .. rest
-    if anchor.matches(rest) and file.real_path(new_origin) == new_origin then
-      local real_path <const> = position.file or position.path
-      local is_inside <const> = has_prefix(real_path, former_base)
-      return merge_tables(position, {
-        path = anchor.base .. (is_inside and paths.name(real_path) == paths.name(position.path) and real_path:sub(at)
-          or rest),
-        file = is_inside and anchor.real_base .. real_path:sub(at) or real_path, origin = new_origin,
-      })
+-- Returns the former directory of a file that was elsewhere and now has a counterpart below the anchor.
+local function find_former_base(anchor, position, real_path)
+  if has_prefix(position.path, anchor.base) and file.real_path(position.path) == real_path then return nil end -- a link
+  for at in real_path:gmatch "()/" do
+    local new_path <const> = anchor.real_base .. real_path:sub(at)
+    if anchor.matches(real_path:sub(at)) and file.real_path(new_path) == new_path then
+      return real_path:sub(1, at - 1)
     end
   end
+end
+
+-- Returns the position with its paths below the anchor, or nil if its file has not moved there.
+local function move_to(anchor, position)
+  local real_path <const> = position.file or position.path
+  local origin <const> = position.origin or real_path
+  if has_prefix(origin, anchor.real_base) then return nil end
+  local has_own_name <const> = paths.name(real_path) == paths.name(position.path)
+  -- A name such as a.csv.gz or a-20261224.csv implies the log a.csv, which need not exist.
+  local former_base <const> = find_former_base(anchor, position, origin)
+    or has_own_name and find_former_base(anchor, position, real_path)
+  if not former_base or not has_prefix(origin, former_base) then return nil end
+  local at <const>, is_inside <const> = #former_base + 1, has_prefix(real_path, former_base)
+  return merge_tables(position, {
+    path = anchor.base .. (is_inside and has_own_name and real_path or origin):sub(at),
+    file = is_inside and anchor.real_base .. real_path:sub(at) or real_path,
+    origin = anchor.real_base .. origin:sub(at),
+  })
 end
 
 --- Returns a context whose positions refer to the workflow's present directory.

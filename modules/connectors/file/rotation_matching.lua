@@ -77,7 +77,7 @@ local function may_match_position(family, tail, slot, latest)
     return false
   end
   if tail.file == family.origin then return slot == latest end
-  if position.offset < WINDOW_BYTES and may_be_other_log(family, tail) then return false end
+  if position.offset < WINDOW_BYTES and slot.file ~= tail.file and may_be_other_log(family, tail) then return false end
   if not tail.is_unmatched then return true end
   -- Compare times, as an older rotated file may start with the same text. Some compressors round the mtime down.
   -- logrotate gives a compressed copy the mtime of the log, which is earlier than that of the copy itself.

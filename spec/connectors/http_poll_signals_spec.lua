@@ -59,6 +59,7 @@ describe("http-poll", function()
       ['"metadata":{"continue":"a"}'] = "metadata.continue", ['"continue":{"from":"B"}'] = "continue",
       ['"after":"t3_a"'] = "after", ['"cursor":"a"'] = "cursor", ['"has_more":"true"'] = "has_more",
       ['"total":{"value":2,"relation":"eq"}'] = "total", ['"exceededTransferLimit":true'] = "exceededTransferLimit",
+      ['"metadata":{"resultset":{"offset":1,"count":2}}'] = "metadata.resultset.count",
       ['"total":{"value":2,"currency":"EUR"}'] = false, ['"after":null,"cursor":"","continue":""'] = false,
       ['"has_more":false,"next_cursor":"a"'] = false, ['"next":null'] = false, ['"next_payment":"soon"'] = false,
       ['"isLast":true'] = false, ['"startAt":7,"total":8'] = false, ['"page":3,"pages":3'] = false,
@@ -72,6 +73,13 @@ describe("http-poll", function()
       respond = ('{"a":{"b":%s}}'):format(page)
       expect({ records = "a.b.d" }, name and "" or "1", name and "^EINVAL: .* field a.b." .. name .. " announces")
     end
+  end)
+
+  it("stops without the option `records` if the response has a list of objects", function()
+    respond = '{"d":[{"id":1}],"has_more":true}'
+    expect({}, "", "^EINVAL: .*has_more announces")
+    respond = '{"id":1,"has_more":true}'
+    expect({}, "1", "^warn: .*has_more announces")
   end)
 
   it("does not take a repeated request parameter for a cursor", function()
@@ -113,7 +121,7 @@ describe("http-poll", function()
     expect(options, "1")
     for _, body in ipairs {
       "{}", '{"a":null}', '{"a":{}}', '{"a":{"d":null},"count":0}', '{"kind":"list","warnings":[],"request":{"id":1}}',
-      "null", '{"message":"no new events"}',
+      "null", "[]", '{"a":{"d":{ }}}', '{"message":"no new events"}',
       '{"ok":true,"message":"All is well"}', '{"message":"No new records"}', '{"links":[{"rel":"self"}]}',
     } do
       respond = body

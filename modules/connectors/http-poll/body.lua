@@ -120,11 +120,14 @@ local function parse_into_batch(self, batch, detection, body)
   return true
 end
 
--- Returns a page without records if the body is an object whose list is missing or null, as idle APIs often send it.
+-- Returns a page without records if the body is an object whose list is missing, null or {}, as idle APIs send it.
 local function page_without_list(self, batch, body, body_start, encoding)
   local path <const> = self.options.records
   local is_omitted <const> = path and body_start:find "^{" and json_object.with(self.context.engine, body, encoding,
-    function(object) return json_object.value(object, path) == "null" end)
+    function(object)
+      local value <const> = json_object.value(object, path)
+      return value == "null" or value:find "^{%s*}$" ~= nil
+    end)
   if not is_omitted then return nil end
   batch:turn()
   batch:seek(0, 0)
@@ -163,7 +166,9 @@ function M.parse(self, response, batch)
     return nil, 'the response is an HTML page instead of records; to read HTML as text, set format = "lines"', "EPROTO"
   end
   local declared_format = content_type.format(media_type)
-  if declared_format == "json" and body:find "^%s*null%s*$" then return { batch = batch } end
+  if declared_format == "json" and body:find "^%s*null%s*$" or options.records and body:find "^%s*%[%s*%]%s*$" then
+    return { batch = batch }
+  end
   local first_line_hash <const> = core.hash(body_start:match "^[^\r\n]*")
   if self.position.next and first_line_hash == self.position.header then declared_format = declared_format or "csv" end
   local detection <const>, message, code = detect_format(self, body, declared_format, charset)
@@ -178,7 +183,8 @@ function M.parse(self, response, batch)
   if not detection.format then return page end
   local ok
   ok, message, code = parse_into_batch(self, batch, detection, body)
-  local idle_page <const> = batch:count() == 0 and page_without_list(self, batch, body, body_start, detection.encoding)
+  local idle_page <const> = (batch:count() == 0 or batch:count() == 1 and not batch:names()[1])
+    and page_without_list(self, batch, body, body_start, detection.encoding)
   if idle_page then return idle_page end
   page.path = detection.options.path
   page.is_array = content_kind == SHAPE_ARRAY

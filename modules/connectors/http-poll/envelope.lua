@@ -79,8 +79,8 @@ local function find_other_data(self, batch, path, prefix)
       local other <const> = not value:find "^{" and field or json_object.with(self.context.engine, value, nil,
         function(inner) return find_other_data(self, inner, path, field .. ".") end)
       if other then return other end
-    elseif value:find "^[%[{]" and not more_pages.is_container(name) and not ERROR_FIELDS[normalize_name(name)]
-        and (self.position.offset == 0 or value:find "%[%s*{") then
+    elseif field ~= path and value:find "^[%[{]" and not more_pages.is_container(name)
+        and not ERROR_FIELDS[normalize_name(name)] and (self.position.offset == 0 or value:find "%[%s*{") then
       return field
     end
   end

@@ -136,14 +136,15 @@ local function back_off(self, response)
 end
 
 -- Returns an error message if the poll would end although more pages follow.
-local function check_last_page(self, shown_url, body, signals, record_count)
+local function check_last_page(self, shown_url, response, body, signals, record_count)
   local announcement <const> = not self.options.partial and more_pages.announcement(self, signals, record_count)
   if not announcement then return nil end
   local message <const> = announcement .. ": set or correct the option `next`, `cursor` or `paging`. If the source "
     .. "reads all that you need, set `partial = true`"
   if not body.is_object or body.path or not announcement:find "^the field" then return message end
-  -- The object is itself the record, so the field may be ordinary data.
+  -- The object is itself the record, so the field may be ordinary data, unless it is beside a list of objects.
   if signals.has_more or signals.link and signals.link.value:find '^"%a*:?\\?[/?]' then
+    if response.body:find '"%s*:%s*%[%s*{' then return message end
     warn_once(self, "pages", ("%s: %s"):format(shown_url, message))
   end
 end
@@ -173,7 +174,7 @@ local function read_page(self, url, response, batch)
   elseif body.is_omitted and self.position.offset == 0 then
     warn_once(self, "records", ("%s: the response has no list %s, so it counts as empty"):format(shown_url, body.path))
   end
-  problem = problem or not following_url and check_last_page(self, shown_url, body, signals, record_count)
+  problem = problem or not following_url and check_last_page(self, shown_url, response, body, signals, record_count)
   if problem then return nil, ("%s: %s"):format(shown_url, problem), "EINVAL" end
   local count <const>, total <const> = more_pages.tally(self.position, signals, record_count)
   return {

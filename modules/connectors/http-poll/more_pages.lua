@@ -28,7 +28,7 @@ for role, names in pairs {
 end
 
 local CONTAINERS <const> = json_object.word_set [[meta metadata responsemetadata links link paging pagination pager
-  pageinfo page pages cursor info resultinfo additionaldata hydraview]]
+  pageinfo page pages cursor info resultinfo resultset additionaldata hydraview]]
 
 --- What a response says about its pages, by role. Each entry has the field or header (`name`) and its `value`.
 ---@alias connectors.http_poll.signals table<string, { name: string, value: boolean|integer|string }>

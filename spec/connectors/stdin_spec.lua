@@ -40,6 +40,22 @@ describe("standard input", function()
     assert.equal(1, status)
   end)
 
+  it("fails if it is binary", function()
+    local status, _, said = run "echo a,b | gzip"
+    assert.matches("the data is binary", said)
+    assert.equal(1, status)
+  end)
+
+  it("prefers a column's own late evidence to the format of another column", function()
+    helper.write(folder .. "/in.csv", "eur;kg\n1,5;1.250\n" .. ("1,5;\n"):rep(40000) .. "1,5;0.75")
+    local ran <const> = helper.run_program {
+      "/bin/sh", "-c", ("%s workflow run %s/in.lua --once <%s/in.csv"):format(PROGRAM, folder, folder),
+    }
+    assert.equal('{"eur":1.5,"kg":"1.250"}', ran.out:match "[^\n]*")
+    assert.equal(40002, select(2, ran.out:gsub("\n", "")))
+    assert.equal(0, ran.status)
+  end)
+
   it("may be empty", function()
     local status, out = run "true"
     assert.same({ 0, "" }, { status, out })

@@ -35,8 +35,8 @@ local function read_batch(self)
   local furthest_position <const> = self.furthest
   self.furthest = nil
   if furthest_position then return self.engine:batch(), PARTITION_NAME, furthest_position end
-  local batch, message, code = self.reader:read()
-  if not batch then return nil, message, code end
+  local batch <const>, message = self.reader:read()
+  if not batch then return nil, message, message and "EINVAL" end -- A retry would skip the input that has been read.
   return batch, PARTITION_NAME, { run = self.run, offset = batch:begin() + batch:used() }
 end
 

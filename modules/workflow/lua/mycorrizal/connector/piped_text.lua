@@ -1,13 +1,15 @@
 -- Parses text that arrives in chunks and cannot be read again, as from a pipe. Its first bytes determine the format.
 
 local format_detection <const> = require "mycorrizal.connector.format_detection"
+local loop <const> = require "mycorrizal.io.loop"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 local DETECTION_BYTES <const> = 1 << 16
-local FORMAT_DETECTION_WAIT <const> = "100ms" -- how long format detection waits for more input
+local PAUSE_MS <const> = 100 -- how long format detection waits for more input
+local SAMPLE_BYTES_MAX <const>, SAMPLE_MS_MAX <const> = 16 << 20, 3000 -- limits of the search for a column's format
 
 ---@class myco.piped_text
 ---@field batch myco.record.batch
@@ -21,6 +23,7 @@ local FORMAT_DETECTION_WAIT <const> = "100ms" -- how long format detection waits
 ---@field private spare myco.record.batch? a batch whose memory all idle inputs share
 ---@field private parser myco.record.parser? nil until the format has been detected
 ---@field private head string the first bytes, collected for format detection
+---@field private sampled string[] the chunks after `head` that format detection has read ahead
 ---@field private is_done boolean?
 local PipedText <const> = {}
 PipedText.__index = PipedText
@@ -43,20 +46,53 @@ function M.open(engine, input, options)
   local self = setmetatable({
     name = options.name, input = input, format_options = options.format_options, log = options.log,
     record_max = options.record_max, spare = options.spare, engine = engine, batch = engine:batch(), head = "",
-    can_stop = options.can_stop,
+    sampled = {}, can_stop = options.can_stop,
   }, PipedText)
   return self
+end
+
+local function read_chunk(self)
+  if self.sampled[1] then return table.remove(self.sampled, 1) end
+  return self.input:read()
+end
+
+-- Waits briefly for the input, and returns whether it has paused.
+local function has_paused(self)
+  for _ = 1, PAUSE_MS // 10 do
+    if self.input:is_ready() then return false end
+    task.sleep "10ms"
+  end
+  return not self.input:is_ready()
 end
 
 -- Buffers input in `head` for format detection, up to DETECTION_BYTES or until the input pauses or ends.
 local function read_head(self)
   repeat
-    local bytes, message, code = self.input:read()
+    local bytes, message, code = read_chunk(self)
     if not bytes then return nil, message, code end
     self.is_done = bytes == ""
     self.head = self.head .. bytes
-    if not self.is_done and not self.input:is_ready() then task.sleep(FORMAT_DETECTION_WAIT) end
-  until self.is_done or #self.head >= DETECTION_BYTES or not self.input:is_ready()
+  until self.is_done or #self.head >= DETECTION_BYTES or has_paused(self)
+  return true
+end
+
+-- Gives the detector the complete `lines` of `head`, and later ones while it needs them and they keep arriving.
+-- Inputs that share a spare batch are too numerous to read ahead.
+local function feed_sample(self, detector, lines)
+  local rest, size, count = self.head:sub(#lines + 1), #self.head, 0
+  local deadline_ms <const> = loop.now_ms() + SAMPLE_MS_MAX
+  local has_more = not self.spare and not self.is_done and size >= DETECTION_BYTES
+  while has_more and detector:feed(lines) do
+    count, lines = count + 1, ""
+    if size >= SAMPLE_BYTES_MAX or loop.now_ms() > deadline_ms or has_paused(self) then break end
+    local bytes, message, code = self.sampled[count], nil, nil
+    if not bytes then bytes, message, code = self.input:read() end
+    if not bytes then return nil, message, code end
+    self.sampled[count], size, rest, has_more = bytes, size + #bytes, rest .. bytes, bytes ~= ""
+    lines = not has_more and rest or bytes:find("\n", 1, true) and rest:match "^.*\n" or ""
+    rest = rest:sub(#lines + 1)
+  end
+  detector:feed(lines, true)
   return true
 end
 
@@ -78,8 +114,9 @@ local function detect_format(self)
       complete_lines = self.head:match "^.*[\0-\127]" -- The last character may be incomplete.
     end
     if complete_lines then
-      local detector = assert(record.sniff { options = self.format_options, once = true })
-      detector:feed(complete_lines, true)
+      local detector = assert(record.sniff { options = self.format_options })
+      ok, message, code = feed_sample(self, detector, complete_lines)
+      if not ok then return nil, message, code end
       local detection
       detection, message, code = detector:found()
       if not detection then return nil, ("cannot detect the format of %s: %s"):format(self.name, message), code end
@@ -110,6 +147,7 @@ local function start_parsing(self)
   if not self.parser then return nil, message, code end
   self.batch:encoding(detection.encoding)
   self.batch:seek(detection.begin, detection.lines)
+  while #self.head < detection.begin do self.head = self.head .. read_chunk(self) end
   local head_bytes = self.head:sub(detection.begin + 1)
   self.head = ""
   return fill_batch(self, head_bytes)
@@ -132,7 +170,7 @@ function PipedText:read()
     if exceeds_record_max(self, self.batch:left()) then return too_long_error(self) end
     if not self.input:is_ready() then self:rest() end
     local bytes
-    bytes, message, code = self.input:read()
+    bytes, message, code = read_chunk(self)
     if not bytes then return nil, message, code end
     self.is_done = bytes == ""
     filled, message, code = fill_batch(self, bytes)

@@ -308,13 +308,22 @@ static void choose_type(struct pq_column *column, struct pq_type *type, struct m
 
 void pq_columns_publish(struct pq_column_set *set, struct myco_buf *warnings)
 {
+    const char *added_name = NULL;
+    bool has_files = false;
+    for (uint32_t i = 0; i < set->types.child_count; i++) has_files |= set->columns[i].is_published;
     for (uint32_t i = 0; i < set->types.child_count; i++) {
         struct pq_column *column = &set->columns[i];
         if (!column->rank || (column->is_published && !column->has_mismatch)) continue;
         choose_type(column, &set->types.children[i], warnings);
+        if (!column->is_published) added_name = set->types.children[i].name;
         column->is_published = true;
         column->has_mismatch = false;
     }
+    if (!has_files || !added_name) return;
+    myco_buf_printf(warnings,
+        "earlier Parquet files have no column '%.200s', so read the files with union_by_name",
+        added_name);
+    myco_buf_u8(warnings, 0);
 }
 
 void pq_columns_unpublish(struct pq_column_set *set)

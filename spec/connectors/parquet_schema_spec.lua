@@ -74,6 +74,7 @@ describe("the Parquet files of one destination", function()
     once.succeed(folder, steps())
     input '{"k":"c","y":1}\n'
     assert.matches("have no column 'y'", once.run(folder, steps 'schema_changes = "stop"').err)
+    assert.matches("have no column 'y', so read the files with union_by_name", once.run(folder, steps()).err)
   end)
 
   it("store a CSV column that has numbers in one file and text in another as strings", function()

@@ -353,28 +353,41 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_stop "was reset"
   end)
 
+  local function replicate(replica)
+    replica:ask(engine == "mysql" and ([[change replication source to source_host = '127.0.0.1', source_port = %s,
+      source_user = 'mycorrizal', source_auto_position = 1; start replica;
+      select wait_for_executed_gtid_set('%s'); stop replica]]):format(server.port, server:ask "select @@gtid_executed")
+      or ([[change master to master_host = '127.0.0.1', master_port = %s, master_user = 'mycorrizal',
+        master_use_gtid = slave_pos; start slave; select master_gtid_wait('%s'); stop slave]]):format(
+        server.port, server:ask "select @@gtid_binlog_pos"))
+  end
+
   it("continues on a replica after a failover, unless the replica was lagging", function()
     local reset <const> = engine == "mysql" and "reset binary logs and gtids" or "reset master"
     start(reset .. "; " .. SIMPLE)
     local replica <close> = mysql.start_with_binlog(engine, 2)
-    local function replicate()
-      replica:ask(engine == "mysql" and ([[change replication source to source_host = '127.0.0.1', source_port = %s,
-        source_user = 'mycorrizal', source_auto_position = 1; start replica;
-        select wait_for_executed_gtid_set('%s'); stop replica]]):format(server.port,
-          server:ask "select @@gtid_executed")
-        or ([[change master to master_host = '127.0.0.1', master_port = %s, master_user = 'mycorrizal',
-          master_use_gtid = slave_pos; start slave; select master_gtid_wait('%s'); stop slave]]):format(
-          server.port, server:ask "select @@gtid_binlog_pos"))
-    end
-    replicate()
+    replicate(replica)
     after "insert into t values (3, 3)"
     source.options.url = replica.url
     expect_stop "lacks transactions.*lagging"
     server:ask "insert into t values (4, 4)"
-    replicate()
+    replicate(replica)
     replica:ask "insert into t values (5, 5)"
     assert.equal(2, #assert(source:run()))
     assert.equal("", source.replica:differences(replica, "t"))
-    assert.equal(engine == "mariadb", table.concat(source.log):find "gtid_strict_mode is off" ~= nil)
   end)
+
+  for _, rotation in ipairs(engine == "mariadb" and { "do 0", "flush binary logs" } or {}) do
+    it("reports a gap if the new primary was written to as a replica, and then ran: " .. rotation, function()
+      start("reset master; " .. SIMPLE)
+      local replica <close> = mysql.start_with_binlog(engine, 2)
+      replicate(replica)
+      replica:ask "insert into t values (7, 7)"
+      after "insert into t values (3, 3); insert into t values (4, 4)"
+      replicate(replica)
+      replica:ask(rotation .. "; insert into t values (5, 5)")
+      source.options.url = replica.url
+      expect_stop "up to '0%-2%-%d+'.*directly on a replica.*from start"
+    end)
+  end
 end)

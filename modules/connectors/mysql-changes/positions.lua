@@ -9,6 +9,7 @@ local M <const> = {}
 ---@field offset integer Counts the batches.
 ---@field steps integer[]? Fractional digits of `offset`, to order batches between two offsets. See assign_offset().
 ---@field gtid string The transactions that have been delivered.
+---@field origins string? The transactions that MariaDB's log is known to have had: see origins.lua.
 ---@field events integer? The number of delivered events of the next transaction.
 ---@field copied string? GTIDs whose changes copied rows may already include. Set until `gtid` contains them.
 ---@field ahead table<string, true>? The tables of those rows.

@@ -10,6 +10,7 @@ local gtid <const> = require "connectors.mysql-changes.gtid"
 local initial_copy <const> = require "connectors.mysql-changes.initial_copy"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local origins <const> = require "connectors.mysql-changes.origins"
 local plain_text <const> = require "connectors.mysql-changes.plain_text"
 local positions <const> = require "connectors.mysql-changes.positions"
 local recopies <const> = require "connectors.mysql-changes.recopies"
@@ -67,6 +68,7 @@ local function deliver_batch(handle)
     gtid = gtid.format(delivered_gtids), events = event_count > 0 and event_count or nil, copied = handle.copied_gtids,
     server = handle.server.id, requests = handle.applied_request, copies = clone_nonempty(handle.copies),
     prepared = clone_nonempty(handle.prepared_xids), ahead = next(handle.ahead) and merge_tables(handle.ahead),
+    origins = origins.format(handle.stream.origins),
   }
   if file_time > 0 then
     position.file, position.file_time = location >> server_status.FILE_SHIFT, file_time

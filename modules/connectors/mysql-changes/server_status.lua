@@ -17,7 +17,7 @@ local COMMIT_WAIT_TRIES <const> = 20
 local VARIABLES_SQL <const> = [[show global variables where variable_name in ('log_bin', 'binlog_format',
   'binlog_row_image', 'binlog_row_metadata', 'binlog_row_value_options', 'binlog_transaction_compression',
   'log_bin_compress', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'server_id', 'server_uuid',
-  'lower_case_table_names', 'innodb_native_foreign_keys', 'gtid_strict_mode')]]
+  'lower_case_table_names', 'innodb_native_foreign_keys')]]
 
 -- The required values of server variables. A variable that the server does not have counts as correct.
 local REQUIRED_SETTINGS <const> = {
@@ -104,6 +104,13 @@ function M.executed_gtids(session)
   local text <const> = query(session, session.is_mariadb and "select @@global.gtid_binlog_pos"
     or "select @@global.gtid_executed")[1][1]
   return gtid.format(gtid.parse(text))
+end
+
+--- Returns the last transaction of each domain and server in MariaDB's log, or nil for MySQL. See origins.lua.
+---@param session connectors.mysql.session
+---@return string?
+function M.origins(session)
+  return session.is_mariadb and query(session, "select @@global.gtid_binlog_state")[1][1] or nil
 end
 
 --- Returns the location in MariaDB's binary log that corresponds to the session's snapshot.

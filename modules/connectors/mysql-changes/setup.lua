@@ -76,6 +76,7 @@ local function first_position(handle)
   local position <const> = {
     offset = 0, requests = 0, server = handle.server.id, gtid = server_status.executed_gtids(session),
   }
+  position.origins = server_status.origins(session)
   local log_end <const> = session.is_mariadb and server_status.binlog_end_location(session)
   -- Wait until the transactions that are already in the binary log are visible to queries.
   while log_end and server_status.snapshot_location(session) < log_end do task.sleep "5ms" end
@@ -181,13 +182,6 @@ local function check_partial_transaction(handle, position)
     { mode = "replace", reason = "the server changed in the middle of a transaction" })
 end
 
--- MariaDB resumes after a position's last transaction, and so omits what a replica had logged of its own before that.
-local function warn_of_errant_changes(handle, position)
-  if position.server == handle.server.id or handle.server.variables.gtid_strict_mode ~= "OFF" then return end
-  handle.context.log("warn", "the server has changed, and its gtid_strict_mode is off. Changes that were made directly "
-    .. "on it while it was a replica are not delivered: run `mycorrizal workflow verify` to find them")
-end
-
 --- Starts to read the log at `handle.position`.
 ---@param handle connectors.binlog.handle
 function M.start_stream(handle)
@@ -199,9 +193,11 @@ function M.start_stream(handle)
   end
   for _, position in ipairs { resume_at, table.unpack(handle.stops) } do
     server_status.check_has_transactions(handle.control, handle.server, position)
+    if handle.control.is_mariadb and position.server ~= handle.server.id then
+      binlog_stream.check_no_errant_transactions(handle.address, position)
+    end
     check_partial_transaction(handle, position)
   end
-  warn_of_errant_changes(handle, resume_at)
   handle.copies = table.move(resume_at.copies or {}, 1, #(resume_at.copies or {}), 1, {})
   handle.prepared_xids = table.move(resume_at.prepared or {}, 1, #(resume_at.prepared or {}), 1, {})
   handle.applied_request = resume_at.requests

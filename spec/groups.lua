@@ -201,7 +201,7 @@ return {
       modules/workflow/lua/mycorrizal/workflow/finish/ modules/workflow/lua/mycorrizal/workflow/verify/]],
     setup = "scripts/tools/django install",
     tests = [[spec/connectors/finish_spec.lua spec/connectors/finish_django_spec.lua
-      spec/connectors/finish_migrations_spec.lua]],
+      spec/connectors/finish_migrations_spec.lua spec/connectors/casts_spec.lua]],
   },
   {
     name = "database-matrix", minutes = 20,

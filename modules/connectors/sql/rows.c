@@ -14,6 +14,7 @@
 #include "connectors/sql/change_fields.h"
 #include "connectors/sql/rows_private.h"
 #include "record/float.h"
+#include "record/json.h"
 #include "record/utf8.h"
 #include "record/value.h"
 
@@ -72,6 +73,7 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows, bool 
     column->definition.is_microseconds = record_get_boolean(L, -1, "is_microseconds");
     column->rejects_codes = is_inferred && !column->definition.is_created_from_source &&
                             is_number_kind(rows->format->kinds[column->definition.kind]);
+    column->parses_json = record_get_boolean(L, -1, "parses_json");
     column->is_key = record_get_boolean(L, -1, "key");
     column->key_index = rows->key_count;
     rows->key_count += column->is_key;
@@ -390,6 +392,29 @@ static bool is_code(struct myco_slice text)
            pos[1] <= '9';
 }
 
+/* Encodes the JSON value that a string cell spells. */
+static enum rows_write_result write_parsed_json(struct row_encoder *rows, struct rec_batch *batch,
+    const struct rec_cell *cell, const struct column *column)
+{
+    static const uint8_t padding[REC_PAD];
+    struct myco_slice text = rec_plain_text(batch, cell);
+    /* The formats write a map's text as it is, whichever JSON value it is. */
+    struct rec_cell ignored, value = {.type = REC_MAP, .size = (uint32_t)text.size};
+    value.offset = rec_batch_add_text(batch, text.data, value.size);
+    rec_batch_add_text(batch, padding, sizeof padding);
+    if (batch->failed) {
+        myco_buf_printf(&rows->reason, "the batch has no memory left to parse the text as JSON");
+        return ROWS_REJECTED;
+    }
+    struct rec_json_parser json = {.batch = batch};
+    uint32_t end = rec_json_parse_value(&json, rec_json_skip_space(&json, value.offset), &ignored);
+    if (!end || rec_json_skip_space(&json, end) != value.offset + value.size) {
+        myco_buf_printf(&rows->reason, "the text is not valid JSON");
+        return ROWS_REJECTED;
+    }
+    return rows->format->write(&rows->text, batch, &value, &column->definition, &rows->reason);
+}
+
 /* Encodes a cell. Where the database would turn "" into 0 or false, writes NULL or rejects the
  * record instead. A key never becomes NULL, because the database might then generate a value. */
 static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_batch *batch,
@@ -408,6 +433,8 @@ static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_ba
             return ROWS_REJECTED;
         }
     }
+    if (cell->type == REC_STRING && column->parses_json)
+        return write_parsed_json(rows, batch, cell, column);
     if (cell->type == REC_STRING && column->rejects_codes && !(cell->flags & REC_UNTYPED)) {
         struct myco_slice text = rec_plain_text(batch, cell);
         if (is_code(text)) {

@@ -47,6 +47,7 @@ struct column {
     struct myco_slice name; /* Kept alive by the userdata. */
     bool is_key;
     bool rejects_codes; /* Its type is a number, and was inferred, so "007" need not mean 7. */
+    bool parses_json;   /* A string is JSON text, and not a JSON string. */
     uint32_t key_index; /* The index among the key columns. */
 };
 

@@ -4,6 +4,7 @@
 --     casts = { ["tinyint(1)"] = "boolean", datetime = "timestamptz", ["orders.id"] = "uuid", ["orders.n"] = false }
 
 local declared_types <const> = require "mycorrizal.connector.declared_types"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 
 local M <const> = {}
@@ -16,6 +17,7 @@ M.OPTION = {
 
 local TYPE_NAMES <const> = "integer, float, decimal(P,S), boolean, text, bytes, json, date, time, timestamp, "
   .. "timestamptz, uuid, interval, inet"
+local IS_TEXT <const> = { text = true, enum = true }
 local POSTGRES_TYPES <const> = { interval = { type = "duration", precision = 6 }, inet = { type = "text" } }
 
 local function column_of_type(name, type_name)
@@ -81,11 +83,31 @@ function M.apply(rules, source, description)
     local cast <const> = type_name and column_of_type(column.name, type_name)
     if cast then
       cast.is_cast, cast.is_loose, cast.not_null, cast.is_optional = true, nil, column.not_null, column.is_optional
+      cast.is_parsed = IS_TEXT[column.type] and type_name ~= "text" and type_name ~= "bytes" or nil
       if cast.type == "integer" then cast.identity, cast.last_value = column.identity, column.last_value end
     end
     columns[i] = cast or column
   end
   return merge_tables(description, { columns = columns })
+end
+
+--- Fails if a cast could give different rows the same key, as the texts "1" and "01" are the same integer.
+---@param source string
+---@param description myco.table_schema With the rules applied.
+---@param key string[]
+---@return true?
+---@return string? message
+---@return string? code
+function M.check_key(source, description, key)
+  for _, name in ipairs(key) do
+    local column <const> = find_named(description.columns, name)
+    if column and column.is_parsed and column.type ~= "uuid" then
+      return nil, ("casts: the text column %s is part of the key of %s, and different texts can become the same %s "
+        .. "value, which would merge their rows: add the rule [%q] = false, and convert the column after the cut-over")
+        :format(name, source, column.postgres or column.type, source .. "." .. name), "EINVAL"
+    end
+  end
+  return true
 end
 
 --- Returns a function that applies the rules to a map of descriptions. For a description or a map that it has seen

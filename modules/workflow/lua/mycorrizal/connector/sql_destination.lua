@@ -174,6 +174,11 @@ local function destination_table(self, name, is_dry_run)
   adapter.types, adapter.source = table_schema.types_of(self.types, name), name
   local description <const> = self.schemas[name]
   if not description or self.followed[name] == description then return table_name end
+  if self.options.casts then
+    local ok <const>, err, err_code = casts.check_key(name, description, self.options.key or description.key)
+    if not ok then return nil, err, err_code end
+    adapter.target = nil -- Its encoding also depends on the source's types.
+  end
   if is_dry_run then
     adapter.description = description
     return table_name

@@ -7,6 +7,7 @@
 
 local casts <const> = require "mycorrizal.connector.casts"
 local described_table <const> = require "mycorrizal.connector.described_table"
+local find_named <const> = require "mycorrizal.connector.find_named"
 local new_columns <const> = require "mycorrizal.connector.new_columns"
 local schema <const> = require "mycorrizal.connector.schema"
 
@@ -20,7 +21,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
 ---not_null: boolean?, is_required: boolean?, is_counter: boolean?,
 ---is_computed: boolean?, declared: string?, default: string?,
----base: string?, removes_nul: boolean?, is_microseconds: boolean? }[]
+---base: string?, removes_nul: boolean?, is_microseconds: boolean?, parses_json: boolean? }[]
 ---@field keys string[]?
 ---@field id string? the ID by which the `parents` of other tables refer to this table
 ---@field parents string[]? tables that its foreign keys refer to
@@ -78,6 +79,11 @@ local function warn_of_long_names(self, names)
   end
 end
 
+local function find_cast(self, name)
+  local column <const> = self.options.casts and self.types and find_named(self.types.columns, name)
+  return column and column.is_cast and column or nil
+end
+
 --- Reads the table's description from the database, unless it is cached.
 ---@return true?
 ---@return string? message
@@ -96,6 +102,8 @@ function TableAdapter:load()
     column.removes_nul = self.options.nul == "remove" or nil
     column.is_microseconds = column.base == "interval"
       and casts.is_microseconds(self.options.casts, self.source, column.name) or nil
+    local cast <const> = find_cast(self, column.name)
+    column.parses_json = cast and cast.is_parsed and cast.type == "json" and column.kind == "json" or nil
   end
   self.target, self.rows = target_table, self.library.rows(target_table.columns, self.options.create)
   return true
@@ -184,6 +192,12 @@ local function encode_rows(self, batch, ...)
   return rejected, new_fields
 end
 
+-- A cast fixes a column's type. Only a JSON source column may move to another type for JSON, such as jsonb to json.
+local function may_widen_for(self, rejection)
+  local cast <const> = find_cast(self, rejection.column)
+  return not cast or cast.type == "json" and not cast.is_parsed
+end
+
 -- Alters the table so that it accepts the records. Returns whether it changed anything.
 local function alter_table_for_records(self, batch, rejected, new_fields, added_names)
   warn_of_long_names(self, new_fields)
@@ -208,8 +222,11 @@ local function alter_table_for_records(self, batch, rejected, new_fields, added_
   end
   for _, rejection in ipairs(rejected) do
     local ok, message, code = false, nil, nil
-    if self.description and self.target.origin then ok, message, code = widen_rejecting_column(self, rejection) end
-    if ok == false and rejection.wide then
+    local may_widen <const> = may_widen_for(self, rejection)
+    if may_widen and self.description and self.target.origin then
+      ok, message, code = widen_rejecting_column(self, rejection)
+    end
+    if may_widen and ok == false and rejection.wide then
       ok, message, code = self.widen(self.target, rejection.column)
       if ok then self.log("info", ("widened column %s of table %s"):format(rejection.column, self.target.table)) end
     end

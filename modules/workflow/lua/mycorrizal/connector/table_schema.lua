@@ -20,6 +20,7 @@ local M <const> = {}
 ---@field native string? The type in the source's SQL, if every server of that engine has it.
 ---@field custom string? The name of the source's domain, composite or extension type.
 ---@field is_cast boolean? The type is from the option `casts`.
+---@field is_parsed boolean? The cast turns text into a value of another type.
 ---@field postgres string? The type in PostgreSQL, for a cast to a type that only PostgreSQL has.
 ---@field not_null boolean?
 ---@field bits integer? The size of an integer or a float.

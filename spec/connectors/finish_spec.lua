@@ -343,6 +343,16 @@ describe("workflow finish", function()
     assert.equal([[{"k": "x\u0000\\u0000"}]], to:ask "select doc from shop.t")
   end)
 
+  it("lists the tables that only the destination has", function()
+    local from <const> = new_mysql("mariadb", "shop", "create table t (id int primary key); create table _t_new like t")
+    local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true },
+      { "mysql", after = "mysql-changes", url = %q, create = true },
+      { "sqlite", after = "mysql-changes", path = "copy.db", create = true }]],
+      from.url, new_postgres().url, new_mysql("mariadb", "copy").url)
+    assert.same({ "table copy._t_new", "table main._t_new", "table shop._t_new" },
+      migrate_and_finish(sync, from, "rename table t to _t_old, _t_new to t; drop table _t_old").note)
+  end)
+
   it("changes nothing while a table is paused", function()
     local from <const>, to <const> = new_mysql("mariadb", "shop", VALUES .. "; create index by_span on t (span)"),
       new_postgres()

@@ -210,6 +210,18 @@ describe("a table that cannot continue", function()
     assert_resync_repairs(from, to)
   end)
 
+  it("names a remedy that works if the source drops the paused table", function()
+    local from <const>, to <const> = database("mysql", GOOD .. BAD .. ROWS), database("sqlite", GOOD)
+    local options <const> = PAUSE .. ('tables = "%s*",'):format(from.prefix)
+    define(from, options, to)
+    assert_paused(from, to, "no table")
+    from:ask "drop table bad"
+    assert.matches("add it to the option `exclude`", run(2, "resync", "bad"))
+    define(from, options .. 'exclude = { "bad" }', to)
+    run(0, "run", "--once")
+    run(0, "verify")
+  end)
+
   it("is paused at a rejected row if it has no key", function()
     local from <const> = database("postgres", GOOD .. "create table bad (id int, n int);" .. ROWS)
     local to <const> = database("postgres", GOOD .. "create table bad (id int, n int check (n < 2))")

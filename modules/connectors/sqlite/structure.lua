@@ -43,7 +43,10 @@ end
 ---@param db myco.finish.database
 ---@return string[][]
 function M.list_other_objects(db)
-  return db:query "select type, 'main', iif(type = 'trigger', tbl_name || '.', '') || name from sqlite_schema"
+  local rows <const> = db:query [[select type, 'main', iif(type = 'trigger', tbl_name || '.', '') || name
+    from sqlite_schema where name not glob 'sqlite_*' and name not glob 'mycorrizal_*']]
+  for _, row in ipairs(rows) do row[4] = db:quote_name(row[3]) end
+  return rows
 end
 
 ---@param db myco.finish.database

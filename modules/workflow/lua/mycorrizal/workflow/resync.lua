@@ -9,6 +9,9 @@ local state_store <const> = require "mycorrizal.workflow.engine.state_store"
 
 local M <const> = {}
 
+local DROPPED_TABLE_HINT <const> = " (To end the pause of a table that the source no longer has, add it to the option "
+  .. "`exclude`, or remove it from `tables`.)"
+
 ---@class myco.workflow.resync_request
 ---@field source string The name of the step.
 ---@field table string The source table's name, as in the field `_table` of change records.
@@ -55,7 +58,7 @@ local function build_request_for_source(plan, step, name)
   if not tables then return nil, message, "ENOTCONN" end
   local source <const> = { step = step, tables = tables }
   local source_table <const>, err = databases.find_table(tables, name)
-  if not source_table then return false, err end
+  if not source_table then return false, err .. (step.options.table_errors == "pause" and DROPPED_TABLE_HINT or "") end
   if source_table.problem then return nil, source_table.problem, "ENOTSUP" end
   for _, destination in ipairs(connector_context.reachable_endpoints(step)) do
     local is_safe <const>, reason, code = check_destination(source, source_table.name, destination)

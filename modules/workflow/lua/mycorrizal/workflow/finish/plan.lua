@@ -214,16 +214,23 @@ local function read_pairs(self, source, destination)
 end
 
 local function note_other_objects(self, schemas)
-  local existing <const> = {}
-  for _, row in ipairs(self.destination.reader.list_other_objects(self.destination, self.target_schemas)) do
-    existing[row[1] .. " " .. row[3]] = true
-  end
+  local existing <const>, is_target <const>, is_uncopied <const> = {}, {}, {}
+  local destination_objects <const> = self.destination.reader.list_other_objects(self.destination, self.target_schemas)
+  for _, row in ipairs(destination_objects) do existing[row[1] .. " " .. row[3]] = true end
   for _, row in ipairs(self.source.reader.list_other_objects(self.source, schemas)) do
     local kind <const>, id <const> = row[1], row[4]
     local is_missing <const> = not existing[kind .. " " .. row[3]] and (kind ~= "extension" or self.is_same_engine)
     if is_missing and not (kind == "table" and self.by_source[id]) then
       self:note(nil, kind, row[2] .. "." .. row[3],
         kind == "table" and "the workflow does not copy it" or "create it in the destination if it is needed")
+    end
+    if kind == "table" and not self.by_source[id] then is_uncopied[row[3]] = true end
+  end
+  for _, pair in ipairs(self.pairs) do is_target[pair.target.id:lower()] = true end -- SQLite ignores case.
+  for _, row in ipairs(destination_objects) do
+    if row[1] == "table" and not is_target[row[4]:lower()] and not is_uncopied[row[3]] then
+      self:note(nil, "table", row[2] .. "." .. row[3],
+        "only the destination has it. If it is not needed: drop table " .. row[4])
     end
   end
 end

@@ -78,8 +78,6 @@ describe("a keyed destination", function()
     ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "in.jsonl:6: .*removes the field _unchanged",
     ['{ "format", fields = { name = "item-{name}" } }'] = "in.jsonl:3: .*cannot derive the previous key",
     ['function(r) r.name = "item-" .. r.name end'] = "in.jsonl:3: .*not the previous key",
-    ['{ "filter", where = "content != null and content != \'a\'" }'] = "in.jsonl:4: .*lacks the field content",
-    ['{ "filter", where = "_op != \'truncate\' and length(`content`) > 0" }'] = "in.jsonl:4: .*lacks the field content",
   } do
     it("stops instead of missing a change after " .. step, function()
       local destination <const> = step .. ', { "septum", septum = "items", key = "name"%s }'
@@ -108,16 +106,45 @@ describe("a keyed destination", function()
     end)
   end
 
-  for _, steps in ipairs {
-    [[{ "filter", where = "_table == 'a' and v == 1" }]], [[{ "filter", where = "_op != 'delete' and v == 1" }]],
-    [[{ "filter", where = "v == 1" }, { "filter", where = "_op == 'insert'" }]],
+  -- The rows that remain after a delete of row 1, and after a truncate. Neither has the column v.
+  for where, expected in pairs {
+    ["v == 'on'"] = { "2\n", "" }, ["length(`v`) > 0 and not v is null"] = { "2\n", "" },
+    ["_table == 'a' and v in ('on', 'up')"] = { "2\n", "" }, ["id < 3 and v == 'on'"] = { "2\n", "" },
+    ["if(_table == 'a', v == 'on', false)"] = { "2\n", "" }, ["_op != 'truncate' and v == 'on'"] = { "2\n", "2\n" },
+    ["not (_op in ('delete', 'truncate') or v != 'on')"] = { "1\n2\n", "1\n2\n" },
+    ["_op == 'insert'"] = { "1\n2\n", "1\n2\n" },
   } do
-    it("does not stop at a delete that is meant to be dropped by " .. steps, function()
-      local result <const> = apply('{"_op":"delete","_table":"b","id":1}\n',
-        steps .. ', { "septum", septum = "items", key = "id" }')
-      assert.equal(0, result.status, result.err)
+    it("receives the deletes and truncates that may satisfy " .. where, function()
+      local steps <const> = ('{ "trim" }, { "filter", where = %q }, '):format(where)
+        .. '{ "sqlite", path = "o.db", table = "t", key = "id", create = true }'
+      for i, lines in ipairs {
+        '{"_op":"insert","_table":"a","id":1,"v":"on"}\n{"_op":"insert","_table":"a","id":2,"v":"on"}\n'
+          .. '{"_op":"delete","_table":"a","id":1}\n',
+        '{"_op":"truncate","_table":"a"}\n',
+      } do
+        local result <const> = apply(lines, steps)
+        assert.equal(0, result.status, result.err)
+        assert.equal(expected[i], helper.run_program { "sqlite3", folder .. "/o.db", "select id from t" }.out)
+      end
     end)
   end
+
+  for _, where in ipairs {
+    "_table == 'a' and v == 1", "if(_table == 'a', v == 1, false)", "v == 1 and tenant == 1",
+  } do
+    it("does not receive the delete of another table's or tenant's row after " .. where, function()
+      local result <const> = apply('{"_op":"insert","_table":"a","tenant":1,"id":1,"v":1}\n'
+        .. '{"_op":"delete","_table":"b","tenant":2,"id":1}\n',
+        ('{ "filter", where = %q }, { "sqlite", path = "o.db", table = "t", key = "id", create = true }'):format(where))
+      assert.equal(0, result.status, result.err)
+      assert.equal("1\n", helper.run_program { "sqlite3", folder .. "/o.db", "select id from t" }.out)
+    end)
+  end
+
+  it("is the only kind of destination for which a filter passes a delete that lacks a column", function()
+    local result <const> = apply('{"_op":"delete","id":1}\n', '{ "filter", where = "v == 1" }, { "stdout" }')
+    assert.same({ 0, "" }, { result.status, result.out })
+  end)
 
   it("retains its position when a step on one of its paths begins to prepare change records", function()
     for _, kind in ipairs { "trim", "hash" } do

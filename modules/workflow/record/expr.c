@@ -214,3 +214,50 @@ bool rec_expr_is_true(struct rec_expr *expr, struct rec_row *row)
     expr->batch->size = saved_size; /* Discard the intermediate strings. */
     return is_true;
 }
+
+/* Three-valued logic, ordered so that `and` is the minimum and `or` is the maximum. */
+enum truth { TRUTH_FALSE, TRUTH_UNKNOWN, TRUTH_TRUE };
+
+/* `_op` and `_table` describe the change, and are not columns. */
+static bool reads_null_column(struct rec_expr *expr, uint16_t index)
+{
+    const struct rec_node *node = &expr->nodes[index];
+    if (node->op == REC_OP_FIELD)
+        return strcmp(node->ref->name, "_op") != 0 && strcmp(node->ref->name, "_table") != 0 &&
+               rec_is_null(rec_eval(expr, index));
+    for (uint16_t i = node->first_child; i; i = expr->nodes[i].next_sibling)
+        if (reads_null_column(expr, i)) return true;
+    return false;
+}
+
+static enum truth eval_truth(struct rec_expr *expr, uint16_t index)
+{
+    const struct rec_node *node = &expr->nodes[index];
+    if (node->op == REC_OP_NOT) return TRUTH_TRUE - eval_truth(expr, node->first_child);
+    if (node->op == REC_OP_AND || node->op == REC_OP_OR) {
+        enum truth decisive = node->op == REC_OP_OR ? TRUTH_TRUE : TRUTH_FALSE;
+        enum truth result = TRUTH_TRUE - decisive;
+        for (uint16_t i = node->first_child; i; i = expr->nodes[i].next_sibling) {
+            enum truth operand = eval_truth(expr, i);
+            if (operand == decisive) return decisive;
+            if (operand == TRUTH_UNKNOWN) result = TRUTH_UNKNOWN;
+        }
+        return result;
+    }
+    if (node->op == REC_OP_CALL && strcmp(node->function->name, "if") == 0) {
+        enum truth condition = eval_truth(expr, node->first_child);
+        if (condition == TRUTH_UNKNOWN) return TRUTH_UNKNOWN;
+        uint16_t then = rec_second_operand(expr, node);
+        return eval_truth(expr, condition == TRUTH_TRUE ? then : expr->nodes[then].next_sibling);
+    }
+    if (reads_null_column(expr, index)) return TRUTH_UNKNOWN;
+    return rec_eval_bool(expr, index) ? TRUTH_TRUE : TRUTH_FALSE;
+}
+
+bool rec_expr_may_be_true(struct rec_expr *expr, struct rec_row *row)
+{
+    if (expr->batch->failed) return false;
+    expr->row = row;
+    expr->failed = false;
+    return eval_truth(expr, expr->root_node) != TRUTH_FALSE && !expr->failed;
+}

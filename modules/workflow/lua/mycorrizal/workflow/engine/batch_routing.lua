@@ -6,7 +6,6 @@ local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating
 local change_fields <const> = require "mycorrizal.workflow.engine.change_fields"
 local destination_writer <const> = require "mycorrizal.workflow.engine.destination_writer"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
-local plan <const> = require "mycorrizal.workflow.definition.plan"
 local schema_flow <const> = require "mycorrizal.workflow.engine.schema_flow"
 local shared_destination <const> = require "mycorrizal.workflow.engine.shared_destination"
 
@@ -48,7 +47,7 @@ local function compile_step_sequence(run, steps)
   local step_specs, names = {}, {}
   for i, step in ipairs(steps) do
     names[i] = step.name
-    step_specs[i] = plan.to_engine_step(step)
+    step_specs[i] = change_fields.to_engine_step(step)
   end
   local compiled_steps, message, code = run.engine:steps(step_specs)
   if not compiled_steps then return nil, message, code end

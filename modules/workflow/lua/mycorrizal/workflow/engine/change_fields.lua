@@ -15,11 +15,6 @@ local DERIVED <const> = "the update changes the field %s, and the step cannot de
   .. "%s in a Lua function that also sets _old.%s if the record has `_old`"
 local NOT_DERIVED <const> = "the update changes the row's key, and the function sets the field %s but not the previous "
   .. "key: also set _old.%s if the record has `_old`"
-local DROPPED <const> = "the filter drops a delete that lacks the field %s, so the row would remain in the "
-  .. "destination: begin the condition with `_op in ('delete', 'truncate') or`, or with `_op != 'delete' and` to "
-  .. "retain deleted rows"
-local KEYWORDS <const> = {}
-for word in ("and or not in is null true false"):gmatch "%a+" do KEYWORDS[word] = true end
 
 --- Is called after the steps with a change's `_op`, which is false if they removed the field, and nil if the record is
 --- gone. Returns why a destination would miss the change, or nil.
@@ -30,7 +25,6 @@ for word in ("and or not in is null true false"):gmatch "%a+" do KEYWORDS[word] 
 ---@field private effect myco.workflow.step_effect
 ---@field private keys table<string, true> The key fields of the destinations, by their names after the step.
 ---@field private needs_operation boolean A destination would store a delete without `_op` over the deleted row.
----@field private columns string[]? The fields that a filter reads.
 ---@field private old_steps any? The compiled step that changes `_old`.
 local ChangeFields <const> = {}
 ChangeFields.__index = ChangeFields
@@ -90,36 +84,6 @@ local function may_receive_operation(step)
     if not removes_operation(step_effects.of(earlier)) and may_receive_operation(earlier) then return true end
   end
   return false
-end
-
--- Returns whether a filter at or after `step` decides about deletes by their `_op`.
-local function filters_deletes(step)
-  local where <const> = step.kind == "filter" and step.options.where or ""
-  if mentions_operation(where) and (where:find "delete" or not where:find "truncate") then return true end
-  for _, successor in ipairs(step.next) do
-    if filters_deletes(successor) then return true end
-  end
-  return false
-end
-
--- Returns the top-level fields that an expression reads, except those of the change itself, such as `_table`.
-local function columns_in(expression)
-  local names <const> = {}
-  local function add(name) names[#names + 1] = name:sub(1, 1) ~= "_" and name or nil end
-  local code <const> = expression:gsub("(['\"`])(.-)%1", function(quote, text)
-    if quote == "`" then add(text) end
-    return " "
-  end)
-  for word, call in code:gmatch "([%w_\128-\255]+)[%w_.\128-\255]*%s*(%(?)" do
-    if call == "" and not KEYWORDS[word:lower()] and not word:find "^%d" then add(word) end
-  end
-  return names
-end
-
--- Returns whether a condition requires a table other than this one, as `_table == 'a' and …` does.
-local function selects_other_table(where, table_name)
-  return table_name and (where:find "_table%s*=" or where:find "_table%s+in") and not where:find "%Wor%W"
-    and not where:gsub('"', "'"):find(("'%s'"):format(table_name), 1, true)
 end
 
 local function renaming_function(new_names)
@@ -201,22 +165,6 @@ local function find_derived_key_changes(self, batch)
   return checks
 end
 
--- Finds the deletes that a filter cannot judge, because they have only the row's key.
-local function find_partial_deletes(self, batch)
-  local checks <const>, where <const>, tables = {}, self.step.options.where, nil
-  for row, operation in pairs(batch:column "_op") do
-    tables = tables or operation == "delete" and batch:column "_table"
-    local line <const> = operation == "delete" and not selects_other_table(where, tables[row])
-      and batch:sample(row, 1)[row]
-    for _, name in ipairs(line and self.columns or {}) do
-      if not line:find(json.encode(name), 1, true) then
-        checks[row] = function(remaining) return remaining == nil and DROPPED:format(name) or nil end
-      end
-    end
-  end
-  return checks
-end
-
 local function read_keys(self, batch)
   local columns <const> = {}
   for key in pairs(self.keys) do columns[key] = { new = batch:column(key), old = batch:column("_old." .. key) } end
@@ -245,7 +193,6 @@ end
 ---@return table<integer, myco.workflow.change_check>? checks By row.
 function ChangeFields:prepare(batch)
   if not next(batch:keyed { "_op" }) then return nil end
-  if self.columns then return find_partial_deletes(self, batch) end
   local olds <const> = batch:keyed { "_old" }
   if self.step.fn then return next(olds) and find_key_updates(self, batch, olds) end
   if self.effect.kept or self.effect.removed then return find_lost_changes(self, batch, olds) end
@@ -277,6 +224,16 @@ function ChangeFields:verify(batch, checks, at)
   return true
 end
 
+--- Returns a transform as the record engine takes it. Before a destination that applies changes, a filter passes the
+--- deletes and truncates that lack its columns.
+---@param step myco.workflow.step
+---@return table|function
+function M.to_engine_step(step)
+  local spec <const> = plan.to_engine_step(step)
+  if step.kind == "filter" and keys_after(step) then spec.changes = true end
+  return spec
+end
+
 --- Returns whether batches must be prepared before a transform. A hidden value must not stay readable in `_old`, so
 --- that applies to `hash` and `mask` with any destination.
 ---@param step myco.workflow.step
@@ -285,7 +242,7 @@ function M.is_needed(step)
   local effect <const> = step_effects.of(step) or {}
   local is_relevant <const> = effect.kept or removes_operation(effect) or effect.renamed
     or effect.converted or effect.edits_text or step.kind == "format" or step.kind == "compute"
-    or (step.fn or step.kind == "filter" and not filters_deletes(step)) and may_receive_operation(step)
+    or step.fn and may_receive_operation(step)
   return effect.obscures or is_relevant and keys_after(step) ~= nil or false
 end
 
@@ -304,7 +261,6 @@ function M.new(engine, step)
   local needs_operation <const> = next(keys) ~= nil and not keys._time and not is_operation_saved(step)
   local self <const> = setmetatable({
     step = step, effect = effect, keys = keys, needs_operation = needs_operation, old_steps = old_steps,
-    columns = step.kind == "filter" and columns_in(step.options.where) or nil,
   }, ChangeFields)
   return self
 end

@@ -8,6 +8,11 @@ local postgres <const> = require "spec.support.postgres"
 
 local SCHEMA <const> = [[create table t (id serial primary key, email varchar(20) unique, n int not null default 0,
   age int constraint adult check (age >= 18)); insert into t (email, age) values ('a', 20)]]
+local FAMILY <const> = [[create table p (id int primary key, u int not null default 0); insert into p values (1, 1);
+  create table c (id int primary key, p int constraint parent references p constraint positive check (p > 0));
+  insert into c values (1, 1);]]
+local NEW_KEY <const> = [[alter table c drop constraint parent;
+  alter table p drop constraint p_pkey, add primary key (u)]]
 
 describe("a sync after workflow finish", function()
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
@@ -24,9 +29,10 @@ describe("a sync after workflow finish", function()
     return server:database("db" .. count)
   end
 
-  local function new_sync(kind, schema)
+  local function new_sync(kind, schema, is_owner)
     local from <const> = new_postgres()
-    local to <const> = kind == "postgres" and new_postgres() or kind == "mysql" and mariadb:fresh "copy" or nil
+    local to = kind == "postgres" and new_postgres() or kind == "mysql" and mariadb:fresh "copy" or nil
+    if is_owner then to = to:as_owner() end
     from:ask(schema or SCHEMA)
     local sync <const> = finish.new([[{ "postgres-changes", url = %q, tables = "public.*", columns = "add" },
       { %q, %s = %q, create = true }]], from.url, kind, to and "url" or "path", to and to.url or "copy.db")
@@ -45,6 +51,24 @@ describe("a sync after workflow finish", function()
       from:ask [[alter table t alter n drop not null; update t set n = null; update t set n = 2;
         alter table t alter n set not null]]
       assert.matches("dropping NOT NULL, because a change record", select(2, sync:run(0, "run", "--once")))
+      sync:finish(0)
+    end)
+
+    it("follows a new type and a new key of a referenced table in " .. kind, function()
+      local sync <close>, from = new_sync(kind, FAMILY)
+      from:ask "alter table c alter p type bigint; alter table p alter id type bigint; insert into p values (3e9, 2)"
+      sync:finish(0)
+      from:ask(NEW_KEY .. "; update p set id = 1")
+      sync:finish(0)
+    end)
+
+    it("continues with a key that was added to a table with replica identity full in " .. kind, function()
+      local sync <close>, from = new_sync(kind, [[create table t (id int, v text); alter table t replica identity full;
+        insert into t values (1, 'a'), (2, null), (3, 'c')]])
+      from:ask "alter table t add primary key (id)"
+      sync:finish(0)
+      from:ask [[update t set v = null where id = 1; update t set id = 4, v = 'b' where id = 2;
+        delete from t where id = 3; insert into t values (2, 'd'), (3, null)]]
       sync:finish(0)
     end)
 
@@ -72,16 +96,75 @@ describe("a sync after workflow finish", function()
     assert.equal("5000000001", to:ask "select nextval('t_id_seq')")
   end)
 
-  it("names the remedy if a foreign key prevents a new type, and changes nothing after an interruption", function()
-    local sync <close>, from, to = new_sync("mysql", [[create table p (id int primary key);
-      create table c (id int primary key, p int constraint parent references p)]])
+  it("names the remedy if a user's foreign key prevents a new type, and changes nothing when interrupted", function()
+    local sync <close>, from, to = new_sync("mysql", FAMILY)
+    to:ask "create table own (p int, constraint own foreign key (p) references p (id))"
     from:ask "alter table c alter p type bigint; alter table p alter id type bigint; insert into p values (1 << 30)"
     local process <const> = sync:start "finish"
     helper.wait_until("the remedy", 30, function() return process.err:find "drop it in the destination" end)
     process:kill "sigterm"
     assert.equal("", (finish.expect(3, process)))
-    to:ask "alter table c drop foreign key parent"
+    to:ask "alter table own drop foreign key own"
     assert.matches("create the foreign key parent", table.concat(sync:finish(0).statement))
+  end)
+
+  it("drops the constraints and indexes that prevent a new type in postgres, and no others", function()
+    local sync <close>, from, to =
+      new_sync("postgres", FAMILY .. "create index next on c ((p + 1)); create index on c (p)")
+    from:ask [[alter table c drop constraint parent, drop constraint positive; drop index next;
+      alter table c alter p type text; alter table p alter id type text; insert into p values ('x', 9);
+      alter table c add constraint parent foreign key (p) references p]]
+    assert.matches("the index next of table c was dropped", select(2, sync:run(0, "run", "--once")))
+    assert.equal("c_p_idx", to:ask "select to_regclass('c_p_idx')")
+    assert.matches("create the foreign key parent", table.concat(sync:finish(0).statement))
+  end)
+
+  it("gives up a suspended foreign key that the source's new schema contradicts", function()
+    for _, sql in ipairs { NEW_KEY, [[alter table p rename to old; create table p (id int primary key)]] } do
+      local sync <close>, from = new_sync("postgres", FAMILY, true)
+      from:ask(sql)
+      assert.matches("the constraint parent of table public.c was dropped", select(2, sync:run(0, "run", "--once")))
+      sync:finish(0)
+    end
+  end)
+
+  it("keeps constraints when it rebuilds a SQLite table, except checks on a column with a new type", function()
+    local sync <close>, from = new_sync("sqlite", FAMILY .. "alter table c add n int not null default 0")
+    from:ask "alter table c alter n drop not null; insert into c values (2, 1, null)"
+    assert.matches("dropping NOT NULL", select(2, sync:run(0, "run", "--once")))
+    assert.matches('constraint "positive" check .*, constraint "parent" foreign key',
+      helper.run_program({ "sqlite3", sync.folder .. "/copy.db", ".schema c" }).out)
+    from:ask "alter table c drop constraint positive, drop constraint parent, alter p type text; update c set p = ''"
+    assert.matches("the constraint positive of table c was dropped", select(2, sync:run(0, "run", "--once")))
+  end)
+
+  it("does not let a foreign key change rows that the source has kept", function()
+    for _, action in ipairs { "cascade", "set null" } do
+      local sync <close>, from, to = new_sync("postgres", FAMILY:gsub("references p", "%0 on delete " .. action), true)
+      local ID_SQL <const> = "select oid from pg_constraint where conname = 'parent'"
+      local id <const> = to:ask(ID_SQL)
+      from:ask "insert into p values (2, 2); insert into c values (2, 2); delete from p where id = 2"
+      sync:finish(0)
+      assert.equal(id, to:ask(ID_SQL)) -- An action that the source has too does not drop the constraint.
+      from:ask [[alter table c drop constraint parent; delete from p; insert into p values (1, 5);
+        alter table c add constraint parent foreign key (p) references p]]
+      sync:run(0, "run", "--once")
+      assert.equal("1", to:ask "select p from c where id = 1")
+      from:ask "alter table c drop constraint parent; delete from p"
+      assert.matches("%(parent%) would change rows", select(2, sync:run(1, "run", "--once", "--patience", "1ms")))
+      to:ask "alter table c drop constraint parent"
+      sync:finish(0)
+    end
+  end)
+
+  it("makes verify recommend --from start after a gap", function()
+    local sync <close>, from = new_sync "postgres"
+    from:ask "insert into t default values"
+    assert.matches("workflow resync", (sync:run(1, "verify")))
+    server:drop_slots()
+    local out <const> = sync:run(1, "verify")
+    assert.matches("--from start", out, 1, true)
+    assert.not_matches("resync", out)
   end)
 
   it("can be verified and finished after --from now, which warns that it copies nothing", function()

@@ -142,9 +142,6 @@ describe("tables that are created for a backlog of changes", function()
         source:ask "create table t (old int primary key, v int); insert into t values (1, 1)"
         workflow.succeed(copies.folder, steps)
         source:ask(sql .. "alter table t rename old to id")
-        assert_stops "its source table public.t has the key (id)"
-        copies.postgres:ask "drop table t"
-        resync()
         assert_equal_after_run()
       end)
     end

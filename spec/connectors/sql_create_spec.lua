@@ -201,9 +201,7 @@ describe("tables that are created from a PostgreSQL source", function()
     source:ask [[alter table t drop constraint t_pkey, add name text, add primary key (id);
       update t set name = 'n' || id; update t set id = 5 - id where id = 1;
       alter table t drop constraint t_pkey, add primary key (name); update t set id = 1]]
-    assert.matches("copy it again with", workflow.run(copies.folder, copies:steps(changes())).err, 1, true)
-    assert.equal(0, helper.run({ "workflow", "resync", copies.folder .. "/flow.lua", "t" }).status)
-    copies:sync(changes())
+    assert.matches("table public.t: adding the key (name)", copies:sync(changes()), 1, true)
     sync "update t set id = 3 where name = 'n1'; delete from t where name = 'n2'"
     assert.same(everywhere "3|n1", copies:ask "select id, name from t")
   end)

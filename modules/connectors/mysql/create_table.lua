@@ -20,6 +20,8 @@ local ER_ROW_TOO_LARGE <const>, ER_LOCK_TIMEOUT <const> = 1118, 1205
 local UNSTORABLE_TABLE_ERRORS <const> = {
   [1059] = true, [1070] = true, [1103] = true, [1117] = true, [ER_ROW_TOO_LARGE] = true, [1166] = true, [1300] = true,
 }
+-- Errors for a column or an index that a foreign key needs. MariaDB reports some as a failure to rename the table.
+local FOREIGN_KEY_ERRORS <const> = { [1025] = true, [1553] = true, [1832] = true, [1833] = true, [3780] = true }
 
 local function is_string_type(sql) return sql:find "^var" or sql:find "^long" end
 
@@ -42,7 +44,8 @@ local function run_ddl(session, build_sql)
   if UNSTORABLE_TABLE_ERRORS[err.code] then
     return nil, errors.message_of(err) .. ". MySQL cannot store this definition: change the source table", "EINVAL"
   end
-  return nil, errors.explain(err)
+  local message <const>, code = errors.explain(err)
+  return nil, message, code, err
 end
 
 ---@param dest myco.table_adapter
@@ -95,6 +98,35 @@ function M.create(dest, description, comment)
   end)
 end
 
+-- Selects the foreign keys from or to some columns: the name, the database and the table, its comment, and the columns.
+local FOREIGN_KEYS_SQL <const> = [[select constraint_name, k.table_schema, k.table_name, max(table_comment),
+  concat('foreign key (', group_concat(column_name order by ordinal_position), ') references ',
+    max(referenced_table_name), ' (', group_concat(referenced_column_name order by ordinal_position), ')')
+from information_schema.key_column_usage k
+  join information_schema.tables t on t.table_schema = k.table_schema and t.table_name = k.table_name
+where referenced_table_name is not null and k.table_schema = $schema group by 1, 2, 3
+having max(k.table_name = $table and column_name in ($columns)
+  or referenced_table_schema = $schema and referenced_table_name = $table and referenced_column_name in ($columns))]]
+
+-- Runs run_ddl(). If a foreign key prevents that, drops those that created tables have from or to `columns` first.
+local function alter_despite_foreign_keys(dest, columns, build_sql)
+  local session <const>, resolved <const>, names <const> = dest.session(), get_target(dest).resolved, {}
+  local ok <const>, message, code, err = run_ddl(session, build_sql)
+  if ok or not (err and FOREIGN_KEY_ERRORS[err.code] and columns[1]) then return ok, message, code end
+  for i, column in ipairs(columns) do names[i] = session:quote_text(column) end
+  local rows, reason, err_code = session:query((FOREIGN_KEYS_SQL:gsub("%$(%l+)",
+    { schema = resolved.database, table = resolved.table, columns = table.concat(names, ", ") })))
+  for _, row in ipairs(rows or {}) do
+    if rows and described_table.origin(row[4]) then
+      rows, reason, err_code =
+        session:query(("alter table %s.%s drop foreign key %s"):format(quote(row[2]), quote(row[3]), quote(row[1])))
+      if rows then dest.log("warn", described_table.dropped("constraint " .. row[1], row[3], row[5])) end
+    end
+  end
+  if not rows then return nil, reason, err_code end
+  return run_ddl(session, build_sql)
+end
+
 local function modify_clause(column, type, drops_not_null)
   local keeps_auto_increment <const> = column.is_counter and not drops_not_null and type:find "^%a*int"
   return ("modify %s %s %s%s"):format(quote(column.name), type,
@@ -131,13 +163,15 @@ end
 ---@return string? message
 ---@return string? code
 function M.alter(dest, changes)
-  for _, change in ipairs(changes) do
+  local names <const> = {}
+  for i, change in ipairs(changes) do
+    names[i] = change.name
     if change.column and change.type and (is_string_type(change.type) or change.type:find "^decimal") then
       local ok <const>, message, code = convert_float_to_double(dest, change.column)
       if not ok then return nil, message, code end
     end
   end
-  return run_ddl(dest.session(), function(uses_long_types)
+  return alter_despite_foreign_keys(dest, names, function(uses_long_types)
     local parts <const> = {}
     for i, change in ipairs(changes) do
       local column <const> = change.column
@@ -184,13 +218,13 @@ end
 ---@return string? code
 function M.set_key(dest, key, description)
   local clauses <const> = key[1] and M.add_key_clauses(dest, description) or drop_key_clauses(get_target(dest))
-  return run_ddl(dest.session(), function() return ("alter table %s %s"):format(get_target(dest).sql, clauses) end)
+  return alter_despite_foreign_keys(dest, key[1] and key or get_target(dest).keys,
+    function() return ("alter table %s %s"):format(get_target(dest).sql, clauses) end)
 end
 
 local HAS_NULLS_AND_IS_INDEXED_SQL <const> = [[select exists (select 1 from %s where %s is null),
   exists (select 1 from information_schema.statistics
     where table_schema = %s and table_name = %s and column_name = %s and seq_in_index = 1)]]
-local FOREIGN_KEY_ERRORS <const> = { [1832] = true, [1833] = true }
 
 --- Makes a column AUTO_INCREMENT and indexes it. Returns false if that is impossible or would overwrite NULLs.
 ---@param dest myco.table_adapter

@@ -53,7 +53,9 @@ local function repair_changed_key(handle, relation, description, before)
   local current_table <const>, message, code = publication.find_table(handle.control, handle.options, handle.state,
     relation.oid)
   if not current_table then return nil, message, code == "ENOTFOUND" and "ECONFLICT" or code end
-  if current_table.keyless then description.key = {} end
+  if current_table.keyless then
+    description.key, description.unused_key = {}, description.key[1] and description.key
+  end
   if not before or deep_equal(description.key, before.key) then return true end
   return lost_identity.ensure_replica_identity(handle, { current_table })
 end

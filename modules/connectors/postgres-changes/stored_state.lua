@@ -10,6 +10,13 @@ local M <const> = {}
 
 M.SLOT_PREFIX = "mycorrizal_"
 
+--- Returns the start of the default name of a workflow's slot.
+---@param context table
+---@return string
+function M.slot_prefix(context)
+  return ("%s%s_"):format(M.SLOT_PREFIX, context.name:lower():gsub("[^a-z0-9_]", "_"):sub(1, 30))
+end
+
 ---@class connectors.changes.state
 ---@field slot string
 ---@field publication string
@@ -37,9 +44,7 @@ M.SLOT_PREFIX = "mycorrizal_"
 ---@param before connectors.changes.state?
 ---@return connectors.changes.state
 function M.new(context, options, before)
-  local safe_name = context.name:lower():gsub("[^a-z0-9_]", "_"):sub(1, 30)
-  local name = options.slot
-    or ("%s%s_%s"):format(M.SLOT_PREFIX, safe_name, core.hash(context.home or ""):sub(1, 8):lower())
+  local name = options.slot or M.slot_prefix(context) .. core.hash(context.home or ""):sub(1, 8):lower()
   local state = {
     slot = name, publication = options.publication or name, tables = {}, known = {}, copy = {}, round = 1,
     schemas = {}, emptied = {}, earlier = {}, begun = {}, unpublished = {}, removed = {},

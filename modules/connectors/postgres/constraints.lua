@@ -6,6 +6,9 @@
 -- restored after the next batch that ends in such a state. A foreign key is then added as NOT VALID and validated, so
 -- that the user can repair or drop one that the rows violate.
 
+local action_check <const> = require "connectors.postgres.action_check"
+local described_table <const> = require "mycorrizal.connector.described_table"
+local errors <const> = require "connectors.postgres.errors"
 local json <const> = require "mycorrizal.json"
 local positions <const> = require "connectors.postgres.positions"
 local replica_role <const> = require "connectors.postgres.replica_role"
@@ -14,6 +17,7 @@ local table_name <const> = require "connectors.postgres.table_name"
 local M <const> = {}
 
 local NOTE_PREFIX <const> = "\tconstraint "
+local INSUFFICIENT_PRIVILEGE <const> = "42501"
 
 ---@class connectors.postgres.constraint
 ---@field table string Quoted, like `name`.
@@ -49,7 +53,7 @@ local CHANGES_KEYLESS_ROWS <const> = [[contype = 'f' and not (confdeltype in ('a
       select from pg_attribute where attrelid = conrelid and attnum = any (indkey) and attgenerated <> ''))]]
 
 local STATE_SQL <const> = [[select to_regclass(%s) is not null, exists (select from pg_constraint
-  where conrelid = to_regclass(%s) and quote_ident(conname) = %s)]]
+  where conrelid = to_regclass(%s) and quote_ident(conname) = %s), obj_description(to_regclass(%s), 'pg_class')]]
 
 -- ── Finding constraints ──
 
@@ -101,17 +105,19 @@ local function read_notes(handle)
 end
 
 -- Runs `sql` and stores a constraint's note. Returns false if the stored position is at neither end of the batch.
+-- If the SQL fails, the fourth result is the server's error.
 local function alter_with_note(handle, sql, constraint)
   local session <const> = handle.session
   local verdict, message, code = positions.begin(session, handle.owner, handle.tables.at)
-  local ok = verdict and verdict ~= "elsewhere"
+  local ok, err = verdict and verdict ~= "elsewhere", nil
   if ok then
-    ok, message, code = session:query(
+    ok, err = session:execute(
       sql .. positions.note_sql(session, handle.owner, part_of(constraint), json.encode(constraint)) .. "; commit")
+    if not ok then message, code = errors.explain(err) end
   end
   if ok then return true end
   if not session.closed then session:query "rollback" end
-  return ok, message, code
+  return ok, message, code, err
 end
 
 local function suspend(handle, constraints, until_text)
@@ -130,26 +136,45 @@ local function suspend(handle, constraints, until_text)
   return true
 end
 
+-- Returns whether the rows, the keys or the types that have come from the source contradict a constraint.
+local function is_outdated(err)
+  return err and (errors.is_data_error(err) or (err.state or ""):find "^42" and err.state ~= INSUFFICIENT_PRIVILEGE)
+end
+
+local function give_up(handle, constraint)
+  local ok <const>, message, code = handle.session:query(
+    ("alter table %s drop constraint if exists %s"):format(constraint.table, constraint.name))
+  if not ok then return nil, message, code end
+  handle.context.log("warn",
+    described_table.dropped("constraint " .. constraint.name, constraint.table, constraint.definition))
+  return true
+end
+
 local function restore_constraint(handle, constraint)
   local session <const>, table_sql <const> = handle.session, handle.session:quote_text(constraint.table)
-  local rows, message, code = session:query(STATE_SQL:format(table_sql, table_sql, session:quote_text(constraint.name)))
+  local rows, message, code =
+    session:query(STATE_SQL:format(table_sql, table_sql, session:quote_text(constraint.name), table_sql))
   if not rows then return nil, message, code end
-  local ok, exists = true, rows[1][2] == "t"
+  local ok, exists, err = true, rows[1][2] == "t", nil
   if rows[1][1] == "t" and not exists and not constraint.is_added then
     handle.context.log("info", ("restoring the constraint %s of table %s"):format(constraint.name, constraint.table))
     local suffix <const> = needs_validation(constraint) and not constraint.is_partitioned and " not valid" or ""
     constraint.is_added, exists = true, true
-    ok, message, code = alter_with_note(handle, add_sql(session, constraint, suffix), constraint)
+    ok, message, code, err = alter_with_note(handle, add_sql(session, constraint, suffix), constraint)
   end
   if ok and exists and needs_validation(constraint) then
-    ok, message, code =
-      session:query(("alter table %s validate constraint %s"):format(constraint.table, constraint.name))
+    ok, err = session:execute(("alter table %s validate constraint %s"):format(constraint.table, constraint.name))
+    if not ok then message, code = errors.explain(err) end
+  end
+  if not ok and is_outdated(err) and described_table.origin(rows[1][3] or nil) then
+    ok, message, code = give_up(handle, constraint)
   end
   if ok then return positions.forget(session, handle.owner, { part_of(constraint) }) end
   if ok == false then return false end
-  return nil, ("cannot restore the constraint %s of table %s: %s. Correct the rows, or give up the constraint with: "
-    .. "delete from mycorrizal_positions where part = %s"):format(
-    constraint.name, constraint.table, message, session:quote_text(part_of(constraint))),
+  return nil, ("cannot restore the constraint %s of table %s: %s. Correct the tables, or give up the constraint with: "
+    .. "alter table %s drop constraint if exists %s; delete from mycorrizal_positions where substr(part, 2) = %s")
+    :format(constraint.name, constraint.table, message, constraint.table, constraint.name,
+      session:quote_text(part_of(constraint):sub(2))),
     code == "EINVAL" and "ERANGE" or code
 end
 
@@ -222,6 +247,24 @@ function M.suspend_actions(handle, targets)
     ("%s and conrelid in (%s)"):format(CHANGES_KEYLESS_ROWS, table.concat(rows, ", ")))
   if not rows then return nil, message, code end
   return suspend_in_transaction(handle, rows)
+end
+
+--- Returns the SQL that starts and ends the check of a batch's foreign key actions. See action_check.lua.
+---@param handle myco.sql_writer.handle
+---@param groups myco.workflow.tables.group[]
+---@return string? before_sql
+---@return string? after_sql Or an error message.
+---@return string? code
+function M.check_actions_sql(handle, groups)
+  local session <const>, copy_states <const> = handle.session, handle.tables.at.copy_states
+  local is_needed <const> = copy_states and not handle.options.triggers and action_check.is_needed(groups)
+  if not is_needed or replica_role.is_used(handle) then return "", "" end
+  if (session.copied_tables or {}).copy_states ~= copy_states then
+    local ids <const>, message, code = ids_of(session, handle.tables.shadows:table_names())
+    if not ids then return nil, message, code end
+    session.copied_tables = { copy_states = copy_states, ids = ids }
+  end
+  return action_check.sql(session, session.copied_tables.ids, groups)
 end
 
 --- Suspends the constraints that may have caused an error: for several batches, or by adding them to `lifted`.

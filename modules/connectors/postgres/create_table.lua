@@ -1,6 +1,7 @@
 -- Creates and alters PostgreSQL tables to match a source table's schema. See myco.described_table.dialect.
 
 local described_table <const> = require "mycorrizal.connector.described_table"
+local dependents <const> = require "connectors.postgres.dependents"
 local errors <const> = require "connectors.postgres.errors"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local table_name <const> = require "connectors.postgres.table_name"
@@ -207,8 +208,12 @@ function M.alter(dest, changes)
       parts[#parts + 1] = ("alter %s drop default"):format(name)
     end
     local sql <const>, is_generated <const> = target_table_of(dest).sql, change.source and change.source.generated
-    local ok <const>, err = dest.session():execute(("alter table %s %s; %s"):format(
-      sql, table.concat(parts, ", "), is_generated and comment_statement(dest.session(), sql, change.source) or ""))
+    local alter_sql <const> = ("alter table %s %s; %s"):format(
+      sql, table.concat(parts, ", "), is_generated and comment_statement(dest.session(), sql, change.source) or "")
+    local ok, err = dest.session():execute(alter_sql)
+    if not ok and change.column and change.type and (errors.is_table_error(err) or errors.is_data_error(err)) then
+      ok, err = dependents.change_type(dest, target_table_of(dest).id, change.name, alter_sql)
+    end
     if not ok and is_generated and UNDEFINED_OBJECT_SQLSTATES[err.state] then
       warn_of_missing_generated_column(dest, change.name, err)
     elseif not ok and err.state == "0A000" and change.type and next(target_table_of(dest).generated) then
@@ -236,7 +241,10 @@ function M.set_key(dest, key)
   local rows <const>, message, code =
     session:query(("select conname from pg_constraint where conrelid = %s and contype = 'p'"):format(target.id))
   if not rows or not rows[1] then return nil, message or "its key is not a primary key", code or "EINVAL" end
-  return session:query(("alter table %s drop constraint %s"):format(target.sql, quote_name(rows[1][1])))
+  local ok <const>, err = dependents.drop_key(dest, target.id,
+    ("alter table %s drop constraint %s"):format(target.sql, quote_name(rows[1][1])))
+  if not ok then return nil, errors.explain(err) end
+  return true
 end
 
 --- Returns a statement that raises a column's sequence to the value of an SQL expression, or to its maximum, which

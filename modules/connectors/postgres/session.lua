@@ -24,6 +24,7 @@ local M <const> = {}
 ---@class connectors.postgres.session
 ---@field closed boolean
 ---@field may_be_replica boolean? The user may set the replica role, or nil until replica_role.lua has checked.
+---@field copied_tables { copy_states: table, ids: string[] }? Cached by constraints.lua.
 ---@field is_pooled boolean? The session is behind a connection pooler, so no state may outlive a transaction.
 ---@field private local_settings string[] The SET LOCAL statements that start each transaction of a pooled session.
 ---@field private skipped_results integer The number of results of those statements that next_result() must skip.

@@ -281,8 +281,11 @@ local function group_and_write_rows(writer, write_groups, batch_span, in_order)
   if writer.has_changes then
     local ok <const>, message, err_code = constraints.suspend_actions(writer.handle, targets)
     if ok == nil then return nil, nil, { nil, message, err_code } end
+    local start_sql <const>, check_sql, check_code = constraints.check_actions_sql(writer.handle, row_groups)
+    if not start_sql then return nil, nil, { nil, check_sql, check_code } end
     local before_sql <const>, after_sql <const> = replica_role.bypass_triggers_sql(writer.handle, targets)
-    writer.before_sql, writer.after_sql = writer.before_sql .. before_sql, writer.after_sql .. after_sql
+    writer.before_sql = writer.before_sql .. before_sql .. start_sql
+    writer.after_sql = check_sql .. writer.after_sql .. after_sql
   end
   writer.staging_sql = create_staging_tables_sql(writer.session, row_groups)
   return write_groups(writer, batch_span, row_groups, writer.failures)

@@ -1,6 +1,7 @@
 -- Creates and alters SQLite tables to match a source table's schema. Implements myco.described_table.dialect.
 
 local described_table <const> = require "mycorrizal.connector.described_table"
+local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local sqlite_session <const> = require "connectors.sqlite.session"
 
 local M <const> = {}
@@ -33,11 +34,11 @@ local PORTABLE_TYPE_BY_SQL_TYPE <const> = {
 ---@return myco.described_table.type
 function M.parse(sql) return PORTABLE_TYPE_BY_SQL_TYPE[sql] or { type = "text", is_special = true } end
 
-local function create_table_sql(name, comment, parts, key)
+local function create_table_sql(name, comment, parts, key, constraints)
   local keys <const> = {}
   for i, column in ipairs(key) do keys[i] = quote(column) end
-  return ("create table if not exists %s (/* %s */ %s%s);"):format(quote(name), comment, table.concat(parts, ", "),
-    keys[1] and (", primary key (%s)"):format(table.concat(keys, ", ")) or "")
+  return ("create table if not exists %s (/* %s */ %s%s%s);"):format(quote(name), comment, table.concat(parts, ", "),
+    keys[1] and (", primary key (%s)"):format(table.concat(keys, ", ")) or "", constraints or "")
 end
 
 ---@param dest myco.table_adapter
@@ -62,8 +63,37 @@ local COLUMNS_SQL <const> = [[select name, type, "notnull", dflt_value, pk, hidd
 local INDEXES_AND_TRIGGERS_SQL <const> = [[select sql from sqlite_schema where tbl_name = %s collate nocase
   and type in ('index', 'trigger') and sql is not null]]
 
--- Returns the SQL that recreates a table with its indexes and triggers, because SQLite cannot alter a column.
-local function rebuild_table_sql(session, target, changes, new_key)
+local DEFINITION_SQL <const> = "select sql from sqlite_schema where type = 'table' and name = %s collate nocase"
+
+local function uses_retyped_column(tokens, changes)
+  for _, token in ipairs(tokens) do
+    local change <const> = (token.kind == "name" or token.kind == "word") and changes[token.text]
+    if change and change.type or uses_retyped_column(token, changes) then return true end
+  end
+  return false
+end
+
+-- Returns the clauses of the constraints that `finish` has added, without the checks that a new type may contradict.
+local function constraints_sql(dest, changes)
+  local rows <const>, message, code =
+    dest.session():query(DEFINITION_SQL:format(sqlite_session.quote_text(dest.target.table)))
+  if not rows then return nil, message, code end
+  local definition <const>, clauses <const> = sql_syntax.parse(rows[1][1]), {}
+  for _, item in ipairs(sql_syntax.split(definition[#definition])) do
+    local is_constraint <const>, body <const> = item[1].sql:lower() == "constraint", (item[3] or {}).text
+    if is_constraint and body == "check" and uses_retyped_column(item[4], changes) then
+      dest.log("warn",
+        described_table.dropped("constraint " .. item[2].text, dest.target.table, sql_syntax.format(item, 3)))
+    elseif is_constraint and body ~= "primary" then
+      clauses[#clauses + 1] = ", " .. sql_syntax.format(item)
+    end
+  end
+  return table.concat(clauses)
+end
+
+-- Returns the SQL that recreates a table with all that depends on it, because SQLite cannot alter a column.
+local function rebuild_table_sql(dest, changes, new_key)
+  local session <const>, target <const> = dest.session(), dest.target
   local name <const> = quote(target.table)
   local columns, message, code = session:query(COLUMNS_SQL:format(sqlite_session.quote_text(target.table)))
   if not columns then return nil, message, code end
@@ -84,9 +114,12 @@ local function rebuild_table_sql(session, target, changes, new_key)
   local dependent_ddl
   dependent_ddl, message, code = session:query(INDEXES_AND_TRIGGERS_SQL:format(sqlite_session.quote_text(target.table)))
   if not dependent_ddl then return nil, message, code end
+  local constraints
+  constraints, message, code = constraints_sql(dest, changes)
+  if not constraints then return nil, message, code end
   local statements <const> = {
     ("create table mycorrizal_rebuilt as select * from %s; drop table %s;"):format(name, name),
-    create_table_sql(target.table, described_table.comment(target.origin), parts, new_key or key),
+    create_table_sql(target.table, described_table.comment(target.origin), parts, new_key or key, constraints),
     ("insert into %s select %s from mycorrizal_rebuilt;"):format(name, table.concat(values, ", ")),
     "drop table mycorrizal_rebuilt;",
   }
@@ -112,7 +145,7 @@ function M.alter(dest, changes, new_key)
   end
   local sql, message, code = session:query "begin immediate"
   if sql and (new_key or next(changes_by_column)) then
-    sql, message, code = rebuild_table_sql(session, dest.target, changes_by_column, new_key)
+    sql, message, code = rebuild_table_sql(dest, changes_by_column, new_key)
   elseif sql then
     sql = ""
   end

@@ -112,6 +112,16 @@ function M.name_conflict(message)
     .. "columns in the source, or in the destination if the source no longer has it"
 end
 
+--- Returns the warning about a constraint or an index of a created table that did not fit the source's new schema.
+---@param object string Its kind and its name.
+---@param table_name string
+---@param definition string
+---@return string
+function M.dropped(object, table_name, definition)
+  return ("the %s of table %s was dropped, because the source's schema has changed. If the source still has it, "
+    .. "`mycorrizal workflow finish` creates it again. It was: %s"):format(object, table_name, definition)
+end
+
 local function value_bits(integer) return integer.bits - (integer.unsigned and 0 or 1) end
 
 local function digits_and_scale(number)
@@ -280,8 +290,7 @@ local function alter_table(adapter, description)
     end
     message, code = M.name_conflict(message), "EINVAL"
   elseif code == "EIO" then
-    message = message .. ". If a foreign key, an index, a check or a view uses the column, drop it in the destination. "
-      .. "`mycorrizal workflow finish` creates all but views again"
+    message = message .. ". If a view, a constraint or an index uses the column, drop it in the destination"
   end
   if not ok then return nil, ("cannot alter the table %s: %s"):format(adapter.options.table, message), code end
   ok, message, code = adapter:load()

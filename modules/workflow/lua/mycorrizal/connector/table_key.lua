@@ -54,6 +54,7 @@ function M.drop_old_key(adapter, description, source, copy_state)
   end
   local key <const> = key_names(adapter.target)
   if is_same_key(key, description.key) then return true end
+  if not description.key[1] and is_same_key(key, description.unused_key or {}) then return true end
   local may_change <const> = copy_state and adapter:may_alter() and adapter.target.origin == source
   if not may_change or key[1] and copy_state ~= "new" then
     return nil, mismatch_error(adapter, description, source, may_change), "EINVAL"

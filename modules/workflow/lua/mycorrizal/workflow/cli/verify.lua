@@ -60,7 +60,10 @@ local function print_resync_commands(heading, file, options, names)
 end
 
 local function print_advice(file, options, findings, is_stopped)
-  if findings.is_blocked then
+  if findings.has_gap then
+    return print_line("The source no longer has the changes that the workflow needs next. To copy all tables again, "
+      .. "start the workflow with --from start.")
+  elseif findings.is_blocked then
     print_line("The workflow has stopped at the error above, so later changes are missing in all tables. Fix its "
       .. "cause, and the workflow continues.")
   elseif findings.different[1] then
@@ -76,6 +79,7 @@ local function add_finding(findings, result)
   local names <const> = findings[result.status]
   if not names[result.table] then names[#names + 1], names[result.table] = result.table, true end
   findings.is_blocked = findings.is_blocked or result.blocked_by ~= nil
+  findings.has_gap = findings.has_gap or result.has_gap
 end
 
 ---@param file string

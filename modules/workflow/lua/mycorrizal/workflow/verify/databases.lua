@@ -23,6 +23,8 @@ local NOTES_QUERY <const> = "select home, workflow, edge, part, source from myco
 ---@field mark fun(session: any): any, string? Returns the current end of the source's log.
 ---@field has_passed fun(positions: table<string, table>, mark: any): boolean Whether `positions` have reached `mark`.
 ---@field is_copying fun(positions: table<string, table>, name: string): boolean
+---@field has_gap (fun(read_positions: fun(): table<string, table>): boolean?, string?)? Whether the source has
+---certainly lost changes that follow the destination's positions.
 
 ---@class myco.verify.source : myco.verify.inspection
 ---@field step myco.workflow.step

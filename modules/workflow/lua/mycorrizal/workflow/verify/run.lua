@@ -20,6 +20,7 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@field destination string The name of the step.
 ---@field status "equal"|"different"|"paused"|"unknown"
 ---@field blocked_by string? The error that keeps the workflow from writing the table's records.
+---@field has_gap boolean? The source no longer has the changes that the destination needs next.
 ---@field message string? Why the table was not compared row by row.
 
 ---@class myco.verify.result : myco.verify.outcome, myco.verify.differences The outcome of a row-by-row comparison.
@@ -136,6 +137,10 @@ local function check_table(endpoints, source_table, options)
   return result
 end
 
+local function has_gap(source, destination)
+  return source.has_gap and failure.check(source.has_gap(function() return failure.check(destination:positions()) end))
+end
+
 local function compare_destination(plan, source, step, tables, options)
   local skip_reason = M.reason_not_comparable(source.step, step)
   local opened_destination
@@ -147,6 +152,7 @@ local function compare_destination(plan, source, step, tables, options)
     local result, message = nil, skip_reason
     if destination then result, message = failure.catch(check_table, endpoints, source_table, options) end
     result = result or { status = "unknown", message = message }
+    result.has_gap = destination and result.status ~= "equal" and failure.catch(has_gap, source, destination) or nil
     result.table, result.destination = source_table.name, step.name
     options.report(result)
   end

@@ -8,6 +8,7 @@
 --
 -- Therefore each record is counted once and each group is emitted once, even after a crash.
 
+local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local functions <const> = require "transforms.aggregate.functions"
 local loop <const> = require "mycorrizal.io.loop"
 local record_times <const> = require "transforms.aggregate.record_times"
@@ -25,6 +26,7 @@ local PARTITION_NAME <const> = "groups"
 local BUSY_TIMEOUT_FACTOR <const> = 10
 local CHECK_INTERVAL_MAX_MS <const> = 3000 -- A source that waits for input calls due() every second.
 local CLOSED_BYTES_MAX <const> = 1 << 20 -- No more windows close while the destinations lack this much of the output.
+local MANY_GROUPS <const> = 1000 -- With this many, frequent garbage collection costs more than the work.
 local STOP_CHECK_INTERVAL <const> = "100ms"
 local END_OF_TIME <const> = math.maxinteger
 
@@ -71,7 +73,12 @@ function destination.open(options, context)
   return self
 end
 
+local function pace_garbage_collector(self)
+  backlog_gc.set(self, self.windows.count + #self.closed >= MANY_GROUPS or self.spill and self.spill:earliest())
+end
+
 function destination.write(self, batch, at)
+  pace_garbage_collector(self)
   self.idle_ms, self.checked_ms = 0, loop.now_ms()
   local ok <const>, message, code = result_types.observe(self.types, self.options, batch)
   if not ok then return nil, message, code end
@@ -151,6 +158,7 @@ function destination.flush(self, is_end)
   self.input_ended = self.input_ended or is_end and self.context.once
   local until_ms <const> = due_until_ms(self)
   discard_acked_groups(self)
+  pace_garbage_collector(self)
   if (self.input_ended or destination.urgent(self)) and self.windows:is_due(until_ms) then await_capacity(self) end
   local ok, message, code = self.windows:close(until_ms, function(line)
     self.last_closed, self.closed_bytes = self.last_closed + 1, self.closed_bytes + #line
@@ -179,7 +187,7 @@ function destination.stored(self)
   return self.spill:remove_unused()
 end
 
-function destination.close() end
+function destination.close(self) backlog_gc.set(self, false) end
 
 -- ── Source side ──
 

@@ -6,6 +6,7 @@
 -- The step's stored state has a cursor for each run. A file is deleted once the stored state no longer refers to it.
 
 local file <const> = require "mycorrizal.io.file"
+local run_queue <const> = require "transforms.aggregate.run_queue"
 local value <const> = require "mycorrizal.util.value"
 
 local M <const> = {}
@@ -20,9 +21,11 @@ local NAME_PREFIX <const> = "windows-"
 ---@field time integer
 ---@field offset integer
 ---@field size integer
+---@field number integer A later run has a higher number.
 
 ---@class transforms.aggregate.spill_file
 ---@field runs transforms.aggregate.run[] Oldest first. This is the state to store.
+---@field private queue transforms.aggregate.run_queue
 ---@field private directory string
 ---@field private buffers table<string, { offset: integer, bytes: string }> What was read last from each file.
 ---@field private has_unused boolean Some file may have no run.
@@ -31,6 +34,21 @@ SpillFile.__index = SpillFile
 
 local function path_of(self, name) return self.directory .. "/" .. name end
 
+local function add_run(self, run)
+  run.number = self.runs[1] and self.runs[#self.runs].number + 1 or 1
+  self.runs[#self.runs + 1] = run
+  self.queue:add(run)
+end
+
+local function remove_run(self, run)
+  for i = #self.runs, 1, -1 do
+    if self.runs[i] == run then table.remove(self.runs, i) end
+  end
+  self.buffers[run.name], self.has_unused = nil, true
+end
+
+local function is_older(a, b) return a.number < b.number end
+
 --- Checks that the files of a stored state exist.
 ---@param directory string
 ---@param runs transforms.aggregate.run[]?
@@ -38,9 +56,11 @@ local function path_of(self, name) return self.directory .. "/" .. name end
 ---@return string? message
 ---@return string? code
 function M.open(directory, runs)
-  local self <const> =
-    setmetatable({ directory = directory, runs = runs or {}, buffers = {}, has_unused = true }, SpillFile)
-  for _, run in ipairs(self.runs) do
+  local self <const> = setmetatable({
+    directory = directory, runs = {}, queue = run_queue.new(), buffers = {}, has_unused = true,
+  }, SpillFile)
+  for _, run in ipairs(runs or {}) do
+    add_run(self, run)
     local stat <const>, message, code = file.stat(path_of(self, run.name))
     if code == "ENOTFOUND" then
       return nil, ("open time windows were stored in %s, which does not exist: run the workflow where it ran before, "
@@ -80,17 +100,13 @@ function SpillFile:append(windows)
   if ok then ok, message, code = file.rename(path, path_of(self, name)) end
   if ok then ok, message, code = file.sync_directory(self.directory) end
   if not ok then return nil, message, code end
-  self.runs[#self.runs + 1] = { name = name, time = windows[1].time, offset = 0, size = #pieces[1] }
+  add_run(self, { name = name, time = windows[1].time, offset = 0, size = #pieces[1] })
   return true
 end
 
 --- Returns the start of the earliest window on disk.
 ---@return integer?
-function SpillFile:earliest()
-  local earliest
-  for _, run in ipairs(self.runs) do earliest = math.min(earliest or run.time, run.time) end
-  return earliest
-end
+function SpillFile:earliest() return (self.queue:first()) end
 
 -- Returns the bytes of a run's next entry. They are fewer if the file was truncated.
 local function read_entry(self, run)
@@ -113,27 +129,24 @@ end
 ---@return string? message
 ---@return string? code
 function SpillFile:take(time)
-  local found <const>, runs <const> = {}, {}
-  for _, run in ipairs(self.runs) do
-    if run.time == time then
-      local bytes <const>, message, code = read_entry(self, run)
-      if not bytes then return nil, message, code end
-      local groups <const> = #bytes == run.size + HEADER_BYTES and value.decode(bytes:sub(1, run.size))
-      if type(groups) ~= "table" then
-        return nil, ("%s is corrupt: restart the workflow with --from start"):format(path_of(self, run.name)), "EINVAL"
-      end
-      local next_time <const>, size <const> = HEADER:unpack(bytes, run.size + 1)
-      found[#found + 1] = groups
-      if size > 0 then
-        runs[#runs + 1] = { name = run.name, time = next_time, offset = run.offset + #bytes, size = size }
-      else
-        self.buffers[run.name], self.has_unused = nil, true
-      end
-    else
-      runs[#runs + 1] = run
+  local found <const>, headers <const>, earliest, runs = {}, {}, self.queue:first()
+  if earliest ~= time then return found end
+  table.sort(runs, is_older)
+  for i, run in ipairs(runs) do
+    local bytes <const>, message, code = read_entry(self, run)
+    if not bytes then return nil, message, code end
+    local groups <const> = #bytes == run.size + HEADER_BYTES and value.decode(bytes:sub(1, run.size))
+    if type(groups) ~= "table" then
+      return nil, ("%s is corrupt: restart the workflow with --from start"):format(path_of(self, run.name)), "EINVAL"
     end
+    found[i], headers[i] = groups, bytes:sub(run.size + 1)
   end
-  self.runs = runs
+  self.queue:remove_first()
+  for i, run in ipairs(runs) do
+    run.offset = run.offset + run.size + HEADER_BYTES
+    run.time, run.size = HEADER:unpack(headers[i])
+    if run.size > 0 then self.queue:add(run) else remove_run(self, run) end
+  end
   return found
 end
 

@@ -22,6 +22,7 @@ local GROUPS_PER_YIELD <const> = 1000
 ---@class transforms.aggregate.windows
 ---@field private options table
 ---@field private fields transforms.aggregate.field[]
+---@field private labels table<string, string> For each result field, its name as JSON and a colon.
 ---@field every_ms integer The window length; 0 means one window for the whole input.
 ---@field late_ms integer
 ---@field private seen_kinds table<integer, integer> For each min() and max() field, a bit set of the value kinds seen.
@@ -83,8 +84,10 @@ function M.new(options, saved, log, spill)
     group_count, keys_by_window[group.time] = group_count + 1, keys_by_window[group.time] or {}
     table.insert(keys_by_window[group.time], key)
   end
-  local seen_kinds <const> = {}
+  local seen_kinds <const>, labels <const> = {}, {}
+  for _, name in ipairs(options.by or {}) do labels[name] = json.encode(name) .. ":" end
   for i, field in ipairs(all_fields) do
+    labels[field.name] = json.encode(field.name) .. ":"
     if field.reduce == "min" or field.reduce == "max" then
       seen_kinds[i] = 0
       for _, group in pairs(saved.groups) do
@@ -96,7 +99,7 @@ function M.new(options, saved, log, spill)
     options = options, fields = all_fields, every_ms = math.floor(options.every * 1000),
     late_ms = math.floor(options.late * 1000), groups = saved.groups, count = group_count, high_ms = saved.high_ms,
     closed_ms = saved.closed_ms, seen_kinds = seen_kinds, warned = {}, log = log, keys_by_window = keys_by_window,
-    calendar = assert(time_options.calendar(options)), spill = spill,
+    calendar = assert(time_options.calendar(options)), spill = spill, labels = labels,
     batch_high_ms = EARLIEST_TIME_MS,
   }, AggregateWindows)
 end
@@ -256,18 +259,15 @@ function AggregateWindows:add(batch, now_ms)
   return {}
 end
 
--- Returns a group's summary record as JSON, without a trailing newline.
-local function encode_group(self, group)
-  local parts, options = {}, self.options
-  if self.every_ms > 0 then
-    parts[1] = ('%s:"%s"'):format(json.encode(options.time or "time"), self.calendar:show(group.time))
-  end
-  for i, name in ipairs(options.by or {}) do parts[#parts + 1] = ("%s:%s"):format(json.encode(name), group.by[i]) end
+-- Returns a group's summary record as JSON, without a trailing newline. `time` is the window's field, if there is one.
+local function encode_group(self, group, time)
+  local parts <const>, labels <const> = { time }, self.labels
+  for i, name in ipairs(self.options.by or {}) do parts[#parts + 1] = labels[name] .. group.by[i] end
   for i, field in ipairs(self.fields) do
-    local state = group.states[i]
-    parts[#parts + 1] = ("%s:%s"):format(json.encode(field.name), state and field.show(state) or field.empty)
+    local state <const> = group.states[i]
+    parts[#parts + 1] = labels[field.name] .. (state and field.show(state) or field.empty)
   end
-  return ("{%s}"):format(table.concat(parts, ","))
+  return "{" .. table.concat(parts, ",") .. "}"
 end
 
 local function sorted_keys(map)
@@ -350,8 +350,10 @@ function AggregateWindows:close(until_ms, emit, has_capacity)
     if not groups then return nil, message, code end
     if start_ms == starts[next_start] then next_start = next_start + 1 end
     if self.every_ms > 0 then self.closed_ms = math.max(self.closed_ms, window_end(self, start_ms)) end
+    local time <const> = self.every_ms > 0
+      and ('%s:"%s"'):format(json.encode(self.options.time or "time"), self.calendar:show(start_ms)) or nil
     for _, key in ipairs(sorted_keys(groups)) do
-      emit(encode_group(self, groups[key]))
+      emit(encode_group(self, groups[key], time))
       emitted_count = emitted_count + 1
     end
     if has_capacity and emitted_count >= GROUPS_PER_YIELD then

@@ -54,6 +54,14 @@ describe("a Lua function", function()
     assert.matches("invalid value %(nil%) at index 2", run('{"l":[1,null]}', function(r) r.s = table.concat(r.l) end))
   end)
 
+  it("sorts a list with a null at a huge position without visiting every position", function()
+    assert.equal('{"l":[1,3]}', (run('{"l":[3,null,1]}', function(r)
+      table.move(r.l, 2, 2, 2000000000)
+      for _ = 1, 1000 do table.sort(r.l) end
+      r.l = { r.l[1], r.l[2], r.l[3] }
+    end)))
+  end)
+
   it("changes a list with nulls as a model does", function()
     math.randomseed(1)
     for _ = 1, 200 do
@@ -119,6 +127,8 @@ end)
 describe("a conversion to text", function()
   it("does not turn a string into CSV's null, or bytes into invalid UTF-8", function()
     assert.equal('s\n"\\N"\n', (parse [[{"s":"\\N"}]]:write "csv":gsub("\r", "")))
+    assert.same({ '{"b":"/yAxLjIuMy4w"}', '{"b":"bytes"}' }, -- "\xff 1.2.3.4" becomes "\xff 1.2.3.0".
+      { run('{"b":"/yAxLjIuMy40"}', { "mask", fields = { "b" }, what = { "ip" } }, '{"b":"bytes"}') })
     assert.matches("b is bytes, which is not",
       run('{"b":"/w=="}', { "cast", fields = { b = "text" } }, '{"b":"bytes"}'))
   end)

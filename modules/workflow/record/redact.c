@@ -176,5 +176,7 @@ void rec_redact(struct rec_batch *batch, struct rec_cell *value, uint32_t kinds)
     size_t redacted_size = write_redacted(kinds, rec_cell_text(batch, *text), out);
     if (redacted_size == text->size && memcmp(out, batch->data + text->offset, redacted_size) == 0)
         return;
+    bool is_bytes = value->type == REC_BYTES; /* They need not be valid UTF-8. */
     *value = rec_commit_string(batch, redacted_size, text->flags & REC_JSON_SAFE);
+    if (is_bytes) value->type = REC_BYTES;
 }

@@ -145,27 +145,53 @@ static int list_move(lua_State *L)
     return 1;
 }
 
-/* Sorts the values, and puts the nulls last. The comparison function never sees a null. */
+/* Pushes a list of the positions up to `length` that have a value, and returns their number. */
+static lua_Integer push_positions(lua_State *L, int list, lua_Integer length)
+{
+    lua_Integer count = 0;
+    lua_newtable(L);
+    for (lua_pushnil(L); lua_next(L, list);) {
+        lua_pop(L, 1);
+        lua_Integer position = lua_isinteger(L, -1) ? lua_tointeger(L, -1) : 0;
+        if (position < 1 || position > length) continue;
+        lua_pushinteger(L, position);
+        lua_rawseti(L, -3, ++count);
+    }
+    return count;
+}
+
+static void sort_with_original(lua_State *L, int list, int comparison)
+{
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_pushvalue(L, list);
+    if (comparison) lua_pushvalue(L, comparison);
+    lua_call(L, comparison ? 2 : 1, 0);
+}
+
+/* Sorts the values, and puts the nulls last. The comparison function never sees a null. The time
+ * depends on the number of values, not on the length, which a script can make huge. */
 static int list_sort(lua_State *L)
 {
     if (!last_null(L, 1)) return run_original(L);
-    lua_Integer length = luaL_len(L, 1), count = 0;
-    lua_settop(L, 2);
+    enum { LIST = 1, COMPARISON, POSITIONS, VALUES };
+    lua_settop(L, COMPARISON);
+    lua_Integer length = luaL_len(L, LIST), count = push_positions(L, LIST, length);
+    sort_with_original(L, POSITIONS, 0); /* The order of lua_next() must not affect ties. */
     lua_newtable(L);
-    for (lua_Integer i = 1; i <= length; i++) {
-        if (!has_value(L, 1, i)) continue;
-        lua_rawgeti(L, 1, i);
-        lua_rawseti(L, 3, ++count);
+    for (lua_Integer i = 1; i <= count; i++) {
+        lua_rawgeti(L, POSITIONS, i);
+        lua_rawget(L, LIST);
+        lua_rawseti(L, VALUES, i);
     }
-    lua_pushvalue(L, lua_upvalueindex(1));
-    lua_pushvalue(L, 3);
-    lua_pushvalue(L, 2);
-    lua_call(L, 2, 0);
-    for (lua_Integer i = 1; i <= length; i++) {
-        lua_rawgeti(L, 3, i);
-        lua_rawseti(L, 1, i);
+    sort_with_original(L, VALUES, COMPARISON);
+    for (lua_Integer i = 1; i <= count; i++) {
+        lua_rawgeti(L, POSITIONS, i); /* It is at least i, so no sorted value is removed. */
+        lua_pushnil(L);
+        lua_rawset(L, LIST);
+        lua_rawgeti(L, VALUES, i);
+        lua_rawseti(L, LIST, i);
     }
-    myco__mark_nulls(L, 1, length);
+    myco__mark_nulls(L, LIST, length);
     return 0;
 }
 

@@ -11,7 +11,10 @@ enum { OPEN_DECIMAL_SCALE = 18 };
 
 void pq_columns_free(struct pq_column_set *set)
 {
-    for (uint32_t i = 0; i < set->types.child_count; i++) pq_stats_free(&set->columns[i].stats);
+    for (uint32_t i = 0; i < set->types.child_count; i++) {
+        pq_stats_free(&set->columns[i].stats);
+        pq_type_free(&set->columns[i].wider);
+    }
     myco_free(set->columns);
     pq_type_free(&set->types);
     myco_buf_free(&set->inference.scratch);
@@ -25,7 +28,8 @@ void pq_columns_pack(const struct pq_column_set *set, struct myco_buf *out)
     for (uint32_t i = 0; i < set->types.child_count; i++) {
         const struct pq_column *column = &set->columns[i];
         myco_buf_u16(out, column->rank);
-        myco_buf_u8(out, (uint8_t)(column->is_published | column->has_mismatch << 1));
+        myco_buf_u8(out, (uint8_t)(column->is_published | column->has_mismatch << 1 |
+                                   column->has_lost_type << 2));
         pq_stats_pack(&column->stats, out);
     }
 }
@@ -42,6 +46,7 @@ bool pq_columns_unpack(struct pq_column_set *set, struct myco_reader *in)
         uint8_t flags = myco_read_u8(in);
         column->is_published = flags & 1;
         column->has_mismatch = flags & 2;
+        column->has_lost_type = flags & 4;
         ok = column->rank <= PQ_COLUMNS_MAX &&
              pq_stats_unpack(&set->inference, &column->stats, in, 0);
         if (ok) is_rank_taken[column->rank] = true;
@@ -49,11 +54,6 @@ bool pq_columns_unpack(struct pq_column_set *set, struct myco_reader *in)
     }
     for (uint32_t rank = 1; ok && rank <= set->rank_count; rank++) ok = is_rank_taken[rank];
     return ok && myco_read_done(in);
-}
-
-static struct myco_slice name_of(const struct pq_type *type)
-{
-    return (struct myco_slice){type->name, type->name_size};
 }
 
 int pq_columns_find(struct pq_column_set *set, struct myco_slice name, uint32_t hint)
@@ -77,7 +77,7 @@ void pq_columns_select(struct pq_column_set *set, const struct pq_type *names)
     for (uint32_t i = 0; i < set->types.child_count; i++) set->columns[i].rank = 0;
     set->rank_count = 0;
     for (uint32_t i = 0; i < names->child_count; i++) {
-        int index = pq_columns_find(set, name_of(&names->children[i]), i);
+        int index = pq_columns_find(set, pq_type_name(&names->children[i]), i);
         if (index >= 0) include_column(set, &set->columns[index]);
     }
     set->is_selective = true;
@@ -114,19 +114,20 @@ void pq_columns_declare(struct pq_column_set *set, struct pq_type *declared, boo
 {
     for (uint32_t i = 0; i < declared->child_count; i++) {
         struct pq_type *wanted = &declared->children[i];
-        int index = pq_columns_find(set, name_of(wanted), i);
+        int index = pq_columns_find(set, pq_type_name(wanted), i);
         if (index < 0) continue;
         struct pq_column *column = &set->columns[index];
         struct pq_type *type = &set->types.children[index];
         bool is_exact = wanted->flags & PQ_EXACT;
         bool is_published = wanted->flags & PQ_PUBLISHED;
         wanted->flags &= (uint8_t) ~(PQ_EXACT | PQ_PUBLISHED);
+        if (type->id == wanted->id) type->flags |= wanted->flags & PQ_BASE64;
         bool has_type = only_adds_fields(wanted, type);
         if (!has_type && !column->is_published &&
             (is_incomplete(wanted) ? type->id == DUCK_UNKNOWN
                                    : pq_stats_fit(&column->stats, wanted))) {
             swap_types(type, wanted);
-            column->has_mismatch = false;
+            column->has_mismatch = column->has_lost_type = false;
             has_type = true;
         }
         column->is_published |= is_published && has_type;
@@ -155,6 +156,22 @@ const struct pq_type *pq_columns_find_violation(struct pq_column_set *set, struc
     return NULL;
 }
 
+static void check_value(struct pq_column_set *set, uint32_t index, const struct pq_value *value)
+{
+    struct pq_column *column = &set->columns[index];
+    struct pq_type *type = &set->types.children[index];
+    if (type->child_count && !column->is_published) {
+        column->has_lost_type |= !pq_type_admit(&set->inference, type, *value);
+        return;
+    }
+    if (!column->has_mismatch) {
+        if (column_holds(set, index, value)) return;
+        column->has_mismatch = true;
+        if (type->child_count) pq_type_copy(&column->wider, type);
+    }
+    pq_type_admit(&set->inference, &column->wider, *value);
+}
+
 void pq_columns_observe(struct pq_column_set *set, struct pq_entry *row)
 {
     struct pq_field field;
@@ -169,9 +186,8 @@ void pq_columns_observe(struct pq_column_set *set, struct pq_entry *row)
         struct pq_column *column = &set->columns[index];
         include_column(set, column);
         pq_observe(&set->inference, &column->stats, &field.value, 0);
-        if (set->types.children[index].id != DUCK_UNKNOWN && !column->is_exact &&
-            !column->has_mismatch)
-            column->has_mismatch = !column_holds(set, (uint32_t)index, &field.value);
+        if (set->types.children[index].id != DUCK_UNKNOWN && !column->is_exact)
+            check_value(set, (uint32_t)index, &field.value);
     }
 }
 
@@ -213,8 +229,9 @@ static bool adapt_column(struct pq_column *column, struct pq_type *type, enum pq
 {
     char old_label[PQ_TYPE_LABEL_MAX], new_label[PQ_TYPE_LABEL_MAX], change[512];
     struct pq_type wider = {0};
-    pq_type_set_name(&wider, name_of(type));
-    pq_infer_type(&column->stats, &wider);
+    swap_types(&wider, &column->wider);
+    pq_type_set_name(&wider, pq_type_name(type));
+    pq_infer_unknown_parts(&column->stats, &wider);
     bool only_adds = only_adds_fields(type, &wider);
     if (only_adds)
         snprintf(change, sizeof change,
@@ -269,7 +286,9 @@ bool pq_columns_adapt(struct pq_column_set *set, enum pq_changes allowed, struct
 /* Completes a declaration that has no scale or no zone. Returns false if the values do not suit. */
 static bool complete_type(const struct pq_stats *stats, struct pq_type *type)
 {
-    if (type->flags & PQ_ANY_ZONE) {
+    if (type->flags & PQ_ASSUME_UTC && !stats->seen_types) {
+        type->flags = PQ_UTC | PQ_ASSUME_UTC; /* The one type that suits any later values. */
+    } else if (type->flags & PQ_ANY_ZONE) {
         type->flags = 0;
         if (!pq_stats_fit(stats, type)) type->flags = PQ_UTC;
     } else if (type->id == DUCK_DECIMAL) {
@@ -282,21 +301,15 @@ static bool complete_type(const struct pq_stats *stats, struct pq_type *type)
     return type->id != DUCK_UNKNOWN && pq_stats_fit(stats, type);
 }
 
-static void forget_type(struct pq_type *type)
-{
-    struct pq_type unknown = {0};
-    pq_type_set_name(&unknown, name_of(type));
-    swap_types(type, &unknown);
-    pq_type_free(&unknown);
-}
-
 static void choose_type(struct pq_column *column, struct pq_type *type, struct myco_buf *warnings)
 {
     char label[PQ_TYPE_LABEL_MAX];
-    bool is_declared = type->id != DUCK_UNKNOWN;
-    if (is_incomplete(type) ? complete_type(&column->stats, type) : !column->has_mismatch) return;
-    forget_type(type);
-    if (pq_infer_type(&column->stats, type) && !is_declared) return;
+    bool is_declared = column->has_lost_type;
+    if (is_incomplete(type) ? !complete_type(&column->stats, type) : column->has_mismatch) {
+        is_declared |= type->id != DUCK_UNKNOWN;
+        pq_type_forget(type);
+    }
+    if (pq_infer_unknown_parts(&column->stats, type) && !is_declared) return;
     myco_buf_printf(warnings,
         is_declared ? "some values of the field '%.200s' do not fit the Parquet type of their "
                       "source column, so the column has the type %s"
@@ -317,7 +330,7 @@ void pq_columns_publish(struct pq_column_set *set, struct myco_buf *warnings)
         choose_type(column, &set->types.children[i], warnings);
         if (!column->is_published) added_name = set->types.children[i].name;
         column->is_published = true;
-        column->has_mismatch = false;
+        column->has_mismatch = column->has_lost_type = false;
     }
     if (!has_files || !added_name) return;
     myco_buf_printf(warnings,
@@ -329,8 +342,9 @@ void pq_columns_publish(struct pq_column_set *set, struct myco_buf *warnings)
 void pq_columns_unpublish(struct pq_column_set *set)
 {
     for (uint32_t i = 0; i < set->types.child_count; i++) {
-        forget_type(&set->types.children[i]);
-        set->columns[i].is_published = set->columns[i].has_mismatch = false;
+        struct pq_column *column = &set->columns[i];
+        pq_type_forget(&set->types.children[i]);
+        column->is_published = column->has_mismatch = column->has_lost_type = false;
     }
 }
 

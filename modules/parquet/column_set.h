@@ -15,8 +15,10 @@ struct pq_column {
     struct pq_stats stats;
     uint16_t rank; /* Its position in a file, counted from 1, or 0 if files omit it. */
     bool is_published;
-    bool has_mismatch; /* Some value does not fit the column's type. */
-    bool is_exact;     /* A record whose value does not fit is rejected. Not stored. */
+    bool has_mismatch;  /* Some value does not fit the column's type. */
+    bool has_lost_type; /* Before it was published, some part of a list or a struct did not fit. */
+    struct pq_type wider; /* A published type that admits the mismatches. Not stored. */
+    bool is_exact;        /* A record whose value does not fit is rejected. Not stored. */
 };
 
 struct pq_column_set {    /* It starts zeroed. */

@@ -32,6 +32,25 @@ struct pq_type *pq_type_add_child(struct pq_type *type)
     return child;
 }
 
+void pq_type_forget(struct pq_type *type)
+{
+    struct pq_type unknown = {.name = type->name, .name_size = type->name_size};
+    type->name = NULL;
+    pq_type_free(type);
+    *type = unknown;
+}
+
+void pq_type_copy(struct pq_type *copy, const struct pq_type *type)
+{
+    pq_type_set_name(copy, pq_type_name(type));
+    copy->id = type->id;
+    copy->flags = type->flags;
+    copy->precision = type->precision;
+    copy->scale = type->scale;
+    for (uint32_t i = 0; i < type->child_count; i++)
+        pq_type_copy(pq_type_add_child(copy), &type->children[i]);
+}
+
 int pq_type_find_child(const struct pq_type *type, struct myco_slice name, uint32_t hint)
 {
     for (uint32_t i = 0; i < type->child_count; i++) {

@@ -13,6 +13,8 @@ enum {
     PQ_ANY_ZONE = 8,    /* In a declaration: the timestamp's values decide about PQ_UTC. */
     PQ_EXACT = 16,      /* In a declaration: a value that does not fit is an error. */
     PQ_PUBLISHED = 32,  /* In a declaration: an existing file has this type. */
+    PQ_ASSUME_UTC = 64, /* A value without a zone is UTC. With PQ_ANY_ZONE: if it has no values. */
+    PQ_BASE64 = 128,    /* Bytes that a step took out of a list or a struct, as a string. */
 };
 
 struct pq_type {
@@ -25,6 +27,14 @@ struct pq_type {
 
 void pq_type_free(struct pq_type *type);
 void pq_type_set_name(struct pq_type *type, struct myco_slice name);
+static inline struct myco_slice pq_type_name(const struct pq_type *type)
+{
+    return (struct myco_slice){type->name, type->name_size};
+}
+/* Makes a type DUCK_UNKNOWN. It keeps its name. */
+void pq_type_forget(struct pq_type *type);
+/* Copies a type into an empty one. */
+void pq_type_copy(struct pq_type *copy, const struct pq_type *type);
 /* Appends an empty child and returns it. Pointers to earlier children become invalid. */
 struct pq_type *pq_type_add_child(struct pq_type *type);
 /* Returns the index of a child, or -1. The search starts at `hint`. */

@@ -132,7 +132,8 @@ bool pq_value_fits(
     if (type->child_count) return members_fit_type(inference, type, value);
     if (type->id == DUCK_TEXT) return BIT(value.type) & TEXT_TYPES;
     if (type->id == DUCK_BYTES) {
-        if (!value.is_nested || value.type != REC_STRING) return value.type == REC_BYTES;
+        bool is_encoded = value.is_nested || type->flags & PQ_BASE64;
+        if (!is_encoded || value.type != REC_STRING) return value.type == REC_BYTES;
         return myco_buf_reserve(&inference->scratch, value.text.size + 1) &&
                pq_bytes_decode(inference->scratch.data, value.text) >= 0;
     }
@@ -229,9 +230,26 @@ void pq_observe(
     }
 }
 
+/* Returns the summary of a child of a list or a struct, or NULL. */
+static const struct pq_stats *stats_of_child(
+    const struct pq_stats *stats, const struct pq_type *type, uint32_t child)
+{
+    if (!stats || type->id == DUCK_LIST) return stats ? stats->element : NULL;
+    int index =
+        pq_type_find_child(&stats->child_names, pq_type_name(&type->children[child]), child);
+    return index < 0 ? NULL : &stats->children[index];
+}
+
 bool pq_stats_fit(const struct pq_stats *stats, const struct pq_type *type)
 {
-    if (!stats->seen_types || type->flags & PQ_JSON) return true;
+    if (!stats || !stats->seen_types || type->id == DUCK_UNKNOWN || type->flags & PQ_JSON)
+        return true;
+    if (type->id == DUCK_STRUCT) { /* pq_infer_unknown_parts() adds any further members. */
+        bool ok = stats->seen_types == BIT(REC_MAP) && !stats->needs_json_column;
+        for (uint32_t i = 0; ok && i < type->child_count; i++)
+            ok = pq_stats_fit(stats_of_child(stats, type, i), &type->children[i]);
+        return ok;
+    }
     if (type->id == DUCK_DECIMAL)
         return !(stats->seen_types & ~NUMBER_TYPES) && stats->fraction_digits <= type->scale &&
                stats->integer_digits <= type->precision - type->scale;
@@ -293,4 +311,73 @@ bool pq_infer_type(const struct pq_stats *stats, struct pq_type *type)
         is_uniformly_typed = false;
     }
     return is_uniformly_typed;
+}
+
+static bool admit_members(
+    struct pq_inference *inference, struct pq_type *type, struct pq_value value)
+{
+    struct pq_member_iter members = pq_member_iter(value);
+    bool ok = true;
+    for (int index = -1; pq_members_next(&members);) {
+        index = type->id == DUCK_LIST
+                    ? 0
+                    : pq_type_find_child(type, members.key.text, (uint32_t)(index + 1));
+        if (index >= 0) {
+            ok &= pq_type_admit(inference, &type->children[index], members.value);
+        } else if (type->child_count < STRUCT_FIELDS_MAX) {
+            pq_type_set_name(pq_type_add_child(type), members.key.text);
+        } else {
+            pq_type_forget(type);
+            ok = false;
+            break;
+        }
+    }
+    pq_member_iter_free(&members);
+    return ok;
+}
+
+bool pq_type_admit(struct pq_inference *inference, struct pq_type *type, struct pq_value value)
+{
+    if (type->id == DUCK_UNKNOWN || value.type == REC_NULL) return true;
+    if ((type->id == DUCK_LIST && value.type == REC_LIST) ||
+        (type->id == DUCK_STRUCT && value.type == REC_MAP && !pq_is_json_null(value)))
+        return admit_members(inference, type, value);
+    if (type->flags & PQ_ANY_ZONE) {
+        type->flags = 0;
+        if (!pq_value_fits(inference, type, value)) type->flags = PQ_UTC;
+    }
+    if (pq_value_fits(inference, type, value)) return true;
+    pq_type_forget(type);
+    return false;
+}
+
+static bool has_unknown_part(const struct pq_type *type)
+{
+    for (uint32_t i = 0; i < type->child_count; i++)
+        if (has_unknown_part(&type->children[i])) return true;
+    return type->id == DUCK_UNKNOWN;
+}
+
+bool pq_infer_unknown_parts(const struct pq_stats *stats, struct pq_type *type)
+{
+    if (type->flags & PQ_ANY_ZONE) type->flags = PQ_UTC | PQ_ASSUME_UTC; /* It had no value. */
+    if (type->id == DUCK_STRUCT) {
+        for (uint32_t i = 0; stats && i < stats->child_names.child_count; i++) {
+            struct myco_slice name = pq_type_name(&stats->child_names.children[i]);
+            if (pq_type_find_child(type, name, i) < 0)
+                pq_type_set_name(pq_type_add_child(type), name);
+        }
+        if (has_unknown_part(type) && !pq_type_has_writable_field_names(type)) {
+            pq_type_forget(type);
+            type->id = DUCK_TEXT;
+            type->flags = PQ_JSON;
+            return false;
+        }
+    }
+    if (stats && stats->needs_json_column && has_unknown_part(type)) pq_type_forget(type);
+    if (type->id == DUCK_UNKNOWN) return pq_infer_type(stats, type);
+    bool ok = true;
+    for (uint32_t i = 0; type->id != DUCK_MAP && i < type->child_count; i++)
+        ok &= pq_infer_unknown_parts(stats_of_child(stats, type, i), &type->children[i]);
+    return ok;
 }

@@ -35,3 +35,9 @@ bool pq_value_fits(
 bool pq_stats_fit(const struct pq_stats *stats, const struct pq_type *type);
 /* Sets `type` from the summary. Returns false if it had to fall back to JSON or text. */
 bool pq_infer_type(const struct pq_stats *stats, struct pq_type *type);
+
+/* Makes room for a value in a type: the parts that cannot hold it, and the members that it adds,
+ * become DUCK_UNKNOWN. Returns false if a part has lost its type. */
+bool pq_type_admit(struct pq_inference *inference, struct pq_type *type, struct pq_value value);
+/* Like pq_infer_type(), but sets only the unknown parts of a type that has admitted all values. */
+bool pq_infer_unknown_parts(const struct pq_stats *stats, struct pq_type *type);

@@ -280,7 +280,8 @@ static bool parse_datetime(const struct pq_type *type, struct myco_slice text, i
     if (type->id != DUCK_DATE) {
         if (!is_time && !accept_char(&scan, 'T') && !accept_char(&scan, ' ')) return false;
         int64_t nanos = scan_time_of_day_ns(&scan), offset = 0, ticks = ticks_per_second(type);
-        if (scan_zone(&scan, &offset) != ((type->flags & PQ_UTC) != 0)) return false;
+        bool has_zone = scan_zone(&scan, &offset) || type->flags & PQ_ASSUME_UTC;
+        if (has_zone != ((type->flags & PQ_UTC) != 0)) return false;
         if (nanos % (NANOS_PER_SECOND / ticks)) return false;
         int64_t seconds = *value * SECONDS_PER_DAY - offset + nanos / NANOS_PER_SECOND;
         int64_t fraction = nanos % NANOS_PER_SECOND / (NANOS_PER_SECOND / ticks);

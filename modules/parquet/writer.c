@@ -139,7 +139,7 @@ static bool put_field(struct parquet_writer *writer, const struct output_column 
 {
     const struct pq_type *type = column->type;
     if (value->type == REC_NULL) return true;
-    if (type->child_count || type->flags & PQ_JSON)
+    if (type->child_count || type->flags & (PQ_JSON | PQ_BASE64))
         return put_value(writer, type, column->vector, row, *value);
     column->valid_mask[row / 64] |= UINT64_C(1) << row % 64;
     if (type->id != DUCK_TEXT && type->id != DUCK_BYTES)

@@ -96,6 +96,62 @@ describe("the Parquet files of one destination", function()
     assert.equal("timestamp[us, tz=UTC] None", column "at")
   end)
 
+  for value, stored in pairs { ["04:00:00+01:00"] = "03:00:00", ["05:00:00"] = "05:00:00" } do
+    it(("accept the time %s in a declared timestamp that had only NULLs"):format(value), function()
+      local workflow <const> = steps() .. ', schema = { at = "timestamp", ["o.at"] = "timestamp" }'
+      input '{"k":"a","at":null,"o":{"at":null}}\n'
+      once.succeed(folder, workflow)
+      input(('{"k":"b","at":"2024-01-02T%s","o":{"at":"2024-01-02T%s"}}\n'):format(value, value))
+      once.succeed(folder, workflow)
+      assert.equal(("timestamp[us, tz=UTC] None; timestamp[us, tz=UTC] 2024-01-02 %s+00:00"):format(stored),
+        column "at")
+      assert.matches("^(struct<at: timestamp%[us, tz=UTC%]>) .*; %1 .*2024, 1, 2, " .. stored:sub(2, 2), column "o")
+    end)
+  end
+
+  it("give a declared member its type, also as the remedy for a change", function()
+    local schema <const> = ', schema = { ["o.p"] = "number" }'
+    input '{"k":"a","o":{"p":1,"q":true}}\n'
+    once.succeed(folder, steps(nil, "new-{k}.parquet") .. schema)
+    input '{"k":"b","o":{"p":1.5,"r":2}}\n'
+    once.succeed(folder, steps(nil, "new-{k}.parquet") .. schema)
+    assert.equal("struct<p: double, q: bool> {'p': 1.0, 'q': True}; "
+      .. "struct<p: double, q: bool, r: int64> {'p': 1.5, 'q': None, 'r': 2}", column "o")
+    input '{"k":"c","o":{"r":2.5}}\n'
+    assert.matches("other types inside", once.run(folder, steps(nil, "new-{k}.parquet") .. schema).err)
+    once.succeed(folder, steps(nil, "other-{k}.parquet") .. schema:gsub(" }", ', ["o.r"] = "decimal(5,2)" }'))
+    assert.matches("struct<p: double, r: decimal128(5, 2), q: bool>", column("o", "other-*"), 1, true)
+  end)
+
+  it("keep the source's types of the members that steps leave alone or extract", function()
+    parquet.python(folder, [[
+      import datetime, decimal, pyarrow
+      s = {"b": b"\xff", "d": datetime.date(2024, 1, 2), "n": decimal.Decimal("1.10")}
+      pq.write_table(pyarrow.Table.from_pylist([{"s": s, "bytes": [b"\xff"], "l": [s], "o": {"l": [b"\xff"]}}]), "in")
+      os.utime("in", (1e9, 1e9))]])
+    helper.write(folder .. "/step.py", 'import mycorrizal_exec\nmycorrizal_exec.run(lambda r: r["s"].update(k=1))\n')
+    local B <const>, D <const>, N <const> = "b: binary", "d: date32[day]", "n: decimal128(3, 2)"
+    local function struct(...) return ("struct<%s> {'b': b'\\xff'"):format(table.concat({ ... }, ", ")) end
+    local BYTES <const>, DATE <const> = "binary b'\\xff'", "date32[day] 2024-01-02"
+    for i, case in ipairs {
+      { 'function(r) r.s.k = 1; r.s.d = "soon"; r.l[1].k = true end',
+        s = struct(B, "d: string", N, "k: int64"), l = ("struct<%s, %s, %s, k: bool>"):format(B, D, N) },
+      { '{ "set", fields = { ["s.b"] = 1 } }, { "split", field = "bytes" }, { "split", field = "l", into = "e" }, '
+        .. '{ "split", field = "o.l" }, { "rename", fields = { e = "f" } }',
+        s = struct(B, D, N), bytes = BYTES, f = struct(B, D, N), o = "struct<l: binary>" },
+      { '{ "split", field = "l", spread = true }, { "drop", fields = { "s.n" } }, { "hash", fields = { "s.d" } }',
+        b = BYTES, d = DATE, n = "decimal128(3, 2) 1.10", s = struct(B, "d: string") },
+      { '{ "exec", command = { "python3", "step.py" } }', s = struct(B, D, N, "k: int64") },
+      { '{ "rename", fields = { ["s.d"] = "day" } }', day = DATE, s = struct(B, N) },
+    } do
+      helper.remove(folder .. "/flow.myco")
+      once.succeed(folder, ('{ "file", path = "in" }, %s, { "file", path = "%d.parquet" }'):format(case[1], i))
+      for name, expected in pairs(case) do
+        if name ~= 1 then assert.matches(expected, column(name, i .. ".parquet"), 1, true) end
+      end
+    end
+  end)
+
   it("have separate columns for each table if the path names the table", function()
     input '{"_table":"a","id":1}\n{"_table":"b","id":"x"}\n'
     once.succeed(folder, steps(nil, "{_table}.parquet"))

@@ -165,11 +165,15 @@ local function log_warnings(series, warnings)
 end
 
 local function declare_columns(group, description, is_required)
-  local columns <const> = {}
+  local columns <const>, member_types <const> = {}, description.member_types or {}
   for _, column in ipairs(description.columns) do
+    local field <const> = table_schema.field_in(description, column.name)
     if not (is_required and column.is_optional) then
-      columns[#columns + 1] = parquet_types.pack_column(table_schema.field_in(description, column.name), column)
+      columns[#columns + 1] = parquet_types.pack_column(field, not member_types[field] and column or nil)
     end
+  end
+  for field, type in pairs(not is_required and member_types or {}) do
+    columns[#columns + 1] = parquet_types.pack_column(field, { type = "json", parquet = type })
   end
   group.columns:declare(parquet_types.pack_file(columns), is_required)
 end

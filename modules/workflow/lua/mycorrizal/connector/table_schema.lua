@@ -39,7 +39,7 @@ local M <const> = {}
 ---@field is_optional boolean? The type applies only if records have the field.
 ---@field is_preferred boolean? A step may have changed the values, so the type applies only as far as they fit it.
 ---@field is_declared boolean? The type is from the workflow's `schema`.
----@field parquet table? The type in the source's Parquet file. See parquet_types.lua.
+---@field parquet myco.parquet_type? The type in the source's Parquet file. See parquet_types.lua.
 
 ---@class myco.table_schema
 ---@field is_partial boolean? Records may have further fields, and the key and the constraints do not apply.
@@ -50,6 +50,7 @@ local M <const> = {}
 ---@field key string[] The key columns in order. The list is empty for a table without a key.
 ---@field unused_key string[]? The primary key of a table whose records are nevertheless those of a table without one.
 ---@field columns myco.table_schema.column[]
+---@field member_types table<string, myco.parquet_type>? Overrides types in Parquet. See engine/member_types.lua.
 
 local META_FIELDS <const> = { _op = true, _table = true, _time = true, _old = true, _unchanged = true, _copying = true }
 

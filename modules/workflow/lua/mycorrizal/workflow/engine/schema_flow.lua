@@ -2,6 +2,7 @@
 -- (table_schema.lua), its option `types`, the steps on the path, and the workflow's `schema`, which overrides the rest.
 
 local declared_types <const> = require "mycorrizal.connector.declared_types"
+local member_types <const> = require "mycorrizal.workflow.engine.member_types"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -81,6 +82,22 @@ local function preserves_key(effect, description)
   return description.key[1] ~= nil and not effect.is_unknown
 end
 
+local function parquet_types_of(description)
+  local types <const> = {}
+  for _, column in ipairs(description.columns) do types[column.name] = column.parquet end
+  return merge_tables(types, description.member_types)
+end
+
+local function member_types_after(effect, description)
+  local result = {}
+  for field, type in pairs(description.member_types or {}) do
+    local column <const> = column_after(effect, { name = field }, field)
+    if column and not column.type then result[column.name] = type end
+  end
+  result = merge_tables(result, member_types.changed_by(effect, parquet_types_of(description)))
+  return next(result) and result or nil
+end
+
 local function apply_effect(description, effect)
   local result <const>, has_field <const> = merge_tables(description, { columns = {} }), {}
   local is_complete = preserves_key(effect, description)
@@ -103,6 +120,7 @@ local function apply_effect(description, effect)
     is_complete = is_complete and types[field]
   end
   result.is_partial = description.is_partial or not is_complete or nil
+  result.member_types = member_types_after(effect, description)
   return result
 end
 
@@ -123,12 +141,30 @@ local function apply_declaration(description, declared)
   return result
 end
 
+-- Applies the declarations of paths, such as order.price, to structs. A declaration of the whole field has precedence.
+local function declare_members(description, declared)
+  local types <const>, source_types <const> = merge_tables(description.member_types), parquet_types_of(description)
+  local is_described <const> = {}
+  for _, column in ipairs(description.columns) do is_described[column.name] = true end
+  for _, name in ipairs(sorted_names(declared)) do
+    local field <const>, path <const> = name:match "^(.-)%.(.+)$"
+    if field and not is_described[name] and not source_types[name] then
+      local type <const> = types[field] or source_types[field]
+      if type or not is_described[field] then types[field] = member_types.declare(type, path, declared[name]) end
+    end
+  end
+  for name in pairs(declared) do types[name] = nil end
+  return next(types) and types or nil
+end
+
 local function derive_description(self, description)
   if not self.effects[1] and not next(self.declared) then return description end
   if self.derived[description] then return self.derived[description] end
   local result = description
   for _, effect in ipairs(self.effects) do result = apply_effect(result, effect) end
+  local members <const> = declare_members(result, self.declared)
   result = apply_declaration(result, self.declared)
+  result.member_types = members
   for _, column in ipairs(result.columns) do result.is_partial = result.is_partial or column.is_loose end
   self.derived[description] = result
   return result
@@ -157,7 +193,7 @@ function SchemaFlow:apply(source_schemas)
     types[""] = types[""] or NO_COLUMNS
     for name, description in pairs(types) do
       description = derive_description(self, description)
-      types[name] = (name ~= "" or description.columns[1]) and description or nil
+      types[name] = (name ~= "" or description.columns[1] or description.member_types) and description or nil
       schemas[name] = not description.is_partial and description or nil
     end
     self.latest = { input = input, schemas = next(schemas) and schemas or nil, types = next(types) and types or nil }

@@ -12,6 +12,8 @@ local M <const> = {}
 ---@field renamed table<string, string>?
 ---@field assigned table<string, string|false>? The type names of the fields that the step sets.
 ---@field converted table<string, string|false>? The same for fields that it changes only if a record has them.
+---@field consumed table<string, true>? Fields that the step removes only from the records that it changes.
+---@field split { field: string, into: string?, spread: boolean? }? The step makes a record of each element of a list.
 ---@field obscures boolean? The converted values no longer have the meaning, or the type, of the originals.
 ---@field edits_text boolean? The step may change any string, or remove it.
 ---@field is_unknown boolean? The step may change, add or remove any field, as a Lua function can.
@@ -66,11 +68,13 @@ end
 
 function effects.parse(options)
   if not options.into and options.as ~= "time" then return nil end
-  return { assigned = map_to(false, { options.field, options.into }) }
+  local consumed <const> = options.into and not options.keep and { [options.field] = true } or nil
+  return { assigned = map_to(false, { options.field, options.into }), consumed = consumed }
 end
 
 function effects.split(options)
-  return not options.spread and { assigned = map_to(false, { options.field, options.into }) } or nil
+  if options.spread then return { is_unknown = true, split = options } end
+  return { assigned = map_to(false, { options.field, options.into }), split = options }
 end
 
 function effects.enrich(options)

@@ -2,7 +2,6 @@
 -- timestamp gets the receiver's year and time zone. Bytes that are not valid UTF-8 are read as Windows-1252.
 
 local frames <const> = require "connectors.syslog.frames"
-local typed_json <const> = require "mycorrizal.connector.typed_json"
 
 local M <const> = {}
 
@@ -110,7 +109,7 @@ function MessageConverter:convert_messages(texts, sender_of)
   end
   local batch = self.engine:rows(rows)
   self.parse_steps:run(batch)
-  return typed_json.lines(batch)
+  return batch:json()
 end
 
 -- Returns the steps that set the sender field to `address`. The cache is bounded, because there may be many senders.

@@ -343,6 +343,22 @@ describe("workflow finish", function()
     assert.equal([[{"k": "x\u0000\\u0000"}]], to:ask "select doc from shop.t")
   end)
 
+  it("repeats a statement that deadlocks with a batch", function()
+    local from <const>, to <const> = new_mysql("mariadb", "shop", [[create table parent (id int primary key);
+      create table child (id int primary key, foreign key (id) references parent (id))]]), new_postgres()
+    local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true }]], from.url, to.url)
+    sync:run(0, "run", "--once")
+    local batch <const> = sync:spawn { to.bin .. "/psql", to.url, "-c", [[set deadlock_timeout = '1min';
+      delete from shop.parent;
+      do 'begin while not exists (select from pg_locks where not granted) loop perform pg_sleep(0.01); end loop; end';
+      delete from shop.child]] }
+    helper.wait_until("the lock", 60, function()
+      return to:ask "select count(*) from pg_locks where relation = 'shop.parent'::regclass" == "1"
+    end)
+    assert.same({ "create the foreign key child_ibfk_1" }, sync:finish(0).statement)
+    finish.expect(0, batch)
+  end)
+
   it("lists the tables that only the destination has", function()
     local from <const> = new_mysql("mariadb", "shop", "create table t (id int primary key); create table _t_new like t")
     local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true },

@@ -9,6 +9,7 @@ local quote_name <const> = type_mapping.quote_name
 
 local M <const> = {
   SESSION_SQL = "select 1", name_bytes_max = 63, type_of = type_mapping.type_of, plan_sequences = finish_sequences.plan,
+  HOLD_BATCHES_SQL = "lock table mycorrizal_positions in exclusive mode; ", -- Each batch locks its position first.
 }
 
 local INDEXED_CHARS_MAX <const> = 600 -- An entry of a B-tree has at most 2,704 bytes.

@@ -19,8 +19,13 @@ local DDL_TIMEOUT_S <const> = 7 * 86400 -- Building an index can take much longe
 ---@field timeout_ms number
 ---@field report fun(event: table) The field `event` is "waiting", "statement", "failed" or "note".
 
-local function run_statement(session, statement)
-  local rows <const>, message = session:query(statement.sql)
+-- A statement that locks two tables can deadlock with a batch of the running workflow. It then runs between batches.
+local function run_statement(dialect, session, statement)
+  local rows, message, code = session:query(statement.sql)
+  if code == "ECONFLICT" and dialect.HOLD_BATCHES_SQL then
+    session:query "rollback"
+    rows, message = session:query(dialect.HOLD_BATCHES_SQL .. statement.sql)
+  end
   if rows and statement.violation and rows[1] then return statement.violation end
   if rows then return nil end
   if session.closed then failure.check(nil, ("cannot %s: %s"):format(statement.action, message)) end
@@ -34,7 +39,7 @@ local function apply(plan, session, options)
   for _, statement in ipairs(plan.statements) do
     local event <const> = { table = statement.table, action = statement.action, sql = statement.sql }
     if not statement.violation then options.report(merge_tables(event, { event = "statement" })) end
-    local message <const> = not options.is_dry_run and run_statement(session, statement)
+    local message <const> = not options.is_dry_run and run_statement(plan.dialect, session, statement)
     if message and statement.fallback then
       table.insert(plan.notes, { table = statement.table, kind = "type", message = statement.fallback })
     elseif message then

@@ -74,7 +74,8 @@ function destination.open(options, context)
 end
 
 local function pace_garbage_collector(self)
-  backlog_gc.set(self, self.windows.count + #self.closed >= MANY_GROUPS or self.spill and self.spill:earliest())
+  local has_many_groups <const> = self.windows.count + #self.closed >= MANY_GROUPS
+  backlog_gc.set(self, self.context.once or has_many_groups or self.spill and self.spill:earliest())
 end
 
 function destination.write(self, batch, at)

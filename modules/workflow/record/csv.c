@@ -29,7 +29,8 @@ struct csv_parser {
     struct rec_csv_dialect dialect;
     struct column *columns; /* NULL until the header has been read. */
     uint32_t width, shape;
-    bool converts_cells;      /* Some column has a notation or a type, or is undecided. */
+    uint32_t *converted; /* The columns that have a notation or a type, or are undecided. */
+    uint32_t converted_count;
     bool has_cr_line_ends;    /* Rows end with CR. */
     uint32_t first_data_line; /* The option `data_line`: where the records start. 0 if unset. */
     uint32_t header_line;     /* The header's line number, if before `first_data_line`. */
@@ -172,12 +173,23 @@ static void reject_ambiguous_value(struct csv_parser *csv, struct rec_batch *bat
     batch->row_count--;
 }
 
+/* Returns whether a text is 1 to 8 digits. It reads 8 bytes, and has no unpredictable loop. */
+static inline bool is_short_integer(const uint8_t *text, uint32_t size)
+{
+    const uint64_t byte_ones = 0x0101010101010101;
+    uint64_t digits;
+    if (size - 1 > 7) return false;
+    memcpy(&digits, text, 8);
+    digits = (myco_le64(digits) ^ '0' * byte_ones) << (64 - 8 * size);
+    return !((digits | (digits + 0x76 * byte_ones)) & 0x80 * byte_ones);
+}
+
 /* Returns whether a cell of an undecided column certainly stays as written. Most cells do. */
 static inline bool is_plain_number(
     const struct rec_batch *batch, const struct rec_cell *cell, bool has_decimal_point)
 {
     const uint8_t *pos = batch->data + cell->offset, *end = pos + cell->size;
-    if (cell->type != REC_STRING) return true;
+    if (cell->type != REC_STRING || is_short_integer(pos, cell->size)) return true;
     pos += pos < end && *pos == '-';
     while (pos < end && (unsigned)(*pos - '0') < 10) pos++;
     pos += pos < end && *pos == '.' && has_decimal_point;
@@ -188,7 +200,8 @@ static inline bool is_plain_number(
 static void apply_column_formats(
     struct csv_parser *csv, struct rec_batch *batch, struct rec_row *row)
 {
-    for (uint32_t i = 0; i < csv->width; i++) {
+    for (uint32_t n = 0; n < csv->converted_count; n++) {
+        uint32_t i = csv->converted[n];
         struct column column = csv->columns[i];
         struct rec_cell *cell = &batch->cells[row->first_cell + i];
         enum rec_notation notation = column.notation;
@@ -247,7 +260,7 @@ static void commit_row(
     row->shape_id = csv->shape;
     batch->cell_count += csv->width;
     rec_add_spare_cells(batch);
-    if (csv->converts_cells) apply_column_formats(csv, batch, row);
+    apply_column_formats(csv, batch, row);
 }
 
 static void reject_field_count(
@@ -470,6 +483,7 @@ static void free_csv(struct rec_parser *parser)
     struct csv_parser *csv = (struct csv_parser *)parser;
     rec_csv_row_free(&csv->row);
     myco_free(csv->columns);
+    myco_free(csv->converted);
     myco_free(csv);
 }
 
@@ -489,7 +503,6 @@ static int set_column_notation(
             (int)option->key.size, (const char *)digits, (int)option->value.size,
             (const char *)option->value.data);
     csv->columns[column - 1].notation = (uint8_t)notation;
-    csv->converts_cells |= notation != REC_AS_WRITTEN;
     return 0;
 }
 
@@ -503,7 +516,6 @@ static int set_column_type(
             memcmp(name.data, option->key.data, name.size) != 0)
             continue;
         csv->columns[i].type = (uint8_t)(type + 1);
-        csv->converts_cells = true;
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,
@@ -582,7 +594,16 @@ static void set_convention(struct csv_parser *csv, const struct csv_options *opt
         column->undecided = (uint8_t)options->undecided[i];
         if (column->undecided == REC_UNDECIDED_ANY && column->type) /* Set after the detection. */
             column->undecided = (uint8_t)rec_undecided_for_type(rec_cast_name(column->type - 1));
-        csv->converts_cells |= column->undecided != REC_DECIDED;
+    }
+}
+
+static void list_converted_columns(struct csv_parser *csv)
+{
+    csv->converted = myco_alloc((csv->width + 1) * sizeof *csv->converted);
+    for (uint32_t i = 0; i < csv->width; i++) {
+        struct column column = csv->columns[i];
+        if (column.notation != REC_AS_WRITTEN || column.type || column.undecided != REC_DECIDED)
+            csv->converted[csv->converted_count++] = i;
     }
 }
 
@@ -601,6 +622,7 @@ static int configure_parser(struct csv_parser *csv, struct rec_options given, st
     csv->header_line = options.header_line;
     result = add_columns(csv, given, err);
     if (result == 0) set_convention(csv, &options);
+    if (result == 0) list_converted_columns(csv);
     myco_options_release(scalar_options, &options);
     return result;
 }

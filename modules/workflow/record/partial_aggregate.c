@@ -26,7 +26,7 @@ static bool read_number(
     if (value.type != REC_INTEGER && value.type != REC_DECIMAL && !rec_is_plain_text(&value))
         return false;
     struct myco_slice text = rec_cell_text(batch, value);
-    return rec_small_read(number, text) &&
+    return (rec_small_read_short(number, text) || rec_small_read(number, text)) &&
            (unsigned)(((const char *)text.data)[text.size - 1] - '0') <= 9;
 }
 

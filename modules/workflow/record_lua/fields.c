@@ -106,9 +106,13 @@ int myco__batch_column_types(lua_State *L)
     lua_settop(L, 3);
     if (rec_ref_init(&ref, batch->keys, myco__check_slice(L, 2), &err))
         return luaL_error(L, "%s", err.message);
-    for (uint32_t i = 0; i < batch->row_count; i++) {
-        if (batch->rows[i].flags) continue;
-        struct rec_cell value = rec_ref_value(&ref, batch, &batch->rows[i]);
+    struct rec_field_cursor cursor = rec_field_cursor(&ref.full_name, batch);
+    for (uint32_t i = 0, count = batch->row_count; i < count; i++) {
+        struct rec_row *row = &batch->rows[i];
+        if (row->flags) continue;
+        const struct rec_cell *cell = ref.path.data ? NULL : rec_field_cursor_get(&cursor, row);
+        if (cell && names[cell->type]) continue;
+        struct rec_cell value = cell ? *cell : rec_ref_value(&ref, batch, row);
         if (names[value.type]) continue;
         names[value.type] = value.type == REC_STRING ? "text" : rec_extra_type_name(batch, &value);
     }

@@ -269,6 +269,9 @@ describe("the log destination", function()
     assert.same({ 17, ("a"):rep(16), ("b"):rep(8) }, log_record { level = "SEVERE", traceId = trace, span_id = span })
     assert.same({ 14, ("a"):rep(16), ("b"):rep(8) },
       log_record { severity_number = 14, traceparent = ("00-%s-%s-01"):format(trace, span) })
+    assert.same({ 13, ("a"):rep(16), ("b"):rep(8) },
+      log_record { Level = "WRN", otelTraceID = trace, otelSpanID = span })
+    assert.same({ 17 }, log_record { severityText = "ERROR" })
     assert.same({}, log_record { level = 30, trace_id = "not hex", span_id = span })
   end)
 

@@ -36,13 +36,16 @@ local SEVERITY_NUMBERS <const> = {
   trace = 1, debug = 5, info = 9, information = 9, informational = 9, notice = 10, warn = 13, warning = 13, err = 17,
   error = 17, crit = 18, critical = 18, alert = 19, emerg = 21, emergency = 21, fatal = 21, panic = 21,
   finest = 1, verbose = 1, finer = 5, fine = 6, config = 7, severe = 17, dpanic = 19,
+  trc = 1, vrb = 1, dbg = 5, inf = 9, wrn = 13, ftl = 21,
 }
 for _, name in ipairs { "trace", "debug", "info", "warn", "error", "fatal" } do
   for level = 2, 4 do SEVERITY_NUMBERS[name .. level] = SEVERITY_NUMBERS[name] + level - 1 end
 end
-local SEVERITY_FIELDS <const> = { "severity", "level", "severity_text", "levelname", "log.level" }
-local TRACE_ID_FIELDS <const> = { "trace_id", "traceId", "traceID", "TraceId", "traceid", "trace.id" }
-local SPAN_ID_FIELDS <const> = { "span_id", "spanId", "spanID", "SpanId", "spanid", "span.id" }
+local SEVERITY_FIELDS <const> = {
+  "severity", "level", "severity_text", "levelname", "log.level", "severityText", "SeverityText", "Level", "LogLevel",
+}
+local TRACE_ID_FIELDS <const> = { "trace_id", "traceId", "traceID", "TraceId", "traceid", "trace.id", "otelTraceID" }
+local SPAN_ID_FIELDS <const> = { "span_id", "spanId", "spanID", "SpanId", "spanid", "span.id", "otelSpanID" }
 local TRACE_FLAGS_FIELDS <const> = { "trace_flags", "traceFlags", "TraceFlags" }
 
 -- OTLP allows a retry only after these statuses.

@@ -380,15 +380,17 @@ bool rec_datetime_parse(
 
 int rec_datetime_check_pattern(struct myco_slice pattern, struct myco_err *err)
 {
+    static const char letters[] = "aAbBdDefFHIjLmMpRsSTyYzZ";
     const char *pos = pattern.data, *end = pos + pattern.size;
     for (; pos < end; pos++) {
         if (*pos != '%') continue;
         if (++pos == end)
             return myco_err(
                 err, MYCO_EINVAL, "the time pattern ends with %% but no conversion letter");
-        if (!*pos || !strchr("FTRDYymbBedjHIMSfpaAzZsL%", *pos))
-            return myco_err(
-                err, MYCO_EINVAL, "unknown time conversion %%%c: see strftime(3)", *pos);
+        if (!*pos || (*pos != '%' && !strchr(letters, *pos)))
+            return myco_err(err, MYCO_EINVAL,
+                "unknown time conversion %%%c: the supported letters of strftime(3) are %s", *pos,
+                letters);
     }
     return pattern.size ? 0 : myco_err(err, MYCO_EINVAL, "the time pattern is empty");
 }

@@ -447,8 +447,9 @@ void myco__s3_set_region(struct s3_store *store, const char *region)
     const char *host = strstr(url, "://") + 3;
     int host_size = signed_host_size(url, host);
     store->is_google = is_google_cloud_storage(host);
-    store->path_style =
-        store->options.path_style || strchr(store->bucket, '.') != NULL || is_ip_address(host);
+    /* A name without a domain, such as that of a container, has no subdomains for buckets. */
+    bool has_domain = memchr(host, '.', (size_t)host_size) != NULL && !is_ip_address(host);
+    store->path_style = store->options.path_style || strchr(store->bucket, '.') || !has_domain;
     myco_buf_bytes(&scheme, url, (size_t)(host - url));
     myco_buf_printf(&full_host, "%s%s%.*s", store->path_style ? "" : store->bucket,
         store->path_style ? "" : ".", host_size, host);

@@ -166,6 +166,9 @@ describe("the credentials for S3", function()
     assert.same({}, list(ROLE, "", ca))
     assert.same({}, list(ROLE, "ca=" .. ca))
     assert.same({}, list(ROLE .. "[default]\nca_bundle = " .. ca, ""))
+    -- The host has no domain, so the bucket goes in the path without the option path_style.
+    local client <close> = assert(s3_client.open({ bucket = "b", url = "s3://b" }, {}, function() end))
+    assert.same({}, assert(client:list_objects ""))
   end)
 
   it("work with signature=v2 only if they are permanent, and its requests are retried", function()

@@ -11,8 +11,9 @@ local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 
 local M <const> = {}
 
----@alias myco.table_schema.type "boolean"|"integer"|"decimal"|"float"|"text"|"bytes"|"date"|"time"|"duration"
----|"timestamp"|"uuid"|"json"|"enum"|"array"
+---@alias myco.table_schema.time_type "date"|"time"|"duration"|"timestamp"
+---@alias myco.table_schema.scalar_type "boolean"|"integer"|"decimal"|"float"|"text"|"bytes"|"uuid"|"enum"
+---@alias myco.table_schema.type myco.table_schema.scalar_type|myco.table_schema.time_type|"json"|"array"
 
 ---@class myco.table_schema.column
 ---@field name string? The column's name; nil for an array's element. M.field() gives its name in change records.

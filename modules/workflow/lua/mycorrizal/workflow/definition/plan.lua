@@ -218,10 +218,11 @@ end
 local function declare_step_types(steps, schema)
   for _, step in ipairs(steps) do
     if step.role == "source" and (step.side.options or {}).types == format_detection.options.types then
-      step.options.declared = {}
+      local types <const> = {}
       for field, column in pairs(schema_flow.declarations_at(step, steps, schema)) do
-        step.options.declared[field] = declared_types.cast_type(column) or "text"
+        types[field] = declared_types.cast_type(column) or "text"
       end
+      step.options.declared = types
     elseif step.kind == "exec" then
       step.options.declared = schema_flow.declarations_at(step, steps, schema)
     end

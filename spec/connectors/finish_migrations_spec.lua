@@ -88,6 +88,48 @@ describe("a sync after workflow finish", function()
     end)
   end
 
+  it("follows renamed indexes and constraints", function()
+    local sync <close>, from, to = new_sync("postgres", FAMILY .. [[create index one on c (p);
+      create index two on c (id); alter table p add constraint single unique (u)]])
+    from:ask [[alter index one rename to first; alter table p rename constraint single to alone;
+      alter table c rename constraint parent to mother; alter table c rename constraint positive to plus;
+      create index again on c (id)]]
+    assert.same({}, sync:finish(0).note)
+    local NAMES_SQL <const> = [[select string_agg(name, ' ' order by name) from (select conname from pg_constraint
+      union select relname from pg_class) names (name) where name !~ '_']]
+    assert.equal(from:ask(NAMES_SQL), to:ask(NAMES_SQL))
+    assert.same({}, sync:finish(0).statement)
+  end)
+
+  it("follows renamed and changed indexes that a foreign key needs in mysql", function()
+    local from <const>, to <const> = mariadb:fresh "origin", mariadb:fresh "copy"
+    from:ask [[create table p (id int primary key); create table c (id int primary key, p int, n int, key k (p),
+      key one (n), constraint parent foreign key (p) references p (id))]]
+    local sync <close> = finish.new([[{ "mysql-changes", url = %q, tables = { "p", "c" } },
+      { "mysql", url = %q, create = true }]], from.url, to.url)
+    sync:run(0, "run", "--once")
+    sync:finish(0)
+    from:ask "alter table c drop index k, add index k (p, n), rename index one to first"
+    assert.matches("rename the index one to first", table.concat(sync:finish(0).statement))
+    from:ask "alter table c rename column p to q"
+    sync:finish(0)
+    assert.same({}, sync:finish(0).statement)
+  end)
+
+  it("names the remedies for widened and dropped columns of a user's table", function()
+    local from <const>, to <const> = new_postgres(), new_postgres()
+    for _, db in ipairs { from, to } do db:ask "create table t (id int primary key, v char(1), n int not null)" end
+    local sync <close> = finish.new([[{ "postgres-changes", url = %q, tables = "public.*", columns = "add" },
+      { "postgres", url = %q }]], from.url, to.url)
+    sync:run(0, "run", "--once")
+    from:ask "alter table t alter v type char(2); insert into t values (1, 'ab', 1)"
+    assert.matches("change it in the destination too", select(2, sync:run(1, "run", "--once")))
+    to:ask "alter table t alter v type char(2)"
+    sync:finish(0)
+    from:ask "alter table t drop n"
+    assert.matches("column n: .*inserts fail", (sync:run(0, "finish")))
+  end)
+
   it("follows a key and its sequence from integer to bigint", function()
     local sync <close>, from, to = new_sync "postgres"
     from:ask [[alter table t alter id type bigint; alter sequence t_id_seq as bigint restart 5000000000;

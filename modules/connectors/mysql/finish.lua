@@ -311,6 +311,12 @@ function M.drop(_, pair, kind, object)
   return ("alter table %s drop %s %s"):format(pair.target.id, DROP_WORDS[kind], quote_name(object.name))
 end
 
+--- Returns nil for a constraint, which MySQL cannot rename.
+function M.rename(pair, kind, object, name)
+  if kind ~= "index" then return nil end
+  return ("alter table %s rename index %s to %s"):format(pair.target.id, quote_name(object.name), quote_name(name))
+end
+
 --- Gives a primary key the prefixes and the order that it has in the source.
 function M.adjust_primary_key(plan, pair, existing, wanted)
   if existing.is_hashed or fingerprint(existing.body) == fingerprint(wanted.body) then return end

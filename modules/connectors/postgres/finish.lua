@@ -152,13 +152,18 @@ function M.drop(_, pair, kind, object)
   return ("alter table %s drop constraint %s"):format(pair.target.id, quote_name(object.name))
 end
 
+function M.rename(pair, kind, object, name)
+  local old <const>, new <const> = quote_name(object.name), quote_name(name)
+  if kind == "index" then return ("alter index %s.%s rename to %s"):format(quote_name(pair.target.schema), old, new) end
+  return ("alter table %s rename constraint %s to %s"):format(pair.target.id, old, new)
+end
+
 --- Gives a primary key the name that it has in the source, unless the table has another name.
 function M.adjust_primary_key(plan, pair, existing, wanted, taken)
   local key <const> = ("schema %s %s"):format(pair.target.schema, wanted.name:lower())
   if taken[key] or pair.source.name ~= pair.target.name then return end
   taken[key] = true
-  plan:add("index", pair, "name the primary key " .. wanted.name, ("alter table %s rename constraint %s to %s"):format(
-    pair.target.id, quote_name(existing.name), quote_name(wanted.name)))
+  plan:add("index", pair, "name the primary key " .. wanted.name, M.rename(pair, "index", existing, wanted.name))
 end
 
 return M

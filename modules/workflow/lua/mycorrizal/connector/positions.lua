@@ -94,8 +94,11 @@ function M.stop_at(batch, at, failure)
   local reason <const> = failure.reason:lower()
   local constraint_remedy <const> = change_op and (reason:find "constraint" or reason:find "unique")
     and ". If the source has dropped the constraint, drop it in the destination too" or ""
+  local column_remedy <const> = change_op and (reason:find "but the column" or reason:find "out of range")
+    and ". If the source has widened the column, change it in the destination too" or ""
   at.failed_table = source_table
-  return nil, ("%s: %s%s%s%s"):format(location, failure.reason, table_note, constraint_remedy, remedy), "ERANGE"
+  return nil, table.concat { location, ": ", failure.reason, table_note, constraint_remedy, column_remedy, remedy },
+    "ERANGE"
 end
 
 ---@param position table? the stored position

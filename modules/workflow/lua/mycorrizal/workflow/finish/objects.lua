@@ -120,19 +120,29 @@ local function find_by_name(list, names, is_matched)
   end
 end
 
-local function find_equal(plan, list, kind, object, is_matched)
+-- Between equal engines, an object that has the name of one in `reserved` is left for that one.
+local function find_equal(plan, list, kind, object, is_matched, reserved)
   local wanted <const> = signature(plan, kind, object)
   for _, existing in ipairs(list) do
-    local is_available <const> = not (plan.is_same_engine and is_matched[existing])
-      and not existing.name:find "^mycorrizal_cascade_"
+    local is_taken <const> = plan.is_same_engine and (is_matched[existing] or find_named(reserved, existing.name))
+    local is_available <const> = not is_taken and not existing.name:find "^mycorrizal_cascade_"
     if is_available and signature(plan, kind, existing) == wanted then return existing end
   end
 end
 
--- Servers refuse to change the type of a column that a foreign key uses.
-local function is_in_the_way(pair, object)
+local function replaces_index_on(pair, column)
+  for _, index in ipairs(pair.target.index) do
+    if index.is_replaced and index.parts[1].column == column then return true end
+  end
+  return false
+end
+
+-- Servers refuse to change the type of a column that a foreign key uses, and to drop an index that it needs.
+local function is_in_the_way(plan, pair, object)
   for i, name in ipairs(object.columns or {}) do
-    if pair.retyped[name] or object.parent_pair.retyped[object.referenced[i]] then return true end
+    local parent <const>, referenced <const> = object.parent_pair, object.referenced[i]
+    if pair.retyped[name] or parent.retyped[referenced] or replaces_index_on(parent, referenced) then return true end
+    if plan.destination.connector == "mysql" and replaces_index_on(pair, name) then return true end
   end
   return false
 end
@@ -170,7 +180,8 @@ local function create(plan, state, pair, kind, object, replaced)
   if sql == nil then return plan:note(pair, LABELS[kind], source_name, reason) end
   if replaced then
     replaced.is_replaced = true
-    plan:add("drop", pair, ("drop the %s %s, to create it again"):format(LABELS[kind], replaced.name),
+    plan:add(kind == "foreign_key" and "drop_foreign_key" or "drop", pair,
+      ("drop the %s %s, to create it again"):format(LABELS[kind], replaced.name),
       plan.dialect.drop(plan, pair, kind, replaced))
   end
   if sql then plan:add(kind, pair, ("create the %s %s"):format(LABELS[kind], object.name), sql) end
@@ -182,6 +193,18 @@ local function create(plan, state, pair, kind, object, replaced)
   if not plan.is_same_engine then
     object.name = source_name
     table.insert(state.planned, object)
+  end
+end
+
+local function rename(plan, state, pair, kind, existing, source_object)
+  local name <const> = source_object.name
+  local sql <const> = plan.dialect.rename(pair, kind, existing, name)
+  local choice <const> = merge_tables(existing, { candidates = { name, existing.name } })
+  if sql and take_name(plan, state.taken, pair, kind, choice) == name then
+    plan:add(kind, pair, ("rename the %s %s to %s"):format(LABELS[kind], existing.name, name), sql)
+  else
+    plan:note(pair, "name", name, ("the %s is named %s, because %s"):format(LABELS[kind], existing.name,
+      sql and "the name is in use" or "the database cannot rename it"))
   end
 end
 
@@ -218,11 +241,12 @@ local function plan_object(plan, state, pair, kind, source_object)
   local is_comparable <const> = plan.is_same_engine or kind == "foreign_key" and pair.is_created
   local is_outdated = named and is_comparable and signature(plan, kind, named) ~= signature(plan, kind, object)
   if named and pair.is_created and not is_comparable then is_outdated = is_stale(pair, named, object) end
-  local existing <const> = named or find_equal(plan, list, kind, object, state.is_matched)
-  if existing then state.is_matched[existing], is_outdated = true, is_outdated or is_in_the_way(pair, object) end
-  if is_outdated or not existing and not find_equal(plan, state.planned, kind, object, {}) then
+  local existing <const> = named or find_equal(plan, list, kind, object, state.is_matched, pair.source[kind])
+  if existing then state.is_matched[existing], is_outdated = true, is_outdated or is_in_the_way(plan, pair, object) end
+  if is_outdated or not existing and not find_equal(plan, state.planned, kind, object, {}, {}) then
     create(plan, state, pair, kind, object, existing)
   end
+  if existing and not named and plan.is_same_engine then rename(plan, state, pair, kind, existing, source_object) end
 end
 
 local function plan_unmatched(plan, state, pair, kind)

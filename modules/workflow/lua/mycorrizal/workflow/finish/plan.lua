@@ -13,7 +13,9 @@ local structure <const> = require "mycorrizal.workflow.finish.structure"
 
 local M <const> = {}
 
-local PHASES <const> = { "drop", "sequence", "column", "default", "index", "check", "foreign_key", "position" }
+local PHASES <const> = {
+  "drop_foreign_key", "drop", "sequence", "column", "default", "index", "check", "foreign_key", "position",
+}
 local IS_TEXT <const> = { text = true, enum = true }
 
 ---@class myco.finish.pair A source table and its destination table.
@@ -180,8 +182,10 @@ local function plan_columns(self, pair)
   end
   for _, target in ipairs(pair.target.columns) do
     if not find_named(pair.source.columns, target.name) and not target.name:find "^mycorrizal_" then
+      local has_value <const> = target.default or target.generated or target.identity or target.is_counter
       self:note(pair, "column", target.name,
-        ("only the destination has it. To remove it: alter table %s drop column %s"):format(
+        ("only the destination has it%s. To remove it: alter table %s drop column %s"):format(
+          target.not_null and not has_value and ", and it is NOT NULL, so the application's inserts fail" or "",
           pair.target.id, self.destination:quote_name(target.name)))
     end
   end

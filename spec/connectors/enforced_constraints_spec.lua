@@ -101,7 +101,7 @@ describe("a PostgreSQL destination whose user only owns the tables", function()
     assert.equal(0, helper.run({ "workflow", "resync", folder .. "/flow.lua", "p" }).status)
     run_until "shadow.closing:1"
     assert.not_equal(constraints, to:ask(CONSTRAINTS))
-    local script <const> = helper.read("docs/table-copies.md"):match "```sql\n(\\set ON_ERROR_STOP.-)```"
+    local script <const> = helper.read("docs/table-copies.md"):match "```text\n(\\set ON_ERROR_STOP.-)```"
     local ran <const> = helper.run_program {
       server.bin .. "/psql", "-Xv", "workflow=flow", "-f", helper.write(folder .. "/clean.sql", script), to.url,
     }

@@ -185,7 +185,8 @@ void pq_columns_observe(struct pq_column_set *set, struct pq_entry *row)
         }
         struct pq_column *column = &set->columns[index];
         include_column(set, column);
-        pq_observe(&set->inference, &column->stats, &field.value, 0);
+        if (!pq_stats_cover_string(&column->stats, &field.value))
+            pq_observe(&set->inference, &column->stats, &field.value, 0);
         if (set->types.children[index].id != DUCK_UNKNOWN && !column->is_exact)
             check_value(set, (uint32_t)index, &field.value);
     }
@@ -367,10 +368,14 @@ bool pq_columns_from_spool(
     struct pq_column_set *set, struct pq_spool *spool, struct myco_buf *warnings)
 {
     struct pq_entry entry;
-    bool ok = true, is_from_earlier_release = false;
+    bool ok = true, is_from_earlier_release = false, has_skipped_rows = false;
     for (pq_spool_rewind(spool); ok && pq_spool_next(spool, &entry);) {
         is_from_earlier_release |=
             entry.kind == PQ_ENTRY_NAMED_ROW || entry.kind == PQ_ENTRY_DECLARATION;
+        if (entry.kind == PQ_ENTRY_ROW && !has_skipped_rows) { /* No named row can follow. */
+            if (!pq_spool_skip_rows(spool)) return false;
+            has_skipped_rows = true;
+        }
         if (entry.kind != PQ_ENTRY_COLUMNS) continue;
         pq_columns_free(set);
         ok = pq_columns_unpack(set, &entry.content);

@@ -251,7 +251,7 @@ static int adapt_columns(lua_State *L)
     return 3;
 }
 
-/* columns:publish() returns the entry that completes a spool, and warnings. */
+/* columns:publish() returns the entries that complete a spool, and warnings. */
 static int publish_columns(lua_State *L)
 {
     struct encoder *encoder = check_encoder(L);
@@ -259,6 +259,7 @@ static int publish_columns(lua_State *L)
     size_t start = pq_entry_begin(&encoder->out, PQ_ENTRY_COLUMNS);
     pq_columns_pack(&encoder->set, &encoder->out);
     pq_entry_end(&encoder->out, start);
+    pq_add_trailer(&encoder->out, start);
     push_buffer(L, &encoder->out);
     push_buffer(L, &encoder->warnings);
     return 2;

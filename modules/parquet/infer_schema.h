@@ -26,6 +26,15 @@ void pq_stats_pack(const struct pq_stats *stats, struct myco_buf *out);
 bool pq_stats_unpack(
     struct pq_inference *inference, struct pq_stats *stats, struct myco_reader *in, int depth);
 
+/* Returns whether a value is a string that cannot change the summary, because earlier strings have
+ * ruled out all types but the last candidate, which is text. */
+static inline bool pq_stats_cover_string(const struct pq_stats *stats, const struct pq_value *value)
+{
+    return value->type == REC_STRING && stats->seen_types == 1u << REC_STRING &&
+           stats->excluded == UINT16_MAX >> 1 && stats->has_untyped_text == value->is_untyped &&
+           !value->is_exact;
+}
+
 /* Adds a value to the summary. */
 void pq_observe(struct pq_inference *inference, struct pq_stats *stats,
     const struct pq_value *value, int depth);

@@ -8,7 +8,11 @@
 #include "platform/file.h"
 #include "record/json_string.h"
 
-enum { READ_CHUNK_SIZE = 1 << 20, ENTRY_SIZE_MAX = 1 << 30 };
+enum {
+    READ_CHUNK_SIZE = 1 << 20,
+    ENTRY_SIZE_MAX = 1 << 30,
+    TRAILER_SIZE = PQ_ENTRY_PREFIX_SIZE + 4
+};
 
 size_t pq_entry_begin(struct myco_buf *out, uint8_t kind)
 {
@@ -23,10 +27,18 @@ void pq_entry_end(struct myco_buf *out, size_t start)
     if (!out->failed) memcpy(out->data + start + 1, &size, sizeof size);
 }
 
+void pq_add_trailer(struct myco_buf *out, size_t start)
+{
+    size_t trailer_start = pq_entry_begin(out, PQ_ENTRY_TRAILER);
+    myco_buf_u32(out, (uint32_t)(trailer_start - start));
+    pq_entry_end(out, trailer_start);
+}
+
 static void set_boolean_text(struct pq_value *value)
 {
-    if (value->type == REC_TRUE) value->text = myco_str("true");
-    if (value->type == REC_FALSE) value->text = myco_str("false");
+    static const char true_text[8 + REC_PAD] = "true", false_text[8 + REC_PAD] = "false";
+    if (value->type == REC_TRUE) value->text = myco_str(true_text);
+    if (value->type == REC_FALSE) value->text = myco_str(false_text);
 }
 
 bool pq_row_next_field_slow(struct pq_entry *row, struct pq_field *field)
@@ -152,11 +164,29 @@ bool pq_spool_next(struct pq_spool *spool, struct pq_entry *entry)
     size_t size = next_content_size(spool);
     if (size > ENTRY_SIZE_MAX ||
         (kind != PQ_ENTRY_ROW && kind != PQ_ENTRY_HEADER && kind != PQ_ENTRY_COLUMNS &&
-            kind != PQ_ENTRY_NAMED_ROW && kind != PQ_ENTRY_DECLARATION))
+            kind != PQ_ENTRY_TRAILER && kind != PQ_ENTRY_NAMED_ROW && kind != PQ_ENTRY_DECLARATION))
         return pq_fail(spool->failure, "ECORRUPT", "the stored records are corrupt");
     if (!fill_buffer(spool, PQ_ENTRY_PREFIX_SIZE + size)) return false;
     const uint8_t *content = spool->read_buffer.data + spool->consumed_bytes + PQ_ENTRY_PREFIX_SIZE;
     *entry = (struct pq_entry){kind, {.at = content, .end = content + size}};
     spool->consumed_bytes += PQ_ENTRY_PREFIX_SIZE + size;
+    return true;
+}
+
+bool pq_spool_skip_rows(struct pq_spool *spool)
+{
+    struct myco_os_file_info info;
+    struct pq_entry trailer;
+    int rc = myco_os_file_info(spool->fd, &info);
+    if (rc) return pq_fail(spool->failure, "EIO", "cannot read the records: %s", strerror(-rc));
+    uint64_t trailer_start = info.size < TRAILER_SIZE ? 0 : info.size - TRAILER_SIZE;
+    pq_spool_rewind(spool);
+    spool->offset = trailer_start;
+    bool is_complete = pq_spool_next(spool, &trailer) && trailer.kind == PQ_ENTRY_TRAILER;
+    uint32_t size = is_complete ? myco_read_u32(&trailer.content) : 0;
+    if (!size || size > trailer_start)
+        return pq_fail(spool->failure, "ECORRUPT", "the last record is cut off");
+    pq_spool_rewind(spool);
+    spool->offset = trailer_start - size;
     return true;
 }

@@ -7,9 +7,10 @@
  *
  *     column (2 bytes), name (only for PQ_NO_COLUMN), rec_type (1 byte), size, text
  *
- * The size takes one byte, or else the byte 255 and four bytes. The last entry of a complete spool
- * is the packed pq_column_set, to which the column numbers refer. Earlier releases wrote named rows
- * instead, whose fields have a name, a rec_type and a text, and declarations (packed pq_type). */
+ * The size takes one byte, or else the byte 255 and four bytes. A complete spool ends with the
+ * packed pq_column_set, to which the column numbers refer, and a trailer that holds the size of
+ * that entry (4 bytes). Earlier releases wrote named rows instead, whose fields have a name, a
+ * rec_type and a text, and declarations (packed pq_type). */
 #pragma once
 
 #include <stdatomic.h>
@@ -23,6 +24,7 @@ enum {
     PQ_ENTRY_HEADER = 'H',
     PQ_ENTRY_ROW = 'N',
     PQ_ENTRY_COLUMNS = 'C',
+    PQ_ENTRY_TRAILER = 'T',
     PQ_ENTRY_NAMED_ROW = 'R',
     PQ_ENTRY_DECLARATION = 'D',
 };
@@ -53,8 +55,11 @@ struct pq_entry {
 /* Starts an entry, and returns the offset that pq_entry_end() needs. */
 size_t pq_entry_begin(struct myco_buf *out, uint8_t kind);
 void pq_entry_end(struct myco_buf *out, size_t start);
+/* Appends the trailer for the entry that began at `start`. */
+void pq_add_trailer(struct myco_buf *out, size_t start);
 
-/* Appends a field to a row, and leaves REC_PAD readable bytes after it. */
+/* Appends a field to a row, and leaves REC_PAD readable bytes after it. Its text must be empty, or
+ * be followed by REC_PAD readable bytes. */
 static inline void pq_row_add_field(struct myco_buf *out, const struct pq_field *field)
 {
     struct myco_slice text = field->value.text;
@@ -70,14 +75,18 @@ static inline void pq_row_add_field(struct myco_buf *out, const struct pq_field 
     at[1] = text.size < PQ_LONG_TEXT ? (uint8_t)text.size : PQ_LONG_TEXT;
     out->size += 2;
     if (text.size >= PQ_LONG_TEXT) myco_buf_u32(out, (uint32_t)text.size);
-    memcpy(out->data + out->size, text.data, text.size);
+    if (text.size > 32)
+        memcpy(out->data + out->size, text.data, text.size);
+    else if (text.size)
+        memcpy(out->data + out->size, text.data, 32); /* A constant size avoids a call. */
     out->size += text.size;
 }
 
 /* Reads any field. pq_row_next_field() is faster for the usual ones. */
 bool pq_row_next_field_slow(struct pq_entry *row, struct pq_field *field);
 
-/* Returns false after the last field, and sets row->content.failed if the row is corrupt. */
+/* Returns false after the last field, and sets row->content.failed if the row is corrupt. The text
+ * of a value is followed by REC_PAD readable bytes. */
 static inline bool pq_row_next_field(struct pq_entry *row, struct pq_field *field)
 {
     const uint8_t *at = row->content.at;
@@ -121,6 +130,8 @@ struct pq_spool {
     struct pq_failure *failure;
 };
 void pq_spool_rewind(struct pq_spool *spool);
+/* Moves to the entry before the trailer. Returns false after setting spool->failure. */
+bool pq_spool_skip_rows(struct pq_spool *spool);
 /* Reads the next entry. Returns false at the end, or after setting spool->failure. */
 bool pq_spool_next(struct pq_spool *spool, struct pq_entry *entry);
 /* Returns whether the next entry is in memory. If so, reading it leaves earlier entries valid. */

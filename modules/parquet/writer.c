@@ -125,16 +125,23 @@ static bool put_value(struct parquet_writer *writer, const struct pq_type *type,
 /* Stores a string without copying it. DuckDB has consumed a chunk before it requests the next. */
 static void put_borrowed_text(struct duck_string *string, struct myco_slice text)
 {
-    *string = (struct duck_string){.length = (uint32_t)text.size};
-    if (text.size <= 12) {
-        memcpy((char *)string + sizeof string->length, text.data, text.size);
+    static const uint32_t masks[6] = {UINT32_MAX, UINT32_MAX, UINT32_MAX};
+    string->length = (uint32_t)text.size;
+    if (text.size <= 12) { /* Copies 12 bytes of the padded text, and zeroes those after its end. */
+        uint32_t words[3], mask[3];
+        memcpy(words, text.data, sizeof words);
+        memcpy(mask, (const char *)masks + sizeof mask - text.size, sizeof mask);
+        for (size_t i = 0; i < 3; i++) {
+            uint32_t word = words[i] & mask[i];
+            memcpy((char *)string + sizeof string->length + i * sizeof word, &word, sizeof word);
+        }
         return;
     }
     memcpy(string->prefix, text.data, sizeof string->prefix);
     string->heap_data = text.data;
 }
 
-static bool put_field(struct parquet_writer *writer, const struct output_column *column,
+static inline bool put_field(struct parquet_writer *writer, const struct output_column *column,
     uint64_t row, const struct pq_value *value)
 {
     const struct pq_type *type = column->type;

@@ -453,7 +453,7 @@ static int inspect_input_start(struct rec_sniffer *sniffer, bool is_eof)
     /* With a path to the records, each line of JSON is a document, not a record. */
     if (strcmp(sniffer->format, "jsonl") == 0 && rec_options_count(sniffer->input.given, "path"))
         sniffer->format = "json";
-    bool is_json = strncmp(sniffer->format, "json", 4) == 0;
+    bool is_json = strcmp(sniffer->format, "json") == 0 || strcmp(sniffer->format, "jsonl") == 0;
     /* A log may have one line in an unknown encoding, which becomes a failed record. */
     bool is_log = !is_table && strcmp(sniffer->format, "json") != 0;
     if (sniffer->is_encoding_unknown && (!is_log || sniffer->non_ascii_lines > 1))

@@ -185,7 +185,7 @@ return {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
-    name = "table-errors", minutes = 4, about = "Paused tables and large values, between all databases",
+    name = "table-errors", minutes = 5, about = "Paused tables and large values, between all databases",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
       modules/workflow/lua/mycorrizal/connector/table_ modules/workflow/lua/mycorrizal/workflow/engine/paused_]],
     tests = "spec/connectors/table_errors_spec.lua",

@@ -202,8 +202,8 @@ describe("an input", function()
 
   local DOCUMENTS <const> = '{"Records":[{"id":1},{"id":2}]}{"Records":[]}\n{"v":1,"Records":[{"id":3}],"w":2}\n'
 
-  it("fails only the JSON documents that lack the list, and reads null as an empty list", function()
-    local text <const> = '{"a":1}\n{"Records":null}\n' .. DOCUMENTS .. '{"Records":"none"}{}{"Records":[{"id":4}]}\n'
+  it("fails only the later JSON documents that lack the list, and reads null as an empty list", function()
+    local text <const> = '{"Records":null}\n{"a":1}\n' .. DOCUMENTS .. '{"Records":"none"}{}{"Records":[{"id":4}]}\n'
     for _, size in ipairs { 20, 4096 } do
       local reader <const> = new_reader(write("mixed.json", text)):open({ once = true, batch_size = size })
       assert.same({ 1, 2, 3, 4 }, reader:to_end():close():field "id")

@@ -243,16 +243,14 @@ static void begin_document(struct json_document *document)
 }
 
 /* Adds a failed row for a document without the list, whose last byte is at the offset. If it is the
- * only document, the path is probably wrong, and an error leaves the input unconsumed. */
+ * first document, the path is probably wrong, and an error leaves the input unconsumed. */
 static bool reject_document(struct document_parse_state *state)
 {
     struct rec_batch *batch = state->batch;
     uint32_t start = rec_json_skip_space(&state->json, batch->parsed), end = state->offset + 1;
     char reason[256];
     set_error(state, state->offset, "expected records at the configured path in the JSON document");
-    if (rec_batch_input_offset(batch, batch->parsed) == 0 &&
-        rec_json_skip_space(&state->json, end) >= batch->input_size)
-        return false;
+    if (rec_batch_input_offset(batch, batch->parsed) == 0) return false;
     rec_json_format_error(&state->json, reason, sizeof reason);
     state->document->depth = 0;
     struct rec_row *row = add_row(state, start, end);

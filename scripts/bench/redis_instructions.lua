@@ -79,7 +79,7 @@ local function count_cache(found)
   for _, workload in ipairs(workloads.COMMANDS) do found(workload.name, counter:pipelined(workload, 25)) end
   server:ask(table.unpack(workloads.CREATE_LARGE_STRING))
   for _, workload in ipairs(workloads.LARGE_STRING) do
-    found(workload.name .. ", 1 MB", counter:pipelined(workload, 1))
+    found(workload.name .. ", 1 MB", counter:pipelined(workload, 12))
   end
   for _, members in ipairs { 100, 2000 } do
     workloads.create_sorted_set(server, "large", members)

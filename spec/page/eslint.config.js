@@ -2,7 +2,9 @@
 
 const BROWSER = [
   "addEventListener",
+  "atob",
   "Blob",
+  "btoa",
   "clearTimeout",
   "console",
   "CSS",
@@ -27,6 +29,8 @@ const BROWSER = [
   "Response",
   "sessionStorage",
   "setTimeout",
+  "TextDecoder",
+  "TextEncoder",
   "URL",
   "URLSearchParams",
 ];

@@ -1,5 +1,7 @@
 // Calls of the API. Whoever is not signed in, or not any more, signs in over the page, and the call goes on.
 
+import { parse, stringify } from "./json.js";
+
 /** The path of the API. It is relative to the page, which a reverse proxy may serve below any path. */
 export const API = new URL("../api/v1", import.meta.url).pathname;
 
@@ -34,7 +36,7 @@ let session = 0; // counts up with each that begins over the page
 /** @param {Response} response */
 async function read(response) {
   const text = await response.text();
-  if (response.ok) return text ? JSON.parse(text) : null;
+  if (response.ok) return text ? parse(text) : null;
   let said = { detail: `${response.status} ${response.statusText}`, code: "EPROTO" };
   try {
     said = JSON.parse(text);
@@ -61,7 +63,7 @@ export async function call(method, path, body, prompts = path !== "/session") {
       method,
       // The node recognises its own page by X-Requested-With, because browsers do not let other sites send that header.
       headers: { "X-Requested-With": "mycorrizal", ...(body && { "Content-Type": "application/json" }) },
-      body: body && JSON.stringify(body),
+      body: body && stringify(body),
     });
   } catch {
     throw new Problem("The node did not respond. The request may or may not have been applied.", "ENOTCONN");

@@ -2,6 +2,7 @@
 // want; each comes at once, as it was last, and then whenever it is another.
 
 import { API, call } from "./api.js";
+import { parse } from "./json.js";
 
 /** @typedef {(body: any, status: number) => void} Hearer */
 
@@ -80,7 +81,7 @@ export function pause(isPaused) {
 
 /** @param {MessageEvent} event */
 function hear(event) {
-  const said = JSON.parse(event.data);
+  const said = parse(event.data);
   const isFirst = !last.has(said.call);
   last.set(said.call, said);
   if (isFirst) judge();

@@ -2,14 +2,14 @@
 
 const whole = new Intl.NumberFormat("en-GB", { maximumFractionDigits: 0 });
 
-/** @param {number | null | undefined} n */
+/** @param {number | bigint | null | undefined} n */
 export const count = (n) => (n == null ? "–" : whole.format(n));
 
 /** @param {number | null | undefined} n */
 export function short(n) {
   if (n == null) return "–";
   if (n < 10000) return count(n);
-  return n < 1e6 ? `${(n / 1e3).toFixed(n < 1e5 ? 1 : 0)} k` : `${(n / 1e6).toFixed(1)} M`;
+  return n < 1e6 ? `${(n / 1e3).toFixed(n < 1e5 ? 1 : 0)} k` : `${(Number(n) / 1e6).toFixed(1)} M`;
 }
 
 /** @param {number | null | undefined} n */
@@ -17,7 +17,7 @@ export function bytes(n) {
   if (n == null) return "–";
   for (const unit of ["B", "KiB", "MiB", "GiB"]) {
     if (n < 1024) return `${unit === "B" || n >= 100 ? Math.round(n) : n.toFixed(1)} ${unit}`;
-    n /= 1024;
+    n = Number(n) / 1024;
   }
   return `${n.toFixed(1)} TiB`;
 }

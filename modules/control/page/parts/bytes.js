@@ -1,0 +1,95 @@
+// Shows and edits a byte string as text, JSON, escaped text or hex. Bytes that the user does not edit stay as they are.
+
+import { escapeBytes, fromHex, toHex, unescapeBytes } from "../bytes.js";
+import { h, fill } from "../dom.js";
+import { compact, indent, isJson } from "../json.js";
+import { code } from "./code.js";
+import { choose } from "./controls.js";
+
+/** @typedef {import("../bytes.js").Bytes} Bytes */
+
+const HIGHLIGHTED_MAX = 32768; // characters
+
+/** A text area turns CR and CRLF into LF, and hides other control characters. @param {Bytes} bytes */
+const isText = (bytes) => typeof bytes === "string" && !/[^\P{Cc}\n\t]/u.test(bytes);
+
+/** @type {Record<string, { fits: (bytes: any) => boolean, show: (bytes: any) => string, read: (text: string) => Bytes }>} */
+const NOTATIONS = {
+  Text: { fits: isText, show: (text) => text, read: (text) => text },
+  JSON: { fits: (bytes) => typeof bytes === "string" && isJson(bytes), show: indent, read: compact },
+  Escaped: {
+    fits: () => true,
+    show: (bytes) => escapeBytes(bytes).replaceAll("\\x0a", "\n"),
+    read: unescapeBytes,
+  },
+  Hex: { fits: () => true, show: toHex, read: fromHex },
+};
+
+/** JSON is saved without white space, so an editor starts with it only if that loses nothing. */
+function firstNotation(/** @type {any} */ bytes, /** @type {boolean} */ readOnly) {
+  if (NOTATIONS.JSON.fits(bytes) && /^\s*[[{]/.test(bytes) && (readOnly || compact(bytes) === bytes)) return "JSON";
+  return isText(bytes) ? "Text" : typeof bytes === "string" ? "Escaped" : "Hex";
+}
+
+/**
+ * read() returns the current bytes. It throws if the text is not valid in its notation.
+ * @param {Bytes} bytes
+ * @param {{ label: string, readOnly?: boolean, rows?: number, oninput?: () => void }} options rows: the maximum height
+ * @returns {HTMLElement & { read: () => Bytes }}
+ */
+export function bytesEditor(bytes, { label, readOnly, rows = 16, oninput }) {
+  let notation = firstNotation(bytes, readOnly);
+  let shown = "";
+  /** @type {HTMLTextAreaElement} */
+  let area;
+  const place = h("div");
+  const wrong = h("p", { class: "wrong", role: "status" });
+
+  function read() {
+    try {
+      return area.value === shown ? bytes : NOTATIONS[notation].read(area.value);
+    } catch (error) {
+      throw new Error(`${label} is not valid ${notation === "Hex" ? "hex" : notation}. ${error.message}`);
+    }
+  }
+  function check() {
+    try {
+      read();
+      wrong.textContent = "";
+    } catch (error) {
+      wrong.textContent = error.message;
+    }
+    oninput?.();
+  }
+  function draw() {
+    const text = NOTATIONS[notation].show(bytes);
+    const height = Math.min(rows, Math.max(5, text.split("\n", rows).length));
+    const editor =
+      notation === "JSON" && text.length <= HIGHLIGHTED_MAX
+        ? code(text, { label, readOnly, rows: height, oninput: check })
+        : h("textarea", { "aria-label": label, spellcheck: "false", rows: height, readOnly, value: text, oninput: check });
+    area = editor.area || editor;
+    shown = area.value;
+    fill(place, editor, notation === "Escaped" && h("p", { class: "doc" }, "\\xNN is a byte in hexadecimal."));
+  }
+  function pick(/** @type {string} */ next) {
+    try {
+      const current = read();
+      if (!NOTATIONS[next].fits(current)) throw new Error(`${label} cannot be shown as ${next} without changing it.`);
+      [bytes, notation, wrong.textContent] = [current, next, ""];
+      draw();
+    } catch (error) {
+      wrong.textContent = error.message;
+      tabs.set(notation);
+    }
+  }
+  const names = Object.keys(NOTATIONS).filter((name) => !readOnly || NOTATIONS[name].fits(bytes));
+  const tabs = choose(
+    "Notation",
+    names.map((name) => [name, name]),
+    notation,
+    pick,
+  );
+  draw();
+  return Object.assign(h("div", { class: "bytes" }, tabs, place, wrong), { read });
+}

@@ -101,6 +101,8 @@ return {
   { "POST", "/streams", "stream create" },
   { "DELETE", "/streams/:name", "stream delete" },
   { "GET", "/streams/:stream/consumers", "consumers" },
+  { "POST", "/streams/:stream/seek", "stream seek" },
+  { "GET", "/streams/:stream/browse", "stream browse" },
   { "GET", "/consumers", "consumers", row_key = "id", lists_all = true },
   {
     "GET", "/streams/:stream/messages", "replay", limit_option = "count",

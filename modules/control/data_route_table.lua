@@ -104,7 +104,7 @@ function M.routes(node)
         return stream_feed.serve_messages(node, event_feeds, user, request)
       end,
       auth = "user", response_type = EVENT_STREAM, headers = { ["Last-Event-ID"] = LAST_EVENT_ID_DOC },
-      query = { from = "The position to read from: start, end or an offset (default: end)." },
+      query = { from = "The position to read from: start, end, an offset or a time (default: end)." },
     },
   }
   return table.move(messaging_routes, 1, #messaging_routes, #routes + 1, routes)

@@ -4,6 +4,7 @@
 --     id: 12,7        the next offsets are 12 in partition 0, and 7 in partition 1
 
 local partitions <const> = require "mycorrizal.stream.partitions"
+local positions <const> = require "mycorrizal.stream.positions"
 local route_authorization <const> = require "control.route_authorization"
 local task <const> = require "mycorrizal.task"
 
@@ -12,33 +13,12 @@ local M <const> = {}
 local READ_TIMEOUT <const> = "20s"
 local RETRY_DELAY_S <const> = 0.5 -- the pause between reads while a partition is unavailable
 
--- Parses an event ID such as "12,7" into a list of offsets. Returns nil unless it has `count` of them.
-local function parse_event_id(id, count)
-  local offsets <const> = {}
-  for number in id:gmatch "[^,]+" do offsets[#offsets + 1] = math.tointeger(tonumber(number)) end
-  return #offsets == count and offsets or nil
-end
-
-local function start_offsets(request, partition_infos)
-  local last_event_id <const>, from, offsets = request.headers["last-event-id"], request.query.from or "end", {}
-  if last_event_id and last_event_id ~= "" then
-    offsets = parse_event_id(last_event_id, #partition_infos)
-    if not offsets then
-      return nil, "Last-Event-ID is not a valid message ID for this stream: " .. last_event_id:sub(1, 64), "EINVAL"
-    end
-    for _, info in ipairs(partition_infos) do -- A stream that was restored or replaced may be shorter.
-      offsets[info.partition + 1] = math.min(offsets[info.partition + 1], info.last + 1)
-    end
-    return offsets
-  end
-  local offset <const> = math.tointeger(tonumber(from))
-  if from ~= "start" and from ~= "end" and not offset then
-    return nil, "the parameter 'from' must be start, end or an offset", "EINVAL"
-  end
-  for _, info in ipairs(partition_infos) do
-    offsets[info.partition + 1] = offset or from == "end" and info.last + 1 or info.first
-  end
-  return offsets
+local function start_offsets(request, stream, partition_infos)
+  local last_event_id <const> = request.headers["last-event-id"] or ""
+  if last_event_id == "" then return positions.resolve(stream, partition_infos, request.query.from or "end") end
+  local offsets <const> = positions.parse_cursor(last_event_id, partition_infos)
+  if offsets then return offsets end
+  return nil, "Last-Event-ID is not a valid message ID for this stream: " .. last_event_id:sub(1, 64), "EINVAL"
 end
 
 local function to_event_data(msg)
@@ -84,7 +64,7 @@ function M.serve_messages(node, event_streams, user, request)
     if not stream then return nil, message, code end
     local partition_infos <const>, list_error, list_code = partitions.describe_all(stream)
     if not partition_infos then return nil, list_error, list_code end
-    local offsets <const>, offset_error, offset_code = start_offsets(request, partition_infos)
+    local offsets <const>, offset_error, offset_code = start_offsets(request, stream, partition_infos)
     if not offsets then return nil, offset_error, offset_code end
     local event_stream <const>, feed_error, feed_code = event_streams:open()
     if not event_stream then return nil, feed_error, feed_code end

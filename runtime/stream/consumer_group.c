@@ -91,6 +91,7 @@ void myco_group_free(struct myco_group *group)
 void myco_group_seek(struct myco_group *group, uint64_t floor)
 {
     clear_messages(group);
+    group->options.start_ms = 0; /* The new position replaces the start time. */
     group->floor = floor;
     group->cursor = floor + 1;
     group->changes++;

@@ -43,6 +43,7 @@ local COMMANDS <const> = {
   ["fetch"] = "cytoplasm:read stream, cytoplasm:write stream",
   ["stream create"] = "cytoplasm:manage name", ["stream publish"] = "cytoplasm:write stream",
   ["stream trim"] = "cytoplasm:manage stream", ["stream forget"] = "cytoplasm:manage stream",
+  ["stream browse"] = "cytoplasm:read stream", ["stream seek"] = "cytoplasm:manage stream",
   ["delayed"] = "cytoplasm:read =delayed", ["delayed cancel"] = "cytoplasm:write =delayed",
   ["cron list"] = "cytoplasm:read =cron", ["cron add"] = "cytoplasm:manage subject",
   ["cron pause"] = "cytoplasm:manage =cron", ["cron resume"] = "cytoplasm:manage =cron",

@@ -81,6 +81,7 @@ local FILES <const> = {
   { "pubsub", "pub sub request req topics" },
   { "scheduling", "delayed cron jobs" },
   { "streams", "streams stream consumers lag replay fetch" },
+  { "stream_positions", "stream" },
   { "dlq" },
   { "policy" },
   { "policy_status", "policy" },

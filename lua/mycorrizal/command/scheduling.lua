@@ -123,18 +123,24 @@ local function cancel_job(context, args)
   return done(context.node.jobs:cancel(args.queue, args.id))
 end
 
+local LISTED_MAX <const> = 1000 -- jobs in one listing
+
 -- One job, or all that are dead.
 local function retry(context, args)
   if args.id then return done(context.node.jobs:retry(args.queue, args.id)) end
-  local list, message, code = context.node.jobs:list(args.queue, "dead")
-  if not list then return nil, message, code end
-  local count = 0
-  for _, item in ipairs(list) do
-    local ok
-    ok, message, code = context.node.jobs:retry(args.queue, item.id)
-    if not ok and code ~= "ENOTFOUND" then return nil, message, code end
-    count = count + (ok and 1 or 0)
-  end
+  local count, is_retried = 0, {} -- A job that fails again meanwhile is not retried twice.
+  repeat
+    local count_before <const> = count
+    local list, message, code = context.node.jobs:list(args.queue, "dead")
+    if not list then return nil, message, code end
+    for _, item in ipairs(list) do
+      if not is_retried[item.id] then
+        is_retried[item.id], message, code = context.node.jobs:retry(args.queue, item.id)
+        if not is_retried[item.id] and code ~= "ENOTFOUND" then return nil, message, code end
+        count = count + (is_retried[item.id] and 1 or 0)
+      end
+    end
+  until #list < LISTED_MAX or count == count_before
   return { value = { retried = count }, text = ("queued %d jobs for retry\n"):format(count) }
 end
 

@@ -1,6 +1,7 @@
 -- Commands about streams: what there is, how far consumers are, messages read again.
 
 local read_all <const> = require "mycorrizal.command.read_stream"
+local system_state <const> = require "mycorrizal.access.system_state"
 local task <const> = require "mycorrizal.task"
 
 local FENCE <const> = require("mycorrizal.command.flags").fence
@@ -32,6 +33,7 @@ local function list(context)
     local row = by_name[name]
     if not row then
       row = { name = name, partitions = 0, messages = 0, bytes = 0, stored = 0, last = 0, groups = #part.groups }
+      row.internal = system_state.is_internal(name)
       by_name[name], rows[#rows + 1] = row, row
     end
     row.partitions = row.partitions + 1
@@ -47,16 +49,19 @@ local function list(context)
 end
 
 local function consumers(context, args)
-  local rows = {}
+  local rows, total_lags = {}, {}
   local ok, message, code = each_part(context, args.stream, function(name, part)
     for _, group in ipairs(part.groups) do ---@cast group table<string, any>
       group.stream, group.partition, group.group = name, part.partition, group.name
       group.id = ("%s/%s/%d"):format(name, group.name, part.partition)
+      group.last, group.internal = part.last, system_state.is_internal(name)
       group.members = table.concat(group.members, ",")
       rows[#rows + 1] = group
+      total_lags[name .. "/" .. group.name] = (total_lags[name .. "/" .. group.name] or 0) + group.lag
     end
   end)
   if not ok then return nil, message, code end
+  for _, row in ipairs(rows) do row.total_lag = total_lags[row.stream .. "/" .. row.name] end
   return {
     value = rows,
     columns = { "stream", "group", "partition", "floor", "lag", "given", "waiting", "dead", "failures", "members" },

@@ -1,5 +1,5 @@
--- Describes the partitions of a stream without their consumer groups. Unlike stream:info(), the cost does not depend on
--- the number of groups.
+-- Requests to single partitions of a stream. Unlike that of stream:info(), their cost does not depend on the number of
+-- consumer groups.
 
 local core <const> = require "mycorrizal.core"
 local msgpack <const> = require "mycorrizal.msgpack"
@@ -38,6 +38,18 @@ function M.describe_all(stream)
     if not partitions[i] then return nil, message, code end
   end
   return partitions
+end
+
+--- Makes a consumer group continue at an offset. Fails with ENOTFOUND if the partition does not have the group.
+---@param stream table A myco.stream, whose private handle is used.
+---@param group string
+---@param partition integer
+---@param offset integer
+---@return true?
+---@return string? message
+---@return string? code
+function M.seek_group(stream, group, partition, offset)
+  return task.await(core.stream_seek, stream.handle, group, partition, offset, 0)
 end
 
 return M

@@ -58,6 +58,7 @@ return {
       last = "integer?: The offset of the stream's newest message.",
       groups = "integer?: The number of consumer groups that read the stream.",
       since_ms = "integer?: The time of the stream's oldest message, in Unix milliseconds.",
+      internal = "boolean?: Whether the cluster uses the stream for its own state.",
     },
     Consumer = {
       "A consumer group's progress in one partition of a stream.",
@@ -66,11 +67,26 @@ return {
       floor = "integer: The offset up to which the consumer group has finished processing all messages.",
       given = "integer?", held = "integer?", waiting = "integer?", failures = "integer?", dead = "integer?",
       reached = "integer?", open = "integer?", retried = "integer?", owner = "integer?",
+      last = "integer?: The offset of the partition's newest message.",
+      total_lag = "integer?: The group's lag in all partitions together.",
+      internal = "boolean?: Whether the cluster uses the stream for its own state.",
     },
     Message = {
       "A message of a stream.",
       offset = "integer", partition = "integer", time_ms = "integer", subject = "Text", data = "any", key = "Text?",
-      id = "Text?", headers = "map<Text>?",
+      id = "Text?", headers = "map<Text>?", size = "integer?: The size of the stored data, in bytes.",
+      type = "string?: `string` if the data is a byte string. Otherwise the type of its Lua value, such as `table`.",
+    },
+    MessagePage = {
+      "A page of a stream's messages, in the order in which they were read.",
+      messages = "Message[]", start = "string: The cursor at which the page began.",
+      next = "string: The cursor at which the page ended.",
+      more = "boolean: Whether further messages follow. They may or may not match the filters.",
+      examined = "integer: The number of messages that were compared with the filters.",
+    },
+    GroupPosition = {
+      "The position of a consumer group in one partition.",
+      partition = "integer", offset = "integer: The offset at which the group continues.",
     },
     DeadLetter = {
       "A dead letter: a message that a consumer group failed to process and no longer retries.",
@@ -136,6 +152,8 @@ return {
     ["GET /streams/:stream/consumers"] = "Consumer[]",
     ["GET /consumers"] = "Consumer[]|page<Consumer>: All consumers, or one page of them if the request has a paging "
       .. "or filter parameter.",
+    ["POST /streams/:stream/seek"] = "GroupPosition[]",
+    ["GET /streams/:stream/browse"] = "MessagePage",
     ["GET /streams/:stream/messages"] = "Message[]",
     ["POST /streams/:stream/messages"] = {
       "The message was stored in the stream.", offset = "integer", partition = "integer",

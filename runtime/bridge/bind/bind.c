@@ -313,11 +313,11 @@ static int hash_to_hex(lua_State *L)
     return 1;
 }
 
-/* check_subject(subject): returns true if it is valid for a message, or nil and the reason. */
+/* check_subject(subject, is_pattern): returns true if it is valid, or nil and the reason. */
 static int check_subject(lua_State *L)
 {
     struct myco_err err;
-    if (myco_subject_check(myco_str(luaL_checkstring(L, 1)), false, &err)) {
+    if (myco_subject_check(myco_str(luaL_checkstring(L, 1)), lua_toboolean(L, 2), &err)) {
         lua_pushnil(L);
         lua_pushstring(L, err.message);
         return 2;

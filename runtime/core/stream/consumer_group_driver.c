@@ -195,6 +195,7 @@ void core_group_seek(struct core_group *group, uint64_t offset)
     if (ack_floor > partition->last) ack_floor = partition->last;
     core_waiter_cancel_wait(&partition->wakeups, &group->waiter);
     myco_group_seek(group->state, ack_floor);
+    group->was_moved = true;
     if (ack_floor < group->ack_floor) group->ack_floor = ack_floor;
     if (ack_floor < group->pending_ack_floor) group->pending_ack_floor = ack_floor;
     core_release_queue_unneeded(partition, partition->first, ack_floor);
@@ -423,13 +424,14 @@ uint32_t core_group_deliver_page(struct core_group *group, uint64_t id, uint32_t
 
 /* Returns whether an acknowledgement is valid. Most groups accept any offset, because a new primary
  * does not know what was delivered. Groups with `is_relayed` or `owner` check it: their clients can
- * outlive a seek, the group or the stream, so the offset may now mean another message. */
+ * outlive a seek, the group or the stream, so the offset may now mean another message. So does a
+ * moved group, in which a late acknowledgement would skip a message that is to be repeated. */
 static bool accepts_ack(const struct core_group *group, uint64_t offset)
 {
     const struct myco_group *state = group->state;
     const struct myco_group_options *options = myco_group_options(state);
-    if ((!options->is_relayed && !options->owner) || myco_group_awaits_ack(state, offset))
-        return true;
+    bool is_checked = options->is_relayed || options->owner || group->was_moved;
+    if (!is_checked || myco_group_awaits_ack(state, offset)) return true;
     if (myco_group_needs_message(state, offset)) return false;
     /* A keep=queue stream can hold messages that this group does not need: those that ran out of
      * attempts, and those meant for other groups. Accept acks only for the former. */

@@ -135,6 +135,7 @@ struct core_group {
     uint64_t dropped_unacked_count;
     /* Unacked messages dropped since a fetch reply last reported them. */
     uint64_t unreported_missed;
+    bool was_moved; /* Its members may still hold messages from before a seek. */
     char name[MYCO_STATE_NAME_MAX + 1];
 };
 

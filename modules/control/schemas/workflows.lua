@@ -105,6 +105,7 @@ return {
       "A published version of a workflow.",
       name = "string", version = "integer", file = "Text", time_ms = "number", author = "string?", note = "Text?",
       source = "Text?: The text of the workflow definition. Only GET /definitions/{name} returns this field.",
+      active = "Publication?: Present if this version was rolled back automatically. It is the version that runs.",
       warnings = WARNINGS_FIELD,
       would_be_refused = "string?: Present if the author no longer has the permissions that this version needs. The "
         .. "text explains what is missing.",

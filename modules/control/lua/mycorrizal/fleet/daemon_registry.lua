@@ -152,6 +152,17 @@ function Fleet:retry_rollout(name, options)
   return rollout
 end
 
+--- Returns the version that the daemons run because the rollout of `publication` was rolled back, or else nil.
+---@param publication myco.workflow.publication
+---@return myco.workflow.publication?
+---@return string? message
+---@return string? code
+function Fleet:restored_version(publication)
+  local rollout <const>, message <const>, code <const> = self.septum:get("rollout " .. publication.name)
+  if not rollout and code then return nil, message, code end
+  return rollout and rollout.state == "back" and rollout.version == publication.version and rollout.before or nil
+end
+
 --- Returns the rollouts of the current versions, sorted by workflow name.
 ---@return { name: string, rollout: myco.rollout }[]
 function Fleet:rollouts()

@@ -117,6 +117,14 @@ local function list_versions(published, _, args)
   return to_table_result(versions)
 end
 
+-- Returns the earlier version that runs instead of the newest one, if the newest one's rollout was rolled back.
+local function version_running_instead(context, newest)
+  if not newest.rolls_out then return nil end
+  local registry <const>, message <const>, code <const> = daemon_registry.open(context.node)
+  if not registry then return nil, message, code end
+  return registry:restored_version(newest)
+end
+
 local function show_source(published, context, args)
   local version = args.version and math.tointeger(tonumber(args.version))
   if args.version and not version then
@@ -126,6 +134,13 @@ local function show_source(published, context, args)
   if not publication then return nil, message, code end
   local value = summarize(publication)
   value.source = inline_secrets.visible_source(context, publication)
+  local restored
+  if not version then restored, message, code = version_running_instead(context, publication) end
+  if message then return nil, message, code end
+  if restored then
+    value.active = summarize(restored)
+    value.active.source = inline_secrets.visible_source(context, restored)
+  end
   return { value = value, bytes = value.source }
 end
 

@@ -71,7 +71,7 @@ end
 ---@return string? message
 ---@return string? code
 function SessionStore:create_bootstrap_token()
-  if self.node.access:is_secured() then return nil end
+  if self.node.access:has_users() then return nil end
   local septum, message, code = open_septum(self)
   if not septum then return nil, message, code end
   local token = access.new_secret()
@@ -82,7 +82,7 @@ function SessionStore:create_bootstrap_token()
 end
 
 local function redeem_initial_admin_token(self, credential)
-  if self.node.access:is_secured() then return nil end
+  if self.node.access:has_users() then return nil end
   local septum <const>, digest <const> = open_septum(self), core.digest(credential)
   if not septum then return nil end
   for _, member in ipairs(self.node:inspect "members" or {}) do
@@ -144,7 +144,7 @@ local function authenticate_session(self, request, client)
   session, message, code = septum:get("session/" .. core.digest(session_secret))
   if not session and code then return nil, error_response.new(code, message) end
   local access_control = self.node.access
-  if not session or session.is_first and access_control:is_secured()
+  if not session or session.is_first and access_control:has_users()
       or session.since ~= access_control:since(session.name) then
     return nil, unauthorized_response("the session has expired or was revoked: sign in again", "EDENIED")
   end

@@ -41,7 +41,7 @@ local function user_routes(node, sessions, calls)
   local function sign_in_state(request)
     local user, error_reply = sessions:authenticate(request)
     if error_reply and error_reply.status ~= 401 then return error_reply end
-    local has_users <const> = node.access:is_secured()
+    local has_users <const> = node.access:has_users()
     return json_response {
       signed_in = user ~= nil, has_users = has_users, node = not has_users and node.name or nil,
       oidc_url = sessions.single_sign_on and sessions.single_sign_on.url,

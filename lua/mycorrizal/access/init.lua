@@ -47,7 +47,7 @@ local BUILT_IN <const> = {
 ---@field node myco.node
 ---@field revocation myco.revocation
 ---@field private known boolean? this node knows who may do what
----@field private secured boolean? the cluster has certificates or a user
+---@field private restricted boolean? the cluster has or had a user, or was restored without its users
 ---@field private documents table<string, table> users and roles, as last read
 ---@field private certified boolean?
 ---@field private unsaid integer? who may do what is still to be said: version of the document that notes it
@@ -60,17 +60,17 @@ Access.__index = Access
 
 local function read(self)
   local agreed = self.node:inspect("access") or { documents = {}, secured = true, known = false }
-  local documents, secured, revoked = {}, agreed.secured, {}
+  local documents, restricted, revoked = {}, false, {}
   self.certified, self.known, self.unsaid = agreed.secured, agreed.known, nil
   for _, item in ipairs(agreed.documents) do
     local node = item.name:match("^revoked/(.+)$")
     if node then revoked[node] = item end
-    if item.name == "unknown" then self.unsaid, secured = item.version, true end
+    if item.name == "unknown" then self.unsaid, restricted = item.version, true end
     local document = item.document ~= "" and msgpack.unpack(item.document)
     if type(document) == "table" then documents[item.name] = { version = item.version, document = document } end
-    secured = secured or item.name:find("^user/") ~= nil
+    restricted = restricted or item.name:find("^user/") ~= nil
   end
-  return documents, secured, revoked
+  return documents, restricted, revoked
 end
 
 local function current_policy(self)
@@ -83,7 +83,7 @@ end
 local function refresh(self)
   local version = core.access_version(self.node.handle)
   if version == self.version then return end
-  self.documents, self.secured, self.revoked = read(self)
+  self.documents, self.restricted, self.revoked = read(self)
   self.policy, self.version, self.rights = current_policy(self), version, {}
 end
 
@@ -139,12 +139,19 @@ local function rights_of(self, name)
   return compiled
 end
 
+--- Returns false only if this node knows that the cluster has no users yet.
+---@return boolean
+function Access:has_users()
+  refresh(self)
+  return self.restricted or not self.known
+end
+
 --- Whether those who come over the network must say who they are: with TLS, once there is a user, and as long as this
 --- node does not know whether there is one.
 ---@return boolean
 function Access:is_secured()
   refresh(self)
-  return self.secured or not self.known
+  return self.certified or self.restricted or not self.known
 end
 
 local function decide(self, who, system, method, name, group)

@@ -3,6 +3,7 @@
 package.path = "./?.lua;scripts/bench/?.lua;" .. package.path
 
 local bulk <const> = require "redis_bulk"
+local expiry <const> = require "redis_expiry"
 local memory <const> = require "redis_memory"
 local report <const> = require "redis_report"
 local throughput <const> = require "redis_throughput"
@@ -14,6 +15,7 @@ local SECTIONS <const> = {
   { name = "strings", run = throughput.strings, rounds = 5 },
   { name = "durable", run = throughput.durable, rounds = 5 },
   { name = "bulk", run = bulk.run, rounds = 5 },
+  { name = "expiry", run = expiry.run, rounds = 3 },
   { name = "memory", run = memory.run, rounds = 3 },
 }
 

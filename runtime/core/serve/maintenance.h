@@ -2,20 +2,16 @@
 #pragma once
 
 #include "core/context.h"
+#include "core/serve/expiry_index.h"
 
 /* A primary's incremental scan for expired keys. Times use the clock of the shard's log. */
 struct core_expiry_sweep {
     struct myco_list link;  /* In core_table_maintenance.sweep_queue. */
     uint64_t primary_epoch; /* The primary's epoch when the sweep began. 0 restarts the sweep. */
     uint64_t idle_ms;       /* The septum's idle timeout. */
-    uint64_t earliest_expiry_ms; /* No key expires before this time. */
-    /* Becomes earliest_expiry_ms when the current scan of the table ends. */
-    uint64_t earliest_expiry_in_pass_ms;
-    uint64_t scan_cursor;
-    /* The position of the key passed to core_expire_key_soon(), or 0. */
-    uint64_t expire_soon_cursor;
-    uint64_t buckets_due;
-    uint64_t written_bytes; /* The bytes of expiring keys written since the last tick. */
+    struct core_expiry_index index;
+    uint64_t horizon_ms; /* The sweep scans the ranges that were due at this time. */
+    uint64_t retry_ms;   /* Until this time, the index omits some keys that have already expired. */
     /* Expiring keys written since the last batch of deletions began. */
     uint64_t expiring_keys_written;
     uint64_t batch_deletions_left; /* Expired keys that may be deleted before awaiting a commit. */

@@ -1,10 +1,8 @@
 /* Deletes expired data: keys and hash fields past their TTL, and keys past a septum's idle timeout.
  * Only the primary does so, through its log, so that all replicas agree.
  *
- * Each scan of a table finds the earliest expiry, and the next scan waits until then. Its pace:
- *   - Every tick scans a few buckets, so that each scan ends.
- *   - Writes speed it up: one full scan for each quarter of the table's bytes that is rewritten.
- *   - It continues without a pause while over a tenth of what it sees has expired.
+ * Each tick starts a sweep of those ranges of the table that are due (expiry_index.h). The delay of
+ * a deletion and its cost therefore do not depend on the size of the table.
  *
  * The work is done in short steps, one per loop iteration. Each batch of deletions waits for the
  * commit of the previous one, so that they never fill the shard's write queue. Steps and batches
@@ -18,16 +16,9 @@
 #include "store/table_lookup.h"
 #include "store/table_scan.h"
 
-#define BUCKETS_PER_TICK_MIN 16
-#define BUCKETS_PER_TICK_MAX 2048
-#define TICKS_PER_SWEEP      1200 /* The target time for one sweep of the table: one minute. */
-/* A table scan takes 10 s, as Redis clients await expiry events. */
-#define REDIS_SWEEP_TICKS               200
-#define EXPIRY_SWEEPS_PER_TABLE_REWRITE 4
-#define EXPIRED_FRACTION_DIVISOR        10
-#define BUCKETS_PER_EXPIRY_SAMPLE       64
 /* The work budget of one expiry step. A bucket visit costs 1. */
 #define STEP_WORK_BUDGET          2048
+#define TURN_WORK_BUDGET          256 /* The share of a step after which the next replica gets a turn. */
 #define DELETE_WORK_COST          4
 #define BUDGET_PER_EXPIRING_WRITE 16
 #define EXPIRY_BATCH_MIN          2048
@@ -35,6 +26,8 @@
 #define HASH_FIELDS_PER_STEP      1024 /* Hash fields that one step drops. */
 /* This many bytes of edits count as one field in HASH_FIELDS_PER_STEP. */
 #define EDIT_BYTES_PER_FIELD 64
+/* Limits the rate at which ranges are scanned again while their keys await write-behind. */
+#define RETRY_BUCKETS_PER_MS 32
 #define IDLE_SLACK_MS        1000 /* A margin, because idle time is recorded in whole seconds. */
 
 static bool is_serving(const struct core_replica *replica)
@@ -52,7 +45,8 @@ struct sweep_sample {
     struct core_replica *replica;
     uint64_t now_ms;
     struct myco_buf keys; /* The table must not change during a walk, so deletions come after it. */
-    size_t seen_count, expired_count;
+    size_t expired_count;
+    uint64_t next_due_ms;         /* When the range must be scanned again. */
     uint64_t dropped_field_count; /* Hash fields that were dropped. */
     bool has_expired_fields;      /* A hash still has expired fields. */
 };
@@ -73,18 +67,29 @@ static uint64_t deadline_ms(const struct sweep_sample *sample, const struct myco
     return min_u64(due_ms, last_used_ms + replica->expiry.idle_ms + IDLE_SLACK_MS);
 }
 
-/* Collects the key if it has expired. It still counts as due, so a failed deletion is retried. */
+/* Makes the sweep return to the range, which still has an expired key. */
+static void retry_after(struct sweep_sample *sample, uint64_t delay_ms)
+{
+    struct core_expiry_sweep *expiry = &sample->replica->expiry;
+    uint64_t retry_ms = sample->now_ms + 1 + delay_ms;
+    sample->next_due_ms = min_u64(sample->next_due_ms, retry_ms);
+    if (expiry->retry_ms < retry_ms) expiry->retry_ms = retry_ms;
+}
+
 static bool collect_expired(const struct myco_table_item *item, void *data)
 {
     struct sweep_sample *sample = data;
-    struct core_expiry_sweep *expiry = &sample->replica->expiry;
     uint64_t key_deadline = deadline_ms(sample, item);
     uint64_t due_ms = min_u64(key_deadline, myco_hash_next_expiry(item->container));
-    expiry->earliest_expiry_in_pass_ms = min_u64(expiry->earliest_expiry_in_pass_ms, due_ms);
-    sample->seen_count++;
-    if (due_ms > sample->now_ms) return true;
-    if (key_deadline <= sample->now_ms && core_backlog_is_unwritten(sample->replica, item))
+    if (due_ms > sample->now_ms) {
+        sample->next_due_ms = min_u64(sample->next_due_ms, due_ms);
         return true;
+    }
+    if (key_deadline <= sample->now_ms && core_backlog_is_unwritten(sample->replica, item)) {
+        const struct myco_table *table = myco_shard_table(sample->replica->shard);
+        retry_after(sample, myco_table_bucket_count(table) / RETRY_BUCKETS_PER_MS);
+        return true;
+    }
     sample->expired_count++;
     myco_buf_slice(&sample->keys, item->key);
     myco_buf_u64(&sample->keys, item->version);
@@ -157,17 +162,22 @@ static bool delete_expired(struct sweep_sample *sample)
     if (sample->keys.failed) return false;
     while (myco_read_left(&in)) {
         struct myco_slice key = myco_read_slice(&in);
-        uint64_t version = myco_read_u64(&in);
+        uint64_t version = myco_read_u64(&in), offset = myco_shard_last_offset(replica->shard);
         enum expiry_cause cause = (enum expiry_cause)myco_read_u8(&in);
         if (cause == BY_FIELD_TTL) {
             if (drop_expired_fields(sample, key)) return false;
+            retry_after(sample, 0); /* The next scan finds the expiry of the remaining fields. */
             continue;
         }
         struct myco_table_item latest;
         myco_shard_find_latest(replica->shard, key, &latest);
-        if (latest.version != version) continue; /* A newer write awaits its commit. */
-        if (log_expiry(replica, key, sample->now_ms, cause == BY_TTL ? 0 : version)) return false;
-        spend_deletions(replica, 1);
+        if (latest.version == version && /* Otherwise, a newer write awaits its commit. */
+            log_expiry(replica, key, sample->now_ms, cause == BY_TTL ? 0 : version))
+            return false;
+        if (myco_shard_last_offset(replica->shard) > offset)
+            spend_deletions(replica, 1);
+        else
+            retry_after(sample, 0);
     }
     return true;
 }
@@ -183,40 +193,47 @@ static bool has_quota_left(struct core_replica *replica)
     return true;
 }
 
-static void advance_sweep(const struct sweep_sample *sample, uint64_t cursor, uint64_t buckets)
+static bool has_due_range(const struct core_expiry_sweep *expiry)
 {
-    struct core_expiry_sweep *sweep = &sample->replica->expiry;
-    sweep->scan_cursor = cursor;
-    sweep->expire_soon_cursor = 0;
-    sweep->buckets_due -= buckets;
-    if (sample->expired_count * EXPIRED_FRACTION_DIVISOR > sample->seen_count &&
-        sweep->buckets_due < BUCKETS_PER_EXPIRY_SAMPLE)
-        sweep->buckets_due = BUCKETS_PER_EXPIRY_SAMPLE;
-    if (cursor) return;
-    sweep->earliest_expiry_ms = sweep->earliest_expiry_in_pass_ms;
-    sweep->earliest_expiry_in_pass_ms = UINT64_MAX;
-    sweep->buckets_due = 0;
+    return expiry->horizon_ms && expiry->index.earliest_ms <= expiry->horizon_ms;
 }
 
-/* Expires keys in a few buckets and returns the work done. A large hash takes several calls. */
-static uint64_t sweep_buckets(struct core_replica *replica)
+/* Expires the keys of the earliest range and returns the work done. A large hash takes several
+ * calls, between which the other due ranges get their turn. */
+static uint64_t sweep_range(struct sweep_sample *sample)
 {
+    struct core_replica *replica = sample->replica;
     struct core_expiry_sweep *expiry = &replica->expiry;
-    struct sweep_sample sample = {.replica = replica, .now_ms = core_expiry_now(replica)};
-    uint64_t swept_count = 0, buckets_max = min_u64(expiry->buckets_due, BUCKETS_PER_EXPIRY_SAMPLE);
+    struct core_expiry_range range = core_expiry_index_earliest(&expiry->index);
     const struct myco_table *table = myco_shard_table(replica->shard);
-    uint64_t cursor = expiry->scan_cursor;
-    if (expiry->expire_soon_cursor)
-        myco_table_scan_bucket(table, expiry->expire_soon_cursor, collect_expired, &sample);
+    uint64_t cursor = range.first, bucket_count = 0;
+    myco_buf_clear(&sample->keys);
+    *sample = (struct sweep_sample){.replica = replica,
+        .now_ms = sample->now_ms,
+        .keys = sample->keys,
+        .next_due_ms = UINT64_MAX};
     do {
-        cursor = myco_table_scan_bucket(table, cursor, collect_expired, &sample);
-    } while (++swept_count < buckets_max && cursor);
-    replica->core->serve->maintenance.swept_buckets += swept_count;
-    bool is_accepted = delete_expired(&sample);
-    if (!sample.has_expired_fields || !is_accepted) advance_sweep(&sample, cursor, swept_count);
-    if (!is_accepted) expiry->buckets_due = 0;
+        cursor = myco_table_scan_bucket(table, cursor, collect_expired, sample);
+        bucket_count++;
+    } while (cursor && cursor <= range.last);
+    replica->core->serve->maintenance.swept_buckets += bucket_count;
+    if (!delete_expired(sample))
+        expiry->horizon_ms = 0; /* The range stays due for the next tick. */
+    else
+        core_expiry_index_set(&expiry->index, range.first,
+            sample->has_expired_fields ? expiry->horizon_ms : sample->next_due_ms);
+    return bucket_count + DELETE_WORK_COST * (sample->expired_count + sample->dropped_field_count);
+}
+
+/* Gives a replica its turn, and returns the work done. */
+static uint64_t sweep_ranges(struct core_replica *replica)
+{
+    struct sweep_sample sample = {.replica = replica, .now_ms = core_expiry_now(replica)};
+    uint64_t work = 0;
+    replica->expiry.horizon_ms = min_u64(replica->expiry.horizon_ms, sample.now_ms);
+    while (work < TURN_WORK_BUDGET && has_due_range(&replica->expiry)) work += sweep_range(&sample);
     myco_buf_free(&sample.keys);
-    return swept_count + DELETE_WORK_COST * (sample.expired_count + sample.dropped_field_count);
+    return work;
 }
 
 /* Deletes expired keys, replica by replica. A blocked replica is requeued on a commit or tick. */
@@ -229,11 +246,11 @@ static void expiry_step(void *data)
     for (struct myco_list *link; cost_budget > 0 && (link = myco_list_pop(&state->sweep_queue));) {
         struct core_replica *replica = MYCO_CONTAINER(link, struct core_replica, expiry.link);
         if (!is_sweep_in_current_epoch(replica) || myco_shard_is_locked(replica->shard)) continue;
-        if (!replica->expiry.buckets_due || !core_write_buffer_close(replica) ||
+        if (!has_due_range(&replica->expiry) || !core_write_buffer_close(replica) ||
             !has_quota_left(replica))
             continue;
         if (myco_list_empty(link)) myco_list_append(&state->sweep_queue, link);
-        cost_budget -= min_u64(cost_budget, sweep_buckets(replica));
+        cost_budget -= min_u64(cost_budget, sweep_ranges(replica));
     }
     if (!myco_list_empty(&state->sweep_queue))
         myco_defer(core->env, &state->deferred_expiry_sweep, expiry_step, core);
@@ -250,8 +267,8 @@ static void schedule_sweep(struct core_replica *replica)
 
 void core_expire_key_soon(struct core_replica *replica, struct myco_slice key)
 {
-    replica->expiry.expire_soon_cursor = myco_table_walk_position(key);
-    if (!replica->expiry.buckets_due) replica->expiry.buckets_due = 1;
+    core_expiry_index_add(&replica->expiry.index, myco_table_walk_position(key), 0);
+    replica->expiry.horizon_ms = core_expiry_now(replica);
     schedule_sweep(replica);
 }
 
@@ -270,8 +287,11 @@ int core_drop_expired_hash_fields(struct core_replica *replica, struct myco_slic
 
 bool core_expire_is_due(const struct core_replica *replica)
 {
-    return myco_table_has_ttls(myco_shard_table(replica->shard)) &&
-           core_expire_delay_ms(replica) == 0;
+    if (!myco_table_has_ttls(myco_shard_table(replica->shard)) || !is_serving(replica))
+        return false;
+    return core_expire_delay_ms(replica) == 0 ||
+           myco_shard_applied_offset(replica->shard) < replica->expiry.batch_offset ||
+           core_expiry_now(replica) < replica->expiry.retry_ms;
 }
 
 /* Returns whether write-behind has yet to save the entry, which decides if expiry deletes a row. */
@@ -309,7 +329,8 @@ static bool has_expirable_keys(const struct core_replica *replica)
 void core_expire_reset(struct core_replica *replica)
 {
     myco_list_remove(&replica->expiry.link);
-    replica->expiry = (struct core_expiry_sweep){.earliest_expiry_in_pass_ms = UINT64_MAX};
+    core_expiry_index_free(&replica->expiry.index);
+    replica->expiry = (struct core_expiry_sweep){0};
     myco_list_init(&replica->expiry.link);
 }
 
@@ -317,29 +338,22 @@ uint64_t core_expire_delay_ms(const struct core_replica *replica)
 {
     if (!is_serving(replica)) return UINT64_MAX;
     if (!is_sweep_in_current_epoch(replica)) return 0;
-    if (!has_expirable_keys(replica) || replica->expiry.earliest_expiry_ms == UINT64_MAX)
-        return UINT64_MAX;
-    return replica->expiry.earliest_expiry_ms -
-           min_u64(replica->expiry.earliest_expiry_ms, core_expiry_now(replica));
+    uint64_t earliest_ms = replica->expiry.index.earliest_ms;
+    if (!has_expirable_keys(replica) || earliest_ms == UINT64_MAX) return UINT64_MAX;
+    return earliest_ms - min_u64(earliest_ms, core_expiry_now(replica));
 }
 
-static uint64_t buckets_per_tick(
-    const struct core_replica *replica, const struct myco_septum_options *options)
+static void resize_index(struct core_replica *replica)
 {
     const struct myco_table *table = myco_shard_table(replica->shard);
-    uint64_t bucket_count = myco_table_bucket_count(table);
-    uint64_t ticks =
-        options->has_collections && options->shard_count == 1 ? REDIS_SWEEP_TICKS : TICKS_PER_SWEEP;
-    uint64_t bucket_bytes = myco_table_bytes(table) / (bucket_count + 1) + 1;
-    return BUCKETS_PER_TICK_MIN + min_u64(bucket_count / ticks, BUCKETS_PER_TICK_MAX) +
-           EXPIRY_SWEEPS_PER_TABLE_REWRITE * replica->expiry.written_bytes / bucket_bytes;
+    core_expiry_index_resize(&replica->expiry.index, myco_table_bucket_count(table));
 }
 
 void core_expire_tick(struct core_replica *replica)
 {
     struct core_expiry_sweep *expiry = &replica->expiry;
     if (core_expire_delay_ms(replica) > 0) {
-        expiry->written_bytes = expiry->expiring_keys_written = 0;
+        expiry->expiring_keys_written = 0;
         return;
     }
     const struct myco_septum_record *septum = core_septum_of(replica);
@@ -348,13 +362,13 @@ void core_expire_tick(struct core_replica *replica)
         core_expire_reset(replica);
         expiry->primary_epoch = myco_shard_replica_set(replica->shard)->epoch;
         expiry->idle_ms = core_idle_limit_ms(&septum->options);
+        if (!has_expirable_keys(replica)) {
+            core_expiry_index_set(&expiry->index, 0, UINT64_MAX); /* Skips the first scan. */
+            return;
+        }
     }
-    if (!has_expirable_keys(replica)) {
-        expiry->earliest_expiry_ms = UINT64_MAX; /* Nothing can expire, so skip the table scan. */
-        return;
-    }
-    expiry->buckets_due += buckets_per_tick(replica, &septum->options);
-    expiry->written_bytes = 0;
+    resize_index(replica);
+    expiry->horizon_ms = core_expiry_now(replica);
     schedule_sweep(replica);
 }
 
@@ -373,15 +387,14 @@ void core_expire_on_commit(struct core_replica *replica, const struct myco_write
 {
     struct core_expiry_sweep *expiry = &replica->expiry;
     if (!expiry->primary_epoch) return;
-    if (expiry->buckets_due && myco_shard_applied_offset(replica->shard) >= expiry->batch_offset)
+    if (has_due_range(expiry) && myco_shard_applied_offset(replica->shard) >= expiry->batch_offset)
         schedule_sweep(replica);
     uint64_t due_ms = earliest_expiry(replica, write);
     if (write->op == MYCO_OP_DEL || (due_ms == UINT64_MAX && !expiry->idle_ms)) return;
     if (expiry->idle_ms) due_ms = min_u64(due_ms, core_expiry_now(replica) + expiry->idle_ms);
-    expiry->earliest_expiry_ms = min_u64(expiry->earliest_expiry_ms, due_ms);
-    expiry->earliest_expiry_in_pass_ms = min_u64(expiry->earliest_expiry_in_pass_ms, due_ms);
-    expiry->written_bytes += myco_table_entry_size(
-        myco_shard_table(replica->shard), write->key.size, write->value.size, write->expires_ms);
+    if (due_ms < expiry->index.earliest_ms) replica->core->ticks_to_skip = 0;
+    resize_index(replica);
+    core_expiry_index_add(&expiry->index, myco_table_walk_position(write->key), due_ms);
     expiry->expiring_keys_written++;
     replica->core->serve->maintenance.expiring_writes++;
 }

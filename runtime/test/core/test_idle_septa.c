@@ -139,6 +139,40 @@ static void expiry_keeps_pace(void)
     ok(most <= 4000, "at most 2,000 live keys take %zu entries", most);
 }
 
+static size_t primary_keys(uint64_t septum)
+{
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        struct core_replica *replica = core_replica_find(trio.nodes[i].core, septum, 0);
+        if (replica && myco_shard_is_serving(replica->shard))
+            return myco_table_count(myco_shard_table(replica->shard));
+    }
+    return SIZE_MAX;
+}
+
+static void expiry_is_prompt_in_large_tables(void)
+{
+    enum { OTHERS = 60000, ROUNDS = 20 };
+    uint64_t septum = create("sessions", "kind=durable replicas=2 hyphae=1");
+    put(septum, 0, OTHERS / 2, 0);
+    put(septum, OTHERS / 2, OTHERS / 2, 3600000);
+    uint64_t swept_before = measure().swept_buckets;
+    uint64_t delay_max_ms = 0;
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        uint64_t ttl_ms = round % 2 ? 10 : 7000;      /* The replicas become inactive before 7 s. */
+        myco_sim_run_for(trio.sim, 500 + 37 * round); /* Varies the phase of the idle ticks. */
+        put(septum, OTHERS + round, 1, ttl_ms);
+        myco_sim_run_for(trio.sim, ttl_ms);
+        uint64_t delay_ms = 0;
+        for (; primary_keys(septum) > OTHERS && delay_ms < 1000; delay_ms += 10)
+            myco_sim_run_for(trio.sim, 10);
+        if (delay_ms > delay_max_ms) delay_max_ms = delay_ms;
+    }
+    ok(delay_max_ms <= 100, "a key among many others is deleted within %u ms of its expiry",
+        (unsigned)delay_max_ms);
+    uint64_t swept = measure().swept_buckets - swept_before;
+    ok(swept <= 8 * ROUNDS, "each expiry scans a few buckets (%u in all)", (unsigned)swept);
+}
+
 static void replicas_return_memory(void)
 {
     uint64_t septum = create("sparse", "kind=durable replicas=2 hyphae=1");
@@ -357,6 +391,7 @@ int main(void)
     inactive_copies_expire_keys();
     expiry_keeps_pace();
     replicas_return_memory();
+    expiry_is_prompt_in_large_tables();
     large_tables_are_read_in_steps();
     large_queues_are_read_in_steps();
     large_partitions_are_recounted_in_steps();

@@ -117,6 +117,7 @@ function info_sections.memory(self)
     { "used_memory", used_bytes }, { "used_memory_human", format_bytes(used_bytes) },
     { "used_memory_rss", resident_bytes }, { "used_memory_rss_human", format_bytes(resident_bytes) },
     { "used_memory_peak", self.peak_bytes }, { "used_memory_peak_human", format_bytes(self.peak_bytes) },
+    { "used_memory_peak_perc", ("%.2f%%"):format(100 * used_bytes / math.max(self.peak_bytes, 1)) },
     { "used_memory_dataset", metrics.mycorrizal_data_bytes }, { "maxmemory", limit },
     { "maxmemory_human", format_bytes(limit) }, { "maxmemory_policy", M.eviction_policy(self) },
     { "mem_fragmentation_ratio", ("%.2f"):format(resident_bytes / math.max(used_bytes, 1)) },

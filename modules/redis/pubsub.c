@@ -236,7 +236,8 @@ static void handle_pubsub(
     struct redis_connection *connection, const struct myco_slice *arguments, uint32_t count)
 {
     const struct redis_server *server = connection->server;
-    int rc = server->calls->pubsub(server->node, arguments, count, on_pubsub_reply, connection);
+    int rc = (server->options.is_cluster ? server->calls->pubsub_local : server->calls->pubsub)(
+        server->node, arguments, count, on_pubsub_reply, connection);
     if (rc) myco_resp_error(&connection->out, "ERR %s", server->calls->last_error(rc)->message);
 }
 

@@ -41,6 +41,7 @@
     X(redis_placement, myco_redis_placement)                                                       \
     X(redis_peek, myco_redis_peek)                                                                 \
     X(count_receivers, myco_redis_receivers)                                                       \
+    X(pubsub_local, myco_redis_pubsub_local)                                                       \
     X(pubsub, myco_redis_pubsub)                                                                   \
     X(is_swapped, myco_redis_swapped)
 

@@ -117,6 +117,10 @@ MYCO_API size_t myco_redis_receivers(struct myco *node, struct myco_slice channe
 MYCO_API int myco_redis_pubsub(struct myco *node, const struct myco_slice *arguments, size_t count,
     myco_result_cb cb, void *data);
 
+/* Like myco_redis_pubsub(), but covers only the clients of this node, as in a Redis Cluster. */
+MYCO_API int myco_redis_pubsub_local(struct myco *node, const struct myco_slice *arguments,
+    size_t count, myco_result_cb cb, void *data);
+
 #ifdef __cplusplus
 }
 #endif

@@ -45,6 +45,20 @@ describe("clients of a Redis Cluster", function()
     assert.equal("$-1", doors[owner]:ask("get", "123456789"))
     assert.matches("^%-ERR SELECT is not allowed", doors.a:ask("select", 1))
 
+    -- Clients add up the subscriber counts of all nodes, so each node reports only its own.
+    local subscriber <const> = resp.connect(at[other])
+    for _, command in ipairs { "subscribe", "psubscribe", "ssubscribe" } do subscriber:ask(command, "news") end
+    for name, client in pairs(doors) do
+      local count <const>, channels <const> = name == other and ":1" or ":0", name == other and '*["news"]' or "*[]"
+      assert.equal(('*["news" %s]'):format(count), client:ask("pubsub", "numsub", "news"))
+      assert.equal(('*["news" %s]'):format(count), client:ask("pubsub", "shardnumsub", "news"))
+      assert.equal(count, client:ask("pubsub", "numpat"))
+      assert.equal(channels, client:ask("pubsub", "channels"))
+      assert.equal(channels, client:ask("pubsub", "shardchannels"))
+    end
+    assert.equal(":0", doors[owner]:ask("eval", "return redis.call('pubsub', 'numpat')", 1, "123456789"))
+    subscriber:close()
+
     clients = helper.spawn({ node.out:match "%S+", "spec/redis/cluster.js", at[other]:match "%d+$" }, { talk = true })
     helper.wait_until("the clients", 60, function()
       assert.is_nil(clients.status, clients.err)

@@ -11,19 +11,25 @@
 #include "redis/engine/run.h"
 #include "stream/pubsub/queue_names.h"
 
+/* The nodes whose subscribers are counted. */
+struct scope {
+    const struct myco_bus *bus;
+    bool is_local; /* Only this node, instead of all connected nodes. */
+};
+
 /* Iterates over the subscriber counts that listeners have announced on a subject. */
 struct announcement_iter {
-    const struct myco_bus *bus;
+    struct scope scope;
     struct myco_buf queues, name;
     size_t offset;
     uint64_t count, name_size, name_hash;
     const char *name_piece;
 };
 
-static struct announcement_iter open_announcements(const struct myco_bus *bus, const char *subject)
+static struct announcement_iter open_announcements(struct scope scope, const char *subject)
 {
-    struct announcement_iter iter = {.bus = bus};
-    myco_bus_queue_names(bus, subject, &iter.queues);
+    struct announcement_iter iter = {.scope = scope};
+    myco_bus_queue_names(scope.bus, subject, scope.is_local, &iter.queues);
     return iter;
 }
 
@@ -92,7 +98,7 @@ static struct myco_slice decode_channel_name(struct announcement_iter *iter)
     uint64_t index;
     snprintf(
         subject, sizeof subject, REDIS_CHANNEL_NAME_PIECE_PREFIX "%016" PRIx64, iter->name_hash);
-    struct announcement_iter name_piece_iter = open_announcements(iter->bus, subject);
+    struct announcement_iter name_piece_iter = open_announcements(iter->scope, subject);
     for (const char *at; (at = next_queue_group_name(&name_piece_iter));)
         if (read_hex_field(&at, &index) && index < name->size)
             decode_hex_name_piece(name, index * REDIS_CHANNEL_NAME_PIECE_SIZE, at);
@@ -100,14 +106,14 @@ static struct myco_slice decode_channel_name(struct announcement_iter *iter)
     return myco_buf_as_slice(name);
 }
 
-static size_t count_subscribers(const struct myco_bus *bus, struct myco_slice name, bool is_sharded)
+static size_t count_subscribers(struct scope scope, struct myco_slice name, bool is_sharded)
 {
     char subject[REDIS_COUNT_SUBJECT_SIZE];
     size_t subscriber_count = 0;
     snprintf(subject, sizeof subject, "%s%016" PRIx64,
         is_sharded ? REDIS_SHARD_COUNT_PREFIX : REDIS_CHANNEL_SUBSCRIBER_COUNT_PREFIX,
         myco_hash(name.data, name.size));
-    struct announcement_iter iter = open_announcements(bus, subject);
+    struct announcement_iter iter = open_announcements(scope, subject);
     while (next_announcement(&iter)) subscriber_count += iter.count;
     close_announcements(&iter);
     return subscriber_count;
@@ -115,9 +121,10 @@ static size_t count_subscribers(const struct myco_bus *bus, struct myco_slice na
 
 size_t redis_count_receivers(const struct myco_bus *bus, struct myco_slice channel, bool is_sharded)
 {
-    size_t receiver_count = count_subscribers(bus, channel, is_sharded);
+    struct scope scope = {bus, false};
+    size_t receiver_count = count_subscribers(scope, channel, is_sharded);
     if (is_sharded) return receiver_count;
-    struct announcement_iter iter = open_announcements(bus, REDIS_PATTERN_COUNT_SUBJECT);
+    struct announcement_iter iter = open_announcements(scope, REDIS_PATTERN_COUNT_SUBJECT);
     while (next_announcement(&iter))
         if (redis_glob_match(decode_channel_name(&iter), channel)) receiver_count += iter.count;
     close_announcements(&iter);
@@ -125,10 +132,10 @@ size_t redis_count_receivers(const struct myco_bus *bus, struct myco_slice chann
 }
 
 /* Returns how many distinct names match the pattern (NULL: all), and appends them to `names`. */
-static size_t list_names(const struct myco_bus *bus, const char *subject,
-    const struct myco_slice *pattern, struct myco_buf *names)
+static size_t list_names(struct scope scope, const char *subject, const struct myco_slice *pattern,
+    struct myco_buf *names)
 {
-    struct announcement_iter iter = open_announcements(bus, subject);
+    struct announcement_iter iter = open_announcements(scope, subject);
     struct myco_map seen_names = {0};
     size_t name_count = 0;
     while (next_announcement(&iter)) {
@@ -143,9 +150,10 @@ static size_t list_names(const struct myco_bus *bus, const char *subject,
     return name_count;
 }
 
-void redis_write_pubsub_reply(const struct myco_bus *bus, const struct myco_slice *arguments,
-    size_t count, struct myco_buf *out)
+void redis_write_pubsub_reply(const struct myco_bus *bus, bool is_local,
+    const struct myco_slice *arguments, size_t count, struct myco_buf *out)
 {
+    struct scope scope = {bus, is_local};
     struct myco_slice subcommand = arguments[1];
     struct myco_buf names = {0};
     bool is_sharded =
@@ -154,16 +162,17 @@ void redis_write_pubsub_reply(const struct myco_bus *bus, const struct myco_slic
         count <= 3) {
         const char *subject =
             is_sharded ? REDIS_SHARD_COUNT_PREFIX : REDIS_CHANNEL_SUBSCRIBER_COUNT_PREFIX;
-        myco_resp_array(out, list_names(bus, subject, count == 3 ? &arguments[2] : NULL, &names));
+        myco_resp_array(out, list_names(scope, subject, count == 3 ? &arguments[2] : NULL, &names));
         myco_buf_bytes(out, names.data, names.size);
     } else if (redis_is_word(subcommand, "numsub") || redis_is_word(subcommand, "shardnumsub")) {
         myco_resp_array(out, 2 * (count - 2));
         for (size_t i = 2; i < count; i++) {
             myco_resp_bytes(out, arguments[i]);
-            myco_resp_integer(out, (int64_t)count_subscribers(bus, arguments[i], is_sharded));
+            myco_resp_integer(out, (int64_t)count_subscribers(scope, arguments[i], is_sharded));
         }
     } else if (redis_is_word(subcommand, "numpat") && count == 2) {
-        myco_resp_integer(out, (int64_t)list_names(bus, REDIS_PATTERN_COUNT_SUBJECT, NULL, &names));
+        myco_resp_integer(
+            out, (int64_t)list_names(scope, REDIS_PATTERN_COUNT_SUBJECT, NULL, &names));
     } else if (redis_is_word(subcommand, "help") && count == 2) {
         myco_resp_array(out, 4);
         myco_resp_text(out, "PUBSUB <subcommand> [<arg> ...]. Subcommands are:");
@@ -183,5 +192,6 @@ void redis_do_pubsub(struct redis_call *call)
     if (call->run->forbids_pubsub_command)
         myco_resp_error(call->out, "NOPERM 'pubsub' requires the permission cytoplasm:read:_redis");
     else
-        redis_write_pubsub_reply(call->run->host->bus, call->arguments, call->argc, call->out);
+        redis_write_pubsub_reply(call->run->host->bus, call->run->shard_count > 0, call->arguments,
+            call->argc, call->out);
 }

@@ -30,6 +30,7 @@ struct myco_bus;
 /* Returns how many clients in the cluster would receive a PUBLISH, or SPUBLISH if `is_sharded`. */
 size_t redis_count_receivers(
     const struct myco_bus *bus, struct myco_slice channel, bool is_sharded);
-/* Appends the reply to a PUBSUB command. There must be at least two `arguments`. */
-void redis_write_pubsub_reply(const struct myco_bus *bus, const struct myco_slice *arguments,
-    size_t count, struct myco_buf *out);
+/* Appends the reply to a PUBSUB command. There must be at least two `arguments`. If `is_local`, it
+ * covers only this node, because clients of a Redis Cluster add up the replies of all nodes. */
+void redis_write_pubsub_reply(const struct myco_bus *bus, bool is_local,
+    const struct myco_slice *arguments, size_t count, struct myco_buf *out);

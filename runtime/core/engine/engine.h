@@ -177,8 +177,8 @@ struct core_engine_ops {
 
     /* These implement myco_redis_receivers() and myco_redis_pubsub(). */
     size_t (*count_receivers)(const struct myco_bus *bus, struct myco_slice channel, bool of_shard);
-    void (*describe_subscribers)(const struct myco_bus *bus, const struct myco_slice *arguments,
-        size_t count, struct myco_buf *reply);
+    void (*describe_subscribers)(const struct myco_bus *bus, bool is_local,
+        const struct myco_slice *arguments, size_t count, struct myco_buf *reply);
 };
 
 /* Returns NULL if the engine was built for another library. Any thread may call it. */

@@ -69,8 +69,8 @@ size_t myco_redis_receivers(struct myco *node, struct myco_slice channel, bool i
     return engine ? engine->count_receivers(myco_core_bus(node->core), channel, is_shard) : 0;
 }
 
-int myco_redis_pubsub(struct myco *node, const struct myco_slice *arguments, size_t count,
-    myco_result_cb cb, void *data)
+static int run_pubsub(struct myco *node, bool is_local, const struct myco_slice *arguments,
+    size_t count, myco_result_cb cb, void *data)
 {
     struct myco_buf reply = {0};
     int rc = check_on_open_node_loop(node);
@@ -78,10 +78,22 @@ int myco_redis_pubsub(struct myco *node, const struct myco_slice *arguments, siz
     if (count < 2) return node_fail(MYCO_EINVAL, "PUBSUB requires a subcommand");
     const struct core_engine_ops *engine = core_redis_engine_load(node->core);
     if (!engine) return node_fail(MYCO_EUNAVAILABLE, "%s", core_redis_engine_error(node->core));
-    engine->describe_subscribers(myco_core_bus(node->core), arguments, count, &reply);
+    engine->describe_subscribers(myco_core_bus(node->core), is_local, arguments, count, &reply);
     rc = reply.failed ? node_fail(MYCO_ENOMEM, "not enough memory for the reply") : 0;
     if (!rc && cb)
         cb(&(struct myco_result){.message = "", .value = myco_buf_as_slice(&reply)}, data);
     myco_buf_free(&reply);
     return rc;
+}
+
+int myco_redis_pubsub(struct myco *node, const struct myco_slice *arguments, size_t count,
+    myco_result_cb cb, void *data)
+{
+    return run_pubsub(node, false, arguments, count, cb, data);
+}
+
+int myco_redis_pubsub_local(struct myco *node, const struct myco_slice *arguments, size_t count,
+    myco_result_cb cb, void *data)
+{
+    return run_pubsub(node, true, arguments, count, cb, data);
 }

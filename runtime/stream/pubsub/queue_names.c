@@ -8,6 +8,7 @@
 struct queue_search {
     struct myco_slice subject;
     bool is_prefix;
+    uint64_t node; /* The only node to list, or 0 for all. */
     struct myco_buf *names;
 };
 
@@ -36,16 +37,20 @@ static void on_subscription(void *value, void *data)
 
 static void on_listed_interest(const struct myco_bus_interest *interest, void *data)
 {
-    add_queue_if_match(data, interest->pattern, interest->queue);
+    struct queue_search *search = data;
+    if (!search->node || search->node == interest->node)
+        add_queue_if_match(search, interest->pattern, interest->queue);
 }
 
-void myco_bus_queue_names(const struct myco_bus *bus, const char *subject, struct myco_buf *names)
+void myco_bus_queue_names(
+    const struct myco_bus *bus, const char *subject, bool is_local, struct myco_buf *names)
 {
-    struct queue_search search = {myco_str(subject), subject[strlen(subject) - 1] == '.', names};
+    struct queue_search search = {
+        myco_str(subject), subject[strlen(subject) - 1] == '.', is_local ? bus->self : 0, names};
     if (search.is_prefix) {
         myco_bus_each_interest(bus, on_listed_interest, &search);
         return;
     }
     myco_trie_match(bus->local_trie, search.subject, on_subscription, &search);
-    myco_trie_match(bus->remote_trie, search.subject, on_interest, &search);
+    if (!is_local) myco_trie_match(bus->remote_trie, search.subject, on_interest, &search);
 }

@@ -341,6 +341,7 @@ CHECK(myco_redis_placement, (myco_redis_placement(LOOP_ONLY(SEPTUM)).primary == 
 CHECK(myco_redis_receivers, myco_redis_receivers(LOOP_ONLY(NODE), myco_str("news"), false) == 0)
 #if HAS_ENGINE
 CALL(myco_redis_pubsub, 0, LOOP_ONLY(NODE), ((struct myco_slice[]){myco_str("pubsub"), myco_str("numpat")}), 2, INLINE_DONE(on_result), DATA)
+CALL(myco_redis_pubsub_local, 0, LOOP_ONLY(NODE), ((struct myco_slice[]){myco_str("pubsub"), myco_str("numpat")}), 2, INLINE_DONE(on_result), DATA)
 #endif
 
 /* Forms for foreign function interfaces. INIT(name, macro) compares name_init() with its macro. */

@@ -457,7 +457,7 @@ static void check_completeness(void)
     for (const char *at = read_file("../symbols.txt"); (at = strstr(at, "\nmyco_"));) {
         at++;
         snprintf(name, sizeof name, "%.*s", (int)strcspn(at, "\n"), at);
-        if (!HAS_ENGINE && (!strcmp(name, "myco_redis") || !strcmp(name, "myco_redis_pubsub")))
+        if (!HAS_ENGINE && (!strcmp(name, "myco_redis") || strstr(name, "myco_redis_pubsub")))
             continue;
         size_t i = 0;
         while (i < ROW_COUNT && strcmp(rows[i].name, name) != 0) i++;

@@ -123,7 +123,8 @@ static void republish_message(struct nats_batch *batch, const struct myco_relay_
 }
 
 /* Sends the success response. For a counter increment outside an atomic batch, the response
- * includes the field "val" of `total`, the counter's new JSON payload. */
+ * includes the field "val" of `total`, the counter's new JSON payload, if the client may read the
+ * stream. */
 static void send_batch_ack(
     const struct nats_batch *batch, uint64_t sequence, struct myco_slice total)
 {
@@ -137,7 +138,7 @@ static void send_batch_ack(
     if (*batch->id) {
         myco_buf_printf(&json, ",\"count\":%zu,\"batch\":", batch->count);
         myco_buf_json(&json, batch->id, strlen(batch->id));
-    } else if (total.size > 2) {
+    } else if (total.size > 2 && nats_can_access_subject(client, false, myco_str(batch->stream))) {
         myco_buf_printf(&json, ",%.*s", (int)total.size - 2, (const char *)total.data + 1);
     }
     myco_buf_u8(&json, '}');

@@ -21,18 +21,21 @@ end
 local check_config <const> = M.check
 
 local function check_field_combinations(config)
-  local deliver_policy <const> = config.deliver_policy
-  check_config((deliver_policy == "by_start_sequence") == (config.opt_start_seq ~= nil),
-    "opt_start_seq and deliver_policy by_start_sequence must be used together")
-  check_config((deliver_policy == "by_start_time") == (config.opt_start_time ~= nil),
-    "opt_start_time and deliver_policy by_start_time must be used together")
-  if config.flow_control and not config.idle_heartbeat then raise "flow_control" end
   if config.backoff and config.max_deliver > 0 and config.max_deliver < #config.backoff then raise "backoff" end
-  local is_push <const> = config.deliver_subject ~= nil
-  if config.rate_limit_bps and not is_push then raise "pull_rate_limit" end
-  for _, name in ipairs(is_push and { "max_waiting", "priority_groups" } or { "flow_control", "idle_heartbeat" }) do
-    check_config(not config[name], "the field %s is not valid for a %s consumer", name, is_push and "push" or "pull")
+  if config.deliver_subject then
+    if config.max_waiting then raise "push_max_waiting" end
+    if config.priority_policy ~= "none" then raise "push_priority" end
+  else
+    if config.rate_limit_bps then raise "pull_rate_limit" end
+    if config.idle_heartbeat then raise "pull_heartbeat" end
+    if config.flow_control then raise "pull_flow_control" end
   end
+  for policy, name in pairs { by_start_sequence = "opt_start_seq", by_start_time = "opt_start_time" } do
+    if (config.deliver_policy == policy) ~= (config[name] ~= nil) then
+      raise("deliver_policy", "%s and deliver_policy %s must be used together", name, policy)
+    end
+  end
+  if config.flow_control and not config.idle_heartbeat then raise "flow_control" end
 end
 
 -- Returns whether the filter `outer` matches every subject that `inner` matches.
@@ -61,9 +64,9 @@ end
 
 local function apply_priority_defaults(config)
   if config.priority_policy == "none" then config.priority_policy = nil end
-  check_config(not config.priority_policy == not config.priority_groups,
-    "priority_policy and priority_groups must be used together")
-  check_config(config.priority_policy or not config.priority_timeout, "priority_timeout requires a priority_policy")
+  if config.priority_policy and not config.priority_groups then raise "priority_without_groups" end
+  if config.priority_groups and not config.priority_policy then raise "groups_without_priority" end
+  if config.priority_timeout and not config.priority_policy then raise "timeout_without_priority" end
   if config.priority_policy ~= "pinned_client" then return end
   config.priority_timeout = config.priority_timeout or (120 * NS_PER_SECOND)
 end

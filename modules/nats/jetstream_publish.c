@@ -146,7 +146,12 @@ static void on_stored(const struct myco_result *result, void *data)
     struct pending_publish *publish = data;
     bool is_wrong_last_id = result->status == MYCO_ECONFLICT && publish->has_expected_id_header &&
                             (!publish->if_next || publish->if_next == result->version + 1);
-    report_result(publish, result, is_wrong_last_id ? ERR_WRONG_LAST_ID : 0);
+    if (is_wrong_last_id)
+        report_result(publish,
+            &(struct myco_result){.status = result->status, .message = "wrong last msg ID"},
+            ERR_WRONG_LAST_ID);
+    else
+        report_result(publish, result, 0);
     if (!publish->republish || result->status || result->value.size) {
         finish_publish(publish);
         return;
@@ -256,8 +261,8 @@ static int check_stream_settings(
             "schedules require the stream setting allow_msg_schedules");
     if (!headers.size || !nats_find_header(headers, "Nats-TTL", &ttl)) return 0;
     if (!parse_ttl(ttl, ttl_ms))
-        return nats_fail_with_code(
-            err, ERR_TTL_INVALID, "Nats-TTL must be 'never' or a duration of at least 1s");
+        return nats_fail_with_code(err, ERR_TTL_INVALID,
+            "invalid per-message TTL: Nats-TTL must be 'never' or a duration of at least 1s");
     if (!*ttl_ms || nats_has_header(settings, "TTL")) return 0;
     return nats_fail_with_code(err, ERR_TTL_DISABLED, "per-message TTL is disabled");
 }

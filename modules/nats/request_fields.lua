@@ -16,6 +16,7 @@ local DURATION_NS_MAX <const> = 30 * 86400 * NS_PER_SECOND
 ---@field expected string Describes the valid values, for error messages.
 ---@field default any
 ---@field floor integer? A minimum. Smaller integers are replaced by it instead of being rejected.
+---@field kind string? The kind of API error for an invalid value, if JetStream has a specific one.
 ---@field members table<string, nats.field>? The schema of an object's fields.
 
 local function new_rule(is_valid, expected) return { is_valid = is_valid, expected = expected } end
@@ -30,6 +31,8 @@ end
 local function clamped_to_min(minimum, field)
   return { is_valid = field.is_valid, expected = field.expected, default = field.default, floor = minimum }
 end
+
+local function fails_with(kind, field) return { is_valid = field.is_valid, expected = field.expected, kind = kind } end
 
 -- Returns the rule for a field whose value must be one of the given strings. The first string is the default.
 local function one_of(...)
@@ -126,24 +129,26 @@ M.STREAM = {
 }
 
 M.CONSUMER = {
-  name = CONSUMER_NAME_RULE, durable_name = CONSUMER_NAME_RULE, description = TEXT_RULE, metadata = METADATA_RULE,
+  name = CONSUMER_NAME_RULE, durable_name = CONSUMER_NAME_RULE, metadata = METADATA_RULE,
+  description = fails_with("long_description", TEXT_RULE),
   deliver_policy = one_of("all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"),
   opt_start_seq = COUNT_RULE, opt_start_time = TIME_RULE, filter_subject = PATTERN_RULE,
   filter_subjects = PATTERNS_RULE,
   ack_policy = one_of("none", "explicit", "all"), ack_wait = integer_rule(1, DURATION_NS_MAX, 30 * NS_PER_SECOND),
   max_deliver = LIMIT_RULE, max_ack_pending = clamped_to_min(-1, integer_rule(-1, math.maxinteger, 1000)),
   backoff = list_rule(DURATION_NS_RULE.is_valid, 32, "a list of at most 32 durations of up to 30 days"),
-  replay_policy = one_of("instant", "original"), sample_freq = new_rule(is_percentage, 'a string such as "50%"'),
+  replay_policy = one_of("instant", "original"),
+  sample_freq = fails_with("sample_freq", new_rule(is_percentage, 'a string such as "50%"')),
   priority_policy = one_of("none", "overflow", "pinned_client", "prioritized"),
   priority_timeout = integer_rule(NS_PER_SECOND, DURATION_NS_MAX),
-  priority_groups = list_rule(is_group_name, 32,
-    "a list of at most 32 names, each of up to 16 letters, digits and - _ / ="),
+  priority_groups = fails_with("group_name",
+    list_rule(is_group_name, 32, "a list of at most 32 names, each of up to 16 letters, digits and - _ / =")),
   headers_only = FLAG_RULE, inactive_threshold = INACTIVE_THRESHOLD_RULE, pause_until = TIME_RULE,
   max_waiting = clamped_to_min(0, integer_rule(1, 65536)),
   max_batch = PULL_LIMIT_RULE, max_expires = PULL_LIMIT_RULE, max_bytes = PULL_LIMIT_RULE,
-  deliver_subject = SUBJECT_RULE, deliver_group = TEXT_RULE, flow_control = FLAG_RULE, rate_limit_bps = COUNT_RULE,
-  idle_heartbeat = integer_rule(NS_PER_SECOND // 10, DURATION_NS_MAX), num_replicas = integer_rule(1, 5, 0),
-  mem_storage = FLAG_RULE,
+  deliver_subject = fails_with("deliver_subject", SUBJECT_RULE), deliver_group = TEXT_RULE, flow_control = FLAG_RULE,
+  idle_heartbeat = fails_with("heartbeat", integer_rule(NS_PER_SECOND // 10, DURATION_NS_MAX)),
+  rate_limit_bps = COUNT_RULE, num_replicas = integer_rule(1, 5, 0), mem_storage = FLAG_RULE,
 }
 
 M.CREATE = {
@@ -185,7 +190,7 @@ function M.validate(schema, given_values, kind)
     if field and field.floor and math.type(value) == "integer" then value = math.max(value, field.floor) end
     if not is_empty(value) then
       if not field then api_errors.raise(kind, "the field %.80s is not supported", name) end
-      if not field.is_valid(value) then api_errors.raise(kind, "%s must be %s", name, field.expected) end
+      if not field.is_valid(value) then api_errors.raise(field.kind or kind, "%s must be %s", name, field.expected) end
       checked_fields[name] = field.members and M.validate(field.members, value, kind) or value
     end
   end

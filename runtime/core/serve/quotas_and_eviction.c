@@ -19,6 +19,7 @@
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/active_replicas.h"
+#include "core/stream/stream.h"
 #include "store/hash_expiry.h"
 
 /* The most evictions for one attempt at a write, so that the event loop is not blocked for long.
@@ -564,10 +565,13 @@ void core_limits_explain(const struct myco_core *core, uint64_t id, uint32_t sha
         snprintf(message, size,
             "cannot append to %s: free disk space on its primary is below disk_reserve",
             septum->name);
-    else if (status == MYCO_ENOSPC && options->stream)
+    else if (status == MYCO_ENOSPC && replica && replica->partition &&
+             (options->size_max || options->entries_max))
+        /* NATS clients look for the words in parentheses. */
         snprintf(message, size,
-            "the stream %s is full and rejects new messages: let its readers catch up, or trim it",
-            septum->name);
+            "the stream %s is full and rejects new messages (maximum %s exceeded): consume or trim "
+            "it",
+            septum->name, core_partition_exceeded_limit(replica->partition));
     else if (status == MYCO_ETOOBIG && (options->value_max || options->size_max))
         snprintf(message, size,
             "the value is too large for the septum %s: see its options value_size and size",

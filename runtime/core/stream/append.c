@@ -382,6 +382,14 @@ static int check_limits(const struct core_partition *partition,
                                                                             : MYCO_EFULL;
 }
 
+const char *core_partition_exceeded_limit(const struct core_partition *partition)
+{
+    const struct myco_septum_options *options = core_partition_options(partition);
+    uint64_t size_max = core_partition_share(options->size_max, options);
+    bool is_too_large = options->size_max && core_partition_size_with_pending(partition) > size_max;
+    return is_too_large || !options->entries_max ? "bytes" : "messages";
+}
+
 static int check_capacity(const struct core_partition *partition,
     const struct append_request *request, const struct myco_septum_options *options)
 {

@@ -199,6 +199,8 @@ void core_parked_request_free(struct core_parked_request *request);
 struct core_partition *core_partition_get(struct core_replica *replica);
 /* Initialises the primary's state once per epoch. Call this only on a serving replica. */
 void core_partition_init_primary(struct core_partition *partition);
+/* Returns the unit of the limit for which a full partition rejects appends: "messages" or "bytes". */
+const char *core_partition_exceeded_limit(const struct core_partition *partition);
 /* Returns whether the replica lacks segment files. It is the shard's `lacks_files` callback. */
 bool core_stream_lacks_files(void *replica);
 /* Returns whether a snapshot can begin now: each segment must be in the object store, or have its

@@ -26,7 +26,7 @@ local SHUTDOWN_SAVE_MS <const> = 3000 -- The longest time for which saving posit
 ---@field private unconnected table<string, true> The keys of push consumers that failed to connect, to be retried.
 ---@field private changed_during_scan table<string, true>
 ---@field private is_scanning true?
----@field private is_halted true?
+---@field is_halted true? The node is shutting down.
 ---@field private watch myco.watch?
 local ConsumerRegistry <const> = {}
 ConsumerRegistry.__index = ConsumerRegistry
@@ -99,7 +99,9 @@ local function connect_push_consumer(self, key)
   end
   local stream_source <const> = self.jetstream.catalog:find_cached(stored_meta.stream)
   if not stream_source or stream_source.key .. stored_meta.config.name ~= key then return end
-  self:get_or_open(stream_source, stored_meta.config.name):connect_subscribers()
+  local delivery <const> = self:get_or_open(stream_source, stored_meta.config.name)
+  delivery:connect_subscribers()
+  self.expiry:watch_subscribers(delivery)
 end
 
 -- Connects a push consumer in the background. A failure is retried on the next tick, because clients do not retry.

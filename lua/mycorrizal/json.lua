@@ -107,6 +107,70 @@ function M.decode(source)
   return core.json_decode(source)
 end
 
+-- Iterates over the tokens other than commas and colons, up to the first invalid one. Yields each token's kind (its
+-- first character, or "0" for a number), its text, and the positions of its first and last byte.
+local function tokens(source)
+  local position = 1
+  return function()
+    local kind <const>, token <const>, after <const> = core.json_token(source, position)
+    if kind == 0 or kind == ("?"):byte() then return nil end
+    local first <const> = source:find("[^%s,:]", position)
+    position = after
+    return string.char(kind), token, first, after - 1
+  end
+end
+
+-- Checks the syntax alone. Numbers and nulls, which decode() may reject, are first replaced with zeros.
+local function check_syntax(source)
+  local pieces <const>, position = {}, 1
+  for kind, _, first, last in tokens(source) do
+    if kind == "0" or kind == "n" then
+      pieces[#pieces + 1], position = source:sub(position, first - 1) .. "0" .. (" "):rep(last - first), last + 1
+    end
+  end
+  return select(2, M.decode(table.concat(pieces) .. source:sub(position)))
+end
+
+--- Splits a JSON object or array into the JSON text of its members, which keeps every digit, null and duplicate.
+--- Fails with EPROTO if the input is not valid JSON.
+---@param source string The JSON text.
+---@return string[]? texts for an object, each member's name and then its value; for an array, its elements
+---@return string? message
+---@return string? code
+function M.split(source)
+  local _, message, code = M.decode(source)
+  if code == "ERANGE" or code == "EINVAL" then message, code = check_syntax(source) end
+  if message then return nil, message, code end
+  local texts <const>, depth, start = {}, 0, 1
+  for kind, _, first, last in tokens(source) do
+    if depth == 1 then start = first end
+    local is_closing <const> = kind == "}" or kind == "]"
+    local is_outermost <const> = depth == 0
+    depth = depth + (is_closing and -1 or (kind == "{" or kind == "[") and 1 or 0)
+    if depth == 1 and not is_outermost then texts[#texts + 1] = source:sub(start, last) end
+  end
+  return texts
+end
+
+local function significant_digits(text) return (text:match "^[^eE]*":gsub("%D", ""):gsub("^0+", ""):match "^.*[1-9]") end
+
+--- Like json.decode(), but fails with EINVAL instead of omitting a null or rounding a number.
+---@param source string The JSON text.
+---@return any value
+---@return string? message
+---@return string? code
+function M.decode_exactly(source)
+  local value <const>, message, code = M.decode(source)
+  if message then return nil, message, code end
+  for kind, token in tokens(source) do
+    if kind == "n" then return nil, "Lua values cannot contain null", "EINVAL" end
+    if kind == "0" and significant_digits(token) ~= significant_digits(write_number(tonumber(token))) then
+      return nil, ("the number %s would be rounded"):format(token), "EINVAL"
+    end
+  end
+  return value
+end
+
 --- Restores the binary strings in a value that json.decode() returned. json.encode() writes a binary string as the
 --- object {"base64": "…"}, and this function converts each such object back to a string.
 ---@param value any A value that json.decode() returned.

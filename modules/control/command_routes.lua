@@ -87,7 +87,9 @@ return {
   { "DELETE", "/septa/:name", "septum delete" },
   {
     "GET", "/septa/:septum/keys", "scan", limit_option = "limit",
-    allowed_options = { limit = true, cursor = true, start = true, stop = true, sorted = true, reverse = true },
+    allowed_options = {
+      limit = true, cursor = true, start = true, stop = true, sorted = true, reverse = true, types = true,
+    },
   },
   { "GET", "/septa/:septum/keys/*key", "get", allowed_options = { version = true } },
   {
@@ -95,6 +97,10 @@ return {
     allowed_options = { ttl = true, ["if-absent"] = true, ["if-version"] = true },
   },
   { "DELETE", "/septa/:septum/keys/*key", "del", allowed_options = { ["if-version"] = true } },
+  { "GET", "/septa/:septum/value", "value show" },
+  { "PUT", "/septa/:septum/value", "value set" },
+  { "DELETE", "/septa/:septum/value", "value delete" },
+  { "POST", "/septa/:septum/expire", "expire", allowed_options = {} },
   { "POST", "/septa/:septum/commit", "commit", allowed_options = {} },
 
   { "GET", "/streams", "streams", row_key = "name" },

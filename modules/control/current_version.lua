@@ -18,6 +18,7 @@ local function new_named_row_reader(list_command)
 end
 
 local function read_key(run, args) return run("get", { septum = args.septum, key = args.key }, { version = true }) end
+local function read_value(run, args) return run("value show", { septum = args.septum, key = args.key }, { limit = 1 }) end
 local function read_workflow(run_command, args) return run_command("workflow source", { name = args.name }) end
 
 -- For each command that has the option --if-version: a function that returns the resource, or nil if there is none.
@@ -26,6 +27,7 @@ M.READERS = {
   ["user set"] = new_named_row_reader "user list", ["user remove"] = new_named_row_reader "user list",
   ["role set"] = new_named_row_reader "role list", ["role remove"] = new_named_row_reader "role list",
   ["septum alter"] = function(run_command, args) return run_command("septum", { name = args.name }) end,
+  ["value set"] = read_value, ["value delete"] = read_value,
   put = read_key, del = read_key, ["workflow rollback"] = read_workflow, ["workflow remove"] = read_workflow,
   ["workflow apply"] = function(run_command, args)
     local dry_run_result, message, code = run_command("workflow apply", { path = args.path }, { ["dry-run"] = true })

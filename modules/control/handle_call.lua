@@ -46,16 +46,41 @@ function M.accepted_parameters(call)
   return fields
 end
 
-local function request_fields(request)
+local UNUSABLE <const> = { is_object = true } -- stands for an array or object that no field accepts
+
+-- Converts the JSON text of a body's field to what a query string would have: a number keeps its digits, and
+-- {"base64": …} becomes bytes. Returns a table for other objects and for arrays.
+local function read_scalar(text)
+  if text:find "^[%d-]" then return text end
+  local value <const>, message = json.decode(text)
+  if message then return UNUSABLE end
+  return json.restore(value)
+end
+
+local function read_field(field, text)
+  if not text:find "^%[" then return read_scalar(text) end
+  local items <const> = assert(json.split(text))
+  for i, item in ipairs(items) do
+    items[i] = field and field.lines and item:gsub("[\r\n]", " ") or item == "null" and UNUSABLE or read_scalar(item)
+  end
+  return items
+end
+
+local function request_fields(request, fields)
   if request.method == "GET" then return request.query end
   if request.body == "" then return {} end
   local content_type = (request.headers["content-type"] or ""):match("^[^;%s]*")
   if content_type ~= "application/json" then
     return nil, "the request body must be JSON: send Content-Type: application/json", "EINVAL"
   end
-  local body_fields, message, code = json.decode(request.body)
-  if type(body_fields) ~= "table" or json.is_array(body_fields) and next(body_fields) then
+  local texts, message, code = json.split(request.body)
+  if not texts or not request.body:find "^%s*{" and not request.body:find "^%s*%[%s*%]" then
     return nil, "the request body is not a JSON object: " .. (message or "expected { … }"), code or "EINVAL"
+  end
+  local body_fields <const> = {}
+  for i = 1, #texts, 2 do
+    local name <const> = json.decode(texts[i])
+    body_fields[name] = read_field(fields[name], texts[i + 1])
   end
   message = zero_bytes.find_field_error(body_fields)
   if message then return nil, message, "EINVAL" end
@@ -76,10 +101,8 @@ local function to_cli_value(field, value)
       value[i] = tostring(item)
     end
     return value
-  elseif field.lines and type(value) == "table" then
-    local lines = {}
-    for i, item in ipairs(value) do lines[i] = json.encode(item) end
-    return table.concat(lines, "\n")
+  elseif field.lines and type(value) == "table" and json.is_array(value) then
+    return table.concat(value, "\n")
   elseif type(value) == "table" then
     return nil, "must be a single value, not a list or an object"
   end
@@ -112,7 +135,7 @@ end
 ---@return string? code
 local function parse_arguments(call, request)
   local definition, fields = assert(command.find(call[3])), M.accepted_parameters(call)
-  local provided_fields, parse_error, code = request_fields(request)
+  local provided_fields, parse_error, code = request_fields(request, fields)
   if not provided_fields then return nil, parse_error, code end
   local values = {}
   for name, value in pairs(request.params) do

@@ -137,7 +137,7 @@ function KeyValueHandlers:put(user, request)
       if not ttl_ms then return nil, "ttl: " .. ttl_error, "EINVAL" end
     end
     local key_version, message, code = write_with_precondition(request, septum, key, function(wanted_version)
-      return septum:put(key, request.body, {
+      return septum:put_bytes(key, value.encode_string(request.body), {
         ttl = ttl, if_absent = wanted_version == 0 or nil, if_version = wanted_version ~= 0 and wanted_version or nil,
       })
     end)
@@ -172,12 +172,12 @@ local function scan_page(septum, query, limit)
   }
   repeat
     options.limit = limit - #items
-    local page, next_cursor, expires_ms = septum:page(query.prefix, cursor, options)
+    local page, next_cursor, expires_ms, types = septum:page(query.prefix, cursor, options)
     if not page then return nil, next_cursor, expires_ms end
     for i = 1, #page, 3 do
       local key <const>, bytes <const>, key_version <const> = page[i], page[i + 1], page[i + 2]
-      local item <const> = { key = key, version = key_version, expires_ms = expires_ms[key] }
-      if not options.keys_only then item.value = value.decode(bytes) end
+      local item <const> = { key = key, version = key_version, expires_ms = expires_ms[key], type = types[key] or "string" }
+      if not options.keys_only and not types[key] then item.value = value.decode(bytes) end
       items[#items + 1], size = item, size + #key + #bytes
     end
     cursor = next_cursor

@@ -5,7 +5,7 @@ local notation <const> = require "control.schemas.notation"
 
 local M <const> = {}
 
-local SCHEMA_FILES <const> = { "common", "cluster", "access", "data", "policies", "workflows", "daemons" }
+local SCHEMA_FILES <const> = { "common", "cluster", "access", "data", "values", "policies", "workflows", "daemons" }
 local EMPTY_OBJECT <const> = setmetatable({}, {}) -- mycorrizal.json encodes a plain empty table as an array.
 
 local types, responses

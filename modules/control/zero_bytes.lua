@@ -6,6 +6,7 @@ local M <const> = {}
 local ZERO_BYTE_ALLOWED_FIELDS <const> = {
   key = true, keys = true, prefix = true, value = true, data = true, change = true, headers = true, record = true,
   edit = true, given = true, path = true, file = true, password = true, start = true, stop = true,
+  element = true,
 }
 
 local function has_zero_byte(value)

@@ -52,6 +52,13 @@ local function tour_keys(call)
     /values/carts?keys=true&limit=1]]):gmatch "%S+" do
     call("GET", path)
   end
+  call("PUT", "/septa/carts/value", { key = "a", value = "2" })
+  call("POST", "/septa/carts/expire", { key = "a", ttl = "2h" })
+  call("GET", "/septa/carts/value?key=a")
+  call("POST", "/septa", { name = "boxes", types = "yes", shards = 1 })
+  call("PUT", "/septa/boxes/value", { key = "h", type = "hash", element = "f", value = "1", ["element-ttl"] = "1h" })
+  call("GET", "/septa/boxes/value?key=h")
+  call("DELETE", "/septa/boxes/value", { key = "h", element = "f" })
   call("DELETE", "/septa/carts/keys/a")
   call("DELETE", "/septa/carts/keys/c", { keys = { "b" } })
   call("PUT", "/values/carts/b", "raw")

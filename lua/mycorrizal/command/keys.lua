@@ -16,10 +16,27 @@ local function open(context, args)
   return context.node.mycel:septum(args.septum)
 end
 
+-- Returns a whole collection in a form that JSON can express. An infinite score becomes "inf" or "-inf". A hash that
+-- has a binary field becomes a list of { field, value }.
+local function read_collection(septum, key)
+  local items <const>, kind <const>, code <const> = septum:get_collection(key)
+  if items == nil then return nil, kind, code end
+  for _, pair in ipairs(kind == "sorted" and items or {}) do
+    if math.abs(pair[2]) == math.huge then pair[2] = pair[2] > 0 and "inf" or "-inf" end
+  end
+  local has_binary_field = false
+  for field in pairs(kind == "hash" and items or {}) do has_binary_field = has_binary_field or not utf8.len(field) end
+  if not has_binary_field then return items end
+  local fields <const> = {}
+  for field, item in pairs(items) do fields[#fields + 1] = { field, item } end
+  table.sort(fields, function(a, b) return a[1] < b[1] end)
+  return fields
+end
+
 local function get_one(septum, key, flags, fence)
   local bytes, version, expires = septum:get_bytes(key, { fence = fence })
   if not bytes and expires == "EINVAL" then
-    local item <const> = septum:get_collection(key)
+    local item <const> = read_collection(septum, key)
     if item ~= nil then return shown(item, flags) end
   end
   if not bytes and version then return nil, version, expires end
@@ -80,7 +97,7 @@ local function put(context, args, flags)
   if not septum then return nil, message, code end
   local version
   local is_for_none <const> = flags["if-version"] == 0
-  version, message, code = septum:put(args.key, args.value, {
+  version, message, code = septum:put_bytes(args.key, value.encode_string(args.value), {
     ttl = flags.ttl, keep_ttl = flags["keep-ttl"], if_absent = flags["if-absent"] or is_for_none or nil,
     if_version = not is_for_none and flags["if-version"] or nil, fence = flags.fence,
   })
@@ -145,15 +162,21 @@ end
 
 -- ── scan ── the client asks for one part after the other, so that it is never sent more than it reads
 
-local function emit_page(context, septum, page, expires_ms, types)
+local function emit_page(context, septum, page, expires_ms, types, keys_only)
   local size = 0
   for i = 1, #page, 3 do
     local key <const>, version <const>, kind <const> = page[i], page[i + 2], types[page[i]]
-    local item = value.decode(page[i + 1])
-    if kind then item = septum:get_collection(key) end
-    if item ~= nil then -- else it went meanwhile
-      context.emit({ key = key, value = item, version = version, expires_ms = expires_ms[key], type = kind })
+    local row <const> = { key = key, version = version, expires_ms = expires_ms[key], type = kind or "string" }
+    local message, code
+    if keys_only then
+      row.line = key .. "\t" .. row.type
+    elseif kind then
+      row.value, message, code = read_collection(septum, key)
+    else
+      row.value = value.decode(page[i + 1])
     end
+    if message and code ~= "EINVAL" then return nil, message, code end
+    if keys_only or row.value ~= nil then context.emit(row) end -- Otherwise it was deleted or replaced meanwhile.
     size = size + #page[i + 1]
   end
   return #page // 3, size
@@ -171,10 +194,11 @@ local function scan_part(context, args, flags)
   if not cursor then return nil, "--cursor: invalid cursor; use one that `pulse scan` printed", "EINVAL" end
   local options <const> = order_of(flags)
   repeat
-    options.limit = math.min(SCAN_PAGE, left)
+    options.limit, options.keys_only = math.min(SCAN_PAGE, left), flags.types
     local page, next_cursor, expires_ms, types = septum:page(args.prefix, cursor, options)
     if not page then return nil, next_cursor, expires_ms end
-    local page_count, page_size = emit_page(context, septum, page, expires_ms, types)
+    local page_count, page_size, error_code = emit_page(context, septum, page, expires_ms, types, flags.types)
+    if not page_count then return nil, page_size, error_code end
     left, size, cursor = left - page_count, size + page_size, next_cursor
   until left <= 0 or size >= SCAN_SIZE or cursor == ""
   return { items = true, cursor = cursor ~= "" and text.to_hex(cursor) or nil }
@@ -183,7 +207,7 @@ end
 -- Asks for keys from a cursor on; the next one, nil at the end.
 local function ask_part(context, args, flags, cursor, limit, each)
   local request = { op = "command", name = "scan", args = args, flags = order_of(flags), limit = 60 }
-  request.flags.cursor, request.flags.limit = cursor, limit
+  request.flags.cursor, request.flags.limit, request.flags.types = cursor, limit, flags.types
   local reply, message, code = context.client:request(request, function(part) each(part.item) end)
   if not reply then return nil, message, code end
   return true, reply.result.cursor
@@ -290,12 +314,13 @@ The function runs on the primary node of the key's shard, and the command prints
 If more keys remain, the command prints a cursor on stderr, which you can pass
 to --cursor. With --json, the cursor is also printed as the last line:
 {"cursor": "…"}. A cursor stays valid when shards move. With --json, a key with
-a TTL has "expires_ms" (the remaining milliseconds), and a hash, list, set or
-sorted set has "type". `pulse load` accepts these lines.]],
+a TTL has "expires_ms" (the remaining milliseconds), and every key has "type":
+string, hash, list, set, sorted or stream. `pulse load` accepts these lines.]],
     args = { { "septum" }, { "prefix", optional = true } },
     flags = {
       json = JSON, limit = { "N", "Maximum number of keys to print. (default: 1000)", integer = true },
       cursor = { "CURSOR", "Continue from the cursor that an earlier scan printed." },
+      types = { false, "Print each key's type instead of its value." },
       all = { false, "Print all keys, without a limit." },
       start = { "KEY", "Print only this key and greater keys. Implies --sorted." },
       stop = { "KEY", "Print only the keys that are less than this key. Implies --sorted." },

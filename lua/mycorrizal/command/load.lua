@@ -32,6 +32,16 @@ local function name_it(line)
   end
 end
 
+-- `pulse scan` prints a hash that has a binary field as a list of [field, value]. Returns false for another list.
+local function fields_of(list)
+  local fields <const> = {}
+  for _, pair in ipairs(list) do
+    if type(pair) ~= "table" or type(pair[1]) ~= "string" or #pair ~= 2 then return false end
+    fields[pair[1]] = pair[2]
+  end
+  return fields
+end
+
 -- {key, value, expires_ms, type} of a line, as `pulse scan --json` writes it, too.
 local function parse(line)
   local record, message = json.decode(line)
@@ -51,7 +61,9 @@ local function parse(line)
   if expires_ms ~= nil and (math.type(expires_ms) ~= "integer" or expires_ms < 1) then
     return nil, "expires_ms must be a positive integer number of milliseconds"
   end
-  return { key, json.restore(record.value), expires_ms or record.type and false, record.type }
+  local kind <const>, item = record.type ~= "string" and record.type or nil, json.restore(record.value)
+  if kind == "hash" and type(item) == "table" and type(item[1]) == "table" then item = fields_of(item) end
+  return { key, item, expires_ms or kind and false, kind }
 end
 
 ---@class myco.load.chunk

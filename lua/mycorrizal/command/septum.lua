@@ -2,19 +2,25 @@
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
 local listing <const> = require "mycorrizal.mycel.shard_listing"
+local manifests <const> = require "mycorrizal.modules.manifests"
 local run_on_node <const> = require "mycorrizal.command.run_on_node"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
 local JSON <const> = flags_of_many.json
 
--- Those that the runtime made for itself begin with _, and are shown when asked for.
+-- A user's septum can have the name of a module's. It is then recognised by its different number of shards.
+local function is_internal(septum)
+  return septum.name:sub(1, 1) == "_" or listing.options_of(septum).stream == "yes"
+    or manifests.find("septa", septum.name) == septum.hyphae
+end
+
 local function list(context, _, flags)
   local all, message, code = listing.inspect(context.node, "septa")
   if not all then return nil, message, code end
   local septa = {}
   for _, septum in ipairs(all) do
-    if flags.all or septum.name:sub(1, 1) ~= "_" then septa[#septa + 1] = septum end
+    if flags.all or not is_internal(septum) then septa[#septa + 1] = septum end
   end
   return { value = septa, columns = { "name", "kind", "hyphae", "replicas", "ttl_ms", "level" } }
 end
@@ -159,6 +165,9 @@ local function create(context, args, flags)
   for name in pairs(FLAGS) do
     if flags[name] ~= nil then options[(name:gsub("-", "_"))] = flags[name] end
   end
+  if flags["if-absent"] and mycel:septum(args.name) then
+    return nil, ("a septum or stream named %s already exists"):format(args.name), "EEXISTS"
+  end
   local septum, message, code = mycel:septum(args.name, options)
   if code == "EEXISTS" and not flags.kind and mycel:septum(args.name) then
     options.kind = nil -- The default applies only to a new septum.
@@ -229,9 +238,9 @@ local function delete(context, args, flags)
   return { value = { deleted = args.name }, text = "" }
 end
 
-local function with_json(flags)
-  local all = { json = JSON }
-  for name, flag in pairs(flags) do all[name] = flag end
+local function create_flags()
+  local all = { json = JSON, ["if-absent"] = { false, "Fail if the septum already exists." } }
+  for name, flag in pairs(FLAGS) do all[name] = flag end
   return all
 end
 
@@ -240,7 +249,7 @@ return {
   {
     name = "septa", summary = "Lists the septa (key-value buckets) of the cluster.", args = {},
     flags = {
-      json = JSON, all = { false, "Include internal septa." },
+      json = JSON, all = { false, "Include internal septa, and those that store streams." },
       sizes = { false, "Query all nodes, and include the number of keys and bytes." },
     },
     client = list_sizes, run = list,
@@ -255,7 +264,7 @@ return {
     summary = "Creates a septum (key-value bucket).",
     doc = "If the septum already exists, the command leaves it unchanged. It fails only if you request another kind, "
       .. "another number of shards, or a stronger durability level.",
-    args = { { "name", "Name of the new septum (key-value bucket)." } }, flags = with_json(FLAGS), run = create,
+    args = { { "name", "Name of the new septum (key-value bucket)." } }, flags = create_flags(), run = create,
   },
   {
     name = "septum alter",

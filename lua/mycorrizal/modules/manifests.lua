@@ -22,6 +22,7 @@ local NOT_INSTALLED_HINT <const> =
 ---@field help_topics table<string, string>? For each heading in `pulse help`, the first words of its commands.
 ---@field names table<string, myco.manifest.names>? The kinds of object that a command's argument can name.
 ---@field requests table<string, myco.manifest.request>? Further operations of the admin protocol.
+---@field septa table<string, integer>? The number of shards of each internal septum whose name does not begin with "_".
 ---@field findings string? The `require` name of the file with the module's checks for `pulse doctor`.
 ---@field policies table<string, { try: function, pending: myco.policy_comparison? }>? By kind of policy, the functions
 --- behind `pulse policy try` and `pulse policy status`.

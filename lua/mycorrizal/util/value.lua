@@ -34,6 +34,11 @@ function M.decode(bytes)
   return value
 end
 
+--- Returns the bytes of a string that other programs may read too. It has the mark only if decode() needs one.
+---@param text string
+---@return string
+function M.encode_string(text) return M.decode(text) == text and text or assert(M.encode(text)) end
+
 --- Decodes `bytes` for a read-modify-write. Also returns a function that encodes the new value. That function keeps
 --- the bytes of an unchanged value, and adds no mark to a string that does not need one.
 ---@param bytes string? nil if there is no value yet
@@ -44,7 +49,7 @@ function M.edit(bytes)
   local before = value ~= bytes and M.encode(value)
   return value, function(fresh)
     if type(fresh) == "string" and fresh == value then return bytes end
-    if type(fresh) == "string" and M.decode(fresh) == fresh then return fresh end
+    if type(fresh) == "string" then return M.encode_string(fresh) end
     local after, message, code = M.encode(fresh)
     if after and after == before then return bytes end
     return after, message, code

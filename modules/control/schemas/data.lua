@@ -41,7 +41,7 @@ return {
     Entry = {
       "A key and its value.",
       key = "Text", value = "any?", version = "integer", expires_ms = EXPIRES_MS_FIELD,
-      type = "string?: The value's type if the value is a collection, such as `hash` or `list`.",
+      type = "string?: The value's type: `string`, `hash`, `list`, `set`, `sorted` or `stream`.",
     },
     VersionedValue = { "A value and its version.", value = "any", version = "integer", expires_ms = EXPIRES_MS_FIELD },
     ScanCursor = {

@@ -7,6 +7,7 @@ local shared <const> = require "mycorrizal.mycel.collections.shared"
 local value <const> = require "mycorrizal.util.value"
 
 local EDITS_PER_WRITE <const> = 1000 -- put_collection() splits larger collections into several writes
+local INFINITE_SCORES <const> = { inf = math.huge, ["-inf"] = -math.huge } -- as `pulse scan` prints them
 
 local CLASS_BY_COLLECTION_KIND <const> = {
   hash = require "mycorrizal.mycel.collections.hash",
@@ -46,8 +47,8 @@ local function replacement_edits(kind, items)
       edits[i + 1] = { kind = "insert", place = -1, value = bytes }
     elseif kind == "set" then
       edits[i + 1] = { kind = "put", key = tostring(item) }
-    elseif type(item) == "table" and type(item[2]) == "number" then
-      edits[i + 1] = { kind = "put", key = tostring(item[1]), score = item[2] }
+    elseif type(item) == "table" and (type(item[2]) == "number" or INFINITE_SCORES[item[2]]) then
+      edits[i + 1] = { kind = "put", key = tostring(item[1]), score = INFINITE_SCORES[item[2]] or item[2] }
     else
       return nil, "a sorted set must be a list of [member, score]", "EINVAL"
     end

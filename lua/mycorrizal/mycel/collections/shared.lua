@@ -27,6 +27,7 @@ function M.send_atomic_update(self, kind, bytes, options)
   if not reply then return reply, version, code end
   local elements, values = core.elements(reply, count)
   if not elements then return nil, values, "EPROTO" end
+  elements.expires_ms = code ~= 0 and code or nil
   return elements, values, version
 end
 

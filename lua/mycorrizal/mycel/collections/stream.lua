@@ -73,6 +73,13 @@ local function decode_entry(key, bytes)
   local time_ms <const>, sequence <const> = ID_FORMAT:unpack(key, 2)
   return { id = format_uint64(time_ms) .. "-" .. format_uint64(sequence), fields = unpack_pairs(bytes) }
 end
+Entries.decode = decode_entry
+
+-- Returns the key of the element that stores the entry with this ID, or nil if the ID is invalid.
+function Entries.key_of(id)
+  local time_ms <const>, sequence <const> = tostring(id):match "^(%d+)%-(%d+)$"
+  return time_ms and ENTRY_PREFIX .. ID_FORMAT:pack(parse_uint64(time_ms), parse_uint64(sequence))
+end
 
 --- Returns the number of entries.
 ---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
@@ -138,11 +145,10 @@ function Entries.append_restore_edits(collection, edits)
   local items <const> = unpack_pairs(packed_state)
   for i = 2, #items, 2 do edits[#edits + 1] = { kind = "put", key = items[i - 1], value = items[i] } end
   for _, entry in ipairs(collection.entries) do
-    local time_ms, sequence = tostring(type(entry) == "table" and entry.id):match "^(%d+)%-(%d+)$"
-    if not time_ms or type(entry.fields) ~= "table" then
+    local key <const> = type(entry) == "table" and Entries.key_of(entry.id)
+    if not key or type(entry.fields) ~= "table" then
       return nil, "each stream entry must have 'id' and 'fields'", "EINVAL"
     end
-    local key <const> = ENTRY_PREFIX .. ID_FORMAT:pack(parse_uint64(time_ms), parse_uint64(sequence))
     edits[#edits + 1] = { kind = "put", key = key, value = pack_pairs(entry.fields) }
   end
   return edits

@@ -13,7 +13,7 @@ end
 ---@type myco.manifest
 return {
   order = 3,
-  commands = { { "rollout", "workflow" }, { "daemon", "daemon workflow" }, { "metrics_history", "metrics" } },
+  commands = { { "rollout", "workflow" }, { "daemon", "daemon workflow" }, { "metrics_history", "metrics" }, { "value" } },
   permissions = {
     ["workflow rollouts"] = "hypha:read =workflows", ["workflow rollout"] = "hypha:manage =workflows/name",
     ["workflow move"] = "hypha:manage =workflows/name", ["daemon list"] = "hypha:read =daemons",
@@ -22,9 +22,11 @@ return {
     ["daemon invite"] = "hypha:manage =daemons", ["daemon revoke"] = "hypha:manage =daemons",
     ["daemon invitations"] = "hypha:read =daemons", ["daemon withdraw"] = "hypha:manage =daemons",
     ["daemon label"] = "hypha:manage =daemons", ["daemon remove"] = "hypha:manage =daemons",
-    ["metrics history"] = "hypha:read =metrics",
+    ["metrics history"] = "hypha:read =metrics", ["value show"] = "mycel:read septum",
+    -- Their conditions reveal the contents of elements, so they need the permission to read as well.
+    ["value set"] = "mycel:write septum, mycel:read septum", ["value delete"] = "mycel:write septum, mycel:read septum",
   },
-  help_topics = { Workflows = "daemon" },
+  help_topics = { Workflows = "daemon", ["Keys and values"] = "value" },
   names = { daemons = { command = "daemon list", doc = "Name of the daemon." } },
   findings = "pulse.findings.daemons",
   policies = { assignment = { try = try_policy, pending = pending_assignments }, rollout = { try = try_policy } },

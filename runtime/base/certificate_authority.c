@@ -83,19 +83,13 @@ static bool add_extension(X509 *certificate, X509 *issuer, int nid, const char *
     return ok;
 }
 
-/* Adds a DNS name directly, as some characters are special in OpenSSL's configuration syntax. */
-static bool add_alt_name(X509 *certificate, const char *name)
+/* Appends a name directly, as some characters are special in OpenSSL's configuration syntax. */
+static bool push_alt_name(GENERAL_NAMES *names, int type, const char *text)
 {
-    GENERAL_NAMES *names = GENERAL_NAMES_new();
-    GENERAL_NAME *entry = GENERAL_NAME_new();
-    ASN1_IA5STRING *text = ASN1_IA5STRING_new();
-    bool ok = names && entry && text && ASN1_STRING_set(text, name, -1) == 1;
-    if (ok) GENERAL_NAME_set0_value(entry, GEN_DNS, text);
-    ok = ok && sk_GENERAL_NAME_push(names, entry) > 0 &&
-         X509_add1_ext_i2d(certificate, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) == 1;
-    if (!ok) GENERAL_NAME_free(entry);
-    if (ok) GENERAL_NAMES_free(names);
-    return ok;
+    GENERAL_NAME *entry = a2i_GENERAL_NAME(NULL, NULL, NULL, type, text, 0);
+    if (entry && sk_GENERAL_NAME_push(names, entry) > 0) return true;
+    GENERAL_NAME_free(entry);
+    return false;
 }
 
 /* OpenSSL's functions that take a time_t are avoided, because its time_t may be narrower than ours. */
@@ -299,14 +293,13 @@ int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request, const char
 }
 
 /* Takes only the public key from the signing request. The name in the request is ignored. */
-int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request_text, const char *name,
-    uint64_t now_s, uint64_t lifetime_s, struct myco_buf *out, struct myco_err *err)
+static int issue(const struct myco_ca *ca, struct myco_slice request_text, const char *subject,
+    GENERAL_NAMES *names, const char *usage, uint64_t now_s, uint64_t lifetime_s,
+    struct myco_buf *out, struct myco_err *err)
 {
     if (!ca->key)
         return myco_err(
             err, MYCO_EDENIED, "cannot sign: the CA's private key (ca.key) is not available");
-    int rc = check_name(name, err);
-    if (rc) return rc;
     BIO *bio = open_reader(request_text);
     X509_REQ *request = bio ? PEM_read_bio_X509_REQ(bio, NULL, NULL, NULL) : NULL;
     EVP_PKEY *key = request ? X509_REQ_get0_pubkey(request) : NULL;
@@ -316,16 +309,65 @@ int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request_text, c
         X509_REQ_free(request);
         return fail(err, MYCO_EPROTO, "the certificate signing request is invalid");
     }
-    X509 *node = X509_new();
-    bool ok = node && init_certificate(node, name, now_s, lifetime_s) &&
-              X509_set_issuer_name(node, X509_get_subject_name(ca->certificate)) == 1 &&
-              X509_set_pubkey(node, key) == 1 &&
-              add_extension(node, ca->certificate, NID_basic_constraints, "critical,CA:FALSE") &&
-              add_extension(node, ca->certificate, NID_key_usage, "critical,digitalSignature") &&
-              add_extension(node, ca->certificate, NID_ext_key_usage, "serverAuth,clientAuth") &&
-              add_alt_name(node, name) && X509_sign(node, ca->key, EVP_sha256());
+    X509 *leaf = X509_new();
+    bool ok = leaf && init_certificate(leaf, subject, now_s, lifetime_s) &&
+              X509_set_issuer_name(leaf, X509_get_subject_name(ca->certificate)) == 1 &&
+              X509_set_pubkey(leaf, key) == 1 &&
+              add_extension(leaf, ca->certificate, NID_basic_constraints, "critical,CA:FALSE") &&
+              add_extension(leaf, ca->certificate, NID_key_usage, "critical,digitalSignature") &&
+              add_extension(leaf, ca->certificate, NID_ext_key_usage, usage) &&
+              /* Strict clients, such as Python 3.13, reject a certificate without this. */
+              add_extension(leaf, ca->certificate, NID_authority_key_identifier, "keyid,issuer") &&
+              X509_add1_ext_i2d(leaf, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) == 1 &&
+              X509_sign(leaf, ca->key, EVP_sha256());
     X509_REQ_free(request);
-    return write_pem_and_free_certificate(node, ok, out, err);
+    return write_pem_and_free_certificate(leaf, ok, out, err);
+}
+
+int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request, const char *name,
+    uint64_t now_s, uint64_t lifetime_s, struct myco_buf *out, struct myco_err *err)
+{
+    GENERAL_NAMES *names = GENERAL_NAMES_new();
+    int rc = check_name(name, err);
+    if (rc == 0 && !(names && push_alt_name(names, GEN_DNS, name)))
+        rc = fail(err, MYCO_ENOMEM, "cannot encode the node's name");
+    if (rc == 0)
+        rc = issue(ca, request, name, names, "serverAuth,clientAuth", now_s, lifetime_s, out, err);
+    GENERAL_NAMES_free(names);
+    return rc;
+}
+
+static bool push_host(GENERAL_NAMES *names, const char *text, size_t size)
+{
+    static const char dns_characters[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.";
+    char host[254];
+    if (size >= sizeof host) return false;
+    snprintf(host, sizeof host, "%.*s", (int)size, text);
+    if (push_alt_name(names, GEN_IPADD, host)) return true;
+    ERR_clear_error();
+    const char *domain = strncmp(host, "*.", 2) == 0 ? host + 2 : host;
+    return *domain && !domain[strspn(domain, dns_characters)] &&
+           push_alt_name(names, GEN_DNS, host);
+}
+
+int myco_ca_sign_listener(const struct myco_ca *ca, struct myco_slice request, const char *hosts,
+    uint64_t now_s, uint64_t lifetime_s, struct myco_buf *out, struct myco_err *err)
+{
+    GENERAL_NAMES *names = GENERAL_NAMES_new();
+    int rc = names ? 0 : fail(err, MYCO_ENOMEM, "cannot encode the host names");
+    for (const char *host = hosts; rc == 0 && host;) {
+        size_t size = strcspn(host, ",");
+        if (!push_host(names, host, size))
+            rc = myco_err(
+                err, MYCO_EINVAL, "'%.*s' is not a DNS name or an IP address", (int)size, host);
+        host = host[size] ? host + size + 1 : NULL;
+    }
+    if (rc == 0)
+        rc = issue(
+            ca, request, "mycorrizal listener", names, "serverAuth", now_s, lifetime_s, out, err);
+    GENERAL_NAMES_free(names);
+    return rc;
 }
 
 int myco_ca_renew_crl(const struct myco_ca *ca, struct myco_slice text, uint64_t now_s,

@@ -71,6 +71,10 @@ int myco_ca_sign(const struct myco_ca *ca, struct myco_slice request, const char
  * MYCO_CA_NODE_CERT_DAYS. */
 int myco_ca_sign_for(const struct myco_ca *ca, struct myco_slice request, const char *name,
     uint64_t now_s, uint64_t lifetime_s, struct myco_buf *certificate, struct myco_err *err);
+/* Like myco_ca_sign_for(), but issues a server certificate, with which no node can join. `hosts` is
+ * a comma-separated list of DNS names and IP addresses. Returns EINVAL if one of them is invalid. */
+int myco_ca_sign_listener(const struct myco_ca *ca, struct myco_slice request, const char *hosts,
+    uint64_t now_s, uint64_t lifetime_s, struct myco_buf *certificate, struct myco_err *err);
 
 /* Signs a revocation list (PEM) again, for another MYCO_CA_CRL_VALID_DAYS. Returns EDENIED if this
  * CA has no key, or did not issue the list. */

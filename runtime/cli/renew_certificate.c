@@ -19,7 +19,7 @@
 #define SECONDS_PER_DAY UINT64_C(86400)
 
 struct renew_options {
-    char *dir, *ca_dir, *name, *join, *token, *only;
+    char *dir, *ca_dir, *name, *join, *token, *only, *hosts;
     uint64_t ttl_ms;
 };
 #define FIELD(name) MYCO_OPTION_AT(struct renew_options, name)
@@ -42,6 +42,9 @@ static const struct myco_option renew_option_table[] = {
     {"only", MYCO_OPTION_CHOICE_TEXT, FIELD(only), .choices = "certificate,admin-token",
         .value_hint = "WHAT", .doc = "renew only the node certificate, or only the admin token",
         .default_help = "renew the certificate, and also admin.token if it exists"},
+    {"hosts", MYCO_OPTION_LIST, FIELD(hosts), .value_hint = "HOST,…",
+        .doc = "also write listener.pem and listener.key, a certificate for the client listeners "
+               "that is valid for these DNS names and IP addresses"},
     {"ttl", MYCO_OPTION_DURATION, FIELD(ttl_ms), .min = 1000,
         .max = MYCO_CA_VALID_DAYS * SECONDS_PER_DAY * 1000,
         .doc = "validity period; cannot be combined with --join",
@@ -129,6 +132,24 @@ static int check_issuer(const char *dir, const struct myco_buf *certificate, str
     return rc;
 }
 
+/* Writes both files in full before it replaces either, so that a full disk changes neither. */
+static int replace_key_pair(const char *dir, const char *stem, const struct myco_buf *key,
+    const struct myco_buf *certificate, struct myco_err *err)
+{
+    const struct myco_buf *contents[] = {key, certificate};
+    char names[2][32], staged[sizeof names + sizeof ".new"];
+    int rc = 0;
+    for (int i = 0; i < 2 && rc == 0; i++) {
+        snprintf(names[i], sizeof names[i], "%s.%s", stem, i ? "pem" : "key");
+        rc = myco_secret_write_staged(dir, names[i], myco_buf_as_slice(contents[i]), err);
+    }
+    for (int i = 0; i < 2 && rc == 0; i++) {
+        snprintf(staged, sizeof staged, "%s.new", names[i]);
+        rc = myco_secret_rename(dir, staged, names[i], err);
+    }
+    return rc;
+}
+
 /* Writes the new TLS files. node.pem is last, because it marks a directory as complete. */
 static int install_certificate(const char *dir, const struct myco_buf *key,
     const struct myco_enrolment *enrolment, struct myco_err *err)
@@ -139,14 +160,7 @@ static int install_certificate(const char *dir, const struct myco_buf *key,
                  : myco_secret_create(dir, "ca.pem", myco_buf_as_slice(&enrolment->ca), err);
     if (rc == 0 && is_new && enrolment->gossip_key.size && !myco_secret_exists(dir, "gossip.key"))
         rc = myco_secret_create(dir, "gossip.key", myco_buf_as_slice(&enrolment->gossip_key), err);
-    /* Both files are written in full before either is replaced, so a full disk changes neither. */
-    if (rc == 0) rc = myco_secret_write_staged(dir, "node.key", myco_buf_as_slice(key), err);
-    if (rc == 0)
-        rc = myco_secret_write_staged(
-            dir, "node.pem", myco_buf_as_slice(&enrolment->certificate), err);
-    if (rc == 0) rc = myco_secret_rename(dir, "node.key.new", "node.key", err);
-    if (rc == 0) rc = myco_secret_rename(dir, "node.pem.new", "node.pem", err);
-    return rc;
+    return rc ? rc : replace_key_pair(dir, "node", key, &enrolment->certificate, err);
 }
 
 /* Renews node.pem and node.key. If `ca` is NULL, a node in --join signs the certificate. */
@@ -173,6 +187,24 @@ static int renew_certificate(
     myco_buf_free(&enrolment.certificate);
     myco_buf_free(&request);
     return rc ? myco_err_wrap(err, "cannot renew the certificate") : 0;
+}
+
+static int renew_listener_certificate(
+    const struct renew_options *options, const struct myco_ca *ca, struct myco_err *err)
+{
+    struct myco_buf key = {0}, request = {0}, certificate = {0};
+    uint64_t now_s = (uint64_t)time(NULL), valid_s = lifetime_s(options, MYCO_CA_NODE_CERT_DAYS);
+    int rc = myco_ca_key_new(&key, err);
+    if (rc == 0) rc = myco_ca_create_csr(myco_buf_as_slice(&key), &request, err);
+    if (rc == 0)
+        rc = myco_ca_sign_listener(
+            ca, myco_buf_as_slice(&request), options->hosts, now_s, valid_s, &certificate, err);
+    if (rc == 0) rc = replace_key_pair(options->dir, "listener", &key, &certificate, err);
+    if (rc == 0) print_renewed(options->dir, "listener.pem", now_s + valid_s);
+    myco_secret_free(&key);
+    myco_buf_free(&request);
+    myco_buf_free(&certificate);
+    return rc ? myco_err_wrap(err, "cannot issue the listener certificate") : 0;
 }
 
 static int renew_token(
@@ -209,6 +241,7 @@ static int renew_credentials(const struct renew_options *options, struct myco_er
     struct myco_ca *ca = NULL;
     int rc = myco_secret_open_ca(ca_dir, "ca.key", &ca, err);
     if (rc == 0 && !only_token) rc = renew_certificate(options, ca, err);
+    if (rc == 0 && options->hosts) rc = renew_listener_certificate(options, ca, err);
     if (rc == 0 && (only_token || also_renews_token)) rc = renew_token(options, ca, err);
     myco_ca_close(ca);
     return rc;
@@ -223,8 +256,9 @@ static int check_usage(struct renew_options *options, struct myco_err *err)
 {
     if (!options->join != !options->token)
         return myco_err(err, MYCO_EINVAL, "--join and --token must be passed together");
-    if (options->join && (options->ca_dir || options->ttl_ms || options->only))
-        return myco_err(err, MYCO_EINVAL, "--join cannot be combined with --ca, --ttl or --only");
+    if (options->join && (options->ca_dir || options->ttl_ms || options->only || options->hosts))
+        return myco_err(
+            err, MYCO_EINVAL, "--join cannot be combined with --ca, --ttl, --only or --hosts");
     if (!options->dir && options->name) {
         size_t size = strlen(options->name) + sizeof ".tls";
         options->dir = myco_alloc(size);

@@ -50,6 +50,24 @@ describe("certificates", function()
     cluster:close()
   end)
 
+  it("are issued for listeners, and are then valid for the hosts but not for a joining node", function()
+    secured.mycorrizal("renew", "--dir", tls("b"), "--ca", tls("a"), "--hosts", "db.test,*.pods.test,127.0.0.1,::1")
+    local function accepts(purpose, check, host)
+      return helper.run_program({
+        "openssl", "verify", "-x509_strict", "-CAfile", tls("a", "ca.pem"), "-purpose", purpose, check, host,
+        tls("b", "listener.pem"),
+      }).status == 0
+    end
+    assert.is_true(accepts("sslserver", "-verify_hostname", "db.test"))
+    assert.is_true(accepts("sslserver", "-verify_hostname", "p.pods.test"))
+    assert.is_true(accepts("sslserver", "-verify_ip", "127.0.0.1") and accepts("sslserver", "-verify_ip", "::1"))
+    assert.is_false(accepts("sslserver", "-verify_hostname", "b"))
+    assert.is_false(accepts("sslclient", "-verify_hostname", "db.test"))
+    for _, host in ipairs({ "*", "db.test:6379", "a b" }) do
+      assert.matches("is not a DNS name or an IP address", fails("renew", "--dir", tls("a"), "--hosts", host))
+    end
+  end)
+
   it("are renewed with the CA key or with a token, and nodes warn before they expire", function()
     secured.mycorrizal("renew", "--dir", tls("a"), "--ttl", "29d")
     secured.mycorrizal("renew", "--dir", tls("b"), "--ca", tls("a"), "--ttl", "31d")

@@ -1,8 +1,25 @@
--- Catches a control node that never offers a first sign-in, because one write failed while the node was starting.
+-- Catches a control node that never offers a first sign-in.
 
+local clusters = require "spec.support.cluster"
+local control = require "spec.support.control"
 local helper = require "spec.support.helper"
+local secured = require "spec.support.secured_cluster"
 
 describe("the token for the first sign-in", function()
+  it("is issued in a cluster with certificates, and is valid until there is a user", function()
+    local cluster <const> = clusters.new({ "a" }, { expect = 1 })
+    finally(function() cluster:close() end)
+    secured.issue(cluster)
+    secured.start(cluster, { "a" }, 'modules = { { "control", listen = "127.0.0.1:0" } }')
+    local api <const> = control.of(cluster.nodes.a.log, cluster.folder)
+    local function has_users() return select(2, api:ask("GET", "/sign-in")).has_users end
+    assert.same({ false, 401 }, { has_users(), (api:ask("GET", "/nodes")) })
+    api:sign_in()
+    assert.equal(200, (api:ask("GET", "/nodes")))
+    assert.equal(200, (api:ask("PUT", "/users/ada", { role = "admin" })))
+    assert.same({ true, 401 }, { has_users(), (api:ask("GET", "/nodes")) })
+  end)
+
   it("is issued after a slow disk has recovered", function()
     local folder <const>, node = helper.new_folder(), nil
     finally(function()

@@ -14,8 +14,8 @@ component(bus
   INTERFACE bus.h service_registration.h subject_limits.h
   USES election member serve stream)
 component(client
-  INTERFACE batch_routing.h client.h op.h operation_latency.h read_through.h recent_failures.h write_behind.h
-            write_behind_flush.h
+  INTERFACE batch_routing.h client.h name_binding.h op.h operation_latency.h read_through.h recent_failures.h
+            write_behind.h write_behind_flush.h
   USES backup engine inspect member outbox reshard schedule serve shards stream)
 component(election
   INTERFACE election.h users_and_roles.h

@@ -37,6 +37,8 @@ struct myco_septum {
     struct myco *node;
     struct myco_septum *next;
     uint64_t id;
+    uint64_t
+        reference; /* `id`, with a name tag if the handle is bound (core/client/name_binding.h) */
     bool is_deleted, is_renamed; /* Atomic */
     struct core_gates *gates;    /* Atomic; gives threads direct access. NULL until the first get */
     char name[MYCO_STATE_NAME_MAX + 1];

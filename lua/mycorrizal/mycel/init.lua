@@ -58,10 +58,14 @@ local function is_stale(septum) return core.septum_deleted(septum.handle) or cor
 function Mycel.septum(self, name, options)
   local open = rawget(self, "opened")[name]
   if open and options == nil and not is_stale(open) then return open end
-  local handle, message, code = task.await(core.septum, rawget(self, "node").handle, name, septum_spec.of(options), 0)
+  local node <const> = rawget(self, "node")
+  -- Only the program that opened the node is exempt from permissions. All other code acts for users, whose permissions
+  -- belong to names, so its handles stop working when SWAPDB gives their septum another name.
+  local open_septum <const> = node.owned and core.septum or core.bound_septum
+  local handle, message, code = task.await(open_septum, node.handle, name, septum_spec.of(options), 0)
   if not handle then return nil, message, code end
   if open and is_stale(open) then open = nil end
-  open = open or setmetatable({ name = name, handle = handle, node = rawget(self, "node") }, Septum)
+  open = open or setmetatable({ name = name, handle = handle, node = node }, Septum)
   rawget(self, "opened")[name] = open
   return open
 end

@@ -1,6 +1,7 @@
 /* Lua bindings for septa: put, get, del, count and scan. Keys and values are plain strings here;
  * any serialisation is done in Lua. */
 #include "bridge/bind/bind.h"
+#include "bridge/bound_handle.h"
 
 #define SEPTUM_METATABLE "mycorrizal.septum"
 
@@ -15,14 +16,31 @@ static void on_septum_opened(
     myco__finish_handle_open(septum, status, message, data);
 }
 
-/* septum(node, name, spec or nil, timeout_ms, callback): yields the septum's handle. */
-static int mycel_open_septum(lua_State *L)
+static void on_bound_septum_opened(
+    struct myco_septum *septum, int status, const char *message, void *data)
+{
+    myco__finish_handle_open(septum ? myco__bound_septum(septum) : NULL, status, message, data);
+}
+
+static int open_septum(lua_State *L, myco_septum_cb on_opened)
 {
     struct myco__open_arguments arguments;
     struct myco__callback *callback = myco__begin_handle_open(L, SEPTUM_METATABLE, &arguments);
-    int status = myco_septum_async(arguments.node, arguments.name, arguments.spec,
-        arguments.timeout_ms, on_septum_opened, callback);
+    int status = myco_septum_async(
+        arguments.node, arguments.name, arguments.spec, arguments.timeout_ms, on_opened, callback);
     return myco__push_start_status(L, status, callback);
+}
+
+/* septum(node, name, spec or nil, timeout_ms, callback): yields the septum's handle. */
+static int mycel_open_septum(lua_State *L)
+{
+    return open_septum(L, on_septum_opened);
+}
+
+/* bound_septum(…): like septum(), but the handle is bound to the name (bridge/bound_handle.h). */
+static int mycel_open_bound_septum(lua_State *L)
+{
+    return open_septum(L, on_bound_septum_opened);
 }
 
 /* septum_alter(node, name, version or nil, spec, timeout_ms, callback): yields the number of times
@@ -255,7 +273,8 @@ static int mycel_shard_of(lua_State *L)
 }
 
 const luaL_Reg myco__key_value_functions[] = {{"septum", mycel_open_septum},
-    {"septum_alter", mycel_septum_alter}, {"septum_reshard", mycel_septum_reshard},
-    {"septum_delete", mycel_septum_delete}, {"septum_deleted", mycel_is_septum_deleted},
-    {"put", mycel_put}, {"get", mycel_get}, {"get_now", mycel_try_get}, {"del", mycel_del},
-    {"count", mycel_count}, {"scan", mycel_scan}, {"hypha_of", mycel_shard_of}, {NULL, NULL}};
+    {"bound_septum", mycel_open_bound_septum}, {"septum_alter", mycel_septum_alter},
+    {"septum_reshard", mycel_septum_reshard}, {"septum_delete", mycel_septum_delete},
+    {"septum_deleted", mycel_is_septum_deleted}, {"put", mycel_put}, {"get", mycel_get},
+    {"get_now", mycel_try_get}, {"del", mycel_del}, {"count", mycel_count}, {"scan", mycel_scan},
+    {"hypha_of", mycel_shard_of}, {NULL, NULL}};

@@ -1,6 +1,7 @@
 /* The client side of a batch. Sends one request per primary, and resends the changes that certainly
  * had no effect, until all have a result or the deadline passes. */
 #include "core/client/batch_routing.h"
+#include "core/client/name_binding.h"
 #include "core/client/near_cache.h"
 #include "core/client/op.h"
 #include "core/serve/atomic_update.h"
@@ -20,6 +21,7 @@ struct batch_item {
 struct batch_op {
     struct myco_core *core;
     uint64_t origin_id, septum, deadline_ns; /* Resharding changes `septum`, but not `origin_id`. */
+    uint32_t name_tag;
     bool has_default_timeout;
     struct myco_fence fence; /* Owns its name. */
     myco_results_cb cb;
@@ -117,6 +119,7 @@ static void send_request(struct batch_op *batch, struct batch_request *request,
         core_op_new(batch->core, MYCO_REQUEST_BATCH, batch->septum, 0, on_response, request);
     op->deadline_ns = batch->deadline_ns;
     op->has_default_timeout = batch->has_default_timeout;
+    op->name_tag = batch->name_tag;
     op->shard = shard;
     op->cancel_key = batch->data;
     op->is_write = writes;
@@ -185,7 +188,8 @@ void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_
     }
     struct batch_op *batch = myco_alloc(sizeof *batch + change_count * sizeof batch->items[0]);
     batch->core = core;
-    batch->origin_id = batch->septum = septum;
+    batch->origin_id = batch->septum = core_reference_id(septum);
+    batch->name_tag = core_reference_tag(septum);
     batch->has_default_timeout = !timeout_ms;
     batch->deadline_ns = core_deadline_ns(core, myco_now_ns(core->env), timeout_ms);
     if (fence) batch->fence.epoch = fence->epoch;

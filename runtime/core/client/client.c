@@ -7,6 +7,7 @@
 #include "core/client/batch_routing.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
+#include "core/client/name_binding.h"
 #include "core/client/near_cache.h"
 #include "core/client/op.h"
 #include "core/engine/commands.h"
@@ -271,7 +272,8 @@ static void send_to_primary(struct core_op *op, uint64_t primary)
 static bool try_local_read(struct core_op *op)
 {
     struct myco_result result = {.message = ""};
-    if (core_replica_try_get(op, &result)) {
+    bool needs_name_check = op->name_tag && core_can_be_renamed(op->core, op->septum);
+    if (!needs_name_check && core_replica_try_get(op, &result)) {
         core_op_finish_get(op, &result);
         return true;
     }
@@ -338,6 +340,10 @@ static void attempt_op(struct core_op *op)
     if (septum->options.stream && core_op_is_write(op) && op->kind != MYCO_REQUEST_STREAM &&
         op->kind != MYCO_REQUEST_TRACE && op->kind != MYCO_REQUEST_OUTBOX) {
         fail_op(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
+        return;
+    }
+    if (core_is_renamed(core, op->septum, op->name_tag)) {
+        fail_op(op, MYCO_ECLOSED, REDIS_RENAMED_MESSAGE);
         return;
     }
     if (op->kind == MYCO_REQUEST_REDIS &&
@@ -514,9 +520,10 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request kind, uint
     struct core_op *op = myco_alloc(sizeof *op);
     op->core = core;
     op->kind = kind;
-    op->septum = septum;
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
-    op->original_septum_id = record ? record->origin_id : septum;
+    op->septum = core_reference_id(septum);
+    op->name_tag = core_reference_tag(septum);
+    const struct myco_septum_record *record = myco_state_septum(core->state, op->septum);
+    op->original_septum_id = record ? record->origin_id : op->septum;
     op->cb = cb;
     op->data = data;
     op->cancel_key = data;

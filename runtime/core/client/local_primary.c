@@ -102,7 +102,7 @@ static int dispatch_op(struct core_op *op, struct core_replica *replica)
     case MYCO_REQUEST_WATCH:
         token = (struct core_token){.on_result = on_long_poll_result, .op = op};
         return core_serve_watch(
-            core, replica, key, value, op->keys_only, &token, &op->parked_watch);
+            core, replica, key, value, op->keys_only, op->name_tag, &token, &op->parked_watch);
     case MYCO_REQUEST_STREAM:
         token.on_result = on_stream_result;
         return core_serve_stream(replica, key, value, fence, &token, &op->parked_stream_request);

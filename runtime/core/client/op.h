@@ -12,6 +12,7 @@ struct core_op {
     enum myco_request kind;
     uint64_t septum;
     uint64_t original_septum_id; /* The septum's ID before any resharding. */
+    uint32_t name_tag;           /* The name that the septum must have, or 0. See name_binding.h. */
     uint32_t shard;
     struct myco_buf key, value; /* For SCAN: the prefix and the last key read. */
     struct myco_put_options options;
@@ -55,7 +56,8 @@ struct core_op {
     struct myco_buf decoded_value; /* GET: the decompressed value. */
 };
 
-/* Creates an operation. Fill it in and start it, or the retry timer starts it 10 ms later. */
+/* Creates an operation. Fill it in and start it, or the retry timer starts it 10 ms later.
+ * `septum` is an ID or a reference (name_binding.h). */
 struct core_op *core_op_new(struct myco_core *core, enum myco_request kind, uint64_t septum,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_op_start(struct core_op *op);

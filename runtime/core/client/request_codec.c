@@ -2,20 +2,24 @@
  * kind, u64 septum, u32 shard, slice key, slice value, the options, and with a fence, str name and
  * u64 epoch. In a scan, `if_absent` requests each key's expiry; older versions ignore it. */
 #include "core/client/batch_routing.h"
+#include "core/client/name_binding.h"
 #include "core/client/op.h"
 
 void core_request_write(struct myco_buf *out, const struct core_op *op)
 {
+    uint32_t limit = op->limit;
+    uint64_t if_version = op->options.if_version;
+    if (op->name_tag) core_name_tag_pack(op->kind, op->name_tag, &limit, &if_version);
     myco_buf_u64(out, op->request_id);
     myco_buf_u8(out, (uint8_t)op->kind);
     myco_buf_u64(out, op->septum);
     myco_buf_u32(out, op->shard);
     myco_buf_slice(out, myco_buf_as_slice(&op->key));
     myco_buf_slice(out, myco_buf_as_slice(&op->value));
-    myco_buf_u64(out, op->options.if_version);
+    myco_buf_u64(out, if_version);
     myco_buf_u64(out, op->options.ttl_ms);
     myco_buf_u8(out, op->options.if_absent);
-    myco_buf_u32(out, op->limit);
+    myco_buf_u32(out, limit);
     myco_buf_u8(out, op->keys_only);
     if (op->options.fence.name) {
         myco_buf_str(out, op->options.fence.name);

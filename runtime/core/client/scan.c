@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/client/name_binding.h"
 #include "core/client/op.h"
 #include "core/serve/scan.h"
 #include "store/key_range.h"
@@ -47,6 +48,7 @@ struct scan_state {
     struct myco_core *core;
     enum scan_mode mode;
     uint64_t origin_id, septum, started_ns, deadline_ns;
+    uint32_t name_tag;
     struct myco_buf prefix;      /* All keys of the range start with it. */
     struct myco_key_range range; /* Unused in mode BY_SHARD. */
     uint32_t item_limit;
@@ -281,6 +283,7 @@ static void send_request(struct scan_request *request)
     struct core_op *op = core_op_new(scan->core, request_kind(scan), scan->septum,
         remaining_ms ? (unsigned)remaining_ms : 1, on_response, request);
     scan->requests_in_flight++;
+    op->name_tag = scan->name_tag;
     op->shard = request->first_shard;
     op->cancel_key = scan->data;
     op->limit = scan->item_limit - (scan->mode == BY_SHARD ? (uint32_t)scan->count : 0);
@@ -426,7 +429,8 @@ static struct scan_state *scan_new(struct myco_core *core, enum scan_mode mode, 
     struct scan_state *scan = myco_alloc(sizeof *scan);
     scan->core = core;
     scan->mode = mode;
-    scan->origin_id = septum;
+    scan->origin_id = core_reference_id(septum);
+    scan->name_tag = core_reference_tag(septum);
     scan->data = data;
     scan->started_ns = myco_now_ns(core->env);
     scan->deadline_ns = core_deadline_ns(core, scan->started_ns, timeout_ms);

@@ -91,7 +91,7 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     transaction->data = data;
     struct core_op *op =
         core_op_new(core, MYCO_REQUEST_COMMIT, septum, timeout_ms, on_response, transaction);
-    const char *reason = check_single_shard(core, septum, changes, transaction->change_count);
+    const char *reason = check_single_shard(core, op->septum, changes, transaction->change_count);
     op->cancel_key = data;
     if (fence) core_op_set_fence(op, fence);
     for (uint32_t i = 0; i < transaction->change_count; i++)

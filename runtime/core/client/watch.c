@@ -1,6 +1,7 @@
 /* The client side of a watch. It long-polls each shard's primary for changes after a position, and
  * passes them to the callback. A failover or move only changes which node is polled. */
 #include "core/client/client_internal.h"
+#include "core/client/name_binding.h"
 #include "core/client/op.h"
 
 #define LONG_POLL_MS   10000 /* The primary replies after this time, even without changes. */
@@ -23,6 +24,7 @@ struct core_watch {
     struct myco_list link; /* In core->client->watches. */
     struct myco_core *core;
     uint64_t origin_id, septum; /* After resharding, `septum` changes once old shards are read. */
+    uint32_t name_tag;
     struct myco_buf prefix;
     myco_watch_cb cb;
     void *data;
@@ -41,6 +43,7 @@ static void poll_shard(struct shard_watch *shard)
     struct core_op *op = core_op_new(watch->core, MYCO_REQUEST_WATCH, watch->septum,
         LONG_POLL_MS + watch->core->options.timeout_ms, on_response, shard);
     op->shard = (uint32_t)(shard - watch->shards);
+    op->name_tag = watch->name_tag;
     op->keys_only = watch->keys_only;
     myco_buf_bytes(&op->key, watch->prefix.data, watch->prefix.size);
     myco_buf_u64(&op->value, shard->epoch);
@@ -275,7 +278,8 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
     struct myco_slice prefix, struct myco_slice token, myco_watch_cb cb, void *data,
     struct myco_err *err)
 {
-    const struct myco_septum_record *record = myco_state_visible_septum(core->state, septum);
+    const struct myco_septum_record *record =
+        myco_state_visible_septum(core->state, core_reference_id(septum));
     if (!record) {
         myco_err(err, MYCO_EINVAL, "cannot watch: no such septum exists");
         return NULL;
@@ -283,6 +287,7 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
     struct core_watch *watch = myco_alloc(sizeof *watch);
     watch->core = core;
     watch->origin_id = record->origin_id;
+    watch->name_tag = core_reference_tag(septum);
     watch->cb = cb;
     watch->data = data;
     myco_list_append(&core->client->watches, &watch->link);

@@ -99,6 +99,12 @@ static void close_serve_component(struct myco_core *core)
     myco_map_free_with_values(&core->serve->septum_stats);
 }
 
+static void on_septum(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    core_gates_on_options_changed(core, septum);
+    core_watch_on_septum(core, septum);
+}
+
 static void free_state(struct myco_core *core)
 {
     myco_free(core->serve);
@@ -108,7 +114,7 @@ const struct core_component core_serve_component = {.open = open_serve_component
     .on_tick = on_tick,
     .is_idle = is_idle,
     .on_gossip_member = core_memory_record_member_pressure,
-    .on_septum = core_gates_on_options_changed,
+    .on_septum = on_septum,
     .on_policy = on_policy_changed,
     .on_commit = on_commit,
     .on_internal_commit = on_internal_commit,

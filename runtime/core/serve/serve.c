@@ -6,6 +6,7 @@
 #include "consensus/leader/lease.h"
 #include "core/backup/backup.h"
 #include "core/client/batch_routing.h"
+#include "core/client/name_binding.h"
 #include "core/engine/commands.h"
 #include "core/inspect/trace.h"
 #include "core/outbox/outbox.h"
@@ -373,7 +374,8 @@ static int dispatch_request(struct core_token *token, enum myco_request kind, ui
     case MYCO_REQUEST_COMMIT: return core_serve_transaction(core, replica, value, fence, token);
     case MYCO_REQUEST_TIMED: return core_serve_timed_request(core, replica, value, fence, token);
     case MYCO_REQUEST_WATCH:
-        return core_serve_watch(core, replica, key, value, keys_only, token, NULL);
+        return core_serve_watch(core, replica, key, value, keys_only,
+            core_name_tag_unpack(kind, limit, options->if_version), token, NULL);
     case MYCO_REQUEST_STREAM: return core_serve_stream(replica, key, value, fence, token, NULL);
     case MYCO_REQUEST_IMPORT: return core_serve_reshard_import(replica, key, value, token);
     case MYCO_REQUEST_BACKING:
@@ -432,6 +434,10 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     struct core_replica *replica;
     struct core_token token = {
         .on_result = send_result, .core = core, .node = from, .request_id = request_id};
+    if (core_is_renamed(core, septum, core_name_tag_unpack(kind, limit, options.if_version))) {
+        reject_request(&token, 0, index, MYCO_EUNAVAILABLE, &(struct myco_fence){0});
+        return;
+    }
     if (kind == MYCO_REQUEST_BATCH) {
         int failed = core_serve_batch(core, septum, value, &options.fence, &token, NULL);
         if (failed) reject_request(&token, 0, 0, failed, &options.fence);

@@ -126,7 +126,7 @@ int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
 /* Serves a watch's long poll. `from` encodes u64 epoch, u64 offset (0: now), u32 wait_ms. If the
  * poll must wait for changes, the optional `*parked_out` receives a handle to cancel it. */
 int core_serve_watch(struct myco_core *core, struct core_replica *replica, struct myco_slice prefix,
-    struct myco_slice from, bool keys_only, const struct core_token *token,
+    struct myco_slice from, bool keys_only, uint32_t name_tag, const struct core_token *token,
     struct core_parked_watch **parked_out);
 void core_parked_watch_cancel(struct core_parked_watch *parked);
 /* Returns whether a watch recently needed values. If so, log whole strings instead of patches. */

@@ -66,6 +66,8 @@ void core_on_writes_logged(struct core_replica *replica, const struct myco_septu
 uint64_t core_latest_element_count(const struct core_replica *replica, struct myco_slice key);
 
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write);
+/* After a rename, ends the polls that are bound to the old name. */
+void core_watch_on_septum(struct myco_core *core, const struct myco_septum_record *septum);
 void core_watch_advance_parked(struct core_replica *replica);
 void core_watch_on_replica_free(struct core_replica *replica);
 

@@ -5,6 +5,7 @@
  * cache's primary, the result is ECOMPACTED with the current position, from which to continue. */
 #include <string.h>
 
+#include "core/client/name_binding.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
@@ -22,7 +23,7 @@ struct core_parked_watch {
     struct myco_core *core;
     struct core_token caller;
     uint64_t septum, epoch, offset, deadline_ms;
-    uint32_t index;
+    uint32_t index, name_tag;
     bool has_changes, keys_only;
     struct myco_buf prefix;
 };
@@ -127,7 +128,9 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
         .epoch = parked->epoch,
         .offset = parked->offset};
     int rc = 0;
-    if (parked->epoch)
+    if (parked->epoch && parked->name_tag && parked->offset < replica->renamed_at_offset)
+        rc = MYCO_ECOMPACTED; /* Those changes were made under another name. */
+    else if (parked->epoch)
         rc = myco_shard_read_records(
             replica->shard, parked->epoch, parked->offset, add_write_to_watch_page, &page);
     myco_buf_free(&page.scratch);
@@ -178,6 +181,7 @@ static bool try_respond(struct core_parked_watch *parked, bool timed_out)
     bool is_initial = parked->epoch == 0;
     int rc = core_serve_acquire_for_request(
         parked->core, MYCO_REQUEST_WATCH, parked->septum, parked->index, &replica);
+    if (core_is_renamed(parked->core, parked->septum, parked->name_tag)) rc = MYCO_EUNAVAILABLE;
     if (rc == 0) rc = read_page(replica, parked, &out, &event_count);
     parked->has_changes = false;
     const struct myco_septum_record *current =
@@ -190,14 +194,15 @@ static bool try_respond(struct core_parked_watch *parked, bool timed_out)
 }
 
 int core_serve_watch(struct myco_core *core, struct core_replica *replica, struct myco_slice prefix,
-    struct myco_slice from, bool keys_only, const struct core_token *caller_token,
-    struct core_parked_watch **parked_out)
+    struct myco_slice from, bool keys_only, uint32_t name_tag,
+    const struct core_token *caller_token, struct core_parked_watch **parked_out)
 {
     struct myco_reader in = myco_reader(from.data, from.size);
     struct core_parked_watch *parked = myco_alloc(sizeof *parked);
     parked->core = core;
     parked->caller = *caller_token;
     parked->keys_only = keys_only;
+    parked->name_tag = name_tag;
     parked->septum = replica->septum;
     parked->index = replica->index;
     parked->epoch = myco_read_u64(&in);
@@ -270,6 +275,21 @@ void core_watch_on_commit(struct core_replica *replica, const struct myco_write 
     if (replica->has_watch_changes)
         myco_defer(replica->core->env, &replica->core->serve->deferred_watches, respond_to_watches,
             replica->core);
+}
+
+void core_watch_on_septum(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    struct core_replica *replica = core_replica_find(core, septum->id, 0);
+    if (!replica) return;
+    bool is_renamed = core_is_renamed(core, septum->id, replica->name_tag);
+    replica->name_tag = core_current_name_tag(core, septum->id);
+    if (!is_renamed) return;
+    uint64_t epoch;
+    myco_shard_applied_position(replica->shard, &epoch, &replica->renamed_at_offset);
+    MYCO_LIST_EACH (item, &replica->parked_watches)
+        MYCO_CONTAINER(item, struct core_parked_watch, link)->has_changes = true;
+    replica->has_watch_changes = true;
+    myco_defer(core->env, &core->serve->deferred_watches, respond_to_watches, core);
 }
 
 /* Moves waiting polls past irrelevant changes, so that their positions stay in the retained log. */

@@ -4,6 +4,7 @@
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
 #include "core/client/client.h"
+#include "core/client/name_binding.h"
 #include "core/inspect/trace.h"
 #include "core/member/member.h"
 #include "core/serve/direct_reads.h"
@@ -226,6 +227,7 @@ static struct core_replica *create_replica(struct myco_core *core, uint64_t stre
     struct core_replica *replica = myco_alloc(sizeof *replica);
     replica->core = core;
     replica->septum = stream >> 32;
+    replica->name_tag = core_current_name_tag(core, replica->septum);
     replica->index = (uint32_t)(stream & 0xffffff);
     replica->journal_stream = stream;
     myco_list_init(&replica->dirty_link);

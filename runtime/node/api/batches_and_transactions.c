@@ -42,7 +42,7 @@ static void begin_batch(struct myco *node, struct node_request *base)
     const struct batch_request *request = MYCO_CONTAINER(base, struct batch_request, base);
     node_enable_direct_access(request->septum);
     (request->is_transaction ? myco_core_commit : myco_core_write_batch)(node->core,
-        request->septum->id, myco_buf_as_slice(&request->changes), request->timeout_ms,
+        request->septum->reference, myco_buf_as_slice(&request->changes), request->timeout_ms,
         &request->fence, request->cb, request->data);
 }
 

@@ -23,7 +23,7 @@ static int submit_septum_request_with_name(
 static void begin_invalidate(struct myco *node, struct node_request *base)
 {
     const struct named_request *call = MYCO_CONTAINER(base, struct named_request, base);
-    core_invalidate_cached_key(node->core, call->septum->id,
+    core_invalidate_cached_key(node->core, call->septum->reference,
         myco_bytes(call->name, call->name_size), 0, base->cb, base->data);
 }
 

@@ -26,8 +26,8 @@ static void begin_key_change(struct myco *node, struct node_request *base)
     struct change_request *request = MYCO_CONTAINER(base, struct change_request, base);
     unsigned awaited_flag = base->post.is_unordered ? MYCO_WRITE_AWAITED : 0;
     if (awaited_flag) node_enable_direct_access(request->septum);
-    myco_core_change_with_options(node->core, request->septum->id, &request->change, awaited_flag,
-        request->timeout_ms, &request->fence, base->cb, base->data);
+    myco_core_change_with_options(node->core, request->septum->reference, &request->change,
+        awaited_flag, request->timeout_ms, &request->fence, base->cb, base->data);
 }
 
 static int prepare_change(struct change_request *request, struct myco_septum *septum,

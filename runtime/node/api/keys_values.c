@@ -4,7 +4,9 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "core/client/name_binding.h"
 #include "core/serve/direct_reads.h"
+#include "mycorrizal_redis.h"
 #include "node/call.h"
 #include "platform/thread.h"
 
@@ -69,11 +71,10 @@ static int check_key(struct myco_slice key)
 static void begin_write(struct myco *node, struct node_request *base)
 {
     const struct key_request *op = key_request_of(base);
-    uint64_t septum = op->septum->id;
     unsigned awaited_flag = base->post.is_unordered ? MYCO_WRITE_AWAITED : 0;
-    if (awaited_flag || myco_core_is_septum_compressed(node->core, septum))
+    if (awaited_flag || myco_core_is_septum_compressed(node->core, op->septum->id))
         node_enable_direct_access(op->septum);
-    myco_core_write(node->core, septum, op->key, op->value, op->flags | awaited_flag,
+    myco_core_write(node->core, op->septum->reference, op->key, op->value, op->flags | awaited_flag,
         &op->put_options, base->cb, base->data);
 }
 
@@ -119,6 +120,11 @@ int myco_del_async(struct myco_septum *septum, struct myco_slice key,
 
 void node_enable_direct_access(struct myco_septum *septum)
 {
+    /* Direct access would bypass the checks of a bound handle's name. */
+    bool is_bound = core_reference_tag(septum->reference) != 0;
+    if (is_bound &&
+        (myco_redis_swapped(septum) || core_can_be_renamed(septum->node->core, septum->id)))
+        return;
     struct core_gates *gates = core_gates_of(septum->node->core, septum->id);
     if (gates && gates != septum->gates) __atomic_store_n(&septum->gates, gates, __ATOMIC_RELEASE);
 }
@@ -130,7 +136,7 @@ static void begin_get(struct myco *node, struct node_request *base)
         .fence = op->put_options.fence,
         .version_min = op->version_min};
     node_enable_direct_access(op->septum);
-    myco_core_read(node->core, op->septum->id, op->key, &options, base->cb, base->data);
+    myco_core_read(node->core, op->septum->reference, op->key, &options, base->cb, base->data);
 }
 
 int myco_read_async(struct myco_septum *septum, struct myco_slice key,

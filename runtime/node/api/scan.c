@@ -14,7 +14,7 @@ static void begin_count_keys(struct myco *node, struct node_request *base)
 {
     const struct count_keys_request *call = MYCO_CONTAINER(base, struct count_keys_request, base);
     myco_core_count_keys(
-        node->core, call->septum->id, call->prefix, call->timeout_ms, base->cb, base->data);
+        node->core, call->septum->reference, call->prefix, call->timeout_ms, base->cb, base->data);
 }
 
 int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix,
@@ -60,7 +60,7 @@ struct scan_call {
 static void begin_scan(struct myco *node, struct node_request *base)
 {
     const struct scan_call *call = MYCO_CONTAINER(base, struct scan_call, base);
-    myco_core_scan(node->core, call->septum->id, &call->options, call->cb, call->data);
+    myco_core_scan(node->core, call->septum->reference, &call->options, call->cb, call->data);
 }
 
 static void fail_page(const struct myco_result *result, void *data)

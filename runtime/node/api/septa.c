@@ -4,25 +4,40 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "bridge/bound_handle.h"
 #include "core/client/client.h"
+#include "core/client/name_binding.h"
 #include "node/api/blocking.h"
 #include "platform/thread.h"
 
-struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const char *name)
+static struct myco_septum *get_handle(struct myco *node, uint64_t reference, const char *name)
 {
     myco_mutex_lock(&node->mutex);
     struct myco_septum *septum = node->septa;
-    while (septum && (septum->id != id || strcmp(septum->name, name) != 0)) septum = septum->next;
+    while (septum && (septum->reference != reference || strcmp(septum->name, name) != 0))
+        septum = septum->next;
     if (!septum) {
         septum = myco_alloc(sizeof *septum);
         septum->node = node;
-        septum->id = id;
+        septum->id = core_reference_id(reference);
+        septum->reference = reference;
         myco_text_copy(septum->name, sizeof septum->name, name);
         septum->next = node->septa;
         node->septa = septum;
     }
     myco_mutex_unlock(&node->mutex);
     return septum;
+}
+
+struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const char *name)
+{
+    return get_handle(node, id, name);
+}
+
+struct myco_septum *myco__bound_septum(const struct myco_septum *septum)
+{
+    return get_handle(
+        septum->node, core_reference(septum->id, core_name_tag(septum->name)), septum->name);
 }
 
 static int update_renamed_flag(struct myco *node, void *handle)

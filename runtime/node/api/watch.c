@@ -24,8 +24,8 @@ struct watch_args {
 static int start_watch(struct myco *node, void *arg)
 {
     struct watch_args *args = arg;
-    args->handle->watch = myco_core_watch(
-        node->core, args->septum->id, args->prefix, args->token, args->cb, args->data, args->err);
+    args->handle->watch = myco_core_watch(node->core, args->septum->reference, args->prefix,
+        args->token, args->cb, args->data, args->err);
     if (args->handle->watch && args->keys_only) core_watch_set_keys_only(args->handle->watch);
     return args->handle->watch ? 0 : MYCO_EINVAL;
 }

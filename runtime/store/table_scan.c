@@ -89,6 +89,22 @@ uint64_t myco_table_scan_bucket(
     return prefix_bits > 0 ? bucket_start + (UINT64_C(1) << (64 - prefix_bits)) : 0;
 }
 
+void myco_table_prefetch_range(const struct myco_table *table, uint64_t first, uint64_t last)
+{
+    const struct myco__bucket *buckets[MYCO_TABLE_PREFETCH_MAX];
+    size_t count = 0;
+    if (table->index.bucket_count == 0) return;
+    do {
+        unsigned bits;
+        uint64_t number = bucket_for_position(table->index.bucket_count, first, &bits);
+        __builtin_prefetch(buckets[count++] = myco__index_bucket(&table->index, number));
+        first = (first | UINT64_MAX >> bits) + 1;
+    } while (first != 0 && first <= last && count < MYCO_TABLE_PREFETCH_MAX);
+    for (size_t i = 0; i < count; i++)
+        for (unsigned slot = 0; slot < MYCO__BUCKET_SLOTS && buckets[i]->slots[slot] != 0; slot++)
+            __builtin_prefetch(myco__slot_entry(buckets[i]->slots[slot]));
+}
+
 struct live_key_counter {
     uint64_t now_ms;
     size_t key_count;

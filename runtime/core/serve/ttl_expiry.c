@@ -212,6 +212,7 @@ static uint64_t sweep_range(struct sweep_sample *sample)
         .now_ms = sample->now_ms,
         .keys = sample->keys,
         .next_due_ms = UINT64_MAX};
+    myco_table_prefetch_range(table, range.first, range.last);
     do {
         cursor = myco_table_scan_bucket(table, cursor, collect_expired, sample);
         bucket_count++;

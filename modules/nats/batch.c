@@ -231,7 +231,7 @@ void nats_batch_commit(struct nats_batch *batch, const struct nats_publication *
     if (last->client)
         nats_begin_in_flight_operation(
             last->client, batch->allocated_bytes, !last->msg->reply.size);
-    int rc = server_options->calls->relay_batch(server_options->node, batch->stream,
+    int rc = server_options->calls->store_batch(server_options->node, batch->stream,
         batch->messages, batch->count, on_committed, batch, &err);
     if (!rc) return;
     report_batch_result(batch, &(struct myco_result){.status = rc, .message = err.message}, 0);

@@ -74,10 +74,13 @@ struct nats_pull_request {
 /* A waiting pull request, or a subscription to the subject of a push consumer. */
 struct nats_receiver {
     struct myco_list link;
+    struct myco_list client_link; /* In the client's `pull_requests`, until it disconnects. */
     struct nats_consumer *consumer;
     uint64_t client_id;
     struct nats_pull_request pull_request;
     uint64_t expiry_ms, heartbeat_due_ms; /* Each is NATS_NO_DEADLINE if there is none. */
+    uint64_t listing_due_ms;              /* When to list it in the pull directory, likewise. */
+    uint64_t listing_id;                  /* Its ID in that directory, or 0. */
     /* Skips subscription lookups: the client's `subscribe_count` when only one matched, or 0. */
     uint64_t subscribe_count_at_single_match;
     bool has_received;
@@ -132,8 +135,8 @@ struct nats_consumer {
     struct myco_map allowed_users; /* Users accepted by `events.is_allowed`, cached by hash. */
     uint64_t access_version;
     bool is_wake_scheduled;
-    const char *name;        /* Points into `address`. */
-    char address[128 + 256]; /* STREAM.CONSUMER */
+    const char *name;                     /* Points into `address`. */
+    char address[2 * NATS_LONG_NAME_MAX]; /* STREAM.CONSUMER */
     char group_name[NATS_NAME_MAX];
 };
 
@@ -176,6 +179,9 @@ bool nats_consumer_allows_client(struct nats_consumer *consumer, const struct na
 /* Sends a client a status with no payload. `format` gives the status and further header lines. */
 void nats_send_status(struct nats_subscription *subscription, struct myco_slice subject,
     const char *reply, const char *format, ...) MYCO_PRINTF(4, 5);
+/* Sends the status that ends a pull request, from whose counts the client sizes its next one. */
+void nats_send_final_status(struct nats_subscription *subscription, const char *reply,
+    const struct nats_pull_request *pull, const char *status);
 struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
     const struct nats_subscription *subscription, struct myco_slice subject,
     const struct nats_pull_request *pull);
@@ -208,6 +214,14 @@ void nats_pull_cap_fetch_to_demand(
 bool nats_pull_deliver(struct nats_consumer *consumer, const struct myco_msg *msg);
 /* Ends the no_wait requests. Call it when no messages are available. */
 void nats_pull_end_no_wait_requests(struct nats_consumer *consumer);
+
+/* Implemented in pull_directory.c. */
+
+/* Tells all nodes about a waiting pull request. */
+void nats_pull_directory_add(struct nats_receiver *request);
+void nats_pull_directory_remove(struct nats_receiver *request);
+
+/* Implemented in consumer_priority.c. */
 
 /* Checks a new pull request against the priority policy. Returns the status that rejects it, or
  * NULL. A request from the pinned (exclusive) client extends that client's exclusivity. */

@@ -95,10 +95,10 @@ void nats_pull_end_no_wait_requests(struct nats_consumer *consumer)
     }
 }
 
-void nats_cancel_pull_requests(const struct nats_client *client)
+void nats_cancel_pull_requests(struct nats_client *client)
 {
-    MYCO_MAP_EACH (struct nats_consumer, consumer, &client->server->consumers)
-        MYCO_LIST_EACH (link, &consumer->receivers)
-            if (nats_receiver_of(link)->client_id == client->conn.id)
-                nats_receiver_end(consumer, nats_receiver_of(link), "409 Server Shutdown");
+    for (struct myco_list *link; (link = myco_list_pop(&client->pull_requests));) {
+        struct nats_receiver *request = MYCO_CONTAINER(link, struct nats_receiver, client_link);
+        nats_receiver_end(request->consumer, request, "409 Server Shutdown");
+    }
 }

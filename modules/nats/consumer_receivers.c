@@ -10,6 +10,7 @@
 #include "stream/subjects.h"
 
 enum { CLIENT_BACKLOG_MAX = 1024 * 1024 }; /* Unread bytes at which delivery pauses. */
+enum { LISTING_DELAY_MS = 50 }; /* Other nodes never hear of a pull request that ends sooner. */
 
 void nats_send_status(struct nats_subscription *subscription, struct myco_slice subject,
     const char *reply, const char *format, ...)
@@ -43,6 +44,11 @@ struct nats_receiver *nats_receiver_add(struct nats_consumer *consumer,
     memcpy(receiver->sid, subscription->sid, sizeof receiver->sid);
     memcpy(receiver->subject, subject.data, subject.size);
     myco_list_init(&receiver->link);
+    myco_list_init(&receiver->client_link);
+    receiver->listing_due_ms =
+        deadline_after(consumer, consumer->config.is_push ? 0 : LISTING_DELAY_MS);
+    if (!consumer->config.is_push)
+        myco_list_append(&subscription->client->pull_requests, &receiver->client_link);
     nats_receiver_move_to_back(consumer, receiver);
     consumer->receiver_count++;
     nats_consumer_wake(consumer);
@@ -64,24 +70,26 @@ struct nats_subscription *nats_receiver_subscription(
     return nats_match_subscription(client, inbox);
 }
 
-/* Ends a pull request with a status, from whose remaining counts clients size their next one. */
-static void send_final_status(
-    const struct nats_consumer *consumer, const struct nats_receiver *receiver, const char *status)
+void nats_send_final_status(struct nats_subscription *subscription, const char *reply,
+    const struct nats_pull_request *pull, const char *status)
 {
-    struct nats_subscription *subscription = nats_receiver_subscription(consumer, receiver);
     if (strncmp(status, "403", 3) != 0 && strncmp(status, "404", 3) != 0)
-        nats_send_status(subscription, myco_str(receiver->subject), NULL,
+        nats_send_status(subscription, myco_str(reply), NULL,
             "%s\r\nNats-Pending-Messages: %" PRIu64 "\r\nNats-Pending-Bytes: %" PRIu64, status,
-            receiver->pull_request.batch, receiver->pull_request.max_bytes);
+            pull->batch, pull->max_bytes);
     else
-        nats_send_status(subscription, myco_str(receiver->subject), NULL, "%s", status);
+        nats_send_status(subscription, myco_str(reply), NULL, "%s", status);
 }
 
 void nats_receiver_end(
     struct nats_consumer *consumer, struct nats_receiver *receiver, const char *status)
 {
+    nats_pull_directory_remove(receiver);
+    myco_list_remove(&receiver->client_link);
     /* Only pull requests get the status. A push client would treat it as an empty message. */
-    if (status && !consumer->config.is_push) send_final_status(consumer, receiver, status);
+    if (status && !consumer->config.is_push)
+        nats_send_final_status(nats_receiver_subscription(consumer, receiver), receiver->subject,
+            &receiver->pull_request, status);
     myco_list_remove(&receiver->link);
     consumer->receiver_count--;
     consumer->server->options.calls->unsubscribe(receiver->forwarded_subscription, NULL, NULL);
@@ -179,6 +187,8 @@ uint64_t nats_receivers_tick(struct nats_consumer *consumer)
             continue;
         }
         if (receiver->heartbeat_due_ms <= now_ms) send_heartbeat(consumer, receiver);
+        if (receiver->listing_due_ms <= now_ms) nats_pull_directory_add(receiver);
+        if (receiver->listing_due_ms < next_ms) next_ms = receiver->listing_due_ms;
         if (receiver->heartbeat_due_ms < next_ms) next_ms = receiver->heartbeat_due_ms;
         if (receiver->expiry_ms < next_ms) next_ms = receiver->expiry_ms;
     }

@@ -105,7 +105,7 @@ static bool parse_request(struct consumer_request *request, const struct myco_ms
     struct myco_slice subject_rest = msg->subject;
     if (nats_skip_prefix(&subject_rest, myco_str("$JS.ACK.")))
         request->kind = REQUEST_ACK;
-    else if (nats_skip_prefix(&subject_rest, myco_str("$JS.API.CONSUMER.MSG.NEXT.")))
+    else if (nats_skip_prefix(&subject_rest, myco_str(NATS_PULL_PREFIX)))
         request->kind = REQUEST_PULL;
     else if (nats_skip_prefix(&subject_rest, myco_str("$JS.FC.")))
         request->kind = REQUEST_FLOW;

@@ -1,5 +1,6 @@
-/* Routes the messages that clients publish. Most enter the bus immediately. If the bus is congested
- * or a stream stores the message, backpressure pauses reading from the client. */
+/* Routes the messages that clients publish. Each enters the bus before the client's next command is
+ * read, and before a stream stores it, so subscribers receive them in the order sent. If the bus is
+ * congested or a stream is slow, backpressure pauses reading from the client. */
 #include <stdio.h>
 #include <string.h>
 
@@ -8,6 +9,7 @@
 #include "base/mem.h"
 #include "nats/fast_publish.h"
 #include "nats/nats.h"
+#include "stream/subjects.h"
 
 /* The limit on in-flight messages without a reply subject, over all clients. It is below the node's
  * limit on operations, because the client could not be told if the node rejected such a message. */
@@ -51,7 +53,7 @@ void nats_end_in_flight_operation(struct nats_client *client, size_t size)
         (client->waits_for_all ? client->in_flight_count : is_at_in_flight_limit(client)))
         return;
     client->is_throttled = client->waits_for_all = false;
-    listener_resume(&client->conn);
+    if (myco_list_empty(&client->stall.link)) listener_resume(&client->conn);
 }
 
 void nats_forward_to_lua(struct nats_client *client, const struct myco_msg *msg)
@@ -83,43 +85,46 @@ struct blocked_publish {
     uint64_t client_id;
 };
 
-static void on_published(const struct myco_result *result, void *data)
+static void on_delivered(const struct myco_result *result, void *data)
 {
     struct blocked_publish *blocked = data;
     struct nats_server *server = blocked->server;
-    struct listener_client *client = listener_find_client(server->listener, blocked->client_id);
+    struct nats_client *client = nats_find_client(server, blocked->client_id);
     myco_free(blocked);
     if (result->status) server->stats.dropped++;
-    if (client) listener_resume(client);
+    if (client) nats_end_in_flight_operation(client, 0);
     listener_unref(server->listener);
 }
 
-/* Publishes asynchronously, and pauses reading from the client to keep its messages in order. */
-static int publish_when_ready(struct nats_client *client, const struct myco_msg *msg)
+/* Queues the message, and pauses reading from the client to keep its messages in order. */
+static int deliver_when_ready(struct nats_client *client, const struct myco_msg *msg)
 {
     struct nats_server *server = client->server;
-    struct myco_header headers[MYCO_HEADERS_MAX];
-    struct myco_publish_options options = MYCO_PUBLISH_OPTIONS_INIT;
-    char subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1], reply[MYCO_LONG_SUBJECT_SIZE_MAX + 1];
-    snprintf(
-        subject, sizeof subject, "%.*s", (int)msg->subject.size, (const char *)msg->subject.data);
-    snprintf(reply, sizeof reply, "%.*s", (int)msg->reply.size,
-        msg->reply.size ? (const char *)msg->reply.data : "");
-    for (size_t offset = 0; myco_msg_header_next(msg, &offset, &headers[options.header_count]);)
-        options.header_count++;
-    options.headers = headers;
-    if (*reply) options.reply = reply;
     struct blocked_publish *blocked = myco_alloc(sizeof *blocked);
     *blocked = (struct blocked_publish){server, client->conn.id};
-    listener_pause(&client->conn);
+    int rc = server->options.calls->deliver(server->options.node, msg, on_delivered, blocked);
+    if (rc) {
+        myco_free(blocked);
+        return rc;
+    }
     listener_ref(server->listener);
-    int rc = server->options.calls->publish_async(
-        server->options.node, subject, msg->data, &options, on_published, blocked);
-    if (!rc) return 0;
-    myco_free(blocked);
-    listener_unref(server->listener);
-    listener_resume(&client->conn);
-    return rc;
+    nats_begin_in_flight_operation(client, 0, true);
+    return 0;
+}
+
+/* Passes a message to the subscribers. This can disconnect the client, if it is one of them. */
+static int deliver_to_subscribers(struct nats_client *client, const struct myco_msg *msg,
+    bool *has_receivers, struct myco_err *err)
+{
+    struct nats_server *server = client->server;
+    size_t receiver_count = 0;
+    server->current_publisher = client;
+    int rc = server->options.calls->try_deliver(server->options.node, msg, &receiver_count, err);
+    server->current_publisher = NULL;
+    *has_receivers = receiver_count || rc == MYCO_EBUSY;
+    if (rc != MYCO_EBUSY) return rc;
+    err->message[0] = 0;
+    return deliver_when_ready(client, msg);
 }
 
 void nats_deny_publish(struct nats_client *client, struct myco_slice subject)
@@ -136,7 +141,7 @@ static void send_no_responders(struct nats_client *client, struct myco_slice rep
     myco_buf_clear(&server->bus_headers);
     nats_convert_headers(&server->bus_headers, myco_str("NATS/1.0 503\r\n\r\n"), NULL, NULL);
     msg.headers = myco_buf_as_slice(&server->bus_headers);
-    server->options.calls->try_publish(server->options.node, &msg, NULL, NULL);
+    server->options.calls->try_deliver(server->options.node, &msg, NULL, NULL);
 }
 
 /* Fails one message. The error is phrased as a permissions violation, because clients close their
@@ -190,6 +195,7 @@ bool nats_kv_put(struct nats_server *server, struct nats_client *client, struct 
     size_t prefix_size = strlen("KV_");
     struct myco_msg msg = *put;
     struct myco_err err;
+    if (client && client->conn.is_closed) client = NULL;
     if (!stream || strlen(stream) != prefix_size + bucket.size ||
         memcmp(stream, "KV_", prefix_size) != 0 ||
         memcmp(stream + prefix_size, bucket.data, bucket.size) != 0)
@@ -211,69 +217,93 @@ bool nats_kv_put(struct nats_server *server, struct nats_client *client, struct 
     return true;
 }
 
-/* After a publish got EBUSY: appends it to its subject's stream, if any, or waits to retry. */
-static int append_to_stream_or_wait(
-    struct nats_client *client, const struct myco_msg *msg, struct myco_slice headers)
-{
-    const struct nats_options *options = &client->server->options;
-    const char *stream = options->calls->stream_for_subject(options->node, msg->subject);
-    if (!stream) return publish_when_ready(client, msg);
-    nats_jetstream_publish(client->server, client, stream, msg, headers);
-    return 0;
-}
-
 /* Also publishes a JetStream request on the bus, so that subscribers can trace it. Skips clients
  * with restricted permissions, because their right to publish here was not checked. */
 static void publish_for_tracing(struct nats_client *client, struct myco_msg msg)
 {
     const struct nats_options *options = &client->server->options;
-    if (client->is_unrestricted && !client->wants_no_echo &&
-        memcmp(msg.subject.data, "$JS.A", 5) == 0)
+    if (client->is_unrestricted && !client->wants_no_echo)
         options->calls->try_publish(options->node, &msg, NULL, NULL);
+}
+
+/* Passes a put on $KV.`key` to the subscribers. Storing it reports what is wrong with it. */
+static void deliver_put(struct nats_client *client, struct myco_msg msg, struct myco_slice key,
+    struct myco_slice headers)
+{
+    struct myco_err err;
+    bool has_receivers;
+    if (!nats_can_access_bucket(client, true, nats_take_token(&key, '.')) ||
+        (msg.reply.size && !nats_can_access_subject(client, true, msg.reply)) ||
+        ((headers.size || client->wants_no_echo) && convert_headers(client, headers, &msg, &err)))
+        return;
+    if (deliver_to_subscribers(client, &msg, &has_receivers, &err)) client->server->stats.dropped++;
+}
+
+void nats_route_jetstream_request(struct nats_client *client, const struct myco_msg *msg)
+{
+    struct myco_slice subject = msg->subject;
+    if (nats_try_consumer_request(client, msg)) return;
+    /* A pull request that opens its consumer must be waiting by the time of the next PONG. */
+    bool is_pull = nats_skip_prefix(&subject, myco_str(NATS_PULL_PREFIX));
+    nats_begin_in_flight_operation(client, msg->headers.size + msg->data.size, is_pull);
+    if (!nats_try_kv_request(client, msg) && !nats_try_purge_request(client, msg))
+        nats_forward_to_lua(client, msg);
+}
+
+static void publish_to_jetstream(
+    struct nats_client *client, struct myco_msg msg, struct myco_slice headers)
+{
+    struct myco_slice key = msg.subject;
+    nats_send_ok(client);
+    if (nats_skip_prefix(&key, myco_str("$KV.")))
+        deliver_put(client, msg, key, headers);
+    else
+        publish_for_tracing(client, msg);
+    msg.headers = headers;
+    nats_route_jetstream_request(client, &msg);
+}
+
+static void publish_to_subscribers_and_stream(
+    struct nats_client *client, struct myco_msg *msg, struct myco_slice headers)
+{
+    struct nats_server *server = client->server;
+    struct myco_err err; /* Not zeroed, because this is the hot path. */
+    bool has_receivers = false;
+    int rc = 0;
+    err.message[0] = 0;
+    if (headers.size || client->wants_no_echo) rc = convert_headers(client, headers, msg, &err);
+    if (!rc) rc = deliver_to_subscribers(client, msg, &has_receivers, &err);
+    if (rc) {
+        reject_message(client, msg, rc, err.message);
+        return;
+    }
+    const char *stream =
+        server->options.calls->stream_for_subject(server->options.node, msg->subject);
+    if (stream)
+        nats_jetstream_publish(
+            server, client->conn.is_closed ? NULL : client, stream, msg, headers);
+    else if (!has_receivers && msg->reply.size && client->wants_no_responders)
+        send_no_responders(client, msg->reply);
 }
 
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data)
 {
-    struct nats_server *server = client->server;
     struct myco_msg msg = {.subject = subject, .reply = reply, .data = data};
-    struct myco_err err; /* Not zeroed, because this is the hot path. */
-    size_t receiver_count = 0;
-    int rc = 0;
-    err.message[0] = 0;
-    server->stats.messages_in++;
-    server->stats.in_bytes += headers.size + data.size;
+    client->server->stats.messages_in++;
+    client->server->stats.in_bytes += headers.size + data.size;
+    if (client->is_pedantic && myco_subject_check_lenient(subject, false, NULL)) {
+        nats_send_error(client, "Invalid Publish Subject");
+        if (myco_subject_check_lenient(subject, true, NULL)) return;
+    }
     if (is_for_jetstream(subject)) {
-        publish_for_tracing(client, msg);
-        msg.headers = headers;
-        nats_send_ok(client);
-        if (nats_try_consumer_request(client, &msg)) return;
-        nats_begin_in_flight_operation(client, headers.size + data.size, false);
-        if (!nats_try_kv_request(client, &msg) && !nats_try_purge_request(client, &msg))
-            nats_forward_to_lua(client, &msg);
-        return;
-    }
-    if (!nats_can_access_subject(client, true, subject)) {
+        publish_to_jetstream(client, msg, headers);
+    } else if (!nats_can_access_subject(client, true, subject)) {
         nats_deny_publish(client, subject);
-        return;
-    }
-    /* Responses go to `reply` on the client's behalf, so it needs permission for that too. */
-    if (reply.size && !nats_can_access_subject(client, true, reply)) {
-        nats_deny_publish(client, reply);
-        return;
-    }
-    nats_send_ok(client);
-    if (headers.size || client->wants_no_echo) rc = convert_headers(client, headers, &msg, &err);
-    server->current_publisher = client;
-    if (!rc)
-        rc = server->options.calls->try_publish(server->options.node, &msg, &receiver_count, &err);
-    server->current_publisher = NULL;
-    if (rc == MYCO_EBUSY) {
-        rc = append_to_stream_or_wait(client, &msg, headers);
-        if (rc) reject_message(client, &msg, rc, "");
-    } else if (rc) {
-        reject_message(client, &msg, rc, err.message);
-    } else if (!receiver_count && reply.size && client->wants_no_responders) {
-        send_no_responders(client, reply);
+    } else if (reply.size && !nats_can_access_subject(client, true, reply)) {
+        nats_deny_publish(client, reply); /* Responses go to `reply` on the client's behalf. */
+    } else {
+        nats_send_ok(client);
+        publish_to_subscribers_and_stream(client, &msg, headers);
     }
 }

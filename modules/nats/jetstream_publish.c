@@ -319,7 +319,7 @@ static void store_message(const struct nats_publication *publication, const char
     publish->fast_step = publication->fast_step;
     int rc = err->code;
     if (!rc)
-        rc = config->calls->relay_publish(
+        rc = config->calls->store(
             config->node, msg, mapped_subject, publication->options, on_stored, publish, err);
     if (!rc) return;
     report_result(publish, &(struct myco_result){.status = rc, .message = err->message}, api_code);

@@ -154,6 +154,13 @@ static bool get_boolean_field(lua_State *L, int table, const char *name)
     return value;
 }
 
+static bool is_field_false(lua_State *L, int table, const char *name)
+{
+    bool is_false = lua_getfield(L, table, name) == LUA_TBOOLEAN && !lua_toboolean(L, -1);
+    lua_pop(L, 1);
+    return is_false;
+}
+
 static void *get_pointer_field(lua_State *L, const char *name)
 {
     lua_getfield(L, 1, name);
@@ -348,14 +355,14 @@ static int admit_client(lua_State *L)
 {
     struct nats_client *client = find_client(L);
     luaL_checktype(L, 6, LUA_TTABLE);
-    lua_getfield(L, 6, "echo");
     struct nats_admit_options admission = {.user = luaL_checkstring(L, 3),
         .credentials_set_ms = (uint64_t)luaL_checkinteger(L, 4),
         .is_unrestricted = lua_toboolean(L, 5),
         .is_verbose = get_boolean_field(L, 6, "verbose"),
         .wants_headers = get_boolean_field(L, 6, "headers"),
         .wants_no_responders = get_boolean_field(L, 6, "no_responders"),
-        .wants_no_echo = lua_isboolean(L, -1) && !lua_toboolean(L, -1)};
+        .wants_no_echo = is_field_false(L, 6, "echo"),
+        .is_pedantic = !is_field_false(L, 6, "pedantic")};
     if (client && client->is_authenticating) nats_admit_client(client, &admission);
     return 0;
 }

@@ -3,7 +3,7 @@
  *
  * protocol.c parses the commands, and core_publish.c routes each PUB:
  * - An ordinary message goes to the bus, and from there through subscriptions.c to the subscribers.
- * - A message that a stream stores goes to jetstream_publish.c.
+ * - A message that a stream stores also goes to jetstream_publish.c.
  * - A key-value put or get goes to kv_fast_path.c, and a purge by filter to purge_fast_path.c.
  * - A pull request or an acknowledgement goes to its consumer (consumer.h).
  * - Any other request on a $JS or $KV subject goes to jetstream.lua.
@@ -23,6 +23,7 @@ enum {
     NATS_API_LEVEL = 4, /* Must match version.lua. */
     NATS_LINE_MAX = 4096,
     NATS_NAME_MAX = 64,               /* Maximum size of a user, stream or group name. */
+    NATS_LONG_NAME_MAX = 256,         /* Maximum size of a JetStream stream or consumer name. */
     NATS_SID_MAX = 32,                /* Maximum size of a subscription ID. */
     NATS_PERMISSION_CACHE_MAX = 4096, /* Cached permission checks per client. */
     NATS_IN_FLIGHT_MAX = 1024,        /* JetStream operations per client, before reading pauses. */
@@ -31,6 +32,7 @@ enum {
 
 /* Subject prefix of this module's messages between nodes. No stream stores _admin subjects. */
 #define NATS_INTERNAL_PREFIX "_admin.nats."
+#define NATS_PULL_PREFIX     "$JS.API.CONSUMER.MSG.NEXT."
 
 struct nats_client;
 
@@ -81,7 +83,8 @@ struct nats_server {
     struct myco_map kv_buckets;        /* Buckets that kv_fast_path.c serves, by name hash. */
     struct myco_map purgeable_streams; /* For purge_fast_path.c, by name hash. */
     struct myco_map consumers;         /* Open JetStream consumers, by the hash of their address. */
-    uint64_t instance_id;              /* Lets a server recognise its own messages. */
+    struct nats_pull_directory *pull_directory; /* The cluster's open pull requests. */
+    uint64_t instance_id;                       /* Lets a server recognise its own messages. */
     bool requires_auth;
     bool allows_remote_clients; /* Whether other machines may connect if no login is required. */
     size_t batched_bytes;       /* Total bytes buffered in uncommitted atomic publish batches. */
@@ -97,9 +100,10 @@ struct nats_client {
     struct myco_map permission_cache; /* Keyed by a hash of the subject and direction. */
     struct myco_map atomic_batches;   /* The client's open batches (atomic_publish.c). */
     struct myco_map fast_batches; /* Open batches of JetStream fast publishing (fast_publish.c). */
+    struct myco_list pull_requests;   /* Its waiting pull requests (struct nats_receiver). */
     unsigned fast_batch_queued_count; /* Messages and pings queued in all of its `fast_batches`. */
     bool is_connected, is_authenticating; /* CONNECT is accepted, or still being checked. */
-    bool is_verbose, wants_headers, wants_no_responders, wants_no_echo;
+    bool is_verbose, is_pedantic, wants_headers, wants_no_responders, wants_no_echo;
     bool is_unrestricted;
     bool has_stale_info; /* INFO changed during the handshake; resend it after the first PONG. */
     /* Reading pauses until some in-flight operations end, or all if `waits_for_all` is set. */
@@ -187,7 +191,8 @@ size_t nats_parse_input(struct listener_client *client, const uint8_t *bytes, si
 struct nats_admit_options {
     const char *user;
     uint64_t credentials_set_ms;
-    bool is_unrestricted, is_verbose, wants_headers, wants_no_responders, wants_no_echo;
+    bool is_unrestricted, is_verbose, is_pedantic, wants_headers, wants_no_responders,
+        wants_no_echo;
 };
 void nats_admit_client(struct nats_client *client, const struct nats_admit_options *admission);
 void nats_reject_client(struct nats_client *client, const char *reason); /* -ERR, then closes. */
@@ -206,6 +211,8 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
 bool nats_kv_put(struct nats_server *server, struct nats_client *client, struct myco_slice bucket,
     const struct myco_msg *put);
 
+/* Handles a message on a $JS or $KV subject, whose headers are in NATS wire format. */
+void nats_route_jetstream_request(struct nats_client *client, const struct myco_msg *msg);
 /* Passes a request to jetstream.lua. The caller has called nats_begin_in_flight_operation() for
  * it. */
 void nats_forward_to_lua(struct nats_client *client, const struct myco_msg *msg);
@@ -266,7 +273,17 @@ bool nats_try_consumer_request(struct nats_client *client, const struct myco_msg
 /* Implemented in consumer_pull.c. */
 
 /* Ends the client's pull requests, because the server is shutting down. */
-void nats_cancel_pull_requests(const struct nats_client *client);
+void nats_cancel_pull_requests(struct nats_client *client);
+
+/* Implemented in pull_directory.c. */
+
+int nats_pull_directory_open(struct nats_server *server, struct myco_err *err);
+void nats_pull_directory_close(struct nats_server *server);
+/* Continues or ends the pull requests that an earlier connection made with this subscription. */
+void nats_pull_directory_on_subscribe(struct nats_subscription *subscription);
+void nats_pull_directory_on_unsubscribe(const struct nats_subscription *subscription);
+/* Offers a client's pull requests to its next connection. Call it before its subscriptions end. */
+void nats_pull_directory_on_disconnect(struct nats_client *client);
 
 /* Implemented in subscriptions.c. */
 

@@ -55,6 +55,7 @@ void nats_admit_client(struct nats_client *client, const struct nats_admit_optio
     client->credentials_set_ms = admission->credentials_set_ms;
     client->is_unrestricted = admission->is_unrestricted;
     client->is_verbose = admission->is_verbose;
+    client->is_pedantic = admission->is_pedantic;
     client->wants_headers = admission->wants_headers;
     client->wants_no_responders = admission->wants_headers && admission->wants_no_responders;
     client->wants_no_echo = admission->wants_no_echo;
@@ -103,7 +104,8 @@ static bool check_permission(
     if (client->permission_cache.count >= NATS_PERMISSION_CACHE_MAX)
         myco_map_free(&client->permission_cache);
     bool is_allowed = events->is_allowed(client, is_write, name, is_bucket, events->data);
-    myco_map_put(&client->permission_cache, key, is_allowed ? &allowed : &denied);
+    if (!client->conn.is_closed)
+        myco_map_put(&client->permission_cache, key, is_allowed ? &allowed : &denied);
     return is_allowed;
 }
 

@@ -41,8 +41,10 @@ static void on_stall_timer(uv_timer_t *timer)
         myco_list_remove(link);
         myco_list_append(&resumable_clients, link);
     }
-    for (struct myco_list *link; (link = myco_list_pop(&resumable_clients));)
-        listener_resume(&MYCO_CONTAINER(link, struct nats_client, stall.link)->conn);
+    for (struct myco_list *link; (link = myco_list_pop(&resumable_clients));) {
+        struct nats_client *publisher = MYCO_CONTAINER(link, struct nats_client, stall.link);
+        if (!publisher->is_throttled) listener_resume(&publisher->conn);
+    }
     if (myco_list_empty(&server->stalled_clients)) uv_timer_stop(timer);
 }
 

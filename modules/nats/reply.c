@@ -19,7 +19,7 @@ static size_t find_matches(
 {
     *first = NULL;
     if (!client || !client->subscriptions.count || !subject.size ||
-        myco_subject_check_lenient(subject, false, NULL))
+        myco_subject_check_lenient(subject, true, NULL))
         return 0;
     if (client->total_subscribe_count == 1) {
         MYCO_MAP_EACH (struct nats_subscription, candidate, &client->subscriptions)

@@ -32,6 +32,7 @@ static void on_client_opened(struct listener_client *conn)
     struct nats_client *client = (struct nats_client *)conn;
     client->server = nats_server_of(conn->listener);
     myco_list_init(&client->stall.link);
+    myco_list_init(&client->pull_requests);
     if (conn->framing_state) return; /* websocket.c sends INFO after the upgrade. */
     nats_send_info(client);
     if (conn->listener->tls) listener_start_tls(conn);
@@ -41,7 +42,9 @@ static void on_client_closed(struct listener_client *conn)
 {
     struct nats_client *client = (struct nats_client *)conn;
     /* `server` is NULL if the connection was rejected before on_client_opened() ran. */
-    if (client->server) myco_list_remove(&client->stall.link);
+    if (!client->server) return;
+    myco_list_remove(&client->stall.link);
+    nats_pull_directory_on_disconnect(client);
     nats_unsubscribe_all(client);
     nats_atomic_discard_batches(client);
     nats_fast_discard_batches(client);
@@ -100,8 +103,10 @@ struct nats_server *nats_open(uv_loop_t *loop, const struct listener_options *li
     server->options = *options;
     server->events = *events;
     server->instance_id = uv_hrtime();
-    server->listener = listener_open(loop, listener_options, &listener_events, err);
+    if (!nats_pull_directory_open(server, err))
+        server->listener = listener_open(loop, listener_options, &listener_events, err);
     if (!server->listener) {
+        nats_pull_directory_close(server);
         myco_free(server);
         return NULL;
     }
@@ -122,6 +127,7 @@ void nats_close(struct nats_server *server)
     uv_close((uv_handle_t *)&server->ping_timer, on_timer_closed);
     uv_close((uv_handle_t *)&server->stall_timer, on_timer_closed);
     listener_close(server->listener);
+    nats_pull_directory_close(server);
 }
 
 void nats_drain_clients(struct nats_server *server, size_t keep_count)

@@ -15,7 +15,7 @@ local DELETED_LISTED_MAX <const> = 16384 -- The maximum number of deleted sequen
 local OFFSET_MAX <const> = (1 << 48) - 1
 local INDEXED_MAX <const> = 100000 -- Above this many messages, num_subjects is omitted, to avoid building an index.
 local MESSAGE_BYTES_MAX <const> = 8 * 1024 * 1024
-local TOTAL_SUBJECT_BYTES_MAX <const> = 2047
+local TOTAL_SUBJECT_BYTES_MAX <const> = 65535
 local KEEP_BY_RETENTION <const> = { limits = "newest", interest = "interest", workqueue = "queue" }
 
 ---@class nats.stream: nats.source
@@ -27,7 +27,7 @@ Stream.__index = Stream
 ---@param subjects string[]
 function Stream.check_subjects(subjects)
   if #table.concat(subjects, " ") > TOTAL_SUBJECT_BYTES_MAX then
-    raise("stream_config", "the subjects of the stream exceed %d bytes in total", TOTAL_SUBJECT_BYTES_MAX)
+    raise("stream_config", "the subjects of the stream exceed %d bytes in total: use wildcards", TOTAL_SUBJECT_BYTES_MAX)
   end
   for _, subject in ipairs(subjects) do
     if subject:find "[^.][*>]" or subject:find "[*>][^.]" then

@@ -11,6 +11,7 @@
 static void free_subscription(struct nats_subscription *subscription)
 {
     struct nats_client *client = subscription->client;
+    nats_pull_directory_on_unsubscribe(subscription);
     myco_map_del(&client->subscriptions, nats_hash_slice(myco_str(subscription->sid)));
     if (client->subject_index)
         myco_trie_remove(client->subject_index, myco_str(subscription->subject), subscription);
@@ -184,6 +185,7 @@ bool nats_subscribe(struct nats_client *client, struct myco_slice subject, struc
         myco_trie_add(client->subject_index, myco_str(subscription->subject), subscription);
     client->total_subscribe_count++;
     client->server->events.subscribed(subject, client->server->events.data);
+    nats_pull_directory_on_subscribe(subscription);
     return true;
 }
 

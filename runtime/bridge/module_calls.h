@@ -27,8 +27,10 @@
     X(flush, myco_flush_async)                                                                     \
     X(stream_for_subject, myco_stream_for_subject)                                                 \
     X(relay_settings, myco_stream_relay_settings)                                                  \
-    X(relay_publish, myco_stream_relay_publish_with)                                               \
-    X(relay_batch, myco_stream_relay_batch)                                                        \
+    X(try_deliver, myco_relay_try_deliver)                                                         \
+    X(deliver, myco_relay_deliver_async)                                                           \
+    X(store, myco_stream_relay_store)                                                              \
+    X(store_batch, myco_stream_relay_store_batch)                                                  \
     X(select, myco_stream_select_async)                                                            \
     X(count, myco_stream_count_async)                                                              \
     X(read, myco_stream_read_async)                                                                \

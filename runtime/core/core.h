@@ -228,12 +228,17 @@ struct myco_pending_publish {
     uint64_t deadline_ms;
     uint64_t offset; /* On completion: the offset in the stream that stored it, or 0. */
     uint32_t partition;
+    bool is_relayed; /* Publish it as myco_core_relay_now() does. */
 };
 void myco_core_publish_or_enqueue(struct myco_core *core, struct myco_pending_publish *pending);
 /* Publishes without waiting. Only for calls that originate on the loop: local subscribers receive
  * the caller's bytes before this returns. Returns false, having delivered nothing, if it would have
  * to wait. Otherwise sets `*status` and `err` like myco_core_publish(). `receivers` may be NULL. */
 bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
+    int *status, struct myco_err *err);
+/* Like myco_core_publish_now(), but no stream stores the message, and a wildcard in its subjects is
+ * an ordinary token. */
+bool myco_core_relay_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err);
 /* Queues a message for which myco_core_publish_now() returned false. */
 void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending);

@@ -71,6 +71,31 @@ MYCO_API int myco_stream_relay_batch(struct myco *node, const char *name,
     const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
     struct myco_err *err);
 
+/* The same as myco_stream_relay_publish_with(), but subscribers do not receive the message. Use it
+ * with myco_relay_try_deliver() to keep stored and other messages in one order for subscribers. */
+MYCO_API int myco_stream_relay_store(struct myco *node, const struct myco_msg *msg,
+    const char *stored_subject, const struct myco_stream_publish_options *options,
+    myco_result_cb cb, void *data, struct myco_err *err);
+
+/* The same as myco_stream_relay_batch(), but subscribers do not receive the messages. */
+MYCO_API int myco_stream_relay_store_batch(struct myco *node, const char *name,
+    const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
+    struct myco_err *err);
+
+/* The same as myco_try_publish(), but no stream stores the message. Once all cluster members
+ * support the feature `wide_subjects`, the subject and the reply subject may contain wildcards,
+ * which count as ordinary tokens. After MYCO_EBUSY, use myco_relay_deliver_async(). Call this
+ * function only on the event-loop thread, and not from a callback of the node. */
+MYCO_API int myco_relay_try_deliver(
+    struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
+
+/* Like myco_relay_try_deliver(), but copies the message, which then waits for queue space for at
+ * most the node's default timeout. To keep the order and to bound the memory, wait for the callback
+ * before you deliver the next message. May be called from any thread. The callback runs once on the
+ * event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_relay_deliver_async(
+    struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *data);
+
 /* Atomically replaces the subjects and the relay settings of the stream `name`. The settings are a
  * string of up to 2,047 bytes, which the cluster replicates to every node but does not interpret.
  * `cb` runs once, possibly before this function returns, unless the call returns an error. Call

@@ -128,7 +128,10 @@
         "Lets transactions publish messages and push jobs, and lets shards forget the fencing "    \
         "tokens of released locks")                                                                \
     X(LIVENESS, 18, 1, "liveness",                                                                 \
-        "Keeps the cluster serving while links between nodes are broken or nodes are slow")
+        "Keeps the cluster serving while links between nodes are broken or nodes are slow")        \
+    X(WIDE_SUBJECTS, 19, 1, "wide_subjects",                                                       \
+        "Lets a stream store hundreds of subjects, and lets NATS clients publish on subjects "     \
+        "that contain wildcards")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

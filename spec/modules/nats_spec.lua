@@ -92,7 +92,7 @@ describe("the nats module", function()
       assert.equal("PONG\r\n", other:ask "")
     end
     assert.matches("^%-ERR 'Invalid Subject.*PONG", other:ask "SUB a..b 1\r\n")
-    assert.matches("^%-ERR 'Permissions Violation.*must not have wildcards'.*PONG", other:ask "PUB a.* 0\r\n\r\n")
+    assert.equal("-ERR 'Invalid Publish Subject'\r\nPONG\r\n", other:ask "PUB a.* 0\r\n\r\n")
     other:ask "SUB half 9\r\n"
     half:ask "lo, all\r\n"
     assert.equal("MSG half 9 10\r\nhello, all\r\nPONG\r\n", other:ask "")

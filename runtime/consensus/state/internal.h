@@ -109,6 +109,8 @@ void myco__activate_restored_feature(struct myco_state *state, enum myco_feature
 int myco__apply_septum_alter(struct myco__apply_context *apply);
 int myco__apply_septum_delete(struct myco__apply_context *apply);
 int myco__apply_septum_swap(struct myco__apply_context *apply);
+/* Reads a stream's list of subjects from a command. The caller frees it. */
+char *myco__read_stream_subjects(struct myco__apply_context *apply);
 int myco__apply_stream_subjects_command(struct myco__apply_context *apply);
 /* Writes extra data for a backup manifest, encoded as a policy so that older releases skip it. */
 void myco__write_pseudo_policy(

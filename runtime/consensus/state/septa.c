@@ -202,11 +202,12 @@ int myco__apply_septum_create(struct myco__apply_context *apply)
     myco_read_str(&apply->in, name, sizeof name);
     myco__state_read_options(&apply->in, &options);
     myco__septum_extras_read(&apply->in, &options);
-    char subjects[MYCO_SUBJECTS_MAX + 1] = "";
-    if (options.stream && myco_read_left(&apply->in) &&
-        myco_state_feature(apply->state, MYCO_FEATURE_OUTBOX))
-        myco_read_str(&apply->in, subjects, sizeof subjects);
-    return create_septum(apply, name, &options, subjects, 0, NULL);
+    bool has_subjects = options.stream && myco_read_left(&apply->in) &&
+                        myco_state_feature(apply->state, MYCO_FEATURE_OUTBOX);
+    char *subjects = has_subjects ? myco__read_stream_subjects(apply) : NULL;
+    int rc = create_septum(apply, name, &options, subjects ? subjects : "", 0, NULL);
+    myco_free(subjects);
+    return rc;
 }
 
 int myco__apply_create_sharded_septum(struct myco__apply_context *apply)

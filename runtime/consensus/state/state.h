@@ -27,8 +27,9 @@
 #define MYCO_LABELS_SIZE_MAX                 255
 #define MYCO_REMOVED_IDS_MAX                 1024 /* Beyond this, the oldest ID is forgotten. */
 #define MYCO_LOSS_REASON_SIZE_MAX            127
-#define MYCO_SUBJECTS_MAX                    2047 /* Bytes of all patterns of one stream. */
-#define MYCO_ACCEPT_LOSS_SHARDS_MAX          512  /* Shards per ACCEPT_LOSS command. */
+#define MYCO_SUBJECTS_MAX                    65535 /* Bytes of all patterns of one stream. */
+#define MYCO_RELAY_SETTINGS_MAX              2047
+#define MYCO_ACCEPT_LOSS_SHARDS_MAX          512 /* Shards per ACCEPT_LOSS command. */
 #define MYCO_COMMAND_HEADER_SIZE             25
 #define MYCO_RELEASE_NAME_LENGTH_MAX         23
 #define MYCO_SEPTA_MAX                       1024
@@ -402,6 +403,9 @@ void myco_command_septum_swap(struct myco_buf *out, const char *first, const cha
 void myco_command_set_subjects(struct myco_buf *out, const char *stream, const char *subjects);
 /* Iterates over space-separated patterns, advancing `*cursor`. Returns false after the last one. */
 bool myco_subjects_next(const char **cursor, struct myco_slice *pattern);
+/* Fails if a stream's list of subjects is too long for the cluster's active features. */
+int myco_state_check_subjects_size(
+    const struct myco_state *state, const char *subjects, struct myco_err *err);
 /* Returns whether some subject matches both of these space-separated lists of patterns. */
 bool myco_subjects_overlap(const char *first, const char *second);
 /* Checks that `stream` may store these subjects. `stream` is NULL for a new stream. */

@@ -9,6 +9,12 @@
 #define SUBJECTS_RECORD_KIND "stream_subjects" /* Tags of these settings in a backup manifest. */
 #define RELAY_KIND           "stream_relay"
 
+enum {
+    NARROW_SUBJECTS_MAX = 2047, /* The limit without the feature wide_subjects. */
+    /* For all longer lists together, because one Raft command restores them from a backup. */
+    WIDE_SUBJECTS_TOTAL_MAX = 512 * 1024
+};
+
 bool myco_subjects_next(const char **cursor, struct myco_slice *pattern)
 {
     *cursor += strspn(*cursor, " ");
@@ -51,13 +57,54 @@ static const struct myco_septum_record *find_overlapping_stream(const struct myc
     return NULL;
 }
 
+static size_t subjects_size_max(const struct myco_state *state)
+{
+    return myco_state_feature(state, MYCO_FEATURE_WIDE_SUBJECTS) ? MYCO_SUBJECTS_MAX
+                                                                 : NARROW_SUBJECTS_MAX;
+}
+
+char *myco__read_stream_subjects(struct myco__apply_context *apply)
+{
+    return myco_read_strdup(&apply->in, subjects_size_max(apply->state));
+}
+
+int myco_state_check_subjects_size(
+    const struct myco_state *state, const char *subjects, struct myco_err *err)
+{
+    if (strlen(subjects) > MYCO_SUBJECTS_MAX)
+        return myco_err(err, MYCO_ETOOBIG, "the subjects of the stream exceed %d bytes in total",
+            MYCO_SUBJECTS_MAX);
+    if (strlen(subjects) > subjects_size_max(state))
+        return myco_err(err, MYCO_EINVAL,
+            "subjects of more than %d bytes in total need the feature wide_subjects: upgrade all "
+            "nodes",
+            NARROW_SUBJECTS_MAX);
+    return 0;
+}
+
+static size_t wide_size(const char *subjects)
+{
+    return subjects && strlen(subjects) > NARROW_SUBJECTS_MAX ? strlen(subjects) : 0;
+}
+
+static bool exceeds_cluster_total(
+    const struct myco_state *state, const struct myco_septum_record *stream, const char *subjects)
+{
+    size_t total = wide_size(subjects);
+    for (uint32_t i = 0; total && i < state->septum_count; i++)
+        if (state->septa[i] != stream) total += wide_size(state->septa[i]->subjects);
+    return total > WIDE_SUBJECTS_TOTAL_MAX;
+}
+
 int myco_state_check_subjects(const struct myco_state *state,
     const struct myco_septum_record *stream, const char *subjects, struct myco_err *err)
 {
     struct myco_slice pattern;
-    if (strlen(subjects) > MYCO_SUBJECTS_MAX)
-        return myco_err(err, MYCO_ETOOBIG, "the subjects of the stream exceed %d bytes in total",
-            MYCO_SUBJECTS_MAX);
+    int rc = myco_state_check_subjects_size(state, subjects, err);
+    if (rc) return rc;
+    if (exceeds_cluster_total(state, stream, subjects))
+        return myco_err(err, MYCO_EINVAL,
+            "the long subject lists of all streams exceed 512 KiB in total: use wildcards");
     for (const char *cursor = subjects; myco_subjects_next(&cursor, &pattern);) {
         if (myco_subject_check(pattern, true, err))
             return myco_err_wrap(err, "a subject in the stream's list of subjects is malformed");
@@ -78,13 +125,17 @@ static void replace_string_field(char **field, const char *text)
     *field = *text ? myco_strdup(text) : NULL;
 }
 
-int myco__apply_stream_subjects_command(struct myco__apply_context *apply)
+static void read_string_field(struct myco_reader *in, char **field, size_t size_max)
 {
-    char name[MYCO_STATE_NAME_MAX + 1], subjects[MYCO_SUBJECTS_MAX + 1];
+    char *text = myco_read_strdup(in, size_max);
+    if (!in->failed && field) replace_string_field(field, text);
+    myco_free(text);
+}
+
+static int set_subjects(struct myco__apply_context *apply, const char *name, const char *subjects)
+{
     struct myco_err err;
-    myco_read_str(&apply->in, name, sizeof name);
-    myco_read_str(&apply->in, subjects, sizeof subjects);
-    char settings[MYCO_SUBJECTS_MAX + 1];
+    char settings[MYCO_RELAY_SETTINGS_MAX + 1];
     bool has_settings =
         myco_read_left(&apply->in) && myco_state_feature(apply->state, MYCO_FEATURE_SUBJECT_INDEX);
     if (has_settings) myco_read_str(&apply->in, settings, sizeof settings);
@@ -101,6 +152,16 @@ int myco__apply_stream_subjects_command(struct myco__apply_context *apply)
     return 0;
 }
 
+int myco__apply_stream_subjects_command(struct myco__apply_context *apply)
+{
+    char name[MYCO_STATE_NAME_MAX + 1];
+    myco_read_str(&apply->in, name, sizeof name);
+    char *subjects = myco__read_stream_subjects(apply);
+    int rc = set_subjects(apply, name, subjects);
+    myco_free(subjects);
+    return rc;
+}
+
 /* Snapshot section: for each septum in order, its subjects as a string. */
 
 void myco__streams_save(const struct myco_state *state, struct myco_buf *out)
@@ -111,11 +172,8 @@ void myco__streams_save(const struct myco_state *state, struct myco_buf *out)
 
 void myco__streams_load(struct myco_state *state, struct myco_reader *in)
 {
-    char subjects[MYCO_SUBJECTS_MAX + 1];
-    for (uint32_t i = 0; i < state->septum_count && !in->failed; i++) {
-        myco_read_str(in, subjects, sizeof subjects);
-        if (!in->failed) replace_string_field(&state->septa[i]->subjects, subjects);
-    }
+    for (uint32_t i = 0; i < state->septum_count && !in->failed; i++)
+        read_string_field(in, &state->septa[i]->subjects, MYCO_SUBJECTS_MAX);
 }
 
 void myco__relay_settings_save(const struct myco_state *state, struct myco_buf *out)
@@ -126,11 +184,8 @@ void myco__relay_settings_save(const struct myco_state *state, struct myco_buf *
 
 void myco__relay_settings_load(struct myco_state *state, struct myco_reader *in)
 {
-    char settings[MYCO_SUBJECTS_MAX + 1];
-    for (uint32_t i = 0; i < state->septum_count && !in->failed; i++) {
-        myco_read_str(in, settings, sizeof settings);
-        if (!in->failed) replace_string_field(&state->septa[i]->relay_settings, settings);
-    }
+    for (uint32_t i = 0; i < state->septum_count && !in->failed; i++)
+        read_string_field(in, &state->septa[i]->relay_settings, MYCO_RELAY_SETTINGS_MAX);
 }
 
 void myco__stream_subjects_save(const struct myco_state *state, struct myco_buf *out)
@@ -148,12 +203,12 @@ bool myco__streams_restore_from_backup(struct myco__apply_context *apply)
 {
     struct myco_reader *in = &apply->in;
     char name[MYCO_STATE_NAME_MAX + 1];
-    char subjects[MYCO_SUBJECTS_MAX + 1];
     bool is_relay = myco__read_manifest_item_name(in, RELAY_KIND, name);
     if (!is_relay && !myco__read_manifest_item_name(in, SUBJECTS_RECORD_KIND, name)) return false;
-    myco_read_str(in, subjects, sizeof subjects);
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
-    if (!in->failed && septum)
-        replace_string_field(is_relay ? &septum->relay_settings : &septum->subjects, subjects);
+    if (is_relay)
+        read_string_field(in, septum ? &septum->relay_settings : NULL, MYCO_RELAY_SETTINGS_MAX);
+    else
+        read_string_field(in, septum ? &septum->subjects : NULL, MYCO_SUBJECTS_MAX);
     return true;
 }

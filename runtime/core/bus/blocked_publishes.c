@@ -46,14 +46,24 @@ static int check_headers_and_fence_supported(
     return 0;
 }
 
-typedef int (*publish_fn)(
-    struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
+enum { DELIVER_NOW = 1, RELAYED = 2 }; /* See myco_core_publish_now() and myco_core_relay_now(). */
 
-static int publish_message(struct myco_core *core, publish_fn fn, const struct myco_msg *msg,
+static unsigned flags_of(const struct myco_pending_publish *pending)
+{
+    return pending->is_relayed ? RELAYED : 0;
+}
+
+static int publish_message(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
     size_t *receivers, struct myco_err *err)
 {
     int rc = check_headers_and_fence_supported(core, msg, err);
-    if (!rc) rc = fn(core->bus, msg, receivers, err);
+    if (rc) return rc;
+    if (flags & RELAYED && myco_state_feature(core->state, MYCO_FEATURE_WIDE_SUBJECTS))
+        rc = myco_bus_relay(core->bus, msg, flags & DELIVER_NOW, receivers, err);
+    else if (flags & DELIVER_NOW)
+        rc = myco_bus_publish_now(core->bus, msg, receivers, err);
+    else
+        rc = myco_bus_publish_message(core->bus, msg, receivers, err);
     if (rc == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
     return rc;
 }
@@ -65,7 +75,7 @@ int myco_core_publish(
         return myco_err(err, MYCO_EFULL,
             "other publishers are already waiting for buffer space on this subject; retry later");
     int rc = check_subjects(core, msg, err);
-    return rc ? rc : publish_message(core, myco_bus_publish_message, msg, receivers, err);
+    return rc ? rc : publish_message(core, 0, msg, receivers, err);
 }
 
 static void finish_publish(struct myco_pending_publish *pending, int status, const char *message)
@@ -82,26 +92,33 @@ static void free_queue_if_empty(struct myco_core *core, uint64_t key, struct myc
 }
 
 /* Tries to publish now. Returns false if the message must be queued, or else sets `*status`. */
-static bool try_publish(struct myco_core *core, publish_fn fn, const struct myco_msg *msg,
+static bool try_publish(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
     size_t *receivers, int *status, struct myco_err *err)
 {
     *status = check_subjects(core, msg, err);
     if (*status) return true;
-    if (core_stream_id_for_subject(core, msg->subject) || subject_queue(core, msg)) return false;
-    *status = publish_message(core, fn, msg, receivers, err);
+    if (!(flags & RELAYED) && core_stream_id_for_subject(core, msg->subject)) return false;
+    if (subject_queue(core, msg)) return false;
+    *status = publish_message(core, flags, msg, receivers, err);
     return *status != MYCO_EFULL;
 }
 
 bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err)
 {
-    return try_publish(core, myco_bus_publish_now, msg, receivers, status, err);
+    return try_publish(core, DELIVER_NOW, msg, receivers, status, err);
+}
+
+bool myco_core_relay_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
+    int *status, struct myco_err *err)
+{
+    return try_publish(core, DELIVER_NOW | RELAYED, msg, receivers, status, err);
 }
 
 void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending)
 {
     myco_list_init(&pending->link);
-    if (core_stream_store_and_publish(core, pending)) return;
+    if (!pending->is_relayed && core_stream_store_and_publish(core, pending)) return;
     struct myco_list *queue = subject_queue(core, &pending->msg);
     if (!queue) {
         queue = myco_alloc(sizeof *queue);
@@ -120,7 +137,7 @@ void myco_core_publish_or_enqueue(struct myco_core *core, struct myco_pending_pu
 {
     struct myco_err err = {0};
     int status;
-    if (try_publish(core, myco_bus_publish_message, &pending->msg, NULL, &status, &err))
+    if (try_publish(core, flags_of(pending), &pending->msg, NULL, &status, &err))
         pending->on_done(pending, status, err.message);
     else
         myco_core_publish_enqueue(core, pending);
@@ -132,7 +149,7 @@ static void retry_blocked_publishes(struct myco_core *core, struct myco_list *qu
         struct myco_pending_publish *next =
             MYCO_CONTAINER(queue->next, struct myco_pending_publish, link);
         struct myco_err err = {0};
-        int rc = publish_message(core, myco_bus_publish_message, &next->msg, NULL, &err);
+        int rc = publish_message(core, flags_of(next), &next->msg, NULL, &err);
         if (rc == MYCO_EFULL) return;
         finish_publish(next, rc, err.message);
     }

@@ -68,10 +68,13 @@ void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subje
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     struct myco_result result = {.message = "", .version = septum};
     struct myco_buf body = {0};
+    struct myco_err err;
     if (!record) {
         result.status = MYCO_ECLOSED;
         result.message = "the stream was deleted: open it again";
         cb(&result, data);
+    } else if (myco_state_check_subjects_size(core->state, subjects, &err)) {
+        cb(&(struct myco_result){.status = err.code, .message = err.message}, data);
     } else if (strcmp(record->subjects ? record->subjects : "", subjects) == 0) {
         cb(&result, data); /* Same subjects, which is usual when a program restarts. */
     } else {

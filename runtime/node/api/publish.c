@@ -2,7 +2,9 @@
  * post the message to it, and asynchronous calls copy it into a batch (api/publish_queue.c). */
 
 #include "base/err.h"
+#include "base/mem.h"
 #include "core/stream/stream.h"
+#include "mycorrizal_relay.h"
 #include "node/call.h"
 #include "stream/headers.h"
 #include "stream/pubsub/bus.h"
@@ -80,20 +82,74 @@ int myco_publish_with_async(struct myco *node, const char *subject, struct myco_
     return myco_publish_async(node, subject, data, options, cb, cb_data);
 }
 
-int myco_try_publish(
-    struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
+static int check_on_loop(const struct myco *node, const char *function, struct myco_err *err)
 {
-    int status;
     if (node_is_forked(node))
         return myco_err(err, MYCO_EFORKED,
             "the node belongs to the parent process and cannot be used after fork");
     if (!node_on_loop(node))
         return myco_err(
-            err, MYCO_EINVAL, "myco_try_publish() must be called on the node's event-loop thread");
-    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
-    if (myco_core_publish_now(node->core, msg, receivers, &status, err)) return status;
+            err, MYCO_EINVAL, "%s() must be called on the node's event-loop thread", function);
+    return node->core ? 0 : myco_err(err, MYCO_ECLOSED, "the node is closing");
+}
+
+int myco_try_publish(
+    struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
+{
+    int status = check_on_loop(node, __func__, err);
+    if (status || myco_core_publish_now(node->core, msg, receivers, &status, err)) return status;
     return myco_err(err, MYCO_EBUSY,
         "the message cannot be published without waiting: use myco_publish_async()");
+}
+
+int myco_relay_try_deliver(
+    struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
+{
+    int status = check_on_loop(node, __func__, err);
+    if (status || myco_core_relay_now(node->core, msg, receivers, &status, err)) return status;
+    return myco_err(err, MYCO_EBUSY,
+        "the message cannot be delivered without waiting: use myco_relay_deliver_async()");
+}
+
+struct queued_delivery {
+    struct node_post post;
+    struct myco_pending_publish publishing;
+    myco_result_cb cb;
+    void *data;
+    char bytes[];
+};
+
+static void on_delivered(struct myco_pending_publish *publishing, int status, const char *message)
+{
+    struct queued_delivery *queued = MYCO_CONTAINER(publishing, struct queued_delivery, publishing);
+    if (queued->cb)
+        queued->cb(&(struct myco_result){.status = status, .message = message}, queued->data);
+    myco_free(queued);
+}
+
+static void run_queued_delivery(struct myco *node, struct node_post *post, bool closed)
+{
+    struct queued_delivery *queued = MYCO_CONTAINER(post, struct queued_delivery, post);
+    if (closed)
+        on_delivered(&queued->publishing, MYCO_ECLOSED, "the node is closing");
+    else
+        myco_core_publish_or_enqueue(node->core, &queued->publishing);
+}
+
+int myco_relay_deliver_async(
+    struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *data)
+{
+    struct queued_delivery *queued = myco_try_alloc(sizeof *queued + myco_msg_size(msg));
+    if (!queued) return node_fail(MYCO_ENOMEM, "out of memory for the message");
+    *queued = (struct queued_delivery){
+        .post = {.run = run_queued_delivery, .runs_while_closing = true, .is_unordered = true},
+        .publishing = {.on_done = on_delivered, .is_relayed = true},
+        .cb = cb,
+        .data = data};
+    myco_msg_copy(&queued->publishing.msg, msg, queued->bytes);
+    int rc = node_post(node, &queued->post);
+    if (rc) myco_free(queued);
+    return rc;
 }
 
 static int post_message(

@@ -24,9 +24,8 @@ struct relayed_message {
 static uint64_t find_storing_stream(struct myco *node, struct myco_slice subject)
 {
     if (node_is_forked(node) || !node_on_loop(node) || !node->core) return 0;
-    return myco_subject_check_lenient(subject, false, NULL)
-               ? 0
-               : core_stream_id_for_subject(node->core, subject);
+    uint64_t stream = core_stream_id_for_subject(node->core, subject);
+    return stream && !myco_subject_check_lenient(subject, true, NULL) ? stream : 0;
 }
 
 const char *myco_stream_for_subject(struct myco *node, struct myco_slice subject)
@@ -51,9 +50,11 @@ int myco_stream_relay_bind(struct myco *node, const char *name, const char *subj
     if (node_is_forked(node) || !node_on_loop(node) || !node->core)
         return node_fail(
             MYCO_EINVAL, "call this function on the event-loop thread of an open node");
-    if (strlen(subjects) > MYCO_SUBJECTS_MAX || strlen(settings) > MYCO_SUBJECTS_MAX)
-        return node_fail(MYCO_ETOOBIG, "the subjects or the settings of the stream exceed %d bytes",
-            MYCO_SUBJECTS_MAX);
+    if (strlen(settings) > MYCO_RELAY_SETTINGS_MAX)
+        return node_fail(
+            MYCO_ETOOBIG, "the settings of the stream exceed %d bytes", MYCO_RELAY_SETTINGS_MAX);
+    int rc = myco_state_check_subjects_size(node->core->state, subjects, myco_thread_err());
+    if (rc) return rc;
     bool has_subject_index = myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX);
     if (*settings && !has_subject_index)
         return node_fail(
@@ -90,14 +91,15 @@ static int prepare_append(struct core_append *append, const struct myco_msg *msg
         .data = msg->data,
         .keeps_append_order = true};
     if (stored_subject) append->subject = myco_str(stored_subject);
-    if (stored_subject && myco_subject_check_lenient(append->subject, false, err))
-        return MYCO_EINVAL;
+    if (myco_subject_check_lenient(append->subject, false, err)) return MYCO_EINVAL;
     if (core_append_set_conditions(append, options, err)) return MYCO_EINVAL;
     return 0;
 }
 
+enum delivery { DELIVER_NEVER, DELIVER_IF_STORED, DELIVER_ALWAYS };
+
 static int relay_message(struct myco *node, const struct myco_msg *msg, const char *stored_subject,
-    const struct myco_stream_publish_options *options, bool always_deliver, myco_result_cb cb,
+    const struct myco_stream_publish_options *options, enum delivery delivery, myco_result_cb cb,
     void *data, struct myco_err *err)
 {
     uint64_t stream = find_storing_stream(node, msg->subject);
@@ -108,17 +110,21 @@ static int relay_message(struct myco *node, const struct myco_msg *msg, const ch
     int rc = core_subject_check(node->core, msg->subject, err);
     if (!rc) rc = prepare_append(&append, msg, stored_subject, options, err);
     if (rc) return rc;
+    if (!cb) cb = node_ignore_result;
+    if (delivery == DELIVER_NEVER) {
+        core_stream_append(node->core, stream, &append, cb, data);
+        return 0;
+    }
     struct relayed_message *relayed = myco_try_alloc(
         sizeof *relayed + msg->subject.size + msg->reply.size + msg->headers.size + msg->data.size);
     if (!relayed) return myco_err(err, MYCO_ENOMEM, "out of memory for the message");
     char *cursor = relayed->bytes;
-    *relayed = (struct relayed_message){
-        .core = node->core, .cb = cb ? cb : node_ignore_result, .data = data};
+    *relayed = (struct relayed_message){.core = node->core, .cb = cb, .data = data};
     relayed->msg.subject = node_copy_slice(&cursor, msg->subject);
     relayed->msg.reply = node_copy_slice(&cursor, msg->reply);
     relayed->msg.headers = node_copy_slice(&cursor, msg->headers);
     relayed->msg.data = node_copy_slice(&cursor, msg->data);
-    relayed->deliver_even_on_failure = always_deliver;
+    relayed->deliver_even_on_failure = delivery == DELIVER_ALWAYS;
     core_stream_append(node->core, stream, &append, on_stored, relayed);
     return 0;
 }
@@ -127,7 +133,7 @@ int myco_stream_relay_publish(struct myco *node, const struct myco_msg *msg, uin
     myco_result_cb cb, void *data, struct myco_err *err)
 {
     struct myco_stream_publish_options options = {.if_next = if_next};
-    return relay_message(node, msg, NULL, &options, false, cb, data, err);
+    return relay_message(node, msg, NULL, &options, DELIVER_IF_STORED, cb, data, err);
 }
 
 int myco_stream_relay_publish_with(struct myco *node, const struct myco_msg *msg,
@@ -136,11 +142,22 @@ int myco_stream_relay_publish_with(struct myco *node, const struct myco_msg *msg
 {
     struct myco_stream_publish_options options;
     int rc = NODE_COPY_OPTIONS(options, myco_stream_publish_options, user_options, err);
-    return rc ? rc : relay_message(node, msg, stored_subject, &options, true, cb, data, err);
+    return rc ? rc
+              : relay_message(node, msg, stored_subject, &options, DELIVER_ALWAYS, cb, data, err);
+}
+
+int myco_stream_relay_store(struct myco *node, const struct myco_msg *msg,
+    const char *stored_subject, const struct myco_stream_publish_options *user_options,
+    myco_result_cb cb, void *data, struct myco_err *err)
+{
+    struct myco_stream_publish_options options;
+    int rc = NODE_COPY_OPTIONS(options, myco_stream_publish_options, user_options, err);
+    return rc ? rc
+              : relay_message(node, msg, stored_subject, &options, DELIVER_NEVER, cb, data, err);
 }
 
 struct relayed_batch {
-    struct myco_core *core;
+    struct myco *node;
     const struct myco_relay_message *messages;
     size_t item_count;
     myco_result_cb cb;
@@ -156,7 +173,7 @@ static void on_batch_stored(const struct myco_result *result, void *data)
             .reply = original->reply,
             .headers = original->headers,
             .data = original->data};
-        myco_core_publish(batch->core, &msg, NULL, NULL);
+        myco_core_publish(batch->node->core, &msg, NULL, NULL);
     }
     batch->cb(result, batch->data);
     myco_free(batch);
@@ -186,7 +203,7 @@ static int encode_message(const struct myco_relay_message *message, struct core_
     return out->failed ? myco_err(err, MYCO_ENOMEM, "out of memory for the batch") : 0;
 }
 
-int myco_stream_relay_batch(struct myco *node, const char *name,
+int myco_stream_relay_store_batch(struct myco *node, const char *name,
     const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
     struct myco_err *err)
 {
@@ -208,12 +225,21 @@ int myco_stream_relay_batch(struct myco *node, const char *name,
             rc = myco_err(err, MYCO_ENOTFOUND,
                 "the stream %s does not store the subject of message %zu", name, i + 1);
     }
-    if (!rc) {
-        struct relayed_batch batch = {node->core, messages, count, cb, data};
-        append.data = myco_buf_as_slice(&items);
-        core_stream_append_batch(
-            node->core, stream, &append, on_batch_stored, myco_memdup(&batch, sizeof batch));
-    }
+    append.data = myco_buf_as_slice(&items);
+    if (!rc) core_stream_append_batch(node->core, stream, &append, cb, data);
     myco_buf_free(&items);
+    return rc;
+}
+
+int myco_stream_relay_batch(struct myco *node, const char *name,
+    const struct myco_relay_message *messages, size_t count, myco_result_cb cb, void *data,
+    struct myco_err *err)
+{
+    NODE_REQUIRE(cb, err);
+    struct relayed_batch *batch = myco_alloc(sizeof *batch);
+    *batch = (struct relayed_batch){node, messages, count, cb, data};
+    int rc =
+        myco_stream_relay_store_batch(node, name, messages, count, on_batch_stored, batch, err);
+    if (rc) myco_free(batch);
     return rc;
 }

@@ -108,6 +108,10 @@ int myco_bus_publish_message(
  * copy, unless earlier messages are still queued. Do not call it from a callback. */
 int myco_bus_publish_now(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
+/* Like myco_bus_publish_now() or, unless `deliver_now` is set, myco_bus_publish_message(). The
+ * subjects may contain wildcards, which are ordinary tokens here. Older peers reject those. */
+int myco_bus_relay(struct myco_bus *bus, const struct myco_msg *msg, bool deliver_now,
+    size_t *receivers, struct myco_err *err);
 /* Publishes a message with an id, and confirms it. Unless this fails, `done` runs later: with 0
  * once every receiving node has delivered it, ENOTCONN or ETIMEDOUT (5 s) if one did not confirm,
  * or EFULL if one was skipped. Publish it again after an error. `done` never runs after

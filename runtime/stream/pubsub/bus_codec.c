@@ -94,8 +94,8 @@ bool myco__publication_decode(struct myco_slice payload, struct myco__publicatio
     publication->reply = myco__read_subject(&reader);
     publication->data = myco_read_bytes(&reader, myco_read_left(&reader));
     return !reader.failed && flags <= MYCO__PUBLISH_PLAIN &&
-           is_valid_subject(publication->subject, false) &&
-           (publication->reply.size == 0 || is_valid_subject(publication->reply, false));
+           is_valid_subject(publication->subject, true) &&
+           (publication->reply.size == 0 || is_valid_subject(publication->reply, true));
 }
 
 void myco__fence_write(struct myco_buf *buf, const struct myco_fence *fence)

@@ -186,10 +186,10 @@ static bool choose_remote(struct myco_bus *bus, const struct myco_msg *msg, bool
     return !bus->has_full_receiver;
 }
 
-static int check_message(const struct myco_msg *msg, struct myco_err *err)
+static int check_message(const struct myco_msg *msg, bool wildcards, struct myco_err *err)
 {
-    int rc = myco_subject_check_lenient(msg->subject, false, err);
-    if (!rc && msg->reply.size > 0) rc = myco_subject_check_lenient(msg->reply, false, err);
+    int rc = myco_subject_check_lenient(msg->subject, wildcards, err);
+    if (!rc && msg->reply.size > 0) rc = myco_subject_check_lenient(msg->reply, wildcards, err);
     if (!rc && msg->data.size > MYCO_MESSAGE_DATA_MAX) {
         rc = myco_err(err, MYCO_ETOOBIG, "the message is %zu bytes long; the limit is %d",
             msg->data.size, MYCO_MESSAGE_DATA_MAX);
@@ -212,12 +212,12 @@ int myco_bus_publish(struct myco_bus *bus, struct myco_slice subject, struct myc
 }
 
 static int publish_message(struct myco_bus *bus, const struct myco_msg *original, bool deliver_now,
-    size_t *receivers, struct myco_err *err)
+    bool wildcards, size_t *receivers, struct myco_err *err)
 {
     struct myco_msg msg = *original;
     msg.publisher = bus->self;
     if (receivers) *receivers = 0;
-    int rc = check_message(&msg, err);
+    int rc = check_message(&msg, wildcards, err);
     if (!rc) rc = myco__message_id_check(&msg, err);
     if (!rc) rc = myco__fence_check_publish(bus, &msg, err);
     if (rc) return rc;
@@ -257,13 +257,19 @@ static int publish_message(struct myco_bus *bus, const struct myco_msg *original
 int myco_bus_publish_message(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
-    return publish_message(bus, msg, false, receivers, err);
+    return publish_message(bus, msg, false, false, receivers, err);
 }
 
 int myco_bus_publish_now(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
-    return publish_message(bus, msg, true, receivers, err);
+    return publish_message(bus, msg, true, false, receivers, err);
+}
+
+int myco_bus_relay(struct myco_bus *bus, const struct myco_msg *msg, bool deliver_now,
+    size_t *receivers, struct myco_err *err)
+{
+    return publish_message(bus, msg, deliver_now, true, receivers, err);
 }
 
 /* Tells a requester that nobody here subscribes, so that it need not wait for a reply. */
@@ -281,7 +287,7 @@ void myco__no_responders_receive(struct myco_bus *bus, struct myco_slice payload
 {
     struct myco_reader reader = myco_reader(payload.data, payload.size);
     struct myco_slice reply = myco__read_subject(&reader);
-    if (!myco_read_done(&reader) || myco_subject_check_lenient(reply, false, NULL))
+    if (!myco_read_done(&reader) || myco_subject_check_lenient(reply, true, NULL))
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
     else if (bus->events.on_no_responders)
         bus->events.on_no_responders(reply, bus->events.data);

@@ -9,16 +9,16 @@
 -- No wildcard matches the system's own state: see access/system_state.lua.
 
 local core <const> = require "mycorrizal.core"
-local loop <const> = require "mycorrizal.io.loop"
+local last_administrator <const> = require "mycorrizal.access.last_administrator"
 local msgpack <const> = require "mycorrizal.msgpack"
 local permissions <const> = require "mycorrizal.access.permissions"
 local policies <const> = require "mycorrizal.policies"
 local revocation <const> = require "mycorrizal.access.revocation"
 local task <const> = require "mycorrizal.task"
+local user_record <const> = require "mycorrizal.access.user_record"
 
-local M <const> = { parse = permissions.parse, covers = permissions.covers }
+local M <const> = { parse = permissions.parse, covers = permissions.covers, new_secret = user_record.new_secret }
 
-local SECRET_WORDS <const> = 4 -- of 64 bits
 local CLOCKS_DIFFER_S <const> = 3600
 local DENIED <const> = "permission denied"
 local STALE <const> = "the token is invalid, expired or revoked"
@@ -276,52 +276,42 @@ function Access:is_last(name)
   return not self.certified and users[name] ~= nil and next(users) == name and next(users, name) == nil
 end
 
---- A secret that nobody can guess.
----@return string
-function M.new_secret()
-  local parts = {}
-  for i = 1, SECRET_WORDS do parts[i] = ("%016x"):format((("<i8"):unpack(loop.random_bytes(8)))) end
-  return table.concat(parts)
-end
-
--- What is kept of a user beside what they may do. With a new secret a new life begins: what the old one opened ends.
--- Who is removed leaves a secret that nobody has.
-local function life_of(self, before, document, secret)
-  if not document then
-    if not self.certified then return nil end
-    return { gone_s = os.time() }, M.new_secret()
-  end
-  document.gone_s = before and before.gone_s
-  document.since = loop.wall_ms() // 1
-  if before and before.roles and not secret then document.since = before.since end
-  return document, secret
-end
-
---- Makes or changes one; document nil: removes it.
+--- Creates, changes or removes a user or role. Fails with EBUSY if no administrator would remain.
 ---@param kind string "user" or "role"
 ---@param name string
----@param document table?
+---@param document table? nil removes it
 ---@param secret string? of a user; nil: as before
----@param if_version integer? only in the place of this one; 0: of none
+---@param if_version integer? the version that it must have; 0: it must not exist
+---@param who myco.who? the caller (default: the node's owner)
 ---@return integer? version
 ---@return string? message
 ---@return string? code
-function Access:set(kind, name, document, secret, if_version)
-  if not name:match("^[%w._-]+$") or #name > 63 then
+function Access:set(kind, name, document, secret, if_version, who)
+  local full, there = kind .. "/" .. name, self:list(kind)[name]
+  local before, is_single_sign_on = self.documents[full], document and document.oidc
+  if not there and not is_single_sign_on and (not name:match("^[%w._-]+$") or #name > 63) then
     return nil, ("'%s' is not a valid name: use 1 to 63 letters, digits, dots, dashes and underscores"):format(name),
       "EINVAL"
   end
-  refresh(self)
-  local full = kind .. "/" .. name
-  local before, there = self.documents[full], self:list(kind)[name]
-  if not document and not there and not (self.certified and full == "user/admin" and not before) then
+  local is_built_in_admin <const> = self.certified and full == "user/admin" and not before
+  if not document and not there and not is_built_in_admin then
     return nil, ("there is no %s '%s'"):format(kind, name), "ENOTFOUND"
   end
-  if if_version and if_version ~= (there and there.version or 0) then
+  if if_version == 0 and (there or is_built_in_admin and document and document.roles[1] ~= "admin") then
+    return nil, ("the %s %s already exists: choose another name"):format(kind, name), "ECONFLICT"
+  elseif if_version and if_version ~= (there and there.version or 0) then
     return nil, ("%s %s was changed concurrently: read it again and retry"):format(kind, name), "ECONFLICT"
   end
+  -- The identity provider may always revoke a role. Removing the last user turns access control off.
+  if not is_single_sign_on and (document or kind ~= "user" or not self:is_last(name)) then
+    local is_safe <const>, message, code = last_administrator.protect(self.node, function()
+      refresh(self)
+      return self.documents
+    end, { name = full, document = document, who = who, is_certified = self.certified })
+    if not is_safe then return nil, message, code end
+  end
   if kind == "user" then
-    document, secret = life_of(self, before and before.document, document, secret)
+    document, secret = user_record.build(self.certified, before and before.document, document, secret)
   elseif not document and BUILT_IN[name] then
     document = { rights = {} } -- without one the rights that come along would be back
   end

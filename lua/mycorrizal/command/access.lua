@@ -68,7 +68,7 @@ end
 
 local function user_set(context, args, flags)
   local present = context.node.access:list("user")[args.name]
-  if present and present.document.oidc then
+  if present and present.document.oidc and flags["if-version"] ~= 0 then
     return nil, ("cannot change the user %s, whose roles come from single sign-on: change the account's groups at the "
       .. "identity provider instead"):format(args.name), "ENOTSUP"
   end
@@ -80,7 +80,7 @@ local function user_set(context, args, flags)
     or (flags.secret or not present and not flags["no-secret"]) and access.new_secret() or nil
   local version
   version, message, code = context.node.access:set("user", args.name, { roles = roles, by = context.who.name }, secret,
-    flags["if-version"])
+    flags["if-version"], context.who)
   if not version then return nil, message, code end
   local credential = secret and not flags.password and ("%s:%s"):format(args.name, secret) or nil
   return { value = { name = args.name, roles = roles, credential = credential, version = version },
@@ -94,7 +94,7 @@ local function remove(kind)
         .. "Pass --yes to confirm",
         "EBUSY"
     end
-    local version, message, code = context.node.access:set(kind, args.name, nil, nil, flags["if-version"])
+    local version, message, code = context.node.access:set(kind, args.name, nil, nil, flags["if-version"], context.who)
     if not version then return nil, message, code end
     return { value = { removed = args.name }, text = "" }
   end
@@ -116,7 +116,7 @@ local function role_set(context, args, flags)
     if not parsed then return nil, message, code end
   end
   local version, message, code = context.node.access:set(
-    "role", args.name, { rights = args.right, by = context.who.name }, nil, flags["if-version"])
+    "role", args.name, { rights = args.right, by = context.who.name }, nil, flags["if-version"], context.who)
   if not version then return nil, message, code end
   return { value = { name = args.name, rights = args.right, version = version }, text = "" }
 end
@@ -165,7 +165,9 @@ return {
   {
     name = "user set", summary = "Creates a user, or changes a user's roles.",
     doc = "A new user's credential is printed only once, because the cluster stores only its hash. Redirect the output "
-      .. "to a file, which you can then use with `pulse --token FILE`. The file is made readable only by you.",
+      .. "to a file, which you can then use with `pulse --token FILE`. The file is made readable only by you. With "
+      .. "--if-version 0, the command only creates a user, and fails if the name is taken. The last administrator "
+      .. "cannot lose the role admin.",
     args = { { "name", names = "users" } }, secret = "credential",
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,
@@ -184,7 +186,8 @@ return {
   },
   { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
     doc = "If a workflow that the removed user published uses a stream or septum (key-value bucket), the workflow "
-      .. "stops. It runs again once another user publishes it with `pulse workflow apply`.",
+      .. "stops. It runs again once another user publishes it with `pulse workflow apply`. The last administrator "
+      .. "cannot be removed while other users exist.",
     args = { { "name", names = "users" } },
     flags = {
       json = JSON, ["if-version"] = IF_VERSION,

@@ -30,7 +30,7 @@ local function open_destination(options, context)
   if not septum then return nil, message, code end
   -- The fencing token makes each shard reject a former owner of the workflow once the new owner has written to it.
   local fence = { name = ("workflow/%s/%s"):format(context.name, context.edge or context.step), epoch = context.epoch }
-  return { septum = septum, options = options, fence = fence }
+  return { node = context.node, options = options, fence = fence }
 end
 
 local function record_key(options, fields)
@@ -62,8 +62,10 @@ local function write_batch(handle, batch, batch_position)
     local item <const> = last_by_key[key].item
     if item then entries[#entries + 1] = { key, item } else deleted_keys[#deleted_keys + 1] = key end
   end
-  local ok, message, code, failures = handle.septum:put_many(entries, { fence = handle.fence, raw = true })
-  if ok then ok, message, code, failures = handle.septum:del_many(deleted_keys, { fence = handle.fence }) end
+  local septum <const>, open_error, open_code = cluster_data.septum(handle.node, options.septum)
+  if not septum then return nil, open_error, open_code end
+  local ok, message, code, failures = septum:put_many(entries, { fence = handle.fence, raw = true })
+  if ok then ok, message, code, failures = septum:del_many(deleted_keys, { fence = handle.fence }) end
   if ok then return true end
   for key, failure in pairs(failures or {}) do
     if RECORD_ERROR_CODES[failure.code] then

@@ -14,14 +14,16 @@ return {
     prefix = { type = "string", default = "", doc = "prefix to add to each key before the lookup" },
   },
   open = function(options, context)
-    local septum, message, code = context.node.mycel:septum(options.septum)
+    local septum, message, code = cluster_data.existing_septum(context.node, options.septum)
     if not septum then return nil, message, code end
-    return { septum = septum, prefix = options.prefix, engine = context.engine }
+    return { node = context.node, name = options.septum, prefix = options.prefix, engine = context.engine }
   end,
   find = function(handle, keys)
     local prefixed_keys, lines_by_key = {}, {}
     for i, key in ipairs(keys) do prefixed_keys[i] = handle.prefix .. key end
-    local values, message, code = handle.septum:get_many(prefixed_keys, { raw = true })
+    local septum <const>, open_error, open_code = cluster_data.existing_septum(handle.node, handle.name)
+    if not septum then return nil, open_error, open_code end
+    local values, message, code = septum:get_many(prefixed_keys, { raw = true })
     if not values then return nil, message, code end
     for i, key in ipairs(keys) do
       local value = values[prefixed_keys[i]]

@@ -9,7 +9,6 @@
 
 local cluster_data <const> = require "mycorrizal.connector.cluster_data"
 local stored_records <const> = require "mycorrizal.connector.stored_records"
-local shard_listing <const> = require "mycorrizal.mycel.shard_listing"
 local task <const> = require "mycorrizal.task"
 local unrepeatable_source <const> = require "mycorrizal.connector.unrepeatable_source"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
@@ -29,6 +28,7 @@ local CHANGED_KEYS_MAX <const> = 1000000 -- At this many unread keys, the watch 
 ---@field private furthest integer? the highest sequence number that any destination stored before this start
 ---@field private token string? the watch token from which a restart resumes
 ---@field private cursor string? the scan's next page; nil once the scan is complete
+---@field private is_outdated boolean? `septum` was deleted, or no longer has its name
 ---@field private needs_rescan boolean? the watch has missed changes
 ---@field private changed table<string, true> keys that have changed since `round_keys` was last filled
 ---@field private changed_count integer
@@ -71,6 +71,10 @@ local function start_watch(self)
   local message, code
   self.watch, message, code = self.septum:watch(self.options.prefix, function(event) on_event(self, event) end,
     { from = self.token })
+  if code == "EINVAL" and self.token then -- The position belongs to another septum that had this name.
+    self.token, self.cursor = nil, ""
+    return start_watch(self)
+  end
   if not self.watch then return nil, message, code end
   if self.token then return true end
   self.token, message, code = self.watch:token()
@@ -79,13 +83,8 @@ local function start_watch(self)
 end
 
 function M.open(options, context)
-  local septum, message, code = context.node.mycel:septum(options.septum)
+  local septum, message, code = cluster_data.existing_septum(context.node, options.septum)
   if not septum then return nil, message, code end
-  -- Reject streams: the workflow's permissions were checked for a septum, and a stream may have taken its name since.
-  if shard_listing.is_stream(context.node, options.septum) then
-    return nil, ("%s is a stream, not a septum (key-value bucket): read it with the connector `stream`")
-      :format(options.septum), "EINVAL"
-  end
   local stored_position <const> = context.positions[PARTITION_NAME] or {}
   local self = {
     septum = septum, options = options, context = context, number = stored_position.number or 0,
@@ -176,11 +175,18 @@ local function restart_scan(self)
   return true
 end
 
-function M.read(self)
-  if self.furthest then
-    self.number, self.furthest = self.furthest - 1, nil
-    return build_batch(self, {})
-  end
+-- Starts again with the septum that has the name now, after SWAPDB or after a septum was deleted and created again.
+local function follow_name(self)
+  local septum <const>, message, code = cluster_data.existing_septum(self.context.node, self.options.septum)
+  if not septum then return nil, message, code end
+  M.close(self)
+  self.septum, self.token, self.cursor, self.round_keys, self.next_token = septum, nil, "", {}, nil
+  self.watch, self.watch_error, self.needs_rescan = nil, nil, false
+  if self.context.once then return true end
+  return start_watch(self)
+end
+
+local function read_next(self)
   while true do
     if self.watch_error then return nil, self.watch_error.message, self.watch_error.code end
     if self.needs_rescan then
@@ -197,6 +203,20 @@ function M.read(self)
       wait_for_wake(self)
     end
   end
+end
+
+function M.read(self)
+  if self.furthest then
+    self.number, self.furthest = self.furthest - 1, nil
+    return build_batch(self, {})
+  end
+  if self.is_outdated then
+    local ok <const>, message, code = follow_name(self)
+    if not ok then return nil, message, code end
+  end
+  local batch <const>, partition_or_message, position_or_code = read_next(self)
+  self.is_outdated = position_or_code == "ECLOSED" -- The engine logs the error, and reads again.
+  return batch, partition_or_message, position_or_code
 end
 
 -- Returns the number of changed keys still to be read, or nil during the initial scan, whose length is unknown.

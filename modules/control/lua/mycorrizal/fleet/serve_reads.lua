@@ -1,6 +1,8 @@
 -- Serves the reads of daemons' workflows (see cluster_sources.lua): stream messages, offset commits and septum lookups.
 -- The caller first checks, with receive_records.lua, that a workflow of the daemon names the stream or septum.
 
+local cluster_data <const> = require "mycorrizal.connector.cluster_data"
+
 local M <const> = {}
 
 local READ_ITEMS_MAX <const>, RESPONSE_BYTES_MAX <const> = 1000, 1 << 20 -- a message above the size limit is sent alone
@@ -69,7 +71,7 @@ function M.execute_read(node, resource, request)
   if kind == "streams" then
     stream_or_septum, message, code = node.cytoplasm:stream(name)
   else
-    stream_or_septum, message, code = node.mycel:septum(name)
+    stream_or_septum, message, code = cluster_data.existing_septum(node, name)
   end
   if not stream_or_septum then return nil, message, code end
   return handler(stream_or_septum, request)

@@ -16,7 +16,6 @@ local M <const> = {}
 ---@field private node myco.node
 ---@field private fleet myco.septum
 ---@field private id string unique to this run of this node
----@field private septa table<string, myco.septum>
 ---@field private claims table<string, table> the progress entries of the daemons whose records this node writes
 ---@field private busy table<string, true>
 local SeptumWriter <const> = {}
@@ -91,10 +90,8 @@ local function put_messages(septum, progress, messages, name)
 end
 
 local function write_batch(self, key, name, producer, after_number, messages)
-  local septum, message, code = self.septa[name], nil, nil
-  if not septum then septum, message, code = cluster_data.septum(self.node, name) end
+  local septum, message, code = cluster_data.septum(self.node, name)
   if not septum then return nil, message, code end
-  self.septa[name] = septum
   local progress
   progress, message, code = claim_write_progress(self, key, producer, after_number)
   if not progress then return nil, message, code end
@@ -145,7 +142,7 @@ end
 ---@return myco.fleet.septum_writer
 function M.new(node, fleet)
   local id = core.hash(("%s %s"):format(node.id, math.random(0)))
-  return setmetatable({ node = node, fleet = fleet, id = id, septa = {}, claims = {}, busy = {} }, SeptumWriter)
+  return setmetatable({ node = node, fleet = fleet, id = id, claims = {}, busy = {} }, SeptumWriter)
 end
 
 return M

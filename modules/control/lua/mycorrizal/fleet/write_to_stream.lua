@@ -6,7 +6,6 @@ local M <const> = {}
 
 ---@class myco.fleet.stream_writer
 ---@field private node myco.node
----@field private streams table<string, myco.stream>
 local StreamWriter <const> = {}
 StreamWriter.__index = StreamWriter
 
@@ -30,10 +29,8 @@ end
 ---@return (fun(): table?, integer|string?)|string? versions Returns the shards' log versions; or an error message.
 ---@return string? code
 function StreamWriter:write(name, producer, after, messages)
-  local stream, message, code = self.streams[name], nil, nil
-  if not stream then stream, message, code = cluster_data.stream(self.node, name) end
+  local stream, message, code = cluster_data.stream(self.node, name)
   if not stream then return nil, message, code end
-  self.streams[name] = stream
   local last_sequence
   if messages[1] then
     last_sequence, message, code = stream:publish_sequenced(producer, after, messages, { bytes = true })
@@ -55,13 +52,15 @@ end
 ---@return string? message
 ---@return string? code
 function StreamWriter:last_number(name, producer)
-  local versions, last_number, code = producer_log_versions(self.streams[name], producer)
+  local stream <const>, open_error, open_code = self.node.cytoplasm:stream(name)
+  if not stream then return nil, open_error, open_code end
+  local versions, last_number, code = producer_log_versions(stream, producer)
   if not versions then return nil, last_number --[[@as string]], code end
   return last_number --[[@as integer]]
 end
 
 ---@param node myco.node
 ---@return myco.fleet.stream_writer
-function M.new(node) return setmetatable({ node = node, streams = {} }, StreamWriter) end
+function M.new(node) return setmetatable({ node = node }, StreamWriter) end
 
 return M

@@ -82,7 +82,10 @@ local function proxy_node(node)
   local function open(kind, class)
     return function(_, name) return setmetatable({ node = node, part = kind .. name }, class) end
   end
-  return { cytoplasm = { stream = open("streams/", StreamProxy) }, mycel = { septum = open("septa/", SeptumProxy) } }
+  return {
+    cytoplasm = { stream = open("streams/", StreamProxy) }, mycel = { septum = open("septa/", SeptumProxy) },
+    inspect = function() return nil end, -- Only the control plane knows the cluster's state, and checks each request.
+  }
 end
 
 local function redirect_to_cluster(connector, options)

@@ -1,6 +1,7 @@
 -- Finds and checks the streams and septa that a workflow reads and writes, and creates missing ones for destinations.
 -- On a daemon, the option `here` selects the daemon's own stream or septum instead of the cluster's.
 
+local shard_listing <const> = require "mycorrizal.mycel.shard_listing"
 local system_state <const> = require "mycorrizal.access.system_state"
 
 local M <const> = {}
@@ -107,13 +108,33 @@ function M.stream(node, name)
   return node.cytoplasm:stream(name, {})
 end
 
+local checked_septa <const> = setmetatable({}, { __mode = "k" })
+
+--- Returns the septum that has this name now. Call it for each batch, because a swap or a deletion ends the old handle.
+--- Rejects a stream: the workflow's permissions were checked for a septum, and a stream may have taken its name since.
+---@param node myco.node
+---@param name string
+---@return myco.septum?
+---@return string? message
+---@return string? code
+function M.existing_septum(node, name)
+  local septum <const>, message, code = node.mycel:septum(name)
+  if not septum or checked_septa[septum] then return septum, message, code end
+  if shard_listing.is_stream(node, name) then
+    return nil, ("%s is a stream, not a septum (key-value bucket): use the connector `stream`"):format(name), "EINVAL"
+  end
+  checked_septa[septum] = true
+  return septum
+end
+
+--- Like existing_septum(), but creates a missing septum.
 ---@param node myco.node
 ---@param name string
 ---@return myco.septum?
 ---@return string? message
 ---@return string? code
 function M.septum(node, name)
-  local septum, message, code = node.mycel:septum(name)
+  local septum, message, code = M.existing_septum(node, name)
   if septum or code ~= "ENOTFOUND" then return septum, message, code end
   return node.mycel:septum(name, { kind = "durable" })
 end

@@ -1,12 +1,13 @@
 // A real cluster for the page: nodes with the control plane, and daemons, each a process on 127.0.0.1, in a folder of
 // their own. Nothing waits for a time: processes say when they are ready, and answers of the API when something is so.
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
+import { promisify } from "node:util";
 
 export const BIN = process.env.PAGE_BIN || join(import.meta.dirname, "../../build/debug/bin");
 const PATIENCE_MS = 60000;
@@ -169,6 +170,12 @@ export class Cluster {
     const text = await answer.text();
     if (!answer.ok) throw new Error(`${method} ${path}: ${text}`);
     return text ? JSON.parse(text) : null;
+  }
+
+  /** Runs Lua on the node n1, as the administrator. @param {string} code */
+  evaluate(code) {
+    const [socket, token] = [join(this.folder, "n1.myco/pulse.sock"), this.write("mira.token", this.credential)];
+    return promisify(execFile)(join(BIN, "pulse"), ["--connect", socket, "--token", token, "-e", code]);
   }
 
   /** @param {string} name */

@@ -1,4 +1,4 @@
-// Daemons, and several workflows at once. Would catch: a figure that hangs a daemon on a node that it does not call, a
+// Daemons, and several workflows at once. Would catch: an overview that miscounts the daemons of a node, a
 // deed that leaves out some of those chosen or hits others, a refusal that nobody hears of.
 
 import assert from "node:assert/strict";
@@ -25,7 +25,6 @@ before(async () => {
   browser = await openBrowser();
   await cluster.startNodes(["n1", "n2"]);
   const second = (await cluster.said("n2", /control: listening on (http:\S+)\/api/))[1];
-  // By its name the first one would be on the left.
   await cluster.startDaemon("berlin", "site=berlin", 'return { name = "berlin" }', second);
   await cluster.startDaemon("porto", "site=porto", 'return { name = "porto" }');
   for (const name of FLOWS) {
@@ -36,31 +35,19 @@ before(async () => {
 });
 after(() => Promise.all([browser?.close(), cluster.close()]));
 
-test("a daemon hangs on the node that it calls, by a thread as strong as its records", async () => {
-  await until("the rate of berlin", async () => (await cluster.ask("GET", "/daemons?sort=-rate")).items[0].rate > 500);
+test("the overview counts the daemons of each node, and sums their records", async () => {
   const { page, wrong } = await openPage(browser, cluster.url);
   await signIn(page, cluster.credential);
-  const figure = page.getByRole("img", { name: /2 daemons/ });
-  await figure.locator(".tip", { hasText: /berlin: [1-9].*connected to n2/ }).waitFor();
-  const { knots, trunks } = await figure.evaluate((svg) => ({
-    knots: [...svg.querySelectorAll(".knot")].map((knot) => knot.cx.baseVal.value),
-    trunks: [...svg.querySelectorAll(".tip")].map((tip) => {
-      const trunk = tip.previousElementSibling.previousElementSibling;
-      return {
-        name: tip.textContent.split(":")[0],
-        x: trunk.getPointAtLength(0).x,
-        width: +trunk.getAttribute("stroke-width"),
-      };
-    }),
-  }));
-  assert.deepEqual(
-    trunks.map(({ name, x }) => [name, x]),
-    [
-      ["porto", knots[0]],
-      ["berlin", knots[1]],
-    ],
-  );
-  assert.ok(trunks[1].width > trunks[0].width + 2, JSON.stringify(trunks));
+  const summary = page.getByRole("region", { name: "Daemons" });
+  await summary.getByText(/^[1-9][\d,]{2,} records\/s$/).waitFor();
+  const nodes = page.getByRole("table", { name: "Nodes" });
+  const column = (await nodes.getByRole("columnheader").allTextContents()).indexOf("Daemons") + 1;
+  await until("a daemon on each node", async () => {
+    return String(await nodes.locator(`tbody tr > :nth-child(${column})`).allTextContents()) === "1,1";
+  });
+  await screenshot(page, "overview");
+  await summary.getByRole("link", { name: "2 connected" }).click();
+  await page.getByRole("table", { name: "Daemons" }).getByText("porto").first().waitFor();
   assert.deepEqual(wrong, []);
   await page.context().close();
 });

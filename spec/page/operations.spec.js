@@ -91,6 +91,8 @@ test("a narrow role sees “Not allowed” instead of empty tables", async () =>
     daemons: "pulse daemon list",
     data: "view septa",
     "data?view=streams": "view streams",
+    "streams/out": "view the messages of out",
+    jobs: "view the job queues",
     policies: "pulse policy list",
     audit: "pulse audit",
     users: "pulse user list",

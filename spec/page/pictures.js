@@ -54,7 +54,7 @@ try {
   await signIn(page, cluster.credential);
   await page.getByRole("heading", { name: /3 nodes online/ }).waitFor();
   await page.getByRole("heading", { name: /is not a number/ }).waitFor();
-  await page.locator(".tip").nth(2).waitFor();
+  await page.getByRole("link", { name: "3 connected" }).waitFor();
   // A chart that says something: two minutes of it, by ten seconds.
   await page.waitForFunction(
     () => document.querySelector(".chart .over").getAttribute("d").split("L").length > 12,

@@ -9,12 +9,14 @@ import { Cluster } from "./cluster.js";
 
 const NASTY = '<img src=x onerror="document.title=`taken`">';
 const SCREENS = {
-  overview: "Nodes and their daemons",
+  overview: "1 connected",
   workflows: "visits",
   "workflow/visits": "Workflow settings",
   failed: "No failed records",
   daemons: "berlin",
   "data?septum=carts": "Shard placement of carts",
+  streams: "No streams yet",
+  jobs: "No jobs",
   policies: "Shard placement",
   audit: "septum create",
   users: "mira",

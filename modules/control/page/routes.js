@@ -25,17 +25,25 @@ export const ROUTES = {
   failed: { title: "Failed records", key: "f", needs: "failed list", load: () => import("./screens/failed.js") },
   daemons: { title: "Daemons", key: "d", needs: "daemon list", load: () => import("./screens/daemons.js") },
   data: { title: "Data", key: "s", load: () => import("./screens/data.js") },
+  streams: { title: "Streams", key: "m", load: () => import("./screens/streams.js") },
+  jobs: { title: "Job queues", key: "j", load: () => import("./screens/jobs.js") },
   policies: { title: "Policies", key: "p", needs: "policy list", load: () => import("./screens/policies.js") },
   audit: { title: "Audit log", key: "a", needs: "audit", load: () => import("./screens/audit.js") },
   users: { title: "Users and roles", key: "u", needs: "user list", load: () => import("./screens/users.js") },
 };
 
 /** In the navigation. */
-export const GROUPS = [["overview"], ["workflows", "failed", "daemons"], ["data", "policies"], ["audit", "users"]];
+export const GROUPS = [
+  ["overview"],
+  ["workflows", "failed", "daemons"],
+  ["data", "streams", "jobs", "policies"],
+  ["audit", "users"],
+];
 
 export function place() {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
-  const parts = path.split("/").map(decodeURIComponent);
+  const isOldStreamsAddress = path === "data" && new URLSearchParams(query).get("view") === "streams";
+  const parts = isOldStreamsAddress ? ["streams"] : path.split("/").map(decodeURIComponent);
   return {
     name: ROUTES[parts[0]] ? parts[0] : "overview",
     part: parts.slice(1).join("/"),

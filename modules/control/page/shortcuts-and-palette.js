@@ -51,6 +51,7 @@ const THINGS = [
   { kind: "Workflow", path: "/definitions", needs: "workflow published", route: "workflow" },
   { kind: "Daemon", path: "/daemons", needs: "daemon list", route: "daemons" },
   { kind: "Septum", path: "/septa", needs: "septa", route: "data" },
+  { kind: "Stream", path: "/streams?only=internal:false", needs: "streams", route: "streams" },
 ];
 
 /** @param {(found: Command[]) => void} take */

@@ -21,6 +21,7 @@ import * as text from "./text.js";
  */
 /** @typedef {{ where: string, line?: number, message: string }} Wrong */
 /** @typedef {{ name?: string, doc?: string, on?: Record<string, any>, steps: Step[], problems: Wrong[], warnings?: string[] }} Plan */
+/** @typedef {{ version: number, source: string, file: string, active?: Publication }} Publication */
 /** @typedef {{ name: string, after: string[] }} Wanted what a step is to be called, and to follow */
 
 const TYPING_MS = 250;
@@ -37,7 +38,7 @@ export class Draft {
     this.name = name;
     this.file = `${name}.lua`;
     this.text = NOTHING;
-    /** @type {{ version: number, source: string, file: string, note?: string, author?: string, time_ms?: number }} */
+    /** @type {Publication} the newest version */
     this.published = { version: 0, source: "", file: this.file };
     /** @type {Plan} */
     this.plan = { steps: [], problems: [] };
@@ -45,7 +46,7 @@ export class Draft {
     this.undone = [];
     /** @type {string[]} */
     this.before = [];
-    this.base = 0; // The published version from which the draft was started.
+    this.base = 0; // The version from which the draft was started.
     this.changedAt = 0;
     this.isReadable = true;
     this.turn = 0;
@@ -57,22 +58,45 @@ export class Draft {
     return this.published.version === 0;
   }
 
+  /** The version that runs. After an automatic rollback, it is not the newest one. */
+  get active() {
+    return this.published.active || this.published;
+  }
+
   get isChanged() {
-    return this.text !== this.published.source;
+    return this.text !== this.active.source;
   }
 
   /** @param {"text" | "plan"} what */
   tell(what) {
     const isDraft = this.isChanged && this.text !== NOTHING;
-    if (!isDraft) this.base = this.published.version;
+    if (!isDraft) this.base = this.active.version;
     saveDraft(`workflow/${this.name}`, isDraft ? { text: this.text, file: this.file, base: this.base } : null);
     for (const f of this.hearers) f(what);
   }
 
-  /** Returns to the published version, or to an empty workflow. Undo restores the draft. */
+  /** Returns to the version that runs, or to an empty workflow. Undo restores the draft. */
   discard() {
-    this.file = this.published.file;
-    this.change(this.published.source || NOTHING);
+    this.file = this.active.file;
+    this.change(this.active.source || NOTHING);
+  }
+
+  /**
+   * Follows the publications and rollbacks that happen elsewhere. A draft stays.
+   * @param {import("../routes.js").Context["watch"]} watch
+   */
+  watchPublished(watch) {
+    if (this.name === "new") return;
+    const versions = () => `${this.published.version} ${this.active.version}`;
+    watch(path`/definitions/${this.name}`, (published, status) => {
+      // The first response may be a cached one, which is older than what load() has read.
+      if (status !== 200 || published.version < this.published.version) return;
+      const [before, hasDraft] = [versions(), this.isChanged && this.text !== NOTHING];
+      this.published = published;
+      if (versions() === before) return;
+      if (!hasDraft) this.discard();
+      this.tell("text");
+    });
   }
 
   /** Reads what is in force. A draft of it stays. */
@@ -83,7 +107,7 @@ export class Draft {
     } catch (error) {
       if (/** @type {import("../api.js").Problem} */ (error).code !== "ENOTFOUND") throw error;
     }
-    const { source, file } = this.published;
+    const { source, file } = this.active;
     Object.assign(this, saved || { text: source || NOTHING, file });
     await this.check();
   }

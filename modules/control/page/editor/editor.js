@@ -2,7 +2,7 @@
 
 import { h, fill, isNarrow } from "../dom.js";
 import { flowsWith } from "../flows.js";
-import { button, choose as chooser, failure, notAllowed, state } from "../parts/controls.js";
+import { button, choose as chooser, failure, notAllowed, state, withCode } from "../parts/controls.js";
 import { attempt, copy, dialog, toast } from "../parts/dialog.js";
 import { code } from "../parts/code.js";
 import { address, again } from "../routes.js";
@@ -273,7 +273,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     noticed = said;
     fill(
       notices,
-      lines.map(([kind, line]) => h("p", { class: kind }, line)),
+      lines.map(([kind, line]) => h("p", { class: kind }, withCode(line))),
     );
     dock.showTroubles();
   }
@@ -281,7 +281,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     drawNotices();
     const { version } = draft.published;
     const name = draft.isNew && draft.name === "new" ? "New workflow" : draft.name;
-    const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${version}`;
+    const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${draft.active.version}`;
     const show = () => versions(draft, { mayChange, done });
     const said = JSON.stringify([name, word, flow?.state, flow?.message, rollout]);
     if (said !== titled) {
@@ -333,12 +333,12 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     flow = withLiveState(flow);
     drawTitle();
   });
+  draft.watchPublished(watch);
   const only = `name:${draft.name}`;
   watch(flowsWith({ only }), (body, status) => {
     flow = withLiveState(status === 200 ? body.items[0] : null);
     drawTitle();
   });
-
   watch(`/rollouts?only=${only}`, (body, status) => {
     rollout = status === 200 && body.items[0];
     drawTitle();

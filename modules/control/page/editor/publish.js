@@ -15,8 +15,8 @@ const NAME = /^[A-Za-z0-9_][\w.-]{0,62}$/;
  * @param {(name: string) => void} done
  */
 export function publish(draft, done) {
-  const { isNew, published } = draft;
-  const diff = diffView(published.source.trimEnd(), draft.text.trimEnd());
+  const { isNew, published, active } = draft;
+  const diff = diffView(active.source.trimEnd(), draft.text.trimEnd());
   const note = h("input", { autocomplete: "off", placeholder: "Describe this change" });
   const name = h("input", {
     value: isNew && draft.name === "new" ? "" : draft.name,
@@ -26,7 +26,9 @@ export function publish(draft, done) {
   });
   const checkName = (/** @type {string} */ typed) =>
     NAME.test(typed) && typed !== "new" ? "" : "Use 1 to 63 letters, digits, dots, dashes and underscores.";
-  const version = published.version + 1;
+  // The text of a version that was rolled back is not published again. Its rollout is repeated instead.
+  const isRepeated = active !== published && draft.text === published.source;
+  const version = isRepeated ? published.version : published.version + 1;
   const labels = Object.entries(draft.plan.on || {})
     .map((pair) => pair.join("="))
     .join(", ");
@@ -60,7 +62,7 @@ export function publish(draft, done) {
   ask(
     isNew ? "Publish a new workflow" : `Publish version ${version}`,
     [
-      h("p", null, isNew ? where : `Compared with version ${published.version}: ${diff.said}. ${where}`),
+      h("p", null, isNew ? where : `Compared with version ${active.version}: ${diff.said}. ${where}`),
       draft.plan.warnings?.map((warning) => h("p", { class: "note" }, warning)),
       isNew && field("Name", name, { check: checkName }),
       field("Note", note),
@@ -86,7 +88,9 @@ export function publish(draft, done) {
           "at-once": pace === "all",
         };
         const said = await post("/definitions", body);
-        const before = published.version;
+        if (isRepeated && said.what === "unchanged")
+          await post(`${path`/definitions/${said.name}`}/rollout`, { "at-once": pace === "all" });
+        const before = active.version;
         forget(draft.name);
         const back = () =>
           attempt(() => rollback(said.name, before), "Restored the previous version.").then(() => done(said.name));
@@ -111,7 +115,8 @@ export async function versions(draft, { mayChange, done }) {
   const found = await attempt(() => all(`${path`/definitions/${draft.name}`}/versions`));
   if (!found) return;
   const line = ({ version, note, author, time_ms: at }) => {
-    const isNow = version === draft.published.version;
+    const isNow = version === draft.active.version;
+    const wasRolledBack = !isNow && version === draft.published.version;
     const take = () =>
       attempt(async () => {
         const { source } = await get(`${path`/definitions/${draft.name}`}?version=${version}`);
@@ -125,12 +130,14 @@ export async function versions(draft, { mayChange, done }) {
           "p",
           null,
           `This version will be published again as version ${draft.published.version + 1}. The history is preserved.`,
+          draft.isChanged && " Your draft is discarded, but Undo in the editor restores it.",
         ),
         {
           no: "Cancel",
           yes: "Roll back",
           async act() {
             await rollback(draft.name, version);
+            draft.discard();
             box.close();
             toast(`Rolled back ${draft.name} to version ${version}.`);
             done(draft.name);
@@ -145,6 +152,7 @@ export async function versions(draft, { mayChange, done }) {
         "div",
         null,
         note || "No note",
+        wasRolledBack && [" ", state("failed", "rolled back")],
         h("small", null, [author || "unknown author", `${day(at)} ${clock(at)}`].join(", ")),
       ),
       isNow
@@ -157,11 +165,12 @@ export async function versions(draft, { mayChange, done }) {
                 kind: "small",
                 "aria-label": `Load version ${version} into the draft`,
               }),
-              button("Roll back", back, {
-                kind: "small",
-                changes: true,
-                "aria-label": `Roll back to version ${version}`,
-              }),
+              !wasRolledBack &&
+                button("Roll back", back, {
+                  kind: "small",
+                  changes: true,
+                  "aria-label": `Roll back to version ${version}`,
+                }),
             ),
     );
   };

@@ -35,14 +35,19 @@ export const troublesOf = (flow, rollout) =>
 export function noticesOf(draft, flow, rollout) {
   const trouble = troubleOf(flow);
   const { version } = draft.published;
-  const isOutdated = draft.isChanged && draft.base < version;
+  const active = draft.active.version;
+  const isOutdated = draft.isChanged && draft.base < active;
   return [
     trouble && [trouble.isUrgent ? "note bad" : "note", `${trouble.title}: ${trouble.reason}`],
     flow?.waiting_for === "schedule" && ["note", `The workflow is ${flow.message}.`],
     rollout?.waiting && ["note", `The rollout of version ${rollout.version} has not advanced: ${rollout.waiting}`],
+    active < version && [
+      "note",
+      `Version ${active} is active, and the editor shows ${draft.isChanged ? "your draft" : "it"}. To repair version ${version}, load it from the list of versions.`,
+    ],
     isOutdated && [
       "note",
-      `Version ${version} was published after you started this draft. Publishing the draft replaces it.`,
+      `Version ${active} was published after you started this draft. Publishing the draft replaces it.`,
     ],
   ].filter(Boolean);
 }

@@ -119,6 +119,10 @@ export const stateLabel = (name) => STATE_LABELS[name] || name;
 export const state = (name, word = stateLabel(name), why) =>
   h("span", { class: `state ${STATES[name] || "idle"}`, title: why }, h("i", { "aria-hidden": "true" }), word);
 
+/** Shows the parts of a message that are between backticks as code. @param {string} [text] */
+export const withCode = (text) =>
+  (text || "").split(/`([^`]+)`/).map((part, i) => (i % 2 ? h("code", null, part) : part));
+
 /**
  * What stands where there is nothing yet: what will be here, why one wants it, and the first step.
  * @param {string} title
@@ -157,7 +161,7 @@ export const notAllowed = (what, detail) =>
       null,
       `You do not have permission to ${what}. An administrator can add the permission to one of your roles.`,
     ),
-    detail && detail !== "permission denied" && h("p", null, detail),
+    detail && detail !== "permission denied" && h("p", null, withCode(detail)),
   );
 
 /**
@@ -169,7 +173,7 @@ export const notAllowed = (what, detail) =>
 export const unavailable = (what, status, detail) =>
   status === 403
     ? notAllowed(`view ${what}`, detail)
-    : h("div", { class: "blank bad", role: "status" }, h("h2", null, `Cannot load ${what}`), h("p", null, detail));
+    : h("div", { class: "blank bad", role: "status" }, h("h2", null, `Cannot load ${what}`), h("p", null, withCode(detail)));
 
 /**
  * The head of a screen.

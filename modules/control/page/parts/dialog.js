@@ -1,7 +1,7 @@
 // What floats: dialogs, words at the bottom of the page, and commands to copy.
 
-import { h, keepPlace, say } from "../dom.js";
-import { button } from "./controls.js";
+import { h, fill, keepPlace, say } from "../dom.js";
+import { button, withCode } from "./controls.js";
 
 /**
  * @param {string} title
@@ -64,7 +64,7 @@ export function ask(title, body, { no, yes, isDanger, kind, act }) {
         await act();
         box.close();
       } catch (error) {
-        wrong.textContent = /** @type {Error} */ (error).message;
+        fill(wrong, withCode(/** @type {Error} */ (error).message));
         go.disabled = false;
         go.focus();
       }
@@ -93,7 +93,7 @@ export function toast(text, undo) {
   const box = h(
     "section",
     { class: "toast", "aria-label": "Notification" },
-    h("span", null, text),
+    h("span", null, withCode(text)),
     undo && button("Undo", take, { kind: "quiet" }),
   );
   (document.querySelector("dialog[open]") || document.body).append(box);
@@ -129,6 +129,13 @@ export async function copy(text, what) {
     toast("The browser blocked access to the clipboard. Select and copy the text manually.");
   }
 }
+
+/** Joins the words of a command, and quotes those that a shell would change. @param {...string | number} words */
+export const shellWords = (...words) =>
+  words
+    .map(String)
+    .map((word) => (/^[\w.:@/=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
+    .join(" ");
 
 /**
  * A command for a terminal, to be copied.

@@ -1,12 +1,11 @@
-// What lies in the cluster: septa with their hyphae and keys, streams with those who read them.
+// What lies in the cluster: septa with their hyphae and keys.
 
 import { get, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
 import { watch } from "../live.js";
-import { bytes, clock, count, some, span } from "../numbers.js";
+import { bytes, count, some, span } from "../numbers.js";
 import {
   button,
-  choose,
   empty,
   facts,
   field,
@@ -17,20 +16,18 @@ import {
   share,
   unavailable,
 } from "../parts/controls.js";
-import { changes, code, record } from "../parts/code.js";
-import { ask, attempt, dialog, toast } from "../parts/dialog.js";
+import { code } from "../parts/code.js";
+import { ask, dialog, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
 import { table } from "../parts/table.js";
 import { may } from "../session.js";
 import { matrix } from "./shard-placement.js";
 
 const KEYS = 25;
-const MESSAGES = 10;
 const TYPING_MS = 250;
 const NEARLY_FULL = 0.9; // of a limit: a cache drops something then, and a durable septum refuses
 const WHAT_THEY_ARE =
   "A septum (plural: septa) is a key-value bucket: either a cache or a durable store. Each septum is divided into shards, called hyphae (singular: hypha), which are distributed across the nodes.";
-const TITLES = { septa: "Septa (buckets)", streams: "Streams" };
 const LEVELS = { object: "object store", disk: "disk", replicated: "replicated", memory: "memory" };
 
 const pretty = (/** @type {any} */ value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));
@@ -253,127 +250,9 @@ function septa(context) {
   return [rows, detail];
 }
 
-// ── Streams ──
-
-const STREAM_COLUMNS = [
-  { id: "name", title: "Stream", grow: true, by: "name", cell: (row) => row.name },
-  { id: "partitions", title: "Partitions", num: true, width: 92, wide: true, cell: (row) => count(row.partitions) },
-  { id: "messages", title: "Messages", num: true, width: 100, by: "messages", cell: (row) => count(row.messages) },
-  { id: "bytes", title: "Size", num: true, width: 92, wide: true, by: "bytes", cell: (row) => bytes(row.bytes) },
-];
-
-/** Many messages are JSON text. @param {any} data */
-function fieldsOf(data) {
-  try {
-    const value = typeof data === "string" ? JSON.parse(data) : data;
-    if (value && typeof value === "object") return value;
-  } catch {
-    // a text, and shown as one
-  }
-  return { data };
-}
-
-/** @param {any} stream */
-async function messages(stream) {
-  const from = Math.max(0, stream.last - MESSAGES + 1);
-  const words = new URLSearchParams({ count: String(MESSAGES * stream.partitions), from: String(from) });
-  const found = await attempt(() => get(`${path`/streams/${stream.name}`}/messages?${words}`));
-  if (!found) return;
-  const one = (/** @type {any} */ message) => {
-    const { data } = message;
-    const fields = fieldsOf(data);
-    return h(
-      "article",
-      null,
-      h("h3", null, `Offset ${count(message.offset)}, ${clock(message.time_ms)}`),
-      record(changes(fields, fields)),
-    );
-  };
-  dialog(stream.name, found.length ? found.reverse().map(one) : h("p", null, "This stream has no messages."), {
-    kind: "side",
-  });
-}
-
-/** @param {import("../routes.js").Context} context */
-function streams(context) {
-  const readers = list({
-    path: "/consumers",
-    thing: "consumer",
-    hint: "Consumer group or stream",
-    as: "reader",
-    options: {
-      tall: false,
-      label: "Consumer groups",
-      key: (row) => row.id,
-      sort: "stream",
-      blank: "No consumer groups match your search.",
-      columns: [
-        { id: "group", title: "Consumer group", grow: true, by: "group", cell: (row) => row.group },
-        { id: "stream", title: "Stream", width: 180, thin: 110, by: "stream", cell: (row) => row.stream },
-        { id: "partition", title: "Partition", num: true, width: 92, wide: true, cell: (row) => count(row.partition) },
-        { id: "members", title: "Members", width: 120, wide: true, cell: (row) => row.members || "none" },
-        { id: "lag", title: "Lag", num: true, width: 92, by: "lag", cell: (row) => count(row.lag) },
-      ],
-    },
-    nothing: h("p", null, "No consumer groups yet."),
-    context,
-  });
-  const place = h("section", { hidden: true }, h("h2", null, "Consumer groups"), readers);
-  const rows = list({
-    path: "/streams",
-    thing: "stream",
-    hint: "Name",
-    options: {
-      tall: false,
-      label: "Streams",
-      key: (row) => row.name,
-      sort: "name",
-      blank: "No streams match your search.",
-      open: may("replay") ? messages : undefined,
-      columns: STREAM_COLUMNS,
-    },
-    nothing: empty(
-      "No streams yet",
-      "A stream is an ordered log of messages. Any number of consumers can read it, each at its own pace.",
-    ),
-    context,
-    drawn: (found) => found.length && (place.hidden = false),
-  });
-  return [rows, place];
-}
-
 /** @param {import("../routes.js").Context} context */
 export default function data(context) {
-  const { query, keep } = context;
-  const views = { septa, streams };
-  let view = query.get("view") === "streams" ? "streams" : "septa";
-  context.part ||= query.get("septum") || "";
-  const body = h("div");
-  /** @type {(() => void)[]} */
-  const ends = [];
-  const leave = () => ends.splice(0).forEach((end) => end());
-  context.leaving(leave);
-  const draw = () => {
-    leave();
-    fill(body, views[view]({ ...context, leaving: (f) => ends.push(f) }));
-  };
-  const pick = (/** @type {string} */ id) => {
-    view = id;
-    keep({ view: id === "septa" ? "" : id, q: "", reader: "", septum: "" });
-    draw();
-  };
-  draw();
-  /** @type {Record<string, number>} */
-  const counts = {};
-  const tabs = () =>
-    Object.keys(views).map((id) => /** @type {[string, string, number]} */ ([id, TITLES[id], counts[id]]));
-  const which = choose("Data type", tabs(), view, pick);
-  for (const id of Object.keys(views)) {
-    context.watch(`/${id}?skip=0&limit=1&fields=name`, (body, status) => {
-      if (status === 200) counts[id] = body.found;
-      which.offer(tabs());
-    });
-  }
+  context.part ||= context.query.get("septum") || "";
   const make = may("septum create") && button("Create a septum", create, { kind: "main", changes: true });
-  return h("div", { class: "sheetless" }, head("Data", WHAT_THEY_ARE, make), h("div", { class: "tools" }, which), body);
+  return h("div", { class: "sheetless" }, head("Data", WHAT_THEY_ARE, make), septa(context));
 }

@@ -4,13 +4,12 @@ import { h, fill } from "../dom.js";
 import { bytes, clock, count, placed, some, span } from "../numbers.js";
 import { flowsWith, troubleOf } from "../flows.js";
 import { badge } from "../frame.js";
-import { chart, facts, link, state, unavailable } from "../parts/controls.js";
+import { chart, facts, link, state, unavailable, withCode } from "../parts/controls.js";
 import { command, dialog } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { address } from "../routes.js";
 import { me, may } from "../session.js";
 import { firstSteps } from "./first-steps.js";
-import { roots } from "./topology-diagram.js";
 
 const [ROW_MS, ROWS] = [10000, 360]; // of each chart: an hour
 const ROWS_MIN = 30; // what is known for a shorter time does not fill a chart
@@ -18,8 +17,6 @@ const MINUTE = 6; // rows
 const NEEDS_MAX = 50; // of a kind
 // The overview builds its own, more detailed entries for these findings from the lists of workflows and daemons.
 const LISTED_IN_DETAIL = new Set(["workflow_failed", "workflow_stalled", "daemon_offline"]);
-const THREADS =
-  "Thicker lines carry more records. A dashed line means that the daemon is offline and buffers its records.";
 const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n10
 
 /**
@@ -83,7 +80,7 @@ const needLine = ({ level, what, why, act }) =>
     "li",
     { class: level },
     state(level, level === "problem" ? "Problem" : "Warning"),
-    h("div", null, h("h2", null, what), h("p", null, why)),
+    h("div", null, h("h2", null, withCode(what)), h("p", null, withCode(why))),
     act && link(...act),
   );
 
@@ -169,6 +166,7 @@ const NODE_COLUMNS = [
   { id: "role", title: "Role", width: 84, wide: true, cell: (node) => node.role || "–" },
   { id: "leads", title: "Leaderships", num: true, width: 100, wide: true, cell: (node) => count(node.leads) },
   { id: "hyphae", title: "Primary shards", num: true, width: 116, cell: (node) => count(node.primaries) },
+  { id: "daemons", title: "Daemons", num: true, width: 84, wide: true, cell: (node) => count(node.daemons) },
   {
     id: "cpu",
     title: "CPU",
@@ -196,6 +194,19 @@ const NODE_COLUMNS = [
   },
 ];
 
+/** One line about all daemons. @param {{ counts: Record<string, number>, sums: Record<string, number> }} totals */
+function daemonSummary({ counts, sums }) {
+  const { connected = 0, away = 0 } = counts;
+  const those = (/** @type {string} */ id, /** @type {string} */ text) =>
+    h("a", { href: address("daemons", "", { state: id }) }, state(id, text));
+  return [
+    those("connected", `${count(connected)} connected`),
+    away > 0 && those("away", `${count(away)} offline`),
+    h("span", null, `${count(sums.rate)} records/s`),
+    sums.failed > 0 && h("a", { href: address("failed") }, state("failed", some(sums.failed, "failed record"))),
+  ];
+}
+
 const LEADER_COLUMNS = [
   { id: "name", title: "Election", width: 170, thin: 130, cell: (row) => row.name },
   { id: "leader", title: "Leader", width: 100, thin: 74, cell: (row) => row.leader || "none" },
@@ -217,10 +228,11 @@ export default function overview({ query, watch }) {
   const partial = h("div");
   const first = h("section", { "aria-label": "Problems and warnings" }, calm, list, partial);
   const rates = h("div", { class: "rates" });
-  /** @type {any[]} daemons, with what the figure needs of them */
-  let here = [];
+  /** @type {Map<string, any[]> | undefined} */
+  let daemonsByNode;
   const split = h("div", { class: "split" }, first, h("section", { "aria-label": "Rates over the last hour" }, rates));
-  const figure = h("div", { class: "roots" });
+  const summary = h("p", { class: "summary" });
+  const daemons = h("section", { hidden: true, "aria-label": "Daemons" }, h("h2", null, "Daemons"), summary);
   const nodes = table({
     label: "Nodes",
     columns: NODE_COLUMNS,
@@ -250,6 +262,9 @@ export default function overview({ query, watch }) {
     fill(list, found.map(needLine));
   }
 
+  const drawNodes = () =>
+    nodes.update(known.nodes.map((node) => ({ ...node, daemons: daemonsByNode && (daemonsByNode.get(node.name)?.length ?? 0) })));
+
   const take = (/** @type {string} */ name, /** @type {(body: any) => any[]} */ rows) => (body, status) => {
     if (status === 403) denied.set(name, body.detail);
     if (status === 200) {
@@ -265,8 +280,8 @@ export default function overview({ query, watch }) {
     "div",
     null,
     split,
-    h("section", null, h("h2", null, "Nodes and their daemons"), h("p", { class: "lead" }, THREADS), figure),
     h("section", null, h("h2", null, "Nodes"), nodes),
+    daemons,
     h("section", null, h("h2", null, "Leaders"), leadersError, leaders),
   );
 
@@ -276,9 +291,8 @@ export default function overview({ query, watch }) {
     if (status !== 200) return;
     rows.sort((/** @type {any} */ a, /** @type {any} */ b) => byName.compare(a.name, b.name));
     known.nodes = rows;
-    nodes.update(rows);
+    drawNodes();
     fill(rates, charts(known.history, known));
-    fill(figure, roots(rows, here));
     draw();
     const wanted = rows.find(({ name }) => name === asked);
     asked = null;
@@ -292,8 +306,13 @@ export default function overview({ query, watch }) {
   watch("/findings", take("findings", same));
   const items = (/** @type {any} */ body) => body.items;
   watch(`/daemons?only=state:away&limit=${NEEDS_MAX}&fields=name,state,seen_ms`, take("daemons", items));
-  watch("/daemons?limit=1000&sort=state&fields=name,state,labels,node,rate", (body, status) => {
-    if (status === 200) here = body.items;
+  watch("/daemons?limit=1&fields=name&count=state&sum=rate,failed", (body, status) => {
+    daemons.hidden = status !== 200 || !(body.counts.connected || body.counts.away);
+    if (!daemons.hidden) fill(summary, daemonSummary(body));
+  });
+  watch("/daemons?limit=1000&fields=state,node&only=state:connected", (body, status) => {
+    daemonsByNode = status === 200 && !body.next ? Map.groupBy(body.items, ({ node }) => node) : undefined;
+    if (known.nodes.length) drawNodes();
   });
   if (may("failed list")) watch("/failed/reasons?daemons=true", take("reasons", same));
   watch(

@@ -86,13 +86,16 @@ function moves(rows) {
 }
 
 /** @param {import("../routes.js").Context} context */
-export default function policies({ part, leaving }) {
+export default function policies({ part, watch, leaving }) {
   const kind = part || "placement";
   const kinds = h("ul");
   const rest = h("div", { class: "rest" });
   const list = h("nav", { class: "kinds", "aria-label": "Policy kinds" }, h("h1", null, "Policies"), kinds);
 
+  let shown = ""; // the active policy, as JSON
+  let turn = 0;
   const load = async () => {
+    const own = ++turn;
     const known = await get("/policies");
     const line = ({ kind: id, name }) =>
       h(
@@ -117,10 +120,19 @@ export default function policies({ part, leaving }) {
       all(`${path`/policies/${kind}`}/history`),
       get("/policies?built-in=true"),
     ]);
+    if (own !== turn || JSON.stringify(policy) === shown) return;
+    shown = JSON.stringify(policy);
     const alternatives = builtIn.filter((other) => other.kind === kind);
     fill(rest, ...one(kind, policy, history.reverse(), alternatives, leaving));
   };
-  load().catch((error) => fill(rest, unavailable(`the ${kind} policy`, error.status, error.message)));
+  // The policy also changes elsewhere: in other tabs, with pulse, and when the cluster rolls it back. A draft stays.
+  watch(path`/policies/${kind}`, (_, status) => {
+    if (status >= 500 && shown) return;
+    load().catch((error) => {
+      shown = "";
+      fill(rest, unavailable(`the ${kind} policy`, error.status, error.message));
+    });
+  });
   return h("div", { class: "sheetless with-list" }, list, rest);
 }
 

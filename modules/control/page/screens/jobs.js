@@ -1,0 +1,202 @@
+// Job queues, and the waiting, running and dead jobs of one queue.
+
+import { call, path, post } from "../api.js";
+import { escapeBytes, percentEncode } from "../bytes.js";
+import { h, fill } from "../dom.js";
+import { bytes, clock, count, day, some, span } from "../numbers.js";
+import { button, choose, empty, facts, head, state, unavailable } from "../parts/controls.js";
+import { ask, attempt, command, dialog, shellWords, toast } from "../parts/dialog.js";
+import { list } from "../parts/list.js";
+import { payloadPreview, payloadView } from "../parts/payload.js";
+import { table } from "../parts/table.js";
+import { address } from "../routes.js";
+import { may } from "../session.js";
+
+const STATES = { waiting: "Waiting", running: "Running", dead: "Dead" };
+const LISTED_MAX = 1000; // The API lists no more jobs than this.
+const WHAT_THEY_ARE = "Workers take jobs from queues. A job is dead once all its attempts have failed.";
+
+const timeOf = (/** @type {number} */ ms) => `${day(ms)} ${clock(ms)}`;
+const isDelayed = (/** @type {any} */ job) => job.state === "waiting" && job.due_ms > Date.now();
+const isOmitted = (/** @type {any} */ job) => job.data == null && job.size > 0;
+
+/** @param {any} job */
+function showJob(job) {
+  dialog(
+    `Job ${escapeBytes(job.id)}`,
+    [
+      facts({
+        State: job.state,
+        Created: timeOf(job.made_ms),
+        Due: job.state === "waiting" && timeOf(job.due_ms),
+        Priority: job.priority,
+        Attempts: `${job.attempts} of ${job.retries + 1}`,
+        Progress: job.state === "running" && `${job.progress} % on ${job.node}`,
+        "Last error or note": job.note ? escapeBytes(job.note) : null,
+        Size: bytes(job.size),
+      }),
+      isOmitted(job) ? h("p", { class: "soft" }, "Data larger than 4 KiB is not listed.") : payloadView(job),
+    ],
+    { kind: "wide" },
+  );
+}
+
+/** @param {any} job */
+function cancel(job) {
+  const id = escapeBytes(job.id);
+  const effect = job.state === "running" ? "The job’s handler is cancelled, and the job is" : "The job is";
+  ask(
+    `Cancel job ${id}?`,
+    [
+      h("p", null, `${effect} permanently deleted, with its data.`),
+      command(shellWords("pulse", "jobs", "cancel", job.queue, id)),
+    ],
+    {
+      no: "Keep job",
+      yes: "Cancel job",
+      isDanger: true,
+      async act() {
+        await call("DELETE", `${path`/jobs/${job.queue}`}/${percentEncode(job.id)}`);
+        toast(`Cancelled job ${id}.`);
+      },
+    },
+  );
+}
+
+/** @param {string} queue */
+function retryAll(queue) {
+  ask(
+    `Retry all dead jobs of ${queue}?`,
+    [
+      h("p", null, "Every dead job of this queue runs again, including those that a search hides."),
+      command(shellWords("pulse", "jobs", "retry", queue)),
+    ],
+    {
+      no: "Cancel",
+      yes: "Retry all",
+      async act() {
+        const { retried } = await post(`${path`/jobs/${queue}`}/retry`);
+        toast(`Queued ${some(retried, "job")} for retry.`);
+      },
+    },
+  );
+}
+
+/** @param {any} job */
+function actions(job) {
+  const id = escapeBytes(job.id);
+  const action = (/** @type {string} */ label, /** @type {() => void} */ act) =>
+    button(label, act, { kind: "small", changes: true, "aria-label": `${label}: job ${id}` });
+  const retry = () => attempt(() => post(`${path`/jobs/${job.queue}`}/retry`, { id: job.id }), `Queued job ${id}.`);
+  return h(
+    "div",
+    { class: "row actions" },
+    may("jobs retry") && (job.state === "dead" ? action("Retry", retry) : isDelayed(job) && action("Run now", retry)),
+    may("jobs cancel") && action("Cancel", () => cancel(job)),
+  );
+}
+
+const STATE_COLUMNS = {
+  waiting: {
+    title: "Due",
+    by: "due_ms",
+    cell: (job) => (isDelayed(job) ? `in ${span((job.due_ms - Date.now()) / 1000)}` : "now"),
+  },
+  running: { title: "Progress", by: "progress", cell: (job) => `${job.progress} % on ${job.node}` },
+  dead: { title: "Created", by: "made_ms", cell: (job) => timeOf(job.made_ms) },
+};
+
+/** @param {string} shown the state */
+const jobColumns = (shown) => [
+  { id: "id", title: "Job", width: 200, thin: 100, by: "id", cell: (job) => escapeBytes(job.id) },
+  { id: "when", width: 166, wide: shown === "dead", thin: 100, ...STATE_COLUMNS[shown] },
+  { id: "note", title: "Last error or note", grow: true, wide: shown !== "dead", cell: (job) => escapeBytes(job.note) },
+  {
+    id: "data",
+    title: "Data",
+    grow: true,
+    wide: true,
+    cell: (job) => (isOmitted(job) ? h("span", { class: "soft" }, bytes(job.size)) : payloadPreview(job)),
+  },
+  { id: "attempts", title: "Attempts", num: true, width: 84, wide: true, by: "attempts", cell: (job) => job.attempts },
+  { id: "priority", title: "Priority", num: true, width: 80, wide: true, by: "priority", cell: (job) => job.priority },
+  { id: "actions", title: "", width: 164, thin: 146, cell: actions },
+];
+
+/** @param {import("../routes.js").Context} context */
+function oneQueue(context) {
+  const { part: queue, query, watch } = context;
+  const shown = Object.keys(STATES).find((id) => id === query.get("view")) || "waiting";
+  const tabs = (/** @type {any} */ counts) =>
+    Object.entries(STATES).map(([id, title]) => /** @type {[string, string, number]} */ ([id, title, counts?.[id]]));
+  const views = choose("State", tabs(), shown, (view) => (location.hash = address("jobs", queue, { view })));
+  const all = button("Retry all…", () => retryAll(queue), { changes: true, hidden: true });
+  const partial = h("p", { class: "lead", hidden: true }, `Only ${count(LISTED_MAX)} jobs are listed and searched.`);
+  watch("/jobs", (queues, status) => {
+    if (status !== 200) return; // The counts need a permission for all queues, which the list of jobs does not.
+    const counts = queues.find((/** @type {any} */ one) => one.queue === queue) || { waiting: 0, running: 0, dead: 0 };
+    views.offer(tabs(counts));
+    partial.hidden = counts[shown] <= LISTED_MAX;
+  });
+  const rows = list({
+    path: `${path`/jobs/${queue}`}?state=${shown}`,
+    thing: "job",
+    hint: "ID, error or data",
+    options: {
+      label: `${STATES[shown]} jobs of ${queue}`,
+      key: (job) => escapeBytes(job.id),
+      sort: shown === "running" ? "id" : "when",
+      blank: "No jobs match your search.",
+      open: showJob,
+      columns: jobColumns(shown),
+    },
+    nothing: h("p", { class: "soft" }, `This queue has no ${shown} jobs.`),
+    context,
+    drawn: (jobs) => (all.hidden = shown !== "dead" || !jobs.length || !may("jobs retry")),
+  });
+  return h(
+    "div",
+    { class: "sheetless filled" },
+    head(queue, h("a", { href: address("jobs") }, "All job queues"), all, views),
+    partial,
+    rows,
+  );
+}
+
+/** @param {import("../routes.js").Context} context */
+export default function jobs(context) {
+  if (context.part) return oneQueue(context);
+  const counted = Object.entries(STATES).map(([id, title]) => ({
+    id,
+    title,
+    num: true,
+    width: 110,
+    thin: 72,
+    sort: (/** @type {any} */ row) => row[id],
+    cell: (/** @type {any} */ row) =>
+      row[id]
+        ? h(
+            "a",
+            { href: address("jobs", row.queue, { view: id }) },
+            id === "dead" ? state("dead", count(row[id])) : count(row[id]),
+          )
+        : "0",
+  }));
+  const grid = table({
+    label: "Job queues",
+    key: (row) => row.queue,
+    sort: "queue",
+    href: (row) => address("jobs", row.queue),
+    tall: true,
+    columns: [{ id: "queue", title: "Queue", grow: true, sort: (row) => row.queue, cell: (row) => row.queue }, ...counted],
+  });
+  const instead = h("div");
+  grid.hidden = true;
+  context.watch("/jobs", (queues, status) => {
+    grid.hidden = status !== 200 || !queues.length;
+    if (status !== 200) return void fill(instead, unavailable("the job queues", status, queues.detail));
+    fill(instead, grid.hidden && empty("No jobs", "A queue appears here while it has waiting, running or dead jobs."));
+    return grid.update(queues);
+  });
+  return h("div", { class: "sheetless filled" }, head("Job queues", WHAT_THEY_ARE), instead, grid);
+}

@@ -1,6 +1,35 @@
 -- The Helm chart against a real API server and its controllers. `scripts/interop kubernetes` runs all scenarios.
 
+local helper = require "spec.support.helper"
+local json = require "mycorrizal.json"
 local kubernetes = require "spec.support.kubernetes"
+
+local USUAL_VALUES <const> = [[
+fullnameOverride: store
+commonLabels: { build: 20240101 }
+image: { tag: 20270105, pullSecrets: [{ name: registry }] }
+tls: { caSecret: ca }
+storage: { size: 10000000000 }
+shutdown: { drainSeconds: 1000000 }
+listeners:
+  redis: { nodePort: 30379, options: { cluster_listen: "0.0.0.0:7379", connections: 2000000 } }
+service: { type: LoadBalancer, externalTrafficPolicy: Local, extraPorts: [{ name: syslog, port: 514, protocol: UDP }] }
+ingress: { enabled: true, className: nginx, hosts: [{ host: myco.example.com }], tls: [{ secretName: web }] }
+networkPolicy: { enabled: true, clients: [{ podSelector: { matchLabels: { app: shop } } }], egress: [] }
+<<: &pod
+  podLabels: { team: 12345678, app.kubernetes.io/component: other }
+  podAnnotations: { scrape: true }
+  nodeSelector: { pool: 1000000 }
+  priorityClassName: system-node-critical
+  env: [{ name: SIZE, value: 1073741824 }]
+  envFrom: [{ secretRef: { name: s3 } }]
+  volumes: [{ name: extra, emptyDir: {} }]
+  volumeMounts: [{ name: extra, mountPath: /extra }]
+  extraInitContainers: [{ name: prepare, image: busybox }]
+  extraContainers: [{ name: sidecar, image: busybox }]
+  securityContext: { readOnlyRootFilesystem: false }
+daemons: { <<: *pod, enabled: true, tokenSecret: token }
+]]
 
 describe("the Helm chart", function()
   local why_not = kubernetes.why_not()
@@ -24,6 +53,95 @@ describe("the Helm chart", function()
       daemons.enabled=true,daemons.tokenSecret=token,listeners.nats.enabled=true,storage.className=fast,\z
       env[0].name=A,daemons.env[0].name=A,podAnnotations.a=b,volumes[0].name=a,volumeMounts[0].name=a,\z
       volumeMounts[0].mountPath=/a" .. apply)
+  end)
+
+  -- Returns the objects as the API server would store them, by KIND/NAME.
+  local function submit(command)
+    local output = lab:run("set -o pipefail; " .. command .. [[ |
+      kubectl create --dry-run=server --validate=strict -o json -f - | jq -s '[.[] | .items[]? // .]']])
+    local objects = {}
+    for _, object in ipairs(json.decode(output)) do objects[object.kind .. "/" .. object.metadata.name] = object end
+    return objects
+  end
+
+  local function with_file(values)
+    return ("helm template shop '%s' -f %s"):format(kubernetes.CHART, helper.write(lab.folder .. "/v.yaml", values))
+  end
+
+  it("applies the usual values to nodes and daemons, with exact numbers", function()
+    local objects = submit(with_file(USUAL_VALUES))
+    for component, name in pairs { node = "StatefulSet/store", daemon = "DaemonSet/store-daemon" } do
+      local pod = objects[name].spec.template
+      local container = pod.spec.containers[1]
+      local selector = {
+        ["app.kubernetes.io/name"] = "mycorrizal", ["app.kubernetes.io/instance"] = "shop",
+        ["app.kubernetes.io/component"] = component,
+      }
+      assert.same(selector, objects[name].spec.selector.matchLabels) -- An upgrade cannot change it.
+      selector.build, selector.team = "20240101", "12345678"
+      assert.same(selector, pod.metadata.labels)
+      assert.equal("true", pod.metadata.annotations.scrape)
+      assert.same({ pool = "1000000" }, pod.spec.nodeSelector)
+      assert.equal("system-node-critical", pod.spec.priorityClassName)
+      assert.equal("mycorrizal:20270105", container.image)
+      assert.same({ name = "SIZE", value = "1073741824" }, container.env[#container.env])
+      assert.equal("s3", container.envFrom[1].secretRef.name)
+      assert.equal("/extra", container.volumeMounts[#container.volumeMounts].mountPath)
+      assert.same({ false, { "ALL" } },
+        { container.securityContext.readOnlyRootFilesystem, container.securityContext.capabilities.drop })
+      assert.equal("prepare", pod.spec.initContainers[#pod.spec.initContainers].name)
+      assert.equal("sidecar", pod.spec.containers[2].name)
+    end
+    local set, config = objects["StatefulSet/store"].spec, objects["ConfigMap/store"].data["node.lua"]
+    assert.equal("1000000", set.template.spec.containers[1].lifecycle.preStop.exec.command[4])
+    assert.is_nil(set.volumeClaimTemplates[1].metadata.labels)
+    assert.matches('["connections"] = 2000000,', config, 1, true)
+    assert.matches('public_url = "https://myco.example.com"', config, 1, true)
+    assert.equal("HTTPS", objects["Ingress/store"].metadata.annotations["nginx.ingress.kubernetes.io/backend-protocol"])
+    local served, admitted = {}, {}
+    for i, port in ipairs(objects["Service/store"].spec.ports) do served[i] = port.protocol .. port.port end
+    for i, port in ipairs(objects["NetworkPolicy/store"].spec.ingress[3].ports) do
+      admitted[i] = port.protocol .. port.port
+    end
+    assert.same({ "TCP7949", "TCP6379", "TCP7379", "UDP514" }, served)
+    assert.same(served, admitted)
+  end)
+
+  it("renders an image exactly, or asks for quotes", function()
+    for _, tag in ipairs { "0", "1.10", "12345e6", "0123456", "20240101", "9007199254740993" } do
+      assert.matches('"mycorrizal:' .. tag .. '"', lab:run(template("tls.caSecret=ca,image.tag=" .. tag)), 1, true)
+    end
+    for _, tag in ipairs { "1.10", "1234e56", "9007199254740993" } do
+      local command = with_file(("{ tls: { caSecret: ca }, image: { tag: %s } }"):format(tag))
+      assert.matches("image.tag was read as the number .* in quotes", select(2, lab:try(command)))
+    end
+    local digest = "sha256:" .. ("0"):rep(64)
+    assert.matches('"mycorrizal@' .. digest, lab:run(template("tls.caSecret=ca,image.digest=" .. digest)), 1, true)
+  end)
+
+  it("works as a subchart with a long name", function()
+    local release = ("r"):rep(53)
+    local objects = submit(([[
+      mkdir -p parent/charts; cp -r '%s' parent/charts/mycorrizal
+      echo '{ apiVersion: v2, name: parent, version: 1.0.0,
+        dependencies: [{ name: mycorrizal, version: "*", alias: a }, { name: mycorrizal, version: "*", alias: b }] }' \
+        >parent/Chart.yaml
+      helm template %s parent --set global.x=1,a.tls.caSecret=ca,b.tls.caSecret=ca]]):format(kubernetes.CHART, release))
+    local lengths = {}
+    for name in pairs(objects) do lengths[#lengths + 1] = name:find "^StatefulSet/" and #name:match "/(.*)" end
+    assert.same({ 52, 52 }, lengths)
+  end)
+
+  it("keeps plain listeners without the newer defaults, as in `helm upgrade --reuse-values`", function()
+    local values = "tls.caSecret=ca,daemons.enabled=true,daemons.tokenSecret=token"
+    for name in ([[service ingress serviceMonitor networkPolicy serviceAccount podDisruptionBudget commonLabels
+      securityContext image.digest tls.extraHosts listeners.redis.tls listeners.control.tls daemons.securityContext
+      daemons.podSecurityContext]]):gmatch "%S+" do
+      values = ("%s,%s=null"):format(values, name)
+    end
+    local objects = submit(template(values))
+    assert.not_matches("certificate", objects["ConfigMap/shop-mycorrizal"].data["node.lua"])
+    assert.truthy(objects["ServiceAccount/shop-mycorrizal"] and objects["PodDisruptionBudget/shop-mycorrizal"])
   end)
 
   it("names a missing Secret", function()
@@ -51,15 +169,65 @@ describe("the Helm chart", function()
     assert.equal(render(5), render(1))
   end)
 
-  it("starts in three zones, and replaces a pod under load without losing a write", function()
-    lab:install "--set shutdown.drainSeconds=20"
-    lab:verify(3)
-    lab:await_command "kubectl get pod mycorrizal-0 | grep '1/1 *Running'"
-    local zones = {}
-    for _, member in ipairs(lab:pulse "members --json") do zones[member.labels.zone] = member.name end
-    assert.same({ a = "mycorrizal-0", b = "mycorrizal-1", c = "mycorrizal-2" }, zones)
-    lab:run "kubectl delete pod mycorrizal-0"
-    lab:verify(3)
-    assert.matches("mycorrizal%-0 preStop status=", lab:run "cat lab/events")
+  describe("when it runs", function()
+    local first_sign_in
+
+    local function in_pod(script)
+      return lab:run("kubectl exec -i mycorrizal-0 -- bash -e <<'END'\n" .. script .. "\nEND")
+    end
+
+    lazy_setup(function()
+      lab:install("--set shutdown.drainSeconds=20,listeners.nats.enabled=true,\z
+        listeners.redis.options.cluster_listen=0.0.0.0:7379", function()
+        lab:await_pods(3)
+        local token = lab:await_command "grep -h 'with the token' lab/machine-a/var/log/pods/*/node/0.log":match "%x+\n"
+        first_sign_in = in_pod(([[curl -sS --cacert /run/mycorrizal/tls/ca.pem -H 'Content-Type: application/json' \
+          -d '{"token": "%s"}' https://mycorrizal.default.svc:7949/api/v1/session]]):format(token:sub(1, -2)))
+      end)
+      lab:verify(3)
+    end)
+
+    it("offers a first sign-in over TLS", function() assert.same({ name = "admin" }, json.decode(first_sign_in)) end)
+
+    it("runs a published workflow", function()
+      in_pod [[
+        echo 'return { { "generate", count = 3, fields = { id = "number" } },
+          { "stream", stream = "ids" } }' >/tmp/ids.lua
+        pulse workflow apply --at-once /tmp/ids.lua
+      ]]
+      lab:await_command "kubectl exec mycorrizal-0 -- pulse replay ids | grep id"
+    end)
+
+    it("sends clients only to names that the certificates cover", function()
+      local redis = "REDISCLI_AUTH=secret redis-cli --user app --tls --cacert /run/mycorrizal/tls/ca.pem "
+      for command, count in pairs {
+        [redis .. "sentinel get-master-addr-by-name mymaster"] = 1, [redis .. "sentinel sentinels mymaster"] = 2,
+        [redis .. "-p 7379 cluster slots"] = 3, [redis .. "-p 7379 cluster shards"] = 3,
+        [redis .. "-p 7379 cluster nodes"] = 3, ["head -n 1 </dev/tcp/127.0.0.1/4222"] = 2,
+      } do
+        local hosts = lab:await(command, function()
+          local output = in_pod(command .. [[ | grep -oE '[a-z0-9.-]+\.cluster\.local' | sort -u]])
+          return select(2, output:gsub("\n", "")) == count and output, output
+        end)
+        for host in hosts:gmatch "%S+" do
+          in_pod(("openssl s_client -CAfile /run/mycorrizal/tls/ca.pem -verify_return_error -x509_strict \z
+            -verify_hostname %s -connect %s:6379 </dev/null"):format(host, host))
+        end
+      end
+    end)
+
+    it("rejects a new name, which would start an empty cluster", function()
+      assert.error_matches(function() lab:helm "--set fullnameOverride=other" end, "set fullnameOverride=mycorrizal")
+    end)
+
+    it("uses three zones, and replaces a pod under load without losing a write", function()
+      lab:await_command "kubectl get pod mycorrizal-0 | grep '1/1 *Running'"
+      local zones = {}
+      for _, member in ipairs(lab:pulse "members --json") do zones[member.labels.zone] = member.name end
+      assert.same({ a = "mycorrizal-0", b = "mycorrizal-1", c = "mycorrizal-2" }, zones)
+      lab:run "kubectl delete pod mycorrizal-0"
+      lab:verify(3)
+      assert.matches("mycorrizal%-0 preStop status=", lab:run "cat lab/events")
+    end)
   end)
 end)

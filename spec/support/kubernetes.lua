@@ -65,16 +65,20 @@ function Lab:stop()
 end
 
 function Lab:client_command(mode)
-  return ('cd "$0"; in-cluster mycorrizal lua spec/support/kubernetes_client.lua %s %s/keys'):format(mode, self.folder)
+  return ('cd "$0"; in-cluster mycorrizal lua spec/support/kubernetes_client.lua %s %s/keys %s')
+    :format(mode, self.folder, self.has_tls and self.folder .. "/ca/ca.pem" or "")
 end
 
 function Lab:helm(arguments)
   self:run(("helm upgrade --install --reuse-values mycorrizal '%s' %s"):format(M.CHART, arguments))
 end
 
-function Lab:install(arguments)
+-- `before_users` runs while the cluster has no users.
+function Lab:install(arguments, before_users)
+  self.has_tls = not (arguments or ""):find "tls.enabled=false"
   self:run ": >keys; : >lab/events"
   self:helm("--set tls.caSecret=ca,probes.periodSeconds=1,shutdown.delaySeconds=1 " .. (arguments or ""))
+  if before_users then before_users() end
   self:await_command "echo secret | kubectl exec -i mycorrizal-0 -- pulse user set app --role admin --password-stdin"
   self.writer = self:spawn(self:client_command "write")
 end

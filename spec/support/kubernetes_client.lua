@@ -1,22 +1,28 @@
 -- A Redis client that runs inside scripts/kubernetes-lab, and finds the ready pods through the chart's Service.
 --
---   write FILE   writes new keys and appends each acknowledged one to FILE, until FILE is deleted
---   verify FILE  reads all those keys, and fails if one is missing
+--   write FILE [CA]   writes new keys and appends each acknowledged one to FILE, until FILE is deleted
+--   verify FILE [CA]  reads all those keys, and fails if one is missing
+--
+-- With the file CA, it uses TLS.
 
 local dns = require "mycorrizal.io.dns"
 local helper = require "spec.support.helper"
 local resp = require "spec.support.resp"
 local task = require "mycorrizal.task"
+local tls = require "mycorrizal.io.tls"
 local uv = require "luv"
 
-local mode, path = ...
+local mode, path, ca = ...
+local SERVICE <const> = "mycorrizal.default.svc.cluster.local"
 local DATABASES <const> = 6 -- Each is one shard.
 local clients = {}
 
 local function send(database, ...)
   if not clients[database] then
-    local addresses = assert(dns.resolve("mycorrizal.default.svc.cluster.local.", "A", "127.0.0.1:53"))
+    local addresses = assert(dns.resolve(SERVICE .. ".", "A", "127.0.0.1:53"))
     clients[database] = resp.connect(addresses[math.random(#addresses)] .. ":6379")
+    local client = clients[database]
+    if ca then client.connection = assert(tls.connect(client.connection, SERVICE, { ca = ca })) end
     assert(clients[database]:ask("AUTH", "app", "secret") == "+OK")
     assert(clients[database]:ask("SELECT", database) == "+OK")
   end

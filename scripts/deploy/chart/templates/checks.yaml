@@ -1,5 +1,5 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" (include "mycorrizal.name" .)) }}
-{{- fail "the release name is not valid for a StatefulSet: use up to 41 letters, digits and dashes, starting with a letter" }}
+{{- fail (printf "%s is not a valid name for a StatefulSet: set fullnameOverride to lowercase letters, digits and dashes, starting with a letter" (include "mycorrizal.name" .)) }}
 {{- end }}
 {{- if and .Values.tls.enabled (not .Values.tls.caSecret) }}
 {{- fail "tls.caSecret is not set: name a Secret with the files from `mycorrizal init`, or set tls.enabled=false" }}
@@ -9,6 +9,9 @@
 {{- end }}
 {{- if and .Values.daemons.enabled (not .Values.listeners.control.enabled) }}
 {{- fail "daemons need the control plane: set listeners.control.enabled=true" }}
+{{- end }}
+{{- if and (.Values.ingress).enabled (not (and .Values.listeners.control.enabled .Values.ingress.hosts)) }}
+{{- fail "the Ingress needs a host and the control plane: set ingress.hosts[0].host, and listeners.control.enabled=true" }}
 {{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mycorrizal.name" .) }}
 {{- $installed := .metadata.annotations | default dict }}
@@ -21,5 +24,15 @@
 {{- $restarts := ne (get $installed "checksum/values") (include "mycorrizal.valuesChecksum" $) }}
 {{- if and $scalesIn $restarts (eq .spec.podManagementPolicy "Parallel") }}
 {{- fail (printf "this upgrade would remove pods while it restarts the others, which can lose the quorum: upgrade with replicas=%d first, and lower replicas when the rollout has finished" $pods) }}
+{{- end }}
+{{- else }}
+{{- if .Release.IsUpgrade }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $labels := .spec.selector.matchLabels | default dict }}
+{{- $isOurs := has (get $labels "app.kubernetes.io/name") (list $.Chart.Name $.Values.nameOverride | compact) }}
+{{- if and $isOurs (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) }}
+{{- fail (printf "a new name would replace the cluster %s with an empty one: set fullnameOverride=%s" .metadata.name .metadata.name) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,9 +1,11 @@
+{{- if dig "enabled" true (.Values.podDisruptionBudget | default dict) -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "mycorrizal.name" . }}
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  {{- include "mycorrizal.metadata" (list . "node") | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "mycorrizal.nodeLabels" . | nindent 6 }}
+    matchLabels: {{ include "mycorrizal.selector" (list . "node") }}
+{{- end }}

@@ -4,7 +4,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "mycorrizal.name" . }}-founders
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  {{- include "mycorrizal.metadata" (list . "node") | nindent 2 }}
 data:
   # The number of pods that bootstrap the cluster.
   founders: {{ min $limit (int .Values.replicas | default 3) | quote }}

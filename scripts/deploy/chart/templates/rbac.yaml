@@ -1,11 +1,12 @@
 {{- $name := include "mycorrizal.name" . -}}
+{{- if dig "create" true (.Values.serviceAccount | default dict) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
-  annotations: {{ toJson .Values.serviceAccountAnnotations }}
+  name: {{ include "mycorrizal.serviceAccount" . }}
+  {{- include "mycorrizal.metadata" (list . "node" (dict "annotations" .Values.serviceAccountAnnotations) .Values.serviceAccount) | nindent 2 }}
 automountServiceAccountToken: false
+{{- end }}
 {{- if .Values.zones.enabled }}
 {{- $role := print $name "." .Release.Namespace }}
 ---
@@ -13,7 +14,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $role }}
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  {{- include "mycorrizal.metadata" (list . "node") | nindent 2 }}
 rules:
   - { apiGroups: [""], resources: [nodes], verbs: [get] }
 ---
@@ -21,8 +22,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $role }}
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  {{- include "mycorrizal.metadata" (list . "node") | nindent 2 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }} }
 subjects:
-  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }
+  - { kind: ServiceAccount, name: {{ include "mycorrizal.serviceAccount" . }}, namespace: {{ quote .Release.Namespace }} }
 {{- end }}

@@ -1,30 +1,30 @@
+{{- $service := .Values.service | default dict -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "mycorrizal.name" . }}-peers
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  {{- include "mycorrizal.metadata" (list . "node") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # A node becomes ready only after it has found its peers.
-  selector: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  selector: {{ include "mycorrizal.selector" (list . "node") }}
   ports:
     - { name: peer, port: 7946, protocol: TCP }
     - { name: gossip, port: 7946, protocol: UDP }
     - { name: metrics, port: 7948 }
-{{- $ports := list }}
-{{- range $module, $listener := .Values.listeners }}
-{{- if $listener.enabled }}
-{{- $ports = append $ports (dict "name" $module "port" $listener.port "targetPort" $module) }}
-{{- end }}
-{{- end }}
-{{- if $ports }}
+{{- with concat (include "mycorrizal.clientPorts" . | fromJsonArray) ($service.extraPorts | default list) }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "mycorrizal.name" . }}
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
+  name: {{ include "mycorrizal.name" $ }}
+  {{- include "mycorrizal.metadata" (list $ "node" $service) | nindent 2 }}
 spec:
-  selector: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
-  ports: {{- toYaml $ports | nindent 4 }}
+  selector: {{ include "mycorrizal.selector" (list $ "node") }}
+  ports: {{- toYaml . | nindent 4 }}
+  {{- range $field, $value := omit $service "labels" "annotations" "extraPorts" }}
+  {{- if $value }}
+  {{ $field }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
 {{- end }}

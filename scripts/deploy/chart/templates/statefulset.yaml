@@ -1,35 +1,28 @@
 {{- $name := include "mycorrizal.name" . -}}
 {{- $shutdown := .Values.shutdown -}}
-{{- $period := .Values.probes.periodSeconds -}}
+{{- $period := int64 .Values.probes.periodSeconds -}}
+{{- $installed := dict "checksum/values" (include "mycorrizal.valuesChecksum" .) "mycorrizal/storage" (toJson .Values.storage) -}}
+{{- $pod := dict "checksum/config" (include (print .Template.BasePath "/configmap.yaml") . | sha256sum) "kubectl.kubernetes.io/default-container" "node" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {{- include "mycorrizal.nodeLabels" . | nindent 4 }}
-  annotations:
-    checksum/values: {{ include "mycorrizal.valuesChecksum" . }}
-    mycorrizal/storage: {{ toJson .Values.storage | quote }}
+  {{- include "mycorrizal.metadata" (list . "node" (dict "annotations" $installed)) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-peers
   podManagementPolicy: {{ .Values.podManagementPolicy }}
   selector:
-    matchLabels: {{- include "mycorrizal.nodeLabels" . | nindent 6 }}
+    matchLabels: {{ include "mycorrizal.selector" (list . "node") }}
   template:
     metadata:
-      labels: {{- include "mycorrizal.nodeLabels" . | nindent 8 }}
-      annotations:
-        checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum }}
-        kubectl.kubernetes.io/default-container: node
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- include "mycorrizal.metadata" (list . "node" (dict "annotations" $pod) (dict "labels" .Values.podLabels "annotations" .Values.podAnnotations)) | nindent 6 }}
     spec:
-      serviceAccountName: {{ $name }}
-      enableServiceLinks: false
+      serviceAccountName: {{ include "mycorrizal.serviceAccount" . }}
+      automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add $shutdown.delaySeconds $shutdown.drainSeconds $shutdown.handoverSeconds }}
       securityContext: {{ toJson .Values.podSecurityContext }}
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
+      {{- include "mycorrizal.pod" (list . .Values) | nindent 6 }}
       {{- if .Values.affinity }}
       affinity: {{ toJson .Values.affinity }}
       {{- else }}
@@ -40,68 +33,70 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{- include "mycorrizal.nodeLabels" . | nindent 20 }}
+                  matchLabels: {{ include "mycorrizal.selector" (list . "node") }}
       {{- end }}
-      {{- if .Values.zones.enabled }}
+      {{- if .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
+      {{- else if .Values.zones.enabled }}
       topologySpreadConstraints:
         - topologyKey: {{ .Values.zones.topologyKey }}
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "mycorrizal.nodeLabels" . | nindent 14 }}
+            matchLabels: {{ include "mycorrizal.selector" (list . "node") }}
       {{- end }}
       initContainers:
         {{- if .Values.tls.enabled }}
         - name: certificate
-          {{- include "mycorrizal.container" . | nindent 10 }}
-          command: [mycorrizal, renew, --name, $(POD_NAME), --ca, /run/ca, --dir, /run/mycorrizal/tls]
+          {{- include "mycorrizal.container" (list . .Values) | nindent 10 }}
+          command: [mycorrizal, renew, --name, $(POD_NAME), --ca, /run/ca, --dir, /run/mycorrizal/tls
+            {{- with include "mycorrizal.listenerHosts" . }}, --hosts, {{ quote . }}{{ end }}]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-          resources: {{ toJson .Values.resources }}
           volumeMounts:
             - { name: ca, mountPath: /run/ca, readOnly: true }
             - { name: run, mountPath: /run/mycorrizal }
         {{- end }}
         {{- if .Values.zones.enabled }}
         - name: zone
-          {{- include "mycorrizal.container" . | nindent 10 }}
+          {{- include "mycorrizal.container" (list . .Values) | nindent 10 }}
           command: [mycorrizal, lua, /etc/mycorrizal/read_zone.lua, $(NODE_NAME), {{ .Values.zones.topologyKey }}]
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
-          resources: {{ toJson .Values.resources }}
           volumeMounts:
             - { name: api, mountPath: /run/api, readOnly: true }
             - { name: config, mountPath: /etc/mycorrizal, readOnly: true }
             - { name: run, mountPath: /run/mycorrizal }
         {{- end }}
         - name: bootstrap
-          {{- include "mycorrizal.container" . | nindent 10 }}
+          {{- include "mycorrizal.container" (list . .Values) | nindent 10 }}
           command: [bash, /etc/mycorrizal/choose_bootstrap.sh, {{ include "mycorrizal.peers" . }}]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
-          resources: {{ toJson .Values.resources }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/mycorrizal, readOnly: true }
             - { name: config, mountPath: /etc/mycorrizal, readOnly: true }
             - { name: run, mountPath: /run/mycorrizal }
+        {{- with .Values.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       containers:
         - name: node
-          {{- include "mycorrizal.container" . | nindent 10 }}
+          {{- include "mycorrizal.container" (list . .Values) | nindent 10 }}
           command: [mycorrizal, run, --config, /etc/mycorrizal/node.lua, --data, /var/lib/mycorrizal/data]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: PULSE_CONNECT, value: /var/lib/mycorrizal/data/pulse.sock }
-            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- with .Values.env }}{{ include "mycorrizal.stringValues" . | nindent 12 }}{{ end }}
+          {{- with .Values.envFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
           ports:
             - { name: peer, containerPort: 7946, protocol: TCP }
             - { name: gossip, containerPort: 7946, protocol: UDP }
             - { name: metrics, containerPort: 7948 }
-            {{- range $module, $listener := .Values.listeners }}
-            {{- if $listener.enabled }}
-            - { name: {{ $module }}, containerPort: {{ $listener.port }} }
-            {{- end }}
+            {{- range include "mycorrizal.clientPorts" . | fromJsonArray }}
+            - { name: {{ .name }}, containerPort: {{ .port }} }
             {{- end }}
           startupProbe:
             httpGet: { path: /health, port: 7948 }
@@ -128,8 +123,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [bash, /etc/mycorrizal/pre_stop.sh, "{{ $shutdown.delaySeconds }}", "{{ $shutdown.drainSeconds }}"]
-          resources: {{ toJson .Values.resources }}
+                command: [bash, /etc/mycorrizal/pre_stop.sh, "{{ int64 $shutdown.delaySeconds }}", "{{ int64 $shutdown.drainSeconds }}"]
           volumeMounts:
             - { name: data, mountPath: /var/lib/mycorrizal }
             - { name: config, mountPath: /etc/mycorrizal, readOnly: true }
@@ -139,6 +133,7 @@ spec:
             - { name: listener, mountPath: /run/listener, readOnly: true }
             {{- end }}
             {{- with .Values.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         - name: config
           projected:
@@ -168,4 +163,4 @@ spec:
         {{- with .Values.storage.className }}
         storageClassName: {{ quote . }}
         {{- end }}
-        resources: { requests: { storage: {{ .Values.storage.size }} } }
+        resources: { requests: { storage: {{ toJson .Values.storage.size }} } }

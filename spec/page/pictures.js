@@ -69,6 +69,20 @@ try {
   await page.locator(".ways .added").first().waitFor();
   await page.locator(".flow b", { hasText: "/s" }).first().waitFor();
   await page.screenshot({ path: join(FOLDER, "workflow.png") });
+
+  await cluster.ask("POST", "/septa", { name: "shop", types: "yes", shards: 1 });
+  const set = (body) => cluster.ask("PUT", "/septa/shop/value", body);
+  const profile = { id: "1234567890123456789", name: "Ada Lovelace", email: "ada@example.com", plan: "team" };
+  for (const [element, value] of Object.entries(profile))
+    await set({ key: "customer:7", type: "hash", element, value, ttl: "30d" });
+  await set({ key: "cart:7", value: '{"tea":2}', ttl: "45m" });
+  await set({ key: "events", type: "stream", value: ["order", "7"] });
+  await set({ key: "queue:mail", type: "list", value: "welcome" });
+  await set({ key: "ranking", type: "sorted", element: "tea", value: "9" });
+  await set({ key: "tags", type: "set", value: "new" });
+  await page.goto(`${cluster.url}/#/data?septum=shop&key=customer:7`);
+  await page.getByRole("cell", { name: profile.email }).waitFor();
+  await page.screenshot({ path: join(FOLDER, "data.png") });
 } finally {
   clearInterval(writing);
   await Promise.all([browser.close(), cluster.close()]);

@@ -51,7 +51,9 @@ export function escapeBytes(bytes) {
 /** @param {string} text */
 export function unescapeBytes(text) {
   const parts = text.split(/\\x([\da-fA-F]{2})/);
-  return fromArray(Uint8Array.from(parts.flatMap((part, i) => (i % 2 ? parseInt(part, 16) : [...encoder.encode(part)]))));
+  return fromArray(
+    Uint8Array.from(parts.flatMap((part, i) => (i % 2 ? parseInt(part, 16) : [...encoder.encode(part)]))),
+  );
 }
 
 /** Returns 16 bytes on each line. @param {Bytes} bytes */

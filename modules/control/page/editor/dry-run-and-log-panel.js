@@ -1,10 +1,12 @@
 // Under the picture: a dry run of samples, records as they pass, the log, and what is wrong.
 
 import { API, get, path, post } from "../api.js";
+import { escapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
+import { isJson, parse } from "../json.js";
 import { clock } from "../numbers.js";
 import { button, link, state, unavailable } from "../parts/controls.js";
-import { changes, code, parse, record } from "../parts/code.js";
+import { changes, code, fieldsOf, record, shown as fieldText } from "../parts/code.js";
 import { dialog } from "../parts/dialog.js";
 import { address } from "../routes.js";
 import { may, me } from "../session.js";
@@ -56,8 +58,8 @@ function said(fields) {
  */
 export function way({ steps }, chosen) {
   return steps.map((sight, i) => {
-    const before = i > 0 ? parse(steps[i - 1].json) : null;
-    const after = sight.json == null ? null : parse(sight.json);
+    const before = i > 0 ? fieldsOf(steps[i - 1].json ?? "") : null;
+    const after = sight.json == null ? null : fieldsOf(sight.json);
     const fields = after && changes(before || after, after);
     const words = sight.failed ? "failed" : !after ? "dropped" : i === 0 ? "input" : said(fields);
     return h(
@@ -120,8 +122,8 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
       if (own !== turn || tab !== "dry") return undefined;
       tried = answer;
       // From now on with the same records, so that each change can be seen at once.
-      if (!samples && answer.records.length && answer.ok !== false)
-        samples = answer.records.map((seen) => seen.steps[0].json).join("\n");
+      const inputs = answer.records.map((seen) => seen.steps[0].json);
+      if (!samples && answer.ok !== false && inputs.every(isJson)) samples = inputs.join("\n") || null;
       drawDry();
     } catch (error) {
       if (own !== turn || tab !== "dry") return undefined;
@@ -164,7 +166,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
       mayTry && button("Sample the sources", fromSources, { kind: "small" }),
     );
     const sample = (/** @type {Seen} */ seen, /** @type {number} */ i) => {
-      const first = Object.values(parse(seen.steps[0].json))[0];
+      const [first = ""] = fieldsOf(seen.steps[0].json ?? "").values();
       const pick = () => {
         shown = i;
         drawDry();
@@ -175,7 +177,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
         h(
           "button",
           { type: "button", "aria-pressed": String(i === shown), onclick: pick },
-          h("b", null, String(first)),
+          h("b", null, fieldText(first)),
           state(...endOf(seen, errors.length > 0)),
         ),
       );
@@ -231,12 +233,8 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
     );
     let filter = "";
     const line = ({ at, seen }) => {
-      const fields = Object.entries(parse(seen.steps[0].json));
-      const words = fields.map(([name, value]) => [
-        h("i", null, `${name} `),
-        typeof value === "object" ? JSON.stringify(value) : String(value),
-        "  ",
-      ]);
+      const fields = [...fieldsOf(seen.steps[0].json ?? "")];
+      const words = fields.map(([name, json]) => [h("i", null, `${name} `), fieldText(json), "  "]);
       return h(
         "button",
         { type: "button", title: "Show this record after each step", onclick: () => journey(seen) },
@@ -245,7 +243,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
       );
     };
     const draw = () => {
-      const list = taps.filter(({ seen }) => seen.steps.some(({ json }) => json?.includes(filter)));
+      const list = taps.filter(({ seen }) => seen.steps.some(({ json }) => json && escapeBytes(json).includes(filter)));
       fill(
         rows,
         list.length
@@ -255,7 +253,7 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
     };
     const stream = new EventSource(`${API}${path`/workflows/${draft.name}`}/tap`);
     stream.onmessage = (event) => {
-      const seen = JSON.parse(event.data);
+      const seen = parse(event.data);
       if (!seen.steps) return;
       taps.unshift({ at: Date.now(), seen });
       taps.length = Math.min(taps.length, TAPS_MAX);

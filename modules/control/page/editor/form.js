@@ -14,9 +14,11 @@ import * as text from "./text.js";
 const NAME = /^[A-Za-z_][\w.-]{0,62}$/;
 const DIRECT_ADDRESS =
   'Select a connection, which provides the options below. To enter these options directly instead, the machine that runs the workflow must be configured with workflows = { published = "any" }.';
-const isPlain = (/** @type {any} */ value) => ["string", "number", "boolean"].includes(typeof value);
-const isWords = (/** @type {any} */ value) =>
-  Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
+// An input removes line breaks, and a comma-separated list loses spaces. Other values are edited as source text.
+const isPlain = (/** @type {any} */ value) => typeof value !== "object" && !/\p{Cc}/u.test(String(value));
+const isWord = (/** @type {any} */ item) =>
+  typeof item === "string" && isPlain(item) && /^(?!\s)[^,]+(?<!\s)$/.test(item);
+const isWords = (/** @type {any} */ value) => Array.isArray(value) && value.every(isWord);
 
 /**
  * @param {Draft} draft
@@ -102,10 +104,11 @@ export function makeForm(draft, { partOf, mayChange, addDestination }) {
           .split(",")
           .map((word) => word.trim())
           .filter(Boolean);
-      return isNumber && typed.trim() !== "" && !Number.isNaN(+typed) ? +typed : typed;
+      return isNumber && typed.trim() !== "" && !Number.isNaN(+typed) ? text.number(typed) : typed;
     };
+    const digits = typeof value === "number" && text.sourceOf(draft.text, step.index - 1, name);
     const input = h("input", {
-      value: isWords(value) ? value.join(", ") : (value ?? ""),
+      value: isWords(value) ? value.join(", ") : digits && +digits === value ? digits : String(value ?? ""),
       placeholder: usual,
       inputmode: isNumber ? "decimal" : null,
       spellcheck: "false",

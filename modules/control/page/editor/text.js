@@ -7,6 +7,8 @@
 //       { "filter", where = "paid" },
 //     }
 
+import { indent, members, Raw, sourceOf as jsonOf, stringify } from "../json.js";
+
 /**
  * @typedef {object} Entry of a table
  * @property {string | number} key its name, or its place among those without one
@@ -130,7 +132,7 @@ export const isJson = (/** @type {string} */ text) => /^\s*\{/.test(text);
  * @returns {string}
  */
 export function write(value, inJson) {
-  if (inJson) return JSON.stringify(value);
+  if (inJson || value instanceof Raw) return stringify(value);
   if (typeof value === "string") {
     // Lua has no \u0041, and a letter is a letter.
     const escape = (/** @type {string} */ c) =>
@@ -144,6 +146,13 @@ export function write(value, inJson) {
   }
   return value == null ? "nil" : String(value);
 }
+
+/**
+ * Returns a typed number for write(), with all its digits.
+ * @param {string} typed
+ */
+export const number = (typed) =>
+  /^-?(0|[1-9]\d*)(\.\d+)?(e[-+]?\d+)?$/i.test(typed.trim()) ? new Raw(typed.trim()) : +typed;
 
 const WORDS =
   /^(and|break|do|else|elseif|end|false|for|function|goto|if|in|local|nil|not|or|repeat|return|then|true|until|while)$/;
@@ -322,6 +331,13 @@ export function linesOf(text, index) {
   return step ? [lineAt(step.from), lineAt(step.to)] : null;
 }
 
+/** Parses JSON, and keeps the text of each number. @param {string} json */
+function withExactNumbers(json) {
+  const entries = members(json)?.map(([name, item]) => [name, withExactNumbers(item)]);
+  if (!entries) return /^[-\d]/.test(json) ? new Raw(json) : JSON.parse(json);
+  return json[0] === "[" ? entries.map(([, item]) => item) : Object.fromEntries(entries);
+}
+
 /**
  * The same workflow in the other language; null when it has what JSON can't say.
  * @param {{ doc?: string, on?: object, steps: any[] }} plan as the API reads it
@@ -329,16 +345,18 @@ export function linesOf(text, index) {
  * @param {Record<string, any>} fields besides steps
  */
 export function translate(plan, toJson, fields) {
-  if (plan.steps.some((step) => step.use === "function" || JSON.stringify(step.options).includes('"function"')))
-    return null;
+  // The API writes a binary string as { base64 }, and an infinite number as null.
+  const isInexpressible = (/** @type {any} */ step) =>
+    step.use === "function" || /"function"|\{"base64":|[:,[]null/.test(jsonOf(step, "options"));
+  if (plan.steps.some(isInexpressible)) return null;
   const isInOrder = (/** @type {any} */ step, /** @type {number} */ i) =>
     i > 0 && step.after.length === 1 && step.after[0] === plan.steps[i - 1].name;
   const steps = plan.steps.map((step, i) => {
     const name = step.name === step.use ? {} : { name: step.name };
     const after = i === 0 || isInOrder(step, i) ? {} : { after: step.after.length === 1 ? step.after[0] : step.after };
-    return { use: step.use, ...name, ...after, ...(Array.isArray(step.options) ? {} : step.options) };
+    return { use: step.use, ...name, ...after, ...withExactNumbers(jsonOf(step, "options") ?? "{}") };
   });
-  if (toJson) return `${JSON.stringify({ ...fields, steps }, null, 2)}\n`;
+  if (toJson) return `${indent(stringify({ ...fields, steps }))}\n`;
   const lines = [
     ...Object.entries(fields).map(([key, value]) => writeKey(key, false) + write(value, false)),
     ...steps.map((step) => writeStep(step, false)),

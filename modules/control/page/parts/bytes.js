@@ -67,7 +67,14 @@ export function bytesEditor(bytes, { label, readOnly, rows = 16, oninput }) {
     const editor =
       notation === "JSON" && text.length <= HIGHLIGHTED_MAX
         ? code(text, { label, readOnly, rows: height, oninput: check })
-        : h("textarea", { "aria-label": label, spellcheck: "false", rows: height, readOnly, value: text, oninput: check });
+        : h("textarea", {
+            "aria-label": label,
+            spellcheck: "false",
+            rows: height,
+            readOnly,
+            value: text,
+            oninput: check,
+          });
     area = editor.area || editor;
     shown = area.value;
     fill(place, editor, notation === "Escaped" && h("p", { class: "doc" }, "\\xNN is a byte in hexadecimal."));

@@ -1,6 +1,8 @@
 // Text of programs: an editor that is a text area over the same text in colour, and differences between two texts.
 
+import { escapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
+import { isJson, members } from "../json.js";
 import { some } from "../numbers.js";
 
 const WORD =
@@ -30,6 +32,8 @@ export function code(text, { label, oninput, rows, readOnly }) {
   const numbers = h("div", { class: "lines", "aria-hidden": "true" });
   /** @type {number[]} */
   let wrong = [];
+  // A text area turns CRLF into LF.
+  const current = () => (text.includes("\r\n") ? area.value.replaceAll("\n", "\r\n") : area.value);
   const area = h("textarea", {
     spellcheck: "false",
     autocapitalize: "off",
@@ -40,7 +44,7 @@ export function code(text, { label, oninput, rows, readOnly }) {
     value: text,
     oninput: () => {
       draw();
-      oninput?.(area.value);
+      oninput?.(current());
     },
   });
   function draw() {
@@ -70,7 +74,8 @@ export function code(text, { label, oninput, rows, readOnly }) {
   return Object.assign(box, {
     area,
     set(/** @type {string} */ next) {
-      if (area.value === next) return;
+      text = next;
+      if (current() === next) return;
       area.value = next;
       draw();
     },
@@ -158,38 +163,34 @@ export function diffView(before, after) {
 // ── Records ──
 
 /**
- * The fields of one, as a step let it pass.
- * @param {string} [json]
- * @returns {Record<string, any>}
+ * Returns the JSON text of each field of a record, in order.
+ * @param {import("../bytes.js").Bytes} json
+ * @returns {Map<string, string>}
  */
-export function parse(json) {
-  try {
-    const value = JSON.parse(json);
-    return value && typeof value === "object" ? value : { value };
-  } catch {
-    return { value: json }; // a long one is cut off, and shown as it is
-  }
+export function fieldsOf(json) {
+  // A long record is truncated, and is shown as it is.
+  if (typeof json !== "string" || !isJson(json)) return new Map([["value", JSON.stringify(escapeBytes(json))]]);
+  return new Map(members(json) || [["value", json]]);
 }
 
 /**
  * What became of a record's fields.
- * @param {Record<string, any>} before
- * @param {Record<string, any>} after
- * @returns {[name: string, mark: "same" | "added" | "changed" | "gone", value: any][]}
+ * @param {Map<string, string>} before
+ * @param {Map<string, string>} after
+ * @returns {[name: string, mark: "same" | "added" | "changed" | "gone", json: string][]}
  */
 export function changes(before, after) {
-  const names = new Set([...Object.keys(after), ...Object.keys(before)]);
-  return [...names].map((name) => {
-    if (!(name in after)) return [name, "gone", before[name]];
-    if (!(name in before)) return [name, "added", after[name]];
-    return [name, JSON.stringify(before[name]) === JSON.stringify(after[name]) ? "same" : "changed", after[name]];
+  return [...new Set([...after.keys(), ...before.keys()])].map((name) => {
+    if (!after.has(name)) return [name, "gone", before.get(name)];
+    if (!before.has(name)) return [name, "added", after.get(name)];
+    return [name, before.get(name) === after.get(name) ? "same" : "changed", after.get(name)];
   });
 }
 
-/** @param {any} value */
-function shown(value) {
-  if (value === null) return h("em", null, "null");
-  return typeof value === "object" ? JSON.stringify(value) : String(value);
+/** A field's value. A string keeps its quotes if it has escapes, or could be mistaken. @param {string} json */
+export function shown(json) {
+  const inner = json.slice(1, -1);
+  return json[0] === '"' && /^(?! )[^\\]+(?<! )$/.test(inner) && !isJson(inner) ? inner : json;
 }
 
 /** @param {ReturnType<typeof changes>} fields */
@@ -205,7 +206,7 @@ export const record = (fields) =>
         h(
           "dd",
           null,
-          shown(value),
+          value === "null" ? h("em", null, value) : shown(value),
           mark !== "same" && h("span", { class: "unseen" }, `, ${mark === "gone" ? "removed" : mark}`),
         ),
       ),

@@ -2,7 +2,7 @@
 
 import { h, fill } from "../dom.js";
 import { parts } from "../editor/parts.js";
-import { write } from "../editor/text.js";
+import { number, write } from "../editor/text.js";
 import { button, field, select } from "../parts/controls.js";
 import { may } from "../session.js";
 
@@ -56,7 +56,7 @@ function toLua({ name, type, secret }, typed) {
   if (type === "boolean") return typed;
   if (type !== "integer" && type !== "number") return write(typed, false);
   if (!Number.isFinite(+typed)) throw new Error(`The option ${name} must be a number.`);
-  return String(+typed);
+  return write(number(typed), false);
 }
 
 /** @param {Option} option */

@@ -1,38 +1,20 @@
 // What lies in the cluster: septa with their hyphae and keys.
 
-import { get, path, post } from "../api.js";
+import { post } from "../api.js";
 import { h, fill } from "../dom.js";
+import { keyBrowser } from "../keys/browser.js";
 import { watch } from "../live.js";
-import { bytes, count, some, span } from "../numbers.js";
-import {
-  button,
-  empty,
-  facts,
-  field,
-  head,
-  notAllowed,
-  search,
-  select,
-  share,
-  unavailable,
-} from "../parts/controls.js";
-import { code } from "../parts/code.js";
-import { ask, dialog, toast } from "../parts/dialog.js";
+import { bytes, count } from "../numbers.js";
+import { button, empty, field, head, notAllowed, select, share, unavailable } from "../parts/controls.js";
+import { ask, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
-import { table } from "../parts/table.js";
 import { may } from "../session.js";
 import { matrix } from "./shard-placement.js";
 
-const KEYS = 25;
-const TYPING_MS = 250;
 const NEARLY_FULL = 0.9; // of a limit: a cache drops something then, and a durable septum refuses
 const WHAT_THEY_ARE =
   "A septum (plural: septa) is a key-value bucket: either a cache or a durable store. Each septum is divided into shards, called hyphae (singular: hypha), which are distributed across the nodes.";
 const LEVELS = { object: "object store", disk: "disk", replicated: "replicated", memory: "memory" };
-
-const pretty = (/** @type {any} */ value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));
-
-// ── Septa ──
 
 const SEPTUM_COLUMNS = [
   { id: "name", title: "Septum", grow: true, by: "name", cell: (row) => row.name },
@@ -85,74 +67,6 @@ const SEPTUM_COLUMNS = [
   },
 ];
 
-/** Keys by their beginning. The node finds them; the page never gets all. @param {string} septum */
-function keysOf(septum) {
-  const said = h("p", { class: "soft", role: "status" });
-  const show = (/** @type {any} */ row) =>
-    dialog(
-      row.key,
-      [
-        facts({
-          Version: row.version,
-          Expires: row.expires_ms == null ? "never" : `in ${span(row.expires_ms / 1000)}`,
-        }),
-        code(pretty(row.value), { label: "The value", rows: 16, readOnly: true }),
-      ],
-      { kind: "side" },
-    );
-  const grid = table({
-    label: `Keys of ${septum}`,
-    key: (row) => row.key,
-    open: show,
-    blank: "No keys have this prefix.",
-    columns: [
-      { id: "key", title: "Key", grow: true, cell: (row) => row.key },
-      {
-        id: "value",
-        title: "Value",
-        grow: true,
-        wide: true,
-        cell: (row) => h("span", { class: "soft" }, pretty(row.value).slice(0, 90)),
-      },
-      {
-        id: "ends",
-        title: "Expires in",
-        num: true,
-        width: 92,
-        wide: true,
-        cell: (row) => (row.expires_ms == null ? "never" : span(row.expires_ms / 1000)),
-      },
-    ],
-  });
-  const error = h("div");
-  let timer = 0;
-  let turn = 0;
-  const look = async (/** @type {string} */ prefix) => {
-    const own = ++turn;
-    const words = new URLSearchParams({ limit: String(KEYS), ...(prefix ? { prefix } : {}) });
-    const found = await get(`${path`/septa/${septum}`}/keys?${words}`).catch((error) => error);
-    if (own !== turn) return;
-    grid.hidden = found instanceof Error;
-    fill(error, grid.hidden && unavailable(`the keys of ${septum}`, found.status, found.message));
-    if (grid.hidden) return;
-    const rows = found.filter(({ key }) => key != null);
-    grid.update(rows, true);
-    said.textContent = rows.length < found.length ? `First ${rows.length} keys` : some(rows.length, "key");
-  };
-  const type = (/** @type {string} */ text) => {
-    clearTimeout(timer);
-    timer = setTimeout(() => look(text), TYPING_MS);
-  };
-  look("");
-  return h(
-    "div",
-    null,
-    h("div", { class: "keyhead" }, h("h2", null, "Keys"), search("Key prefix", "", type), said),
-    error,
-    grid,
-  );
-}
-
 function create() {
   const name = h("input", { autocomplete: "off", spellcheck: "false", placeholder: "carts", required: true });
   const kind = select(
@@ -164,6 +78,7 @@ function create() {
   );
   const size = h("input", { placeholder: "no limit", autocomplete: "off" });
   const replicas = h("input", { type: "number", min: 0, max: 5, value: 1 });
+  const types = h("input", { type: "checkbox" });
   const checkName = (/** @type {string} */ typed) =>
     !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";
   ask(
@@ -177,6 +92,7 @@ function create() {
         field("Size limit", size, { doc: "The maximum total size of all entries, such as 1GiB." }),
         field("Replicas", replicas, { doc: "The number of copies on other nodes, in addition to the primary." }),
       ),
+      field("Allow hashes, lists, sets and sorted sets", types),
     ],
     {
       no: "Cancel",
@@ -188,6 +104,8 @@ function create() {
           kind: kind.value,
           replicas: replicas.value,
           size: size.value || undefined,
+          types: types.checked ? "yes" : undefined,
+          "if-absent": true,
         });
         toast(`Created ${name.value}.`);
       },
@@ -201,25 +119,25 @@ function septa(context) {
   let wanted = "";
   let end = () => {};
   leaving(() => end());
-  const detail = h("section", { hidden: true });
+  const detail = h("div", { class: "septum" });
   /** @param {string} name */
   function show(name) {
     end();
     wanted = name;
     const place = h("div");
-    fill(
-      detail,
-      h("h2", null, `Shard placement of ${name}`),
-      place,
-      may("scan") ? keysOf(name) : notAllowed(`view the keys of ${name}`),
-    );
+    const placement = h("section", { hidden: true }, h("h2", null, `Shard placement of ${name}`), place);
+    fill(detail, may("scan") ? keyBrowser(name, context) : notAllowed(`view the keys of ${name}`), placement);
     end = watch(`/hyphae?${new URLSearchParams({ septum: name })}`, (hyphae, status) => {
-      detail.hidden = status === 404 || (status === 200 && !hyphae.length);
+      placement.hidden = status === 404 || (status === 200 && !hyphae.length);
       if (status !== 200) fill(place, unavailable("the shard placement", status, hyphae.detail));
       else if (hyphae.length) fill(place, matrix({ hyphae: hyphae.length }, hyphae));
     });
   }
   if (part) show(part);
+  const open = (/** @type {string} */ name) => {
+    keep({ septum: name, prefix: "", key: "" });
+    show(name);
+  };
   const rows = list({
     path: "/septa?sizes=true",
     thing: "septum",
@@ -234,8 +152,7 @@ function septa(context) {
       blank: "No septa match your search.",
       current: (row) => row.name === wanted,
       open(row) {
-        show(row.name);
-        keep({ septum: wanted });
+        open(row.name);
         rows.refresh();
       },
     },
@@ -247,7 +164,11 @@ function septa(context) {
       rows.refresh();
     },
   });
-  return [rows, detail];
+  // A role can cover a septum without the permission to list them all.
+  const byName = h("input", { spellcheck: "false", onchange: () => byName.value && open(byName.value) });
+  const opener =
+    !may("septa") && may("scan") && h("div", { class: "open-septum" }, field("Open a septum by name", byName));
+  return [rows, opener, detail];
 }
 
 /** @param {import("../routes.js").Context} context */

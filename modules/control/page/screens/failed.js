@@ -1,17 +1,20 @@
 // Records that no try could bring further: why, where from, what is in them; change them, and send them again.
 
 import { call, get, path, post } from "../api.js";
+import { escapeBytes, toArray } from "../bytes.js";
 import { h, fill, keepPlace } from "../dom.js";
+import { compact, isJson, stringify } from "../json.js";
 import { clock, count, day, placed, some } from "../numbers.js";
+import { bytesEditor } from "../parts/bytes.js";
 import { button, empty, facts, headOf, link, unavailable } from "../parts/controls.js";
-import { changes, code, parse, record } from "../parts/code.js";
+import { changes, fieldsOf, record } from "../parts/code.js";
 import { ask, attempt } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { address } from "../routes.js";
 import { may } from "../session.js";
 
 /** @typedef {{ workflow: string, step: string, reason: string, general: string, count: number, last_ms: number, daemon?: string, is_kept?: boolean }} Reason */
-/** @typedef {{ key: string, workflow: string, step: string, reason: string, record: string, time_ms: number, source?: string, part?: string, number?: number, attempts?: number }} Failed */
+/** @typedef {{ key: string, workflow: string, step: string, reason: string, record: import("../bytes.js").Bytes, size?: number, time_ms: number, source?: string, part?: string, number?: number, attempts?: number }} Failed */
 
 const idOf = (/** @type {Reason} */ { workflow, step, general, daemon }) =>
   [workflow, step, general, daemon].filter(Boolean).join(" ");
@@ -47,7 +50,7 @@ export default function failed({ query, keep, watch }) {
     open: show,
     current: (row) => row.key === one?.key,
     columns: [
-      { id: "place", title: "Record", grow: true, cell: (/** @type {Failed} */ row) => row.record.slice(0, 80) },
+      { id: "place", title: "Record", grow: true, cell: (row) => escapeBytes(row.record).slice(0, 80) },
       { id: "at", title: "Failed at", num: true, width: 92, cell: (/** @type {Failed} */ row) => clock(row.time_ms) },
     ],
   });
@@ -159,22 +162,26 @@ export default function failed({ query, keep, watch }) {
     const difference = h("div", { class: "result" });
     const where = path`/failed/records/${row.key}`;
     const keeper = reason?.daemon ? { daemon: reason.daemon } : {}; // a daemon keeps those of its own workflows
-    let pretty = row.record;
-    try {
-      pretty = JSON.stringify(JSON.parse(row.record), null, 2);
-    } catch {
-      // a line of another format: it is changed as it is
-    }
-    const wasJson = pretty !== row.record || row.record.startsWith("{");
+    const wasJson = typeof row.record === "string" && /^\s*[[{]/.test(row.record) && isJson(row.record);
+    const isTruncated = row.size > toArray(row.record).length;
     const outcome = h("div", { class: "result", role: "status" });
-    let typing = 0;
+    let [typing, edits] = [0, 0];
+
+    /** Returns the corrected record, or undefined if it is unchanged. Throws if it is invalid. */
+    function edited() {
+      const text = editor.read();
+      if (stringify(text) === stringify(row.record)) return undefined;
+      if (!wasJson || typeof text !== "string") return text;
+      const line = compact(text);
+      return text.includes("\n") ? line : text;
+    }
 
     // What the step makes of it now, by the code that would send it again.
-    async function tryIt(/** @type {string} */ text) {
+    async function tryIt(/** @type {import("../bytes.js").Bytes | undefined} */ edit) {
       if (!may("failed try")) return;
-      const edit = text === pretty ? undefined : JSON.stringify(JSON.parse(text));
+      const own = edits;
       const { records } = await post("/failed/try", { key: row.key, edit, ...keeper });
-      if (one !== row || text !== editor.area.value) return;
+      if (one !== row || own !== edits) return;
       const steps = records[0]?.steps || [];
       const at = steps.findIndex(({ step }) => step === row.step);
       const sight = steps[at] || steps.at(-1);
@@ -182,41 +189,37 @@ export default function failed({ query, keep, watch }) {
       const title = h("h3", null, `Output of ${sight.step}`);
       if (sight.failed) fill(outcome, title, h("p", { class: "bad" }, sight.failed));
       else if (!sight.json) fill(outcome, title, h("p", null, "This step drops the record."));
-      else fill(outcome, title, record(changes(parse(steps[Math.max(0, at - 1)].json), parse(sight.json))));
+      else fill(outcome, title, record(changes(fieldsOf(steps[Math.max(0, at - 1)].json), fieldsOf(sight.json))));
     }
-    const trySoon = (/** @type {string} */ text, /** @type {number} */ pause) => {
-      typing = setTimeout(() => tryIt(text).catch((error) => fill(outcome, error.message)), pause);
+    const trySoon = (/** @type {any} */ edit, /** @type {number} */ pause) => {
+      typing = setTimeout(() => tryIt(edit).catch((error) => fill(outcome, error.message)), pause);
     };
-    const look = (/** @type {string} */ text) => {
+    const look = () => {
+      edits++;
       wrong.textContent = "";
       fill(difference);
       fill(outcome);
       clearTimeout(typing);
-      if (!wasJson) return;
       try {
-        const fields = changes(JSON.parse(row.record), JSON.parse(text));
-        const isSame = fields.every(([, mark]) => mark === "same");
-        if (!isSame) fill(difference, h("h3", null, "Your changes"), record(fields));
-        trySoon(text, TYPING_MS);
+        const edit = edited();
+        const fields = wasJson && edit ? changes(fieldsOf(row.record), fieldsOf(edit)) : [];
+        if (fields.some(([, mark]) => mark !== "same")) fill(difference, h("h3", null, "Your changes"), record(fields));
+        trySoon(edit, TYPING_MS);
       } catch (error) {
-        wrong.textContent = `Invalid JSON: ${/** @type {Error} */ (error).message}`;
+        if (error instanceof SyntaxError) wrong.textContent = `Invalid JSON: ${error.message}`; // The editor shows others.
       }
     };
-    const editor = code(pretty, {
+    const editor = bytesEditor(row.record, {
       label: "Record content",
-      rows: Math.min(16, Math.max(5, pretty.split("\n").length)),
       oninput: look,
-      readOnly: !mayChange,
+      readOnly: !mayChange || isTruncated,
     });
-    const send = async () => {
-      const text = editor.area.value;
-      if (wrong.textContent) return editor.area.focus();
-      return attempt(async () => {
-        const fresh = wasJson ? JSON.stringify(JSON.parse(text)) : text;
-        if (text !== pretty) await call("PUT", where, { record: fresh, ...keeper });
+    const send = () =>
+      attempt(async () => {
+        const edit = edited();
+        if (edit !== undefined) await call("PUT", where, { record: edit, ...keeper });
         await post("/failed/retry", { key: row.key, ...keeper });
       }, "Retrying the record. It is removed from this list when it has been delivered.");
-    };
     const drop = () =>
       ask(
         "Discard this record?",
@@ -240,6 +243,8 @@ export default function failed({ query, keep, watch }) {
         Step: `${row.step} of ${placed(row.workflow)}`,
         Failed: `${day(row.time_ms)} ${clock(row.time_ms)}${row.attempts ? `, after ${some(row.attempts, "attempt")}` : ""}`,
       }),
+      isTruncated &&
+        h("p", { class: "note" }, "Only the start of this record was stored, so it cannot be edited here."),
       editor,
       wrong,
       difference,
@@ -252,7 +257,7 @@ export default function failed({ query, keep, watch }) {
           button("Discard…", drop, { kind: "quiet", changes: true }),
         ),
     );
-    trySoon(pretty, 0);
+    trySoon(undefined, 0);
   }
 
   // A role may cover the records of one workflow only. The workflow's own links to this screen name it.
@@ -284,7 +289,7 @@ export default function failed({ query, keep, watch }) {
     trio.hidden = !all;
     back();
     title.textContent = all ? `${some(all, "failed record")}, ${some(reasons.length, "reason")}` : "";
-    const said = JSON.stringify(reasons);
+    const said = stringify(reasons);
     if (!all || said === asked) return;
     asked = said;
     const id = reason ? idOf(reason) : query.get("reason");

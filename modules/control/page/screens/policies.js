@@ -276,7 +276,11 @@ function one(kind, policy, history, alternatives, leaving) {
         yes: "Apply policy",
         kind: "wide",
         async act() {
-          const said = await post("/policies/apply", { ...request, reason: reason.value || undefined });
+          const said = await post("/policies/apply", {
+            ...request,
+            reason: reason.value || undefined,
+            "if-version": version,
+          });
           saveDraft(draftName, null);
           toast(`Version ${said.version} is now active.`);
           again();
@@ -298,7 +302,7 @@ function one(kind, policy, history, alternatives, leaving) {
         no: "Cancel",
         yes: "Roll back",
         async act() {
-          await post(`${path`/policies/${kind}`}/rollback`, { to: row.version });
+          await post(`${path`/policies/${kind}`}/rollback`, { to: row.version, "if-version": version });
           saveDraft(draftName, null);
           toast(`Rolled back to ${row.name}.`);
           again();

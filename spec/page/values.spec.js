@@ -1,0 +1,235 @@
+// The key browser, and exact values. Would catch: a number or a byte that the page alters, a form that overwrites a
+// key, and an edit that loses a TTL or another client's change.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { barriers } from "./access.js";
+import { openBrowser, openPage, screenshot, signIn } from "./browser.js";
+import { BIN, Cluster, until } from "./cluster.js";
+
+const RECORD =
+  '{"z":1234567890123456789,"2":1.0,"1":-0,"long":0.12345678901234567890123,"huge":1e400,"__proto__":null,"a":[],"o":{},"amount":"ten"}';
+
+const cluster = new Cluster();
+/** @type {import("playwright-core").Browser} */
+let browser;
+
+const set = (/** @type {object} */ body) => cluster.ask("PUT", "/septa/db/value", body);
+const stored = (/** @type {string} */ key) => cluster.ask("GET", `/septa/db/value?key=${encodeURIComponent(key)}`);
+
+before(async () => {
+  browser = await openBrowser();
+  cluster.write("in.jsonl", `${RECORD}\n`);
+  await cluster.startNodes(
+    ["n1"],
+    `connections = { input = { "file", path = "in.jsonl" }, output = { "file", path = "out.jsonl" } },
+     workflows = { published = "connections" }`,
+  );
+  await cluster.ask("POST", "/septa", { name: "db", types: "yes", shards: 1 });
+  const fill = `local db = mycel:septum "db"
+    for i = 1, 120 do db:put(("page:%03d"):format(i), "x") end
+    local fields = {}
+    for i = 1, 5000 do fields[("f%04d"):format(i)] = tostring(i) end
+    db:hash("many"):put_all(fields)
+    db:put("big", ("x"):rep(3000000))`;
+  const env = { ...process.env, PULSE_CONNECT: join(cluster.folder, "n1.myco/pulse.sock") };
+  execFileSync(join(BIN, "pulse"), ["-e", fill], { env });
+});
+after(() => Promise.all([browser?.close(), cluster.close()]));
+
+async function visit(/** @type {Record<string, string>} */ query, credential = cluster.credential, options = {}) {
+  const place = `${cluster.url}/#/data?${new URLSearchParams({ septum: "db", ...query })}`;
+  const { page, allow } = await openPage(browser, place, options);
+  await signIn(page, credential);
+  const press = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).last().click();
+  const input = (/** @type {string} */ name) => page.getByRole("textbox", { name, exact: true }).last();
+  const closed = () => page.getByRole("dialog").waitFor({ state: "detached" });
+  return { page, allow, press, input, closed };
+}
+
+test("keys are listed in pages, and found by prefix", async () => {
+  const { page, press } = await visit({});
+  await page.getByRole("searchbox", { name: "Key prefix" }).fill("page:");
+  await page.getByRole("button", { name: "page:050" }).waitFor();
+  await press("Next");
+  await page.getByText("Keys 51–100").waitFor();
+  await press("Next");
+  await page.getByText("Keys 101–120").waitFor();
+  assert.ok(await page.getByRole("button", { name: "Next" }).isDisabled());
+  await press("Previous");
+  await page.getByRole("button", { name: "page:051" }).waitFor();
+});
+
+test("an edit of a string changes only what was edited, and keeps the TTL", async () => {
+  const values = {
+    "..": RECORD,
+    " a/b+%2F ": ' { "amount": "ten" } \n',
+    ["__proto__"]: "\ufeffone\r\nten\r\0\\x41 ",
+  };
+  for (const [key, value] of Object.entries(values)) await set({ key, value, ttl: "1h" });
+  const { page, press, input } = await visit({});
+  for (const [key, value] of Object.entries(values)) {
+    await page.getByRole("searchbox", { name: "Key prefix" }).fill(key);
+    const label = key.replace(/^ | $/g, "\\x20");
+    await press(label);
+    await page.getByRole("heading", { name: label, exact: true }).waitFor();
+    await input("Value").fill((await input("Value").inputValue()).replace("ten", "10"));
+    await press("Hex");
+    await press("Save value");
+    await until("the new value", async () => (await stored(key)).value !== value);
+    assert.equal((await stored(key)).value, value.replace("ten", "10"));
+    assert.ok((await stored(key)).expires_ms > 0);
+  }
+});
+
+test("a key of every type is created, edited and deleted, and no form overwrites one", async () => {
+  const { page, allow, press, input, closed } = await visit({ prefix: "new" });
+  allow(412, "/value");
+  allow(409, "/value");
+  const forms = {
+    String: { Value: "1" },
+    Hash: { Field: "\\xff\\x00", Value: "1" },
+    List: { Value: "1" },
+    Set: { Member: "1" },
+    "Sorted set": { Member: "ann", Score: "1" },
+    Stream: { "Field 1": "a", "Value 1": "1" },
+  };
+  const create = async (/** @type {string} */ key, /** @type {string} */ type) => {
+    await press("Add a key");
+    await input("Key").fill(key);
+    await input("TTL").fill("1h");
+    await page.getByLabel("Type", { exact: true }).selectOption(type);
+    for (const [label, text] of Object.entries(forms[type])) await input(label).fill(text);
+    await press("Add key");
+  };
+  for (const [type, form] of Object.entries(forms)) {
+    const key = `new ${type}`;
+    await create(key, type);
+    await closed();
+    await create(key, type);
+    await page.getByText("This key already exists").waitFor();
+    assert.deepEqual(await barriers(page), []);
+    await screenshot(page, `key-add-${type}`);
+    await press("Cancel");
+    const row = page.getByRole("table", { name: "Elements" }).getByRole("rowheader").getByRole("button");
+    if (type !== "String" && type !== "Stream") {
+      await row.click();
+      await page.getByRole("dialog").waitFor();
+      await input(Object.keys(form).at(-1)).fill("2");
+      await page.getByRole("button", { name: /^Save/ }).click();
+      await closed();
+      const { elements, expires_ms: ttl } = await stored(key);
+      assert.deepEqual([elements.map(({ value }) => value), ttl > 0], [["2"], true]);
+      if (type === "Hash") assert.deepEqual(elements[0].name, { base64: "/wA=" });
+    }
+    await press("Change TTL…");
+    await input("TTL").fill("never");
+    await press("Save TTL");
+    await page.locator(".keyfacts").getByText("No expiry").waitFor();
+    if (type === "Stream") {
+      await page.getByRole("button", { name: /^Delete \d/ }).click();
+      await press("Delete entry");
+      await page.getByText("Nothing found.").waitFor();
+    }
+    await press("Delete key…");
+    await press("Delete key");
+    await page.getByText("No keys found.").waitFor();
+  }
+  await press("Create a septum");
+  allow(409, "/septa");
+  await input("Name").fill("db");
+  await press("Create");
+  await page.getByText("already exists").waitFor();
+});
+
+test("another client's change is overwritten only on request", async () => {
+  await set({ key: "shared", value: "1" });
+  const { page, allow, press, input } = await visit({ key: "shared" });
+  allow(412, "/value");
+  await input("Value").fill("mine");
+  await set({ key: "shared", value: "theirs" });
+  await press("Save value");
+  await page.getByText("Another client changed this").waitFor();
+  await screenshot(page, "key-conflict");
+  assert.equal((await stored("shared")).value, "theirs");
+  await page.getByLabel("Overwrite the other change").check();
+  await press("Save value");
+  await until("the overwrite", async () => (await stored("shared")).value === "mine");
+});
+
+test("a large hash is read in pages, and a large string cannot be saved", async () => {
+  const { page, press } = await visit({ key: "many" });
+  await page.getByText("1–25 of 5,000").waitFor();
+  await press("Last");
+  await page.getByText("4,976–5,000 of 5,000").waitFor();
+  await page.getByRole("searchbox", { name: /Find a field/ }).fill("f2500");
+  await page.getByRole("cell", { name: "2500", exact: true }).waitFor();
+  await press("big");
+  await page.getByText("It is shown in part").waitFor();
+  assert.equal(await page.getByRole("button", { name: "Save value" }).count(), 0);
+});
+
+test("a user who may only read one septum sees its keys, and no way to change them", async () => {
+  await cluster.ask("PUT", "/roles/db-reader", { right: ["mycel:read:db"] });
+  const { credential } = await cluster.ask("PUT", "/users/nia", { role: "db-reader" });
+  const { page, input } = await visit({ septum: "" }, credential);
+  await input("Open a septum by name").fill("db");
+  await page.keyboard.press("Enter");
+  await page.getByRole("button", { name: "many" }).click();
+  await page.getByText("1–25 of 5,000").waitFor();
+  assert.equal(await page.getByRole("button", { name: /^(Add|Delete|Change)/ }).count(), 0);
+});
+
+test("the browser is accessible in both themes and on a phone", async () => {
+  for (const [name, options] of Object.entries({
+    light: { colorScheme: "light" },
+    dark: { colorScheme: "dark" },
+    phone: { viewport: { width: 390, height: 844 } },
+  })) {
+    const { page, press } = await visit({}, cluster.credential, options);
+    await press("many");
+    await page.getByText("1–25 of 5,000").waitFor();
+    await screenshot(page, `keys-${name}`);
+    assert.deepEqual(await barriers(page), []);
+    assert.ok(await page.locator("main").evaluate((main) => main.scrollWidth <= main.clientWidth), name);
+    await press("f0002");
+    await page.getByRole("dialog").waitFor();
+    await screenshot(page, `key-field-${name}`);
+  }
+});
+
+test("a corrected failed record keeps all its other fields", async () => {
+  await cluster.ask("POST", "/definitions", {
+    path: `orders.lua\nreturn { { "file", connection = "input" },
+      function(order) assert(tonumber(order.amount), "not a number") end, { "file", connection = "output" } }`,
+  });
+  await until("the failed record", async () => (await cluster.ask("GET", "/failed")).items.length);
+  const { page, press, input } = await visit({});
+  await page.goto(`${cluster.url}/#/failed`);
+  await input("Record content").fill((await input("Record content").inputValue()).replace('"ten"', '"10"'));
+  await page.locator(".result .record").getByText("1234567890123456789").nth(1).waitFor();
+  await screenshot(page, "failed-exact");
+  const [request] = await Promise.all([page.waitForRequest((one) => one.method() === "PUT"), press("Retry record")]);
+  assert.equal(request.postDataJSON().record, RECORD.replace('"ten"', '"10"'));
+  await until("the delivery", () => existsSync(join(cluster.folder, "out.jsonl")) && cluster.read("out.jsonl"));
+  assert.match(cluster.read("out.jsonl"), /"z":1234567890123456789,/);
+});
+
+test("the workflow editor keeps numbers when it converts a definition", async () => {
+  await cluster.ask("POST", "/definitions", {
+    path: `ids.lua\nreturn { { "generate", count = 1 }, { "set", fields = { id = 1234567890123456789, f = 1.0 } },
+      { "stream", stream = "ids" } }`,
+  });
+  const { page, press } = await visit({});
+  await page.goto(`${cluster.url}/#/workflow/ids?step=generate`);
+  await page.getByLabel(/^count/).fill("9007199254740993");
+  await press("Text");
+  await press("JSON");
+  const source = page.getByRole("textbox").filter({ visible: true }).last();
+  await until("the JSON", async () => (await source.inputValue()).startsWith("{"));
+  for (const digits of [": 9007199254740993", ": 1234567890123456789", ": 1.0"])
+    assert.ok((await source.inputValue()).includes(digits), await source.inputValue());
+});

@@ -31,7 +31,10 @@ local UNSAID <const> = "this cluster was restored from a backup without access c
 -- Roles that are there without being made. One of the same name takes the place of all but admin.
 local BUILT_IN <const> = {
   admin = { "*:*:*" },
-  operator = { "mycel:*:*", "cytoplasm:*:*", "nodosum:*:*", "policy:*:*", "hypha:*:*" },
+  operator = {
+    "mycel:*:*", "cytoplasm:*:*", "nodosum:*:*", "policy:*:*", "hypha:*:*", "admin:manage:drain",
+    "mycel:*:_redis-functions",
+  },
   writer = { "mycel:write:*", "cytoplasm:write:*", "nodosum:write:*" },
   reader = { "mycel:read:*", "cytoplasm:read:*", "nodosum:read:*", "policy:read:*", "hypha:read:*" },
 }

@@ -238,7 +238,8 @@ return {
       spec/control/remote_commands_spec.lua spec/control/reverse_proxy_spec.lua spec/control/single_sign_on_spec.lua
       spec/control/versions_spec.lua spec/control/workflow_permissions_spec.lua spec/page/fleet.spec.js
       spec/page/frame.spec.js spec/page/many.spec.js spec/page/operations.spec.js spec/page/proxy.spec.js
-      spec/page/screens.spec.js spec/page/text.spec.js spec/page/work.spec.js]],
+      spec/page/screens.spec.js spec/page/text.spec.js spec/page/users.spec.js spec/page/work.spec.js
+      spec/control/handles_spec.lua spec/control/last_administrator_spec.lua]],
   },
   {
     name = "manual", minutes = 3, about = "The examples of the other pages of the manual",

@@ -141,6 +141,9 @@ describe("a cluster with certificates", function()
     local admin <const> = cluster.folder .. "/a.tls/admin.token"
     assert.equal("42\n", ask(admin).out)
 
+    assert.matches("admin is the last administrator", cluster:pulse("a", "user", "remove", "admin").err)
+    assert.matches("already exists", cluster:pulse("a", "user", "set", "admin", "--if-version", "0").err)
+    own("user", "set", "deputy", "--role", "admin", "--no-secret")
     own("user", "set", "admin", "--role", "reader", "--no-secret")
     assert.matches("permission denied", ask(admin).err, 1, true)
     own("user", "remove", "admin")

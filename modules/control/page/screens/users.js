@@ -66,6 +66,14 @@ async function continueAs(name, credential, onclose) {
 const checkName = (/** @type {string} */ typed) =>
   !typed || /^[\w.-]{1,63}$/.test(typed) ? "" : "Use only letters, digits, dots, dashes and underscores.";
 
+/**
+ * Creates a user, and returns the user's token. The cluster rejects a name that is taken.
+ * @param {string} name
+ * @param {string} role
+ * @returns {Promise<string>}
+ */
+const create = async (name, role) => (await call("PUT", path`/users/${name}`, { role, "if-version": 0 })).credential;
+
 // Creating the first user ends the session of the one-time token, so that user must be able to manage users.
 function addFirst() {
   const name = h("input", { autocomplete: "off", spellcheck: "false", required: true });
@@ -76,7 +84,7 @@ function addFirst() {
     yes: "Create administrator",
     async act() {
       if (!name.value) throw new Error("Enter a name.");
-      const { credential } = await call("PUT", path`/users/${name.value}`, { role: "admin", "if-version": 0 });
+      const credential = await create(name.value, "admin");
       continueAs(name.value, credential, () => (location.hash = address("overview")));
     },
   });
@@ -95,26 +103,28 @@ async function add() {
     yes: "Create user",
     async act() {
       if (!name.value) throw new Error("Enter a name.");
-      const said = await call("PUT", path`/users/${name.value}`, { role: chosen() });
-      if (said.credential) showCredential(name.value, said.credential);
-      else toast(`User ${name.value} already exists. The user’s roles were updated.`);
+      showCredential(name.value, await create(name.value, chosen()));
     },
   });
 }
 
-/** @param {any} user */
-async function edit(user) {
-  const roles = await attempt(() => all("/roles"));
-  if (!roles) return;
+/**
+ * Each change applies only to the version that the dialog shows, so it cannot undo another administrator's change.
+ * @param {{ name: string }} row
+ */
+async function edit(row) {
+  const resource = path`/users/${row.name}`;
+  const [user, roles] = (await attempt(() => Promise.all([get(resource), all("/roles")]))) || [];
+  if (!user) return;
   const { box, chosen } = ticks(roles, words(user.roles));
-  const set = (/** @type {object} */ body) => call("PUT", path`/users/${user.name}`, body);
+  const set = (/** @type {object} */ body) => call("PUT", resource, { ...body, "if-version": user.version });
   const remove = () =>
     ask(`Remove ${user.name}?`, h("p", null, "The user will lose all access immediately."), {
       no: "Cancel",
       yes: `Remove ${user.name}`,
       isDanger: true,
       async act() {
-        await call("DELETE", path`/users/${user.name}`);
+        await call("DELETE", `${resource}?if-version=${user.version}`);
         form.close();
       },
     });

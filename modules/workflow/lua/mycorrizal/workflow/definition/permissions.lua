@@ -21,6 +21,15 @@ local function required_permission(use)
   return ("%s:%s:"):format(use.kind == "stream" and "cytoplasm" or "mycel", use.method) .. use.name
 end
 
+-- Returns the permission that `may` denies, or nil. A stream KV_NAME always needs the permission of the bucket NAME
+-- too, because the name can become that bucket's while the workflow runs.
+local function find_denied(permission, may)
+  local system <const>, method <const>, name <const> = permission:match "^(%a+):(%a+):(.*)$"
+  if not may(system, method, name) then return permission end
+  local bucket <const> = system == "cytoplasm" and name:match "^KV_(.+)"
+  return bucket and not may("bucket", method, bucket) and ("mycel:%s:%s"):format(method, bucket) or nil
+end
+
 local function describe_use(use)
   return ("step '%s' %s the %s %s"):format(
     use.step.name, use.method == "read" and "reads" or "writes to", use.kind, use.name)
@@ -35,8 +44,9 @@ end
 ---@return string? code
 function M.check_plan(plan, may, only_lookups)
   for _, use in ipairs(cluster_data.uses(plan.steps)) do
-    local permission <const> = required_permission(use)
-    if (use.step.role == "transform" or not only_lookups) and not may(permission:match "^(%a+):(%a+):(.*)$") then
+    local is_checked <const> = use.step.role == "transform" or not only_lookups
+    local permission <const> = is_checked and find_denied(required_permission(use), may)
+    if permission then
       return nil, ("permission denied: in workflow %s, %s, which requires the permission %s"):format(
         plan.name, describe_use(use), permission), "EDENIED"
     end
@@ -80,9 +90,10 @@ end
 
 local function find_missing_permission(node, publisher, permissions)
   local principal <const> = { name = publisher, from = "a workflow" }
-  for _, permission in ipairs(publisher and permissions or {}) do
-    local _, _, code = node.access:may(principal, permission:match "^(%a+):(%a+):(.*)$")
-    if code == "EDENIED" then
+  local function may(...) return select(3, node.access:may(principal, ...)) ~= "EDENIED" end
+  for _, needed in ipairs(publisher and permissions or {}) do
+    local permission <const> = find_denied(needed, may)
+    if permission then
       return ("the user %s, who published the workflow, does not have the permission %s"):format(publisher, permission)
     end
   end

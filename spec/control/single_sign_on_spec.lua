@@ -146,6 +146,18 @@ describe("single sign-on", function()
     assert.equal("admin", roles_of "sso.local")
   end)
 
+  it("gives accounts with names in any script distinct, readable users", function()
+    for i, names in ipairs {
+      { "Иван Петров", "Иван_Петров" }, { "Анна Орлова", "Анна_Орлова" }, { "李雷\u{202E}", "李雷_" },
+      { "a" .. ("я"):rep(40), "a" .. ("я"):rep(23) },
+    } do
+      set_account("script" .. i, { preferred_username = names[1], groups = { "staff" } })
+      assert.equal("sso." .. names[2], sign_in("script" .. i)(url .. "/api/v1/session").json.name)
+      assert.equal("reader,writer", roles_of("sso." .. names[2]))
+    end
+    assert.equal(0, cluster:pulse("n2", "user", "remove", "sso.Иван_Петров").status)
+  end)
+
   it("lets an administrator remove such a user, but not give it roles or a credential", function()
     set_account("6", { preferred_username = "di", groups = { "staff" } })
     local get = sign_in "6"

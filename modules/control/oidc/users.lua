@@ -52,13 +52,41 @@ local function map_groups_to_roles(node, settings, claims)
   return roles
 end
 
+-- Ranges of code points that are invisible, change the direction of text, or are spaces, punctuation or symbols.
+local UNREADABLE_RANGES <const> = {
+  { 0x80, 0xBF }, { 0x34F, 0x34F }, { 0x61C, 0x61C }, { 0x115F, 0x1160 }, { 0x1680, 0x1680 }, { 0x17B4, 0x17B5 },
+  { 0x180B, 0x180F }, { 0x2000, 0x2BFF }, { 0x3000, 0x3003 }, { 0x3164, 0x3164 }, { 0xE000, 0xF8FF },
+  { 0xFE00, 0xFE6F }, { 0xFEFF, 0xFEFF }, { 0xFFA0, 0xFFA0 }, { 0xFFF0, 0xFFFF }, { 0xE0000, 0x10FFFF },
+}
+
+local function readable_character(character)
+  if #character == 1 then return character:match "[A-Za-z0-9._-]" or "_" end
+  if not utf8.len(character) then return "_" end
+  local code_point <const> = utf8.codepoint(character)
+  for _, range in ipairs(UNREADABLE_RANGES) do
+    if code_point >= range[1] and code_point <= range[2] then return "_" end
+  end
+  return character
+end
+
+-- Returns the user name for an account's name. Letters of all scripts are retained, and other characters become _.
+local function user_name_for(account_name)
+  local name = ""
+  for character in account_name:gmatch ".[\x80-\xBF]*" do
+    local readable <const> = readable_character(character)
+    if #name + #readable > USER_NAME_BYTES_MAX then break end
+    name = name .. readable
+  end
+  return "sso." .. name
+end
+
 -- Returns the user name for an account, and the account's existing user if it has one.
 local function find_user(node, account_hash, claims)
   local users <const> = node.access:list "user"
   for name, user in pairs(users) do
     if user.document.oidc == account_hash then return name, user end
   end
-  local name <const> = "sso." .. (M.username_of(claims) or claims.sub):gsub("[^%w._-]", "_"):sub(1, USER_NAME_BYTES_MAX)
+  local name <const> = user_name_for(M.username_of(claims) or claims.sub)
   return users[name] and name .. "-" .. account_hash:sub(1, 8) or name, nil
 end
 
@@ -80,6 +108,15 @@ local function store_user(node, name, user, document, client)
     { op = "command", name = "user set", args = { name = name }, flags = { role = new_roles } }, true,
     { before = old_roles, after = new_roles })
   return task.deadline(USER_VISIBLE_TIMEOUT, await_version, node, name, version)
+end
+
+local function explain_missing_roles(groups_claim, claims)
+  if M.read_groups(claims, groups_claim) then return "the option oidc_roles lists none of the user's groups" end
+  if type(claims._claim_names) == "table" and claims._claim_names[groups_claim] then
+    return "the account has too many groups for the ID token (use app roles, or send only the groups that are assigned "
+      .. "to the application)"
+  end
+  return ("the identity provider sent no claim '%s'"):format(groups_claim)
 end
 
 --- Creates or updates the user of an account, with the roles of its groups. An account without roles is rejected, and
@@ -105,9 +142,7 @@ function M.provision_user(node, settings, claims, client)
   end
   if roles[1] then return name end
   return nil, ("the account %s has no role in this cluster, because %s: ask an administrator for access"):format(
-    name:sub(#"sso." + 1), M.read_groups(claims, settings.groups_claim) and "the option oidc_roles lists none of the "
-      .. "user's groups"
-      or ("the identity provider sent no claim '%s'"):format(settings.groups_claim)), "EDENIED"
+    name:sub(#"sso." + 1), explain_missing_roles(settings.groups_claim, claims)), "EDENIED"
 end
 
 return M

@@ -92,6 +92,21 @@ describe("a JetStream consumer", function()
     end)
   end
 
+  for _, policy in ipairs { "explicit", "none" } do
+    it(("with ack_policy %s is browsed and moved by pulse while a pull request waits"):format(policy), function()
+      add { ack_policy = policy, durable_name = "c" }
+      publish(4)
+      assert.equal(4, #client:fetch(stream, "c", 4))
+      assert.matches(stream .. "%s+%-%s+4\n$", helper.pulse(node, { "stream", "browse", stream }).out)
+      client:send(NEXT, "1")
+      await_waiting(1)
+      assert.equal(0, helper.pulse(node, { "stream", "seek", stream, "c", "2" }).status)
+      assert.equal(2, client:receive().seq)
+      assert.equal(2, api("INFO").num_pending)
+      for seq = 3, 4 do assert.equal(seq, client:request(NEXT).seq) end
+    end)
+  end
+
   it("ignores a late acknowledgement of a job that its filter has skipped", function()
     add {}
     publish(1)

@@ -55,6 +55,21 @@ describe("pulse, about what is kept for later,", function()
     assert.matches("minute", ran.err)
   end)
 
+  it("retries more dead jobs than one listing holds", function()
+    assert.equal(0, pulse("-e", [[
+      local task = require "mycorrizal.task"
+      local worker = jobs:work("many", { concurrency = 64 }, function() return nil, "rejected" end)
+      for i = 1, 1010 do task.start(jobs.push, jobs, "many", i, { retries = 0 }) end
+      local function dead_count()
+        for _, queue in ipairs(jobs:queues()) do
+          if queue.queue == "many" then return queue.dead end
+        end
+      end
+      while dead_count() ~= 1010 do task.sleep "20ms" end
+      worker:close()]]).status)
+    assert.equal(1010, ask("jobs", "retry", "many", "--json").retried)
+  end)
+
   it("pushes jobs, and shows their queues", function()
     assert.equal("img:7\n", pulse("jobs", "push", "resize", "7", "--unique", "img:7").out)
     assert.equal(1, pulse("jobs", "push", "resize", "7", "--unique", "img:7").status)

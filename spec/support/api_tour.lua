@@ -74,9 +74,10 @@ local function tour_messages(call, await, eval)
     function() error "rejected" end))]]
   await("/streams/dead/dead-letters", function(letters) return letters[1] end)
   for path in ([[/streams /streams/orders/consumers /consumers /consumers?limit=1&sum=
-    /streams/orders/messages]]):gmatch "%S+" do
+    /streams/orders/messages /streams/orders/browse]]):gmatch "%S+" do
     call("GET", path)
   end
+  call("POST", "/streams/orders/seek", { group = "billing", position = "end" })
   call("POST", "/streams/dead/dead-letters/retry", {})
   call("POST", "/messages", { subject = "news", data = "now" })
   call("POST", "/messages", { subject = "news", data = "later", delay = "1h", id = "later" })

@@ -3,10 +3,14 @@
 // It says "ready" once each client did what its users do. Then the spec kills a node, and ends stdin: all is still there.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createServer } from "node:http";
 import { promisify } from "node:util";
 
+import { createAdapter } from "@socket.io/redis-adapter";
 import Redis from "ioredis";
 import { createCluster } from "redis";
+import { Server } from "socket.io";
+import { io } from "socket.io-client";
 
 const port = Number(process.argv[2]);
 const keys = Array.from({ length: 200 }, (_, i) => `user:${i}`);
@@ -57,6 +61,29 @@ const heard = new Promise((resolve, reject) => {
 });
 assert.equal(await heard, "hello");
 second.destroy();
+
+// Socket.IO adds up PUBSUB NUMSUB of all nodes, and then awaits a reply from that many servers.
+async function startSocketServer() {
+  const clients = [0, 1].map(() => new Redis.Cluster([{ host: "127.0.0.1", port }]));
+  await Promise.all(clients.map((client) => client.ping()));
+  const http = createServer().listen(0, "127.0.0.1");
+  await once(http, "listening");
+  const server = new Server(http, { adapter: createAdapter(...clients) });
+  await clients[1].subscribe("after-the-adapter"); // Confirms the adapter's subscriptions too.
+  const socket = io(`http://127.0.0.1:${http.address().port}`, { transports: ["websocket"] });
+  await once(socket, "connect");
+  async function close() {
+    socket.close();
+    await server.close();
+    await clients[1].unsubscribe("after-the-adapter");
+    for (const client of clients) client.disconnect();
+  }
+  return { server, close };
+}
+
+const socketServers = await Promise.all([startSocketServer(), startSocketServer()]);
+assert.equal((await socketServers[0].server.fetchSockets()).length, 2);
+await Promise.all(socketServers.map(({ close }) => close()));
 
 say("ready");
 await once(process.stdin.resume(), "end");

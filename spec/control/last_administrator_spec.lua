@@ -15,7 +15,7 @@ describe("on a node with one administrator,", function()
 
   it("neither HTTP nor pulse demotes or removes that user", function()
     for _, request in ipairs {
-      { "PUT", "/users/keeper", { role = "reader" } }, { "DELETE", "/users/keeper?yes=true" },
+      { "PUT", "/users/keeper", { role = "reader" } }, { "DELETE", "/users/keeper", { yes = true } },
     } do
       local status <const>, problem = site.admin:ask(table.unpack(request))
       assert.equal(409, status)

@@ -25,7 +25,11 @@ async function openUsers(credential = cluster.credential) {
   const dialog = page.getByRole("dialog").last();
   const click = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).last().click();
   const edit = (/** @type {string} */ name) =>
-    page.getByRole("table", { name: "Users" }).getByText(name, { exact: true }).first().click();
+    page
+      .getByRole("table", { name: "Users" })
+      .getByRole("row")
+      .filter({ hasText: new RegExp(`^${name}`) })
+      .click();
   return { page, allow, dialog, click, edit };
 }
 

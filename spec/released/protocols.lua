@@ -48,7 +48,7 @@ function M.write(cluster, name, phase)
 end
 
 local function as_temporary_user(cluster, name, use)
-  local user <const> = assert(cluster:ask(name, "user", "set", "fixture", "--role", "admin"))
+  local user <const> = assert(cluster:ask(name, "user", "set", "fixture", "--role", "operator"))
   local redis <close>, nats = connect(cluster, name, "fixture", user.credential:match ":(.*)")
   local _ <close> = nats
   local found <const> = use(redis, nats)

@@ -124,7 +124,7 @@ async function edit(row) {
       yes: `Remove ${user.name}`,
       isDanger: true,
       async act() {
-        await call("DELETE", `${resource}?if-version=${user.version}`);
+        await call("DELETE", resource, { "if-version": user.version });
         form.close();
       },
     });

@@ -102,7 +102,7 @@ return {
       spec/end_to_end/store_identity_spec.lua spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua]],
   },
   {
-    name = "redis", minutes = 3, about = "The Redis module, compared with Valkey; import and export",
+    name = "redis", minutes = 4, about = "The Redis module, compared with Valkey; import and export",
     covers = "modules/redis/ runtime/core/engine/",
     tests = [[
       spec/end_to_end/redis_spec.lua spec/end_to_end/redis_cluster_topology_spec.lua
@@ -111,6 +111,7 @@ return {
       spec/end_to_end/redis_passive_clients_spec.lua spec/end_to_end/redis_scripts_spec.lua
       spec/modules/redis_edits_spec.lua spec/modules/redis_hash_expiry_spec.lua spec/modules/redis_long_spec.lua
       spec/modules/redis_memory_spec.lua spec/modules/redis_strings_spec.lua spec/modules/redis_types_spec.lua
+      spec/pulse/export_spec.lua spec/pulse/import_topology_spec.lua
       spec/pulse/import_spec.lua spec/pulse/rdb_spec.lua spec/pulse/redis_transfer_spec.lua]],
   },
   {

@@ -12,14 +12,15 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "store/shard_image_items.h"
 
 /* Bytes charged to the work budget even for a tiny or skipped item. */
 #define ITEM_COST_BYTES_MIN 32
 
-/* A collection that the snapshot keeps a reference to until it has been written. */
-struct held_container {
-    struct held_container *next;
-    struct myco_table_item item; /* Its key is stored after this struct. */
+/* An item that the snapshot keeps until it has been written. It has a reference to a collection. */
+struct held_item {
+    struct held_item *next;
+    struct myco_table_item item; /* Its key and its plain value are stored after this struct. */
     uint64_t next_element;       /* The elements before this one are written. */
 };
 
@@ -30,7 +31,10 @@ struct myco_shard_image {
     uint64_t walk_cursor;     /* The table scan has written the items before this cursor. */
     uint64_t items_left;
     bool walk_done, has_item_kinds;
-    struct held_container *held_containers;
+    struct held_item *held_items;
+    /* An image that is read as items holds plain values too. Otherwise `held_size_max` is 0. */
+    size_t held_size, held_size_max;
+    struct held_item *current_item;
     /* Keys to omit: imported after it began, with old versions. */
     struct myco_table *imported_keys;
     struct myco_buf pending_bytes; /* The header, and items saved ahead of the table scan. */
@@ -67,38 +71,56 @@ static bool image_includes(const struct myco_shard_image *image, const struct my
            !(image->imported_keys && myco_table_find(image->imported_keys, item->key, &found));
 }
 
-/* Writes a plain item to `out`, or keeps a reference to a container to write it in parts later. */
+static size_t held_size_of(const struct myco_table_item *item)
+{
+    return sizeof(struct held_item) + item->key.size + item->value.size;
+}
+
+/* Writes a plain item to `out`, or keeps the item to write it later. */
 static void write_or_hold_item(
     struct myco_shard_image *image, const struct myco_table_item *item, struct myco_buf *out)
 {
-    if (item->container == NULL) {
+    if (item->container == NULL && image->held_size_max == 0) {
         myco__state_write_item(item, image->has_item_kinds, out);
         image->items_left--;
         return;
     }
-    struct held_container *held = myco_try_alloc(sizeof(*held) + item->key.size);
+    struct held_item *held = myco_try_alloc(held_size_of(item));
     if (held == NULL) {
         image->pending_bytes.failed = true;
         return;
     }
-    *held = (struct held_container){.next = image->held_containers, .item = *item};
-    held->item.key = myco_bytes(memcpy(held + 1, item->key.data, item->key.size), item->key.size);
-    myco__container_ref(item->container);
-    image->held_containers = held;
+    char *key = (char *)(held + 1), *value = key + item->key.size;
+    *held = (struct held_item){.next = image->held_items, .item = *item};
+    held->item.key = myco_bytes(memcpy(key, item->key.data, item->key.size), item->key.size);
+    if (item->value.size) memcpy(value, item->value.data, item->value.size);
+    held->item.value = myco_bytes(value, item->value.size);
+    held->item.usage_hint = NULL;
+    if (item->container != NULL) myco__container_ref(item->container);
+    image->held_items = held;
+    image->held_size += held_size_of(item);
 }
 
-static void release_first_held_container(struct myco_shard_image *image)
+/* Removes the first item of a list. */
+static void release_item(struct myco_shard_image *image, struct held_item **list)
 {
-    struct held_container *held = image->held_containers;
-    image->held_containers = held->next;
+    struct held_item *held = *list;
+    *list = held->next;
+    image->held_size -= held_size_of(&held->item);
     myco_shard_unref_container(image->shard, held->item.container);
     myco_free(held);
+}
+
+static void release_all_items(struct myco_shard_image *image)
+{
+    while (image->held_items != NULL) release_item(image, &image->held_items);
+    if (image->current_item != NULL) release_item(image, &image->current_item);
 }
 
 void myco_shard_image_free(struct myco_shard_image *image)
 {
     if (image == NULL) return;
-    while (image->held_containers != NULL) release_first_held_container(image);
+    release_all_items(image);
     myco_table_free(image->imported_keys);
     myco_list_remove(&image->link);
     myco_buf_free(&image->pending_bytes);
@@ -129,13 +151,13 @@ static bool write_item(const struct myco_table_item *item, void *data)
 
 static void write_container_part(struct snapshot_item_writer *writer)
 {
-    struct held_container *held = writer->image->held_containers;
+    struct held_item *held = writer->image->held_items;
     size_t size_before = writer->out->size;
     held->next_element = myco__state_write_part(&held->item, held->next_element, writer->out);
     writer->cost_bytes += writer->out->size - size_before;
     if (held->next_element < held->item.container->element_count) return;
     writer->image->items_left--;
-    release_first_held_container(writer->image);
+    release_item(writer->image, &writer->image->held_items);
 }
 
 int myco_image_read(
@@ -147,9 +169,8 @@ int myco_image_read(
     if (image->pending_bytes.failed || image->tail_records.failed) return MYCO_ENOMEM;
     myco_buf_bytes(out, image->pending_bytes.data, image->pending_bytes.size);
     myco_buf_free(&image->pending_bytes);
-    while (
-        (image->held_containers || !image->walk_done) && writer.cost_bytes < size && !out->failed) {
-        if (image->held_containers != NULL) {
+    while ((image->held_items || !image->walk_done) && writer.cost_bytes < size && !out->failed) {
+        if (image->held_items != NULL) {
             write_container_part(&writer);
             continue;
         }
@@ -160,13 +181,47 @@ int myco_image_read(
     if (out->failed || image->pending_bytes.failed) return MYCO_ENOMEM;
     /* Skip any remaining empty buckets: the call with the last byte must report completion. */
     if (image->items_left == 0) image->walk_done = true;
-    if (!image->walk_done || image->held_containers != NULL) return 0;
+    if (!image->walk_done || image->held_items != NULL) return 0;
     /* Items can be missing if ENOMEM interrupted a multi-key write before the snapshot began. */
     if (image->items_left != 0) return MYCO_ENOMEM;
     myco_buf_bytes(out, image->tail_records.data, image->tail_records.size);
     myco_buf_free(&image->tail_records);
     *complete = !out->failed;
     return out->failed ? MYCO_ENOMEM : 0;
+}
+
+struct myco_shard_image *myco_image_begin_items(struct myco_shard *shard, size_t held_size_max)
+{
+    if (shard->apply_progress.is_partly_applied) return NULL;
+    struct myco_shard_image *image = myco__shard_image_new(shard, false);
+    image->held_size_max = held_size_max;
+    return image;
+}
+
+int myco_image_current_item(struct myco_shard_image *image, const struct myco_table_item **item)
+{
+    struct snapshot_item_writer writer = {image, &image->pending_bytes, 0};
+    if (image->shard == NULL) return MYCO_ECANCELED;
+    if (image->pending_bytes.failed) return MYCO_ENOMEM;
+    if (image->current_item == NULL && image->held_items == NULL) {
+        if (image->walk_done) return MYCO_ENOTFOUND;
+        image->walk_cursor =
+            myco_table_scan_bucket(image->shard->table, image->walk_cursor, write_item, &writer);
+        image->walk_done = image->walk_cursor == 0;
+        return MYCO_EBUSY;
+    }
+    if (image->current_item == NULL) {
+        image->current_item = image->held_items;
+        image->held_items = image->current_item->next;
+        image->current_item->next = NULL;
+    }
+    *item = &image->current_item->item;
+    return 0;
+}
+
+void myco_image_drop_item(struct myco_shard_image *image)
+{
+    release_item(image, &image->current_item);
 }
 
 void myco__snapshots_preserve_key(struct myco_shard *shard, struct myco_slice key)
@@ -178,7 +233,10 @@ void myco__snapshots_preserve_key(struct myco_shard *shard, struct myco_slice ke
         struct myco_shard_image *image = MYCO_CONTAINER(link, struct myco_shard_image, link);
         if (image->walk_done || walk_position < image->walk_cursor || !image_includes(image, &item))
             continue;
-        write_or_hold_item(image, &item, &image->pending_bytes);
+        if (image->held_size_max && image->held_size > image->held_size_max)
+            image->pending_bytes.failed = true;
+        else
+            write_or_hold_item(image, &item, &image->pending_bytes);
     }
 }
 
@@ -198,7 +256,7 @@ void myco__snapshots_cancel(struct myco_shard *shard)
     struct myco_list *link;
     while ((link = myco_list_pop(&shard->images)) != NULL) {
         struct myco_shard_image *image = MYCO_CONTAINER(link, struct myco_shard_image, link);
-        while (image->held_containers != NULL) release_first_held_container(image);
+        release_all_items(image);
         myco_table_free(image->imported_keys);
         image->imported_keys = NULL;
         image->shard = NULL;

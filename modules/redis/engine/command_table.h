@@ -103,7 +103,8 @@ enum redis_command_flag {
     X(unlink, -2, REDIS_WRITE | REDIS_FAST, 1, -1, 1, generic, "Deletes keys")                     \
     /* clear CURSOR: deletes some keys, and returns the next cursor */                             \
     X(clear, 2, REDIS_WRITE | REDIS_HIDDEN, 0, 0, 0, server, "")                                   \
-    /* For pulse export and pulse import: see dump.c and restore.c. */                             \
+    /* For pulse export and pulse import: see snapshot.c, dump.c and restore.c. */                 \
+    X(snapshot, -3, REDIS_READ | REDIS_HIDDEN, 0, 0, 0, server, "")                                \
     X(dumprecord, 2, REDIS_READ | REDIS_HIDDEN, 1, 1, 1, generic, "")                              \
     X(restorepart, 6, REDIS_WRITE | REDIS_DENYOOM | REDIS_HIDDEN, 1, 1, 1, generic, "")            \
     /* versions KEY …: returns each key's version, or 0 if it is absent */                       \

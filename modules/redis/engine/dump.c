@@ -6,12 +6,15 @@
 #include "redis/engine/string_value.h"
 #include "redis/formats/rdb.h"
 
-#define YIELD_STEP_BYTES (64u * 1024) /* bytes between two chances to yield */
-#define ELEMENT_COST     10
+#define YIELD_STEP_BYTES          (64u * 1024) /* bytes between two chances to yield */
+#define ELEMENT_COST              10
+#define REDIS_FIELD_EXPIRY_MS_MAX ((UINT64_C(1) << 48) - 1)
 
 struct dump_state {
     struct redis_run *run;
     struct redis_entry entry;
+    struct rdb_target target;
+    const char *problem; /* why the target cannot hold the key, or NULL */
     enum rdb_type_or_opcode code;
     struct myco_buf out;
     uint64_t index, end;  /* the range of elements that remain to be written */
@@ -32,6 +35,11 @@ uint64_t redis_dump_payload_crc(struct redis_run *run, struct myco_slice bytes)
     return crc;
 }
 
+static bool can_write(const struct dump_state *dump, enum rdb_type_or_opcode code)
+{
+    return rdb_min_version(code) <= dump->target.version;
+}
+
 static void write_stream_entry(struct dump_state *dump, const struct myco__element *entry)
 {
     struct myco_reader key = myco_reader(entry->key.data, entry->key.size);
@@ -49,11 +57,21 @@ static void write_stream_entry(struct dump_state *dump, const struct myco__eleme
     rdb_entries_add(&dump->entry_writer, id, myco_buf_as_slice(&dump->fields));
 }
 
+/* Redis stores a field's expiry time relative to the earliest one, with 0 for none. */
+static void write_field_expiry_delta(struct dump_state *dump, struct myco_slice field)
+{
+    const struct myco_container *hash = dump->entry.container;
+    uint64_t expires_ms = myco_hash_field_expiry(hash, field);
+    if (expires_ms > REDIS_FIELD_EXPIRY_MS_MAX) dump->problem = "FARTTL";
+    rdb_write_length(&dump->out, expires_ms ? expires_ms - myco_hash_next_expiry(hash) + 1 : 0);
+}
+
 static bool write_element(const struct myco__element *element, void *data)
 {
     struct dump_state *dump = data;
     struct myco_buf *out = &dump->out;
     enum myco_type type = dump->entry.container->type;
+    if (dump->code == RDB_HASH_TTL) write_field_expiry_delta(dump, element->key);
     if (type == MYCO_TYPE_STREAM)
         write_stream_entry(dump, element);
     else
@@ -111,10 +129,10 @@ static void write_consumer(struct dump_state *dump, uint64_t index)
 {
     struct stream *stream = &dump->stream;
     struct stream_consumer consumer = stream_consumer_at(stream, index);
-    dump->code = RDB_STREAM_ACTIVITY;
+    if (can_write(dump, RDB_STREAM_ACTIVITY)) dump->code = RDB_STREAM_ACTIVITY;
     rdb_write_string(&dump->out, consumer.name);
     myco_buf_u64(&dump->out, (uint64_t)consumer.seen_ms);
-    myco_buf_u64(&dump->out, (uint64_t)consumer.active_ms);
+    if (dump->code == RDB_STREAM_ACTIVITY) myco_buf_u64(&dump->out, (uint64_t)consumer.active_ms);
     write_counted(dump, stream_all_pending(stream, consumer.group, &consumer.name), write_owned_id);
 }
 
@@ -124,7 +142,7 @@ static void write_group(struct dump_state *dump, uint64_t index)
     struct stream_group group = stream_group_at(stream, index);
     rdb_write_string(&dump->out, group.name);
     rdb_write_id(&dump->out, to_rdb_id(group.last_id));
-    rdb_write_length(&dump->out, (uint64_t)group.entries_read);
+    if (dump->code != RDB_STREAM) rdb_write_length(&dump->out, (uint64_t)group.entries_read);
     write_counted(dump, stream_all_pending(stream, group.name, NULL), write_pending_entry);
     write_counted(dump, stream_consumers_span(stream, group.name), write_consumer);
 }
@@ -132,22 +150,24 @@ static void write_group(struct dump_state *dump, uint64_t index)
 static void write_stream(struct dump_state *dump)
 {
     struct stream *stream = &dump->stream;
-    rdb_entries_begin(&dump->entry_writer, &dump->out);
+    rdb_entries_begin(&dump->entry_writer, &dump->out, dump->target);
     write_elements(dump, stream->length);
     rdb_entries_end(&dump->entry_writer);
     myco_buf_free(&dump->fields);
     rdb_write_length(&dump->out, stream->length);
     rdb_write_id(&dump->out, to_rdb_id(stream->last_id));
-    rdb_write_id(&dump->out, to_rdb_id(stream_first_id(stream)));
-    rdb_write_id(&dump->out, to_rdb_id(stream->max_deleted));
-    rdb_write_length(&dump->out, stream->added);
+    if (dump->code != RDB_STREAM) {
+        rdb_write_id(&dump->out, to_rdb_id(stream_first_id(stream)));
+        rdb_write_id(&dump->out, to_rdb_id(stream->max_deleted));
+        rdb_write_length(&dump->out, stream->added);
+    }
     write_counted(dump, stream_groups_span(stream), write_group);
 }
 
 /* Returns false if the key is missing (after a null reply), or if execution must stop. */
 static bool look_up_key_to_dump(struct redis_call *call, struct dump_state *dump)
 {
-    *dump = (struct dump_state){.run = call->run};
+    *dump = (struct dump_state){.run = call->run, .target = RDB_TARGET_NEWEST};
     if (redis_lookup(call->run, call->arguments[1], &dump->entry))
         return redis_string_flatten(call->run, &dump->entry) &&
                redis_hide_expired_fields(call->run, &dump->entry.container);
@@ -156,7 +176,8 @@ static bool look_up_key_to_dump(struct redis_call *call, struct dump_state *dump
 }
 
 /* Writes an RDB type byte and the value. The byte is set last, as encoding may change the type. */
-static void write_typed_value(struct redis_call *call, struct dump_state *dump, bool with_key)
+static void write_typed_value(
+    struct redis_call *call, struct dump_state *dump, const struct myco_slice *key)
 {
     static const enum rdb_type_or_opcode codes[] = {[MYCO_TYPE_HASH] = RDB_HASH,
         [MYCO_TYPE_LIST] = RDB_LIST,
@@ -166,13 +187,18 @@ static void write_typed_value(struct redis_call *call, struct dump_state *dump, 
     const struct myco_container *container = dump->entry.container;
     size_t code_offset = dump->out.size;
     dump->code = container ? codes[container->type] : RDB_STRING;
-    if (myco_hash_has_expiry(container)) dump->code = RDB_HASH_TTL_VALKEY;
+    if (!can_write(dump, dump->code)) dump->code = RDB_STREAM;
+    if (myco_hash_has_expiry(container))
+        dump->code = can_write(dump, RDB_HASH_TTL_VALKEY) ? RDB_HASH_TTL_VALKEY : RDB_HASH_TTL;
+    if (!can_write(dump, dump->code)) dump->problem = "FIELDTTL";
     myco_buf_u8(&dump->out, 0);
-    if (with_key) rdb_write_string(&dump->out, call->arguments[1]);
+    if (key) rdb_write_string(&dump->out, *key);
+    if (dump->code == RDB_HASH_TTL) myco_buf_u64(&dump->out, myco_hash_next_expiry(container));
     if (!container) {
         rdb_write_string(&dump->out, dump->entry.value);
     } else if (container->type == MYCO_TYPE_STREAM) {
-        if (stream_open(call, call->arguments[1], &dump->stream)) write_stream(dump);
+        stream_open_read_only(call, container, &dump->stream);
+        write_stream(dump);
         stream_close(&dump->stream);
     } else {
         rdb_write_length(&dump->out, container->element_count);
@@ -193,23 +219,54 @@ void redis_do_dump(struct redis_call *call)
 {
     struct dump_state dump;
     if (!look_up_key_to_dump(call, &dump)) return;
-    write_typed_value(call, &dump, false);
+    write_typed_value(call, &dump, NULL);
     myco_buf_u16(&dump.out, (uint16_t)rdb_min_version(dump.code));
     myco_buf_u64(&dump.out, redis_dump_payload_crc(call->run, myco_buf_as_slice(&dump.out)));
     reply_and_close(call, &dump);
 }
 
-/* dumprecord KEY: replies with the RDB version that the key needs (1 byte), and its RDB record. */
+static void write_record(struct redis_call *call, struct dump_state *dump, struct myco_slice key)
+{
+    if (dump->entry.expires_ms) {
+        myco_buf_u8(&dump->out, RDB_OP_EXPIRY_MS);
+        myco_buf_u64(&dump->out, dump->entry.expires_ms);
+    }
+    write_typed_value(call, dump, &key);
+}
+
+unsigned redis_dump_item(
+    struct redis_call *call, const struct myco_table_item *item, struct rdb_target target)
+{
+    struct redis_run *run = call->run;
+    struct myco_buf plain = {0};
+    struct dump_state dump = {.run = run,
+        .target = target,
+        .entry = {item->value, item->container, .expires_ms = item->expires_ms}};
+    if (!item->container && run->septum->options.is_compressed)
+        run->status =
+            redis_core.decompress(&run->septum->options, item->value, &plain, &dump.entry.value);
+    if (redis_charge(run, ELEMENT_COST) && redis_string_flatten(run, &dump.entry) &&
+        redis_hide_expired_fields(run, &dump.entry.container)) {
+        write_record(call, &dump, item->key);
+        redis_metered_append(run, call->out, &dump.out);
+    }
+    myco_buf_free(&plain);
+    myco_buf_free(&dump.out);
+    if (!dump.problem || run->status) return rdb_min_version(dump.code);
+    myco_buf_clear(call->out);
+    myco_buf_printf(call->out, "-%s ", dump.problem);
+    myco_buf_bytes(call->out, item->key.data, item->key.size);
+    return 0;
+}
+
+/* dumprecord KEY: replies with the RDB version that the key needs (1 byte), and its RDB record.
+ * Only nodes of earlier releases send it. */
 void redis_do_dumprecord(struct redis_call *call)
 {
     struct dump_state dump;
     if (!look_up_key_to_dump(call, &dump)) return;
     myco_buf_u8(&dump.out, 0);
-    if (dump.entry.expires_ms) {
-        myco_buf_u8(&dump.out, RDB_OP_EXPIRY_MS);
-        myco_buf_u64(&dump.out, dump.entry.expires_ms);
-    }
-    write_typed_value(call, &dump, true);
+    write_record(call, &dump, call->arguments[1]);
     if (!dump.out.failed) dump.out.data[0] = (uint8_t)rdb_min_version(dump.code);
     reply_and_close(call, &dump);
 }

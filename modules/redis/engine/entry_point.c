@@ -4,6 +4,7 @@
 #include "redis/engine/large_reply_store.h"
 #include "redis/engine/long_run.h"
 #include "redis/engine/script_cache.h"
+#include "redis/engine/snapshot.h"
 #include "redis/engine/subscriber_counts.h"
 
 #pragma GCC diagnostic ignored "-Wattributes" /* Windows has no symbol visibility. */
@@ -32,6 +33,7 @@ static void on_shard_gone(void *data, const struct core_shard *shard)
 {
     struct redis_instance *instance = data;
     redis_long_run_cancel(instance, shard->replica);
+    redis_snapshots_drop(instance, shard->replica);
     myco_free(myco_map_del(&instance->primary_epochs, shard->septum));
 }
 
@@ -40,6 +42,7 @@ static void stop_instance(void *data)
     struct redis_instance *instance = data;
     instance->is_closing = true;
     redis_long_run_cancel(instance, NULL);
+    redis_snapshots_drop(instance, NULL);
     redis_waiters_close(instance);
     myco_defer_cancel(&instance->deferred_dispatch);
     myco_defer_cancel(&instance->on_loop_iteration_end);
@@ -52,6 +55,7 @@ static void free_instance(void *data)
     redis_script_cache_free(instance);
     redis_large_replies_expire(instance, true);
     myco_map_free(&instance->large_replies);
+    myco_map_free(&instance->snapshots);
     myco_free(instance);
 }
 

@@ -65,6 +65,7 @@ struct redis_instance {
     struct myco_list long_runs;    /* requests that span loop iterations (long_run.c) */
     struct myco_map large_replies; /* large_reply_store.c: by ID, the oldest first */
     size_t large_replies_size;
+    struct myco_map snapshots;            /* snapshot.c: by ID */
     struct redis_blocked_clients waiters; /* blocked_clients.c */
 
     /* script_cache.c */

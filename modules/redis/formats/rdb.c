@@ -34,6 +34,7 @@ bool rdb_version_supported(unsigned version)
 unsigned rdb_min_version(enum rdb_type_or_opcode code)
 {
     if (code == RDB_HASH_TTL_VALKEY) return RDB_VERSION_VALKEY;
+    if (code == RDB_HASH_TTL) return 12;
     if (code == RDB_STREAM_ACTIVITY) return 11;
     return code == RDB_STREAM_COUNTERS || code == RDB_OP_LIBRARY ? 10 : 9;
 }

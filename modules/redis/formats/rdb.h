@@ -40,6 +40,7 @@ enum rdb_type_or_opcode {
     RDB_HASH_TTL_LISTPACK = 25,
     RDB_STREAM_PRODUCERS = 26,
     RDB_STREAM_RELEASED = 27,
+    RDB_ARRAY = 28,
     RDB_OP_SLOT_SIZES = 244,
     RDB_OP_LIBRARY = 245,
     RDB_OP_MODULE_DATA = 247,
@@ -127,6 +128,13 @@ const char *rdb_reader_error(const struct rdb_reader *reader);
 
 /* ── Writing ── */
 
+/* What the server that will load the data understands. */
+struct rdb_target {
+    unsigned version;     /* the newest RDB version that it loads */
+    bool pads_cell_sizes; /* See rdb_listpack_string(). */
+};
+#define RDB_TARGET_NEWEST ((struct rdb_target){.version = RDB_VERSION_VALKEY})
+
 /* Returns the oldest RDB version that supports `code`, but at least that of Redis 5. */
 unsigned rdb_min_version(enum rdb_type_or_opcode code);
 void rdb_write_header(struct myco_buf *out, unsigned version);
@@ -139,6 +147,7 @@ void rdb_write_raw_stream_id(struct myco_buf *out, struct rdb_id id); /* as 16 b
 /* Writes the entries of a Redis stream, which RDB groups into listpacks ("nodes"). */
 struct rdb_entry_writer {
     struct myco_buf *out;
+    bool pads_cell_sizes;
     size_t node_count_offset;
     uint32_t listpack_count;
     /* The listpack that is being filled. */
@@ -147,7 +156,8 @@ struct rdb_entry_writer {
     struct rdb_id first_id;
     size_t entry_count, cell_count;
 };
-void rdb_entries_begin(struct rdb_entry_writer *writer, struct myco_buf *out);
+void rdb_entries_begin(
+    struct rdb_entry_writer *writer, struct myco_buf *out, struct rdb_target target);
 /* `fields` is encoded like the value of RDB_ITEM_ENTRY. IDs must increase. */
 void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct myco_slice fields);
 void rdb_entries_end(struct rdb_entry_writer *writer);

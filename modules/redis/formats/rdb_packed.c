@@ -149,13 +149,12 @@ void rdb_listpack_begin(struct myco_buf *out)
     myco_buf_bytes(out, (uint8_t[RDB_LISTPACK_HEADER_SIZE]){0}, RDB_LISTPACK_HEADER_SIZE);
 }
 
-/* Ends a listpack cell with its size, in the fewest bytes. For the sizes 2^14 - 1 and 2^21 - 1,
- * Redis 7 expects an extra leading zero, but Redis 8.8 and Valkey 9.1 reject one. */
-static void append_listpack_entry_size(struct myco_buf *out, size_t start)
+/* Ends a listpack cell with its size. */
+static void append_listpack_entry_size(struct myco_buf *out, size_t start, bool is_padded)
 {
     uint64_t cell_size = out->size - start;
     int shift = 0;
-    while (cell_size >> (shift + 7)) shift += 7;
+    while ((cell_size + (is_padded && cell_size > 127)) >> (shift + 7)) shift += 7;
     myco_buf_u8(out, (uint8_t)(cell_size >> shift));
     while ((shift -= 7) >= 0) myco_buf_u8(out, (uint8_t)(cell_size >> shift | 0x80));
 }
@@ -172,10 +171,10 @@ void rdb_listpack_integer(struct myco_buf *out, int64_t integer)
         myco_buf_u8(out, 0xf4);
         myco_buf_u64(out, (uint64_t)integer);
     }
-    append_listpack_entry_size(out, cell_offset);
+    append_listpack_entry_size(out, cell_offset, false);
 }
 
-void rdb_listpack_string(struct myco_buf *out, struct myco_slice string)
+void rdb_listpack_string(struct myco_buf *out, struct myco_slice string, bool is_padded)
 {
     size_t cell_offset = out->size;
     if (string.size < 64) {
@@ -188,7 +187,7 @@ void rdb_listpack_string(struct myco_buf *out, struct myco_slice string)
         myco_buf_u32(out, (uint32_t)string.size);
     }
     myco_buf_bytes(out, string.data, string.size);
-    append_listpack_entry_size(out, cell_offset);
+    append_listpack_entry_size(out, cell_offset, is_padded);
 }
 
 void rdb_listpack_end(struct myco_buf *out, size_t cell_count)

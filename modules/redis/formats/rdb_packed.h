@@ -32,7 +32,9 @@ uint64_t rdb_pack_next_integer(
 /* The functions below write a listpack, which occupies the whole buffer. */
 void rdb_listpack_begin(struct myco_buf *out);
 void rdb_listpack_integer(struct myco_buf *out, int64_t integer);
-void rdb_listpack_string(struct myco_buf *out, struct myco_slice string);
+/* A cell ends with its size. For the sizes 2^14 - 1 and 2^21 - 1, older servers expect an extra
+ * leading zero (`is_padded`), which newer ones reject. */
+void rdb_listpack_string(struct myco_buf *out, struct myco_slice string, bool is_padded);
 void rdb_listpack_end(struct myco_buf *out, size_t cell_count);
 
 /* Decodes a little-endian signed integer of up to 8 bytes. */

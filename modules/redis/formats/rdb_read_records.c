@@ -9,6 +9,7 @@
 
 enum { NODE_PLAIN = 1, NODE_PACKED };
 enum { MODULE_END, MODULE_SIGNED, MODULE_UNSIGNED, MODULE_FLOAT, MODULE_DOUBLE, MODULE_STRING };
+enum { ARRAY_STRING, ARRAY_INTEGER, ARRAY_DOUBLE, ARRAY_SHORT_STRING };
 
 static rdb_step read_next_record, step_element, step_packed_node;
 
@@ -153,6 +154,31 @@ static void report_unsupported_module(struct rdb_reader *reader, struct rdb_item
     reader->position.step = step_module_field;
 }
 
+/* ── Arrays ── They are skipped too. Each element has an index, a tag and a value. */
+
+static void step_array_element(struct rdb_reader *reader, struct rdb_item *item)
+{
+    (void)item;
+    if (!rdb_next_loop_iteration(reader, 0, read_next_record)) return;
+    rdb_take_length(reader);
+    switch (rdb_take_length(reader)) {
+    case ARRAY_STRING:
+    case ARRAY_SHORT_STRING: rdb_take_string(reader, &reader->value); break;
+    case ARRAY_INTEGER:
+    case ARRAY_DOUBLE: rdb_take(reader, 8); break;
+    default: rdb_require(reader, false, "an element of an array is invalid");
+    }
+}
+
+static void report_unsupported_array(struct rdb_reader *reader, struct rdb_item *item)
+{
+    reader->position.expires_ms = 0;
+    rdb_begin_loop(reader, 0, step_array_element);
+    if (rdb_take_length(reader)) rdb_take_length(reader); /* the position for ARINSERT */
+    item->kind = RDB_ITEM_UNSUPPORTED;
+    item->value = myco_str("the type array is not supported");
+}
+
 static bool is_known_type(const struct rdb_reader *reader)
 {
     enum rdb_type_or_opcode code = reader->code;
@@ -163,14 +189,15 @@ static bool is_known_type(const struct rdb_reader *reader)
 
 static void begin_key(struct rdb_reader *reader, struct rdb_item *item)
 {
-    if (reader->code != RDB_MODULE && !is_known_type(reader)) {
+    bool is_array = reader->code == RDB_ARRAY && reader->version != RDB_VERSION_VALKEY;
+    if (reader->code != RDB_MODULE && !is_array && !is_known_type(reader)) {
         rdb_fail(reader, MYCO_ENOTSUP, "type %u of RDB version %u is not supported", reader->code,
             reader->version);
         return;
     }
     if (reader->is_file) item->name = rdb_take_string_copy(reader, &reader->key);
-    if (reader->code == RDB_MODULE) {
-        report_unsupported_module(reader, item);
+    if (reader->code == RDB_MODULE || is_array) {
+        (is_array ? report_unsupported_array : report_unsupported_module)(reader, item);
         return;
     }
     const struct encoding *encoding = &encodings[reader->code];

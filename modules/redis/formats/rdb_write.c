@@ -64,7 +64,7 @@ static void add_integer(struct rdb_entry_writer *writer, uint64_t integer)
 
 static void add_string(struct rdb_entry_writer *writer, struct myco_slice string)
 {
-    rdb_listpack_string(&writer->node, string);
+    rdb_listpack_string(&writer->node, string, writer->pads_cell_sizes);
     writer->cell_count++;
 }
 
@@ -126,9 +126,11 @@ static void finish_stream_listpack(struct rdb_entry_writer *writer)
     writer->entry_count = 0;
 }
 
-void rdb_entries_begin(struct rdb_entry_writer *writer, struct myco_buf *out)
+void rdb_entries_begin(
+    struct rdb_entry_writer *writer, struct myco_buf *out, struct rdb_target target)
 {
-    *writer = (struct rdb_entry_writer){.out = out, .node_count_offset = out->size + 1};
+    *writer = (struct rdb_entry_writer){
+        .out = out, .pads_cell_sizes = target.pads_cell_sizes, .node_count_offset = out->size + 1};
     rdb_write_length(out, UINT32_MAX); /* a tag and four bytes, which rdb_entries_end() fills in */
 }
 

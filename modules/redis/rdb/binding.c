@@ -1,6 +1,7 @@
 /* The native Lua module `rdb`, which parses RDB files. It splits each value into parts of about 128
  * KiB, which Lua passes to the command `restorepart` as opaque bytes. */
 #include "base/clamp_size.h"
+#include "redis/engine/slots.h"
 #include "redis/formats/rdb.h"
 
 #include <lauxlib.h>
@@ -158,6 +159,13 @@ static int continue_crc(lua_State *L)
     return 1;
 }
 
+/* slot(key): returns the key's hash slot in Redis Cluster. */
+static int push_slot(lua_State *L)
+{
+    lua_pushinteger(L, redis_slot_of(check_slice(L, 1)));
+    return 1;
+}
+
 /* Encodes a record: ("header", version), ("database", number), ("library", code) or ("end"). */
 static int encode_record(lua_State *L)
 {
@@ -185,7 +193,7 @@ MYCO_API int luaopen_rdb(lua_State *L);
 int luaopen_rdb(lua_State *L)
 {
     static const luaL_Reg functions[] = {{"reader", new_reader}, {"read", read_events},
-        {"crc", continue_crc}, {"encode", encode_record}, {NULL, NULL}};
+        {"crc", continue_crc}, {"encode", encode_record}, {"slot", push_slot}, {NULL, NULL}};
     luaL_newlib(L, functions);
     return 1;
 }

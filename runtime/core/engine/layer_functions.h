@@ -8,6 +8,7 @@
 #include "env/env.h"
 #include "store/container_internal.h"
 #include "store/item_memory.h"
+#include "store/shard_image_items.h"
 #include "store/shard_time.h"
 #include "stream/pubsub/queue_names.h"
 
@@ -31,6 +32,8 @@
     X(myco_shard_freeze_until_applied) X(myco_shard_find_latest) X(myco_shard_set_locked)                     \
     X(myco_shard_is_locked) X(myco_shard_last_offset) X(myco_shard_is_serving) X(myco_shard_table)            \
     X(myco_shard_unfreeze_clock)                                                                        \
+    X(myco_image_begin_items) X(myco_image_current_item) X(myco_image_drop_item)                   \
+    X(myco_shard_image_free) X(myco_table_bytes)                                                   \
     X(myco_item_memory) X(myco_table_count) X(myco_table_each) X(myco_table_prefetch)                 \
     X(myco_table_find) X(myco_table_tracks_usage) X(myco_table_idle_seconds) X(myco_table_walk_position)                 \
     X(myco_table_sample) X(myco_table_access_frequency) X(myco_table_scan_bucket)                                    \

@@ -1,17 +1,38 @@
--- The node's side of `pulse export`. It sends one septum's keys as RDB records, in messages { bytes }, and waits for a
--- one-byte acknowledgement of each. An RDB file must not repeat a key, and SCAN guarantees that.
+-- The node's side of `pulse export`. It takes snapshots of several septa at one point in time (engine/snapshot.c),
+-- sends their keys as RDB records in messages { bytes }, and waits for a one-byte acknowledgement of each. It reads the
+-- septa in turn, because a snapshot that is not being read accumulates old values. After ECONFLICT, pulse starts again.
 
 local byte_reader <const> = require "mycorrizal.util.byte_reader"
 local core <const> = require "mycorrizal.core"
+local export_target <const> = require "mycorrizal.redis.export_target"
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local import <const> = require "mycorrizal.admin.import"
+local native <const> = require "mycorrizal.modules.native"
 local redis <const> = require "mycorrizal.io.redis"
 local task <const> = require "mycorrizal.task"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local KEYS_PER_PAGE <const> = 1000
 local TIMEOUT_MS <const> = 120000 -- how long to wait for a shard to have a primary
+local KEY_BYTES_SHOWN_MAX <const> = 200
+
+-- The message and the code for each error of the command SNAPSHOT. The message may show the rest of the error.
+local ERRORS <const> = {
+  LOST = { "its primary changed, was too slow, or discarded the snapshot", "ECONFLICT" },
+  OOM = {
+    "clients overwrite keys faster than the export reads them. Run pulse on the node's machine, or at a time with "
+      .. "fewer writes", "ENOMEM",
+  },
+  FIELDTTL = {
+    "the hash '%s' has fields with TTLs, which the target cannot hold. Remove them with HPERSIST, or export for "
+      .. "redis-7.4, valkey-9.0 or later", "ENOTSUP",
+  },
+  FARTTL = {
+    "a field of the hash '%s' expires after the year 10889, which Redis cannot hold. Change it with HPEXPIRE or "
+      .. "HPERSIST, or export for valkey-9.0 or later", "ENOTSUP",
+  },
+}
 
 local function find_keyspaces(node)
   local keyspaces <const>, ids <const> = { databases = {}, cluster = {} }, {}
@@ -19,9 +40,10 @@ local function find_keyspaces(node)
   for _, septum in ipairs(fatal_error.check(node:inspect "septum_names")) do
     ids[septum.name] = septum.id
     if septum.name:find "^redis%-slots%-" then
-      table.insert(keyspaces.cluster, { septum = septum.name, database = 0 })
+      table.insert(keyspaces.cluster, { septum = septum.name, database = 0, id = septum.id })
     end
   end
+  table.sort(keyspaces.cluster, function(a, b) return a.septum < b.septum end)
   for i, name in ipairs(fatal_error.check(import.list_database_septa(node)).septa) do
     if ids[name] then table.insert(keyspaces.databases, { septum = name, database = i - 1, id = ids[name] }) end
   end
@@ -43,97 +65,137 @@ local function send_bytes(self, bytes)
   end
 end
 
--- Parses the start of a reply to the internal command DUMPRECORD. Returns the position and size of the RDB record.
-local function parse_rdb_record_header(self, replies, position)
-  local record_size <const>, start <const> = replies:match("^%$(%d+)\r\n()", position)
-  if not record_size then fatal_error.raise(replies:match("^.([^\r]*)", position), "EINVAL") end
-  self.keys, self.version = self.keys + 1, math.max(self.version, replies:byte(start))
-  return start + 1, tonumber(record_size) - 1
+local function raise_for(snapshot, message, code)
+  fatal_error.raise(("septum %s: %s"):format(snapshot.septum, message), code)
 end
 
-local function send_records(self, replies)
-  local records <const>, position = {}, 1
-  while position <= #replies do
-    local after_deleted_key <const> = replies:match("^%$%-1\r\n()", position)
-    if after_deleted_key then
-      position = after_deleted_key
-    else
-      local record_start <const>, size <const> = parse_rdb_record_header(self, replies, position)
-      records[#records + 1], position = replies:sub(record_start, record_start + size - 1), record_start + size + 2
-    end
+local function check_reply(snapshot, reply, message, code)
+  if not reply then raise_for(snapshot, message, code) end
+  local cause <const>, rest <const> = reply:match "^%-(%u+) ?(.*)"
+  if not cause then return reply end
+  local known <const> = ERRORS[cause]
+  if known then
+    raise_for(snapshot, known[1]:format(text.printable(rest:sub(1, KEY_BYTES_SHOWN_MAX), true)), known[2])
   end
-  send_bytes(self, table.concat(records))
+  raise_for(snapshot, rest:find "^unknown command" and "its primary runs an earlier release, which cannot take a "
+    .. "snapshot. Finish the upgrade first" or rest:match "^[^\r]*", "ENOTSUP")
 end
 
-local function send_large_record(self, id)
-  local offset, remaining = 0, 0
-  repeat
-    local request <const>, start = ("<i8i8"):pack(id, offset), 1
-    local record_chunk <const>, more, code = task.await(core.redis_read_large, self.handle, request, true, TIMEOUT_MS)
-    if code == "ENOTFOUND" then
-      fatal_error.raise("the primary failed, or discarded a large key, while the key was being read; "
-        .. "run the export again")
-    end
-    fatal_error.check(record_chunk, more, code)
-    if offset == 0 then start, remaining = parse_rdb_record_header(self, record_chunk, 1) end
-    local bytes <const> = record_chunk:sub(start, start + remaining - 1)
-    offset, remaining = offset + #record_chunk, remaining - #bytes
+local function request_step(snapshot, ...)
+  local request <const> = redis.encode { { "SNAPSHOT", snapshot.snapshot_id, ... } }
+  return task.await(core.redis_read_large, snapshot.handle, request, false, TIMEOUT_MS)
+end
+
+-- Returns the part of a large reply at `offset`, and whether more follows.
+local function fetch_part(snapshot, reply_id, offset)
+  local request <const> = ("<i8i8"):pack(reply_id, offset)
+  local bytes <const>, more, code = task.await(core.redis_read_large, snapshot.handle, request, true, TIMEOUT_MS)
+  if code == "ENOTFOUND" then raise_for(snapshot, table.unpack(ERRORS.LOST)) end
+  if not bytes then raise_for(snapshot, more, code) end
+  return bytes, more ~= 0
+end
+
+-- Sends the next keys of a snapshot. Returns whether they were its last.
+local function send_page(self, snapshot)
+  local bytes, has_more = check_reply(snapshot,
+    request_step(snapshot, "read", snapshot.keys, self.target.version, self.target.is_padded and 1 or 0)), false
+  local large_reply_id <const> = tonumber(bytes:match "^@(%d+)")
+  if large_reply_id then bytes, has_more = fetch_part(snapshot, large_reply_id, 0) end
+  local is_last <const>, version <const>, key_count <const>, records_start <const> = ("<xBBI4"):unpack(bytes)
+  snapshot.keys, self.version = snapshot.keys + key_count, math.max(self.version, version)
+  if key_count > 0 then send_bytes(self, snapshot.select_record .. bytes:sub(records_start)) end
+  local offset = #bytes
+  while has_more do
+    bytes, has_more = fetch_part(snapshot, large_reply_id, offset)
+    offset = offset + #bytes
     send_bytes(self, bytes)
-  until more == 0
+  end
+  return is_last == 1
 end
 
-local function send_keys(self, keys)
-  local commands <const> = {}
-  for i, key in ipairs(keys) do commands[i] = { "DUMPRECORD", key } end
-  local unsent = redis.encode(commands)
-  while unsent ~= "" do
-    local replies <const>, consumed, code = task.await(core.redis_read_large, self.handle, unsent, false, TIMEOUT_MS)
-    local large_record_id <const> = fatal_error.check(replies, consumed, code):match "^@(%d+)"
-    if large_record_id then send_large_record(self, tonumber(large_record_id)) else send_records(self, replies) end
-    unsent = unsent:sub(consumed + 1)
+local function open_snapshot(self, entry)
+  local node <const> = self.context.node
+  fatal_error.check(node.access:may(self.context.who, "mycel", "read", entry.septum))
+  return {
+    septum = entry.septum, id = entry.id, keys = 0, snapshot_id = math.random(1, math.maxinteger),
+    handle = fatal_error.check(node.mycel:septum(entry.septum)).handle,
+    select_record = entry.database and fatal_error.check(native.load "rdb").encode("database", entry.database) or "",
+  }
+end
+
+-- Fails unless the snapshots are of the septa that hold the databases now. A later swap does not affect them.
+local function check_septa_unchanged(self, snapshots)
+  for i, entry in ipairs(self.list_septa()) do
+    local snapshot <const> = snapshots[i]
+    if not snapshot or snapshot.septum ~= entry.septum or snapshot.id ~= entry.id
+      or core.redis_swapped(snapshot.handle) then
+      raise_for(entry, "it was swapped (SWAPDB), replaced or created when the export began", "ECONFLICT")
+    end
   end
 end
 
--- Fails if the septum was swapped or replaced since list_keyspaces(). A later swap does not affect the open handle.
-local function check_septum_not_swapped(self, name, id)
-  for _, septum in ipairs(fatal_error.check(self.context.node:inspect "septum_names")) do
-    if septum.name == name and septum.id == id and not core.redis_swapped(self.handle) then return end
+local function send_snapshots(self)
+  local snapshots <const>, databases <const> = {}, {}
+  for i, entry in ipairs(self.list_septa()) do snapshots[i], databases[i] = open_snapshot(self, entry), entry end
+  local unfinished <const> = table.move(snapshots, 1, #snapshots, 1, {})
+  local _ <close> = setmetatable({}, {
+    __close = function()
+      for _, snapshot in ipairs(snapshots) do task.start(request_step, snapshot, "end") end
+    end,
+  })
+  for _, step in ipairs { "pause", "start" } do
+    for _, snapshot in ipairs(snapshots) do check_reply(snapshot, request_step(snapshot, step)) end
   end
-  fatal_error.raise("it was swapped (SWAPDB) or replaced during the export; run the export again", "ECANCELED")
+  check_septa_unchanged(self, snapshots)
+  while unfinished[1] do
+    local snapshot <const> = table.remove(unfinished, 1)
+    if not send_page(self, snapshot) then table.insert(unfinished, snapshot) end
+  end
+  for i, entry in ipairs(databases) do entry.id, entry.keys = nil, snapshots[i].keys end
+  return { databases = databases, version = self.version }
 end
 
-local function send_all_keys(self, request)
-  if request.septum_id then check_septum_not_swapped(self, request.septum, request.septum_id) end
-  local cursor = "0"
-  repeat
-    local scan_request <const> = redis.encode { { "SCAN", cursor, "COUNT", KEYS_PER_PAGE } }
-    local reply <const> = fatal_error.check(task.await(core.redis_run, self.handle, scan_request, true, TIMEOUT_MS))
-    local scan_page <const> = fatal_error.check(redis.decode(reply, 1))[1]
-    cursor = fatal_error.check(scan_page[1], scan_page.err)
-    send_keys(self, scan_page[2])
-  until cursor == "0"
-  return { keys = self.keys, version = self.version }
+local function serve(context, target, list_septa)
+  local acknowledgements <const> = byte_reader.new()
+  context.on_feed(function()
+    if acknowledgements.size == 0 then acknowledgements:put "+" end
+  end)
+  context.tell { open = true }
+  return fatal_error.catch(send_snapshots,
+    { context = context, target = target, list_septa = list_septa, acknowledgements = acknowledgements, version = 0 })
 end
 
---- Exports a septum's keys as RDB records. Returns the number of keys, and the RDB version that the records need.
+--- Exports the numbered databases, or the keys of the cluster listener. Returns the number of keys of each septum, and
+--- the RDB version that the records need.
+---@param context table
+---@param request { cluster: any, target: any }
+---@return { databases: { septum: string, database: integer, keys: integer }[], version: integer }?
+---@return string? message
+---@return string? code
+function M.serve_snapshot(context, request)
+  local target <const>, message, code = export_target.parse(request.target)
+  if not target then return nil, message, code end
+  return serve(context, target,
+    function() return find_keyspaces(context.node)[request.cluster and "cluster" or "databases"] end)
+end
+
+--- Exports one septum, for the pulse of earlier releases.
 ---@param context table
 ---@param request { septum: any, septum_id: any } the ID is the one that list_keyspaces() returned
 ---@return { keys: integer, version: integer }?
 ---@return string? message
 ---@return string? code
 function M.serve_export(context, request)
-  if type(request.septum) ~= "string" then
-    return nil, "invalid export request: the septum name is missing", "EINVAL"
-  end
-  local septum <const>, message, code = context.node.mycel:septum(request.septum)
-  if not septum then return nil, message, code end
-  local ack_reader <const> = byte_reader.new()
-  context.on_feed(function()
-    if ack_reader.size == 0 then ack_reader:put "+" end
+  local name <const> = tostring(request.septum)
+  local result <const>, message, code = serve(context, export_target.parse(), function()
+    for _, septum in ipairs(fatal_error.check(context.node:inspect "septum_names")) do
+      if septum.name == name and septum.id == (request.septum_id or septum.id) then
+        return { { septum = name, id = septum.id } }
+      end
+    end
+    fatal_error.raise("it was swapped (SWAPDB) or deleted during the export; run the export again", "ECANCELED")
   end)
-  context.tell { open = true }
-  return fatal_error.catch(send_all_keys,
-    { context = context, handle = septum.handle, acknowledgements = ack_reader, keys = 0, version = 0 }, request)
+  return result and { keys = result.databases[1].keys, version = result.version }, message, code
 end
 
 return M

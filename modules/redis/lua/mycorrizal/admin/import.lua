@@ -1,6 +1,6 @@
 -- The node's side of `pulse import`, which runs Redis commands on a septum. The whole import is one request, so that it
--- has one entry in the audit log. The client sends { commands }, and waits for { replies } or { failure, code }. Each
--- response also has `has_pexpireat`, which tells the client that this node, unlike older ones, allows PEXPIREAT.
+-- has one entry in the audit log. The client sends { commands, shard }, and waits for { replies } or { failure, code }.
+-- Each response also has `has_pexpireat`, which tells the client that this node, unlike older ones, allows PEXPIREAT.
 
 local admin_frame <const> = require "mycorrizal.io.admin_frame"
 local byte_reader <const> = require "mycorrizal.util.byte_reader"
@@ -13,6 +13,7 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
+local SLOT_COUNT <const> = 16384
 local PRIMARY_WAIT_MS <const> = 120000 -- how long to wait for a shard to have a primary
 
 -- The allowed commands, and whether each writes. They affect only keys, so the permissions on the septum suffice.
@@ -39,6 +40,27 @@ function M.list_database_septa(node)
   local options <const>, message, code = redis_options(node)
   if not options then return nil, message, code end
   return { septa = database_septum.expand_names(options.databases) }
+end
+
+--- Like list_database_septa(), and adds the septa of the Redis Cluster listener in the order of their slots.
+---@param node myco.node
+---@return { septa: string[], shards: string[] }?
+---@return string? message
+---@return string? code
+function M.list_targets(node)
+  local targets <const>, message, code = M.list_database_septa(node)
+  if not targets then return nil, message, code end
+  local septa <const>, inspect_error, inspect_code = node:inspect "septum_names"
+  if not septa then return nil, inspect_error, inspect_code end
+  local by_first_slot <const>, shards <const>, slot = {}, {}, 0
+  for _, septum in ipairs(septa) do
+    local first <const>, last <const> = septum.name:match "^redis%-slots%-(%d+)%-(%d+)$"
+    if first then by_first_slot[tonumber(first)] = { name = septum.name, next_slot = tonumber(last) + 1 } end
+  end
+  while by_first_slot[slot] and by_first_slot[slot].next_slot > slot do
+    shards[#shards + 1], slot = by_first_slot[slot].name, by_first_slot[slot].next_slot
+  end
+  return { septa = targets.septa, shards = slot == SLOT_COUNT and shards or {} }
 end
 
 local function can_be_redis_database(node, name)
@@ -97,9 +119,21 @@ local function next_frame(incoming, reader)
   end
 end
 
---- Serves an import into `request.septum`, until the client ends it.
+local function open_shards(context, names)
+  local node <const>, septa <const> = context.node, {}
+  for i, name in ipairs(names) do
+    local result, message, code = node.access:may(context.who, "mycel", "read", tostring(name))
+    if result then result, message, code = node.access:may(context.who, "mycel", "write", tostring(name)) end
+    if result then result, message, code = open_target_septum(node, tostring(name)) end
+    if not result then return nil, message, code end
+    septa[i] = result
+  end
+  return septa
+end
+
+--- Serves an import into `request.septum`, or into the septa `request.shards`, until the client ends it.
 ---@param context table
----@param request { septum: any }
+---@param request { septum: any, shards: any }
 ---@return nil
 ---@return string? message
 ---@return string? code
@@ -107,8 +141,9 @@ function M.serve_import(context, request)
   if type(request.septum) ~= "string" then
     return nil, "invalid import request: the septum name is missing", "EINVAL"
   end
-  local septum <const>, err, err_code = open_target_septum(context.node, request.septum)
-  if not septum then return nil, err, err_code end
+  local septa <const>, err, err_code =
+    open_shards(context, type(request.shards) == "table" and request.shards or { request.septum })
+  if not septa then return nil, err, err_code end
   local input_buffer <const>, reader <const> = byte_reader.new(), admin_frame.reader()
   context.on_feed(function(bytes)
     if input_buffer.size > admin_frame.SIZE_MAX then
@@ -124,6 +159,8 @@ function M.serve_import(context, request)
     if has_writes == nil then
       return nil, "invalid import request: it contains Redis commands that are not allowed in an import", "EINVAL"
     end
+    local septum <const> = septa[batch.shard or 1]
+    if not septum then return nil, "invalid import request: the shard does not exist", "EINVAL" end
     local replies <const>, message, code = run_commands(septum, batch.commands, has_writes)
     local bytes <const>, encode_error =
       admin_frame.encode { replies = replies, failure = message, code = code, has_pexpireat = true }

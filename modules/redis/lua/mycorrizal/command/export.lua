@@ -1,5 +1,6 @@
 -- pulse export: writes the Redis databases to an RDB file. The node produces the records (admin/export.lua).
 
+local export_target <const> = require "mycorrizal.redis.export_target"
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local file <const> = require "mycorrizal.io.file"
 local native <const> = require "mycorrizal.modules.native"
@@ -8,6 +9,7 @@ local platform <const> = require "mycorrizal.io.platform"
 
 local STOP_SIGNALS <const> = { sigint = true, sigterm = true }
 local RDB_VERSION_MIN <const> = 9
+local ATTEMPTS_MAX <const> = 5 -- An export starts again if a primary loses its snapshot.
 local READ_CHUNK_BYTES <const> = 1 << 20
 local OWNER_ONLY_MODE <const> = tonumber("600", 8)
 
@@ -20,22 +22,29 @@ end
 
 local function write_libraries(self)
   local reply <const> = fatal_error.check(self.client:request { op = "export_libraries" })
-  if reply.records ~= "" then self.version = math.max(self.version, reply.version) end
+  if reply.records == "" then return end
+  if reply.version > self.target.version then
+    fatal_error.raise("the cluster has function libraries, which Redis 6 cannot hold. Save them with FUNCTION DUMP and "
+      .. "remove them with FUNCTION FLUSH, or export for redis-7.0 or later", "ENOTSUP")
+  end
+  self.version = math.max(self.version, reply.version)
   write_bytes(self, reply.records)
 end
 
--- Writes the keys of one septum, and returns their number.
-local function write_septum(self, septum, database, id)
-  write_bytes(self, load_rdb_module().encode("database", database))
-  local channel <const> = fatal_error.check(self.client:talk { op = "export", septum = septum, septum_id = id })
+-- Writes the keys of all septa, and returns the number for each.
+local function write_keys(self, flags)
+  local channel <const>, message, code =
+    self.client:talk { op = "export_snapshot", cluster = flags.cluster, target = flags.target }
+  if code == "ENOTSUP" then message = "the node cannot take a snapshot. Upgrade it, or use the pulse of its release" end
+  fatal_error.check(channel, message, code)
   for bytes in channel.read, channel do
     write_bytes(self, bytes)
     channel:send "+" -- Acknowledges the part. If this fails, the next read ends the loop.
   end
   local reply <const> = channel.reply
-  if reply.error then fatal_error.raise(("septum %s: %s"):format(septum, reply.error), reply.code) end
+  if reply.error then fatal_error.raise(reply.error, reply.code) end
   self.version = math.max(self.version, reply.version)
-  return reply.keys
+  return reply.databases
 end
 
 -- Completes the file. Only now is the header's RDB version known, so the checksum is computed by rereading the file.
@@ -55,66 +64,80 @@ local function finish_file(self)
   fatal_error.check(file.sync_directory(paths.parent(self.path)))
 end
 
-local function write_rdb_file(self, context, is_cluster)
+local function write_rdb_file(self, keyspaces, flags)
+  self.temporary, self.version = ("%s.%08x.tmp"):format(self.path, math.random(0) >> 32), RDB_VERSION_MIN
+  self.descriptor = fatal_error.check(file.open(self.temporary, "wx", OWNER_ONLY_MODE))
+  local _ <close> = setmetatable({}, {
+    __close = function()
+      file.close(self.descriptor)
+      os.remove(self.temporary) -- After a success, the file has already been renamed.
+    end,
+  })
   fatal_error.check(platform.make_private(self.descriptor)) -- Windows ignores OWNER_ONLY_MODE.
-  local keyspaces <const> = fatal_error.check(self.client:request { op = "keyspaces" })
-  local databases <const>, lines <const> = {}, {}
-  if is_cluster and not keyspaces.cluster[1] then
-    fatal_error.raise("the Redis Cluster listener has never been enabled; omit --cluster", "EINVAL")
-  elseif keyspaces.cluster[1] and not is_cluster then
-    context.note "the keys of the Redis Cluster listener are not included; export them separately with --cluster"
-  end
   write_bytes(self, load_rdb_module().encode("header", self.version))
   if keyspaces.has_libraries then write_libraries(self) end
-  for i, keyspace in ipairs(is_cluster and keyspaces.cluster or keyspaces.databases) do
-    local keys <const> = write_septum(self, keyspace.septum, keyspace.database, keyspace.id)
-    databases[i] = { septum = keyspace.septum, database = keyspace.database, keys = keys }
-    lines[i] = ("exported septum %s as database %d: %d keys\n"):format(keyspace.septum, keyspace.database, keys)
-  end
+  local databases <const> = write_keys(self, flags)
   finish_file(self)
-  lines[#lines + 1] = ("wrote %s with RDB version %d\n"):format(self.path, self.version)
-  return { value = { file = self.path, version = self.version, databases = databases }, text = table.concat(lines) }
+  return databases
+end
+
+local function export(self, context, flags)
+  local keyspaces <const> = fatal_error.check(self.client:request { op = "keyspaces" })
+  if flags.cluster and not keyspaces.cluster[1] then
+    fatal_error.raise("the Redis Cluster listener has never been enabled; omit --cluster", "EINVAL")
+  elseif keyspaces.cluster[1] and not flags.cluster then
+    context.note "the keys of the Redis Cluster listener are not included; export them separately with --cluster"
+  end
+  for _ = 2, ATTEMPTS_MAX do
+    local databases <const>, message, code = fatal_error.catch(write_rdb_file, self, keyspaces, flags)
+    if code ~= "ECONFLICT" then return (fatal_error.check(databases, message, code)) end
+    context.note(message .. "; starting again")
+  end
+  return write_rdb_file(self, keyspaces, flags)
 end
 
 local function run_export(context, args, flags)
+  local target <const>, target_error, target_code = export_target.parse(flags.target)
+  if not target then return nil, target_error, target_code end
   local existing_stat <const> = file.stat(args.file)
   if existing_stat and existing_stat.type ~= "file" then
     return nil, ("cannot export to %s: it is not a regular file"):format(args.file), "EINVAL"
   end
-  local path <const> = file.real_path(args.file) or args.file
-  local temp_path <const> = ("%s.%08x.tmp"):format(path, math.random(0) >> 32)
-  local descriptor <const>, open_error, open_code = file.open(temp_path, "wx", OWNER_ONLY_MODE)
-  if not descriptor then return nil, open_error, open_code end
-  local self <const> = {
-    client = context.client, path = path, temporary = temp_path, descriptor = descriptor, version = RDB_VERSION_MIN,
-  }
+  local self <const> = { client = context.client, path = file.real_path(args.file) or args.file, target = target }
   local stop_watching
   stop_watching = require("mycorrizal.io.tty").watch_signals(STOP_SIGNALS, function()
     self.is_stopped = true
     stop_watching() -- A second signal ends the process immediately.
   end)
-  local _ <close> = setmetatable({}, {
-    __close = function()
-      stop_watching()
-      file.close(descriptor)
-      os.remove(temp_path) -- After a success, the file has already been renamed.
-    end,
-  })
-  local result <const>, message, code = fatal_error.catch(write_rdb_file, self, context, flags.cluster)
-  if not result then return nil, ("cannot export to %s: %s"):format(args.file, message), code end
-  return result
+  local _ <close> = setmetatable({}, { __close = function() stop_watching() end })
+  local databases <const>, message, code = fatal_error.catch(export, self, context, flags)
+  if not databases then return nil, ("cannot export to %s: %s"):format(args.file, message), code end
+  local lines <const> = {}
+  for i, entry in ipairs(databases) do
+    lines[i] = ("exported septum %s as database %d: %d keys\n"):format(entry.septum, entry.database, entry.keys)
+  end
+  lines[#lines + 1] = ("wrote %s with RDB version %d\n"):format(self.path, self.version)
+  if not flags.target and self.version > RDB_VERSION_MIN then
+    context.note(("the file needs %s; for another server, use --target"):format(
+      export_target.SERVERS_BY_VERSION[self.version]))
+  end
+  return { value = { file = self.path, version = self.version, databases = databases }, text = table.concat(lines) }
 end
 
 ---@type myco.command[]
 return {
   {
     name = "export", summary = "Writes the Redis databases and functions to an RDB file.",
-    doc = "Valkey and `pulse import` can load the file. Each key is read atomically, but different keys are read at "
-      .. "different times. For a consistent snapshot, stop all writers first.",
+    doc = "The file is a snapshot of all databases at one point in time, even while clients write. Redis, Valkey and "
+      .. "`pulse import` can load it.",
     args = { { "file", "File to write. An existing file is replaced only when the export is complete." } },
     flags = {
       json = { false, "Print JSON." },
       cluster = { false, "Export the keys of the Redis Cluster listener instead, as database 0." },
+      target = {
+        "SERVER", "Server that will load the file, such as redis-7.0 or valkey-8.1. The export fails if that server "
+          .. "cannot hold some of the data. (default: the newest Valkey)",
+      },
     },
     client = run_export,
   },

@@ -23,6 +23,7 @@ end
 
 -- Returns the name of the target septum for each database number.
 local function target_septa(context, settings, flags)
+  if flags.into and flags.cluster then return nil, "--into and --cluster cannot be combined", "EINVAL" end
   if flags.into and not settings.database then
     return nil, "--into requires a single database; specify it in the URL, as in redis://HOST/0, or with --database",
       "EINVAL"
@@ -30,7 +31,10 @@ local function target_septa(context, settings, flags)
   if flags.into then return { [settings.database] = flags.into } end
   local reply <const>, message, code = context.client:request { op = "databases" }
   if not reply then return nil, message, code end
-  return table.move(reply.septa, 1, #reply.septa, 0, {})
+  if not flags.cluster then return table.move(reply.septa, 1, #reply.septa, 0, {}) end
+  if reply.shards and reply.shards[1] then return { [settings.database or 0] = reply.shards } end
+  return nil, reply.shards and "the Redis Cluster listener has never been enabled: set the redis module's option "
+    .. "cluster_listen, or omit --cluster" or "the node runs an earlier release: upgrade it to use --cluster", "EINVAL"
 end
 
 local function format_result(outcome, follows)
@@ -66,6 +70,7 @@ local function import_file(context, path, flags)
   if not septa then return nil, err, err_code end
   local outcome <const>, message, code = require("mycorrizal.import.rdb_file").run {
     context = context, path = path, septa = septa, database = flags.database, replaces = flags.replace,
+    is_cluster = flags.cluster,
   }
   if not outcome then return nil, message, code end
   return format_result(outcome)
@@ -84,6 +89,7 @@ local function run_import(context, args, flags)
   if not septa then return nil, message, code end
   local import_state <const> = {
     context = context, settings = settings, septa = septa, follows = flags.follow, replaces = flags.replace,
+    is_cluster = flags.cluster,
   }
   local stop_watching
   stop_watching = require("mycorrizal.io.tty").watch_signals(STOP_SIGNALS, function()
@@ -108,7 +114,7 @@ return {
     args = {
       {
         "source", "An RDB file, or redis://USER@HOST:PORT (rediss:// for TLS). Append /NUMBER to a URL to import only "
-          .. "one database.",
+          .. "one database. For a Redis Cluster, specify any of its nodes.",
       },
     },
     missing = "some data was not imported, or the server is still receiving writes",
@@ -119,6 +125,7 @@ return {
         false, "Allow importing into septa (buckets) that already contain keys. Existing keys that are not in the "
           .. "source are deleted from the septum.",
       },
+      cluster = { false, "Import one database (default: 0) into the keyspace of the Redis Cluster listener." },
       database = { "NUMBER", "Import only this database." },
       into = { "SEPTUM", "Septum (key-value bucket) to import a single database into.", names = "septa" },
       ["password-file"] = { "FILE", "Read the server's password from this file." },

@@ -104,7 +104,7 @@ function KeyChangeTracker:take_changed_keys()
   ping_server(self) -- The server sends notifications at the end of an event-loop iteration,
   ping_server(self) -- so a second PING, answered in a later iteration, arrives after all of them.
   if self.failure then
-    fatal_error.raise("lost the Redis server's change notifications: " .. self.failure, "ECLOSED")
+    fatal_error.raise(("lost the change notifications of %s: %s"):format(self.source.address, self.failure), "ECLOSED")
   end
   local change_set <const>, previous_calls <const> = self.pending, self.calls
   self.pending, self.size = { keys = {} }, 0

@@ -1,4 +1,4 @@
--- Copies one database of the source server to its septum. The only operation is to replace a key with its current value
+-- Copies one database of the source servers to its target. The only operation is to replace a key with its current value
 -- in the source, which is idempotent, and so is repeated if its outcome is unknown. Small keys are read in batches,
 -- each key atomically. Large hashes, sets and streams are read in pages, so that the server is not blocked. A list is
 -- read whole, because its elements shift between pages when it changes.
@@ -35,7 +35,9 @@ local KEY_TYPES <const> = {
 ---@field fields_expire boolean Some hash in the database has field TTLs.
 ---@field streams table<string, any> The copied streams, with a fingerprint of their consumer groups.
 ---@field skipped table<string, string> The keys that could not be imported, with the reasons.
----@field private source myco.import.source
+---@field dropped table<string, string> The keys of the current batch that lose some of their data, with the reasons.
+---@field private sources myco.import.sources
+---@field private source myco.import.source The server that holds the keys that are being read.
 ---@field private note fun(message: string) Shows a message to the user.
 ---@field private changed table<string, true> The keys that changed their type or disappeared while they were read.
 local DatabaseImporter <const> = {}
@@ -139,7 +141,7 @@ end
 local function delete_keys(self, keys)
   local ttl_commands <const>, count = {}, 0
   for i, key in ipairs(keys) do ttl_commands[i] = { "PTTL", key } end
-  for i, ttl_ms in ipairs(keys[1] and self.target:pipeline(ttl_commands) or {}) do
+  for i, ttl_ms in ipairs(keys[1] and self.target:pipeline(ttl_commands, keys) or {}) do
     if ttl_ms ~= -2 then self.target:put(keys[i], { "DEL", keys[i] }) end
     if ttl_ms == -1 or math.type(ttl_ms) and ttl_ms > EXPIRY_MARGIN_MS then count = count + 1 end
   end
@@ -157,7 +159,7 @@ local function try_copy_keys(self, keys)
   for i, key in ipairs(keys) do commands[2 * i - 1], commands[2 * i] = { "TYPE", key }, { "MEMORY", "USAGE", key } end
   local replies <const>, small_keys, type_infos, batch_bytes = self:pipeline(commands), {}, {}, 0
   self.target:clear_buffers()
-  self.changed = {}
+  self.changed, self.dropped = {}, {}
   for i, key in ipairs(keys) do
     local name <const>, size <const> = replies[2 * i - 1], replies[2 * i]
     local type_info <const> = KEY_TYPES[name]
@@ -187,11 +189,9 @@ local function try_copy_keys(self, keys)
   return #keys - #absent_keys + deleted_count
 end
 
---- Replaces these keys in the target with their current values in the source.
----@param keys string[] At most about a thousand.
----@return integer count the number of keys that were copied or deleted
-function DatabaseImporter:copy_keys(keys)
+local function copy_keys_from(self, source, keys)
   if not keys[1] then return 0 end
+  self.source = source
   local key_count, message, code
   for _ = 1, COPY_ATTEMPTS_MAX do
     key_count, message, code = fatal_error.catch(try_copy_keys, self, keys)
@@ -200,23 +200,30 @@ function DatabaseImporter:copy_keys(keys)
   end
   fatal_error.check(key_count, message, code)
   for _, key in ipairs(keys) do
-    local reason <const> = self.target.rejected[key]
+    local reason <const> = self.target.rejected[key] or self.dropped[key]
     if reason and not self.skipped[key] then
       local printable_key <const> = text.printable(key:sub(1, KEY_BYTES_SHOWN_MAX), true)
-      self.note(("skipped key '%s' in database %d: %s"):format(printable_key, self.number, reason))
+      self.note(("skipped %s '%s' in database %d: %s"):format(self.target.rejected[key] and "key" or "data of key",
+        printable_key, self.number, reason))
     end
     self.skipped[key] = reason
   end
   return key_count
 end
 
---- Copies all keys of the database, and calls on_page(count) after each page.
----@param on_page fun(count: integer)
-function DatabaseImporter:copy_all(on_page)
+--- Replaces these keys in the target with their current values in the source.
+---@param keys string[] At most about a thousand.
+---@return integer count the number of keys that were copied or deleted
+function DatabaseImporter:copy_keys(keys)
+  local count = 0
+  for source, its_keys in pairs(self.sources:split(keys)) do count = count + copy_keys_from(self, source, its_keys) end
+  return count
+end
+
+local function copy_all_from(self, source, on_page)
   local cursor = "0"
-  self.skipped, self.streams = {}, {}
   repeat
-    local scan_page <const> = self.source:call(self.number, "SCAN", cursor, "COUNT", PAGE_SIZE)
+    local scan_page <const> = source:call(self.number, "SCAN", cursor, "COUNT", PAGE_SIZE)
     local keys <const>, seen <const> = {}, {}
     for _, key in ipairs(scan_page[2]) do
       if not seen[key] then keys[#keys + 1], seen[key] = key, true end
@@ -227,20 +234,27 @@ function DatabaseImporter:copy_all(on_page)
   until cursor == "0"
 end
 
+--- Copies all keys of the database, and calls on_page(count) after each page.
+---@param on_page fun(count: integer)
+function DatabaseImporter:copy_all(on_page)
+  self.skipped, self.streams = {}, {}
+  for _, source in ipairs(self.sources.servers) do copy_all_from(self, source, on_page) end
+end
+
 --- Deletes the keys of the target that do not exist in the source.
 ---@param on_page fun(count: integer) Called with 0 after each page.
 function DatabaseImporter:delete_stale_keys(on_page)
-  local cursor = "0"
-  repeat
-    local page <const>, commands <const>, absent <const> = self.target:call("SCAN", cursor, "COUNT", PAGE_SIZE), {}, {}
-    for i, key in ipairs(page[2]) do commands[i] = { "TYPE", key } end
-    for i, name in ipairs(commands[1] and self:pipeline(commands) or {}) do
-      if name == "none" then absent[#absent + 1] = page[2][i] end
+  self.target:scan(PAGE_SIZE, function(page)
+    for source, keys in pairs(self.sources:split(page)) do
+      local commands <const>, absent <const> = {}, {}
+      for i, key in ipairs(keys) do commands[i] = { "TYPE", key } end
+      for i, name in ipairs(source:pipeline(self.number, commands)) do
+        if name == "none" then absent[#absent + 1] = keys[i] end
+      end
+      copy_keys_from(self, source, absent)
     end
-    self:copy_keys(absent)
     on_page(0)
-    cursor = page[1]
-  until cursor == "0"
+  end)
 end
 
 --- Returns the streams whose consumer groups have changed since they were copied.
@@ -248,20 +262,21 @@ end
 function DatabaseImporter:changed_streams()
   local keys <const> = {}
   for key in pairs(self.streams) do
+    self.source = self.sources:owner_of(key)
     if streams.has_changed(self, key) then keys[#keys + 1] = key end
   end
   return keys
 end
 
----@param source myco.import.source
+---@param sources myco.import.sources
 ---@param number integer
 ---@param target myco.import.target
 ---@param note fun(message: string)
 ---@return myco.import.database
-function M.new(source, number, target, note)
+function M.new(sources, number, target, note)
   return setmetatable({
-    source = source, number = number, target = target, note = note, fields_expire = false, streams = {}, skipped = {},
-    changed = {},
+    sources = sources, number = number, target = target, note = note, fields_expire = false, streams = {}, skipped = {},
+    changed = {}, dropped = {},
   }, DatabaseImporter)
 end
 

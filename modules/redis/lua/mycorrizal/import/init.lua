@@ -2,13 +2,13 @@
 -- The import starts tracking changes, and copies all keys. It then copies the changed keys in rounds (with --follow,
 -- until it is stopped), and runs a last round to verify that nothing has changed. After each round, the target has
 -- every write that preceded the round. A broken connection ends the import, because the server that comes back may be
--- empty or a different one, and following it would delete what was copied.
+-- empty or a different one, and following it would delete what was copied. So does a failover, a slot migration or a
+-- replica's broken link.
 
-local changes <const> = require "mycorrizal.import.changes"
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local import_database <const> = require "mycorrizal.import.database"
+local import_sources <const> = require "mycorrizal.import.sources"
 local import_target <const> = require "mycorrizal.import.target"
-local redis_source <const> = require "mycorrizal.import.redis_source"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -23,12 +23,12 @@ local CAUGHT_UP_LAG_MS <const>, BEHIND_MS <const> = 1000, 5000 -- lag thresholds
 ---@class myco.import
 ---@field context table The command's context.
 ---@field settings myco.io.redis.settings
----@field septa table<integer, string> by database
+---@field septa table<integer, string|string[]> by database
+---@field is_cluster boolean? Whether the target is the keyspace of the Redis Cluster listener.
 ---@field follows boolean?
 ---@field replaces boolean? Whether the target septa may already have keys.
 ---@field is_stopped boolean? Set it to make the import finish.
----@field source myco.import.source?
----@field changes myco.import.changes?
+---@field sources myco.import.sources?
 ---@field databases myco.import.database[]?
 ---@field skipped_items table<string, string>? Skipped items other than keys, with the reasons.
 ---@field reported_ms number?
@@ -36,6 +36,7 @@ local CAUGHT_UP_LAG_MS <const>, BEHIND_MS <const> = 1000, 5000 -- lag thresholds
 local function report_progress(self, message)
   if self.context.now_ms() - self.reported_ms < PROGRESS_INTERVAL_MS then return end
   self.reported_ms = self.context.now_ms()
+  self.sources:check() -- Stops a long copy early.
   self.context.note(message)
 end
 
@@ -47,12 +48,12 @@ end
 local function open_database(self, number)
   local target <const> = import_target.open(self.context.client, self.septa[number])
   if not self.replaces then target:require_empty(number) end
-  return import_database.new(self.source, number, target, self.context.note)
+  return import_database.new(self.sources, number, target, self.context.note)
 end
 
 -- Opens each source database that has keys and is not open yet. Returns the total number of keys in them.
 local function discover_databases(self)
-  local source_databases, selected <const>, total = self.source:database_stats(), self.settings.database, 0
+  local source_databases, selected <const>, total = self.sources:database_stats(), self.settings.database, 0
   if selected then
     source_databases = { [selected] = source_databases[selected] or { count = 0, fields_expire = false } }
   end
@@ -102,8 +103,9 @@ local function copy_changed_keys(database, change_set)
 end
 
 -- Copies the keys that have changed since the previous call, and returns their number.
-local function copy_recent_changes(self)
-  local change_set <const>, count = self.changes:take_changed_keys(), 0
+local function copy_recent_changes(self, is_final)
+  self.sources:synchronize(is_final)
+  local change_set <const>, count = self.sources:take_changed_keys(), 0
   if change_set.all then
     self.context.note("a database was flushed or swapped, the server's statistics were reset, or too many keys "
       .. "changed; copying all keys again")
@@ -138,11 +140,20 @@ local function follow_changes(self)
 end
 
 local function read_libraries(self)
-  local libraries <const>, message = self.source:libraries()
-  if not libraries then
-    skip_item(self, "libraries of functions", "the source must allow FUNCTION LIST (+function|list): " .. message)
+  local all <const> = {}
+  for _, server in ipairs(self.sources.servers) do
+    local libraries <const>, message = server:libraries()
+    if not libraries then
+      skip_item(self, "libraries of functions", "the source must allow FUNCTION LIST (+function|list): " .. message)
+    end
+    for name, code in pairs(libraries or {}) do
+      all[name] = all[name] or code
+      if all[name] ~= code then
+        skip_item(self, ("function library %s of %s"):format(name, server.address), "it differs between the masters")
+      end
+    end
   end
-  return libraries or {}
+  return all
 end
 
 -- Copies the function libraries, and returns their number. This runs last, because changes to them are not tracked.
@@ -167,34 +178,39 @@ local function finish_import(self, is_written_to)
   outcome.libraries = copy_libraries(self)
   for i, database in ipairs(self.databases) do
     local target <const> = database.target
-    outcome.databases[i] = { database = database.number, septum = target.septum, keys = target:call "DBSIZE" }
+    outcome.databases[i] = { database = database.number, septum = target.septum, keys = target:count_keys() }
     for key, reason in pairs(database.skipped) do
       table.insert(outcome.not_taken, { database = database.number, key = key, why = reason })
     end
   end
   for item, reason in pairs(self.skipped_items) do table.insert(outcome.not_taken, { what = item, why = reason }) end
   if self.replaces and not self.settings.database then
-    outcome.retained = import_target.find_unreplaced_databases(self.context, outcome.databases)
+    outcome.retained = import_target.find_unreplaced_databases(self.context, outcome.databases, self.is_cluster)
   end
+  self.sources:check()
   return outcome
 end
 
 local function run_import(self)
-  local source <close> = redis_source.open(self.settings)
-  local change_tracker <close>, message, code = changes.open(source, self.settings)
-  self.source, self.changes, self.databases, self.skipped_items = source, change_tracker, {}, {}
-  self.reported_ms = self.context.now_ms()
-  if not change_tracker and self.follows then
+  local sources <close> = import_sources.new()
+  self.sources, self.databases, self.skipped_items, self.reported_ms = sources, {}, {}, self.context.now_ms()
+  sources:connect(self.settings, self.context.note)
+  if sources.masters and not self.is_cluster then
+    self.context.note "the source is a Redis Cluster; to import into the Redis Cluster listener instead, use --cluster"
+  end
+  local is_tracking <const>, message, code = sources:track_changes()
+  if not is_tracking and self.follows then
     fatal_error.raise("cannot follow changes on the Redis server: " .. message, code)
   end
-  if not change_tracker then self.context.note("writes made during the import may be missed: " .. message) end
+  if not is_tracking then self.context.note("writes made during the import may be missed: " .. message) end
   read_libraries(self) -- Only to report a missing permission now, instead of at the end.
+  sources:synchronize(not is_tracking)
   self.context.note(("%d keys read"):format(copy_all_databases(self)))
-  if not change_tracker then return finish_import(self, nil) end
+  if not is_tracking then return finish_import(self, nil) end
   if self.follows then follow_changes(self) end
-  copy_recent_changes(self)
+  copy_recent_changes(self, true)
   task.sleep(NO_WRITES_PERIOD)
-  return finish_import(self, copy_recent_changes(self) > 0)
+  return finish_import(self, copy_recent_changes(self, true) > 0)
 end
 
 --- Imports the data of a Redis server or an RDB file, and returns the outcome.

@@ -12,16 +12,21 @@ local READ_SIZE <const> = 256 << 10
 local STRING_BYTES_MAX <const> = 1 << 30 -- the largest string in an RDB file: Redis' limit for a packed collection
 local PROGRESS_INTERVAL_MS <const> = 2000
 local KEY_SHOWN_MAX <const> = 200
+local UNKNOWN_FORMAT_REMEDY <const> = ". Load the file into the server that wrote it, and import from that server's "
+  .. "redis:// URL, which skips unsupported keys"
 
 ---@class myco.import.file
 ---@field context table The command's context.
 ---@field path string
----@field septa table<integer, string> by database
+---@field septa table<integer, string|string[]> by database
+---@field is_cluster boolean? Whether the target is the keyspace of the Redis Cluster listener.
 ---@field database integer? If set, only this database is imported.
 ---@field replaces boolean? Whether the target septa may already have keys, which are then deleted.
 
 local function raise_file_error(self, offset, message, code)
-  fatal_error.raise(("cannot import %s: %s (at byte %d)"):format(self.path, message, offset), code or "ECORRUPT")
+  local remedy <const> = code == "ENOTSUP" and UNKNOWN_FORMAT_REMEDY or ""
+  fatal_error.raise(("cannot import %s: %s (at byte %d)%s"):format(self.path, message, offset, remedy),
+    code or "ECORRUPT")
 end
 
 -- Parses the file, and calls on_event(event, database) for each event (see rdb/binding.c) of the selected databases.
@@ -99,11 +104,6 @@ local function import_event(self, event, database)
   end
 end
 
-local function clear_target(target)
-  local cursor = "0"
-  repeat cursor = target:call("CLEAR", cursor) until cursor == "0"
-end
-
 -- Sends the last writes, deletes partial copies of rejected keys, and records the database's key count.
 local function finish_database_import(self, number)
   local target <const> = self.targets[number]
@@ -113,7 +113,7 @@ local function finish_database_import(self, number)
     target:put(key, { "DEL", key })
   end
   target:flush()
-  table.insert(self.outcome.databases, { database = number, septum = target.septum, keys = target:call "DBSIZE" })
+  table.insert(self.outcome.databases, { database = number, septum = target.septum, keys = target:count_keys() })
 end
 
 local function run_import(self)
@@ -131,11 +131,11 @@ local function run_import(self)
     self.targets[number], target.is_idempotent = target, true
     if not self.replaces then target:require_empty(number) end
   end
-  for _, number in ipairs(self.replaces and database_numbers or {}) do clear_target(self.targets[number]) end
+  for _, number in ipairs(self.replaces and database_numbers or {}) do self.targets[number]:clear() end
   for_each_file_event(self, "imported", function(event, database) import_event(self, event, database) end)
   for _, number in ipairs(database_numbers) do finish_database_import(self, number) end
   if self.replaces and not self.database then
-    self.outcome.retained = import_target.find_unreplaced_databases(self.context, self.outcome.databases)
+    self.outcome.retained = import_target.find_unreplaced_databases(self.context, self.outcome.databases, self.is_cluster)
   end
   return self.outcome
 end

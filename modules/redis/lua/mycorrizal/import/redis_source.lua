@@ -1,4 +1,4 @@
--- The Redis server from which an import reads. The import never modifies it.
+-- A Redis server from which an import reads. The import never modifies it.
 
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local loop <const> = require "mycorrizal.io.loop"
@@ -7,6 +7,8 @@ local redis <const> = require "mycorrizal.io.redis"
 local M <const> = {}
 
 ---@class myco.import.source
+---@field address string HOST:PORT
+---@field settings myco.io.redis.settings
 ---@field private client myco.io.redis
 ---@field private selected integer
 ---@field private has_pexpiretime boolean Whether the server has the command PEXPIRETIME, which Redis 7 added.
@@ -26,18 +28,31 @@ function M.pairs_to_table(list)
   return fields
 end
 
+local function check(address, value, message, code)
+  if value == nil then fatal_error.raise(("%s: %s"):format(address, message), code) end
+  return value
+end
+
+local function is_redirection(reply)
+  local prefix <const> = (M.error_text(reply) or ""):match "^%u+"
+  return prefix == "MOVED" or prefix == "ASK"
+end
+
 --- Runs commands in a database, and returns their replies, which may include errors. An error that concerns the whole
 --- server, such as LOADING, is fatal.
 ---@param database integer
 ---@param commands (string|number)[][]
 ---@return any[]
 function Source:pipeline(database, commands)
-  if database ~= self.selected then fatal_error.check(self.client:call("SELECT", database)) end
+  if database ~= self.selected then check(self.address, self.client:call("SELECT", database)) end
   self.selected = database
-  local replies <const> = fatal_error.check(self.client:pipeline(commands))
+  local replies <const> = check(self.address, self.client:pipeline(commands))
   for _, reply in ipairs(replies) do
     local message <const>, code <const> = redis.reply_error(reply)
-    if code == "EBUSY" then fatal_error.raise(message, code) end
+    if code == "EBUSY" then
+      check(self.address, nil, is_redirection(reply) and "a slot has moved to another master (slot migration or "
+        .. "failover). Wait until the cluster is stable, and import again with --replace" or message, code)
+    end
   end
   return replies
 end
@@ -48,7 +63,7 @@ end
 ---@return any
 function Source:call(database, ...)
   local reply <const> = self:pipeline(database, { { ... } })[1]
-  if M.error_text(reply) then fatal_error.raise(redis.reply_error(reply)) end
+  if M.error_text(reply) then check(self.address, nil, redis.reply_error(reply)) end
   return reply
 end
 
@@ -122,11 +137,8 @@ local function check_server_is_supported(self)
     fatal_error.raise("the source is a Mycorrizal node, not a Redis server: use `pulse backup`, or `pulse scan` and "
       .. "`pulse load`", "EINVAL")
   end
-  if self:info_section "cluster".cluster_enabled == "1" then
-    fatal_error.raise("the source is a Redis Cluster node, which holds only some of the keys: "
-      .. "importing from Redis Cluster is not supported", "ENOTSUP")
-  end
-  self.has_pexpiretime = not M.error_text(self:pipeline(self.selected, { { "PEXPIRETIME", "" } })[1])
+  local reply <const> = check(self.address, self.client:pipeline { { "PEXPIRETIME", "" } })[1]
+  self.has_pexpiretime = not M.error_text(reply) or is_redirection(reply)
   return self
 end
 
@@ -134,8 +146,10 @@ end
 ---@param settings myco.io.redis.settings
 ---@return myco.import.source
 function M.open(settings)
-  local client <const> = fatal_error.check(redis.open(settings))
-  local self <const> = setmetatable({ client = client, selected = settings.database or 0 }, Source)
+  local address <const> = ("%s:%d"):format(settings.host, settings.port)
+  local client <const> = check(address, redis.open(settings))
+  local self <const> =
+    setmetatable({ address = address, settings = settings, client = client, selected = settings.database or 0 }, Source)
   local ok <const>, message, code = fatal_error.catch(check_server_is_supported, self)
   if not ok then self:close() end
   return (fatal_error.check(ok, message, code))

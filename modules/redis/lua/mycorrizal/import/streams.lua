@@ -127,6 +127,9 @@ function M.copy_stream(database, key)
   local xsetid_command <const> = { "XSETID", key, stream_state["last-generated-id"] }
   add_option(xsetid_command, "ENTRIESADDED", stream_state["entries-added"])
   target:put(key, add_option(xsetid_command, "MAXDELETEDID", stream_state["max-deleted-entry-id"]))
+  if (stream_state["iids-tracked"] or 0) > 0 then
+    database.dropped[key] = "the idempotency IDs of a stream (XADD IDMP) are not supported"
+  end
   database.streams[key] = fingerprint_state(stream_state)
 end
 

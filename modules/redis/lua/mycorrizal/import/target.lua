@@ -1,12 +1,15 @@
--- The septum into which an import writes. Commands are buffered, and sent to the node in batches (admin/import.lua).
+-- The database into which an import writes: one septum, or those of the Redis Cluster listener. Commands are buffered,
+-- and sent to the node in batches (admin/import.lua).
 
 local admin_frame <const> = require "mycorrizal.io.admin_frame"
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local loop <const> = require "mycorrizal.io.loop"
+local rdb <const> = assert(require("mycorrizal.modules.native").load "rdb")
 local redis_source <const> = require "mycorrizal.import.redis_source"
 
 local M <const> = {}
 
+local SLOT_COUNT <const> = 16384
 local BUFFERED_BYTES_MAX <const> = 1 << 20
 local BUFFERED_ARGUMENTS_MAX <const> = 2000 -- A larger batch could block the node until its lease expires.
 local ARGUMENT_OVERHEAD_BYTES <const> = 16 -- an upper bound for the encoding overhead of one argument
@@ -15,9 +18,11 @@ local COMMAND_ATTEMPTS_MAX <const> = 20 -- Idempotent commands are retried after
 
 --- The message for a source database that is skipped because no septum is configured for it.
 M.UNMAPPED_REASON = "the redis module's `databases` option does not map this database to a septum (key-value bucket)"
+  .. ", or --cluster imports another database"
 
 ---@class myco.import.target
----@field septum string
+---@field septum string The name to show.
+---@field private shard_count integer
 ---@field rejected table<string, string> The reason for each key that was rejected since clear_buffers().
 ---@field is_idempotent boolean? whether commands can be repeated after an unknown outcome
 ---@field private has_pexpireat boolean? Whether the node allows PEXPIREAT. It is known after the first response.
@@ -30,8 +35,9 @@ M.UNMAPPED_REASON = "the redis module's `databases` option does not map this dat
 local ImportTarget <const> = {}
 ImportTarget.__index = ImportTarget
 
-local function send_commands_once(self, commands)
-  local is_sent <const>, reason = self.channel:send(fatal_error.check(admin_frame.encode { commands = commands }))
+local function send_commands_once(self, shard, commands)
+  local is_sent <const>, reason =
+    self.channel:send(fatal_error.check(admin_frame.encode { commands = commands, shard = shard }))
   if not is_sent then fatal_error.raise(reason, "ENOTCONN") end
   while true do
     local response <const>, message, code = self.reader:next()
@@ -45,30 +51,72 @@ local function send_commands_once(self, commands)
   end
 end
 
---- Runs commands on the septum, and returns their replies. Raises a fatal EUNKNOWN if the primary failed meanwhile.
----@param commands (string|number)[][]
----@return any[]
-function ImportTarget:pipeline(commands)
+local function send_commands(self, shard, commands)
   for _ = 2, self.is_idempotent and COMMAND_ATTEMPTS_MAX or 1 do
-    local replies <const>, message, code = fatal_error.catch(send_commands_once, self, commands)
+    local replies <const>, message, code = fatal_error.catch(send_commands_once, self, shard, commands)
     if code ~= "EUNKNOWN" then return (fatal_error.check(replies, message, code)) end
   end
-  return send_commands_once(self, commands)
+  return send_commands_once(self, shard, commands)
 end
 
---- Runs one command, and returns its reply. An error reply is fatal.
----@param ... string|number
----@return any
-function ImportTarget:call(...)
-  local reply <const> = self:pipeline { { ... } }[1]
+--- Runs each command on the shard of its key, and returns the replies. Raises a fatal EUNKNOWN if a primary failed.
+---@param commands (string|number)[][]
+---@param keys string[]
+---@return any[]
+function ImportTarget:pipeline(commands, keys)
+  if self.shard_count == 1 then return send_commands(self, 1, commands) end
+  local batches <const>, replies <const> = {}, {}
+  for i, key in ipairs(keys) do
+    local shard <const> = rdb.slot(key) * self.shard_count // SLOT_COUNT + 1
+    batches[shard] = batches[shard] or { commands = {}, positions = {} }
+    table.insert(batches[shard].commands, commands[i])
+    table.insert(batches[shard].positions, i)
+  end
+  for shard, batch in pairs(batches) do
+    for i, reply in ipairs(send_commands(self, shard, batch.commands)) do replies[batch.positions[i]] = reply end
+  end
+  return replies
+end
+
+-- Runs one command, and returns its reply. An error reply is fatal.
+local function call(self, shard, ...)
+  local reply <const> = send_commands(self, shard, { { ... } })[1]
   if redis_source.error_text(reply) then fatal_error.raise(("%s: %s"):format(self.septum, reply.err), "EINVAL") end
   return reply
+end
+
+---@return integer
+function ImportTarget:count_keys()
+  local count = 0
+  for shard = 1, self.shard_count do count = count + call(self, shard, "DBSIZE") end
+  return count
+end
+
+--- Lists all keys, in pages.
+---@param page_size integer
+---@param on_page fun(keys: string[])
+function ImportTarget:scan(page_size, on_page)
+  for shard = 1, self.shard_count do
+    local page = { "0" }
+    repeat
+      page = call(self, shard, "SCAN", page[1], "COUNT", page_size)
+      on_page(page[2])
+    until page[1] == "0"
+  end
+end
+
+--- Deletes all keys.
+function ImportTarget:clear()
+  for shard = 1, self.shard_count do
+    local cursor = "0"
+    repeat cursor = call(self, shard, "CLEAR", cursor) until cursor == "0"
+  end
 end
 
 --- Stops the import if the septum has keys.
 ---@param database integer the number of the source's database
 function ImportTarget:require_empty(database)
-  local key_count <const> = self:call "DBSIZE"
+  local key_count <const> = self:count_keys()
   if key_count == 0 then return end
   fatal_error.raise(("the septum %s already has %d keys: pass --replace to overwrite them with "
     .. "the contents of Redis database %d"):format(self.septum, key_count, database), "EEXISTS")
@@ -88,7 +136,7 @@ function ImportTarget:reject_key(key, reason) self.rejected[key] = self.rejected
 function ImportTarget:flush()
   local commands <const>, keys <const> = self.commands, self.keys
   self.commands, self.keys, self.size, self.argument_count = {}, {}, 0, 0
-  for i, reply in ipairs(commands[1] and self:pipeline(commands) or {}) do
+  for i, reply in ipairs(commands[1] and self:pipeline(commands, keys) or {}) do
     if redis_source.error_text(reply) then self:reject_key(keys[i], "the node returned an error: " .. reply.err) end
   end
 end
@@ -119,11 +167,14 @@ end
 
 --- Opens a septum to import into. If it is missing and belongs to the redis module, the node creates it.
 ---@param client pulse.client
----@param septum string
+---@param septum string|string[] A list is the septa of the Redis Cluster listener, in the order of their slots.
 ---@return myco.import.target
 function M.open(client, septum)
-  local channel <const> = fatal_error.check(client:talk { op = "import", septum = septum })
-  local self <const> = setmetatable({ septum = septum, channel = channel, reader = admin_frame.reader() }, ImportTarget)
+  local shards <const> = type(septum) == "table" and septum or { septum }
+  local self <const> = setmetatable({
+    septum = shards[2] and "redis-slots-*" or shards[1], shard_count = #shards, reader = admin_frame.reader(),
+    channel = fatal_error.check(client:talk { op = "import", septum = shards[1], shards = shards }),
+  }, ImportTarget)
   self:clear_buffers()
   return self
 end
@@ -139,18 +190,23 @@ function M.load_library(client, source, replaces)
   return not ok and message or nil
 end
 
-local function count_keys(client, septum) return M.open(client, septum):call "DBSIZE" end
+local function count_keys(client, septum)
+  local target <const> = M.open(client, septum)
+  local _ <close> = setmetatable({}, { __close = function() target.channel:close() end })
+  return target:count_keys()
+end
 
 --- Returns the databases that have keys here, but were not imported because they are empty in the source.
 ---@param context table The command's context.
 ---@param imported { database: integer }[]
+---@param is_cluster boolean? Whether the import is into the keyspace of the Redis Cluster listener.
 ---@return { database: integer, septum: string, keys: integer }[]
-function M.find_unreplaced_databases(context, imported)
+function M.find_unreplaced_databases(context, imported, is_cluster)
   local retained_databases <const>, is_imported <const> = {}, {}
   for _, entry in ipairs(imported) do is_imported[entry.database] = true end
   local keyspaces <const>, reason = context.client:request { op = "keyspaces" }
   if not keyspaces then context.note("cannot check the other databases for old keys: " .. reason) end
-  for _, entry in ipairs(keyspaces and keyspaces.databases or {}) do
+  for _, entry in ipairs(keyspaces and keyspaces[is_cluster and "cluster" or "databases"] or {}) do
     if not is_imported[entry.database] then
       local keys <const>, message = fatal_error.catch(count_keys, context.client, entry.septum)
       if not keys then

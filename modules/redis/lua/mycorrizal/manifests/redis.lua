@@ -8,7 +8,7 @@ return {
   requests = {
     databases = {
       permission = "mycel:read =septa",
-      run = function(context) return require("mycorrizal.admin.import").list_database_septa(context.node) end,
+      run = function(context) return require("mycorrizal.admin.import").list_targets(context.node) end,
     },
     import = {
       permission = "mycel:read septum, mycel:write septum", endless = true,
@@ -25,6 +25,10 @@ return {
     export = {
       permission = "mycel:read septum", endless = true,
       run = function(...) return require("mycorrizal.admin.export").serve_export(...) end,
+    },
+    export_snapshot = { -- It also checks the permission for each septum.
+      permission = "mycel:read =septa", endless = true,
+      run = function(...) return require("mycorrizal.admin.export").serve_snapshot(...) end,
     },
     export_libraries = {
       permission = "mycel:read =_redis-functions",

@@ -1,0 +1,175 @@
+/* The internal command SNAPSHOT, which reads a database as it was at one point in time.
+ *
+ *     snapshot ID pause                        makes writes wait
+ *     snapshot ID start                        takes the snapshot, and lets writes continue
+ *     snapshot ID read COUNT VERSION PADDED    returns the keys that follow the first COUNT
+ *     snapshot ID end
+ *
+ * The caller chooses the ID. It pauses all databases before it starts the first snapshot, so that
+ * no snapshot has a write that followed one that another snapshot lacks. VERSION and PADDED are a
+ * struct rdb_target. The error LOST means that the caller must begin again.
+ *
+ * The reply to `read` is not RESP:  '+' │ u8 is last │ u8 RDB version │ u32 keys │ RDB records */
+#include "redis/engine/snapshot.h"
+
+#include "platform/bytes.h"
+#include "redis/engine/containers.h"
+#include "redis/engine/dump.h"
+#include "redis/engine/long_run.h"
+#include "redis/engine/script_cache.h"
+#include "redis/engine/work_budget.h"
+#include "store/hash_expiry.h"
+
+#define PAUSE_MS_MAX       1000
+#define IDLE_TIMEOUT_MS    60000
+#define HELD_BYTES_MIN     (64u << 20) /* Old values may take this much, */
+#define HELD_SHARE_DIVISOR 4           /* or this share of a larger database. */
+#define PAGE_BYTES         (256u * 1024)
+#define PAGE_STEPS_MAX     2000
+#define PAGE_HEADER_SIZE   7
+
+struct snapshot {
+    uint64_t id;
+    struct redis_instance *instance;
+    struct core_shard shard;
+    struct myco_shard_image *image; /* NULL while writes are paused */
+    uint64_t time_ms;               /* Keys that had expired by then are left out. */
+    int64_t sent_key_count;
+    bool is_being_read; /* by a long run, which needs the snapshot to stay */
+    struct myco_timer timeout;
+};
+
+struct page {
+    uint32_t key_count;
+    unsigned version;
+    bool is_last;
+};
+
+static void drop_snapshot(void *data)
+{
+    struct snapshot *snapshot = data;
+    if (snapshot->is_being_read) return;
+    if (!snapshot->image) myco_shard_set_locked(snapshot->shard.shard, false);
+    myco_shard_image_free(snapshot->image);
+    myco_timer_stop(&snapshot->timeout);
+    myco_free(myco_map_del(&snapshot->instance->snapshots, snapshot->id));
+}
+
+void redis_snapshots_drop(struct redis_instance *instance, const struct core_replica *replica)
+{
+    MYCO_MAP_EACH (struct snapshot, snapshot, &instance->snapshots)
+        if (!replica || snapshot->shard.replica == replica) drop_snapshot(snapshot);
+}
+
+static void pause_writes(struct redis_run *run, uint64_t id)
+{
+    if (run->instance->is_closing || myco_shard_is_locked(run->shard.shard)) {
+        run->status = MYCO_EUNAVAILABLE;
+        return;
+    }
+    struct snapshot *snapshot = myco_alloc(sizeof *snapshot);
+    *snapshot = (struct snapshot){.id = id, .instance = run->instance, .shard = run->shard};
+    myco_map_put(&run->instance->snapshots, id, snapshot);
+    myco_shard_set_locked(run->shard.shard, true);
+    myco_timer_init(&snapshot->timeout, run->host->env, drop_snapshot, snapshot);
+    myco_timer_start(&snapshot->timeout, PAUSE_MS_MAX, 0);
+}
+
+static void start_snapshot(struct redis_run *run, struct snapshot *snapshot)
+{
+    size_t share = myco_table_bytes(myco_shard_table(run->shard.shard)) / HELD_SHARE_DIVISOR;
+    snapshot->image =
+        myco_image_begin_items(run->shard.shard, share > HELD_BYTES_MIN ? share : HELD_BYTES_MIN);
+    if (!snapshot->image) {
+        run->status = MYCO_EUNAVAILABLE;
+        return;
+    }
+    snapshot->time_ms = run->now_ms;
+    myco_shard_set_locked(run->shard.shard, false);
+    myco_timer_start(&snapshot->timeout, IDLE_TIMEOUT_MS, 0);
+}
+
+/* Appends records until the page is full. A key that is too large for this loop iteration ends the
+ * page, and then gets a long run of its own. Returns false after an error reply. */
+static bool fill_page(struct redis_call *call, struct myco_shard_image *image,
+    struct rdb_target target, struct page *page)
+{
+    struct redis_run *run = call->run;
+    for (int step = 0; step < PAGE_STEPS_MAX && call->out->size < PAGE_BYTES; step++) {
+        const struct myco_table_item *item;
+        size_t size_before = call->out->size;
+        int rc = myco_image_current_item(image, &item);
+        page->is_last = rc == MYCO_ENOTFOUND;
+        if (page->is_last) break;
+        if (rc == MYCO_EBUSY) continue;
+        if (rc) {
+            myco_buf_clear(call->out);
+            return redis_reject(call, rc == MYCO_ENOMEM ? "OOM" : "LOST");
+        }
+        if (!myco_item_is_expired(item, run->now_ms)) {
+            unsigned version = redis_dump_item(call, item, target);
+            if (run->status == REDIS_OVER_WORK_BUDGET && page->key_count) {
+                run->status = 0;
+                call->out->size = size_before;
+                break;
+            }
+            if (!version || run->status) return false;
+            if (version > page->version) page->version = version;
+            page->key_count++;
+        }
+        myco_image_drop_item(image);
+        if (run->long_run) break;
+    }
+    return true;
+}
+
+static void read_page(struct redis_call *call, struct snapshot *snapshot)
+{
+    int64_t count, version, is_padded;
+    struct page page = {0};
+    if (!redis_parse_int(call, 3, &count) || !redis_parse_int(call, 4, &version) ||
+        !redis_parse_int(call, 5, &is_padded))
+        return;
+    if (!snapshot->image || snapshot->is_being_read || count != snapshot->sent_key_count) {
+        redis_reject(call, "LOST");
+        return;
+    }
+    uint64_t now_ms = call->run->now_ms;
+    myco_buf_bytes(call->out, (uint8_t[PAGE_HEADER_SIZE]){'+'}, PAGE_HEADER_SIZE);
+    call->run->now_ms = snapshot->time_ms;
+    snapshot->is_being_read = true;
+    bool is_filled = fill_page(
+        call, snapshot->image, (struct rdb_target){(unsigned)version, is_padded != 0}, &page);
+    snapshot->is_being_read = false;
+    call->run->now_ms = now_ms;
+    myco_timer_start(&snapshot->timeout, IDLE_TIMEOUT_MS, 0);
+    if (!is_filled || call->out->failed) return;
+    uint32_t count_le = myco_le32(page.key_count);
+    snapshot->sent_key_count += page.key_count;
+    call->out->data[1] = page.is_last;
+    call->out->data[2] = (uint8_t)page.version;
+    memcpy(call->out->data + 3, &count_le, sizeof count_le);
+}
+
+void redis_do_snapshot(struct redis_call *call)
+{
+    struct redis_run *run = call->run;
+    struct myco_slice step = call->arguments[2];
+    int64_t id;
+    if (!redis_parse_int(call, 1, &id)) return;
+    struct snapshot *snapshot = myco_map_get(&run->instance->snapshots, (uint64_t)id);
+    if (call->out->size || id <= 0) {
+        redis_reject(call, REDIS_ERR_SYNTAX); /* It must be the first command of its request. */
+    } else if (!snapshot && redis_is_word(step, "pause")) {
+        pause_writes(run, (uint64_t)id);
+        myco_buf_u8(call->out, '+');
+    } else if (!snapshot || snapshot->shard.replica != run->shard.replica) {
+        redis_reject(call, "LOST");
+    } else if (redis_is_word(step, "read") && call->argc == 6) {
+        read_page(call, snapshot);
+    } else {
+        if (redis_is_word(step, "start") && !snapshot->image) start_snapshot(run, snapshot);
+        if (redis_is_word(step, "end")) drop_snapshot(snapshot);
+        myco_buf_u8(call->out, '+');
+    }
+}

@@ -1,0 +1,173 @@
+-- pulse export: a snapshot at one point in time, in a format that the chosen server loads.
+-- RDB_SERVERS may name the programs of further servers to test.
+
+local helper = require "spec.support.helper"
+local rdb = require "spec.support.rdb"
+local servers = require "spec.support.redis"
+local task = require "mycorrizal.task"
+
+local ACCOUNTS <const> = 3000
+local PROGRAMS <const> = "Redis build/redis8/bin/redis-server build/valkey/bin/valkey-server "
+  .. (os.getenv "RDB_SERVERS" or "")
+
+describe("pulse export", function()
+  local cluster, ours
+
+  local function spawn(node, ...)
+    return helper.spawn { helper.build .. "/bin/pulse", "--connect", node.socket, "export", ... }
+  end
+
+  local function finish(process, status)
+    assert.equal(status, task.deadline(120, process.wait_end, process), process.err)
+    return process
+  end
+
+  local function export(status, ...) return finish(spawn(cluster.nodes.n1, ...), status) end
+
+  local function start(program)
+    local options <const> = { "--save", "", "--sanitize-dump-payload", "yes" }
+    return program == "Redis" and servers.start(table.unpack(options))
+      or servers.start_program(program, table.unpack(options))
+  end
+
+  -- Restarts a server with its file, and returns a client.
+  local function load(server)
+    server:kill()
+    server:go_on()
+    return rdb.connect(server.port)
+  end
+
+  -- Starts an export, and stops pulse when it has received the first keys.
+  local function start_and_suspend(node, server)
+    local process <const> = spawn(node, server.folder .. "/dump.rdb")
+    local script <const> = 'until [ -n "$(find "$1" -name "*.tmp" -size +1)" ]; do :; done; kill -STOP "$2"'
+    helper.run_program { "sh", "-c", script, "sh", server.folder, tostring(process.pid) }
+    finally(function() if not process.status then process:kill "sigkill" end end)
+    return process
+  end
+
+  local function fill_large(client, count, byte)
+    for i = 1, count do client("SET", i, byte:rep(1 << 20)) end
+  end
+
+  lazy_setup(function()
+    cluster = rdb.start_nodes { "n1" }
+    ours = rdb.connect(cluster.nodes.n1.port)
+  end)
+  lazy_teardown(function()
+    ours:close()
+    cluster:close()
+  end)
+  before_each(function()
+    ours "FLUSHALL"
+    ours("SELECT", 0)
+    ours("FUNCTION", "FLUSH")
+  end)
+
+  it("has no half of a transaction, and loses no key that is renamed or moved", function()
+    local server <close> = start "Redis"
+    ours("EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, 100) redis.call('HSET', 'h' .. i, 'n', 0) end", 0, ACCOUNTS)
+    ours("MSET", "name0", "v", "moved", "v")
+    local round = 0
+    for _ = 1, 3 do
+      local process <const> = spawn(cluster.nodes.n1, server.folder .. "/dump.rdb")
+      while not process.status do
+        local a <const>, b <const> = round * 7 % ACCOUNTS + 1, round * 131 % ACCOUNTS + 1
+        assert(ours.connection:pipeline {
+          { "MULTI" }, { "DECRBY", a, 3 }, { "HINCRBY", "h" .. b, "n", 3 },
+          { "RENAME", "name" .. round, "name" .. round + 1 }, { "EXEC" },
+          { "SELECT", round % 2 }, { "MOVE", "moved", 1 - round % 2 }, { "SELECT", 0 },
+        })
+        round = round + 1
+      end
+      finish(process, 0)
+      local judge <close> = load(server)
+      assert.equal(100 * ACCOUNTS, judge("EVAL", [[local sum = 0
+        for i = 1, ARGV[1] do sum = sum + redis.call("GET", i) + redis.call("HGET", "h" .. i, "n") end
+        return sum]], 0, ACCOUNTS))
+      assert.equal(1, #judge("KEYS", "name*"))
+      local in_first <const> = judge("EXISTS", "moved")
+      judge("SELECT", 1)
+      assert(in_first + judge("EXISTS", "moved") > 0)
+    end
+  end)
+
+  it("has the values from its start, or fails if too many of them are overwritten", function()
+    local server <close> = start "Redis"
+    fill_large(ours, 120, "a")
+    ours("SELECT", 1)
+    ours("RPUSH", "list", "old")
+    local process = start_and_suspend(cluster.nodes.n1, server)
+    ours("RPUSH", "list", "new")
+    ours("SELECT", 0)
+    fill_large(ours, 20, "b")
+    ours("DEL", 21, 22, 23)
+    ours("SET", "later", "v")
+    process:kill "sigcont"
+    finish(process, 0)
+    local judge <close> = load(server)
+    assert.equal(120, judge "DBSIZE")
+    for i = 1, 23 do assert.equal("a", judge("GETRANGE", i, 0, 0)) end
+    judge("SELECT", 1)
+    assert.same({ "old" }, judge("LRANGE", "list", 0, -1))
+    process = start_and_suspend(cluster.nodes.n1, server)
+    ours "FLUSHALL"
+    process:kill "sigcont"
+    assert.matches("faster than the export reads", finish(process, 2).err)
+  end)
+
+  it("starts again after a failover", function()
+    local three <const> = rdb.start_nodes { "a", "b", "c" }
+    local _ <close> = setmetatable({}, { __close = function() three:close() end })
+    local server <close> = start "Redis"
+    local first <close> = rdb.connect(three.nodes.a.port)
+    fill_large(first, 30, "a")
+    local primary <const> = helper.wait_until("a replicated shard", 60, function()
+      for _, shard in ipairs(three:ask("a", "hyphae") or {}) do
+        if shard.septum == "redis0" and #shard.in_sync > 1 then return shard.primary end
+      end
+    end)
+    local process <const> = start_and_suspend(three.nodes[primary == "a" and "b" or "a"], server)
+    three:stop(primary, "sigkill")
+    process:kill "sigcont"
+    assert.matches("starting again", finish(process, 0).err)
+    local judge <close> = load(server)
+    assert.equal(30, judge "DBSIZE")
+  end)
+
+  for program in PROGRAMS:gmatch "%S+" do
+    it("writes what " .. program .. " loads, or names what it cannot hold", function()
+      local server <close> = start(program)
+      local model <close> = rdb.connect(server.port)
+      local info <const>, path <const> = model("INFO", "server"), server.folder .. "/dump.rdb"
+      local valkey_version <const> = info:match "valkey_version:([%d.]+)"
+      local target <const> = valkey_version and "valkey-" .. valkey_version
+        or "redis-" .. info:match "redis_version:([%d.]+)"
+      rdb.fill(ours)
+      ours("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)")
+      if not model:has "function" then
+        assert.matches("FUNCTION FLUSH", export(2, path, "--target", target).err)
+        ours("FUNCTION", "FLUSH")
+      end
+      if not model:has "hpexpireat" then
+        assert.matches("hash' has fields with TTLs.*HPERSIST", export(2, path, "--target", target).err)
+        for _, key in ipairs { "hash", "big hash" } do ours("HPERSIST", key, "FIELDS", 2, 12, 13) end
+      end
+      export(0, path, "--target", target)
+      local judge <close> = load(server)
+      rdb.assert_same(judge, ours)
+      assert.equal(#ours("XRANGE", "long stream", "-", "+"), #judge("XREVRANGE", "long stream", "+", "-"))
+      if judge:has "function" then assert.equal(7, judge("FCALL", "seven", 0)) end
+    end)
+  end
+
+  it("rejects an unknown target, and a field TTL that is too late for Redis", function()
+    local path <const> = cluster.folder .. "/out.rdb"
+    for _, target in ipairs { "redis", "redis-8", "redis-5.0", "memcached-1.6" } do
+      assert.matches("such as redis%-7.0", export(2, path, "--target", target).err)
+    end
+    ours("HSETEX", "h", "PXAT", 1 << 48, "FIELDS", 1, "f", "v")
+    assert.matches("hash 'h' expires after", export(2, path, "--target", "redis-7.4").err)
+    assert.matches("needs Valkey 9", export(0, path).err)
+  end)
+end)

@@ -31,10 +31,11 @@ static int run_commands(lua_State *L, unsigned flags, int timeout_index)
         L, myco_redis(septum, commands, flags, timeout_ms, on_replies, callback), callback);
 }
 
-/* redis_run(septum, commands, is_read_only, timeout_ms, callback): runs Redis commands. */
+/* redis_run(septum, commands, is_read_only, timeout_ms, callback): runs Redis commands, unless
+ * SWAPDB has renamed the septum. */
 static int redis_run(lua_State *L)
 {
-    return run_commands(L, lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0, 4);
+    return run_commands(L, MYCO_REDIS_BY_NAME | (lua_toboolean(L, 3) ? MYCO_REDIS_READS : 0), 4);
 }
 
 /* redis_transact(septum, commands, is_read_only, by_name, timeout_ms, callback): MULTI/EXEC. */

@@ -80,9 +80,11 @@ local function put_messages(septum, progress, messages, name)
   if entries[1] then
     local versions, message, code = septum:put_many(entries, { raw = true, fence = fence })
     if not versions then return nil, message, code end
+    local newest <const> = {} -- Replaces earlier versions, which may be those of another septum that had this name.
     for key, version in pairs(versions) do
       local shard = tostring(septum:hypha_of(key))
-      progress.versions[shard] = math.max(progress.versions[shard] or 0, version)
+      newest[shard] = math.max(newest[shard] or 0, version)
+      progress.versions[shard] = newest[shard]
     end
   end
   progress.number = math.max(progress.number, messages[#messages].number)

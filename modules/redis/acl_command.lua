@@ -80,8 +80,8 @@ function acl_commands.users(self, client)
   for name in pairs(self.node.access:list "user") do names[#names + 1] = name end
   table.sort(names)
   if not self.node.access:is_secured() then names = { "default" } end
-  return self.auth:may(client,
-    "read") and reply.strings(names) or reply.error("NOPERM listing users requires the permission hypha:read:clients")
+  return self.auth:may_list_users(client) and reply.strings(names)
+    or reply.error "NOPERM listing users requires the permission admin:read:users"
 end
 
 function acl_commands.cat(self, _, category)

@@ -99,6 +99,13 @@ function Authentication:may(client, method)
   return self.node.access:may(identity_of(client), "hypha", method, "clients") ~= nil
 end
 
+--- Returns whether a client has the permission that `pulse user list` requires.
+---@param client table
+---@return boolean
+function Authentication:may_list_users(client)
+  return self.node.access:may(identity_of(client), "admin", "read", "users") ~= nil
+end
+
 --- Returns an error reply unless the client may manage this server.
 ---@param client table
 ---@param command string

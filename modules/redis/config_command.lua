@@ -81,7 +81,9 @@ local function check_setting(self, client, name, value)
   if name == EVENTS_SETTING then
     if client.writes == 0 then return reply.error "NOPERM CONFIG SET requires permission to write to a database" end
     local event_classes <const>, message = keyspace_event_setting.parse(value)
-    return not event_classes and reply.error("ERR " .. message) or nil
+    if not event_classes then return reply.error("ERR " .. message) end
+    local is_disabling <const> = self.events ~= "" and not keyspace_event_setting.sends_events(event_classes)
+    return is_disabling and self.auth:deny_unless_manager(client, "disabling keyspace notifications") or nil
   end
   local setting <const>, number <const> = M.SETTINGS[name], subcommands.parse_integer(value)
   if not setting then
@@ -109,7 +111,9 @@ local function config_set(self, client, ...)
   end
   M.apply_settings(self, changes)
   if not changes[EVENTS_SETTING] then return OK end
-  local ok <const>, message = keyspace_event_setting.enable_classes(self, changes[EVENTS_SETTING])
+  -- Libraries enable the notifications that they need when they start. Other users may depend on the current ones.
+  local retained_classes <const> = self.auth:may(client, "manage") and "" or self.events
+  local ok <const>, message = keyspace_event_setting.enable_classes(self, retained_classes .. changes[EVENTS_SETTING])
   return ok and OK or reply.error("ERR " .. message)
 end
 

@@ -18,6 +18,10 @@ local FLAGS <const> = { "no-writes", "allow-oom", "allow-stale", "no-cluster", "
 
 local function fail_with(format, ...) return nil, reply.error("ERR " .. format:format(...)) end
 
+local function deny_unless_allowed(self, client, method)
+  return script_storage.deny_unless_allowed(self, client, method, script_storage.FUNCTIONS)
+end
+
 local function unpack_functions(library)
   local list, pos = {}, 1
   while pos <= #library.functions do
@@ -129,7 +133,7 @@ local function load_library(self, client, ...)
   for _, word in ipairs(args) do
     if word:lower() ~= "replace" then return reply.error("ERR Unknown option given: " .. word:sub(1, 128)) end
   end
-  local error_reply <const> = script_storage.deny_unless_writer(self, client, script_storage.FUNCTIONS)
+  local error_reply <const> = deny_unless_allowed(self, client, "write")
   if error_reply then return error_reply end
   local library <const>, library_error = compile_library(self, code)
   if not library then return library_error end
@@ -152,7 +156,7 @@ local function restore_dump(self, client, payload, mode, extra_arg)
   if mode ~= "append" and mode ~= "replace" and mode ~= "flush" then
     return reply.error "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
   end
-  local error_reply <const> = script_storage.deny_unless_writer(self, client, script_storage.FUNCTIONS)
+  local error_reply <const> = deny_unless_allowed(self, client, "write")
   if error_reply then return error_reply end
   local sources <const>, restored = function_dump.decode(payload), {}
   if not sources then return reply.error "ERR DUMP payload version or checksum are wrong" end
@@ -175,7 +179,7 @@ end
 
 -- Handles FUNCTION DELETE. A missing library is no error in cluster mode, where clients repeat this on every master.
 local function delete_library(self, client, name)
-  local error_reply <const> = script_storage.deny_unless_writer(self, client, script_storage.FUNCTIONS)
+  local error_reply <const> = deny_unless_allowed(self, client, "write")
   return error_reply or update_libraries(self, function(libraries)
     if not libraries[name] and not self.cluster_nodes then return fail_with "Library not found" end
     libraries[name] = nil
@@ -188,8 +192,7 @@ local function flush_libraries(self, client, mode, extra_arg)
   if not script_storage.is_flush_mode(mode) then
     return reply.error "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"
   end
-  return script_storage.deny_unless_writer(self, client, script_storage.FUNCTIONS)
-    or update_libraries(self, function() return {} end) or OK_REPLY
+  return deny_unless_allowed(self, client, "write") or update_libraries(self, function() return {} end) or OK_REPLY
 end
 
 local function describe_library(library, protocol, with_code)
@@ -224,6 +227,8 @@ local function list_libraries(self, client, ...)
       return reply.error("ERR Unknown argument " .. option_word:sub(1, 128))
     end
   end
+  local error_reply <const> = with_code and deny_unless_allowed(self, client, "read")
+  if error_reply then return error_reply end
   local libraries <const>, error_response = read_libraries(self)
   if not libraries then return error_response end
   for _, library in ipairs(sort_libraries(libraries)) do
@@ -250,7 +255,9 @@ local function function_stats(self, client)
   })
 end
 
-local function dump_libraries(self)
+local function dump_libraries(self, client)
+  local error_reply <const> = deny_unless_allowed(self, client, "read")
+  if error_reply then return error_reply end
   local libraries <const>, error_response = read_libraries(self)
   if not libraries then return error_response end
   local sources = {}

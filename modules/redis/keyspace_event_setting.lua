@@ -21,6 +21,13 @@ function M.parse(setting)
   return ((ALL_CLASSES .. CHANNEL_TYPE_FLAGS):gsub(".", keep_if_enabled))
 end
 
+--- Returns whether a result of parse() selects any notification, which takes both an event class and a channel type.
+---@param classes string
+---@return boolean
+function M.sends_events(classes)
+  return classes:find("[" .. ALL_CLASSES .. "][" .. CHANNEL_TYPE_FLAGS .. "]") ~= nil
+end
+
 --- Enables the given event classes. They take effect before this function returns.
 ---@param self redis.server
 ---@param setting string

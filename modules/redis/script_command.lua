@@ -26,7 +26,9 @@ local function scripts_exist(self, _, ...)
   return reply.array(exists_replies)
 end
 
-local function show_script(self, _, sha)
+local function show_script(self, client, sha)
+  local error_reply <const> = script_storage.deny_unless_allowed(self, client, "read", script_storage.SCRIPTS)
+  if error_reply then return error_reply end
   if #sha ~= SHA1_HEX_LENGTH then return NO_SCRIPT_ERROR end
   local septum <const>, failure = script_storage.open_septum(self, script_storage.SCRIPTS)
   if not septum then return failure end
@@ -52,7 +54,7 @@ local function flush_scripts(self, client, mode, extra_arg)
   if extra_arg or not script_storage.is_flush_mode(mode) then
     return reply.error "ERR SCRIPT FLUSH only support SYNC|ASYNC option"
   end
-  local error_reply <const> = script_storage.deny_unless_writer(self, client, script_storage.SCRIPTS)
+  local error_reply <const> = script_storage.deny_unless_allowed(self, client, "write", script_storage.SCRIPTS)
   if error_reply then return error_reply end
   local septum, failure = script_storage.open_septum(self, script_storage.SCRIPTS)
   failure = failure or delete_all_scripts(septum)

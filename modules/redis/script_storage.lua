@@ -44,17 +44,18 @@ function M.run_on_primary(septum, writes, args)
   return response or M.error_reply(message, code)
 end
 
---- Returns an error reply unless the client may write to the named septum.
+--- Returns an error reply unless the client may read or change the scripts or functions, which all databases share.
 ---@param self redis.server
 ---@param client table
----@param name string
+---@param method "read"|"write"
+---@param name string M.SCRIPTS or M.FUNCTIONS
 ---@return string?
-function M.deny_unless_writer(self, client, name)
-  local principal <const> = client.who -- set only when the caller is `pulse import`
+function M.deny_unless_allowed(self, client, method, name)
+  local principal <const> = client.who -- set only when the caller is `pulse import` or `pulse export`
     or { name = client.user, since = client.since ~= 0 and client.since or nil, from = "redis" }
-  if self.node.access:may(principal, "mycel", "write", name, name) then return nil end
-  return reply.error(("NOPERM this command affects all databases, and requires the permission "
-    .. "mycel:write:%s"):format(name))
+  if self.node.access:may(principal, "mycel", method, name, name) then return nil end
+  return reply.error(("NOPERM all databases share the scripts and functions, so this command requires the permission "
+    .. "mycel:%s:%s"):format(method, name))
 end
 
 -- Returns whether a septum may be a Redis database, including one of another listener or another node.

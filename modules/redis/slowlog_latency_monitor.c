@@ -20,15 +20,31 @@ static uint64_t wall_us(void)
     return myco_os_wall_ns() / 1000;
 }
 
-/* Returns the argument at `index`, or a placeholder if it is a password. */
+/* Returns whether an argument could be a password. The command may be malformed or unsupported, as
+ * CONFIG SET requirepass is, so this lists the arguments that are safe to show. */
+static bool may_be_password(
+    enum redis_command command, const struct myco_slice *arguments, uint32_t index)
+{
+    struct myco_slice argument = arguments[index];
+    switch (command) {
+    case REDIS_DO_auth: return index > 0;
+    case REDIS_DO_hello:
+        if (index == 1 && argument.size == 1) return false; /* the protocol version */
+        return index > 0 && !redis_is_word(argument, "auth") && !redis_is_word(argument, "setname");
+    case REDIS_DO_config:
+        if (index < 2 || redis_is_word(arguments[1], "get")) return false;
+        return index > 2 || !redis_is_word(arguments[1], "set");
+    case REDIS_DO_acl:
+    case REDIS_DO_module:
+    case REDIS_DO_sentinel: return index > 1;
+    default: return false;
+    }
+}
+
 static struct myco_slice redact_argument(
     enum redis_command command, const struct myco_slice *arguments, uint32_t index)
 {
-    bool is_secret =
-        (command == REDIS_DO_auth && index > 0) || (command == REDIS_DO_acl && index > 2);
-    for (uint32_t back = 1; command == REDIS_DO_hello && back <= 2 && back < index; back++)
-        is_secret |= redis_is_word(arguments[index - back], "auth");
-    return is_secret ? myco_str("(redacted)") : arguments[index];
+    return may_be_password(command, arguments, index) ? myco_str("(redacted)") : arguments[index];
 }
 
 void redis_slow_log_trim(struct redis_diagnostics *diagnostics, uint64_t count)

@@ -9,6 +9,7 @@
 local access <const> = require "mycorrizal.access"
 local error_response <const> = require "control.error_response"
 local json <const> = require "mycorrizal.json"
+local record_quotes <const> = require "mycorrizal.access.record_quotes"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -19,11 +20,12 @@ local RESUME_OVERLAP_MS <const> = 2000
 local NODE_RUN_ID <const> = access.new_secret():sub(1, 8) -- event numbers restart with the node, so IDs include this
 
 -- Sends the events from sequence number `from` on. Returns the next number, or nil if the client has disconnected.
-local function send_events(node, from, since_ms, send)
+local function send_events(node, user, from, since_ms, send)
   for event in assert(node.hypha:events { from = from }) do
     if event.time_ms >= since_ms then
       local id = ("%d-%d-%s"):format(event.time_ms, event.sequence, NODE_RUN_ID)
-      if not send(("id: %s\nevent: %s\ndata: %s\n\n"):format(id, event.kind, json.encode(event))) then return nil end
+      local data <const> = json.encode(record_quotes.for_user(node, user, event))
+      if not send(("id: %s\nevent: %s\ndata: %s\n\n"):format(id, event.kind, data)) then return nil end
     end
     from = event.sequence + 1
   end
@@ -44,9 +46,10 @@ local function resume_position(last_event_id)
 end
 
 ---@param node myco.node
+---@param user myco.who
 ---@param request myco.http.request
 ---@return myco.http.answer
-function M.serve_events(node, request)
+function M.serve_events(node, user, request)
   local first_number, since_ms = resume_position(request.headers["last-event-id"] or request.query.after)
   if not first_number then return error_response.new("EINVAL", since_ms --[[@as string]]) end
   return {
@@ -55,7 +58,7 @@ function M.serve_events(node, request)
       local next_number, idle_polls = first_number, 0 ---@type integer?, integer
       while next_number do
         local previous_event_number = next_number
-        next_number = send_events(node, next_number, since_ms --[[@as integer]], send)
+        next_number = send_events(node, user, next_number, since_ms --[[@as integer]], send)
         idle_polls = next_number == previous_event_number and idle_polls + 1 or 0
         if idle_polls == IDLE_POLLS_PER_KEEP_ALIVE then
           if not send ":\n\n" then break end

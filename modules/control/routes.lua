@@ -51,7 +51,7 @@ local function user_routes(node, sessions, calls)
     { "GET", "/sign-in", "Reports whether the client is signed in, and whether the cluster has users.", sign_in_state },
     {
       "GET", "/events", "Streams cluster events as they occur.",
-      function(_, request) return cluster_event_feed.serve_events(node, request) end,
+      function(user, request) return cluster_event_feed.serve_events(node, user, request) end,
       auth = "user", response_type = EVENT_STREAM,
       query = { after = "The ID of the last event received. It is an alternative to the header Last-Event-ID." },
     },

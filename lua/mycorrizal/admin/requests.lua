@@ -13,6 +13,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local manifests <const> = require "mycorrizal.modules.manifests"
 local msgpack <const> = require "mycorrizal.msgpack"
 local platform <const> = require "mycorrizal.io.platform"
+local record_quotes <const> = require "mycorrizal.access.record_quotes"
 local sessions <const> = require "mycorrizal.admin.repl_session"
 local show <const> = require "mycorrizal.util.pretty_print"
 local task <const> = require "mycorrizal.task"
@@ -67,10 +68,27 @@ local function send_pages(context, list)
   return listing.send_pages(list, function(page) context.tell({ page = page }) end)
 end
 
+local function without_record_quotes(context, output, workflow)
+  return record_quotes.for_user(context.node, context.who, output, workflow)
+end
+
+local function readable_keys(context, keys)
+  local readable <const> = {}
+  for _, key in ipairs(keys) do
+    if context.node.access:may(context.who, "mycel", "read", key.septum) then readable[#readable + 1] = key end
+  end
+  return readable
+end
+
+-- Removes from a document the data that the permission for its topic does not cover.
+local FILTER_BY_TOPIC <const> = { hot = readable_keys, log = without_record_quotes, events = without_record_quotes }
+
 --- A document of the node, see Node:inspect().
 function M.inspect(context, request)
   local document, message, code = listing.inspect(context.node, tostring(request.topic))
   if document == nil then return nil, message, code end
+  local filter <const> = FILTER_BY_TOPIC[request.topic:match "^[^:]*"]
+  if filter then document = filter(context, document) end
   if is_paged(request, request.topic) then document = send_pages(context, document) end
   return { document = document }
 end
@@ -112,7 +130,7 @@ function M.events(context, request)
   local from = math.tointeger(request.from) or 0
   local page = {}
   local function send()
-    if #page > 0 then context.tell({ events = page }) end
+    if #page > 0 then context.tell({ events = without_record_quotes(context, page) }) end
     page = {}
   end
   for event in assert(context.node.hypha:events({ from = from })) do
@@ -124,7 +142,7 @@ function M.events(context, request)
   context.tell({ all = true }) -- that there was
   if not request.follow then return { next = from } end
   for event in assert(context.node.hypha:events({ from = from, follow = true })) do
-    context.tell({ events = { event } })
+    context.tell({ events = { without_record_quotes(context, event) } })
   end
 end
 
@@ -135,7 +153,7 @@ function M.log(context, request)
     local lines = assert(context.node:inspect(("log:%d"):format(from)))
     if #lines == 0 then return end
     from = lines[#lines].sequence + 1
-    context.tell({ events = lines })
+    context.tell({ events = without_record_quotes(context, lines) })
   end
   send()
   context.tell({ all = true })
@@ -280,15 +298,20 @@ function M.command(context, request)
   if not definition then return nil, ("unknown command '%s'"):format(tostring(request.name)), "ENOTFOUND" end
   local args, message = command.check(definition, request.args, request.flags)
   if not args then return nil, ("%s: %s"):format(definition.name, message), "EINVAL" end
+  local function filter(output)
+    return definition.quotes_records and without_record_quotes(context, output, args[definition.quotes_records])
+      or output
+  end
   local result, why, code = definition.run({
     node = context.node,
     who = context.who,
     stays = context.stays,
     account = type(request.account) == "string" and request.account or nil,
     may = function(...) return context.node.access:may(context.who, ...) end,
-    emit = function(item) context.tell({ item = item }) end,
+    emit = function(item) context.tell({ item = filter(item) }) end,
   }, args, request.flags or {})
   if not result then return nil, hints.add_suggestion(context.node, context.who, why), code end
+  result = filter(result)
   result.missing = hints.add_suggestion(context.node, context.who, result.missing)
   if is_paged(request, definition.name) then result.value = send_pages(context, result.value) end
   return { result = result }

@@ -36,6 +36,8 @@
 ---@field missing string? what exit code 1 means
 ---@field limit number? seconds that it may take; default 60; 0: it goes on until it is ended
 ---@field secret string? the field of its value that nobody else may read
+---@field quotes_records true|string? Its output can contain reasons of failed records (access/record_quotes.lua). A
+--- string is the argument that names their workflow.
 ---@field client myco.command.run? runs in the client, which may ask for `run`
 ---@field prepare (fun(args: table): true?, string?)? completes arguments in the client, when files were read
 ---@field run myco.command.run?

@@ -146,8 +146,13 @@ local function process(context, args, flags)
   argument, message, code = argument_of(args.argument)
   if message then return nil, message, code end
   local result, version, failed = septum:process(args.key, args.name, argument, { fence = flags.fence })
+  local may_read <const> = context.may("mycel", "read", args.septum)
+  if failed == "EPOLICY" and not may_read then
+    version = ("the entry processor %s failed; its error message can quote the value, so it requires the permission "
+      .. "mycel:read:%s"):format(args.name, args.septum)
+  end
   if result == nil and (failed or type(version) == "string") then return nil, version, failed end
-  if result == nil or not context.may("mycel", "read", args.septum) then return { text = "" } end
+  if result == nil or not may_read then return { text = "" } end
   return shown(result, flags)
 end
 

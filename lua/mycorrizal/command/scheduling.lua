@@ -31,11 +31,19 @@ local function done(ok, message, code)
   return nil, message, code
 end
 
+-- The permission to list delayed messages or schedules does not cover their data.
+local function remove_unreadable_data(context, list)
+  for _, item in ipairs(list) do
+    if not context.may("cytoplasm", "read", item.queue or item.subject) then item.data = nil end
+  end
+end
+
 -- ── Delayed messages ──
 
 local function delayed(context)
   local list, message, code = context.node.cytoplasm:delayed()
   if not list then return nil, message, code end
+  remove_unreadable_data(context, list)
   return shown(list, { "id", "subject", "due", "size" }, function(item, now_ms)
     return { id = item.id, subject = item.subject, due = from_now(item.due_ms, now_ms), size = item.size }
   end)
@@ -50,6 +58,7 @@ end
 local function crons(context)
   local list, message, code = context.node.cytoplasm:crons()
   if not list then return nil, message, code end
+  remove_unreadable_data(context, list)
   return shown(list, { "name", "schedule", "subject", "next", "last", "fired", "skipped" }, function(item, now_ms)
     return {
       name = item.id, schedule = item.line, subject = item.subject, fired = item.fired, skipped = item.skipped,

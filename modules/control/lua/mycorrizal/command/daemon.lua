@@ -271,6 +271,7 @@ return {
   {
     name = "daemon list", summary = "Lists the daemons (remote machines that run workflows) and their state.",
     args = {}, flags = { json = JSON_FLAG }, run = with_registry(list_daemons),
+    quotes_records = true,
   },
   {
     name = "daemon show", summary = "Shows a daemon's state, its workflows, and its backlog of records for the "
@@ -278,6 +279,7 @@ return {
     doc = "The output is the daemon's last report, which may be out of date if the daemon is offline.",
     args = { { "name", names = "daemons" } }, flags = { json = JSON_FLAG }, missing = NOT_FOUND_MESSAGE,
     run = with_registry(show_daemon),
+    quotes_records = true,
   },
   {
     name = "daemon invite", summary = "Prints a token that enrols a machine as a daemon of this cluster.",
@@ -326,6 +328,7 @@ return {
       follow = { false, "Keep printing new lines." },
     },
     limit = 0, client = print_log, run = emit_log,
+    quotes_records = true,
   },
   {
     name = "daemon follow", summary = "Prints the status of a daemon's workflows whenever it changes.",
@@ -335,6 +338,7 @@ return {
       ["for"] = { "TIME", "Stop after this duration. (default: no limit)", duration = true },
     },
     limit = 0, client = print_status_updates, run = follow_status,
+    quotes_records = true,
   },
   {
     name = "daemon revoke", summary = "Revokes a daemon's access to the cluster.",

@@ -50,6 +50,7 @@ return {
       .. "runs on all daemons but is still monitored. A rollout ends in the state 'done' if it succeeded, or in the "
       .. "state 'back' if it was rolled back. The rollout policy decides when a rollout moves to its next state.",
     args = {}, flags = { json = command_flags.json }, run = list_rollouts,
+    quotes_records = true,
   },
   {
     name = "workflow rollout", summary = "Retries the rollout of a workflow's newest version to the daemons.",

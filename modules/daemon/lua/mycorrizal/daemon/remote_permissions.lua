@@ -2,6 +2,7 @@
 -- Records, and messages that quote them, leave the machine only if `records` is true. `log` is the size of the log on
 -- disk, which can be read remotely. With `log = false`, the log is neither stored nor readable.
 
+local record_quotes <const> = require "mycorrizal.access.record_quotes"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -67,9 +68,6 @@ function M.check_command(remote, command_name, name)
   return nil, template:format(name, required_setting, suggested_setting), "EDENIED"
 end
 
--- The text after these prefixes can quote a record. The first prefix occurs in the log files of older versions.
-local PREFIXES_BEFORE_RECORD_DATA <const> = { "failed a record: ", "a record failed: " }
-
 --- Returns a copy of `value` without any quoted record contents, or `value` itself if `remote.records` allows them.
 ---@generic T
 ---@param remote myco.daemon.remote
@@ -77,17 +75,7 @@ local PREFIXES_BEFORE_RECORD_DATA <const> = { "failed a record: ", "a record fai
 ---@return T
 function M.redact_records(remote, value)
   if remote.records then return value end
-  if type(value) == "string" then
-    for _, prefix in ipairs(PREFIXES_BEFORE_RECORD_DATA) do
-      local _, prefix_end = value:find(prefix, 1, true)
-      if prefix_end then return value:sub(1, prefix_end) .. "(reason hidden by the daemon's configuration)" end
-    end
-  elseif type(value) == "table" then
-    local result = {}
-    for key, item in pairs(value) do result[key] = M.redact_records(remote, item) end
-    return result
-  end
-  return value
+  return record_quotes.hide(value, "(reason hidden by the daemon's configuration)")
 end
 
 return M

@@ -211,6 +211,7 @@ return {
       json = JSON,
       all = { false, "Print one row per workflow, with its version and its totals over all nodes and daemons." },
     },
+    quotes_records = true,
   },
   {
     name = "workflow show", summary = "Shows the state of a workflow and the statistics of each step.",
@@ -219,6 +220,7 @@ return {
     args = NAME_ARGS, flags = { json = JSON, daemon = workflow_location.DAEMON_FLAG }, missing = NOT_FOUND_MESSAGE,
     client = workflow_location.route_to_workflow_node "workflow show",
     run = workflow_location.with_daemon_fallback("workflow show", show_workflow),
+    quotes_records = "name",
   },
   {
     name = "workflow start", summary = "Starts a workflow that is stopped, paused or finished.",
@@ -265,5 +267,6 @@ return {
       json = JSON, daemon = workflow_location.DAEMON_FLAG,
       lines = { "COUNT", "Number of lines to print. (default: 50)", integer = true },
     },
+    quotes_records = "name",
   },
 }

@@ -40,15 +40,18 @@ local function commit_positions(source, force, is_end)
   return true
 end
 
+-- A reason must fit on one line of a log or status, so that access/record_quotes.lua can hide all of it.
+local function one_line(reason) return (reason:gsub("\n", " ")) end
+
 local function store_failures(run, source, range, failures)
   run.counts.failed = run.counts.failed + #failures
   for _, failure in ipairs(failures) do
     if failure.step == source.step.name then source.failed = source.failed + 1 end
-    run.retrier.progress:record_rejection(failure.step or source.step.name, failure.reason)
+    run.retrier.progress:record_rejection(failure.step or source.step.name, one_line(failure.reason))
     run.options.on_failure(source.step, range.place, failure)
   end
   if run.plan.failures == "stop" then
-    return nil, ("%s: a record failed: %s"):format(failures[1].step, failures[1].reason), "EINVAL"
+    return nil, ("%s: a record failed: %s"):format(failures[1].step, one_line(failures[1].reason)), "EINVAL"
   end
   return run.retrier:retry("failed", dead_letter_queue.add_failures, run.store, run.name, range, failures)
 end

@@ -198,7 +198,8 @@ local function start_run(self)
     on_failure = function(_, partition, failure)
       failure_count = failure_count + 1
       if failure_count > FAILURE_LOGS_MAX then return end
-      self:log("warn", ("%s: in step %s, a record failed: %s"):format(partition, failure.step, failure.reason))
+      local reason <const> = failure.reason:gsub("\n", " ") -- access/record_quotes.lua hides the rest of the line
+      self:log("warn", ("%s: in step %s, a record failed: %s"):format(partition, failure.step, reason))
     end,
   })
   self.stall_store = stall_store.open_for_run(run, self.last_run and getmetatable(self.last_run.plan).__index ~= plan)

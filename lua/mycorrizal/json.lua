@@ -152,7 +152,7 @@ function M.split(source)
   return texts
 end
 
-local function significant_digits(text) return (text:match "^[^eE]*":gsub("%D", ""):gsub("^0+", ""):match "^.*[1-9]") end
+local function significant_digits(text) return text:match "^[^eE]*":gsub("%D", ""):gsub("^0+", ""):match "^.*[1-9]" end
 
 --- Like json.decode(), but fails with EINVAL instead of omitting a null or rounding a number.
 ---@param source string The JSON text.

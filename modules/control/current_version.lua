@@ -18,7 +18,7 @@ local function new_named_row_reader(list_command)
 end
 
 local function read_key(run, args) return run("get", { septum = args.septum, key = args.key }, { version = true }) end
-local function read_value(run, args) return run("value show", { septum = args.septum, key = args.key }, { limit = 1 }) end
+local function read_value(run, args) return run("value show", { septum = args.septum, key = args.key }) end
 local function read_workflow(run_command, args) return run_command("workflow source", { name = args.name }) end
 
 -- For each command that has the option --if-version: a function that returns the resource, or nil if there is none.

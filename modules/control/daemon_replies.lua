@@ -19,7 +19,7 @@ function M.handle(node, request)
   local ticket <const> = (request.headers.authorization or ""):match "^Bearer (%S+)$"
   local daemon <const>, auth_error, auth_code = fleet:authenticate(request.params.name, ticket or "")
   if not daemon then return error_response.new(auth_code, auth_error) end
-  local output_part <const> = json.decode(request.body)
+  local output_part <const> = json.restore((json.decode(request.body)))
   if type(output_part) ~= "table" then return error_response.new("EINVAL", "the request body is not a JSON object") end
   output_part.id, output_part.daemon = request.params.id, daemon.name
   local command_relay <const>, open_error, open_code = remote_commands.for_node(node)

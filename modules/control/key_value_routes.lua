@@ -176,7 +176,9 @@ local function scan_page(septum, query, limit)
     if not page then return nil, next_cursor, expires_ms end
     for i = 1, #page, 3 do
       local key <const>, bytes <const>, key_version <const> = page[i], page[i + 1], page[i + 2]
-      local item <const> = { key = key, version = key_version, expires_ms = expires_ms[key], type = types[key] or "string" }
+      local item <const> = {
+        key = key, version = key_version, expires_ms = expires_ms[key], type = types[key] or "string",
+      }
       if not options.keys_only and not types[key] then item.value = value.decode(bytes) end
       items[#items + 1], size = item, size + #key + #bytes
     end

@@ -71,6 +71,17 @@ describe("a daemon that is asked", function()
     end
   end)
 
+  it("keeps the bytes of a failed record that is edited", function()
+    start_daemon "{ records = true }"
+    local key <const> = helper.wait_until("a failed record", 20, function()
+      local records <const> = json.decode(select(2, pulse("failed", "list", "--daemon", "berlin", "--json")))
+      return records and records[1] and records[1].key
+    end)
+    assert.equal(0, (pulse("failed", "edit", key, "caf\xE9", "--daemon", "berlin")))
+    local shown <const> = json.decode(select(2, pulse("failed", "show", key, "--daemon", "berlin", "--json")))
+    assert.equal("caf\xE9", json.restore(shown).record)
+  end)
+
   it("hears at once that it was revoked", function()
     start_daemon "{}"
     helper.wait_until("a call that is held", 30, function() -- up to 15 s, while there is nothing new

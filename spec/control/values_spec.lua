@@ -38,9 +38,16 @@ describe("values over HTTP", function()
       ok("PUT", "/septa/db/keys/n", ('{"ttl": null, "value": %s}'):format(digits))
       assert.equal(digits, ok("GET", "/septa/db/keys/n"))
     end
-    for _, body in ipairs { '{"value": 1e400,}', '{"value": 1e400 "ttl": 1}', '{"value": {"a": 1}}', '{"value": [1]}' } do
+    for _, body in ipairs { '{"value":1e400,}', '{"value":1e400 "ttl":1}', '{"value":{"a":1}}', '{"value":[1]}' } do
       assert.equal(400, (api:ask("PUT", "/septa/db/keys/n", body)), body)
     end
+  end)
+
+  it("keep the digits, nulls and order of a dry run's samples", function()
+    local record <const> = '{"b":123456789012345678901234567890,"a":[null,1.0]}'
+    local path <const> = json.encode 'w.lua\nreturn { { "generate" }, { "stream", stream = "out" } }'
+    local tried = ok("POST", "/definitions/try", ('{"path": %s, "given": [%s]}'):format(path, record))
+    assert.equal(record, tried.records[1].steps[1].json)
   end)
 
   it("accept any bytes as key, field and value, and store them as they are", function()
@@ -95,15 +102,22 @@ describe("values over HTTP", function()
     local tag = show "c".elements[1].tag
     set { key = "c", type = "hash", element = "b", value = "1" }
     set { key = "c", type = "hash", element = "a", value = "2", ["if-tag"] = tag }
-    assert.equal("ECONFLICT", code_of("PUT", { key = "c", type = "hash", element = "a", value = "3", ["if-tag"] = tag }))
+    assert.equal("ECONFLICT",
+      code_of("PUT", { key = "c", type = "hash", element = "a", value = "3", ["if-tag"] = tag }))
     assert.equal("ECONFLICT", code_of("DELETE", { key = "c", element = "a", ["if-tag"] = tag }))
-    assert.equal("EEXISTS", code_of("PUT", { key = "c", type = "hash", element = "a", value = "", ["if-absent"] = true }))
+    assert.equal("EEXISTS",
+      code_of("PUT", { key = "c", type = "hash", element = "a", value = "", ["if-absent"] = true }))
     for _, key in ipairs { "c", "n" } do
       set { key = "n", value = "1" }
       for _, kind in ipairs { "string", "list" } do
         assert.equal("ECONFLICT", code_of("PUT", { key = key, type = kind, value = "1", ["if-version"] = 0 }))
       end
     end
+    set { key = "s", type = "stream", element = "7-1", value = { "a", "1" } }
+    assert.equal("EEXISTS", code_of("PUT", { key = "s", type = "stream", element = "7-1", value = { "a", "2" },
+      ["if-absent"] = true }))
+    ok("DELETE", "/septa/db/value", { key = "s", element = "7-1", ["if-tag"] = show "s".elements[1].tag })
+    assert.equal(0, show "s".count)
     set { key = "l", type = "list", value = "old" }
     tag = show "l".elements[1].tag
     set { key = "l", type = "list", value = "new", first = true }

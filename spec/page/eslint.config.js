@@ -45,7 +45,9 @@ const NODE = [
   "requestAnimationFrame",
   "setInterval",
   "setTimeout",
+  "TextEncoder",
   "URL",
+  "URLSearchParams",
 ];
 const readonly = (names) => Object.fromEntries(names.map((name) => [name, "readonly"]));
 

@@ -2,13 +2,12 @@
 // key, and an edit that loses a TTL or another client's change.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { barriers } from "./access.js";
 import { openBrowser, openPage, screenshot, signIn } from "./browser.js";
-import { BIN, Cluster, until } from "./cluster.js";
+import { Cluster, until } from "./cluster.js";
 
 const RECORD =
   '{"z":1234567890123456789,"2":1.0,"1":-0,"long":0.12345678901234567890123,"huge":1e400,"__proto__":null,"a":[],"o":{},"amount":"ten"}';
@@ -35,8 +34,7 @@ before(async () => {
     for i = 1, 5000 do fields[("f%04d"):format(i)] = tostring(i) end
     db:hash("many"):put_all(fields)
     db:put("big", ("x"):rep(3000000))`;
-  const env = { ...process.env, PULSE_CONNECT: join(cluster.folder, "n1.myco/pulse.sock") };
-  execFileSync(join(BIN, "pulse"), ["-e", fill], { env });
+  await cluster.evaluate(fill);
 });
 after(() => Promise.all([browser?.close(), cluster.close()]));
 
@@ -170,6 +168,10 @@ test("a large hash is read in pages, and a large string cannot be saved", async 
   await press("big");
   await page.getByText("It is shown in part").waitFor();
   assert.equal(await page.getByRole("button", { name: "Save value" }).count(), 0);
+  assert.deepEqual(
+    (await cluster.ask("GET", "/septa")).items.map(({ name }) => name),
+    ["db"],
+  );
 });
 
 test("a user who may only read one septum sees its keys, and no way to change them", async () => {
@@ -195,7 +197,10 @@ test("the browser is accessible in both themes and on a phone", async () => {
     await screenshot(page, `keys-${name}`);
     assert.deepEqual(await barriers(page), []);
     assert.ok(await page.locator("main").evaluate((main) => main.scrollWidth <= main.clientWidth), name);
-    await press("f0002");
+    await page
+      .getByRole("button", { name: /^f\d+$/ })
+      .first()
+      .click();
     await page.getByRole("dialog").waitFor();
     await screenshot(page, `key-field-${name}`);
   }
@@ -210,6 +215,7 @@ test("a corrected failed record keeps all its other fields", async () => {
   const { page, press, input } = await visit({});
   await page.goto(`${cluster.url}/#/failed`);
   await input("Record content").fill((await input("Record content").inputValue()).replace('"ten"', '"10"'));
+  await page.locator(".result .changed").waitFor();
   await page.locator(".result .record").getByText("1234567890123456789").nth(1).waitFor();
   await screenshot(page, "failed-exact");
   const [request] = await Promise.all([page.waitForRequest((one) => one.method() === "PUT"), press("Retry record")]);

@@ -12,8 +12,7 @@ import { may } from "../session.js";
 import { matrix } from "./shard-placement.js";
 
 const NEARLY_FULL = 0.9; // of a limit: a cache drops something then, and a durable septum refuses
-const WHAT_THEY_ARE =
-  "A septum (plural: septa) is a key-value bucket: either a cache or a durable store. Each septum is divided into shards, called hyphae (singular: hypha), which are distributed across the nodes.";
+const WHAT_THEY_ARE = "A septum (plural: septa) is a key-value bucket: a cache, a durable store or a Redis database.";
 const LEVELS = { object: "object store", disk: "disk", replicated: "replicated", memory: "memory" };
 
 const SEPTUM_COLUMNS = [

@@ -13,7 +13,9 @@ end
 ---@type myco.manifest
 return {
   order = 3,
-  commands = { { "rollout", "workflow" }, { "daemon", "daemon workflow" }, { "metrics_history", "metrics" }, { "value" } },
+  commands = {
+    { "rollout", "workflow" }, { "daemon", "daemon workflow" }, { "metrics_history", "metrics" }, { "value" },
+  },
   permissions = {
     ["workflow rollouts"] = "hypha:read =workflows", ["workflow rollout"] = "hypha:manage =workflows/name",
     ["workflow move"] = "hypha:manage =workflows/name", ["daemon list"] = "hypha:read =daemons",

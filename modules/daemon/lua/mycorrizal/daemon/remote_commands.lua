@@ -97,9 +97,8 @@ local function run_command(self, request)
   local definition <const> = assert(self.owner.commands.find(request.what))
   local user <const> = { all = true, from = "the control plane", rights = request.rights }
   local client <const> = self.owner.commands.connect(self.link.node, user)
-  return client:run(definition, request.args or {}, request.flags or {}, true, function(item)
-    self:queue_output(item)
-  end)
+  local args <const>, flags <const> = json.restore(request.args or {}), json.restore(request.flags or {})
+  return client:run(definition, args, flags, true, function(item) self:queue_output(item) end)
 end
 
 local function run_and_send_result(self, request)

@@ -27,7 +27,7 @@ end
 return {
   order = 2,
   sections = { connections = check_connections, workflows = configure_workflows },
-  septa = { definitions = 4, failed = 8, positions = 8 },
+  septa = { definitions = 4, failed = 8, positions = 8, workflows = 8 },
   commands = {
     { "failed" }, { "workflow" }, { "workflow_position", "workflow" }, { "workflow_samples", "workflow" },
     { "workflow_publish", "workflow" }, { "workflow_definition", "workflow" },

@@ -37,9 +37,9 @@ function M.start_max_deliver_advisories(jetstream)
   return must(jetstream.node.cytoplasm:subscribe("_stream.exhausted", function(msg)
     local headers <const> = msg.headers or {}
     if not headers["Dead-Stream"] or headers["Dead-Stream"]:find "^_" then return end
+    local stream <const> = jetstream.catalog:stream_name(headers["Dead-Stream"])
     M.publish(jetstream, "CONSUMER.MAX_DELIVERIES", {
-      stream = headers["Dead-Stream"],
-      consumer = jetstream.registry:consumer_name(headers["Dead-Stream"], headers["Dead-Group"] or ""),
+      stream = stream, consumer = jetstream.registry:consumer_name(stream, headers["Dead-Group"] or ""),
       stream_seq = tonumber(headers["Dead-Offset"]), deliveries = tonumber(headers["Dead-Attempts"]),
     })
   end, { queue = "nats" }))

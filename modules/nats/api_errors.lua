@@ -16,6 +16,7 @@ local ERROR_KINDS <const> = {
   denied = { 403, 10003, "permissions violation" },
   unavailable = { 503, 10008, "JetStream system temporarily unavailable" },
   consumer_config = { 500, 10012, "invalid consumer config" },
+  consumer_bound = { 400, 10013, "consumer name already in use" },
   no_consumer = { 404, 10014, "consumer not found" },
   consumer_name = { 400, 10017, "consumer name in subject does not match durable name in request" },
   bad_json = { 400, 10025, "invalid JSON" },

@@ -41,6 +41,7 @@ struct nats_batch *nats_batch_new(const struct nats_publication *publication)
     myco_list_init(&batch->memory_blocks);
     batch->settings = nats_batch_copy_bytes(batch, publication->settings);
     myco_text_copy(batch->stream, sizeof batch->stream, publication->stream);
+    myco_text_copy(batch->stored_name, sizeof batch->stored_name, publication->stored_name);
     return batch;
 }
 
@@ -138,7 +139,8 @@ static void send_batch_ack(
     if (*batch->id) {
         myco_buf_printf(&json, ",\"count\":%zu,\"batch\":", batch->count);
         myco_buf_json(&json, batch->id, strlen(batch->id));
-    } else if (total.size > 2 && nats_can_access_subject(client, false, myco_str(batch->stream))) {
+    } else if (total.size > 2 &&
+               nats_can_access_subject(client, false, myco_str(batch->stored_name))) {
         myco_buf_printf(&json, ",%.*s", (int)total.size - 2, (const char *)total.data + 1);
     }
     myco_buf_u8(&json, '}');
@@ -231,7 +233,7 @@ void nats_batch_commit(struct nats_batch *batch, const struct nats_publication *
     if (last->client)
         nats_begin_in_flight_operation(
             last->client, batch->allocated_bytes, !last->msg->reply.size);
-    int rc = server_options->calls->store_batch(server_options->node, batch->stream,
+    int rc = server_options->calls->store_batch(server_options->node, batch->stored_name,
         batch->messages, batch->count, on_committed, batch, &err);
     if (!rc) return;
     report_batch_result(batch, &(struct myco_result){.status = rc, .message = err.message}, 0);

@@ -16,8 +16,8 @@ enum { NATS_ERR_INCOMPLETE_BATCH = 10176, NATS_ERR_API_TOO_OLD = 10185 };
 /* A published message, as parsed by jetstream_publish.c. All pointers are borrowed. */
 struct nats_publication {
     struct nats_server *server;
-    struct nats_client *client; /* NULL if it has disconnected. */
-    const char *stream;
+    struct nats_client *client;       /* NULL if it has disconnected. */
+    const char *stream, *stored_name; /* They differ if the JetStream name exceeds 63 bytes. */
     const struct myco_msg *msg;
     const struct myco_stream_publish_options *options;
     struct myco_slice settings, stored_subject;
@@ -35,7 +35,7 @@ struct nats_batch {
     struct myco_slice settings, reply;
     struct nats_fast_step *fast_step; /* If not NULL, gets the result instead of `reply`. */
     struct myco_list memory_blocks;   /* The memory that the slices and messages refer to. */
-    char stream[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
+    char stream[NATS_LONG_NAME_MAX], stored_name[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
 };
 
 static inline bool nats_slice_equals(struct myco_slice value, const char *text)

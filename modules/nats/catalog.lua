@@ -1,5 +1,6 @@
 -- Maps JetStream's stream names to streams and septa, including those that were not created through JetStream. The
 -- bucket KV_NAME is the stream of that name or, if there is none, the septum NAME. Both use that septum's permissions.
+-- A stream whose name exceeds 63 bytes is stored under wire.stored_name(), with its full name in its publish settings.
 --
 -- JetStream settings that have no equivalent option, and consumers, are stored as metadata in the septum _nats:
 --
@@ -58,7 +59,7 @@ end
 ---@return "cytoplasm"|"mycel" system
 function Catalog.internal_name(name)
   local bucket_name <const> = name:match "^KV_(.+)"
-  return bucket_name or name, bucket_name and "mycel" or "cytoplasm"
+  return bucket_name or wire.stored_name(name), bucket_name and "mycel" or "cytoplasm"
 end
 
 --- Returns the septum _nats, which stores the metadata. It is created on first use.
@@ -108,7 +109,17 @@ function Catalog.name_of(record)
   local bucket_name <const> = is_stream and record.name:match "^KV_(.*)"
   if record.name:find "^_" then return nil end
   if bucket_name and (options.bucket ~= "yes" or not record.subjects) then return nil end
-  return request_fields.is_stream_name(record.name) and (is_stream and "" or "KV_") .. record.name or nil
+  local long_name <const> = ("\n" .. (record.relay_settings or "")):match "\nName: (%S+)"
+  if long_name and wire.stored_name(long_name) == record.name then return long_name end
+  return request_fields.is_name(record.name) and (is_stream and "" or "KV_") .. record.name or nil
+end
+
+--- Returns the JetStream name of the stream that is stored under this name.
+---@param stored_name string
+---@return string
+function Catalog:stream_name(stored_name)
+  local record <const> = shard_listing.inspect_septum(self.node, stored_name)
+  return record and Catalog.name_of(record) or stored_name
 end
 
 --- Returns the subjects that a stream or bucket stores.
@@ -147,12 +158,12 @@ function Catalog.metadata_key(record) return ("%d/"):format(record.id) end
 function Catalog:open(record)
   local name <const> = assert(Catalog.name_of(record))
   local internal_name <const>, subsystem <const> = Catalog.internal_name(name)
-  local source_class <const> = record.name == name and stream or kv_septum_bucket
   local source <const> = {
     node = self.node, name = name, internal_name = internal_name, system = subsystem, record = record,
     options = options_of(record), key = Catalog.metadata_key(record),
   }
   source.metadata, source.metadata_version = must(self:metadata():get(source.key))
+  local source_class <const> = source.options.stream == "yes" and stream or kv_septum_bucket
   source.config = build_config(source, source_class)
   record.options = nil -- Dropped, because the option list would take most of the cached entry's memory.
   return set_cached(self, name, source_class.open(source))

@@ -181,18 +181,18 @@ void nats_consumer_wake(struct nats_consumer *consumer)
     consumer->is_wake_scheduled = true;
 }
 
-const char *nats_consumer_group_name(const char *name, char group[NATS_NAME_MAX])
+const char *nats_stored_name(const char *name, char stored[NATS_NAME_MAX])
 {
     uint8_t digest[MYCO_SHA1_SIZE];
     size_t name_size = strlen(name), prefix_size = NATS_NAME_MAX - 2 - 2 * sizeof digest;
-    if (name_size < NATS_NAME_MAX) return memcpy(group, name, name_size + 1);
+    if (name_size < NATS_NAME_MAX) return memcpy(stored, name, name_size + 1);
     /* Do not split a UTF-8 character. */
     while (prefix_size && ((uint8_t)name[prefix_size] & 0xc0) == 0x80) prefix_size--;
     myco_sha1(myco_bytes(name, name_size), digest);
-    snprintf(group, NATS_NAME_MAX, "%.*s.", (int)prefix_size, name);
+    snprintf(stored, NATS_NAME_MAX, "%.*s.", (int)prefix_size, name);
     for (size_t i = 0; i < sizeof digest; i++)
-        snprintf(group + prefix_size + 1 + 2 * i, 3, "%02x", digest[i]);
-    return group;
+        snprintf(stored + prefix_size + 1 + 2 * i, 3, "%02x", digest[i]);
+    return stored;
 }
 
 struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco_stream *stream,
@@ -202,9 +202,9 @@ struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco
     consumer->server = server;
     consumer->stream = stream;
     consumer->events = *events;
-    snprintf(consumer->address, sizeof consumer->address, "%.127s.%.255s", stream_name, name);
+    snprintf(consumer->address, sizeof consumer->address, "%.255s.%.255s", stream_name, name);
     consumer->name = strrchr(consumer->address, '.') + 1;
-    nats_consumer_group_name(name, consumer->group_name);
+    nats_stored_name(name, consumer->group_name);
     myco_list_init(&consumer->receivers);
     uv_timer_init(server->listener->loop, &consumer->timer);
     consumer->timer.data = consumer;

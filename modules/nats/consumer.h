@@ -163,9 +163,9 @@ static inline size_t nats_delivery_size(const struct myco_msg *msg)
 
 /* Implemented in consumer.c. */
 
-/* Returns the name of a consumer's consumer group. That is the consumer's name or, if it is too
- * long, a prefix, a dot and a digest. Consumer names contain no dots, so the two cannot collide. */
-const char *nats_consumer_group_name(const char *name, char group[NATS_NAME_MAX]);
+/* Returns the name of the stream or group behind a JetStream stream or consumer: the same name or,
+ * if it is too long, a prefix, a dot and a digest. JetStream names contain no dots. */
+const char *nats_stored_name(const char *name, char stored[NATS_NAME_MAX]);
 struct nats_consumer *nats_consumer_open(struct nats_server *server, struct myco_stream *stream,
     const char *stream_name, const char *name, const struct nats_consumer_events *events);
 /* Closes the consumer. Waiting pull requests get `status`, unless NULL. No callback follows. */
@@ -281,6 +281,8 @@ uint64_t nats_feed_fetch(struct nats_feed *feed, unsigned count, unsigned wait_m
 void nats_feed_add(struct nats_feed *feed, const struct nats_feed_entry *entry);
 /* Marks the fetched messages as deliverable. `remaining` counts those after them in the stream. */
 void nats_feed_page_ready(struct nats_feed *feed, uint64_t remaining);
+/* Sets the number of messages that the consumer group has not given to any member yet. */
+void nats_feed_set_unfetched(struct nats_feed *feed, uint64_t count);
 void nats_feed_fail(struct nats_feed *feed, const char *message);
 /* Returns the next fetched message in `entry`, which borrows its bytes, without consuming it; or
  * returns false. `*pending` is the number of undelivered messages after it. */

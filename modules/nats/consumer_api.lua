@@ -68,7 +68,8 @@ local function check_work_queue(request, consumer)
   if consumer.config.ack_policy ~= "explicit" then raise "queue_ack" end
   if consumer.config.deliver_policy ~= "all" then raise "queue_deliver" end
   check(source.options.keep == "queue" or not filters[1] or json.encode(filters) == json.encode(source.config.subjects),
-    "this work queue does not support filters yet: drain it, and run pulse septum alter %s keep=queue", source.name)
+    "this work queue does not support filters yet: drain it, and run pulse septum alter %s keep=queue",
+    source.record.name)
   for _, name in ipairs(consumer_info.names_of(request.jetstream.catalog, source)) do
     local other <const> = name ~= consumer.config.name and load_consumer(request, name)
     if other then
@@ -97,6 +98,9 @@ local function update_consumer(request, old, new)
   check(not immutable_field, "the field %s cannot be updated", immutable_field)
   check((old.config.deliver_subject == nil) == (new.config.deliver_subject == nil),
     "a consumer cannot be changed between pull and push")
+  if old.config.deliver_subject ~= new.config.deliver_subject and describe(request, old).push_bound then
+    raise("consumer_bound", "deliver_subject cannot be updated while it has a subscriber")
+  end
   check_work_queue(request, new)
   new.before, new.latest_at, new.made = old.before, old.latest_at, old.made
   -- Apply the new filter to the consumer group now, because it decides which messages the stream retains.
@@ -207,8 +211,8 @@ local function create_consumer(request, name, is_durable)
   if params.stream_name ~= source.name then raise "other_name" end
   local requested <const> = params.config or {}
   name = name or consumer_name_or_random(requested)
-  check(request_fields.is_consumer_name(name), "the consumer name must be %s", request_fields.CONSUMER.name.expected)
-  check(request_fields.is_stream_name(name) or not unindexed.lacks_subject_index(source.node),
+  check(request_fields.is_name(name), "the consumer name must be %s", request_fields.CONSUMER.name.expected)
+  check(wire.stored_name(name) == name or not unindexed.lacks_subject_index(source.node),
     "a name of over 63 bytes: upgrade all nodes first")
   local old = load_consumer(request, name)
   if old and (requested.durable_name or "") == "" then requested.durable_name = old.config.durable_name end
@@ -305,7 +309,7 @@ end
 --- Opens the consumer on this node, and passes it a pull request, an acknowledgement or a flow-control response. Later
 --- messages for the consumer go directly to consumer_request.c.
 function M.forward_to_consumer(request, name)
-  if not request_fields.is_consumer_name(name) then raise "no_consumer" end
+  if not request_fields.is_name(name) then raise "no_consumer" end
   local delivery <const> = request.jetstream.registry:get_or_open(request.source, name)
   authorize_consume(request, delivery.consumer)
   delivery.handle:request(request.client, request.subject, request.reply, request.data)

@@ -254,6 +254,7 @@ static int set_backlog(lua_State *L)
     struct nats_consumer *consumer = check_consumer(L);
     consumer->backlog.pending = opt_integer(L, 2);
     consumer->backlog.ack_pending = opt_integer(L, 3);
+    nats_feed_set_unfetched(consumer->feed, consumer->backlog.pending);
     nats_consumer_wake(consumer);
     return 0;
 }

@@ -9,7 +9,7 @@
 #include "nats/consumer.h"
 #include "stream/filter.h"
 
-enum { RETRY_MS = 200 };
+enum { RETRY_MS = 200, RECOUNT_MS = 50 };
 
 struct nats_feed {
     struct nats_consumer *consumer; /* NULL once nats_feed_close() has been called. */
@@ -24,6 +24,9 @@ struct nats_feed {
     uint64_t retry_at_ms;
     uint64_t scanned_offset; /* Without a group, reading continues after this offset. */
     uint64_t pending_count;  /* Messages never delivered yet, in this page and after it. */
+    /* Messages after the last page. If a fetch finds none of them, either max_ack_pending holds
+     * them back, or they are gone. Only a recount can tell. */
+    uint64_t unfetched_count, recount_at_ms;
     struct myco_buf page_buffer;
     size_t position, next_position; /* Offsets in `page_buffer` of the next two entries. */
 };
@@ -126,7 +129,8 @@ void nats_feed_page_ready(struct nats_feed *feed, uint64_t remaining)
     feed->pending_count += remaining;
     feed->last_fetch_was_empty = !feed->page_buffer.size;
     feed->state = feed->last_fetch_was_empty ? FEED_EMPTY : FEED_READY;
-    if (feed->last_fetch_was_empty && !feed->is_long_polling)
+    if (feed->group_member && !feed->last_fetch_was_empty) feed->unfetched_count = remaining;
+    if (feed->last_fetch_was_empty && !feed->is_long_polling && !feed->unfetched_count)
         nats_pull_end_no_wait_requests(feed->consumer);
     nats_consumer_wake(feed->consumer);
 }
@@ -227,9 +231,14 @@ static int request_message_page(struct nats_feed *feed, unsigned count, unsigned
     return calls->select(stream, &query, on_page, feed);
 }
 
+void nats_feed_set_unfetched(struct nats_feed *feed, uint64_t count)
+{
+    if (feed->group_member) feed->unfetched_count = count;
+}
+
 /* Fetches messages. It waits for new ones only if the previous fetch found none. So while it waits,
  * the stream is known to have no more, and no_wait pull requests can be ended at once. */
-uint64_t nats_feed_fetch(struct nats_feed *feed, unsigned count, unsigned wait_ms)
+static uint64_t fetch_page(struct nats_feed *feed, unsigned count, unsigned wait_ms)
 {
     struct nats_consumer *consumer = feed->consumer;
     if (feed->state == FEED_FETCHING && feed->is_long_polling && !wait_ms)
@@ -244,6 +253,23 @@ uint64_t nats_feed_fetch(struct nats_feed *feed, unsigned count, unsigned wait_m
     else
         consumer->events.needs_messages(count, wait_ms, consumer->events.data);
     return NATS_NO_DEADLINE;
+}
+
+/* While max_ack_pending holds messages back, even a no_wait request waits for them, because its
+ * client would take the status 404 for the end of the stream. */
+uint64_t nats_feed_fetch(struct nats_feed *feed, unsigned count, unsigned wait_ms)
+{
+    struct nats_consumer *consumer = feed->consumer;
+    bool found_nothing =
+        feed->state == FEED_FETCHING ? feed->is_long_polling : feed->last_fetch_was_empty;
+    if (wait_ms || !found_nothing || !feed->unfetched_count)
+        return fetch_page(feed, count, wait_ms);
+    if (nats_consumer_now_ms(consumer) >= feed->recount_at_ms) {
+        feed->recount_at_ms = nats_consumer_now_ms(consumer) + RECOUNT_MS;
+        consumer->events.needs_backlog(consumer->events.data);
+    }
+    fetch_page(feed, count, RECOUNT_MS);
+    return feed->recount_at_ms;
 }
 
 struct nats_feed *nats_feed_open(struct nats_consumer *consumer)

@@ -18,7 +18,7 @@ local CONSUMERS_PER_PAGE <const> = 256
 --- Returns the stored metadata of a consumer of the request's stream, or nil if it does not exist.
 ---@return nats.consumer?
 function M.load_metadata(request, name)
-  if not request_fields.is_consumer_name(name) then raise "no_consumer" end
+  if not request_fields.is_name(name) then raise "no_consumer" end
   return must(request.jetstream.catalog:metadata():get(request.source.key .. name))
 end
 
@@ -74,6 +74,9 @@ function M.describe(request, consumer)
   local receiver_count <const> = delivery and delivery.receivers or 0
   local is_bound <const> = delivery and delivery.is_bound
     or push_consumer_leases.is_bound_elsewhere(consumer, request.jetstream.node.id)
+    -- A subscriber that is about to be connected also counts, so that two clients cannot both take the consumer.
+    or config.deliver_subject and not config.deliver_group
+      and request.jetstream.server:has_subscriber(config.deliver_subject)
   local info <const> = {
     stream_name = source.name, name = config.name, created = wire.format_time(consumer.created_ms),
     config = consumer_config.client_view(config), cluster = request.jetstream.catalog:cluster_info(source),

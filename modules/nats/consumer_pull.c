@@ -89,9 +89,7 @@ void nats_pull_end_no_wait_requests(struct nats_consumer *consumer)
 {
     MYCO_LIST_EACH (link, &consumer->receivers) {
         struct nats_receiver *request = nats_receiver_of(link);
-        if (waits_for_messages(request)) continue;
-        nats_receiver_end(
-            consumer, request, request->has_received ? "408 Request Timeout" : "404 No Messages");
+        if (!waits_for_messages(request)) nats_receiver_end(consumer, request, "404 No Messages");
     }
 }
 

@@ -88,7 +88,7 @@ static void send_to_direct_receivers(struct nats_consumer *consumer, const struc
 
 void nats_push_send_status(struct nats_consumer *consumer, const char *reply, const char *status)
 {
-    char headers[512];
+    char headers[sizeof consumer->address + 256];
     if (!nats_push_is_sent_by_this_node(consumer)) return;
     snprintf(headers, sizeof headers, "NATS/1.0 %s\r\n\r\n", status);
     struct myco_msg msg = {.subject = myco_str(nats_receiver_of(consumer->receivers.next)->subject),

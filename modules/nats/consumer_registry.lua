@@ -80,7 +80,7 @@ end
 function ConsumerRegistry:consumer_name(stream, group)
   if not group:find "%.%x+$" then return group end
   for _, meta in pairs(self.metadata) do
-    if meta.stream == stream and wire.consumer_group_name(meta.config.name) == group then return meta.config.name end
+    if meta.stream == stream and wire.stored_name(meta.config.name) == group then return meta.config.name end
   end
   return group
 end

@@ -25,7 +25,7 @@ local function owner_id(consumer) return tonumber(consumer.made, 16) >> 11 | 1 e
 
 local function delete_group(stream, name, owner)
   local ok <const>, message <const>, code <const> =
-    task.await(core.stream_forget_owned, stream.stream.handle, wire.consumer_group_name(name), 0, owner, 0)
+    task.await(core.stream_forget_owned, stream.stream.handle, wire.stored_name(name), 0, owner, 0)
   if code ~= "ENOTFOUND" and code ~= "ECONFLICT" then must(ok, message, code) end
 end
 
@@ -36,7 +36,7 @@ local function join_group(stream, consumer)
   local is_upgraded <const>, backoff_delays <const> = not unindexed.lacks_subject_index(stream.node), {}
   local must_filter_locally <const> = filters[2] and not is_upgraded -- Older nodes support only one filter.
   for i, ns in ipairs(config.backoff or {}) do backoff_delays[i] = wire.format_ms(wire.ns_to_ms(ns)) end
-  return stream.stream:consume(wire.consumer_group_name(config.name), {
+  return stream.stream:consume(wire.stored_name(config.name), {
     owner = is_upgraded and owner_id(consumer) or nil,
     from = consumer.before + 1, filter = filters[1] and not must_filter_locally and filters or nil,
     latest_at = consumer.latest_at, relayed = is_upgraded and config.ack_policy ~= "none", ack_steps = backoff_delays,
@@ -86,7 +86,7 @@ end
 ---@return table? group
 ---@return table partition
 function M.get_group(stream, name)
-  name = wire.consumer_group_name(name)
+  name = wire.stored_name(name)
   local partition <const> = stream:partition_info(name)
   for _, group in ipairs(partition.groups) do
     if group.name == name then return group, partition end
@@ -123,7 +123,7 @@ end
 ---@param consumer nats.consumer
 ---@param offset integer
 function M.seek(stream, consumer, offset)
-  must(task.await(core.stream_seek, stream.stream.handle, wire.consumer_group_name(consumer.config.name), 0, offset, 0))
+  must(task.await(core.stream_seek, stream.stream.handle, wire.stored_name(consumer.config.name), 0, offset, 0))
 end
 
 --- Deletes the group of a deleted consumer, once the other nodes have stopped serving it.

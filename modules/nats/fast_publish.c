@@ -47,7 +47,7 @@ struct fast_batch {
     bool allows_gaps;
     bool is_closed; /* No more messages are admitted. */
     bool has_ended; /* The final response was sent. */
-    char stream[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
+    char stream[NATS_LONG_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
 };
 
 struct nats_fast_step {

@@ -41,7 +41,7 @@ struct pending_publish {
     bool has_expected_id_header;
     uint64_t if_next;
     struct nats_fast_step *fast_step; /* If set, it gets the result, and `reply` does not. */
-    char stream[NATS_NAME_MAX];
+    char stream[NATS_LONG_NAME_MAX];
     char reply[]; /* Empty if no acknowledgement is wanted. */
 };
 
@@ -277,6 +277,17 @@ static struct myco_slice transform_subject(
     return is_mapped && !mapped->failed ? myco_bytes(mapped->data, mapped->size - 1) : subject;
 }
 
+/* Returns the name by which clients know a stream (see catalog.lua). It may point to `buffer`. */
+static const char *jetstream_name(
+    const char *stored_name, struct myco_slice settings, char buffer[NATS_LONG_NAME_MAX])
+{
+    struct myco_slice name;
+    if (!strchr(stored_name, '.') || !settings.size || !nats_find_header(settings, "Name", &name))
+        return stored_name;
+    snprintf(buffer, NATS_LONG_NAME_MAX, "%.*s", (int)name.size, (const char *)name.data);
+    return buffer;
+}
+
 static struct pending_publish *begin_publish(struct nats_server *server, struct nats_client *client,
     const char *stream, const struct myco_msg *msg, size_t size)
 {
@@ -327,16 +338,17 @@ static void store_message(const struct nats_publication *publication, const char
 }
 
 void nats_jetstream_publish(struct nats_server *server, struct nats_client *client,
-    const char *stream, const struct myco_msg *original, struct myco_slice headers)
+    const char *stored_name, const struct myco_msg *original, struct myco_slice headers)
 {
     const struct nats_options *config = &server->options;
-    char if_subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1];
+    char if_subject[MYCO_LONG_SUBJECT_SIZE_MAX + 1], long_name[NATS_LONG_NAME_MAX];
     struct publish_conditions conditions = {
         .subject = if_subject, .options = MYCO_STREAM_PUBLISH_OPTIONS_INIT};
     struct myco_msg msg = *original;
     struct myco_buf mapped_subject = {0};
     struct myco_err err = {0};
     struct myco_slice settings = myco_str(config->calls->relay_settings(config->node, msg.subject));
+    const char *stream = jetstream_name(stored_name, settings, long_name);
     struct myco_slice subject = transform_subject(settings, msg.subject, &mapped_subject);
     int api_code = check_stream_settings(settings, headers, &conditions.options.ttl_ms, &err);
     if (!api_code) api_code = nats_counter_check_increment(settings, headers, msg.data, &err);
@@ -344,8 +356,8 @@ void nats_jetstream_publish(struct nats_server *server, struct nats_client *clie
     if (!rc && headers.size) rc = parse_conditions(headers, stream, &conditions, &err);
     if (!rc && headers.size) rc = parse_subject_conditions(headers, subject, &conditions, &err);
     msg.id = conditions.id;
-    struct nats_publication publication = {
-        server, client, stream, &msg, &conditions.options, settings, subject, headers, NULL};
+    struct nats_publication publication = {server, client, stream, stored_name, &msg,
+        &conditions.options, settings, subject, headers, NULL};
     bool is_fast = nats_is_fast_batch_reply(msg.reply);
     if (is_fast && !rc && changes_schedule(headers))
         rc = myco_err(&err, MYCO_EINVAL, "a batch cannot use Nats-Schedule or Nats-Scheduler");

@@ -512,11 +512,11 @@ static int push_message_id(lua_State *L)
     return 1;
 }
 
-/* group_name(consumer_name): returns the name of the consumer's group. */
-static int push_consumer_group_name(lua_State *L)
+/* stored_name(name): see nats_stored_name(). */
+static int push_stored_name(lua_State *L)
 {
-    char group_name[NATS_NAME_MAX];
-    lua_pushstring(L, nats_consumer_group_name(luaL_checkstring(L, 1), group_name));
+    char stored[NATS_NAME_MAX];
+    lua_pushstring(L, nats_stored_name(luaL_checkstring(L, 1), stored));
     return 1;
 }
 
@@ -539,7 +539,7 @@ int luaopen_nats(lua_State *L)
         {"close", close_server}, {"__gc", gc_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"is_subject", is_valid_subject},
         {"requires_newer_api", requires_newer_api}, {"overlap", subjects_overlap},
-        {"group_name", push_consumer_group_name}, {"message_id", push_message_id}, {NULL, NULL}};
+        {"stored_name", push_stored_name}, {"message_id", push_message_id}, {NULL, NULL}};
     http_share_tls_listeners(L);
     luaL_newmetatable(L, SERVER_METATABLE);
     luaL_setfuncs(L, methods, 0);

@@ -107,6 +107,7 @@ function M.compile(config)
     if config[field] and config[field].dest ~= "" then add_line(name, compile_mapping(field, config[field])) end
   end
   if config.republish and config.republish.headers_only then add_line("Headers-Only", "yes") end
+  if wire.stored_name(config.name) ~= config.name then add_line("Name", config.name) end
   table.sort(lines)
   local settings_text <const> = table.concat(lines)
   if #settings_text > SETTINGS_TEXT_BYTES_MAX then raise("stream_config", "the subject mappings are too long") end
@@ -117,8 +118,8 @@ end
 ---@param node myco.node
 ---@param config table
 function M.apply_to_stream(node, config)
-  local ok <const>, message <const>, code <const> =
-    task.await(core.stream_relay_bind, node.handle, config.name, table.concat(config.subjects, " "), M.compile(config))
+  local ok <const>, message <const>, code <const> = task.await(core.stream_relay_bind, node.handle,
+    wire.stored_name(config.name), table.concat(config.subjects, " "), M.compile(config))
   if code == "EEXISTS" then raise "overlap" end
   must(ok, message, code)
 end

@@ -68,20 +68,15 @@ local function is_string_map(map)
   return #json.encode(map) <= 16384
 end
 
+--- Returns whether `name` is a valid name for a stream or a consumer.
 ---@param name any
 ---@return boolean
-function M.is_consumer_name(name)
+function M.is_name(name)
   return type(name) == "string" and #name <= 255 and name:find '^[^%c%s.*>/\\"]+$' ~= nil
 end
 
---- Returns whether `name` is a valid stream name.
----@param name any
----@return boolean
-function M.is_stream_name(name) return M.is_consumer_name(name) and #name <= 63 end
-
 local FLAG_RULE <const> = new_rule(function(value) return value == true end, "true or false")
-local NAME_RULE <const> = new_rule(M.is_stream_name, 'at most 63 characters, without spaces and any of . * > / \\ "')
-local CONSUMER_NAME_RULE <const> = new_rule(M.is_consumer_name, 'at most 255 bytes, without spaces or . * > / \\ "')
+local NAME_RULE <const> = new_rule(M.is_name, 'at most 255 bytes, without spaces or . * > / \\ "')
 local TEXT_RULE <const> =
   new_rule(function(value) return type(value) == "string" and #value <= 4096 end, "a string of at most 4 KiB")
 local DEST_SUBJECT_RULE <const> = { is_valid = TEXT_RULE.is_valid, expected = TEXT_RULE.expected, default = "" }
@@ -129,8 +124,8 @@ M.STREAM = {
 }
 
 M.CONSUMER = {
-  name = CONSUMER_NAME_RULE, durable_name = CONSUMER_NAME_RULE, metadata = METADATA_RULE,
-  description = fails_with("long_description", TEXT_RULE),
+  name = NAME_RULE, durable_name = NAME_RULE, description = fails_with("long_description", TEXT_RULE),
+  metadata = METADATA_RULE,
   deliver_policy = one_of("all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"),
   opt_start_seq = COUNT_RULE, opt_start_time = TIME_RULE, filter_subject = PATTERN_RULE,
   filter_subjects = PATTERNS_RULE,

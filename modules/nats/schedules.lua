@@ -92,7 +92,7 @@ local function check_schedule_headers(request, source, headers)
   if origin and (not wire.is_subject(origin) or origin == target_subject or origin == request.subject) then
     raise "schedule_source"
   end
-  if origin then request:authorize("read", source.name, "cytoplasm") end
+  if origin then request:authorize("read", source.record.name, "cytoplasm") end
   if (headers["Nats-Schedule-Rollup"] or "sub") ~= "sub" or (headers["Nats-Rollup"] or "sub") ~= "sub" then
     raise "schedule_rollup"
   end
@@ -125,7 +125,8 @@ end
 ---@param request nats.request
 function M.publish(request)
   local jetstream <const>, headers <const> = request.jetstream, wire.parse_headers(request.headers)
-  local name <const> = core.stream_keeper(jetstream.node.handle, request.subject)
+  local stored_name <const> = core.stream_keeper(jetstream.node.handle, request.subject)
+  local name <const> = stored_name and jetstream.catalog:stream_name(stored_name)
   local source <const> = name and jetstream.catalog:find(name) or raise "no_stream"
   local cancelled_subject <const> = headers["Nats-Scheduler"]
   if headers["Nats-Schedule"] then check_schedule_headers(request, source, headers) end

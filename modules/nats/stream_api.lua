@@ -119,7 +119,7 @@ local function check_subjects(request, config)
   end
   for _, subject in ipairs(config.subjects) do
     for _, name in ipairs(must(request.jetstream.node:inspect("streams_of/" .. subject))) do
-      if name ~= config.name then raise "overlap" end
+      if name ~= wire.stored_name(config.name) then raise "overlap" end
     end
   end
 end
@@ -141,7 +141,7 @@ local function create_storage(request, config, options)
     -- Subjects take effect at once, so if there are publish settings, omit them here: bind() sets both together.
     local has_settings <const> = publish_settings.compile(config) ~= ""
     options.subjects = not request.source and not has_settings and config.subjects or nil
-    created, message, code = node.cytoplasm:stream(config.name, options)
+    created, message, code = node.cytoplasm:stream(wire.stored_name(config.name), options)
   end
   if code == "EEXISTS" and options.subjects then check_subjects(request, config) end
   if code == "EEXISTS" then raise("name_in_use", "%s", message) end
@@ -173,7 +173,7 @@ function M.create(request)
   if request.source and not stream_config.matches_config(request.source, config) then raise "name_in_use" end
   if request.system == "mycel" then check_name_free(request) end
   if not stream_config.is_bucket(request, config) then
-    request:authorize("manage", config.name, "cytoplasm")
+    request:authorize("manage", wire.stored_name(config.name), "cytoplasm")
     check_subjects(request, config)
   end
   create_storage(request, config, options)

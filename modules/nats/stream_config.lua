@@ -119,12 +119,22 @@ local function cap_duplicate_window(request, config)
   config.duplicate_window = math.min(config.duplicate_window, config.max_age)
 end
 
+local function check_name(request)
+  if not request_fields.is_name(request.name) or request.internal_name:find "^_" then
+    raise("stream_config", "the stream name must be %s, and must not begin with _", request_fields.STREAM.name.expected)
+  end
+  if wire.stored_name(request.name) == request.name then return end
+  if request.system == "mycel" then raise("stream_config", "the name of a bucket must be at most 60 bytes") end
+  for _, feature in ipairs(api_errors.must(request.jetstream.node:inspect "features")) do
+    if feature.feature == "wide_subjects" and feature.active then return end
+  end
+  raise("stream_config", "a name of over 63 bytes: upgrade all nodes first")
+end
+
 function M.parse_config(request)
   local config <const> = request_fields.parse(request_fields.STREAM, request.data, "stream_config")
   if (config.name or request.name) ~= request.name then raise "other_name" end
-  if not request_fields.is_stream_name(request.name) or Catalog.internal_name(request.name):find "^_" then
-    raise("stream_config", "the stream name must be %s, and must not begin with _", request_fields.STREAM.name.expected)
-  end
+  check_name(request)
   config.name, config.subjects = request.name, config.subjects or { request.name }
   if M.is_bucket(request, config) then check_kv_config(request, config) else stream.check_subjects(config.subjects) end
   cap_duplicate_window(request, config)

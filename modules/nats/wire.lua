@@ -94,10 +94,11 @@ function M.is_subject(subject, has_wildcards)
   return type(subject) == "string" and native.load("nats").is_subject(subject, has_wildcards)
 end
 
---- Returns the name of the consumer group behind a JetStream consumer: the same name, unless it exceeds 63 bytes.
+--- Returns the name of the stream or consumer group behind a JetStream stream or consumer. It is the same name, unless
+--- that exceeds 63 bytes. It then contains a dot, which no JetStream name does.
 ---@param name string
 ---@return string
-function M.consumer_group_name(name) return native.load("nats").group_name(name) end
+function M.stored_name(name) return native.load("nats").stored_name(name) end
 
 --- Returns whether the header Nats-Required-Api-Level is invalid or above this node's level.
 ---@param headers string

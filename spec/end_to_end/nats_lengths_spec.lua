@@ -192,6 +192,45 @@ describe("NATS clients", function()
     check_consumers()
   end)
 
+  it("can use stream names of 255 bytes", function()
+    local name <const>, twin <const> = pad("s", 255), pad("s", 254)
+    local config <const> = {
+      name = name, subjects = { "long.*" }, allow_atomic = true, allow_msg_schedules = true, allow_direct = true,
+    }
+    local function stream_in_ack(...)
+      local headers <const> = { "Nats-Expected-Stream: " .. name, ... }
+      return both(function(client)
+        local ack <const> = client:publish("long.a", "", headers)
+        return ack.error or ack.stream
+      end)
+    end
+    start()
+    assert.same({}, send("$JS.API.STREAM.CREATE." .. name, config))
+    create(twin, "twin")
+    await_stream(name)
+    assert.same({}, send("$JS.API.STREAM.UPDATE." .. name, config))
+    assert.same({ twin, name }, both(function(client) return client:api("STREAM.NAMES").streams end))
+    assert.equal(name, stream_in_ack())
+    assert.equal(name, stream_in_ack("Nats-Batch-Id: b", "Nats-Batch-Sequence: 1", "Nats-Batch-Commit: 1"))
+    assert.equal(name, stream_in_ack("Nats-Schedule: @every 24h", "Nats-Schedule-Target: long.b"))
+    assert.equal(name, both(function(client) return client:get_direct(name, { seq = 3 })[1]["Nats-Stream"] end))
+    assert.same({ seq = 4 }, send("long.c", "last"))
+    assert.equal(1, send("$JS.API.STREAM.PURGE." .. name, { filter = "long.a" }).purged)
+
+    local listener <close>, client <const> = connect(ports[1]), clients[2]
+    listener:subscribe(("$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.%s.%s"):format(name, CONSUMERS[2]))
+    flush "a"
+    client:add_consumer(name, { name = CONSUMERS[2], ack_policy = "explicit", max_deliver = 1 })
+    client:request(client:fetch(name, CONSUMERS[2], 1)[1].reply, "-NAK")
+    assert.matches(name, listener:receive().data)
+
+    assert.same({}, send("$JS.API.STREAM.DELETE." .. name))
+    assert.same({ twin }, both(function(other) return other:api("STREAM.NAMES").streams end))
+    for _, invalid in ipairs { pad("s", 256), pad("KV_", 64) } do
+      assert.equal(10052, client:api("STREAM.CREATE." .. invalid).error.err_code)
+    end
+  end)
+
   it("cannot use long subjects while a member runs an older version", function()
     cluster:start(cluster.names, { program = PREVIOUS })
     cluster:stop "a"
@@ -200,5 +239,6 @@ describe("NATS clients", function()
     for _, command in ipairs { "PUB %s 0\r\n\r\n", "PUB a %s 0\r\n\r\n", "SUB %s 2\r\n" } do
       assert.matches("Permissions Violation .* older version", clients[1].talk:ask(command:format(pad("a.", 256))))
     end
+    assert.matches("upgrade all nodes", clients[1]:api("STREAM.CREATE." .. pad("s", 64)).error.description)
   end)
 end)

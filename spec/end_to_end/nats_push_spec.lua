@@ -83,8 +83,30 @@ describe("a push consumer in a cluster", function()
     add { durable_name = "c" }
     local worker <const> = subscribe(2)
     await_bound(true)
+    local moved <const> = { name = "c", deliver_subject = "elsewhere", inactive_threshold = HOUR }
+    assert.equal(10013, client:add_consumer(stream, moved).error.err_code)
     worker:close()
     await_bound(nil)
+  end)
+
+  it("with a short inactive_threshold expires when its last subscriber leaves, despite messages in flight", function()
+    local function await_expiry(name)
+      helper.wait_until(name .. " expires", 30, function()
+        return (client:api(("CONSUMER.INFO.%s.%s"):format(stream, name)).error or {}).err_code == 10014
+      end)
+    end
+    local first <const>, second <const> = subscribe(1), subscribe(2)
+    assert.is_nil(client:add_consumer(stream, {
+      name = "c", deliver_subject = "out." .. stream, ack_policy = "explicit", ack_wait = HOUR,
+      inactive_threshold = 50000000,
+    }).error)
+    expect_all_to_receive { first, second }
+    first:close()
+    client:add_consumer(stream, { name = "unused", inactive_threshold = 50000000 })
+    await_expiry "unused"
+    expect_all_to_receive { second }
+    second:close()
+    await_expiry "c"
   end)
 
   for kind, config in pairs { durable = { durable_name = "c" }, ephemeral = {} } do

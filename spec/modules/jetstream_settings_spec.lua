@@ -165,6 +165,67 @@ for server, start in pairs { ["a node"] = start_node, ["nats-server"] = start_re
       assert.is_nil(client:api("CONSUMER.UNPIN.s.c", { group = "b" }).error)
     end)
 
+    it("has a specific error code for each mistake in a consumer's configuration", function()
+      set("CREATE", {})
+      for code, config in pairs {
+        [10079] = { deliver_subject = "out.*" },
+        [10080] = { deliver_subject = "out", max_waiting = 1 },
+        [10083] = { deliver_subject = "out", idle_heartbeat = 1 },
+        [10088] = { idle_heartbeat = SECOND },
+        [10089] = { flow_control = true },
+        [10094] = { opt_start_seq = 1 },
+        [10095] = { sample_freq = "often" },
+        [10107] = { description = ("d"):rep(4097) },
+        [10108] = { deliver_subject = "out", flow_control = true },
+        [10159] = { priority_policy = "overflow" },
+        [10162] = { priority_policy = "overflow", priority_groups = { "a b" } },
+        [10178] = { deliver_subject = "out", priority_policy = "overflow", priority_groups = { "a" } },
+        [10196] = { priority_groups = { "a" } },
+        [10197] = { priority_timeout = SECOND },
+      } do
+        assert.equal(code, code_of(add(config)))
+      end
+    end)
+
+    it("describes errors with the words that clients look for", function()
+      local function check(words, response) assert.matches(words, response.error.description, 1, true) end
+      set("CREATE", { discard = "new", max_msgs = 1, max_bytes = 4096, allow_msg_ttl = true })
+      check("max deliver is required", add { max_deliver = 1, backoff = { SECOND, HOUR } })
+      check("invalid per-message TTL", client:publish("s.a", "", { "Nats-TTL: 1ms" }))
+      check("wrong last msg ID", client:publish("s.a", "", { "Nats-Expected-Last-Msg-Id: 1" }))
+      client:publish "s.a"
+      check("maximum messages exceeded", client:publish "s.a")
+      set("UPDATE", { discard = "new", max_msgs = 9, max_bytes = 4096, allow_msg_ttl = true })
+      client:publish("s.a", ("x"):rep(5000)) -- A node accepts the message that crosses the limit.
+      check("maximum bytes exceeded", client:publish("s.a", ("x"):rep(5000)))
+    end)
+
+    it("does not take a push consumer away from its subscriber", function()
+      local first <close> = Client.connect(address)
+      set("CREATE", {})
+      assert.is_nil(add { durable_name = "c", deliver_subject = first.inbox }.error)
+      assert.equal(10013, code_of(add { durable_name = "c", deliver_subject = "second" }))
+      first.talk:ask "UNSUB 1\r\n"
+      assert.is_nil(add { durable_name = "c", deliver_subject = "second" }.error)
+    end)
+
+    -- After a purge, nats-server goes on waiting.
+    for _, ending in ipairs { "acknowledged", start == start_node and "purged" or nil } do
+      it("lets a no_wait request wait for max_ack_pending until the messages are " .. ending, function()
+        local worker <close> = Client.connect(address)
+        set("CREATE", {})
+        for _ = 1, 3 do client:publish "s.a" end
+        add { ack_policy = "explicit", ack_wait = HOUR, max_ack_pending = 1 }
+        worker:send("$JS.API.CONSUMER.MSG.NEXT.s.c", { batch = 9, no_wait = true })
+        for seq = 1, ending == "purged" and 1 or 3 do
+          local msg <const> = worker:receive()
+          assert.equal(seq, msg.seq)
+          if ending == "purged" then client:api "STREAM.PURGE.s" else client:request(msg.reply, "+ACK") end
+        end
+        assert.matches("^NATS/1.0 404 No Messages", worker:receive().headers)
+      end)
+    end
+
     it("cancels a schedule", function()
       local function cancel(subject, ...)
         return code_of(client:publish("s.log", "", { "Nats-Schedule-Next: purge", "Nats-Scheduler: " .. subject, ... }))

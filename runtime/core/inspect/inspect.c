@@ -247,7 +247,8 @@ static void pack_septum(
     msgpack_packer *pack, struct myco_core *core, const struct myco_septum_record *septum)
 {
     char sharding_text[64];
-    msgpack_pack_map(pack, septum->subjects ? 15 : 14);
+    msgpack_pack_map(pack, 14u + (septum->subjects != NULL) + (septum->relay_settings != NULL));
+    if (septum->relay_settings) myco_pack_key_str(pack, "relay_settings", septum->relay_settings);
     myco_pack_str(pack, "reshard");
     core_reshard_pack_status(pack, septum);
     myco_pack_key_str(pack, "sharding",

@@ -110,7 +110,7 @@ async function add() {
 
 /**
  * Each change applies only to the version that the dialog shows, so it cannot undo another administrator's change.
- * @param {{ name: string }} row
+ * @param {any} row
  */
 async function edit(row) {
   const resource = path`/users/${row.name}`;

@@ -66,7 +66,8 @@ describe("pulse export", function()
 
   it("has no half of a transaction, and loses no key that is renamed or moved", function()
     local server <close> = start "Redis"
-    ours("EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, 100) redis.call('HSET', 'h' .. i, 'n', 0) end", 0, ACCOUNTS)
+    ours("EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, 100) redis.call('HSET', 'h' .. i, 'n', 0) end", 0,
+      ACCOUNTS)
     ours("MSET", "name0", "v", "moved", "v")
     local round = 0
     for _ = 1, 3 do

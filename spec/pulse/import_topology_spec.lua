@@ -106,6 +106,16 @@ describe("pulse import", function()
       assert.matches("has become a master", finish(2, "sigterm").err)
     end)
 
+    it("stops when another replica is promoted, before the master learns of it", function()
+      local master <const> = start()
+      for _, source in ipairs { master, start_replica(master) } do
+        local other <const> = start_replica(master)
+        follow(source.url)
+        other:ask("replicaof", "no", "one")
+        assert.matches(other.port .. " has become a master", finish(2, "sigterm").err)
+      end
+    end)
+
     it("keeps what it has copied when the master restarts without its data", function()
       local master <const> = start()
       master:ask("set", "k", 1)

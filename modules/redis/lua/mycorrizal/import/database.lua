@@ -1,4 +1,4 @@
--- Copies one database of the source servers to its target. The only operation is to replace a key with its current value
+-- Copies one database of the source to its target. The only operation is to replace a key with its current value
 -- in the source, which is idempotent, and so is repeated if its outcome is unknown. Small keys are read in batches,
 -- each key atomically. Large hashes, sets and streams are read in pages, so that the server is not blocked. A list is
 -- read whole, because its elements shift between pages when it changes.

@@ -135,7 +135,8 @@ local function run_import(self)
   for_each_file_event(self, "imported", function(event, database) import_event(self, event, database) end)
   for _, number in ipairs(database_numbers) do finish_database_import(self, number) end
   if self.replaces and not self.database then
-    self.outcome.retained = import_target.find_unreplaced_databases(self.context, self.outcome.databases, self.is_cluster)
+    self.outcome.retained =
+      import_target.find_unreplaced_databases(self.context, self.outcome.databases, self.is_cluster)
   end
   return self.outcome
 end

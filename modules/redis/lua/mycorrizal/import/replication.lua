@@ -19,6 +19,7 @@ local PING_TIMEOUT_S <const> = 25 -- A master sends PING every 10 seconds by def
 ---@field private source myco.import.source
 ---@field private first table<string, string> The source's replication status when the import began.
 ---@field private master myco.import.source? The master at the top of the chain, if it can be queried.
+---@field private replicas table<string, string> The replication ID of each replica that the master has had, by address.
 local Replication <const> = {}
 Replication.__index = Replication
 
@@ -61,6 +62,33 @@ local function wait_for_offset(self, wanted, timeout_s)
   end
 end
 
+local function open_other_server(self, host, port)
+  return redis_source.open(setmetatable({ host = host, port = tonumber(port), timeout = MASTER_TIMEOUT_S },
+    { __index = self.source.settings }))
+end
+
+local function read_status_at(self, address)
+  local server <close> = open_other_server(self, address:match "^ip=(.*),port=(%d+)")
+  return server:info_section "replication"
+end
+
+-- Sentinel promotes a replica some seconds before it demotes the old master, which meanwhile sees only that the replica
+-- has left. A promoted replica names its former history in master_replid2. One that is unreachable has just stopped.
+local function check_replicas(self, master_status)
+  local departed <const> = self.replicas
+  self.replicas = {}
+  for name, value in pairs(master_status) do
+    local address <const> = name:find "^slave%d+$" and value:match "^ip=.-,port=%d+"
+    if address then self.replicas[address], departed[address] = master_status.master_replid, nil end
+  end
+  for address, replication_id in pairs(departed) do
+    local status <const> = fatal_error.catch(read_status_at, self, address)
+    if status and not is_replica(status) and status.master_replid2 == replication_id then
+      raise(("the replica %s:%s has become a master (failover)"):format(address:match "^ip=(.*),port=(%d+)"))
+    end
+  end
+end
+
 --- Like check(), and waits until a replica has the writes that preceded this call.
 ---@param is_required boolean? Whether to wait even if that takes until the master's next PING.
 function Replication:synchronize(is_required)
@@ -71,8 +99,11 @@ function Replication:synchronize(is_required)
     if is_replica(master_status) or master_status.master_replid ~= status.master_replid then
       raise(("the replica's master %s has failed over"):format(self.master.address))
     end
+    check_replicas(self, master_status)
     wait_for_offset(self, offset_of(master_status), MASTER_TIMEOUT_S)
-  elseif is_replica(status) and is_required then
+  elseif not is_replica(status) then
+    check_replicas(self, status)
+  elseif is_required then
     wait_for_offset(self, offset_of(status) + 1, PING_TIMEOUT_S)
   end
 end
@@ -81,13 +112,11 @@ function Replication:close()
   if self.master then self.master:close() end
 end
 
-local function connect_to_master(self, settings)
+local function connect_to_master(self)
   local status = self.first
   for _ = 1, CHAIN_LENGTH_MAX do
     self:close()
-    self.master = redis_source.open(setmetatable(
-      { host = status.master_host, port = tonumber(status.master_port), timeout = MASTER_TIMEOUT_S },
-      { __index = settings }))
+    self.master = open_other_server(self, status.master_host, status.master_port)
     status = self.master:info_section "replication"
     if status.master_replid ~= self.first.master_replid then break end
     if not is_replica(status) then return true end
@@ -103,9 +132,10 @@ end
 ---@param note fun(message: string)
 ---@return myco.import.replication
 function M.open(source, note)
-  local self <const> = setmetatable({ source = source, first = source:info_section "replication" }, Replication)
+  local self <const> =
+    setmetatable({ source = source, first = source:info_section "replication", replicas = {} }, Replication)
   if not is_replica(self:check()) then return self end
-  local is_connected <const>, message, code = fatal_error.catch(connect_to_master, self, source.settings)
+  local is_connected <const>, message, code = fatal_error.catch(connect_to_master, self)
   if is_connected then return self end
   self:close()
   self.master = nil

@@ -131,6 +131,7 @@ return {
       spec/end_to_end/jetstream_spec.lua spec/end_to_end/jetstream_batches_spec.lua
       spec/end_to_end/jetstream_differential_spec.lua spec/end_to_end/jetstream_requests_spec.lua
       spec/end_to_end/nats_failover_spec.lua spec/end_to_end/nats_lengths_spec.lua
+      spec/end_to_end/nats_order_spec.lua spec/end_to_end/nats_reconnect_spec.lua
       spec/modules/jetstream_consumer_lifetime_spec.lua spec/modules/jetstream_settings_spec.lua
       spec/modules/nats_spec.lua spec/modules/nats_monitoring_spec.lua]],
     commands = {

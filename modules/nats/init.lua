@@ -128,6 +128,7 @@ local function enter_lame_duck_mode(self)
   endpoints.stop_advertising(self.endpoints)
   lame_duck.disconnect_clients(self.server, self.limits.lame_duck,
     function() self.jetstream.registry:prepare_shutdown() end)
+  self.jetstream.registry:prepare_shutdown() -- Releases the leases of push consumers, whose subscribers have now left.
 end
 
 return {

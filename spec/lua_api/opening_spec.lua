@@ -112,7 +112,7 @@ describe("opening", function()
     assert(node.mycel:septum("bucket", { hyphae = 1 }))
     for i, case in ipairs {
       { "EEXISTS", { subjects = { "free.>", "taken.one" } } }, { "EINVAL", { subjects = "a..b" } },
-      { "ETOOBIG", { subjects = ("long.subject "):rep(200) } }, { "EINVAL", { keep = "unread", retain = "1h" } },
+      { "ETOOBIG", { subjects = ("long.subject "):rep(6000) } }, { "EINVAL", { keep = "unread", retain = "1h" } },
       { "EINVAL", { level = "object" } }, { "EINVAL", { memory = "1MiB" } }, { "EINVAL", { partitions = 5000 } },
       { "EINVAL", { stream = "no" } }, { "EINVAL", { kind = "cache" } }, { "EINVAL", { compression = "zstd" } },
       { "EEXISTS", { bucket = "yes" } },

@@ -1,0 +1,121 @@
+-- An open pull request continues after a reconnection, or gets a status.
+
+local helper <const> = require "spec.support.helper"
+local nats_cluster <const> = require "spec.support.nats_cluster"
+
+local SECOND <const> = 1000000000
+
+describe("a pull request whose client reconnects", function()
+  local cluster, connect, admin, stream
+
+  local function subscribe(node)
+    local worker <const> = connect(node)
+    worker.talk:send(("SUB _INBOX.%s.* 9\r\n"):format(stream))
+    return worker
+  end
+
+  local function pull(node, request)
+    local worker <const> = subscribe(node)
+    worker.inbox = ("_INBOX.%s.1"):format(stream)
+    worker.talk:ask(worker:command(("$JS.API.CONSUMER.MSG.NEXT.%s.c"):format(stream), request))
+    return worker
+  end
+
+  -- Returns once the request has waited long enough to be announced, and a later message has reached the other node.
+  local function pull_until_listed(node, other_node)
+    local worker <const> = pull(node, { batch = 5, idle_heartbeat = SECOND // 10 })
+    local witness <close> = connect(other_node)
+    for _ = 1, 2 do assert.matches("100 Idle Heartbeat", worker:receive().headers) end
+    witness:subscribe "witness"
+    helper.wait_until("the other node has heard", 20, function()
+      worker.talk:send "PUB witness 0\r\n\r\n"
+      return witness.talk:ask(""):find "MSG witness"
+    end)
+    return worker
+  end
+
+  local function next_other_than_heartbeat(worker)
+    local msg <const> = worker:receive()
+    return msg.headers:find "100 Idle Heartbeat" and next_other_than_heartbeat(worker) or msg
+  end
+
+  local function disconnect(worker, node)
+    local observer <close> = connect(node)
+    worker:close()
+    helper.wait_until("the node has noticed", 20, function()
+      return observer:api(("CONSUMER.INFO.%s.c"):format(stream)).num_waiting == 0
+    end)
+  end
+
+  setup(function() cluster, connect = nats_cluster.start() end)
+
+  teardown(function() cluster:close() end)
+
+  before_each(function()
+    admin, stream = connect "a", ("s%x"):format(math.random(0))
+    helper.wait_until("the stream exists", 60, function() return not admin:api("STREAM.CREATE." .. stream).error end)
+    assert.is_nil(admin:add_consumer(stream, { name = "c", durable_name = "c", ack_policy = "explicit" }).error)
+  end)
+
+  after_each(function() admin:close() end)
+
+  for name, request in pairs {
+    ["with an expiry"] = { batch = 3, expires = 60 * SECOND }, ["without one"] = { batch = 3 },
+    ["with heartbeats"] = { batch = 3, expires = 60 * SECOND, idle_heartbeat = 30 * SECOND },
+  } do
+    it("gets the rest of its batch, once, " .. name, function()
+      local first <const> = pull("b", request)
+      admin:publish(stream, "1")
+      assert.equal("1", first:receive().data)
+      disconnect(first, "b")
+      admin:publish(stream, "2")
+      local second <const> = subscribe "b"
+      assert.equal("2", second:receive().data)
+      disconnect(second, "b")
+      local third <close> = subscribe "b"
+      for i = 3, 4 do admin:publish(stream, tostring(i)) end
+      assert.equal("3", third:receive().data)
+      assert.equal("4", admin:fetch(stream, "c", 1)[1].data)
+    end)
+  end
+
+  it("continues on another node, or gets a status if that has not heard of the disconnection yet", function()
+    disconnect(pull("b", { batch = 3, expires = 60 * SECOND }), "b")
+    local worker <close> = subscribe "c"
+    admin:publish(stream, "1")
+    local msg <const> = worker:receive()
+    assert.is_truthy(msg.data == "1" or msg.headers:find "408")
+  end)
+
+  it("expires at its original time", function()
+    pull("b", { batch = 3, expires = SECOND // 2 }):close()
+    local worker <close> = subscribe "c"
+    assert.matches("408 Request Timeout\r\nNats%-Pending%-Messages: 3", worker:receive().headers)
+  end)
+
+  it("is not taken by a subscriber to all inboxes", function()
+    local observer <close> = connect "b"
+    observer:subscribe "_INBOX.>"
+    disconnect(pull("b", { batch = 1 }), "b")
+    local worker <close> = subscribe "b"
+    admin:publish(stream, "1")
+    assert.equal("1", worker:receive().data)
+  end)
+
+  it("ends with a status if the old connection still seems open", function()
+    local old <close> = pull_until_listed("b", "c")
+    local new <close> = subscribe "c"
+    assert.matches("408", new:receive().headers)
+    assert.matches("408", next_other_than_heartbeat(old).headers)
+  end)
+
+  it("gets a status after its node was killed", function()
+    local _ <close> = pull_until_listed("c", "b")
+    cluster:stop("c", "sigkill")
+    local worker <close> = subscribe "b"
+    local headers <const> = worker:receive().headers
+    nats_cluster.spawn(cluster, "c")
+    nats_cluster.await(cluster, "c")
+    assert.matches("408", headers)
+  end)
+end)

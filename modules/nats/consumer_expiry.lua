@@ -136,7 +136,7 @@ local function poll_subscribers(self, delivery)
   end
 end
 
---- If a push consumer's inactive_threshold is shorter than a tick, deletes it that long after its last subscriber left.
+--- If a push consumer's inactive_threshold is below one tick, deletes it that long after its last subscriber left.
 ---@param delivery nats.consumer_delivery
 function ConsumerExpiry:watch_subscribers(delivery)
   if self.polled[delivery] or not short_threshold_ms(delivery) then return end

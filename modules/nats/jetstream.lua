@@ -343,7 +343,7 @@ local function register_bucket(self, name, source)
   self.server:bucket(internal_name, nil, core.septum_pointer(source.septum.handle), max_message_size)
 end
 
--- Lets purge_fast_path.c serve a stream's purge requests without Lua, if the stream allows purging and has a short name.
+-- Lets purge_fast_path.c serve a stream's purge requests without Lua, if it allows purging and has a short name.
 local function register_native_purge(self, name, source)
   if not self.server or wire.stored_name(name) ~= name then return end
   local allows_purge <const> = source and source.stream and not source.config.sealed and not source.config.deny_purge

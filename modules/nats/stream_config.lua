@@ -1,6 +1,5 @@
 -- Parses and validates a stream's configuration: the rules between its fields, and which fields an update may change.
 
-local Catalog <const> = require "nats.catalog"
 local api_errors <const> = require "nats.api_errors"
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"

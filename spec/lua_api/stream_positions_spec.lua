@@ -55,7 +55,7 @@ describe("positions in a stream", function()
     local stream <const> = assert(node.cytoplasm:stream("mixed", { partitions = 3, memory = "192KiB" }))
     local kept <const> = {}
     for i = 1, 300 do
-      local offset, partition = assert(stream:publish("n." .. i % 5, ("x"):rep(2000), { key = "k" .. i, id = "m" .. i }))
+      local offset, partition = assert(stream:publish("n." .. i, ("x"):rep(2000), { id = "m" .. i }))
       if math.random(4) == 1 then assert(stream:delete_message(offset, partition)) else kept["m" .. i] = true end
     end
     helper.wait_until("offloaded segments", 20, function() return stream:info()[1].segments > 0 end)
@@ -82,7 +82,8 @@ describe("positions in a stream", function()
     assert.same({ 4, 3 }, offsets { from = "4", reverse = true })
     assert.same({ 9 }, offsets { from = tostring(math.maxinteger), reverse = true, count = 1 })
     assert.same({ 3 }, offsets { from = "1h", count = 1 })
-    local at_end <const>, next_second <const> = browse(stream, { from = "end" }).next, loop.wall_ms() // 1000 * 1000 + 1000
+    local at_end <const> = browse(stream, { from = "end" }).next
+    local next_second <const> = loop.wall_ms() // 1000 * 1000 + 1000
     helper.wait_until("the next second", 5, function() return loop.wall_ms() > next_second + 50 end)
     assert(stream:publish("late", 10))
     assert.same({ 10 }, offsets { from = text.show_time(next_second) })

@@ -83,6 +83,15 @@ try {
   await page.goto(`${cluster.url}/#/data?septum=shop&key=customer:7`);
   await page.getByRole("cell", { name: profile.email }).waitFor();
   await page.screenshot({ path: join(FOLDER, "data.png") });
+
+  await cluster.evaluate(`local events = assert(cytoplasm:stream("payments", { partitions = 3 }))
+    for id = 1, 200 do
+      assert(events:publish(("payments.%s.%d"):format(id % 3 > 0 and "paid" or "open", id), { order = id, cents = id * 370 },
+        { headers = { Region = id % 2 > 0 and "eu" or "us" } }))
+    end`);
+  await page.goto(`${cluster.url}/#/streams/payments`);
+  await page.getByText("payments.paid.200").waitFor();
+  await page.screenshot({ path: join(FOLDER, "stream.png") });
 } finally {
   clearInterval(writing);
   await Promise.all([browser.close(), cluster.close()]);

@@ -173,7 +173,10 @@ for (const [look, options] of Object.entries(LOOKS)) {
     const check = async (name) => {
       await screenshot(page, `${look}-${name.replace(/\W+/g, "-")}`);
       assert.deepEqual(await barriers(page), [], name);
-      assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
+      assert.ok(
+        await page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth),
+        name,
+      );
     };
     for (const [place, text, opens] of [
       ["streams", "billing", /^Move/],

@@ -45,9 +45,9 @@ local function browse_messages(stream, infos, _, flags)
   if query.count < 1 or query.count > COUNT_MAX then
     return nil, ("--count must be from 1 to %d"):format(COUNT_MAX), "EINVAL"
   end
-  local ok, message, code = true, nil, nil
-  if query.subject then ok, message = core.check_subject(query.subject, true) end
-  if not ok then return nil, message, "EINVAL" end
+  local is_valid <const>, subject_error <const> = core.check_subject(query.subject or ">", true)
+  if not is_valid then return nil, subject_error, "EINVAL" end
+  local message, code
   query.from, message, code = page_start(stream, infos, flags)
   if not query.from then return nil, message, code end
   if flags.stop then query.stop, message, code = parse_cursor(infos, flags.stop) end
@@ -62,9 +62,9 @@ local function browse_messages(stream, infos, _, flags)
 end
 
 -- An offset is meaningful in only one partition, and a mistyped one must not move the group to either end.
-local function check_offset(stream, infos, offset)
+local function check_offset(infos, offset)
   local info <const> = infos[1]
-  if infos[2] then return ("stream %s has %d partitions: pass --partition with an offset"):format(stream.name, #infos) end
+  if infos[2] then return ("an offset applies to one of the %d partitions: pass --partition"):format(#infos) end
   if offset >= info.first and offset <= info.last + 1 then return nil end
   return ("offset %d is outside partition %d: use %d to %d"):format(offset, info.partition, info.first, info.last + 1)
 end
@@ -75,7 +75,7 @@ local function seek_group(stream, infos, args)
       :format(args.group), "EINVAL"
   end
   local offset <const> = positions.parse_offset(args.position)
-  local problem <const> = offset and check_offset(stream, infos, offset)
+  local problem <const> = offset and check_offset(infos, offset)
   if problem then return nil, problem, "EINVAL" end
   local offsets, message, code = positions.resolve(stream, infos, args.position)
   if not offsets then return nil, message, code end

@@ -173,7 +173,12 @@ export const notAllowed = (what, detail) =>
 export const unavailable = (what, status, detail) =>
   status === 403
     ? notAllowed(`view ${what}`, detail)
-    : h("div", { class: "blank bad", role: "status" }, h("h2", null, `Cannot load ${what}`), h("p", null, withCode(detail)));
+    : h(
+        "div",
+        { class: "blank bad", role: "status" },
+        h("h2", null, `Cannot load ${what}`),
+        h("p", null, withCode(detail)),
+      );
 
 /**
  * The head of a screen.

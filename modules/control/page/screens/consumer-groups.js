@@ -30,7 +30,7 @@ function move({ stream, group, partition, floor }) {
   ask(
     `Move ${group}`,
     [
-      h("p", null, `In partition ${partition} of ${stream}, the group has processed all messages before ${floor + 1}.`),
+      h("p", null, `In partition ${partition} of ${stream}, the group now continues at offset ${floor + 1}.`),
       h("div", { class: "field" }, h("span", { class: "label" }, "Continue at"), position),
       field("Partitions", scope),
       h(
@@ -98,7 +98,7 @@ export function consumerGroups(context, stream) {
   ];
   return list({
     path: `/consumers?${new URLSearchParams(stream ? { stream } : { only: "internal:false" })}`,
-    thing: "row",
+    thing: "position",
     hint: stream ? "Consumer group" : "Consumer group or stream",
     as: "reader",
     options: {

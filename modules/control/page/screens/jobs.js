@@ -3,7 +3,7 @@
 import { call, path, post } from "../api.js";
 import { escapeBytes, percentEncode } from "../bytes.js";
 import { h, fill } from "../dom.js";
-import { bytes, clock, count, day, some, span } from "../numbers.js";
+import { bytes, clock, count, day, some } from "../numbers.js";
 import { button, choose, empty, facts, head, state, unavailable } from "../parts/controls.js";
 import { ask, attempt, command, dialog, shellWords, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
@@ -100,7 +100,7 @@ const STATE_COLUMNS = {
   waiting: {
     title: "Due",
     by: "due_ms",
-    cell: (job) => (isDelayed(job) ? `in ${span((job.due_ms - Date.now()) / 1000)}` : "now"),
+    cell: (job) => (isDelayed(job) ? timeOf(job.due_ms) : "now"),
   },
   running: { title: "Progress", by: "progress", cell: (job) => `${job.progress} % on ${job.node}` },
   dead: { title: "Created", by: "made_ms", cell: (job) => timeOf(job.made_ms) },
@@ -127,8 +127,8 @@ const jobColumns = (shown) => [
 function oneQueue(context) {
   const { part: queue, query, watch } = context;
   const shown = Object.keys(STATES).find((id) => id === query.get("view")) || "waiting";
-  const tabs = (/** @type {any} */ counts) =>
-    Object.entries(STATES).map(([id, title]) => /** @type {[string, string, number]} */ ([id, title, counts?.[id]]));
+  const tabs = (/** @type {any} */ counts = {}) =>
+    Object.entries(STATES).map(([id, title]) => /** @type {[string, string, number]} */ ([id, title, counts[id]]));
   const views = choose("State", tabs(), shown, (view) => (location.hash = address("jobs", queue, { view })));
   const all = button("Retry all…", () => retryAll(queue), { changes: true, hidden: true });
   const partial = h("p", { class: "lead", hidden: true }, `Only ${count(LISTED_MAX)} jobs are listed and searched.`);
@@ -188,7 +188,10 @@ export default function jobs(context) {
     sort: "queue",
     href: (row) => address("jobs", row.queue),
     tall: true,
-    columns: [{ id: "queue", title: "Queue", grow: true, sort: (row) => row.queue, cell: (row) => row.queue }, ...counted],
+    columns: [
+      { id: "queue", title: "Queue", grow: true, sort: (row) => row.queue, cell: (row) => row.queue },
+      ...counted,
+    ],
   });
   const instead = h("div");
   grid.hidden = true;

@@ -17,6 +17,7 @@ const TAIL_ROWS = 500;
 const TAIL_BYTES = 8 << 20;
 const TAIL_MS = 500;
 const TYPING_MS = 300;
+const PERMANENT_ERRORS = [400, 403, 404]; // The live tail retries after any other error.
 const FILTERS = ["partition", "subject", "contains"];
 
 /**
@@ -32,11 +33,11 @@ const headersOf = (/** @type {any} */ message) =>
   Object.entries(message.headers || {}).map(([name, value]) => `${escapeBytes(name)}: ${escapeBytes(value)}`);
 
 const COLUMNS = [
-  { id: "offset", title: "Offset", num: true, width: 96, thin: 64, cell: (row) => String(row.offset) },
+  { id: "offset", title: "Offset", num: true, width: 96, thin: 76, cell: (row) => String(row.offset) },
   { id: "partition", title: "Partition", num: true, width: 76, thin: 60, cell: (row) => row.partition },
   { id: "time", title: "Time", width: 196, wide: true, cell: (row) => timeOf(row.time_ms) },
-  { id: "subject", title: "Subject", width: 180, thin: 104, cell: (row) => escapeBytes(row.subject) },
-  { id: "data", title: "Data", grow: true, cell: payloadPreview },
+  { id: "subject", title: "Subject", width: 180, thin: 120, cell: (row) => escapeBytes(row.subject) },
+  { id: "data", title: "Data", grow: true, cell: (row) => payloadPreview(row) },
   {
     id: "headers",
     title: "Headers",
@@ -178,7 +179,7 @@ export function messages(stream, { query, keep, leaving }) {
     if (own !== turn) return;
     if (page instanceof Error) {
       fail(page);
-      if (/** @type {any} */ (page).status < 500) return;
+      if (PERMANENT_ERRORS.includes(/** @type {any} */ (page).status)) return;
     } else if (page) {
       if (newest && !page.messages.length) newest.newer = page.start;
       else slices.push({ rows: page.messages.toReversed(), older: page.next, newer: page.start });
@@ -223,7 +224,7 @@ export function messages(stream, { query, keep, leaving }) {
     hidden: true,
   });
   // A cursor has one offset for each partition.
-  get(`${path`/streams/${stream}`}/browse?count=1&reverse=true`).then(
+  get(`${path`/streams/${stream}`}/browse?from=end`).then(
     ({ start }) => {
       partition.append(...start.split(",").map((_, i) => h("option", { value: String(i) }, `Partition ${i}`)));
       partition.value = query.get("partition") || "";

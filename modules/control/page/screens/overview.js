@@ -263,7 +263,9 @@ export default function overview({ query, watch }) {
   }
 
   const drawNodes = () =>
-    nodes.update(known.nodes.map((node) => ({ ...node, daemons: daemonsByNode && (daemonsByNode.get(node.name)?.length ?? 0) })));
+    nodes.update(
+      known.nodes.map((node) => ({ ...node, daemons: daemonsByNode && (daemonsByNode.get(node.name)?.length ?? 0) })),
+    );
 
   const take = (/** @type {string} */ name, /** @type {(body: any) => any[]} */ rows) => (body, status) => {
     if (status === 403) denied.set(name, body.detail);

@@ -1,7 +1,7 @@
 // The list of streams, and one stream with its messages and consumer groups.
 
 import { h } from "../dom.js";
-import { ago, bytes, count } from "../numbers.js";
+import { bytes, clock, count, day } from "../numbers.js";
 import { choose, empty, head } from "../parts/controls.js";
 import { list } from "../parts/list.js";
 import { address } from "../routes.js";
@@ -22,9 +22,9 @@ const COLUMNS = [
     id: "since",
     title: "Oldest message",
     num: true,
-    width: 140,
+    width: 170,
     wide: true,
-    cell: (row) => (row.since_ms ? ago(row.since_ms) : "–"),
+    cell: (row) => (row.since_ms ? `${day(row.since_ms)} ${clock(row.since_ms)}` : "–"),
   },
 ];
 

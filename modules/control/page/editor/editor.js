@@ -159,21 +159,21 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
       ["json", "JSON"],
     ],
     isJson(draft.text) ? "json" : "lua",
-    (id) => {
+    async (id) => {
       const toJson = id === "json";
       if (toJson === isJson(draft.text)) return;
-      const { doc, on } = draft.plan;
+      const isCurrent = await draft.flush().catch(() => false); // The plan must include the last keystrokes.
       const isWhole = (read(draft.text)?.root.entries || []).every(
         ({ key }) => typeof key === "number" || ["doc", "on", "steps"].includes(key),
       );
-      const fresh =
-        isWhole && draft.isReadable && translate(draft.plan, toJson, JSON.parse(JSON.stringify({ doc, on })));
+      const fresh = isCurrent && isWhole && draft.isReadable && translate(draft.plan, toJson);
       if (fresh) {
         draft.file = draft.file.replace(/\.\w+$/, toJson ? ".json" : ".lua");
         draft.change(fresh);
       } else {
         language.set(isJson(draft.text) ? "json" : "lua");
-        toast("This workflow uses features that cannot be converted to the other language.");
+        const reason = isCurrent ? "uses features that cannot be converted" : "could not be checked and converted";
+        toast(`This workflow ${reason} to the other language.`);
       }
     },
   );

@@ -342,9 +342,9 @@ function withExactNumbers(json) {
  * The same workflow in the other language; null when it has what JSON can't say.
  * @param {{ doc?: string, on?: object, steps: any[] }} plan as the API reads it
  * @param {boolean} toJson
- * @param {Record<string, any>} fields besides steps
  */
-export function translate(plan, toJson, fields) {
+export function translate(plan, toJson) {
+  const fields = { ...(plan.doc != null && { doc: plan.doc }), ...(plan.on != null && { on: plan.on }) };
   // The API writes a binary string as { base64 }, and an infinite number as null.
   const isInexpressible = (/** @type {any} */ step) =>
     step.use === "function" || /"function"|\{"base64":|[:,[]null/.test(jsonOf(step, "options"));

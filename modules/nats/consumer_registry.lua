@@ -208,6 +208,10 @@ local function save_progress(self, key, delivery)
 end
 
 local function maintain_delivery(self, key, delivery)
+  if delivery.source.septum and core.redis_swapped(delivery.source.septum.handle) then -- SWAPDB renamed its bucket.
+    self.jetstream.catalog:evict(delivery.source.key)
+    return close_delivery(self, key, "409 Consumer Deleted")
+  end
   local inactive_ns <const> = delivery.consumer.config.inactive_threshold
   delivery:sync_from_handle()
   delivery:rejoin_if_failed()

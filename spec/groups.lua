@@ -244,6 +244,12 @@ return {
       spec/control/handles_spec.lua spec/control/last_administrator_spec.lua]],
   },
   {
+    name = "leaks", minutes = 3, about = "Random operations of restricted users on every interface",
+    covers = "lua/mycorrizal/access/ lua/mycorrizal/admin/ lua/mycorrizal/command/ modules/control/ modules/nats/ "
+      .. "modules/redis/ spec/support/leaks/",
+    tests = "spec/control/leaks_spec.lua",
+  },
+  {
     name = "manual", minutes = 3, about = "The examples of the other pages of the manual",
     covers = "docs/ scripts/manual/",
     setup = "scripts/tools/kubernetes install", -- docs/kubernetes.md runs without a network.

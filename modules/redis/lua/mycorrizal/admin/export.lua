@@ -125,6 +125,7 @@ end
 
 -- Fails unless the snapshots are of the septa that hold the databases now. A later swap does not affect them.
 local function check_septa_unchanged(self, snapshots)
+  fatal_error.check(self.context.node.nodosum:sync()) -- This node may not have learned of a swap yet.
   for i, entry in ipairs(self.list_septa()) do
     local snapshot <const> = snapshots[i]
     if not snapshot or snapshot.septum ~= entry.septum or snapshot.id ~= entry.id

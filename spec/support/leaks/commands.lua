@@ -196,7 +196,8 @@ local function add_http_operations(operations, world)
   local document <const> = json.decode(raw_http.curl("http://" .. world.addresses.http .. "/api/v1/openapi.json").body)
   for path, routes in pairs(document.paths) do
     for method, route in pairs(routes) do
-      if ((route.security or document.security)[1] or {}).token then -- The other routes are those for daemons and for signing in.
+      local scheme <const> = (route.security or document.security)[1] or {}
+      if scheme.token then -- The other routes are those for daemons and for signing in.
         operations[("http %s %s"):format(method, path)] = function(...)
           return call_route(method:upper(), path, route, ...)
         end

@@ -82,7 +82,8 @@ test("the Data screen opens the first septum, and another one on a click", async
 test("a narrow role sees “Not allowed” instead of empty tables", async () => {
   await cluster.ask("PUT", "/roles/carts-only", { right: ["mycel:read:carts", "mycel:read:failed/orders"] });
   const { credential } = await cluster.ask("PUT", "/users/nia", { role: "carts-only" });
-  const { page } = await visit("overview", credential);
+  const { page, allow } = await visit("overview", credential);
+  allow(403, "/streams/out/browse");
   const screens = {
     overview: "view the cluster’s state",
     workflows: "pulse workflow list",

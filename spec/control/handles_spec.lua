@@ -89,16 +89,16 @@ describe("when a name changes its meaning,", function()
     finally(function() talk:close() end)
     local function request(subject, body, pattern)
       talk:send(("PUB %s _INBOX.a.1 %d\r\n%s\r\n"):format(subject, #body, body))
-      return talk:read(pattern)
+      return (assert(talk:read(pattern), talk.said))
     end
-    talk:send "SUB _INBOX.a.* 1\r\n"
+    talk:send "SUB _INBOX.a.1 1\r\nSUB _INBOX.a.2 2\r\n"
     request("$KV.redis0.n", "before", '"seq"')
     request("$JS.API.CONSUMER.CREATE.KV_redis0", json.encode { stream_name = "KV_redis0",
       config = { deliver_subject = "_INBOX.a.2", ack_policy = "none", deliver_policy = "new" } }, "create_response")
     assert.equal("+OK", redis(0, "set", "k", '{"v":"watched"}'))
-    talk:read "watched"
+    assert(talk:read "watched", talk.said)
     swap_and_write "nats"
-    assert.not_matches("secret", talk:read "409 Consumer Deleted")
+    assert.not_matches("secret", (assert(talk:read "409 Consumer Deleted", talk.said)))
     assert.not_matches("secret", request("$JS.API.DIRECT.GET.KV_redis0.$KV.redis0.k", "", '"v":"%a+%-nats'))
     request("$KV.redis0.n", "after", '"seq"')
     assert.same({ '"after"', '"before"' }, { redis(0, "get", "n"), redis(1, "getdel", "n") })
@@ -106,6 +106,7 @@ describe("when a name changes its meaning,", function()
   end)
 
   it("a workflow's source reads the septum that has the name", function()
+    assert.equal("+OK", redis(0, "flushall"))
     publish("reads", "{ 'septum', septum = 'redis0' }, { 'septum', septum = 'copy', key = 'v' }")
     assert.equal("+OK", redis(0, "set", "k", '{"v":"first"}'))
     wait_for_value("copy", "first", "first")

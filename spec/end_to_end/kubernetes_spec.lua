@@ -119,6 +119,13 @@ describe("the Helm chart", function()
     assert.matches('"mycorrizal@' .. digest, lab:run(template("tls.caSecret=ca,image.digest=" .. digest)), 1, true)
   end)
 
+  it("takes the public URL from the Ingress, whose path is a prefix unless it is the API's own", function()
+    local values = "tls.caSecret=ca,ingress.enabled=true,ingress.hosts[0].host=a.test,ingress.hosts[0].paths[0].path="
+    for path, url in pairs { ["/myco/"] = "http://a.test/myco", ["/api/v1"] = "http://a.test" } do
+      assert.equal(url, lab:run(template(values .. path)):match 'public_url = "(.-)"')
+    end
+  end)
+
   it("works as a subchart with a long name", function()
     local release = ("r"):rep(53)
     local objects = submit(([[

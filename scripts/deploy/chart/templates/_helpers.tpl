@@ -35,6 +35,7 @@ therefore accept the absence of every value that was added after the first relea
 {{- define "mycorrizal.text" -}}
 {{- $value := last . }}
 {{- if kindIs "invalid" $value }}
+{{- else if or (kindIs "map" $value) (kindIs "slice" $value) }}{{ fail (print (first .) " must be a string: put the value in quotes") }}
 {{- else if not (kindIs "float64" $value) }}{{ $value }}
 {{- else if and (eq $value (floor $value)) (lt -9e15 $value) (lt $value 9e15) }}{{ int64 $value }}
 {{- else }}{{ fail (printf "%s was read as the number %v, which may differ from what you wrote: put the value in quotes" (first .) $value) }}

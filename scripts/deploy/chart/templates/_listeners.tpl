@@ -54,11 +54,12 @@ http{{ if include "mycorrizal.certificate" (list . "control") }}s{{ end }}
 {{- toJson $ports }}
 {{- end }}
 
-{{/* The URL of the web page at the Ingress's first host, or nothing. */}}
+{{/* The URL of the web page at the Ingress's first host, or nothing. The product's own paths are not a prefix. */}}
 {{- define "mycorrizal.ingressUrl" -}}
 {{- if and (.Values.ingress).enabled .Values.ingress.hosts }}
 {{- $rule := first .Values.ingress.hosts }}
 {{- $path := ($rule.paths | default (list dict) | first).path | default "" | regexFind "^[\\w/.~-]*" | trimSuffix "/" }}
+{{- if regexMatch "^/(api|page)(/|$)" $path }}{{ $path = "" }}{{ end }}
 {{- if regexMatch "^[^*]+$" ($rule.host | default "") -}}
 http{{ if .Values.ingress.tls }}s{{ end }}://{{ $rule.host }}{{ $path }}
 {{- end }}

@@ -21,7 +21,7 @@ local describe <const>, load_consumer <const> = consumer_info.describe, consumer
 local M <const> = {}
 
 local CONSUMERS_MAX <const> = 16384 -- per stream or bucket
-local INITIAL_VALUES_POLL_COUNT_MAX <const> = 500
+local FIRST_DELIVERY_POLL_COUNT_MAX <const> = 500
 local IMMUTABLE_FIELDS <const> = {
   "deliver_policy", "opt_start_seq", "opt_start_time", "ack_policy", "durable_name", "flow_control", "idle_heartbeat",
   "replay_policy",
@@ -192,12 +192,11 @@ local function consumer_name_or_random(config)
   return config.name ~= "" and config.name or config.durable_name ~= "" and config.durable_name or random_id()
 end
 
--- Waits until a new key-value watch has begun to deliver the current values. Otherwise, a client that overwrites a key
--- right after the response would miss the old value. The wait is limited, because the values may have been removed.
-local function await_initial_values(request, consumer)
+-- Waits until a new push consumer has begun to deliver. Otherwise, a client that overwrites a watched key or drains its
+-- subscription right after the response would miss messages. The wait is limited, because they may have been removed.
+local function await_first_delivery(request, consumer)
   local jetstream <const>, config <const> = request.jetstream, consumer.config
-  if config.deliver_policy ~= "last_per_subject" or consumer.is_group or not config.deliver_subject then return end
-  for _ = 1, INITIAL_VALUES_POLL_COUNT_MAX do
+  for _ = 1, FIRST_DELIVERY_POLL_COUNT_MAX do
     local delivery <const> = jetstream.registry:find_open(request.source.key .. config.name)
     if delivery then delivery:sync_from_handle() end
     if delivery and delivery.consumer.sequence > 0 then return end
@@ -241,7 +240,8 @@ local function create_consumer(request, name, is_durable)
     consumer = update_consumer(request, old, new_consumer)
   end
   local info <const> = describe(request, consumer)
-  if not old and info.num_pending > 0 then await_initial_values(request, consumer) end
+  local has_messages_due <const> = info.num_pending > 0 and info.push_bound and not info.paused
+  if not old and has_messages_due then await_first_delivery(request, consumer) end
   return info
 end
 

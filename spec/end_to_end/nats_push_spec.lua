@@ -79,6 +79,14 @@ describe("a push consumer in a cluster", function()
     expect_all_to_receive { worker, observer, outsider }
   end)
 
+  it("has begun to deliver to a local subscriber when its creation is confirmed", function()
+    local worker <close> = subscribe(1)
+    worker.talk:ask ""
+    client:publish(stream, "early")
+    add { durable_name = "c" }
+    assert.matches("early", worker.talk:ask "UNSUB 9\r\n")
+  end)
+
   it("reports a subscriber on another node in push_bound", function()
     add { durable_name = "c" }
     local worker <const> = subscribe(2)

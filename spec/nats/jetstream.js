@@ -289,7 +289,7 @@ const DOES = {
       await refused(here.streams.add({ name: "odd", [name]: value }), 10052, new RegExp(name));
     }
     await refused(here.consumers.add("plain", { ack_policy: "none", rate_limit_bps: 9 }), 10086, /rate_limit_bps/);
-    await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10070, /last message/);
+    await refused(here.js.publish("plain.a", "", { expect: { lastMsgID: "7" } }), 10070, /wrong last msg ID/);
     assert.equal((await here.streams.info("plain")).state.messages, 1);
   },
 };

@@ -95,8 +95,11 @@ describe("when a name changes its meaning,", function()
     request("$KV.redis0.n", "before", '"seq"')
     request("$JS.API.CONSUMER.CREATE.KV_redis0", json.encode { stream_name = "KV_redis0",
       config = { deliver_subject = "_INBOX.a.2", ack_policy = "none", deliver_policy = "new" } }, "create_response")
+    request("$JS.API.CONSUMER.CREATE.KV_redis0.pull", json.encode { stream_name = "KV_redis0",
+      config = { name = "pull", ack_policy = "none", deliver_policy = "new" } }, "create_response")
     assert.equal("+OK", redis(0, "set", "k", '{"v":"watched"}'))
     assert(talk:read "watched", talk.said)
+    request("$JS.API.CONSUMER.MSG.NEXT.KV_redis0.pull", '{"batch":9}', "watched")
     swap_and_write "nats"
     assert.not_matches("secret", (assert(talk:read "409 Consumer Deleted", talk.said)))
     assert.not_matches("secret", request("$JS.API.DIRECT.GET.KV_redis0.$KV.redis0.k", "", '"v":"%a+%-nats'))

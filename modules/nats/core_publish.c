@@ -263,26 +263,47 @@ static void publish_to_jetstream(
     nats_route_jetstream_request(client, &msg);
 }
 
-static void publish_to_subscribers_and_stream(
+/* Handles a message that a stream stores, that must wait for the bus, or that has wildcards. */
+static void deliver_and_store(
+    struct nats_client *client, const struct myco_msg *msg, struct myco_slice headers)
+{
+    struct nats_server *server = client->server;
+    struct myco_err err;
+    bool has_receivers;
+    err.message[0] = 0;
+    int rc = deliver_to_subscribers(client, msg, &has_receivers, &err);
+    const char *stream =
+        server->options.calls->stream_for_subject(server->options.node, msg->subject);
+    if (rc)
+        reject_message(client, msg, rc, err.message);
+    else if (stream)
+        nats_jetstream_publish(
+            server, client->conn.is_closed ? NULL : client, stream, msg, headers);
+    else if (!has_receivers && msg->reply.size && client->wants_no_responders)
+        send_no_responders(client, msg->reply);
+}
+
+static void publish_on_bus(
     struct nats_client *client, struct myco_msg *msg, struct myco_slice headers)
 {
     struct nats_server *server = client->server;
     struct myco_err err; /* Not zeroed, because this is the hot path. */
-    bool has_receivers = false;
+    size_t receiver_count = 0;
     int rc = 0;
     err.message[0] = 0;
     if (headers.size || client->wants_no_echo) rc = convert_headers(client, headers, msg, &err);
-    if (!rc) rc = deliver_to_subscribers(client, msg, &has_receivers, &err);
     if (rc) {
         reject_message(client, msg, rc, err.message);
         return;
     }
-    const char *stream =
-        server->options.calls->stream_for_subject(server->options.node, msg->subject);
-    if (stream)
-        nats_jetstream_publish(
-            server, client->conn.is_closed ? NULL : client, stream, msg, headers);
-    else if (!has_receivers && msg->reply.size && client->wants_no_responders)
+    server->current_publisher = client;
+    rc = server->options.calls->try_publish(server->options.node, msg, &receiver_count, &err);
+    server->current_publisher = NULL;
+    if (rc == MYCO_EBUSY || rc == MYCO_EINVAL)
+        deliver_and_store(client, msg, headers);
+    else if (rc)
+        reject_message(client, msg, rc, err.message);
+    else if (!receiver_count && msg->reply.size && client->wants_no_responders)
         send_no_responders(client, msg->reply);
 }
 
@@ -292,10 +313,8 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
     struct myco_msg msg = {.subject = subject, .reply = reply, .data = data};
     client->server->stats.messages_in++;
     client->server->stats.in_bytes += headers.size + data.size;
-    if (client->is_pedantic && myco_subject_check_lenient(subject, false, NULL)) {
+    if (client->is_pedantic && myco_subject_check_lenient(subject, false, NULL))
         nats_send_error(client, "Invalid Publish Subject");
-        if (myco_subject_check_lenient(subject, true, NULL)) return;
-    }
     if (is_for_jetstream(subject)) {
         publish_to_jetstream(client, msg, headers);
     } else if (!nats_can_access_subject(client, true, subject)) {
@@ -304,6 +323,6 @@ void nats_publish(struct nats_client *client, struct myco_slice subject, struct 
         nats_deny_publish(client, reply); /* Responses go to `reply` on the client's behalf. */
     } else {
         nats_send_ok(client);
-        publish_to_subscribers_and_stream(client, &msg, headers);
+        publish_on_bus(client, &msg, headers);
     }
 }

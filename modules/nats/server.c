@@ -35,7 +35,9 @@ static void on_client_opened(struct listener_client *conn)
     myco_list_init(&client->pull_requests);
     if (conn->framing_state) return; /* websocket.c sends INFO after the upgrade. */
     nats_send_info(client);
-    if (conn->listener->tls) listener_start_tls(conn);
+    if (!conn->listener->tls) return;
+    client->has_stale_info = true; /* nats-py takes the other nodes only from an INFO within TLS. */
+    listener_start_tls(conn);
 }
 
 static void on_client_closed(struct listener_client *conn)

@@ -268,6 +268,7 @@ describe("clients of the nats module", function()
     assert.equal("-ERR 'Authorization Violation'\r\n", wrong:line())
     local alice <close> = login(('{"user":"alice","pass":"%s"}'):format(secret))
     assert.equal("MSG shop.orders 1 1\r\n1\r\nPONG\r\n", alice:ask "SUB shop.* 1\r\nPUB shop.orders 1\r\n1\r\n")
+    assert.matches("^INFO .*connect_urls", alice:read "\r\n") -- Repeated within TLS, for nats-py.
     local function refused(asked, what)
       assert.equal(("-ERR 'Permissions Violation for %s'\r\nPONG\r\n"):format(what), alice:ask(asked))
     end

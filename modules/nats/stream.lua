@@ -27,7 +27,8 @@ Stream.__index = Stream
 ---@param subjects string[]
 function Stream.check_subjects(subjects)
   if #table.concat(subjects, " ") > TOTAL_SUBJECT_BYTES_MAX then
-    raise("stream_config", "the subjects of the stream exceed %d bytes in total: use wildcards", TOTAL_SUBJECT_BYTES_MAX)
+    raise("stream_config", "the subjects of the stream exceed %d bytes in total: use wildcards",
+      TOTAL_SUBJECT_BYTES_MAX)
   end
   for _, subject in ipairs(subjects) do
     if subject:find "[^.][*>]" or subject:find "[*>][^.]" then

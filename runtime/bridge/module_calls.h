@@ -28,7 +28,7 @@
     X(stream_for_subject, myco_stream_for_subject)                                                 \
     X(relay_settings, myco_stream_relay_settings)                                                  \
     X(try_deliver, myco_relay_try_deliver)                                                         \
-    X(deliver, myco_relay_deliver_async)                                                           \
+    X(deliver, myco_relay_deliver)                                                                 \
     X(store, myco_stream_relay_store)                                                              \
     X(store_batch, myco_stream_relay_store_batch)                                                  \
     X(select, myco_stream_select_async)                                                            \

@@ -84,7 +84,7 @@ MYCO_API int myco_stream_relay_store_batch(struct myco *node, const char *name,
 
 /* The same as myco_try_publish(), but no stream stores the message. Once all cluster members
  * support the feature `wide_subjects`, the subject and the reply subject may contain wildcards,
- * which count as ordinary tokens. After MYCO_EBUSY, use myco_relay_deliver_async(). Call this
+ * which count as ordinary tokens. After MYCO_EBUSY, use myco_relay_deliver(). Call this
  * function only on the event-loop thread, and not from a callback of the node. */
 MYCO_API int myco_relay_try_deliver(
     struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
@@ -93,7 +93,7 @@ MYCO_API int myco_relay_try_deliver(
  * most the node's default timeout. To keep the order and to bound the memory, wait for the callback
  * before you deliver the next message. May be called from any thread. The callback runs once on the
  * event-loop thread, unless the call itself returns an error. */
-MYCO_API int myco_relay_deliver_async(
+MYCO_API int myco_relay_deliver(
     struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *data);
 
 /* Atomically replaces the subjects and the relay settings of the stream `name`. The settings are a

@@ -108,7 +108,7 @@ int myco_relay_try_deliver(
     int status = check_on_loop(node, __func__, err);
     if (status || myco_core_relay_now(node->core, msg, receivers, &status, err)) return status;
     return myco_err(err, MYCO_EBUSY,
-        "the message cannot be delivered without waiting: use myco_relay_deliver_async()");
+        "the message cannot be delivered without waiting: use myco_relay_deliver()");
 }
 
 struct queued_delivery {
@@ -136,8 +136,7 @@ static void run_queued_delivery(struct myco *node, struct node_post *post, bool 
         myco_core_publish_or_enqueue(node->core, &queued->publishing);
 }
 
-int myco_relay_deliver_async(
-    struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *data)
+int myco_relay_deliver(struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *data)
 {
     struct queued_delivery *queued = myco_try_alloc(sizeof *queued + myco_msg_size(msg));
     if (!queued) return node_fail(MYCO_ENOMEM, "out of memory for the message");

@@ -223,7 +223,7 @@ CALL(myco_stream_relay_batch, MYCO_ENOTFOUND, LOOP_ONLY(NODE), NAME("absent"), &
 CALL(myco_stream_relay_store, 0, LOOP_ONLY(NODE), &(struct myco_msg){myco_str("stored.1")}, OPTIONAL("renamed"), NULL, INLINE_DONE(on_result), DATA, ERR)
 CALL(myco_stream_relay_store_batch, MYCO_ENOTFOUND, LOOP_ONLY(NODE), NAME("absent"), &(struct myco_relay_message){{myco_str("stored.1")}}, 1, AWAIT(on_result), DATA, ERR)
 CALL(myco_relay_try_deliver, 0, LOOP_ONLY(NODE), &MESSAGE, NULL, ERR)
-CALL(myco_relay_deliver_async, 0, NODE, &MESSAGE, DONE(on_result), DATA)
+CALL(myco_relay_deliver, 0, NODE, &MESSAGE, DONE(on_result), DATA)
 CALL(myco_stream_relay_bind, MYCO_ENOTFOUND, LOOP_ONLY(NODE), NAME("absent"), NAME("subject"), NAME("settings"), INLINE_DONE(on_result), DATA)
 CHECK(myco_stream_relay_settings, !myco_stream_relay_settings(NODE, KEY))
 CALL(myco_stream_ack_many_async, MYCO_ENOTFOUND, STREAM, NAME("absent"), 0, &(struct myco_acknowledgement){.offset = 1}, 1, 0, DONE(on_result), DATA)

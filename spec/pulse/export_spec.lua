@@ -1,7 +1,9 @@
 -- pulse export: a snapshot at one point in time, in a format that the chosen server loads.
 -- RDB_SERVERS may name the programs of further servers to test.
 
+local export_command = require("mycorrizal.command.export")[1]
 local helper = require "spec.support.helper"
+local pulse_client = require "pulse.client"
 local rdb = require "spec.support.rdb"
 local servers = require "spec.support.redis"
 local task = require "mycorrizal.task"
@@ -135,6 +137,35 @@ describe("pulse export", function()
     local judge <close> = load(server)
     assert.equal(30, judge "DBSIZE")
   end)
+
+  for old, code in pairs { node = "ENOTSUP", primary = "EVERSION" } do
+    it("warns and reads key by key if the " .. old .. " is of an earlier release", function()
+      local server <close> = start "Redis"
+      local client <const>, notes <const> = assert(pulse_client.connect(cluster.nodes.n1.socket)), {}
+      local _ <close> = setmetatable({}, { __close = function() client:close() end })
+      local talk <const> = client.talk
+      function client.talk(_, request)
+        if request.op == "export_snapshot" then return nil, "no snapshots", code end
+        return talk(client, request)
+      end
+      local function run(flags)
+        local context <const> = { client = client, note = function(note) notes[#notes + 1] = note end }
+        return export_command.client(context, { file = server.folder .. "/dump.rdb" }, flags)
+      end
+      ours("EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, i, 'PXAT', ARGV[2]) end", 0, ACCOUNTS, rdb.LATER_MS)
+      ours("SELECT", 1)
+      for _ = 1, 20 do ours("RPUSH", "large", ("x"):rep(1 << 20)) end
+      assert.is_false(assert(run { target = "redis-7.0" }).value.is_snapshot)
+      assert.matches("will not be a snapshot", table.concat(notes))
+      local judge <close> = load(server)
+      assert.equal(ACCOUNTS, judge "DBSIZE")
+      judge("SELECT", 1)
+      assert.equal(20, judge("LLEN", "large"))
+      ours("XADD", "stream", "*", "f", "v")
+      assert.matches("redis1: it has streams.*omit %-%-target", select(2, run { target = "redis-7.0" }))
+      assert.equal(10, assert(run {}).value.version)
+    end)
+  end
 
   for program in PROGRAMS:gmatch "%S+" do
     it("writes what " .. program .. " loads, or names what it cannot hold", function()

@@ -4,6 +4,7 @@
 
 local byte_reader <const> = require "mycorrizal.util.byte_reader"
 local core <const> = require "mycorrizal.core"
+local export_by_key <const> = require "mycorrizal.admin.export_by_key"
 local export_target <const> = require "mycorrizal.redis.export_target"
 local fatal_error <const> = require "mycorrizal.import.fatal_error"
 local import <const> = require "mycorrizal.admin.import"
@@ -58,6 +59,12 @@ end
 ---@return string? code
 function M.list_keyspaces(node) return fatal_error.catch(find_keyspaces, node) end
 
+---@class myco.export.session
+---@field context table The request's context.
+---@field version integer The RDB version that the records sent so far need.
+---@field send_bytes fun(self: myco.export.session, bytes: string)
+---@field [string] any
+
 local function send_bytes(self, bytes)
   for piece in byte_reader.pieces(bytes) do
     self.context.tell { bytes = piece }
@@ -77,8 +84,8 @@ local function check_reply(snapshot, reply, message, code)
   if known then
     raise_for(snapshot, known[1]:format(text.printable(rest:sub(1, KEY_BYTES_SHOWN_MAX), true)), known[2])
   end
-  raise_for(snapshot, rest:find "^unknown command" and "its primary runs an earlier release, which cannot take a "
-    .. "snapshot. Finish the upgrade first" or rest:match "^[^\r]*", "ENOTSUP")
+  if rest:find "^unknown command" then raise_for(snapshot, "its primary runs an earlier release", "EVERSION") end
+  raise_for(snapshot, rest:match "^[^\r]*", "ENOTSUP")
 end
 
 local function request_step(snapshot, ...)
@@ -103,12 +110,12 @@ local function send_page(self, snapshot)
   if large_reply_id then bytes, has_more = fetch_part(snapshot, large_reply_id, 0) end
   local is_last <const>, version <const>, key_count <const>, records_start <const> = ("<xBBI4"):unpack(bytes)
   snapshot.keys, self.version = snapshot.keys + key_count, math.max(self.version, version)
-  if key_count > 0 then send_bytes(self, snapshot.select_record .. bytes:sub(records_start)) end
+  if key_count > 0 then self:send_bytes(snapshot.select_record .. bytes:sub(records_start)) end
   local offset = #bytes
   while has_more do
     bytes, has_more = fetch_part(snapshot, large_reply_id, offset)
     offset = offset + #bytes
-    send_bytes(self, bytes)
+    self:send_bytes(bytes)
   end
   return is_last == 1
 end
@@ -119,14 +126,16 @@ local function open_snapshot(self, entry)
   return {
     septum = entry.septum, id = entry.id, keys = 0, snapshot_id = math.random(1, math.maxinteger),
     handle = fatal_error.check(node.mycel:septum(entry.septum)).handle,
-    select_record = entry.database and fatal_error.check(native.load "rdb").encode("database", entry.database) or "",
+    select_record = fatal_error.check(native.load "rdb").encode("database", entry.database),
   }
 end
+
+local function list_septa(self) return find_keyspaces(self.context.node)[self.keyspace] end
 
 -- Fails unless the snapshots are of the septa that hold the databases now. A later swap does not affect them.
 local function check_septa_unchanged(self, snapshots)
   fatal_error.check(self.context.node.nodosum:sync()) -- This node may not have learned of a swap yet.
-  for i, entry in ipairs(self.list_septa()) do
+  for i, entry in ipairs(list_septa(self)) do
     local snapshot <const> = snapshots[i]
     if not snapshot or snapshot.septum ~= entry.septum or snapshot.id ~= entry.id
       or core.redis_swapped(snapshot.handle) then
@@ -135,9 +144,10 @@ local function check_septa_unchanged(self, snapshots)
   end
 end
 
-local function send_snapshots(self)
+local function send_snapshots(self, keyspace, target)
+  self.keyspace, self.target = keyspace, target
   local snapshots <const>, databases <const> = {}, {}
-  for i, entry in ipairs(self.list_septa()) do snapshots[i], databases[i] = open_snapshot(self, entry), entry end
+  for i, entry in ipairs(list_septa(self)) do snapshots[i], databases[i] = open_snapshot(self, entry), entry end
   local unfinished <const> = table.move(snapshots, 1, #snapshots, 1, {})
   local _ <close> = setmetatable({}, {
     __close = function()
@@ -156,14 +166,14 @@ local function send_snapshots(self)
   return { databases = databases, version = self.version }
 end
 
-local function serve(context, target, list_septa)
+local function serve(context, send, ...)
   local acknowledgements <const> = byte_reader.new()
   context.on_feed(function()
     if acknowledgements.size == 0 then acknowledgements:put "+" end
   end)
   context.tell { open = true }
-  return fatal_error.catch(send_snapshots,
-    { context = context, target = target, list_septa = list_septa, acknowledgements = acknowledgements, version = 0 })
+  return fatal_error.catch(send,
+    { context = context, acknowledgements = acknowledgements, send_bytes = send_bytes, version = 0 }, ...)
 end
 
 --- Exports the numbered databases, or the keys of the cluster listener. Returns the number of keys of each septum, and
@@ -176,27 +186,15 @@ end
 function M.serve_snapshot(context, request)
   local target <const>, message, code = export_target.parse(request.target)
   if not target then return nil, message, code end
-  return serve(context, target,
-    function() return find_keyspaces(context.node)[request.cluster and "cluster" or "databases"] end)
+  return serve(context, send_snapshots, request.cluster and "cluster" or "databases", target)
 end
 
---- Exports one septum, for the pulse of earlier releases.
+--- Exports one septum without a snapshot.
 ---@param context table
 ---@param request { septum: any, septum_id: any } the ID is the one that list_keyspaces() returned
 ---@return { keys: integer, version: integer }?
 ---@return string? message
 ---@return string? code
-function M.serve_export(context, request)
-  local name <const> = tostring(request.septum)
-  local result <const>, message, code = serve(context, export_target.parse(), function()
-    for _, septum in ipairs(fatal_error.check(context.node:inspect "septum_names")) do
-      if septum.name == name and septum.id == (request.septum_id or septum.id) then
-        return { { septum = name, id = septum.id } }
-      end
-    end
-    fatal_error.raise("it was swapped (SWAPDB) or deleted during the export; run the export again", "ECANCELED")
-  end)
-  return result and { keys = result.databases[1].keys, version = result.version }, message, code
-end
+function M.serve_export(context, request) return serve(context, export_by_key.send_septum, request) end
 
 return M

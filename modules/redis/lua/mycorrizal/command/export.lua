@@ -31,12 +31,8 @@ local function write_libraries(self)
   write_bytes(self, reply.records)
 end
 
--- Writes the keys of all septa, and returns the number for each.
-local function write_keys(self, flags)
-  local channel <const>, message, code =
-    self.client:talk { op = "export_snapshot", cluster = flags.cluster, target = flags.target }
-  if code == "ENOTSUP" then message = "the node cannot take a snapshot. Upgrade it, or use the pulse of its release" end
-  fatal_error.check(channel, message, code)
+-- Writes the records that the node sends on a channel, and returns its final reply.
+local function write_records(self, channel)
   for bytes in channel.read, channel do
     write_bytes(self, bytes)
     channel:send "+" -- Acknowledges the part. If this fails, the next read ends the loop.
@@ -44,7 +40,38 @@ local function write_keys(self, flags)
   local reply <const> = channel.reply
   if reply.error then fatal_error.raise(reply.error, reply.code) end
   self.version = math.max(self.version, reply.version)
-  return reply.databases
+  return reply
+end
+
+-- Writes a snapshot of all septa, and returns the number of keys of each.
+local function write_snapshot(self, flags)
+  local channel <const>, message, code =
+    self.client:talk { op = "export_snapshot", cluster = flags.cluster, target = flags.target }
+  if code == "ENOTSUP" then fatal_error.raise("the node runs an earlier release", "EVERSION") end
+  return write_records(self, fatal_error.check(channel, message, code)).databases
+end
+
+local function write_septum(self, entry)
+  write_bytes(self, load_rdb_module().encode("database", entry.database))
+  local reply <const> = write_records(self,
+    fatal_error.check(self.client:talk { op = "export", septum = entry.septum, septum_id = entry.id }))
+  -- These records are encoded for the newest Valkey. Only those with streams or field TTLs depend on the target.
+  if reply.version > (self.target.is_padded and RDB_VERSION_MIN or self.target.version) then
+    fatal_error.raise("it has streams or field TTLs, which an earlier release cannot write for this target. Finish the "
+      .. "upgrade, or omit --target", "EVERSION")
+  end
+  return reply.keys
+end
+
+-- Like write_snapshot(), but reads the keys one after another, which earlier releases can do too.
+local function write_key_by_key(self, flags)
+  local databases <const> = {}
+  for i, entry in ipairs(self.keyspaces[flags.cluster and "cluster" or "databases"]) do
+    local keys <const>, message, code = fatal_error.catch(write_septum, self, entry)
+    if not keys then fatal_error.raise(("septum %s: %s"):format(entry.septum, message), code) end
+    databases[i] = { septum = entry.septum, database = entry.database, keys = keys }
+  end
+  return databases
 end
 
 -- Completes the file. Only now is the header's RDB version known, so the checksum is computed by rereading the file.
@@ -64,7 +91,7 @@ local function finish_file(self)
   fatal_error.check(file.sync_directory(paths.parent(self.path)))
 end
 
-local function write_rdb_file(self, keyspaces, flags)
+local function write_rdb_file(self, write_keys, flags)
   self.temporary, self.version = ("%s.%08x.tmp"):format(self.path, math.random(0) >> 32), RDB_VERSION_MIN
   self.descriptor = fatal_error.check(file.open(self.temporary, "wx", OWNER_ONLY_MODE))
   local _ <close> = setmetatable({}, {
@@ -75,7 +102,7 @@ local function write_rdb_file(self, keyspaces, flags)
   })
   fatal_error.check(platform.make_private(self.descriptor)) -- Windows ignores OWNER_ONLY_MODE.
   write_bytes(self, load_rdb_module().encode("header", self.version))
-  if keyspaces.has_libraries then write_libraries(self) end
+  if self.keyspaces.has_libraries then write_libraries(self) end
   local databases <const> = write_keys(self, flags)
   finish_file(self)
   return databases
@@ -88,12 +115,18 @@ local function export(self, context, flags)
   elseif keyspaces.cluster[1] and not flags.cluster then
     context.note "the keys of the Redis Cluster listener are not included; export them separately with --cluster"
   end
+  self.keyspaces, self.is_snapshot = keyspaces, true
+  local databases, message, code = fatal_error.catch(write_rdb_file, self, write_snapshot, flags)
   for _ = 2, ATTEMPTS_MAX do
-    local databases <const>, message, code = fatal_error.catch(write_rdb_file, self, keyspaces, flags)
-    if code ~= "ECONFLICT" then return (fatal_error.check(databases, message, code)) end
+    if code ~= "ECONFLICT" then break end
     context.note(message .. "; starting again")
+    databases, message, code = fatal_error.catch(write_rdb_file, self, write_snapshot, flags)
   end
-  return write_rdb_file(self, keyspaces, flags)
+  if code ~= "EVERSION" then return (fatal_error.check(databases, message, code)) end
+  context.note(message .. ", so the file will not be a snapshot: different keys are read at different times. For a "
+    .. "consistent file, stop all writers or finish the upgrade")
+  self.is_snapshot = false
+  return write_rdb_file(self, write_key_by_key, flags)
 end
 
 local function run_export(context, args, flags)
@@ -121,7 +154,10 @@ local function run_export(context, args, flags)
     context.note(("the file needs %s; for another server, use --target"):format(
       export_target.SERVERS_BY_VERSION[self.version]))
   end
-  return { value = { file = self.path, version = self.version, databases = databases }, text = table.concat(lines) }
+  return {
+    value = { file = self.path, version = self.version, databases = databases, is_snapshot = self.is_snapshot },
+    text = table.concat(lines),
+  }
 end
 
 ---@type myco.command[]

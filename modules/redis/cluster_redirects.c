@@ -43,6 +43,16 @@ bool redis_owns_database(const struct redis_server *server, unsigned database)
            redis_shard_owner_node(server, database) == server->node_id;
 }
 
+/* Returns a shard whose primary is this node, preferably `current`, or `current` if there is none. */
+static unsigned local_shard(const struct redis_server *server, unsigned current)
+{
+    for (unsigned i = 0; i < server->options.database_count; i++) {
+        unsigned shard = (current + i) % server->options.database_count;
+        if (redis_placement_of(server, shard).primary == server->node_id) return shard;
+    }
+    return current;
+}
+
 bool redis_route_command(struct redis_connection *connection, enum redis_command command,
     const struct myco_slice *arguments, uint32_t count, unsigned *shard)
 {
@@ -58,6 +68,10 @@ bool redis_route_command(struct redis_connection *connection, enum redis_command
         return false;
     }
     *shard = connection->db_index;
+    /* A script without keys must run on this node too, because PUBSUB counts where it runs. */
+    if (redis_runs_script(command) && !redis_keys_count(keys) && !multi->has_slot &&
+        !multi->watched_count)
+        *shard = local_shard(server, *shard);
     if (!redis_keys_count(keys) || is_channel) return true; /* Every node serves all channels. */
     unsigned hash_slot = redis_slot_of(arguments[redis_key_argument_index(keys, 0)]);
     bool is_same_slot = !multi->is_open || !multi->has_slot || multi->hash_slot == hash_slot;

@@ -53,6 +53,9 @@ describe("clients of a Redis Cluster", function()
       assert.equal(('*["news" %s]'):format(count), client:ask("pubsub", "numsub", "news"))
       assert.equal(('*["news" %s]'):format(count), client:ask("pubsub", "shardnumsub", "news"))
       assert.equal(count, client:ask("pubsub", "numpat"))
+      local fresh <const> = resp.connect(at[name]) -- It has not selected a shard by using a key.
+      assert.equal(count, fresh:ask("eval", "return redis.call('pubsub', 'numpat')", 0))
+      fresh:close()
       assert.equal(channels, client:ask("pubsub", "channels"))
       assert.equal(channels, client:ask("pubsub", "shardchannels"))
     end

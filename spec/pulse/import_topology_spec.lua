@@ -131,6 +131,13 @@ describe("pulse import", function()
       assert.equal("1", ours("GET", "k"))
     end)
 
+    it("names the cause when the master stops answering", function()
+      local master <const> = start()
+      follow(start_replica(master).url)
+      master.process:kill "sigstop"
+      assert.matches("the server is unreachable: timed out", finish(2, "sigterm").err)
+    end)
+
     it("waits for the master's pings if it cannot query the master", function()
       local master <const> = start("--repl-ping-replica-period", "1")
       local replica <const> = start_replica(master)
@@ -170,6 +177,11 @@ describe("pulse import", function()
       wait_for_all("the replica", "slave", "cluster", "nodes")
       wait_for_link(replica, "up")
       for i = 1, 20 do masters[1]:ask("-c", "set", "k" .. i, i) end
+    end)
+
+    it("reports the old keys of all shards together if the source is empty", function()
+      for _, tag in ipairs { "{a}", "{b}" } do sharded("SET", tag, 1) end
+      assert.matches("redis-slots-* still has 2 keys", import(1, start().url, "--cluster", "--replace").out, 1, true)
     end)
 
     it("copies and follows all masters, into a database or into the cluster listener", function()

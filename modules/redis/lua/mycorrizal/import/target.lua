@@ -10,6 +10,7 @@ local redis_source <const> = require "mycorrizal.import.redis_source"
 local M <const> = {}
 
 local SLOT_COUNT <const> = 16384
+local ALL_SHARDS <const> = "redis-slots-*" -- how reports name the septa of the Redis Cluster listener
 local BUFFERED_BYTES_MAX <const> = 1 << 20
 local BUFFERED_ARGUMENTS_MAX <const> = 2000 -- A larger batch could block the node until its lease expires.
 local ARGUMENT_OVERHEAD_BYTES <const> = 16 -- an upper bound for the encoding overhead of one argument
@@ -18,7 +19,7 @@ local COMMAND_ATTEMPTS_MAX <const> = 20 -- Idempotent commands are retried after
 
 --- The message for a source database that is skipped because no septum is configured for it.
 M.UNMAPPED_REASON = "the redis module's `databases` option does not map this database to a septum (key-value bucket)"
-  .. ", or --cluster imports another database"
+  .. ", or --cluster imports another database. Import it separately, with --database and --into"
 
 ---@class myco.import.target
 ---@field septum string The name to show.
@@ -172,7 +173,7 @@ end
 function M.open(client, septum)
   local shards <const> = type(septum) == "table" and septum or { septum }
   local self <const> = setmetatable({
-    septum = shards[2] and "redis-slots-*" or shards[1], shard_count = #shards, reader = admin_frame.reader(),
+    septum = shards[2] and ALL_SHARDS or shards[1], shard_count = #shards, reader = admin_frame.reader(),
     channel = fatal_error.check(client:talk { op = "import", septum = shards[1], shards = shards }),
   }, ImportTarget)
   self:clear_buffers()
@@ -211,6 +212,8 @@ function M.find_unreplaced_databases(context, imported, is_cluster)
       local keys <const>, message = fatal_error.catch(count_keys, context.client, entry.septum)
       if not keys then
         context.note(("cannot check database %d for old keys: %s"):format(entry.database, message))
+      elseif keys > 0 and is_cluster and retained_databases[1] then
+        retained_databases[1].septum, retained_databases[1].keys = ALL_SHARDS, retained_databases[1].keys + keys
       elseif keys > 0 then
         retained_databases[#retained_databases + 1] = { database = entry.database, septum = entry.septum, keys = keys }
       end

@@ -97,7 +97,7 @@ local function read_replies(self, count)
     for i = 1, count do replies[i] = read_reply(self) end
   end)
   if ok then return replies end
-  if type(raised) ~= "table" then error(raised, 0) end
+  if type(raised) ~= "table" or not raised.message then error(raised, 0) end -- such as a cancellation
   return nil, raised.message, raised.code
 end
 

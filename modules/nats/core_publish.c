@@ -276,6 +276,8 @@ static void deliver_and_store(
         server->options.calls->stream_for_subject(server->options.node, msg->subject);
     if (rc)
         reject_message(client, msg, rc, err.message);
+    else if (stream && !msg->reply.size && myco_subject_check_lenient(msg->subject, false, NULL))
+        reject_message(client, msg, MYCO_EINVAL, "a stream cannot store a subject with wildcards");
     else if (stream)
         nats_jetstream_publish(
             server, client->conn.is_closed ? NULL : client, stream, msg, headers);

@@ -282,6 +282,8 @@ void nats_pull_directory_close(struct nats_server *server);
 /* Continues or ends the pull requests that an earlier connection made with this subscription. */
 void nats_pull_directory_on_subscribe(struct nats_subscription *subscription);
 void nats_pull_directory_on_unsubscribe(const struct nats_subscription *subscription);
+/* Continues the client's pull requests that were waiting for a sign that it is alive. */
+void nats_pull_directory_on_pong(struct nats_client *client);
 /* Offers a client's pull requests to its next connection. Call it before its subscriptions end. */
 void nats_pull_directory_on_disconnect(struct nats_client *client);
 

@@ -211,6 +211,7 @@ static void handle_control_command(struct nats_client *client, const struct comm
         if (client->has_stale_info) nats_send_info(client);
     } else if (token_equals(verb, "PONG")) {
         client->unanswered_pings = 0;
+        nats_pull_directory_on_pong(client);
     } else if (token_equals(verb, "SUB")) {
         handle_sub(client, line);
     } else if (token_equals(verb, "UNSUB")) {

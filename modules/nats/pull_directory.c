@@ -5,21 +5,28 @@
  *   WAITING    The request has waited for a while. A new connection that subscribes gets a status,
  *              because the old one, or its node, may be dead, and the remaining counts are unknown.
  *   DETACHED   Its connection has closed. A new connection continues it, as a request of its own.
- *   ENDED      It has ended, or a new connection has taken it. */
+ *   ENDED      It has ended, or a new connection has taken it. If the old connection then answers
+ *              a PING, the two only share an inbox, and the request continues on the old one.
+ *
+ * A node that starts asks the others for copies of their directories. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/json.h"
 #include "base/mem.h"
 #include "nats/consumer.h"
 
 #define ANNOUNCEMENT_SUBJECT NATS_INTERNAL_PREFIX "pull"
+#define COPY_SUBJECT         ANNOUNCEMENT_SUBJECT ".%" PRIx64 /* With the ID of the node that asked. */
 #define RETRY_STATUS         "408 Request Timeout" /* Makes every client library pull again. */
 
 enum {
     DIRECTORY_BYTES_MAX = 16 * 1024 * 1024, /* Beyond this, the oldest listings are forgotten. */
+    COPY_CHUNK_BYTES = 64 * 1024,
     EXPIRED_KEEP_MS = 60000 /* How long after a request's expiry a client still gets the status. */
 };
 enum listing_state { ENDED, WAITING, DETACHED };
+enum { COPY_WANTED = DETACHED + 1 }; /* In place of a state, after the ID of a node. */
 
 struct listing {
     struct myco_list link;       /* In the directory's `listings`. */
@@ -28,12 +35,12 @@ struct listing {
     size_t size;
     enum listing_state state;
     struct nats_pull_request pull;
-    char *address; /* STREAM.CONSUMER. Stored after `reply`. */
-    char reply[];
+    const char *reply, *address; /* The address is STREAM.CONSUMER. */
+    char text[];                 /* Holds both, if the listing is in the directory. */
 };
 
 struct nats_pull_directory {
-    struct myco_sub *announcements;
+    struct myco_sub *announcements, *copies;
     struct myco_list listings; /* Oldest first. */
     struct myco_map listings_by_id, listings_by_inbox;
     struct myco_map subscriptions; /* The newest subscription of each inbox key. */
@@ -56,45 +63,63 @@ static uint64_t connection_of(const struct nats_client *client)
 
 /* ── Announcing this node's requests ── */
 
-static void announce(struct nats_server *server, struct myco_buf *body)
+static void send_and_free(struct nats_server *server, const char *subject, struct myco_buf *body)
 {
     const struct nats_options *options = &server->options;
-    if (body->failed || options->calls->publish_async(options->node, ANNOUNCEMENT_SUBJECT,
-                            myco_buf_as_slice(body), NULL, NULL, NULL))
+    if (body->failed || options->calls->publish_async(
+                            options->node, subject, myco_buf_as_slice(body), NULL, NULL, NULL))
         server->stats.dropped++;
     myco_buf_free(body);
 }
 
-static void announce_end(struct nats_server *server, uint64_t id)
+static void announce(struct nats_server *server, uint64_t id, uint8_t state)
 {
     struct myco_buf body = {0};
     myco_buf_u64(&body, id);
-    myco_buf_u8(&body, ENDED);
-    announce(server, &body);
+    myco_buf_u8(&body, state);
+    send_and_free(server, ANNOUNCEMENT_SUBJECT, &body);
+}
+
+static void write_listing(
+    struct myco_buf *out, const struct listing *listing, enum listing_state state, uint64_t now_ms)
+{
+    const struct nats_pull_request *pull = &listing->pull;
+    uint64_t remaining_ms = listing->expiry_ms > now_ms ? listing->expiry_ms - now_ms : 1;
+    const uint64_t numbers[] = {listing->inbox_key, listing->connection,
+        pull->expires_ms ? remaining_ms : 0, pull->batch, pull->max_bytes, pull->heartbeat_ms,
+        pull->no_wait, pull->min_pending, pull->min_ack_pending, pull->priority};
+    myco_buf_u64(out, listing->id);
+    myco_buf_u8(out, (uint8_t)state);
+    myco_buf_str(out, listing->reply);
+    myco_buf_str(out, listing->address);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) myco_buf_u64(out, numbers[i]);
+    myco_buf_str(out, pull->group);
+    myco_buf_str(out, pull->pin_id);
+}
+
+static void write_request(struct myco_buf *out, struct nats_receiver *request, uint64_t key,
+    const struct nats_client *client, enum listing_state state)
+{
+    struct nats_server *server = client->server;
+    if (!request->listing_id)
+        request->listing_id =
+            myco_hash_mix(server->instance_id, ++server->pull_directory->listing_count);
+    struct listing listing = {.id = request->listing_id,
+        .inbox_key = key,
+        .connection = connection_of(client),
+        .expiry_ms = request->expiry_ms,
+        .pull = request->pull_request,
+        .reply = request->subject,
+        .address = request->consumer->address};
+    write_listing(out, &listing, state, nats_consumer_now_ms(request->consumer));
 }
 
 static void announce_request(
     struct nats_receiver *request, const struct nats_subscription *inbox, enum listing_state state)
 {
-    struct nats_server *server = request->consumer->server;
-    const struct nats_pull_request *pull = &request->pull_request;
-    uint64_t now_ms = nats_consumer_now_ms(request->consumer);
-    uint64_t remaining_ms = request->expiry_ms > now_ms ? request->expiry_ms - now_ms : 1;
-    const uint64_t numbers[] = {inbox_key(inbox), connection_of(inbox->client),
-        pull->expires_ms ? remaining_ms : 0, pull->batch, pull->max_bytes, pull->heartbeat_ms,
-        pull->no_wait, pull->min_pending, pull->min_ack_pending, pull->priority};
     struct myco_buf body = {0};
-    if (!request->listing_id)
-        request->listing_id =
-            myco_hash_mix(server->instance_id, ++server->pull_directory->listing_count);
-    myco_buf_u64(&body, request->listing_id);
-    myco_buf_u8(&body, (uint8_t)state);
-    myco_buf_str(&body, request->subject);
-    myco_buf_str(&body, request->consumer->address);
-    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) myco_buf_u64(&body, numbers[i]);
-    myco_buf_str(&body, pull->group);
-    myco_buf_str(&body, pull->pin_id);
-    announce(server, &body);
+    write_request(&body, request, inbox_key(inbox), inbox->client, state);
+    send_and_free(inbox->client->server, ANNOUNCEMENT_SUBJECT, &body);
 }
 
 void nats_pull_directory_add(struct nats_receiver *request)
@@ -112,7 +137,7 @@ void nats_pull_directory_remove(struct nats_receiver *request)
     struct nats_server *server = request->consumer->server;
     if (request->listing_id &&
         myco_map_del(&server->pull_directory->own_requests, request->listing_id))
-        announce_end(server, request->listing_id);
+        announce(server, request->listing_id, ENDED);
 }
 
 /* The receivers stay until their consumer prunes them, because it may be delivering to one now. */
@@ -185,6 +210,8 @@ static void insert_listing(
 /* Returns NULL if the announcement is malformed. */
 static struct listing *read_listing(struct myco_reader *in, uint64_t now_ms)
 {
+    uint64_t id = myco_read_u64(in);
+    uint8_t state = myco_read_u8(in);
     struct myco_slice reply = myco_read_slice(in), address = myco_read_slice(in);
     if (!reply.size || !address.size || reply.size + address.size > 2 * NATS_LINE_MAX) return NULL;
     size_t size = sizeof(struct listing) + reply.size + address.size + 2;
@@ -194,8 +221,10 @@ static struct listing *read_listing(struct myco_reader *in, uint64_t now_ms)
         &pull->batch, &pull->max_bytes, &pull->heartbeat_ms, &pull->no_wait, &pull->min_pending,
         &pull->min_ack_pending, &pull->priority};
     listing->size = size;
-    memcpy(listing->reply, reply.data, reply.size);
-    listing->address = memcpy(listing->reply + reply.size + 1, address.data, address.size);
+    listing->id = id;
+    listing->state = state == DETACHED ? DETACHED : WAITING;
+    listing->reply = memcpy(listing->text, reply.data, reply.size);
+    listing->address = memcpy(listing->text + reply.size + 1, address.data, address.size);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) *numbers[i] = myco_read_u64(in);
     myco_read_str(in, pull->group, sizeof pull->group);
     myco_read_str(in, pull->pin_id, sizeof pull->pin_id);
@@ -244,7 +273,7 @@ static void pass_to_client(struct nats_client *client, struct listing *listing)
     struct nats_server *server = client->server;
     uint64_t now_ms = uv_now(server->listener->loop);
     unlink_listing(server->pull_directory, listing);
-    announce_end(server, listing->id);
+    announce(server, listing->id, ENDED);
     if (listing->state == DETACHED && listing->expiry_ms > now_ms)
         resubmit(client, listing, now_ms);
     else if (!is_stale(listing, now_ms))
@@ -253,19 +282,25 @@ static void pass_to_client(struct nats_client *client, struct listing *listing)
     myco_free(listing);
 }
 
-void nats_pull_directory_on_subscribe(struct nats_subscription *subscription)
+static void pass_to_subscription(struct nats_subscription *subscription)
 {
     struct nats_client *client = subscription->client;
     struct nats_pull_directory *directory = client->server->pull_directory;
     uint64_t key = inbox_key(subscription);
     bool is_shared_inbox = *subscription->queue_group;
-    myco_map_put(&directory->subscriptions, key, subscription);
     for (struct listing *listing; (listing = myco_map_get(&directory->listings_by_inbox, key));) {
         bool is_in_use = listing->state == WAITING &&
                          (is_shared_inbox || listing->connection == connection_of(client));
         if (is_in_use || client->conn.is_closed) return;
         pass_to_client(client, listing);
     }
+}
+
+void nats_pull_directory_on_subscribe(struct nats_subscription *subscription)
+{
+    myco_map_put(&subscription->client->server->pull_directory->subscriptions,
+        inbox_key(subscription), subscription);
+    pass_to_subscription(subscription);
 }
 
 void nats_pull_directory_on_unsubscribe(const struct nats_subscription *subscription)
@@ -275,23 +310,84 @@ void nats_pull_directory_on_unsubscribe(const struct nats_subscription *subscrip
     if (myco_map_get(subscriptions, key) == subscription) myco_map_del(subscriptions, key);
 }
 
-static void on_announcement(const struct myco_msg *msg, void *data)
+/* Stops serving a request that another connection has taken, until its own connection answers a
+ * PING. Meanwhile, it is listed only on this node, under the key of that connection. */
+static void suspend(struct nats_server *server, struct nats_receiver *request, uint64_t now_ms)
+{
+    struct nats_client *client = nats_find_client(server, request->client_id);
+    struct myco_buf body = {0};
+    request->listing_id = 0; /* More announcements of the old ID may follow. */
+    if (client) write_request(&body, request, connection_of(client), client, DETACHED);
+    struct myco_reader in = myco_reader(body.data, body.size);
+    struct listing *listing = client ? read_listing(&in, now_ms) : NULL;
+    myco_buf_free(&body);
+    nats_receiver_end(request->consumer, request, listing ? NULL : RETRY_STATUS);
+    if (!listing) return;
+    insert_listing(server->pull_directory, listing, now_ms);
+    myco_buf_printf(&client->conn.out, "PING\r\n");
+    listener_client_schedule_write(&client->conn);
+}
+
+void nats_pull_directory_on_pong(struct nats_client *client)
+{
+    struct myco_map *listings = &client->server->pull_directory->listings_by_inbox;
+    for (struct listing *listing;
+         !client->conn.is_closed && (listing = myco_map_get(listings, connection_of(client)));)
+        pass_to_client(client, listing);
+}
+
+/* ── Hearing from the other nodes ── */
+
+/* A copy can be outdated on arrival, so it lists all requests as WAITING, which never repeats one. */
+static void send_copy(struct nats_server *server, uint64_t instance_id, uint64_t now_ms)
+{
+    struct myco_list *listings = &server->pull_directory->listings;
+    struct myco_buf body = {0};
+    char subject[sizeof ANNOUNCEMENT_SUBJECT + 17];
+    snprintf(subject, sizeof subject, COPY_SUBJECT, instance_id);
+    MYCO_LIST_EACH (link, listings) {
+        const struct listing *listing = MYCO_CONTAINER(link, struct listing, link);
+        if (!is_stale(listing, now_ms)) write_listing(&body, listing, WAITING, now_ms);
+        if (body.size >= COPY_CHUNK_BYTES || link->next == listings)
+            send_and_free(server, subject, &body);
+    }
+}
+
+static void on_copy(const struct myco_msg *msg, void *data)
 {
     struct nats_server *server = data;
     struct nats_pull_directory *directory = server->pull_directory;
     struct myco_reader in = myco_reader(msg->data.data, msg->data.size);
-    uint64_t id = myco_read_u64(&in), now_ms = uv_now(server->listener->loop);
-    uint8_t state = myco_read_u8(&in);
+    uint64_t now_ms = uv_now(server->listener->loop);
+    for (struct listing *listing; (listing = read_listing(&in, now_ms));) {
+        if (myco_map_get(&directory->listings_by_id, listing->id)) {
+            myco_free(listing);
+            continue;
+        }
+        insert_listing(directory, listing, now_ms);
+        struct nats_subscription *inbox =
+            myco_map_get(&directory->subscriptions, listing->inbox_key);
+        if (inbox) pass_to_subscription(inbox);
+    }
+}
+
+static void on_announcement(const struct myco_msg *msg, void *data)
+{
+    struct nats_server *server = data;
+    struct nats_pull_directory *directory = server->pull_directory;
+    struct myco_reader in = myco_reader(msg->data.data, msg->data.size), head = in;
+    uint64_t id = myco_read_u64(&head), now_ms = uv_now(server->listener->loop);
+    uint8_t state = myco_read_u8(&head);
+    if (state == COPY_WANTED && id != server->instance_id) send_copy(server, id, now_ms);
+    if (state > DETACHED) return;
     struct listing *listing = myco_map_get(&directory->listings_by_id, id);
     if (listing) delete_listing(directory, listing);
     if (state == ENDED) {
         struct nats_receiver *taken = myco_map_del(&directory->own_requests, id);
-        if (taken) nats_receiver_end(taken->consumer, taken, RETRY_STATUS);
+        if (taken) suspend(server, taken, now_ms);
         return;
     }
-    if (state > DETACHED || !(listing = read_listing(&in, now_ms))) return;
-    listing->id = id;
-    listing->state = (enum listing_state)state;
+    if (!(listing = read_listing(&in, now_ms))) return;
     insert_listing(directory, listing, now_ms);
     /* The client may have reconnected before its old node noticed. */
     struct nats_subscription *inbox = myco_map_get(&directory->subscriptions, listing->inbox_key);
@@ -300,16 +396,25 @@ static void on_announcement(const struct myco_msg *msg, void *data)
 
 int nats_pull_directory_open(struct nats_server *server, struct myco_err *err)
 {
-    server->pull_directory = myco_alloc(sizeof *server->pull_directory);
-    myco_list_init(&server->pull_directory->listings);
-    return server->options.calls->subscribe(server->options.node, ANNOUNCEMENT_SUBJECT, NULL,
-        on_announcement, server, &server->pull_directory->announcements, err);
+    const struct nats_options *options = &server->options;
+    struct nats_pull_directory *directory = server->pull_directory = myco_alloc(sizeof *directory);
+    char subject[sizeof ANNOUNCEMENT_SUBJECT + 17];
+    myco_list_init(&directory->listings);
+    snprintf(subject, sizeof subject, COPY_SUBJECT, server->instance_id);
+    int rc = options->calls->subscribe(options->node, ANNOUNCEMENT_SUBJECT, NULL, on_announcement,
+        server, &directory->announcements, err);
+    if (!rc)
+        rc = options->calls->subscribe(
+            options->node, subject, NULL, on_copy, server, &directory->copies, err);
+    if (!rc) announce(server, server->instance_id, COPY_WANTED);
+    return rc;
 }
 
 void nats_pull_directory_close(struct nats_server *server)
 {
     struct nats_pull_directory *directory = server->pull_directory;
     server->options.calls->unsubscribe(directory->announcements, NULL, NULL);
+    server->options.calls->unsubscribe(directory->copies, NULL, NULL);
     myco_map_free_with_values(&directory->listings_by_id);
     myco_map_free(&directory->listings_by_inbox);
     myco_map_free(&directory->subscriptions);

@@ -99,6 +99,7 @@ describe("the subjects of NATS clients in a cluster", function()
     client.talk:ask 'CONNECT {"verbose":false,"pedantic":false,"headers":true,"no_responders":true}\r\n'
     assert.equal("PONG\r\n", client.talk:ask "PUB wild.* reply.* 0\r\n\r\nPUB wild.> 0\r\n\r\n")
     assert.matches("wildcards", client:publish("wild.kept.*", "x").error.description)
+    assert.matches("^%-ERR .*a stream cannot store", client.talk:ask "PUB wild.kept.> 0\r\n\r\n")
     for _, subject in ipairs { "wild.*", "wild.>", "wild.kept.*" } do assert.equal(subject, far:receive().subject) end
     assert.not_equal(0, cluster:pulse("a", "pub", "wild.*", "x").status)
   end)

@@ -102,11 +102,27 @@ describe("a pull request whose client reconnects", function()
     assert.equal("1", worker:receive().data)
   end)
 
-  it("ends with a status if the old connection still seems open", function()
-    local old <close> = pull_until_listed("b", "c")
-    local new <close> = subscribe "c"
-    assert.matches("408", new:receive().headers)
-    assert.matches("408", next_other_than_heartbeat(old).headers)
+  for _, node in ipairs { "b", "c" } do
+    it("gets a status on node " .. node .. ", and continues on the old connection only once that answers", function()
+      local old <close> = pull_until_listed("b", "c")
+      local new <close> = subscribe(node)
+      assert.matches("408", new:receive().headers)
+      assert(old.talk:read "PING\r\n")
+      admin:publish(stream, "1")
+      assert.equal("1", admin:fetch(stream, "c", 1)[1].data)
+      old.talk:send "PONG\r\n"
+      admin:publish(stream, "2")
+      assert.equal("2", next_other_than_heartbeat(old).data)
+    end)
+  end
+
+  it("gets a status from its own node, after that was killed and restarted", function()
+    local _ <close> = pull_until_listed("c", "b")
+    cluster:stop("c", "sigkill")
+    nats_cluster.spawn(cluster, "c")
+    nats_cluster.await(cluster, "c")
+    local worker <close> = subscribe "c"
+    assert.matches("408", worker:receive().headers)
   end)
 
   it("gets a status after its node was killed", function()

@@ -19,7 +19,7 @@
 #include "base/mem.h"
 #include "stream/pubsub/bus.h"
 
-#define MYCO__SUBS_MAX               524288 /* Local subscriptions. More fail with EFULL. */
+#define MYCO__SUBS_MAX               524288 /* Local subscriptions. More give ETOOBIG. */
 #define MYCO__INTERESTS_PER_PEER_MAX 524288 /* Per peer. More are ignored, and logged. */
 #define MYCO__SEEN_FENCE_NAMES_MAX   4096   /* The least recently seen name is evicted. */
 #define MYCO__SEEN_MESSAGE_IDS_MAX   65536 /* For deduplication. Beyond it, the oldest is evicted. */

@@ -229,6 +229,12 @@ static int publish_message(struct myco_bus *bus, const struct myco_msg *original
         clear_publish_target_peers(bus);
         return fail_full(bus, err);
     }
+    if (too_many_groups) {
+        clear_publish_target_peers(bus);
+        return myco_err(err, MYCO_ETOOBIG,
+            "more than %d queue groups on one node match the subject: use fewer groups",
+            MYCO__QUEUE_GROUPS_MAX);
+    }
     MYCO_METRIC_ADD(bus->env->metrics, PUBLISHED, 1);
     size_t node_count = 0;
     send_to_all_peers(bus, &msg, &node_count);
@@ -248,9 +254,6 @@ static int publish_message(struct myco_bus *bus, const struct myco_msg *original
         return myco_err(err, rc, "out of memory for a message of %zu bytes", msg.data.size);
     }
     if (receivers) *receivers = local_count + node_count;
-    if (too_many_groups)
-        return myco_err(
-            err, MYCO_EFULL, "more than %d queue groups match the subject", MYCO__QUEUE_GROUPS_MAX);
     return 0;
 }
 

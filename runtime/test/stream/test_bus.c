@@ -265,9 +265,9 @@ static void test_many_groups(void)
     }
     pump(world);
     is_int(ear.count, 128, "each");
-    is_int(say(world, 0, "a", "x", NULL), MYCO_EFULL, "of more it is said that not all are");
+    is_int(say(world, 0, "a", "x", NULL), MYCO_ETOOBIG, "a publish to more groups is refused");
     pump(world);
-    is_int(ear.count, 256, "while 128 are");
+    is_int(ear.count, 128, "nobody receives it, so that a retry cannot duplicate it");
     bus_world_free(world);
 }
 

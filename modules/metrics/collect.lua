@@ -49,7 +49,7 @@ local function gather(node)
   return found
 end
 
---- A function that gathers, at most once in `refresh`: counting keys that expire looks at each of them.
+--- Returns a function that gathers the metrics at most once in `refresh`, because it asks every shard.
 ---@param node myco.node
 ---@param refresh string
 ---@return fun(server: table): metrics.facts?, string?

@@ -156,7 +156,8 @@ end
 ---@param jetstream nats.jetstream
 ---@return nats.expiry
 function ConsumerExpiry.new(jetstream)
-  return setmetatable({ jetstream = jetstream, countdowns = {}, polled = {}, ticked_ms = loop.now_ms() }, ConsumerExpiry)
+  local self <const> = { jetstream = jetstream, countdowns = {}, polled = {}, ticked_ms = loop.now_ms() }
+  return setmetatable(self, ConsumerExpiry)
 end
 
 return ConsumerExpiry

@@ -190,9 +190,6 @@ local function open_stream(context, limit)
   local name = stream_name(context)
   local status, message, code = context.node:inspect "status"
   if not status then return nil, message, code end
-  if not status.store then
-    context.log("info", "this node has no object store, so buffered records are held in memory")
-  end
   local options = { size = limit, eviction = "none", memory = status.store and BUFFER_MEMORY_LIMIT or 0 }
   local stream
   stream, message, code = context.node.cytoplasm:stream(name, options)

@@ -139,6 +139,49 @@ describe("the Helm chart", function()
     assert.same({ 52, 52 }, lengths)
   end)
 
+  it("rejects two copies that would share a name, pods or the daemons' directory, and accepts the remedy", function()
+    lab:run(([[
+      for parent in a b; do
+        mkdir -p twice/charts/$parent/charts; cp -r '%s' twice/charts/$parent/charts/mycorrizal
+        echo "{ apiVersion: v2, name: $parent, version: 1.0.0 }" >twice/charts/$parent/Chart.yaml
+        echo 'mycorrizal: { tls: { caSecret: ca }, daemons: { tokenSecret: t } }' >twice/charts/$parent/values.yaml
+      done
+      echo '{ apiVersion: v2, name: twice, version: 1.0.0 }' >twice/Chart.yaml]]):format(kubernetes.CHART))
+    local function render(values) return lab:try("helm template shop twice --set " .. values) end
+    local function assert_shared(what, values)
+      assert.matches("two copies of the chart share " .. what, select(2, render(values)) or "no error", 1, true)
+    end
+    assert_shared("the name shop:", "a.mycorrizal.nameOverride=sh,b.mycorrizal.nameOverride=op")
+    assert_shared("the label", "a.mycorrizal.fullnameOverride=one,b.mycorrizal.fullnameOverride=two")
+    local output = assert(render "a.mycorrizal.daemons.enabled=true,b.mycorrizal.daemons.enabled=true,\z
+      b.mycorrizal.nameOverride=jobs")
+    assert.matches("/mycorrizal%-daemons/default/shop,.*/mycorrizal%-daemons/default/shop_jobs,", output)
+    lab:run [[
+      mv twice/charts/a/charts/mycorrizal twice/charts; rm -r twice/charts/{a,b}
+      echo '{ apiVersion: v2, name: twice, version: 1.0.0,
+        dependencies: [{ name: mycorrizal, version: "*", alias: a }, { name: mycorrizal, version: "*", alias: b }] }' \
+        >twice/Chart.yaml
+      echo '{ a: &copy { tls: { caSecret: ca }, daemons: { enabled: true, tokenSecret: t } }, b: *copy }' \
+        >twice/values.yaml]]
+    assert_shared("the daemons' directory", "a.replicas=3")
+    assert(render "b.nameOverride=b")
+  end)
+
+  it("rejects a port that is used twice", function()
+    for _, values in ipairs { "listeners.redis.port=7948", "listeners.redis.options.cluster_listen=0.0.0.0:7949" } do
+      assert.matches("port 794%d is used by both", select(2, lab:try(template("tls.caSecret=ca," .. values))) or "")
+    end
+  end)
+
+  it("shows how it read a tag without quotes", function()
+    local function install(tag)
+      local values = ("{ tls: { caSecret: ca }, image: { tag: %s } }"):format(tag)
+      return lab:run(with_file(values):gsub("^helm template", "helm install --dry-run=client"))
+    end
+    assert.matches("image.tag was read as the number 1%.", install "1.0")
+    assert.not_matches("was read as", install '"1.0"')
+  end)
+
   it("keeps plain listeners without the newer defaults, as in `helm upgrade --reuse-values`", function()
     local values = "tls.caSecret=ca,daemons.enabled=true,daemons.tokenSecret=token"
     for name in ([[service ingress serviceMonitor networkPolicy serviceAccount podDisruptionBudget commonLabels

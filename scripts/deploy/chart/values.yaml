@@ -106,7 +106,9 @@ probes:
 config: "" # Lua statements that change the table `config`, which is the node's configuration.
 env: []
 envFrom: []
-volumes: [] # Extra volumes, and their mounts in the node's container.
+# Extra volumes, and their mounts in the node's container.
+# The chart uses the names api, ca, config, data, listener, run and tmp.
+volumes: []
 volumeMounts: []
 extraInitContainers: []
 extraContainers: []

@@ -18,6 +18,11 @@ therefore accept the absence of every value that was added after the first relea
 {{ include "mycorrizal.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* The directory on each machine in which the daemon stores its identity and its read positions. */}}
+{{- define "mycorrizal.daemonDirectory" -}}
+/var/lib/mycorrizal-daemons/{{ .Release.Namespace }}/{{ list .Release.Name .Values.nameOverride | compact | join "_" }}
+{{- end }}
+
 {{- define "mycorrizal.serviceAccount" -}}
 {{- $account := .Values.serviceAccount | default dict }}
 {{- $account.name | default (dig "create" true $account | ternary (include "mycorrizal.name" .) "default") | quote }}

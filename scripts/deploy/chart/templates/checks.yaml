@@ -13,6 +13,26 @@
 {{- if and (.Values.ingress).enabled (not (and .Values.listeners.control.enabled .Values.ingress.hosts)) }}
 {{- fail "the Ingress needs a host and the control plane: set ingress.hosts[0].host, and listeners.control.enabled=true" }}
 {{- end }}
+{{- $ports := dict "7946" "peer" "7948" "metrics" }}
+{{- range include "mycorrizal.clientPorts" . | fromJsonArray }}
+{{- $port := int64 .port | toString }}
+{{- if hasKey $ports $port }}
+{{- fail (printf "port %s is used by both %s and %s: change it in `listeners`" $port (get $ports $port) .name) }}
+{{- end }}
+{{- $_ := set $ports $port .name }}
+{{- end }}
+{{- /* A release can contain several copies of this chart. They record their claims in .Release, which they share. */}}
+{{- $claims := dict (print "the name " (include "mycorrizal.name" .)) "fullnameOverride" }}
+{{- $_ := set $claims (print "the label app.kubernetes.io/name=" (include "mycorrizal.appName" .)) "nameOverride" }}
+{{- if .Values.daemons.enabled }}
+{{- $_ := set $claims (print "the daemons' directory " (include "mycorrizal.daemonDirectory" .)) "nameOverride" }}
+{{- end }}
+{{- range $claim, $setting := $claims }}
+{{- if hasKey $.Release $claim }}
+{{- fail (printf "two copies of the chart share %s: give one of them its own %s" $claim $setting) }}
+{{- end }}
+{{- $_ := set $.Release $claim true }}
+{{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mycorrizal.name" .) }}
 {{- $installed := .metadata.annotations | default dict }}
 {{- $storage := get $installed "mycorrizal/storage" }}

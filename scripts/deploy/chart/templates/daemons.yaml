@@ -73,7 +73,7 @@ spec:
         {{- with $daemons.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         - name: data # The read positions must outlive the pod.
-          hostPath: { path: /var/lib/mycorrizal-daemons/{{ .Release.Namespace }}/{{ .Release.Name }}, type: DirectoryOrCreate }
+          hostPath: { path: {{ include "mycorrizal.daemonDirectory" . }}, type: DirectoryOrCreate }
         - { name: logs, hostPath: { path: /var/log/pods } }
         - { name: config, configMap: { name: {{ $name }} } }
         - { name: tmp, emptyDir: {} }

@@ -104,9 +104,11 @@ local function format_set_cookie(value, ttl_s, is_https, path)
     COOKIE_NAME, value, ttl_s, path and "; Path=" .. path or "", is_https and "; Secure" or "")
 end
 
--- Returns whether the client uses HTTPS. The Origin header shows that even behind a proxy that is not trusted.
+-- Returns whether the client uses HTTPS. A browser's Origin header shows that, whatever a proxy uses to connect.
 local function uses_https(request)
-  return request.is_https or (request.headers.origin or ""):find "^https://" ~= nil
+  local scheme <const> = (request.headers.origin or ""):match "^(https?)://"
+  if scheme then return scheme == "https" end
+  return request.is_https
 end
 
 -- Stores a new session, and returns its secret.

@@ -131,6 +131,12 @@ describe("a control plane behind nginx", function()
     assert.not_matches("Secure", cookie("untrusted")["set-cookie"])
   end)
 
+  it("does not limit the cookie to HTTPS if only the connection behind the browser's proxy uses it", function()
+    local _, _, headers = client "tls"("POST", "/session", { token = credential },
+      "-H", "Origin: http://proxy.test", "-H", "X-Requested-With: mycorrizal")
+    assert.not_matches("Secure", headers["set-cookie"])
+  end)
+
   it("audits the real client, and ignores addresses that a client or an untrusted proxy claims", function()
     for server, expected in pairs { tls = "127.0.0.3", untrusted = "127.0.0.9" } do
       assert.equal(200, (client(server, "127.0.0.3")("PUT", "/roles/" .. server, { right = { "mycel:read:*" } },

@@ -37,21 +37,34 @@ local zero_bytes <const> = require "control.zero_bytes"
 
 local API_PREFIX <const> = "/api/v1"
 
+-- A write must not ignore a query parameter, which could be a condition, a TTL or `dry-run`.
+local function find_query_error(request, accepted_query)
+  for name in pairs(request.query) do
+    if not accepted_query[name] and request.method ~= "GET" and request.method ~= "HEAD" then
+      return ("this %s route has no query parameter '%s', so nothing was changed: pass arguments in the JSON body, "
+        .. "and a condition in the header If-Match or If-None-Match"):format(request.method, name)
+    end
+  end
+  return zero_bytes.find_field_error(request.query)
+end
+
 local function register_routes(node, server, proxy, session_store, rate_limiter)
-  local function add_user_route(method, path, handle, limits, is_stream)
+  ---@param route { limits: myco.http.route_options?, query: table<string, string>?, response_type: string? }
+  local function add_user_route(method, path, route, handle)
+    local is_stream <const>, accepted_query <const> = route.response_type == "text/event-stream", route.query or {}
     local handler <const> = tracing.wrap_handler(node.traces, API_PREFIX .. path, function(request)
       local user, error_reply = session_store:authenticate(request)
       if user then error_reply = rate_limiter:reject_if_over_limit(user) end
-      local zero_byte_error <const> = not error_reply
-        and (zero_bytes.find_field_error(request.params) or zero_bytes.find_field_error(request.query))
-      if zero_byte_error then error_reply = error_response.new("EINVAL", zero_byte_error) end
+      local url_error <const> = not error_reply
+        and (zero_bytes.find_field_error(request.params) or find_query_error(request, accepted_query))
+      if url_error then error_reply = error_response.new("EINVAL", url_error) end
       return error_reply or end_revoked_requests.run_revocable(node, session_store, user, request, handle, is_stream)
     end)
-    server:route(method, API_PREFIX .. path, limits or { body = "1MiB" }, handler)
+    server:route(method, API_PREFIX .. path, route.limits or { body = "1MiB" }, handler)
   end
   for _, call in ipairs(command_routes) do
     local has_secret = assert(command.find(call[3])).secret ~= nil
-    add_user_route(call[1], call[2], function(user, request)
+    add_user_route(call[1], call[2], {}, function(user, request)
       return idempotency.run_once(node, user, request, has_secret,
         function() return handle_call.run_command(node, user, call, request) end)
     end)
@@ -61,9 +74,7 @@ local function register_routes(node, server, proxy, session_store, rate_limiter)
   for _, extra_route in ipairs(extra_routes) do
     local method, path, _, handle = table.unpack(extra_route)
     if extra_route.auth == "user" then
-      local checked_handler <const> = route_authorization.with_permission_check(node, method, path, handle)
-      add_user_route(method, path, checked_handler, extra_route.limits,
-        extra_route.response_type == "text/event-stream")
+      add_user_route(method, path, extra_route, route_authorization.with_permission_check(node, method, path, handle))
     else
       server:route(method, API_PREFIX .. path, extra_route.limits or {}, handle)
     end

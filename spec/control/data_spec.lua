@@ -89,6 +89,23 @@ describe("data over HTTP", function()
     assert.equal(400, (put("/values/carts/session?ttl=soon", "x")))
   end)
 
+  it("stays unchanged if a write has a condition or an option in its query string", function()
+    assert.equal(200, (put("/values/carts/guarded", "kept")))
+    local json_type <const> = "Content-Type: application/json"
+    for _, request in ipairs {
+      { "/values/carts/guarded?if-version=99", "-X", "PUT", "-d", "lost" },
+      { "/values/carts/guarded?ttl=1h&cas=99", "-X", "PUT", "-d", "lost" },
+      { "/values/carts/guarded?if_version=99", "-X", "DELETE" },
+      { "/septa/carts/keys/guarded?if-absent=true", "-X", "PUT", "-H", json_type, "-d", '{"value": "lost"}' },
+      { "/septa/carts/keys/guarded?if-version=99", "-X", "DELETE" },
+    } do
+      local status <const>, body = ask(table.unpack(request))
+      assert.equal(400, status, request[1])
+      assert.matches("has no query parameter", body)
+    end
+    assert.equal("kept", (select(2, ask "/values/carts/guarded")))
+  end)
+
   it("comes sorted, in reverse and by range", function()
     for i = 1, 5 do assert.equal(200, (put("/values/carts/range" .. i, "x"))) end
     local function keys(path)

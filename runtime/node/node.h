@@ -41,6 +41,8 @@ struct myco_septum {
         reference; /* `id`, with a name tag if the handle is bound (core/client/name_binding.h) */
     bool is_deleted, is_renamed; /* Atomic */
     struct core_gates *gates;    /* Atomic; gives threads direct access. NULL until the first get */
+    /* Atomic; replaces `gates` in a bound handle that SWAPDB could rename, and serves only gets. */
+    struct core_gates *name_checked_gates;
     char name[MYCO_STATE_NAME_MAX + 1];
 };
 

@@ -71,6 +71,20 @@ describe("when a name changes its meaning,", function()
     end
   end)
 
+  it("a handle reads the primary's memory directly, but only while its septum has the name", function()
+    local reader <const> = site:spawn { helper.build .. "/bin/pulse", "--connect", site.node.socket, "-e", [[
+      local septum, get_now = mycel.redis0, require("mycorrizal.core").get_now
+      assert(septum:get "k")
+      print((get_now(septum.handle, "k")))
+      repeat task.sleep "10ms" until (mycel.redis1:get "k" or ""):find "secret%-direct"
+      print((get_now(septum.handle, "k")), select(3, septum:get "k"))]]
+    }
+    wait_for_output(reader, "\n")
+    swap_and_write "direct"
+    assert(task.deadline(60, reader.wait_end, reader))
+    assert.equal("true\nfalse\tECLOSED\n", reader.out, reader.err)
+  end)
+
   it("a resumed feed does not replay what was written while its septum had another name", function()
     local first <const> = follow()
     wait_for_output(first, "event: ready")

@@ -222,17 +222,25 @@ static inline int validate_read(const struct core_reads *reads, const struct dir
     return status;
 }
 
+/* Steps 2 to 5 of a direct read. */
+static inline __attribute__((always_inline)) int finish_read(struct core_gates *gates,
+    struct myco_slice key, struct direct_read *lookup, struct myco_value *value,
+    struct myco_table_reader *reader)
+{
+    lookup->status = lookup_key(lookup, key, LOAD_RELAXED(&gates->compress_min_bytes) != 0, value);
+    struct clock_reading clock = read_clock_and_deadlines(gates->reads);
+    int status = validate_read(gates->reads, lookup, &clock, value);
+    count_lookup(gates, lookup->gate, key, myco_table_reader_index(reader), status);
+    myco_domain_leave(reader);
+    return status;
+}
+
 static __attribute__((noinline)) int read_slow_path(struct core_gates *gates, struct myco_slice key,
     uint64_t hash, struct myco_value *value, struct myco_table_reader *reader)
 {
     struct direct_read lookup;
     begin_read(gates, key, hash, &lookup);
-    lookup.status = lookup_key(&lookup, key, LOAD_RELAXED(&gates->compress_min_bytes) != 0, value);
-    struct clock_reading clock = read_clock_and_deadlines(gates->reads);
-    int status = validate_read(gates->reads, &lookup, &clock, value);
-    count_lookup(gates, lookup.gate, key, myco_table_reader_index(reader), status);
-    myco_domain_leave(reader);
-    return status;
+    return finish_read(gates, key, &lookup, value, reader);
 }
 
 /* Reads a short value without a TTL, the common case. Returns false if it read nothing. Keep it
@@ -285,6 +293,16 @@ int core_reads_get(struct core_gates *gates, struct myco_slice key, struct myco_
     uint64_t hash = myco_hash(key.data, key.size);
     if (read_fast_path(gates, key, hash, false, value, reader)) return 0;
     return read_hinted(gates, key, hash, value, reader);
+}
+
+int core_reads_get_without_read_lease(
+    struct core_gates *gates, struct myco_slice key, struct myco_value *value)
+{
+    struct myco_table_reader *reader = myco_domain_enter(gates->reads->domain);
+    struct direct_read lookup;
+    begin_read(gates, key, myco_hash(key.data, key.size), &lookup);
+    if (lookup.kind == CORE_GATE_REPLICA) lookup.table = NULL;
+    return finish_read(gates, key, &lookup, value, reader);
 }
 
 /* Prefetches the entries of all keys first, so that the cache misses overlap. */

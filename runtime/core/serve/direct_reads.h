@@ -23,6 +23,10 @@ struct core_gates;
 /* Reads a key without the event loop. Returns 0 and a value that the caller releases, or ENOTFOUND
  * or ENOMEM. After EUNAVAILABLE, the caller must send the get to the event loop. */
 int core_reads_get(struct core_gates *gates, struct myco_slice key, struct myco_value *value);
+/* Like core_reads_get(), but returns EUNAVAILABLE where a replica would answer under its read
+ * lease, which does not cover the septum's name. */
+int core_reads_get_without_read_lease(
+    struct core_gates *gates, struct myco_slice key, struct myco_value *value);
 /* Calls core_reads_get() for each key. The caller releases values[i] if statuses[i] is 0. */
 void core_reads_get_many(struct core_gates *gates, const struct myco_slice *keys, size_t count,
     struct myco_value *values, int *statuses);

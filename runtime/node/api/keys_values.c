@@ -120,13 +120,13 @@ int myco_del_async(struct myco_septum *septum, struct myco_slice key,
 
 void node_enable_direct_access(struct myco_septum *septum)
 {
-    /* Direct access would bypass the checks of a bound handle's name. */
-    bool is_bound = core_reference_tag(septum->reference) != 0;
-    if (is_bound &&
-        (myco_redis_swapped(septum) || core_can_be_renamed(septum->node->core, septum->id)))
-        return;
-    struct core_gates *gates = core_gates_of(septum->node->core, septum->id);
-    if (gates && gates != septum->gates) __atomic_store_n(&septum->gates, gates, __ATOMIC_RELEASE);
+    struct myco_core *core = septum->node->core;
+    uint32_t name_tag = core_reference_tag(septum->reference);
+    if (core_is_renamed(core, septum->id, name_tag)) return;
+    bool needs_name_check = name_tag && core_can_be_renamed(core, septum->id);
+    struct core_gates **field = needs_name_check ? &septum->name_checked_gates : &septum->gates;
+    struct core_gates *gates = core_gates_of(core, septum->id);
+    if (gates && gates != *field) __atomic_store_n(field, gates, __ATOMIC_RELEASE);
 }
 
 static void begin_get(struct myco *node, struct node_request *base)
@@ -223,13 +223,24 @@ static int read_on_event_loop(struct myco_septum *septum, struct myco_slice key,
     return myco_read_async(septum, key, options, node_waiter_wake, &waiter);
 }
 
+/* Checks the name last: the loop marks the handle before it applies a write under another name. */
+static __attribute__((noinline)) int get_with_name_check(
+    struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
+{
+    struct core_gates *gates = __atomic_load_n(&septum->name_checked_gates, __ATOMIC_ACQUIRE);
+    int rc = gates ? core_reads_get_without_read_lease(gates, key, value) : MYCO_EUNAVAILABLE;
+    if (!myco_redis_swapped(septum)) return rc;
+    if (rc == 0) myco_value_release(value);
+    return MYCO_EUNAVAILABLE;
+}
+
 static inline int get_locally(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
 {
     struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     int rc = node_is_forked(septum->node) ? MYCO_EFORKED : check_key(key);
     if (rc) return rc;
-    return gates ? core_reads_get(gates, key, value) : MYCO_EUNAVAILABLE;
+    return gates ? core_reads_get(gates, key, value) : get_with_name_check(septum, key, value);
 }
 
 int myco_try_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value)

@@ -107,7 +107,7 @@ local function call(self, source, name, limit_ms)
   local kit <close> = kit_module.new(source.place)
   local world = new_world(self, source, kit)
   local ok, answer, message, code = pcall(guarded, limit_ms, source.policy[name], world, source.options)
-  if task.current().cancelled then error("cancelled", 0) end
+  if task.current().cancelled then task.yield() end -- Raises the cancellation that pcall() caught.
   if not ok then return nil, tostring(answer):match("^[^\n]*"), "ELUA" end
   if answer == nil and name == "discover" then
     return nil, message or "the discovery policy returned no result; it must return a list of addresses", code
@@ -174,7 +174,7 @@ local function serve(self, source)
   while true do
     local kit <close> = kit_module.new(source.place)
     local ok, message = pcall(source.policy.serve, new_world(self, source, kit), source.options)
-    if task.current().cancelled then error("cancelled", 0) end
+    if task.current().cancelled then task.yield() end -- Raises the cancellation that pcall() caught.
     if not source.serve_failed then
       source.serve_failed = true
       core.warned("discovery", ("the discovery responder for %s stopped: %s; restarting it"):format(

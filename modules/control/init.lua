@@ -37,10 +37,14 @@ local zero_bytes <const> = require "control.zero_bytes"
 
 local API_PREFIX <const> = "/api/v1"
 
--- A write must not ignore a query parameter, which could be a condition, a TTL or `dry-run`.
-local function find_query_error(request, accepted_query)
-  for name in pairs(request.query) do
-    if not accepted_query[name] and request.method ~= "GET" and request.method ~= "HEAD" then
+local WRITE_OPTIONS <const> = { cas = true, ["dry-run"] = true, ttl = true, version = true }
+
+-- A write must not ignore a condition or an argument in its query string. It ignores names that mean nothing to it.
+local function find_query_error(request, route)
+  for name in pairs(request.method ~= "GET" and request.method ~= "HEAD" and request.query or {}) do
+    local option <const> = name:lower():gsub("_", "-")
+    local is_meaningful <const> = option:find "^if%-" or WRITE_OPTIONS[option] or (route.arguments or {})[option]
+    if is_meaningful and not (route.query or {})[name] then
       return ("this %s route has no query parameter '%s', so nothing was changed: pass arguments in the JSON body, "
         .. "and a condition in the header If-Match or If-None-Match"):format(request.method, name)
     end
@@ -49,14 +53,14 @@ local function find_query_error(request, accepted_query)
 end
 
 local function register_routes(node, server, proxy, session_store, rate_limiter)
-  ---@param route { limits: myco.http.route_options?, query: table<string, string>?, response_type: string? }
+  ---@param route { limits: myco.http.route_options?, query: table?, arguments: table?, response_type: string? }
   local function add_user_route(method, path, route, handle)
-    local is_stream <const>, accepted_query <const> = route.response_type == "text/event-stream", route.query or {}
+    local is_stream <const> = route.response_type == "text/event-stream"
     local handler <const> = tracing.wrap_handler(node.traces, API_PREFIX .. path, function(request)
       local user, error_reply = session_store:authenticate(request)
       if user then error_reply = rate_limiter:reject_if_over_limit(user) end
       local url_error <const> = not error_reply
-        and (zero_bytes.find_field_error(request.params) or find_query_error(request, accepted_query))
+        and (zero_bytes.find_field_error(request.params) or find_query_error(request, route))
       if url_error then error_reply = error_response.new("EINVAL", url_error) end
       return error_reply or end_revoked_requests.run_revocable(node, session_store, user, request, handle, is_stream)
     end)
@@ -64,7 +68,7 @@ local function register_routes(node, server, proxy, session_store, rate_limiter)
   end
   for _, call in ipairs(command_routes) do
     local has_secret = assert(command.find(call[3])).secret ~= nil
-    add_user_route(call[1], call[2], {}, function(user, request)
+    add_user_route(call[1], call[2], { arguments = handle_call.accepted_parameters(call) }, function(user, request)
       return idempotency.run_once(node, user, request, has_secret,
         function() return handle_call.run_command(node, user, call, request) end)
     end)
@@ -116,6 +120,7 @@ local function log_first_token(node, address, session_store)
   end
   if token then
     local page_address = address:sub(1, -#API_PREFIX) -- keeps the trailing "/"
+    page_address = page_address:gsub("//0%.0%.0%.0:", "//localhost:"):gsub("//%[::%]:", "//localhost:")
     core.note("control", ("no users exist yet: you can sign in once at %s with the token %s"):format(
       page_address, token))
   end

@@ -239,6 +239,10 @@ describe("the Helm chart", function()
 
     it("offers a first sign-in over TLS", function() assert.same({ name = "admin" }, json.decode(first_sign_in)) end)
 
+    it("logs the first sign-in with a name that the certificate covers", function()
+      lab:run "grep 'https://localhost:7949/ with the token' lab/machine-a/var/log/pods/*/node/0.log"
+    end)
+
     it("runs a published workflow", function()
       in_pod [[
         echo 'return { { "generate", count = 3, fields = { id = "number" } },

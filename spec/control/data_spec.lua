@@ -104,6 +104,7 @@ describe("data over HTTP", function()
       assert.matches("has no query parameter", body)
     end
     assert.equal("kept", (select(2, ask "/values/carts/guarded")))
+    assert.equal(200, (put("/values/carts/guarded?_=1767164400&trace=7", "other parameters are ignored")))
   end)
 
   it("comes sorted, in reverse and by range", function()

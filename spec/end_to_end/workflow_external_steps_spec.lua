@@ -83,7 +83,8 @@ describe("a septum in which records are looked up", function()
     local side <const> = module.declaration("connectors", "septum").lookup
     local from <const> = { kind = "septum", side = side, options = { septum = "users", prefix = "user/" } }
     local context <const> = {
-      engine = record.engine(), node = { mycel = { septum = function() return septum end } }, log = function() end,
+      engine = record.engine(), log = function() end,
+      node = { mycel = { septum = function() return septum end }, inspect = function() return { options = {} } end },
     }
     local lookup <close> = setmetatable({ assert(lookups.open(from, context, { fresh = 0.2, memory = 1 << 20 })) },
       { __close = function(self) self[1]:close() end })

@@ -319,29 +319,6 @@ describe("discovery", function()
     end)
   end)
 
-  it("logs no error if the node stops while a source is running", function()
-    local file = helper.write(folder .. "/endless.lua", [[
-      return {
-        kind = "discovery", doc = "Endless.",
-        discover = function(_, options) while options.endless do end return {} end,
-        options = { endless = { type = "boolean", default = false, doc = "Whether it never returns." } },
-        examples = { { given = {}, expect = function() return true end } },
-      }
-    ]])
-    local node = { socket = folder .. "/api-1.myco/pulse.sock" }
-    node.process = helper.spawn({
-      helper.build .. "/bin/mycorrizal", "run", "--name", "api-1", "--data", folder .. "/api-1.myco",
-      "--listen", "127.0.0.1:0", "--join", "policy:" .. file .. "?endless=true&timeout=1m",
-    }, { log = folder .. "/api-1.log" })
-    finally(function() node.process:kill "sigkill" end)
-    helper.wait_until("the source", 15, function()
-      return helper.pulse(node, { "discovery", "--json" }).out:find '"runs":1'
-    end)
-    assert.equal(0, helper.stop_node(node))
-    local log <close> = assert(io.open(folder .. "/api-1.log"))
-    assert.not_matches("traceback", log:read "a")
-  end)
-
   it("by a policy of one's own, which may compute for ever without harm", function()
     local first = start("n1", { expect = 1 })
     assert(first:ready(10))

@@ -18,13 +18,16 @@ local function escape(char)
   return ESCAPES[char] or ("\\u%04x"):format(char:byte())
 end
 
+local function escape_byte(char) return ("\\x%02x"):format(char:byte()) end
+
 local function write_string(value)
   if not utf8.len(value) then return '{"base64":"' .. base64.encode(value) .. '"}' end
   return '"' .. value:gsub('[%c"\\\127]', escape):gsub("\xc2([\x80-\x9f])", escape) .. '"'
 end
 
 local function write_number(value)
-  if value ~= value or value == math.huge or value == -math.huge then return "null" end
+  if value ~= value then return '"nan"' end
+  if math.abs(value) == math.huge then return value > 0 and '"inf"' or '"-inf"' end
   return number.to_shortest_string(value)
 end
 
@@ -66,7 +69,7 @@ local function write_object(value, depth)
   end
   table.sort(converted, function(a, b) return a.name < b.name end)
   for _, member in ipairs(converted) do
-    local name = utf8.len(member.name) and member.name or member.name:gsub("[\128-\255]", "?")
+    local name = utf8.len(member.name) and member.name or member.name:gsub("[\\\128-\255]", escape_byte)
     while by_name[name] ~= nil do name = "[" .. name .. "]" end
     names[#names + 1], by_name[name] = name, member.item
   end
@@ -87,7 +90,8 @@ end
 
 --- Encodes a value as one line of JSON. Raises an error if a table contains itself. Functions and other values that
 --- JSON cannot represent become null. If a table has both the number 1 and the string "1" as keys, the numeric key is
---- written as "[1]" to keep the two apart.
+--- written as "[1]" to keep the two apart. Numbers that are not finite become the strings "inf", "-inf" and "nan". In a
+--- key that is not UTF-8, backslashes and bytes above 127 become `\xNN`.
 ---@param value any The value to encode.
 ---@return string
 function M.encode(value)

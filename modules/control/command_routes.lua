@@ -131,6 +131,7 @@ return {
   { "GET", "/jobs/:queue", "jobs list", row_key = "id" },
   { "POST", "/jobs/:queue", "jobs push" },
   { "POST", "/jobs/:queue/retry", "jobs retry" },
+  { "POST", "/jobs/:queue/cancel", "jobs cancel" }, -- for the IDs "." and "..", which clients remove from a path
   { "DELETE", "/jobs/:queue/:id", "jobs cancel" },
 
   { "GET", "/policies", "policy list" },

@@ -2,6 +2,7 @@
 // without limit, and an action that ignores permissions or is missing from the audit log.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import { barriers } from "./access.js";
 import { openBrowser, openPage, screenshot, signIn } from "./browser.js";
@@ -213,4 +214,32 @@ test("jobs are retried and cancelled", async () => {
   assert.deepEqual(await cluster.ask("GET", "/jobs"), [{ queue: "mail", waiting: 1, running: 0, dead: 0 }]);
   assert.ok((await isAudited("jobs retry")) && (await isAudited("jobs cancel")));
   await page.context().close();
+});
+
+test("any job of a long queue can be found, read whole and cancelled", async () => {
+  await cluster.evaluate(`for i = 1, 1001 do assert(node.jobs:push("many", "x", { unique = "n" .. i })) end
+    assert(node.jobs:push("many", ("\\xff"):rep(500000), { unique = ".." }))`);
+  const { page } = await visit("jobs/many");
+  await page.getByLabel("Start of a job ID").fill("..");
+  await page.keyboard.press("Enter");
+  await showsRows(page, [".."]);
+  await screenshot(page, "jobs-by-id");
+  await press(page, "..");
+  await page.getByText("Only the beginning is shown.").waitFor();
+  await screenshot(page, "job-large");
+  const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download all")]);
+  assert.ok(readFileSync(await download.path()).equals(new Uint8Array(500000).fill(255)));
+  await page.keyboard.press("Escape");
+  await press(page, "Cancel: job ..");
+  await press(page, "Cancel job");
+  await page.getByText("This queue has no waiting jobs whose ID starts with ..").waitFor();
+  await page.context().close();
+});
+
+test("a group's lag excludes the messages that its filter will skip", async () => {
+  await cluster.evaluate(`local stream = assert(cytoplasm:stream("mixed", {}))
+    local consumer = assert(stream:consume("odd", { filter = "n.1" }))
+    keep(consumer)
+    for i = 1, 10 do assert(stream:publish("n." .. i % 2, "x")) end`);
+  assert.equal((await cluster.ask("GET", "/streams/mixed/consumers"))[0].lag, 5);
 });

@@ -2,7 +2,7 @@
 // key, and an edit that loses a TTL or another client's change.
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { barriers } from "./access.js";
@@ -212,12 +212,18 @@ test("a corrected failed record keeps all its other fields", async () => {
       function(order) assert(tonumber(order.amount), "not a number") end, { "file", connection = "output" } }`,
   });
   await until("the failed record", async () => (await cluster.ask("GET", "/failed")).items.length);
-  const { page, press, input } = await visit({});
+  const { page, press, input, allow } = await visit({});
   await page.goto(`${cluster.url}/#/failed`);
   await input("Record content").fill((await input("Record content").inputValue()).replace('"ten"', '"10"'));
   await page.locator(".result .changed").waitFor();
   await page.locator(".result .record").getByText("1234567890123456789").nth(1).waitFor();
   await screenshot(page, "failed-exact");
+  const [{ key }] = (await cluster.ask("GET", "/failed")).items;
+  await cluster.ask("PUT", `/failed/records/${encodeURIComponent(key)}`, { record: '{"amount":"theirs"}' });
+  allow(409, "/failed/records/");
+  await press("Retry record");
+  await page.getByLabel("Overwrite the other change").check();
+  assert.equal((await cluster.ask("GET", "/failed")).items[0].record, '{"amount":"theirs"}');
   const [request] = await Promise.all([page.waitForRequest((one) => one.method() === "PUT"), press("Retry record")]);
   assert.equal(request.postDataJSON().record, RECORD.replace('"ten"', '"10"'));
   await until("the delivery", () => existsSync(join(cluster.folder, "out.jsonl")) && cluster.read("out.jsonl"));
@@ -238,4 +244,39 @@ test("the workflow editor keeps numbers when it converts a definition", async ()
   await until("the JSON", async () => (await source.inputValue()).startsWith("{"));
   for (const digits of [": 9007199254740993", ": 1234567890123456789", ": 1.0"])
     assert.ok((await source.inputValue()).includes(digits), await source.inputValue());
+});
+
+test("a dry run shows the fields of a record that is not UTF-8, and no backticks", async () => {
+  await cluster.ask("POST", "/definitions", {
+    path: `raw.lua\nreturn { { "generate", count = 1 }, { "set", fields = { raw = "\\xff" } },
+      function() error "no \`amount\`" end, { "stream", stream = "raw" } }`,
+  });
+  const { page } = await visit({});
+  await page.goto(`${cluster.url}/#/workflow/raw`);
+  await page.getByRole("button", { name: "Dry run", exact: true }).first().click();
+  await page.getByRole("term").filter({ hasText: /^raw$/ }).first().waitFor();
+  await page.locator(".bad code").getByText("amount").waitFor();
+  await page.goto(`${cluster.url}/#/policies`);
+  await page.locator("small code").getByText("weight").waitFor();
+});
+
+test("the step set keeps every digit of a constant, and rejects infinity", async () => {
+  const attempt = (/** @type {string} */ number) =>
+    cluster.ask("POST", "/definitions/try", {
+      path: `n.lua\nreturn { { "generate", count = 1 }, { "set", fields = { n = ${number} } }, { "stream", stream = "n" } }`,
+    });
+  assert.match(JSON.stringify(await attempt("0.1 + 0.2")), /0\.30000000000000004/);
+  assert.match(JSON.stringify(await attempt("math.huge").catch(String)), /must be finite/);
+});
+
+test("a large element, and a key that no URL can name, are downloaded whole", async () => {
+  await cluster.evaluate(`local db = mycel:septum "db"
+    db:hash("wide"):put("blob", ("q"):rep(400000))
+    db:put("..", ("q"):rep(400000))`);
+  for (const key of ["wide", ".."]) {
+    const { page, press } = await visit({ key });
+    if (key === "wide") await press("blob");
+    const [download] = await Promise.all([page.waitForEvent("download"), press("Download")]);
+    assert.equal(statSync(await download.path()).size, 400000);
+  }
 });

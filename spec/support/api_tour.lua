@@ -99,6 +99,8 @@ local function tour_messages(call, await, eval)
   call("GET", "/jobs/mail")
   call("POST", "/jobs/broken/retry", {})
   call("DELETE", "/jobs/mail/" .. tostring(job.id))
+  call("POST", "/jobs/mail", { data = "hello", unique = ".." })
+  call("POST", "/jobs/mail/cancel", { id = ".." })
   call("POST", "/streams", { name = "spare" })
   call("DELETE", "/streams/spare", { yes = true })
 end

@@ -34,6 +34,8 @@ describe("the JSON reader", function()
   end)
 
   it("keeps an object without values distinct from an array", function()
+    assert.equal('["inf","-inf","nan"]', json.encode { math.huge, -math.huge, 0 / 0 })
+    assert.equal([[{"\\xfe":1,"\\xff":2}]], json.encode { ["\xfe"] = 1, ["\xff"] = 2 })
     assert.equal('[{},{},[]]', json.encode((json.decode '[{},{"a":null},[]]')))
   end)
 end)

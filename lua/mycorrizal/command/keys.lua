@@ -16,14 +16,11 @@ local function open(context, args)
   return context.node.mycel:septum(args.septum)
 end
 
--- Returns a whole collection in a form that JSON can express. An infinite score becomes "inf" or "-inf". A hash that
--- has a binary field becomes a list of { field, value }.
+-- Returns a whole collection in a form that JSON can express. A hash that has a binary field becomes a list of
+-- { field, value }.
 local function read_collection(septum, key)
   local items <const>, kind <const>, code <const> = septum:get_collection(key)
   if items == nil then return nil, kind, code end
-  for _, pair in ipairs(kind == "sorted" and items or {}) do
-    if math.abs(pair[2]) == math.huge then pair[2] = pair[2] > 0 and "inf" or "-inf" end
-  end
   local has_binary_field = false
   for field in pairs(kind == "hash" and items or {}) do has_binary_field = has_binary_field or not utf8.len(field) end
   if not has_binary_field then return items end

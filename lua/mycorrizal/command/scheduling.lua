@@ -98,7 +98,7 @@ local function queues(context)
 end
 
 local function jobs(context, args, flags)
-  local list, message, code = context.node.jobs:list(args.queue, flags.state)
+  local list, message, code = context.node.jobs:list(args.queue, flags.state, flags.id)
   if not list then return nil, message, code end
   local columns = { "queue", "id", "state", "due", "priority", "attempts", "progress", "node", "note" }
   return shown(list, columns, function(item, now_ms)
@@ -216,8 +216,14 @@ return {
   },
   {
     name = "jobs list", summary = "Lists up to 1,000 jobs of one queue or of all queues.",
+    doc = "If more jobs match, an arbitrary 1,000 are listed. Use --id to reach the others.",
     args = { { "queue", optional = true } },
-    flags = { json = JSON, state = { "waiting|running|dead", "List only jobs in this state." } }, run = jobs,
+    flags = {
+      json = JSON, state = { "waiting|running|dead", "List only jobs in this state." },
+      id = { "PREFIX", "List only jobs whose ID starts with this text. Data over 4 KiB is included only for the job "
+        .. "with exactly this ID." },
+    },
+    run = jobs,
   },
   {
     name = "jobs push", summary = "Adds a job to a queue and prints its ID.",

@@ -12,7 +12,7 @@ local FOLLOW_MS <const> = 1000
 -- ── Looking ──
 
 -- Calls each(name, partition) for the partitions of one stream, or of all.
----@param each fun(name: string, part: table)
+---@param each fun(name: string, part: table, stream: myco.stream)
 local function each_part(context, name, each)
   local names, message, code = name and { name } or nil, nil, nil
   if not names then names, message, code = context.node.cytoplasm:streams() end
@@ -22,7 +22,7 @@ local function each_part(context, name, each)
     stream, message, code = context.node.cytoplasm:stream(known)
     if stream then parts, message, code = stream:info() end
     if not parts then return nil, message, code end
-    for _, part in ipairs(parts) do each(known, part) end
+    for _, part in ipairs(parts) do each(known, part, stream) end
   end
   return true
 end
@@ -48,10 +48,22 @@ local function list(context)
   return { value = rows, columns = { "name", "partitions", "messages", "bytes", "stored", "groups" } }
 end
 
+local INDEXED_MESSAGES_MAX <const> = 1000000 -- Counting by subject builds an index of the partition in memory.
+
+-- Removes from a group's lag the messages that its filter will skip. If they cannot be counted, sets `is_upper_bound`.
+local function apply_filter_to_lag(stream, part, group)
+  if (group.filter or "") == "" or group.lag == group.open then return end
+  local query <const> = { partition = part.partition, filter = {}, first = group.reached + 1, last = part.last }
+  for pattern in group.filter:gmatch "%S+" do query.filter[#query.filter + 1] = pattern end
+  local unread <const> = part.messages <= INDEXED_MESSAGES_MAX and stream:count(query)
+  if unread then group.lag = math.min(group.lag, group.open + unread) else group.is_upper_bound = true end
+end
+
 local function consumers(context, args)
   local rows, total_lags = {}, {}
-  local ok, message, code = each_part(context, args.stream, function(name, part)
+  local ok, message, code = each_part(context, args.stream, function(name, part, stream)
     for _, group in ipairs(part.groups) do ---@cast group table<string, any>
+      apply_filter_to_lag(stream, part, group)
       group.stream, group.partition, group.group = name, part.partition, group.name
       group.id = ("%s/%s/%d"):format(name, group.name, part.partition)
       group.last, group.internal = part.last, system_state.is_internal(name)
@@ -73,8 +85,9 @@ end
 
 local function sum_lag(context, name)
   local rows, by_key = {}, {}
-  local ok, message, code = each_part(context, name, function(stream, part)
+  local ok, message, code = each_part(context, name, function(stream, part, handle)
     for _, group in ipairs(part.groups) do
+      apply_filter_to_lag(handle, part, group)
       local key = stream .. "\0" .. group.name
       local row = by_key[key]
       if not row then

@@ -140,14 +140,17 @@ local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 --- state are returned. For the fields of a job, see MYCO_SCHEDULE_LIST in the C API reference.
 ---@param queue string? The name of the job queue. (default: all queues)
 ---@param state "waiting"|"running"|"dead"|nil The state of the jobs to list. (default: all states)
+---@param id string? Lists only the jobs of `queue` whose ID starts with this text. The job with exactly this ID
+--- includes its data, whatever its size.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
-function Jobs:list(queue, state)
+function Jobs:list(queue, state, id)
   if state and state ~= "all" and not STATES[state] then
     return nil, ("cannot list jobs: invalid state '%s'; use 'waiting', 'running' or 'dead'"):format(state), "EINVAL"
   end
-  return later.list(self.node, { verb = "list", queue = queue, states = STATES[state] or 7 })
+  if id and not queue then return nil, "cannot list jobs by ID without the name of their queue", "EINVAL" end
+  return later.list(self.node, { verb = "list", queue = queue, id = id, states = STATES[state] or 7 })
 end
 
 --- Returns a list with one table per job queue. The field `queue` is the queue's name. The fields `waiting`, `running`

@@ -68,6 +68,8 @@ return {
       given = "integer?", held = "integer?", waiting = "integer?", failures = "integer?", dead = "integer?",
       reached = "integer?", open = "integer?", retried = "integer?", owner = "integer?",
       last = "integer?: The offset of the partition's newest message.",
+      filter = "Text?: The subject patterns that the group reads, separated by spaces. Empty if it reads all messages.",
+      is_upper_bound = "boolean?: Whether `lag` includes messages that the group's filter will skip.",
       total_lag = "integer?: The group's lag in all partitions together.",
       internal = "boolean?: Whether the cluster uses the stream for its own state.",
     },
@@ -181,6 +183,7 @@ return {
     ["POST /jobs/:queue"] = { "The job was queued.", id = "Text" },
     ["POST /jobs/:queue/retry"] = "Retried|Done: The number of permanently failed jobs that were queued again. If the "
       .. "request named a single job, the response only confirms success.",
+    ["POST /jobs/:queue/cancel"] = "Done",
     ["DELETE /jobs/:queue/:id"] = "Done",
   },
 }

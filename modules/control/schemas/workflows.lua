@@ -142,6 +142,7 @@ return {
       "A record that a workflow could not deliver.",
       key = "Text?", workflow = "string", source = "string?", part = "Text?", step = "string", reason = "Text",
       record = "Text: The failed record, as JSON.", size = "integer?", time_ms = "number",
+      tag = "string?: A digest of the record's content, for the parameter `if-tag`.",
     },
     FailureReason = {
       "A group of failed records that failed for the same reason.",
@@ -200,7 +201,7 @@ return {
     ["POST /failed/retry"] = "Retried",
     ["POST /failed/discard"] = "Discarded",
     ["GET /failed/records/*key"] = "FailedRecord",
-    ["PUT /failed/records/*key"] = "Done",
+    ["PUT /failed/records/*key"] = { "The record was changed.", done = "boolean", tag = "string?: Its new tag." },
     ["DELETE /failed/records/*key"] = "Discarded",
   },
 }

@@ -1,4 +1,6 @@
 /* The step `set` assigns constant values to fields. */
+#include <string.h>
+
 #include "base/mem.h"
 #include "record/builtin_steps.h"
 #include "record/field_ref.h"
@@ -43,6 +45,10 @@ static void free_set(struct rec_step *step)
 static int add_constant(struct set_step *set, struct rec_keys *keys,
     const struct rec_option *option, struct myco_err *err)
 {
+    if (option->type == REC_DECIMAL && memchr(option->value.data, 'n', option->value.size))
+        return myco_err(err, MYCO_EINVAL,
+            "%.*s is not a valid field value: a number must be finite", (int)option->value.size,
+            (const char *)option->value.data);
     struct constant_field *constant = &set->constants[set->constant_count++];
     constant->text_offset = (uint32_t)set->constant_texts.size;
     constant->value.type = (uint8_t)(option->type ? option->type : REC_STRING);

@@ -1,4 +1,7 @@
 /* Converts a Lua table of options to the flat list of strings that parsers and steps take. */
+#include <math.h>
+
+#include "record/float.h"
 #include "record_lua/bindings.h"
 #include "sandbox/msgpack.h"
 
@@ -8,13 +11,23 @@ struct option_builder {
     int anchor_table; /* The stack index of a table that keeps the strings alive. */
 };
 
+/* Lua's own conversion to text keeps only 14 digits of a float. */
+static void push_exact_number(lua_State *L, int index)
+{
+    char text[REC_FLOAT_TEXT_MAX];
+    if (lua_isinteger(L, index) || !isfinite(lua_tonumber(L, index)))
+        lua_pushvalue(L, index);
+    else
+        lua_pushlstring(L, text, rec_float_write(lua_tonumber(L, index), text));
+}
+
 static struct myco_slice to_option_text(
     lua_State *L, struct option_builder *builder, int index, const char *name)
 {
     struct myco_slice text = {NULL, 0};
     switch (lua_type(L, index)) {
     case LUA_TBOOLEAN: lua_pushstring(L, lua_toboolean(L, index) ? "true" : "false"); break;
-    case LUA_TNUMBER:
+    case LUA_TNUMBER: push_exact_number(L, index); break;
     case LUA_TSTRING: lua_pushvalue(L, index); break;
     default:
         luaL_error(L, "option %s: a %s is not allowed here; use a string, number or boolean", name,

@@ -8,7 +8,7 @@
 #include "core/shards/replicas.h"
 #include "stream/scheduler/due_and_priority_index.h"
 
-#define LISTED_DATA_MAX         4096 /* Larger payloads are omitted from listings. */
+#define LISTED_DATA_MAX         4096 /* A larger payload is listed only by its exact ID. */
 #define CLOCK_SKEW_TOLERANCE_MS 1000 /* Smaller clock differences are ignored. */
 
 struct listing_page {
@@ -26,11 +26,11 @@ static void pack_text(msgpack_packer *pack, const char *key, struct myco_slice t
     myco_pack_slice(pack, text);
 }
 
-static void pack_payload(msgpack_packer *pack, struct myco_slice data)
+static void pack_payload(msgpack_packer *pack, struct myco_slice data, bool is_requested)
 {
     myco_pack_key_u64(pack, "size", data.size);
     myco_pack_str(pack, "data");
-    if (data.size > LISTED_DATA_MAX) {
+    if (data.size > LISTED_DATA_MAX && !is_requested) {
         msgpack_pack_nil(pack);
         return;
     }
@@ -103,7 +103,8 @@ static bool pack_item(
     pack_id_and_queue(&page->pack, item->key);
     pack_time(page, "due_ms", timed.due_ms);
     pack_time(page, "made_ms", timed.created_ms);
-    pack_payload(&page->pack, timed.data);
+    pack_payload(&page->pack, timed.data,
+        myco_key_compare(item->key, myco_buf_as_slice(&pass->query.range.low)) == 0);
     if (timed.kind == MYCO_TIMED_DELAYED) pack_text(&page->pack, "subject", timed.subject);
     if (timed.kind == MYCO_TIMED_CRON) pack_cron(page, &timed);
     if (timed.kind == MYCO_TIMED_JOB) pack_job(&page->pack, &timed, replica->core->state);

@@ -19,9 +19,10 @@ static void pack_group(msgpack_packer *pack, const struct core_group *group)
 {
     struct myco_group_counts counts;
     uint64_t lag = group_lag(group, &counts);
-    msgpack_pack_map(pack, 14);
+    msgpack_pack_map(pack, 15);
     myco_pack_key_str(pack, "name", group->name);
     myco_pack_key_u64(pack, "owner", myco_group_options(group->state)->owner);
+    myco_pack_key_str(pack, "filter", myco_group_options(group->state)->filter);
     myco_pack_key_u64(pack, "floor", counts.ack_floor);
     myco_pack_key_u64(pack, "lag", lag);
     myco_pack_key_u64(pack, "reached", counts.highest_delivered);

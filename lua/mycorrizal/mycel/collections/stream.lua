@@ -73,9 +73,15 @@ local function decode_entry(key, bytes)
   local time_ms <const>, sequence <const> = ID_FORMAT:unpack(key, 2)
   return { id = format_uint64(time_ms) .. "-" .. format_uint64(sequence), fields = unpack_pairs(bytes) }
 end
-Entries.decode = decode_entry
+--- Decodes a stored element as an entry. Returns nil for an element that holds the stream's state.
+---@param key string The key of the element.
+---@param bytes string The value of the element.
+---@return myco.entries.entry?
+function Entries.decode(key, bytes) return decode_entry(key, bytes) end
 
--- Returns the key of the element that stores the entry with this ID, or nil if the ID is invalid.
+--- Returns the key of the element that stores the entry with this ID, or nil if the ID is invalid.
+---@param id string? The ID of the entry, such as "1700000000000-0".
+---@return string?
 function Entries.key_of(id)
   local time_ms <const>, sequence <const> = tostring(id):match "^(%d+)%-(%d+)$"
   return time_ms and ENTRY_PREFIX .. ID_FORMAT:pack(parse_uint64(time_ms), parse_uint64(sequence))

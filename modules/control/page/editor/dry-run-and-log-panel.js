@@ -5,7 +5,7 @@ import { escapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { isJson, parse } from "../json.js";
 import { clock } from "../numbers.js";
-import { button, link, state, unavailable } from "../parts/controls.js";
+import { button, link, state, unavailable, withCode } from "../parts/controls.js";
 import { changes, code, fieldsOf, record, shown as fieldText } from "../parts/code.js";
 import { dialog } from "../parts/dialog.js";
 import { address } from "../routes.js";
@@ -66,7 +66,7 @@ export function way({ steps }, chosen) {
       "article",
       { class: [sight.step === chosen && "now", sight.failed && "bad"].filter(Boolean).join(" ") || null },
       h("h3", null, sight.step, h("small", null, words)),
-      sight.failed && h("p", { class: "bad" }, sight.failed),
+      sight.failed && h("p", { class: "bad" }, withCode(sight.failed)),
       fields
         ? record(fields)
         : before && !sight.failed && h("p", { class: "soft" }, `The step ${sight.step} drops this record.`),
@@ -195,11 +195,11 @@ export function makeDock(draft, { chosen, choose, mayTry, onOpen, troubles }) {
         );
     fill(
       panel,
-      records.length > 0 && errors.map((error) => h("p", { class: "note bad", role: "alert" }, error)),
+      records.length > 0 && errors.map((error) => h("p", { class: "note bad", role: "alert" }, withCode(error))),
       records.length > 0 &&
         messages
           .filter((message) => message.includes("dry run does not check"))
-          .map((note) => h("p", { class: "note" }, note)),
+          .map((note) => h("p", { class: "note" }, withCode(note))),
       h(
         "div",
         { class: "dry" },

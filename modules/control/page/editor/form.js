@@ -1,7 +1,7 @@
 // The form of the chosen step, made of what its part says of itself; without one, of the workflow.
 
 import { h, fill, keepPlace } from "../dom.js";
-import { button, field, select } from "../parts/controls.js";
+import { button, field, select, withCode } from "../parts/controls.js";
 import { code } from "../parts/code.js";
 import { connectionField, labelsField } from "./placement.js";
 import * as edits from "./edits.js";
@@ -136,7 +136,10 @@ export function makeForm(draft, { partOf, mayChange, addDestination }) {
    */
   function drawProblems(name) {
     const step = name && draft.step(name);
-    fill(problems, step && draft.problemsOf(step).map(({ message }) => h("p", { class: "note bad" }, message)));
+    fill(
+      problems,
+      step && draft.problemsOf(step).map(({ message }) => h("p", { class: "note bad" }, withCode(message))),
+    );
   }
 
   /** @param {Step} step */
@@ -207,7 +210,7 @@ export function makeForm(draft, { partOf, mayChange, addDestination }) {
       h(
         "p",
         { class: "doc" },
-        isFunction ? "A Lua function that processes each record. Edit it in the Text tab." : part?.doc,
+        isFunction ? "A Lua function that processes each record. Edit it in the Text tab." : withCode(part?.doc),
       ),
       problems,
       !isFunction && field("Step name", name, { check: checkName }),

@@ -3,7 +3,7 @@
 import { all, get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { clock, day } from "../numbers.js";
-import { button, choose, field, state } from "../parts/controls.js";
+import { button, choose, field, state, withCode } from "../parts/controls.js";
 import { diffView } from "../parts/code.js";
 import { ask, attempt, dialog, toast } from "../parts/dialog.js";
 import { forget } from "./draft.js";
@@ -63,7 +63,7 @@ export function publish(draft, done) {
     isNew ? "Publish a new workflow" : `Publish version ${version}`,
     [
       h("p", null, isNew ? where : `Compared with version ${active.version}: ${diff.said}. ${where}`),
-      draft.plan.warnings?.map((warning) => h("p", { class: "note" }, warning)),
+      draft.plan.warnings?.map((warning) => h("p", { class: "note" }, withCode(warning))),
       isNew && field("Name", name, { check: checkName }),
       field("Note", note),
       labels && !isNew && rollout,

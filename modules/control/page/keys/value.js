@@ -4,7 +4,7 @@ import { API, get, path } from "../api.js";
 import { escapeBytes, percentEncode, toArray, unescapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { bytes, count } from "../numbers.js";
-import { bytesEditor } from "../parts/bytes.js";
+import { bytesEditor, download } from "../parts/bytes.js";
 import { button, search, unavailable } from "../parts/controls.js";
 import { ask, attempt, dialog, toast } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
@@ -99,9 +99,15 @@ async function openElement(target, row, reload) {
   const viewer = (/** @type {Bytes} */ item, label = "Value") => bytesEditor(item, { label, readOnly: true });
   const pair = (/** @type {Bytes} */ word, /** @type {number} */ i) =>
     i % 2 ? viewer(word, preview(element.fields[i - 1])) : h("h3", null, preview(word));
+  async function save() {
+    const whole = (await read(target, { ...where, whole: "true" })).elements?.[0];
+    if (whole?.tag !== element.tag) throw new Error(`The ${ELEMENTS[target.type]} has changed. Open it again.`);
+    download(whole.value);
+  }
   const body = [
     element.is_partial && h("p", { class: "note" }, PARTIAL),
     element.fields ? element.fields.map(pair) : viewer(element.value),
+    element.is_partial && !element.fields && button("Download", () => attempt(save), { kind: "quiet" }),
   ];
   return void dialog(preview(element.name ?? `Index ${count(element.index)}`), body, { kind: "wide" });
 }
@@ -211,7 +217,9 @@ function stringView(target, found, changed) {
       "div",
       { class: "row" },
       !readOnly && button("Save value", save, { kind: "main", changes: true }),
-      hasUrl && h("a", { class: "button quiet", href, download: "" }, "Download"),
+      hasUrl
+        ? h("a", { class: "button quiet", href, download: "" }, "Download")
+        : button("Download", () => attempt(async () => download((await read(target, { whole: "true" })).value))),
     ),
   );
 }

@@ -1,14 +1,22 @@
 // Shows and edits a byte string as text, JSON, escaped text or hex. Bytes that the user does not edit stay as they are.
 
-import { escapeBytes, fromHex, toHex, unescapeBytes } from "../bytes.js";
+import { escapeBytes, fromHex, toArray, toHex, unescapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { compact, indent, isJson } from "../json.js";
 import { code } from "./code.js";
-import { choose } from "./controls.js";
+import { button, choose } from "./controls.js";
 
 /** @typedef {import("../bytes.js").Bytes} Bytes */
 
 const HIGHLIGHTED_MAX = 32768; // characters
+const VIEWED_MAX = 100000; // characters; a browser takes many seconds to lay out a megabyte
+
+/** @param {Bytes} bytes */
+export function download(bytes) {
+  const href = URL.createObjectURL(new Blob([toArray(bytes)]));
+  h("a", { href, download: "data.bin" }).click();
+  URL.revokeObjectURL(href);
+}
 
 /** A text area turns CR and CRLF into LF, and hides other control characters. @param {Bytes} bytes */
 const isText = (bytes) => typeof bytes === "string" && !/[^\P{Cc}\n\t]/u.test(bytes);
@@ -34,10 +42,11 @@ function firstNotation(/** @type {any} */ bytes, /** @type {boolean} */ readOnly
 /**
  * read() returns the current bytes. It throws if the text is not valid in its notation.
  * @param {Bytes} bytes
- * @param {{ label: string, readOnly?: boolean, rows?: number, oninput?: () => void }} options rows: the maximum height
+ * @param {{ label: string, readOnly?: boolean, isWhole?: boolean, rows?: number, oninput?: () => void }} options rows: the maximum height.
+ *   isWhole: `bytes` is the complete value, so it can be downloaded.
  * @returns {HTMLElement & { read: () => Bytes }}
  */
-export function bytesEditor(bytes, { label, readOnly, rows = 16, oninput }) {
+export function bytesEditor(bytes, { label, readOnly, isWhole, rows = 16, oninput }) {
   let notation = firstNotation(bytes, readOnly);
   let shown = "";
   /** @type {HTMLTextAreaElement} */
@@ -62,7 +71,8 @@ export function bytesEditor(bytes, { label, readOnly, rows = 16, oninput }) {
     oninput?.();
   }
   function draw() {
-    const text = NOTATIONS[notation].show(bytes);
+    const whole = NOTATIONS[notation].show(bytes);
+    const text = readOnly ? whole.slice(0, VIEWED_MAX) : whole;
     const height = Math.min(rows, Math.max(5, text.split("\n", rows).length));
     const editor =
       notation === "JSON" && text.length <= HIGHLIGHTED_MAX
@@ -78,6 +88,9 @@ export function bytesEditor(bytes, { label, readOnly, rows = 16, oninput }) {
     area = editor.area || editor;
     shown = area.value;
     fill(place, editor, notation === "Escaped" && h("p", { class: "doc" }, "\\xNN is a byte in hexadecimal."));
+    if (text === whole) return;
+    const save = isWhole && button("Download all", () => download(bytes), { kind: "small" });
+    place.append(h("p", { class: "doc" }, "Only the beginning is shown. ", save));
   }
   function pick(/** @type {string} */ next) {
     try {

@@ -1,6 +1,6 @@
 // Text of programs: an editor that is a text area over the same text in colour, and differences between two texts.
 
-import { escapeBytes } from "../bytes.js";
+import { escapeBytes, fromArray, toArray } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { isJson, members } from "../json.js";
 import { some } from "../numbers.js";
@@ -168,6 +168,12 @@ export function diffView(before, after) {
  * @returns {Map<string, string>}
  */
 export function fieldsOf(json) {
+  if (typeof json !== "string" && isJson(atob(json.base64))) {
+    // A string in the record is not UTF-8. Split the record with one character for each byte.
+    const restore = (/** @type {string} */ text) =>
+      text.replace(/[\x80-\xff]+/g, (run) => escapeBytes(fromArray(toArray({ base64: btoa(run) }))));
+    return new Map(Array.from(fieldsOf(atob(json.base64)), ([name, item]) => [restore(name), restore(item)]));
+  }
   // A long record is truncated, and is shown as it is.
   if (typeof json !== "string" || !isJson(json)) return new Map([["value", JSON.stringify(escapeBytes(json))]]);
   return new Map(members(json) || [["value", json]]);

@@ -216,7 +216,7 @@ export function field(label, control, { doc, check, note } = {}) {
   const id = (control.id ||= `f${++ids}`);
   const isTick = control.type === "checkbox";
   const error = h("p", { class: "wrong", id: `${id}e` });
-  const hint = doc && h("p", { class: "doc", id: `${id}d` }, doc);
+  const hint = doc && h("p", { class: "doc", id: `${id}d` }, typeof doc === "string" ? withCode(doc) : doc);
   control.setAttribute("aria-describedby", hint ? `${id}e ${id}d` : `${id}e`);
   const look = () => {
     const message = check?.(isTick ? control.checked : control.value);

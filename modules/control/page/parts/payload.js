@@ -22,4 +22,5 @@ export function payloadPreview(carrier) {
 }
 
 /** @param {Carrier} carrier */
-export const payloadView = (carrier) => bytesEditor(bytesOf(carrier), { label: "Data", readOnly: true, rows: 20 });
+export const payloadView = (carrier) =>
+  bytesEditor(bytesOf(carrier), { label: "Data", readOnly: true, isWhole: true, rows: 20 });

@@ -88,7 +88,12 @@ export function consumerGroups(context, stream) {
       cell: (row) => h("a", { href: address("streams", row.stream, { view: "groups" }) }, row.stream),
     },
     { ...number("partition", "Partition", 84), wide: false, thin: 60 },
-    { ...number("lag", "Lag", 96), wide: false, thin: 64 },
+    {
+      ...number("lag", "Lag", 96),
+      wide: false,
+      thin: 64,
+      cell: (row) => (row.is_upper_bound ? "≤ " : "") + count(row.lag),
+    },
     number("total_lag", "Group’s lag", 104),
     { id: "next", title: "Continues at", num: true, width: 104, wide: true, cell: (row) => String(row.floor + 1) },
     { id: "last", title: "Last offset", num: true, width: 104, wide: true, cell: (row) => String(row.last) },

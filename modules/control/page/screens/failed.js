@@ -5,8 +5,9 @@ import { escapeBytes, toArray } from "../bytes.js";
 import { h, fill, keepPlace } from "../dom.js";
 import { compact, isJson, stringify } from "../json.js";
 import { clock, count, day, placed, some } from "../numbers.js";
+import { conflictGuard } from "../keys/forms.js";
 import { bytesEditor } from "../parts/bytes.js";
-import { button, empty, facts, headOf, link, unavailable } from "../parts/controls.js";
+import { button, empty, facts, headOf, link, unavailable, withCode } from "../parts/controls.js";
 import { changes, fieldsOf, record } from "../parts/code.js";
 import { ask, attempt } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
@@ -14,7 +15,7 @@ import { address } from "../routes.js";
 import { may } from "../session.js";
 
 /** @typedef {{ workflow: string, step: string, reason: string, general: string, count: number, last_ms: number, daemon?: string, is_kept?: boolean }} Reason */
-/** @typedef {{ key: string, workflow: string, step: string, reason: string, record: import("../bytes.js").Bytes, size?: number, time_ms: number, source?: string, part?: string, number?: number, attempts?: number }} Failed */
+/** @typedef {{ key: string, workflow: string, step: string, reason: string, record: import("../bytes.js").Bytes, tag?: string, size?: number, time_ms: number, source?: string, part?: string, number?: number, attempts?: number }} Failed */
 
 const idOf = (/** @type {Reason} */ { workflow, step, general, daemon }) =>
   [workflow, step, general, daemon].filter(Boolean).join(" ");
@@ -74,7 +75,7 @@ export default function failed({ query, keep, watch }) {
           "button",
           { type: "button", "aria-pressed": String(each === reason), onclick: () => choose(each) },
           h("b", null, count(each.count)),
-          h("span", null, each.reason),
+          h("span", null, withCode(each.reason)),
           h("small", null, each.is_kept ? each.workflow : `${placed(each.workflow)}, step ${each.step}`),
         ),
       );
@@ -88,7 +89,7 @@ export default function failed({ query, keep, watch }) {
     drawReasons();
     fill(
       about,
-      h("p", null, next.reason),
+      h("p", null, withCode(next.reason)),
       h(
         "div",
         { class: "row" },
@@ -187,7 +188,7 @@ export default function failed({ query, keep, watch }) {
       const sight = steps[at] || steps.at(-1);
       if (!sight) return;
       const title = h("h3", null, `Output of ${sight.step}`);
-      if (sight.failed) fill(outcome, title, h("p", { class: "bad" }, sight.failed));
+      if (sight.failed) fill(outcome, title, h("p", { class: "bad" }, withCode(sight.failed)));
       else if (!sight.json) fill(outcome, title, h("p", null, "This step drops the record."));
       else fill(outcome, title, record(changes(fieldsOf(steps[Math.max(0, at - 1)].json), fieldsOf(sight.json))));
     }
@@ -214,10 +215,16 @@ export default function failed({ query, keep, watch }) {
       oninput: look,
       readOnly: !mayChange || isTruncated,
     });
+    const guard = conflictGuard("Overwrite the other change");
     const send = () =>
       attempt(async () => {
         const edit = edited();
-        if (edit !== undefined) await call("PUT", where, { record: edit, ...keeper });
+        if (edit !== undefined) {
+          const save = (/** @type {object} */ condition) =>
+            call("PUT", where, { record: edit, ...condition, ...keeper });
+          row.tag = (await guard.run({ "if-tag": row.tag }, save)).tag;
+          row.record = edit;
+        }
         await post("/failed/retry", { key: row.key, ...keeper });
       }, "Retrying the record. It is removed from this list when it has been delivered.");
     const drop = () =>
@@ -238,7 +245,7 @@ export default function failed({ query, keep, watch }) {
     fill(
       detail,
       h("h2", null, `Record ${row.number ?? ""} of ${row.source || row.workflow}`),
-      h("p", { class: "bad why" }, row.reason),
+      h("p", { class: "bad why" }, withCode(row.reason)),
       facts({
         Step: `${row.step} of ${placed(row.workflow)}`,
         Failed: `${day(row.time_ms)} ${clock(row.time_ms)}${row.attempts ? `, after ${some(row.attempts, "attempt")}` : ""}`,
@@ -249,6 +256,7 @@ export default function failed({ query, keep, watch }) {
       wrong,
       difference,
       outcome,
+      guard,
       mayChange &&
         h(
           "div",

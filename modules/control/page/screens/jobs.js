@@ -1,10 +1,10 @@
 // Job queues, and the waiting, running and dead jobs of one queue.
 
-import { call, path, post } from "../api.js";
-import { escapeBytes, percentEncode } from "../bytes.js";
+import { get, path, post } from "../api.js";
+import { escapeBytes, percentEncode, unescapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { bytes, clock, count, day, some } from "../numbers.js";
-import { button, choose, empty, facts, head, state, unavailable } from "../parts/controls.js";
+import { button, choose, empty, facts, head, search, state, unavailable } from "../parts/controls.js";
 import { ask, attempt, command, dialog, shellWords, toast } from "../parts/dialog.js";
 import { list } from "../parts/list.js";
 import { payloadPreview, payloadView } from "../parts/payload.js";
@@ -21,7 +21,11 @@ const isDelayed = (/** @type {any} */ job) => job.state === "waiting" && job.due
 const isOmitted = (/** @type {any} */ job) => job.data == null && job.size > 0;
 
 /** @param {any} job */
-function showJob(job) {
+async function showJob(job) {
+  if (isOmitted(job)) {
+    const page = await attempt(() => get(`${path`/jobs/${job.queue}`}?id=${percentEncode(job.id)}&limit=1`));
+    job = page?.items.find((/** @type {any} */ one) => escapeBytes(one.id) === escapeBytes(job.id)) ?? job;
+  }
   dialog(
     `Job ${escapeBytes(job.id)}`,
     [
@@ -35,7 +39,7 @@ function showJob(job) {
         "Last error or note": job.note ? escapeBytes(job.note) : null,
         Size: bytes(job.size),
       }),
-      isOmitted(job) ? h("p", { class: "soft" }, "Data larger than 4 KiB is not listed.") : payloadView(job),
+      isOmitted(job) ? h("p", { class: "soft" }, "The job’s data could not be loaded.") : payloadView(job),
     ],
     { kind: "wide" },
   );
@@ -56,7 +60,7 @@ function cancel(job) {
       yes: "Cancel job",
       isDanger: true,
       async act() {
-        await call("DELETE", `${path`/jobs/${job.queue}`}/${percentEncode(job.id)}`);
+        await post(`${path`/jobs/${job.queue}`}/cancel`, { id: job.id });
         toast(`Cancelled job ${id}.`);
       },
     },
@@ -131,15 +135,28 @@ function oneQueue(context) {
     Object.entries(STATES).map(([id, title]) => /** @type {[string, string, number]} */ ([id, title, counts[id]]));
   const views = choose("State", tabs(), shown, (view) => (location.hash = address("jobs", queue, { view })));
   const all = button("Retry all…", () => retryAll(queue), { changes: true, hidden: true });
-  const partial = h("p", { class: "lead", hidden: true }, `Only ${count(LISTED_MAX)} jobs are listed and searched.`);
+  const id = query.get("id") || "";
+  const partial = h(
+    "form",
+    {
+      class: "tools",
+      hidden: !id,
+      onsubmit(/** @type {any} */ event) {
+        event.preventDefault();
+        location.hash = address("jobs", queue, { view: shown, id: event.target.elements[0].value });
+      },
+    },
+    search("Start of a job ID", id, () => {}),
+    h("p", null, `An arbitrary ${count(LISTED_MAX)} jobs are listed at most. Find others by ID, and press Enter.`),
+  );
   watch("/jobs", (queues, status) => {
     if (status !== 200) return; // The counts need a permission for all queues, which the list of jobs does not.
     const counts = queues.find((/** @type {any} */ one) => one.queue === queue) || { waiting: 0, running: 0, dead: 0 };
     views.offer(tabs(counts));
-    partial.hidden = counts[shown] <= LISTED_MAX;
+    partial.hidden = !id && counts[shown] <= LISTED_MAX;
   });
   const rows = list({
-    path: `${path`/jobs/${queue}`}?state=${shown}`,
+    path: `${path`/jobs/${queue}`}?state=${shown}${id && `&id=${percentEncode(unescapeBytes(id))}`}`,
     thing: "job",
     hint: "ID, error or data",
     options: {
@@ -150,7 +167,7 @@ function oneQueue(context) {
       open: showJob,
       columns: jobColumns(shown),
     },
-    nothing: h("p", { class: "soft" }, `This queue has no ${shown} jobs.`),
+    nothing: h("p", { class: "soft" }, `This queue has no ${shown} jobs${id && ` whose ID starts with ${id}`}.`),
     context,
     drawn: (jobs) => (all.hidden = shown !== "dead" || !jobs.length || !may("jobs retry")),
   });

@@ -4,7 +4,7 @@ import { all, get, path, post } from "../api.js";
 import { h, fill, say } from "../dom.js";
 import { loadDraft, saveDraft } from "../drafts.js";
 import { bytes, clock, count, day, some } from "../numbers.js";
-import { button, field, headOf, unavailable } from "../parts/controls.js";
+import { button, field, headOf, unavailable, withCode } from "../parts/controls.js";
 import { code, diffView } from "../parts/code.js";
 import { ask, attempt, toast } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
@@ -214,7 +214,7 @@ function one(kind, policy, history, alternatives, leaving) {
       "label",
       { class: "switch" },
       h("input", { type: "radio", name: "policy", value: other.name, onchange: () => pick(other.name) }),
-      h("span", null, h("b", null, other.name), tags && ` (${tags})`, h("small", null, other.doc)),
+      h("span", null, h("b", null, other.name), tags && ` (${tags})`, h("small", null, withCode(other.doc))),
     );
   };
   const choices = h(

@@ -4,7 +4,7 @@ import { post, path } from "../api.js";
 import { h } from "../dom.js";
 import { STATES, flowsWith } from "../flows.js";
 import { count } from "../numbers.js";
-import { empty, head, link, state } from "../parts/controls.js";
+import { empty, head, link, state, withCode } from "../parts/controls.js";
 import { list } from "../parts/list.js";
 import { address } from "../routes.js";
 import { may } from "../session.js";
@@ -32,7 +32,7 @@ const COLUMNS = [
     title: "Reason",
     grow: true,
     wide: true,
-    cell: (flow) => h("span", { class: "soft", title: flow.message }, flow.message),
+    cell: (flow) => h("span", { class: "soft", title: flow.message }, withCode(flow.message)),
   },
   { id: "places", title: "Runs on", width: 176, wide: true, cell: places },
   {

@@ -52,9 +52,9 @@ local function describe_entry(name, bytes, count)
   return { name = entry.id, fields = fields, size = #bytes, is_partial = is_partial or nil }
 end
 
-local function describe_element(kind, name, item, count)
+local function describe_element(kind, name, item, count, is_whole)
   if kind == "stream" then return describe_entry(name, item, count) end
-  local size_max <const> = SHOWN_BYTES_MAX // count
+  local size_max <const> = is_whole and math.maxinteger or SHOWN_BYTES_MAX // count
   if kind == "list" then return content.describe(name, size_max) end
   if kind == "set" then
     return { value = content.truncate(name, size_max), size = #name, is_partial = #name > size_max or nil }
@@ -77,7 +77,7 @@ local function describe_collection(node, septum, key, flags)
   end
   if not count or not ttls then return nil, message, code end
   for i, name in ipairs(elements) do
-    local row <const> = describe_element(kind, name, values[i], #elements)
+    local row <const> = describe_element(kind, name, values[i], #elements, flags.whole and #elements == 1)
     if row then
       row.index, row.tag = elements.place + i - 1, M.tag(name, values[i])
       row.expires_ms = (ttls[i] or -1) >= 0 and ttls[i] or nil
@@ -100,7 +100,7 @@ function M.describe(node, septum, key, flags)
   if not bytes and expires_ms == "EINVAL" and key ~= "" then return describe_collection(node, septum, key, flags) end
   if not bytes and version then return nil, version --[[@as string]], expires_ms --[[@as string]] end
   if not bytes then return false end
-  local result <const> = content.describe(bytes, SHOWN_BYTES_MAX) --[[@as table]]
+  local result <const> = content.describe(bytes, flags.whole and math.maxinteger or SHOWN_BYTES_MAX) --[[@as table]]
   result.type, result.version, result.expires_ms = "string", version, expires_ms
   return result
 end

@@ -31,12 +31,13 @@ local IF_VERSION <const> = {
 return {
   {
     name = "value show", summary = "Prints a key's type, version and TTL, and a page of its contents, as JSON.",
-    doc = "Long values are truncated, and marked with `is_partial`. To print a whole value, use `pulse get`.",
+    doc = "Long values are truncated, and marked with `is_partial`. To print a whole value, use --whole.",
     args = { { "septum" }, { "key" } },
     flags = {
       json = JSON, element = ELEMENT, index = INDEX,
       from = { "N", "Position of the first element to print. (default: 0)", integer = true },
       limit = { "N", "Maximum number of elements to print, up to 1000. (default: 50)", integer = true },
+      whole = { false, "Do not truncate a string, or a single element of a hash, list or set." },
     },
     missing = "the key does not exist", run = with_septum(show),
   },

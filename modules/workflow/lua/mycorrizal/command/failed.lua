@@ -1,5 +1,6 @@
 -- The `pulse failed` commands, which manage the records that workflows could not deliver.
 
+local core <const> = require "mycorrizal.core"
 local daemon_registry <const> = require "mycorrizal.fleet.daemon_registry"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
 local task <const> = require "mycorrizal.task"
@@ -22,6 +23,8 @@ local function open_store(context)
   end
   return store
 end
+
+local function tag_of(content) return core.digest(content):sub(1, 32) end
 
 local function empty_if_not_found(message, code)
   if code == "ENOTFOUND" then return { value = {}, rows = {}, columns = { "key" }, text = "" } end
@@ -52,7 +55,7 @@ local function find_failed_records(store, workflow, flags)
   local records = {}
   for key, record in store.failed:scan(workflow and workflow .. "/") do
     if matches_filter_flags(record, flags) then
-      record.key = key
+      record.key, record.tag = key, tag_of(record.record)
       records[#records + 1] = record
     end
     if #records == LISTED_RECORDS_MAX then break end
@@ -145,24 +148,28 @@ local function show_failed(context, args)
   local record, err, err_code = store.failed:get(args.key)
   if record == nil and err_code then return nil, err, err_code end
   if not record then return { missing = "the failed record does not exist" } end
+  record.tag = tag_of(record.record)
   local lines = { record.record }
-  for _, name in ipairs { "reason", "step", "source", "part", "number", "offset", "size", "attempts" } do
+  for _, name in ipairs { "reason", "step", "source", "part", "number", "offset", "size", "attempts", "tag" } do
     if record[name] then lines[#lines + 1] = ("%-9s%s"):format(name, text.printable(tostring(record[name]), true)) end
   end
   return { value = record, text = table.concat(lines, "\n") .. "\n" }
 end
 
-local function edit_failed(context, args)
+local function edit_failed(context, args, flags)
   local store, message, code = open_store(context)
   if not store then return nil, message, code end
+  local is_changed
   local ok, err, err_code = store.failed:update(args.key, function(record)
     if not record then return nil end
-    record.record, record.size = args.record, #args.record
+    is_changed = flags["if-tag"] and flags["if-tag"] ~= tag_of(record.record)
+    if not is_changed then record.record, record.size = args.record, #args.record end
     return record
   end)
   if not ok and err_code then return nil, err, err_code end
   if not ok then return { missing = "the failed record does not exist" } end
-  return { value = { done = true }, text = "" }
+  if is_changed then return nil, "another client has edited the failed record since you read it", "ECONFLICT" end
+  return { value = { done = true, tag = tag_of(args.record) }, text = "" }
 end
 
 local function select_keys(store, args, flags)
@@ -266,7 +273,10 @@ return {
       { "record",
         "New content of the record. Write it in the format that the workflow's source reads, such as JSON or CSV." },
     },
-    flags = { json = JSON, daemon = DAEMON_FLAG },
+    flags = {
+      json = JSON, daemon = DAEMON_FLAG,
+      ["if-tag"] = { "TAG", "Make the change only if the record still has this `tag` from `pulse failed show`." },
+    },
     missing = "the failed record does not exist", run = make_forwardable("failed edit", edit_failed),
   },
   {

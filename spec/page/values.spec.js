@@ -218,7 +218,9 @@ test("a corrected failed record keeps all its other fields", async () => {
   await page.locator(".result .changed").waitFor();
   await page.locator(".result .record").getByText("1234567890123456789").nth(1).waitFor();
   await screenshot(page, "failed-exact");
-  const [{ key }] = (await cluster.ask("GET", "/failed")).items;
+  assert.deepEqual((await cluster.ask("GET", "/failed?workflow=order")).items, []);
+  const [{ key }] = (await cluster.ask("GET", "/failed?workflow=orders")).items;
+  assert.match(key, /^orders@n1\//);
   await cluster.ask("PUT", `/failed/records/${encodeURIComponent(key)}`, { record: '{"amount":"theirs"}' });
   allow(409, "/failed/records/");
   await press("Retry record");

@@ -50,10 +50,21 @@ local function matches_filter_flags(record, flags)
     and (not flags.reason or record.reason == flags.reason or generalize_reason(record.reason) == flags.reason)
 end
 
+-- Iterates over the failed records of one workflow, or of all. The keys of a workflow that runs on every node start
+-- with "NAME@NODE/", and both NAME and NAME@NODE select them.
+local function records_of(store, workflow)
+  local next_record <const>, state <const>, first <const>, closer <const> = store.failed:scan(workflow)
+  return function(_, previous)
+    local key, record = next_record(state, previous)
+    while key and workflow and not key:find("^[/@]", #workflow + 1) do key, record = next_record(state, key) end
+    return key, record
+  end, nil, first, closer
+end
+
 -- Returns up to LIST_MAX failed records of one workflow, or of all workflows, oldest first.
 local function find_failed_records(store, workflow, flags)
   local records = {}
-  for key, record in store.failed:scan(workflow and workflow .. "/") do
+  for key, record in records_of(store, workflow) do
     if matches_filter_flags(record, flags) then
       record.key, record.tag = key, tag_of(record.record)
       records[#records + 1] = record
@@ -79,7 +90,7 @@ end
 
 local function count_reasons(store, workflow_name)
   local rows_by_id, rows = {}, {}
-  for key, record in store.failed:scan(workflow_name and workflow_name .. "/") do
+  for key, record in records_of(store, workflow_name) do
     local workflow, general = key:match "^[^/]*", generalize_reason(record.reason)
     local id = table.concat({ workflow, record.step, general }, "\0")
     local row = rows_by_id[id]
@@ -175,7 +186,7 @@ end
 local function select_keys(store, args, flags)
   if flags.all then
     local keys = {}
-    for key, record in store.failed:scan(args.key and args.key .. "/") do
+    for key, record in records_of(store, args.key) do
       if matches_filter_flags(record, flags) then keys[#keys + 1] = key end
     end
     return keys

@@ -99,7 +99,7 @@ end
 ---@return string
 function M.result(result, as_json, width)
   if result.items then return "" end
-  if as_json then return json.encode(result.value) .. "\n" end
+  if as_json then return json.encode_exact(result.value) .. "\n" end
   if result.bytes then return result.bytes end
   if result.text then return result.text end
   if result.columns then
@@ -108,7 +108,7 @@ function M.result(result, as_json, width)
     return head .. M.columns(result.rows or result.value, result.columns, width, result.headings)
   end
   if result.fields then return M.fields(result.value) end
-  return json.encode(result.value) .. "\n"
+  return json.encode_exact(result.value) .. "\n"
 end
 
 --- The text of one item of a stream of items.
@@ -118,11 +118,11 @@ end
 function M.item(item, as_json)
   local line = item.line -- what people read instead
   item.line = nil
-  if as_json then return json.encode(item) .. "\n" end
+  if as_json then return json.encode_exact(item) .. "\n" end
   if line then return line .. "\n" end
   local content = item.value
   if content == nil then content = item.data end
-  local data = type(content) == "string" and content or content ~= nil and json.encode(content) or ""
+  local data = type(content) == "string" and content or content ~= nil and json.encode_exact(content) or ""
   if item.kind and item.key then return ("%s\t%s\t%s\n"):format(item.kind, item.key, data) end
   return item.key and ("%s\t%s\n"):format(item.key, data) or data .. "\n"
 end

@@ -25,9 +25,9 @@ local function write_string(value)
   return '"' .. value:gsub('[%c"\\\127]', escape):gsub("\xc2([\x80-\x9f])", escape) .. '"'
 end
 
-local function write_number(value)
-  if value ~= value then return '"nan"' end
-  if math.abs(value) == math.huge then return value > 0 and '"inf"' or '"-inf"' end
+local function write_number(value, is_exact)
+  if value ~= value then return is_exact and '"nan"' or "null" end
+  if math.abs(value) == math.huge then return not is_exact and "null" or value > 0 and '"inf"' or '"-inf"' end
   return number.to_shortest_string(value)
 end
 
@@ -46,19 +46,19 @@ end
 
 local write
 
-local function write_array(value, depth)
+local function write_array(value, depth, is_exact)
   local out = {}
-  for i = 1, #value do out[i] = write(value[i], depth + 1) end
+  for i = 1, #value do out[i] = write(value[i], depth + 1, is_exact) end
   return "[" .. table.concat(out, ",") .. "]"
 end
 
 -- A table that reads like bytes does is written within another one.
-local function write_base64(value, depth)
-  return '{"base64":{"base64":' .. write(value.base64, depth + 1) .. "}}"
+local function write_base64(value, depth, is_exact)
+  return '{"base64":{"base64":' .. write(value.base64, depth + 1, is_exact) .. "}}"
 end
 
 -- A key that is not a UTF-8 string gets brackets if its name is taken: { [1] = …, ["1"] = … } has "[1]" and "1".
-local function write_object(value, depth)
+local function write_object(value, depth, is_exact)
   local names, by_name, converted, out = {}, {}, {}, {}
   for key, item in pairs(value) do
     if type(key) == "string" and utf8.len(key) then
@@ -73,29 +73,37 @@ local function write_object(value, depth)
     while by_name[name] ~= nil do name = "[" .. name .. "]" end
     names[#names + 1], by_name[name] = name, member.item
   end
-  if #names == 1 and by_name.base64 then return write_base64(value, depth) end
+  if #names == 1 and by_name.base64 then return write_base64(value, depth, is_exact) end
   table.sort(names)
-  for i, name in ipairs(names) do out[i] = write_string(name) .. ":" .. write(by_name[name], depth + 1) end
+  for i, name in ipairs(names) do
+    out[i] = write_string(name) .. ":" .. write(by_name[name], depth + 1, is_exact)
+  end
   return "{" .. table.concat(out, ",") .. "}"
 end
 
-function write(value, depth)
+function write(value, depth, is_exact)
   local kind = type(value)
   if kind == "string" then return write_string(value) end
-  if kind == "number" then return write_number(value) end
+  if kind == "number" then return write_number(value, is_exact) end
   if kind ~= "table" then return kind == "boolean" and tostring(value) or "null" end
   if depth > DEPTH_MAX then error("a table is nested too deeply, or contains itself", 0) end
-  return M.is_array(value) and write_array(value, depth) or write_object(value, depth)
+  return M.is_array(value) and write_array(value, depth, is_exact) or write_object(value, depth, is_exact)
 end
 
 --- Encodes a value as one line of JSON. Raises an error if a table contains itself. Functions and other values that
 --- JSON cannot represent become null. If a table has both the number 1 and the string "1" as keys, the numeric key is
---- written as "[1]" to keep the two apart. Numbers that are not finite become the strings "inf", "-inf" and "nan". In a
---- key that is not UTF-8, backslashes and bytes above 127 become `\xNN`.
+--- written as "[1]" to keep the two apart. In a key that is not UTF-8, backslashes and bytes above 127 become `\xNN`.
 ---@param value any The value to encode.
 ---@return string
 function M.encode(value)
-  return write(value, 0)
+  return write(value, 0, false)
+end
+
+--- Like encode(), but writes numbers that are not finite as the strings "inf", "-inf" and "nan" instead of null.
+---@param value any The value to encode.
+---@return string
+function M.encode_exact(value)
+  return write(value, 0, true)
 end
 
 -- ── Reading ──

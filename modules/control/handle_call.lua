@@ -215,7 +215,7 @@ local function build_response(node, call, request, result)
   end
   local has_daemon_metrics = call.daemons_field and not request.query.fields
   if request.is_watch and has_daemon_metrics then mark_daemons_watched(node, call, value.items or { value }) end
-  local body = json.encode(response_schemas.fix_empty_objects(call, value)) .. "\n"
+  local body = json.encode_exact(response_schemas.fix_empty_objects(call, value)) .. "\n"
   local headers = { ["Content-Type"] = "application/json", ["Cache-Control"] = "no-store" }
   local resource_version = version_of(value)
   if request.method ~= "GET" then

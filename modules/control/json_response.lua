@@ -7,5 +7,5 @@ local json <const> = require "mycorrizal.json"
 ---@return myco.http.answer
 return function(value, etag)
   local headers <const> = { ["Content-Type"] = "application/json", ["Cache-Control"] = "no-store", ETag = etag }
-  return { headers = headers, body = json.encode(value) .. "\n" }
+  return { headers = headers, body = json.encode_exact(value) .. "\n" }
 end

@@ -44,7 +44,7 @@ local function value_response(bytes, key_version, expires_ms)
       ["Cache-Control"] = "no-cache", ETag = version_etag(key_version),
       TTL = expires_ms and math.ceil(expires_ms / 1000) or nil,
     },
-    body = is_text and decoded_value or json.encode(decoded_value) .. "\n",
+    body = is_text and decoded_value or json.encode_exact(decoded_value) .. "\n",
   }
 end
 

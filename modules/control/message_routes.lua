@@ -45,7 +45,7 @@ local function send_request(node, request, wait_text)
   local data <const>, headers = replies[1].data, response_headers(replies[1].headers)
   local is_text <const> = type(data) == "string"
   headers["Content-Type"] = is_text and "application/octet-stream" or "application/json"
-  return { headers = headers, body = is_text and data or json.encode(data) .. "\n" }
+  return { headers = headers, body = is_text and data or json.encode_exact(data) .. "\n" }
 end
 
 local function publish_message(node, request)

@@ -64,7 +64,7 @@ function Feed:queue_event(kind, value, id)
   if self.is_finished then return nil end
   if type(id) == "function" then id = id() end
   local event_text <const> = ("%s%sdata: %s\n\n"):format(
-    id and ("id: %s\n"):format(id) or "", kind and ("event: %s\n"):format(kind) or "", json.encode(value))
+    id and ("id: %s\n"):format(id) or "", kind and ("event: %s\n"):format(kind) or "", json.encode_exact(value))
   self.queue[#self.queue + 1], self.size = event_text, self.size + #event_text
   if self.wake then self.wake() end
   return true

@@ -40,7 +40,7 @@ local function get_one(septum, key, flags, fence)
   if not bytes then return { missing = ("%s has no key '%s'"):format(septum.name, key) } end
   local item = value.decode(bytes)
   if not flags.version then return shown(item, flags) end
-  local written = type(item) == "string" and item or json.encode(item) .. "\n"
+  local written = type(item) == "string" and item or json.encode_exact(item) .. "\n"
   return shown(
     { value = item, version = version, expires_ms = expires }, flags, ("%d\t%s"):format(version, written))
 end
@@ -53,7 +53,7 @@ local function get_many(context, septum, keys, flags, fence)
   for _, key in ipairs(keys) do
     local item, version = values[key], versions[key]
     if version then
-      local written = type(item) == "string" and item or json.encode(item)
+      local written = type(item) == "string" and item or json.encode_exact(item)
       local line = flags.version and ("%s\t%d\t%s"):format(key, version, written) or nil
       local sent = line and shown(item, flags, line) or { value = item }
       context.emit({ key = key, value = sent.value, version = version, line = sent.bytes })

@@ -30,7 +30,7 @@ local function subject_matches(pattern, subject)
 end
 
 local function contains_text(msg, data, wanted)
-  local parts <const> = { type(data) == "string" and data or json.encode(data), msg.subject }
+  local parts <const> = { type(data) == "string" and data or json.encode_exact(data), msg.subject }
   parts[#parts + 1] = msg.key
   parts[#parts + 1] = msg.id
   for name, header in pairs(msg.headers or {}) do parts[#parts + 1] = name .. ": " .. header end

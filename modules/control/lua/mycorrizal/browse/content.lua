@@ -40,7 +40,7 @@ function M.describe(bytes, size_max)
   local item = bytes
   if #bytes <= LUA_VALUE_BYTES_MAX then item = value.decode(bytes) end
   local is_lua <const> = type(item) ~= "string"
-  local text <const> = is_lua and json.encode(item) or item
+  local text <const> = is_lua and json.encode_exact(item) or item
   local is_partial <const> = #text > size_max or is_lua and not is_identical(item, json.restore((json.decode(text))))
   return { value = M.truncate(text, size_max), size = #bytes, is_lua = is_lua or nil, is_partial = is_partial or nil }
 end

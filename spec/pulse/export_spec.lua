@@ -119,6 +119,39 @@ describe("pulse export", function()
     assert.matches("faster than the export reads", finish(process, 2).err)
   end)
 
+  it("writes large collections in parts, from the snapshot and with little memory", function()
+    local server <close> = start "build/valkey/bin/valkey-server"
+    for database = 1, 0, -1 do
+      ours("SELECT", database)
+      ours("EVAL", [[for i = 1, 300 do
+        local value = i .. string.rep("x", 9000)
+        redis.call("HSET", "hash", i, value) redis.call("SADD", "set", value) redis.call("ZADD", "zset", i, value)
+        redis.call("XADD", "stream", i, "f", i % 3 == 0 and value or i)
+        redis.call("XADD", "stream", i .. "-1", i, value)
+      end
+      redis.call("HPEXPIREAT", "hash", ARGV[1], "FIELDS", 2, 12, 127) redis.call("PEXPIREAT", "set", ARGV[1])
+      redis.call("XGROUP", "CREATE", "stream", "g", 0)]], 0, rdb.LATER_MS)
+      ours("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", "stream", ">")
+    end
+    export(0, server.folder .. "/dump.rdb")
+    local judge <close> = load(server)
+    for database = 1, 0, -1 do
+      for _, client in ipairs { ours, judge } do client("SELECT", database) end
+      rdb.assert_same(judge, ours)
+    end
+    ours "FLUSHALL"
+    for _ = 1, 64 do ours("RPUSH", "list", ("x"):rep(1 << 20)) end
+    local function used_bytes() return tonumber(ours("INFO", "memory"):match "used_memory:(%d+)") end
+    local before <const> = used_bytes()
+    local process <const> = start_and_suspend(cluster.nodes.n1, server)
+    assert(used_bytes() < before + (32 << 20))
+    ours("LPOP", "list", 3)
+    process:kill "sigcont"
+    finish(process, 0)
+    local later <close> = load(server)
+    assert.equal(64, later("LLEN", "list"))
+  end)
+
   it("starts again after a failover", function()
     local three <const> = rdb.start_nodes { "a", "b", "c" }
     local _ <close> = setmetatable({}, { __close = function() three:close() end })

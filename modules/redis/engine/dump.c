@@ -1,12 +1,14 @@
 /* Serializes a key in Redis' format, for DUMP and for `pulse export`. */
 #include "redis/engine/dump.h"
 
+#include "platform/bytes.h"
 #include "redis/engine/hash_expiry.h"
 #include "redis/engine/stream_storage.h"
 #include "redis/engine/string_value.h"
 #include "redis/formats/rdb.h"
 
 #define YIELD_STEP_BYTES          (64u * 1024) /* bytes between two chances to yield */
+#define EXPORT_PART_BYTES         (1024u * 1024)
 #define ELEMENT_COST              10
 #define REDIS_FIELD_EXPIRY_MS_MAX ((UINT64_C(1) << 48) - 1)
 
@@ -18,6 +20,7 @@ struct dump_state {
     enum rdb_type_or_opcode code;
     struct myco_buf out;
     uint64_t index, end;  /* the range of elements that remain to be written */
+    size_t part_size;     /* No further elements are written after this many bytes. */
     size_t step_end_size; /* the size of `out` at which the current piece of work stops */
     struct stream stream;
     struct rdb_entry_writer entry_writer;
@@ -85,12 +88,19 @@ static bool write_element(const struct myco__element *element, void *data)
     return ++dump->index < dump->end && out->size < dump->step_end_size && !out->failed;
 }
 
-/* Writes elements in steps. Never yields within a step, as that would invalidate stream entries. */
+static bool has_more_elements(const struct dump_state *dump)
+{
+    return dump->index < dump->end && !dump->out.failed && !dump->run->status;
+}
+
+/* Writes one part's elements in steps. Never yields within a step, as that would invalidate stream
+ * entries. */
 static void write_elements(struct dump_state *dump, uint64_t count)
 {
+    size_t part_start = dump->out.size;
     dump->end = count;
-    redis_check_work_budget_for(dump->run, count * ELEMENT_COST);
-    while (dump->index < count && !dump->out.failed && !dump->run->status) {
+    redis_check_work_budget_for(dump->run, (count - dump->index) * ELEMENT_COST);
+    while (has_more_elements(dump) && dump->out.size - part_start < dump->part_size) {
         uint64_t first = dump->index;
         size_t start = dump->out.size;
         dump->step_end_size = start + YIELD_STEP_BYTES;
@@ -129,7 +139,6 @@ static void write_consumer(struct dump_state *dump, uint64_t index)
 {
     struct stream *stream = &dump->stream;
     struct stream_consumer consumer = stream_consumer_at(stream, index);
-    if (can_write(dump, RDB_STREAM_ACTIVITY)) dump->code = RDB_STREAM_ACTIVITY;
     rdb_write_string(&dump->out, consumer.name);
     myco_buf_u64(&dump->out, (uint64_t)consumer.seen_ms);
     if (dump->code == RDB_STREAM_ACTIVITY) myco_buf_u64(&dump->out, (uint64_t)consumer.active_ms);
@@ -147,13 +156,50 @@ static void write_group(struct dump_state *dump, uint64_t index)
     write_counted(dump, stream_consumers_span(stream, group.name), write_consumer);
 }
 
+static bool has_consumers(struct stream *stream)
+{
+    struct stream_span groups = stream_groups_span(stream);
+    for (; groups.from < groups.end && stream_charge(stream, 3); groups.from++) {
+        struct stream_span consumers =
+            stream_consumers_span(stream, stream_group_at(stream, groups.from).name);
+        if (consumers.from < consumers.end) return true;
+    }
+    return false;
+}
+
+/* Writes one part's entries, and returns the number of nodes that they make up. */
+static uint32_t write_nodes(struct dump_state *dump)
+{
+    rdb_entries_begin(&dump->entry_writer, &dump->out, dump->target);
+    write_elements(dump, dump->stream.length);
+    myco_buf_free(&dump->fields);
+    return rdb_entries_end(&dump->entry_writer);
+}
+
+/* The number of all nodes comes first, so this also encodes the later parts, and discards them. */
+static void write_first_nodes(struct dump_state *dump)
+{
+    size_t count_offset = dump->out.size + 1;
+    rdb_write_length(&dump->out, UINT32_MAX); /* a tag, and four bytes for the number */
+    uint32_t count = write_nodes(dump);
+    uint64_t next_index = dump->index;
+    for (size_t size = dump->out.size; has_more_elements(dump); dump->out.size = size)
+        count += write_nodes(dump);
+    dump->index = next_index;
+    uint32_t count_be = myco_be32(count);
+    if (!dump->out.failed) memcpy(dump->out.data + count_offset, &count_be, sizeof count_be);
+}
+
 static void write_stream(struct dump_state *dump)
 {
     struct stream *stream = &dump->stream;
-    rdb_entries_begin(&dump->entry_writer, &dump->out, dump->target);
-    write_elements(dump, stream->length);
-    rdb_entries_end(&dump->entry_writer);
-    myco_buf_free(&dump->fields);
+    if (can_write(dump, RDB_STREAM_ACTIVITY) && has_consumers(stream))
+        dump->code = RDB_STREAM_ACTIVITY;
+    if (dump->index)
+        write_nodes(dump);
+    else
+        write_first_nodes(dump);
+    if (dump->index < dump->end) return;
     rdb_write_length(&dump->out, stream->length);
     rdb_write_id(&dump->out, to_rdb_id(stream->last_id));
     if (dump->code != RDB_STREAM) {
@@ -167,7 +213,8 @@ static void write_stream(struct dump_state *dump)
 /* Returns false if the key is missing (after a null reply), or if execution must stop. */
 static bool look_up_key_to_dump(struct redis_call *call, struct dump_state *dump)
 {
-    *dump = (struct dump_state){.run = call->run, .target = RDB_TARGET_NEWEST};
+    *dump =
+        (struct dump_state){.run = call->run, .target = RDB_TARGET_NEWEST, .part_size = SIZE_MAX};
     if (redis_lookup(call->run, call->arguments[1], &dump->entry))
         return redis_string_flatten(call->run, &dump->entry) &&
                redis_hide_expired_fields(call->run, &dump->entry.container);
@@ -175,7 +222,8 @@ static bool look_up_key_to_dump(struct redis_call *call, struct dump_state *dump
     return false;
 }
 
-/* Writes an RDB type byte and the value. The byte is set last, as encoding may change the type. */
+/* Writes an RDB type byte and the value, or the value's next part. The byte is set last, as
+ * encoding may change the type. */
 static void write_typed_value(
     struct redis_call *call, struct dump_state *dump, const struct myco_slice *key)
 {
@@ -186,14 +234,17 @@ static void write_typed_value(
         [MYCO_TYPE_STREAM] = RDB_STREAM_COUNTERS};
     const struct myco_container *container = dump->entry.container;
     size_t code_offset = dump->out.size;
+    bool is_first_part = dump->index == 0;
     dump->code = container ? codes[container->type] : RDB_STRING;
     if (!can_write(dump, dump->code)) dump->code = RDB_STREAM;
     if (myco_hash_has_expiry(container))
         dump->code = can_write(dump, RDB_HASH_TTL_VALKEY) ? RDB_HASH_TTL_VALKEY : RDB_HASH_TTL;
     if (!can_write(dump, dump->code)) dump->problem = "FIELDTTL";
-    myco_buf_u8(&dump->out, 0);
-    if (key) rdb_write_string(&dump->out, *key);
-    if (dump->code == RDB_HASH_TTL) myco_buf_u64(&dump->out, myco_hash_next_expiry(container));
+    if (is_first_part) {
+        myco_buf_u8(&dump->out, 0);
+        if (key) rdb_write_string(&dump->out, *key);
+        if (dump->code == RDB_HASH_TTL) myco_buf_u64(&dump->out, myco_hash_next_expiry(container));
+    }
     if (!container) {
         rdb_write_string(&dump->out, dump->entry.value);
     } else if (container->type == MYCO_TYPE_STREAM) {
@@ -201,10 +252,10 @@ static void write_typed_value(
         write_stream(dump);
         stream_close(&dump->stream);
     } else {
-        rdb_write_length(&dump->out, container->element_count);
+        if (is_first_part) rdb_write_length(&dump->out, container->element_count);
         write_elements(dump, container->element_count);
     }
-    if (!dump->out.failed) dump->out.data[code_offset] = (uint8_t)dump->code;
+    if (is_first_part && !dump->out.failed) dump->out.data[code_offset] = (uint8_t)dump->code;
 }
 
 static void reply_and_close(struct redis_call *call, struct dump_state *dump)
@@ -227,20 +278,22 @@ void redis_do_dump(struct redis_call *call)
 
 static void write_record(struct redis_call *call, struct dump_state *dump, struct myco_slice key)
 {
-    if (dump->entry.expires_ms) {
+    if (dump->entry.expires_ms && dump->index == 0) {
         myco_buf_u8(&dump->out, RDB_OP_EXPIRY_MS);
         myco_buf_u64(&dump->out, dump->entry.expires_ms);
     }
     write_typed_value(call, dump, &key);
 }
 
-unsigned redis_dump_item(
-    struct redis_call *call, const struct myco_table_item *item, struct rdb_target target)
+unsigned redis_dump_item(struct redis_call *call, const struct myco_table_item *item,
+    struct rdb_target target, uint64_t *position)
 {
     struct redis_run *run = call->run;
     struct myco_buf plain = {0};
     struct dump_state dump = {.run = run,
         .target = target,
+        .index = *position,
+        .part_size = EXPORT_PART_BYTES,
         .entry = {item->value, item->container, .expires_ms = item->expires_ms}};
     if (!item->container && run->septum->options.is_compressed)
         run->status =
@@ -252,6 +305,7 @@ unsigned redis_dump_item(
     }
     myco_buf_free(&plain);
     myco_buf_free(&dump.out);
+    if (!run->status) *position = dump.index < dump.end ? dump.index : 0;
     if (!dump.problem || run->status) return rdb_min_version(dump.code);
     myco_buf_clear(call->out);
     myco_buf_printf(call->out, "-%s ", dump.problem);

@@ -2,14 +2,16 @@
  *
  *     snapshot ID pause                        makes writes wait
  *     snapshot ID start                        takes the snapshot, and lets writes continue
- *     snapshot ID read COUNT VERSION PADDED    returns the keys that follow the first COUNT
+ *     snapshot ID read COUNT VERSION PADDED    returns what follows the first COUNT parts
  *     snapshot ID end
  *
  * The caller chooses the ID. It pauses all databases before it starts the first snapshot, so that
  * no snapshot has a write that followed one that another snapshot lacks. VERSION and PADDED are a
  * struct rdb_target. The error LOST means that the caller must begin again.
  *
- * The reply to `read` is not RESP:  '+' │ u8 is last │ u8 RDB version │ u32 keys │ RDB records */
+ * A part is a key, or a piece of a large collection. The reply to `read` is not RESP:
+ *
+ *     '+' │ u8 enum page_ending │ u8 RDB version │ u32 completed keys │ RDB records */
 #include "redis/engine/snapshot.h"
 
 #include "platform/bytes.h"
@@ -34,15 +36,18 @@ struct snapshot {
     struct core_shard shard;
     struct myco_shard_image *image; /* NULL while writes are paused */
     uint64_t time_ms;               /* Keys that had expired by then are left out. */
-    int64_t sent_key_count;
+    int64_t sent_part_count;
+    uint64_t position;  /* within the current item; see redis_dump_item() */
     bool is_being_read; /* by a long run, which needs the snapshot to stay */
     struct myco_timer timeout;
 };
 
+enum page_ending { PAGE_HAS_MORE, PAGE_IS_LAST, PAGE_ENDS_IN_KEY };
+
 struct page {
     uint32_t key_count;
     unsigned version;
-    bool is_last;
+    enum page_ending ending;
 };
 
 static void drop_snapshot(void *data)
@@ -91,23 +96,25 @@ static void start_snapshot(struct redis_run *run, struct snapshot *snapshot)
 
 /* Appends records until the page is full. A key that is too large for this loop iteration ends the
  * page, and then gets a long run of its own. Returns false after an error reply. */
-static bool fill_page(struct redis_call *call, struct myco_shard_image *image,
-    struct rdb_target target, struct page *page)
+static bool fill_page(
+    struct redis_call *call, struct snapshot *snapshot, struct rdb_target target, struct page *page)
 {
     struct redis_run *run = call->run;
     for (int step = 0; step < PAGE_STEPS_MAX && call->out->size < PAGE_BYTES; step++) {
         const struct myco_table_item *item;
         size_t size_before = call->out->size;
-        int rc = myco_image_current_item(image, &item);
-        page->is_last = rc == MYCO_ENOTFOUND;
-        if (page->is_last) break;
+        int rc = myco_image_current_item(snapshot->image, &item);
+        if (rc == MYCO_ENOTFOUND) {
+            page->ending = PAGE_IS_LAST;
+            break;
+        }
         if (rc == MYCO_EBUSY) continue;
         if (rc) {
             myco_buf_clear(call->out);
             return redis_reject(call, rc == MYCO_ENOMEM ? "OOM" : "LOST");
         }
         if (!myco_item_is_expired(item, run->now_ms)) {
-            unsigned version = redis_dump_item(call, item, target);
+            unsigned version = redis_dump_item(call, item, target, &snapshot->position);
             if (run->status == REDIS_OVER_WORK_BUDGET && page->key_count) {
                 run->status = 0;
                 call->out->size = size_before;
@@ -115,9 +122,13 @@ static bool fill_page(struct redis_call *call, struct myco_shard_image *image,
             }
             if (!version || run->status) return false;
             if (version > page->version) page->version = version;
+            if (snapshot->position) {
+                page->ending = PAGE_ENDS_IN_KEY;
+                break;
+            }
             page->key_count++;
         }
-        myco_image_drop_item(image);
+        myco_image_drop_item(snapshot->image);
         if (run->long_run) break;
     }
     return true;
@@ -130,7 +141,7 @@ static void read_page(struct redis_call *call, struct snapshot *snapshot)
     if (!redis_parse_int(call, 3, &count) || !redis_parse_int(call, 4, &version) ||
         !redis_parse_int(call, 5, &is_padded))
         return;
-    if (!snapshot->image || snapshot->is_being_read || count != snapshot->sent_key_count) {
+    if (!snapshot->image || snapshot->is_being_read || count != snapshot->sent_part_count) {
         redis_reject(call, "LOST");
         return;
     }
@@ -138,15 +149,15 @@ static void read_page(struct redis_call *call, struct snapshot *snapshot)
     myco_buf_bytes(call->out, (uint8_t[PAGE_HEADER_SIZE]){'+'}, PAGE_HEADER_SIZE);
     call->run->now_ms = snapshot->time_ms;
     snapshot->is_being_read = true;
-    bool is_filled = fill_page(
-        call, snapshot->image, (struct rdb_target){(unsigned)version, is_padded != 0}, &page);
+    bool is_filled =
+        fill_page(call, snapshot, (struct rdb_target){(unsigned)version, is_padded != 0}, &page);
     snapshot->is_being_read = false;
     call->run->now_ms = now_ms;
     myco_timer_start(&snapshot->timeout, IDLE_TIMEOUT_MS, 0);
     if (!is_filled || call->out->failed) return;
     uint32_t count_le = myco_le32(page.key_count);
-    snapshot->sent_key_count += page.key_count;
-    call->out->data[1] = page.is_last;
+    snapshot->sent_part_count += page.key_count + (page.ending == PAGE_ENDS_IN_KEY);
+    call->out->data[1] = (uint8_t)page.ending;
     call->out->data[2] = (uint8_t)page.version;
     memcpy(call->out->data + 3, &count_le, sizeof count_le);
 }

@@ -148,7 +148,6 @@ void rdb_write_raw_stream_id(struct myco_buf *out, struct rdb_id id); /* as 16 b
 struct rdb_entry_writer {
     struct myco_buf *out;
     bool pads_cell_sizes;
-    size_t node_count_offset;
     uint32_t listpack_count;
     /* The listpack that is being filled. */
     struct myco_buf node;
@@ -160,4 +159,5 @@ void rdb_entries_begin(
     struct rdb_entry_writer *writer, struct myco_buf *out, struct rdb_target target);
 /* `fields` is encoded like the value of RDB_ITEM_ENTRY. IDs must increase. */
 void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct myco_slice fields);
-void rdb_entries_end(struct rdb_entry_writer *writer);
+/* Returns the number of nodes written. In RDB, the number of all of a stream's nodes precedes them. */
+uint32_t rdb_entries_end(struct rdb_entry_writer *writer);

@@ -1,7 +1,6 @@
 /* Encodes the elements from which values in Redis's RDB format are built. */
 #include <string.h>
 
-#include "platform/bytes.h"
 #include "redis/formats/rdb.h"
 #include "redis/formats/rdb_packed.h"
 
@@ -129,9 +128,7 @@ static void finish_stream_listpack(struct rdb_entry_writer *writer)
 void rdb_entries_begin(
     struct rdb_entry_writer *writer, struct myco_buf *out, struct rdb_target target)
 {
-    *writer = (struct rdb_entry_writer){
-        .out = out, .pads_cell_sizes = target.pads_cell_sizes, .node_count_offset = out->size + 1};
-    rdb_write_length(out, UINT32_MAX); /* a tag and four bytes, which rdb_entries_end() fills in */
+    *writer = (struct rdb_entry_writer){.out = out, .pads_cell_sizes = target.pads_cell_sizes};
 }
 
 void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct myco_slice fields)
@@ -154,12 +151,10 @@ void rdb_entries_add(struct rdb_entry_writer *writer, struct rdb_id id, struct m
         finish_stream_listpack(writer);
 }
 
-void rdb_entries_end(struct rdb_entry_writer *writer)
+uint32_t rdb_entries_end(struct rdb_entry_writer *writer)
 {
     finish_stream_listpack(writer);
-    uint32_t count_be = myco_be32(writer->listpack_count);
-    struct myco_buf *out = writer->out;
-    if (!out->failed) memcpy(out->data + writer->node_count_offset, &count_be, sizeof count_be);
     myco_buf_free(&writer->node);
     myco_buf_free(&writer->first_field_names);
+    return writer->listpack_count;
 }

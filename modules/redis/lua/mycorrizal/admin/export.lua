@@ -17,6 +17,7 @@ local M <const> = {}
 
 local TIMEOUT_MS <const> = 120000 -- how long to wait for a shard to have a primary
 local KEY_BYTES_SHOWN_MAX <const> = 200
+local PAGE_IS_LAST <const>, PAGE_ENDS_IN_KEY <const> = 1, 2
 
 -- The message and the code for each error of the command SNAPSHOT. The message may show the rest of the error.
 local ERRORS <const> = {
@@ -102,29 +103,37 @@ local function fetch_part(snapshot, reply_id, offset)
   return bytes, more ~= 0
 end
 
--- Sends the next keys of a snapshot. Returns whether they were its last.
-local function send_page(self, snapshot)
+-- Sends the next page of a snapshot, with `prefix` before its records. Returns how the page ends.
+local function send_page(self, snapshot, prefix)
   local bytes, has_more = check_reply(snapshot,
-    request_step(snapshot, "read", snapshot.keys, self.target.version, self.target.is_padded and 1 or 0)), false
+    request_step(snapshot, "read", snapshot.parts, self.target.version, self.target.is_padded and 1 or 0)), false
   local large_reply_id <const> = tonumber(bytes:match "^@(%d+)")
   if large_reply_id then bytes, has_more = fetch_part(snapshot, large_reply_id, 0) end
-  local is_last <const>, version <const>, key_count <const>, records_start <const> = ("<xBBI4"):unpack(bytes)
+  local ending <const>, version <const>, key_count <const>, records_start <const> = ("<xBBI4"):unpack(bytes)
   snapshot.keys, self.version = snapshot.keys + key_count, math.max(self.version, version)
-  if key_count > 0 then self:send_bytes(snapshot.select_record .. bytes:sub(records_start)) end
+  snapshot.parts = snapshot.parts + key_count + (ending == PAGE_ENDS_IN_KEY and 1 or 0)
+  if #bytes >= records_start then self:send_bytes(prefix .. bytes:sub(records_start)) end
   local offset = #bytes
   while has_more do
     bytes, has_more = fetch_part(snapshot, large_reply_id, offset)
     offset = offset + #bytes
     self:send_bytes(bytes)
   end
-  return is_last == 1
+  return ending
+end
+
+-- Sends the next whole keys of a snapshot. Returns whether they were its last.
+local function send_keys(self, snapshot)
+  local ending = send_page(self, snapshot, snapshot.select_record)
+  while ending == PAGE_ENDS_IN_KEY do ending = send_page(self, snapshot, "") end
+  return ending == PAGE_IS_LAST
 end
 
 local function open_snapshot(self, entry)
   local node <const> = self.context.node
   fatal_error.check(node.access:may(self.context.who, "mycel", "read", entry.septum))
   return {
-    septum = entry.septum, id = entry.id, keys = 0, snapshot_id = math.random(1, math.maxinteger),
+    septum = entry.septum, id = entry.id, keys = 0, parts = 0, snapshot_id = math.random(1, math.maxinteger),
     handle = fatal_error.check(node.mycel:septum(entry.septum)).handle,
     select_record = fatal_error.check(native.load "rdb").encode("database", entry.database),
   }
@@ -160,7 +169,7 @@ local function send_snapshots(self, keyspace, target)
   check_septa_unchanged(self, snapshots)
   while unfinished[1] do
     local snapshot <const> = table.remove(unfinished, 1)
-    if not send_page(self, snapshot) then table.insert(unfinished, snapshot) end
+    if not send_keys(self, snapshot) then table.insert(unfinished, snapshot) end
   end
   for i, entry in ipairs(databases) do entry.id, entry.keys = nil, snapshots[i].keys end
   return { databases = databases, version = self.version }

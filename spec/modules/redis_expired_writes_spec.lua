@@ -54,6 +54,13 @@ describe("a write after an expiry", function()
     end)
   end
 
+  it("leaves RANDOMKEY a live key to find among many expired ones", function()
+    finally(function() ask "select 0; config set notify-keyspace-events EA" end)
+    ask "config set notify-keyspace-events ''; select 2; set live 1"
+    client:ask("eval", "for i = 1, 30000 do redis.call('set', i, i, 'px', 1) end", 0)
+    repeat assert.not_equal(ask "get missing", ask "randomkey") until ask "dbsize" == ":1"
+  end)
+
   it("counts the expired key while notifications are disabled", function()
     local before <const> = expired_keys()
     finally(function() ask "config set notify-keyspace-events EA" end)

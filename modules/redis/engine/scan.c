@@ -151,6 +151,7 @@ void redis_do_clear(struct redis_call *call)
 struct random_key_pick {
     const struct redis_run *run;
     struct myco_slice key;
+    size_t visited_count; /* stored keys, including those that have expired */
     uint32_t seen_count;
     uint64_t rng_state;
 };
@@ -167,7 +168,8 @@ static bool reservoir_sample_key(const struct myco_table_item *item, void *data)
 
 static bool sample_stored_key(const struct myco_table_item *item, void *data)
 {
-    const struct random_key_pick *pick = data;
+    struct random_key_pick *pick = data;
+    pick->visited_count++;
     return redis_pending_find(&pick->run->pending, item->key) || reservoir_sample_key(item, data);
 }
 
@@ -178,8 +180,11 @@ void redis_do_randomkey(struct redis_call *call)
     struct random_key_pick pick = {.run = call->run, .rng_state = seed};
     /* Samples one extra key per pending write, as each may have deleted a sampled key. */
     size_t scan_count = DEFAULT_SCAN_COUNT + (size_t)call->run->pending.write_count;
-    if (!redis_charge(call->run, 10 * scan_count)) return;
-    myco_table_sample(table, seed >> 1, scan_count, sample_stored_key, &pick);
+    uint64_t bucket = seed >> 1;
+    while (!pick.seen_count && pick.visited_count < myco_table_count(table)) {
+        if (!redis_charge(call->run, 10 * scan_count)) return;
+        bucket = myco_table_sample(table, bucket, scan_count, sample_stored_key, &pick);
+    }
     each_pending_key(call->run, 0, 0, reservoir_sample_key, &pick);
     if (pick.key.size)
         myco_resp_bytes(call->out, pick.key);

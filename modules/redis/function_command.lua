@@ -121,10 +121,10 @@ local function compile_library(self, code)
 end
 
 -- Returns whether a library conflicts with an existing one. Redis Cluster clients send each change to every node, but
--- all nodes share their libraries here. For those clients, loading identical code again is therefore no conflict.
+-- all nodes share their libraries here. For those clients, and for imports, identical code is therefore no conflict.
 local function has_conflict(self, libraries, library)
   local old_library <const> = libraries[library.name]
-  return old_library and not (self.cluster_nodes and old_library.code == library.code)
+  return old_library and not ((self.cluster_nodes or self.is_import) and old_library.code == library.code)
 end
 
 local function load_library(self, client, ...)

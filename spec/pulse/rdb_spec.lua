@@ -77,8 +77,7 @@ describe("RDB files", function()
       pulse(0, "import", path, "--replace")
       rdb.assert_same(source, ours)
       if not source:has "hpexpire" then return end
-      source("FUNCTION", "FLUSH")
-      ours "FLUSHALL"
+      ours "FLUSHALL" -- This leaves the library, which is no conflict because it is identical.
       pulse(0, "import", server.url)
       local times <const> = ours("HPEXPIRETIME", "big hash", "FIELDS", 2, 12, 127)
       assert.near(rdb.LATER_MS, times[1], 60000)

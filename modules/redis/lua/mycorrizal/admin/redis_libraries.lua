@@ -13,7 +13,8 @@ local function run_function_command(context, subcommand, ...)
   local databases <const>, message, code = import.list_database_septa(context.node)
   if not databases then return nil, message, code end
   local run_subcommand <const> = loader.load_file("redis", "function_command")[subcommand].run
-  local bytes <const> = run_subcommand({ node = context.node, septa = databases.septa }, { who = context.who }, ...)
+  local module <const> = { node = context.node, septa = databases.septa, is_import = true }
+  local bytes <const> = run_subcommand(module, { who = context.who }, ...)
   local reply <const> = assert(redis.decode(bytes, 1))[1]
   if type(reply) == "table" then return nil, reply.err, "EINVAL" end
   return reply

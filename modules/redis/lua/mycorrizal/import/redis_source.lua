@@ -33,6 +33,15 @@ local function check(address, value, message, code)
   return value
 end
 
+-- Adds a remedy to the error of a failed connection, if there is a likely one.
+local function with_remedy(settings, message, code)
+  local remedy <const> = message:find ": NOAUTH " and "Use --password-file"
+    or message:find ": LOADING " and "Import again when it has finished"
+    or message:find "trusted CA" and "Specify its CA with --ca"
+    or code == "ECLOSED" and not settings.tls and "If it requires TLS, use rediss://"
+  return remedy and ("%s. %s"):format(message:gsub("%.$", ""), remedy) or message, code
+end
+
 local function is_redirection(reply)
   local prefix <const> = (M.error_text(reply) or ""):match "^%u+"
   return prefix == "MOVED" or prefix == "ASK"
@@ -147,12 +156,14 @@ end
 ---@return myco.import.source
 function M.open(settings)
   local address <const> = ("%s:%d"):format(settings.host, settings.port)
-  local client <const> = check(address, redis.open(settings))
+  local client <const>, open_error, open_code = redis.open(settings)
+  if not client then check(address, nil, with_remedy(settings, open_error, open_code)) end
   local self <const> =
     setmetatable({ address = address, settings = settings, client = client, selected = settings.database or 0 }, Source)
   local ok <const>, message, code = fatal_error.catch(check_server_is_supported, self)
-  if not ok then self:close() end
-  return (fatal_error.check(ok, message, code))
+  if ok then return self end
+  self:close()
+  return fatal_error.raise(with_remedy(settings, message, code))
 end
 
 return M

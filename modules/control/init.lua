@@ -220,6 +220,7 @@ return {
     local address = ("%s://%s%s"):format(scheme, server.address, API_PREFIX)
     core.note("control", "listening on " .. address)
     if not has_tls then warn_if_exposed_without_tls(server.address) end
+    local stop_detecting_stalls <const> = node.access.revocation:detect_stalls()
     local background_tasks <const> = {
       task.start(log_first_token, node, proxy.url and proxy.url .. API_PREFIX or address, session_store),
       task.start(alert_webhook.run_webhook_notifier, node, options), task.start(metrics_history.run_recorder, node),
@@ -231,6 +232,7 @@ return {
       fleet_status = function() return require("control.fleet_status").read(node) end,
       stop = function()
         for _, background_task in ipairs(background_tasks) do background_task:cancel() end
+        stop_detecting_stalls()
         server:close()
       end,
     }

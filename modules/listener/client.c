@@ -139,7 +139,8 @@ static void on_alloc(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
 {
     struct listener *listener = ((struct listener_client *)handle->data)->listener;
     (void)size;
-    *buffer = uv_buf_init((char *)listener->read_buffer, sizeof listener->read_buffer);
+    *buffer = input_deadline_buffer(
+        &listener->input_deadline, listener->read_buffer, sizeof listener->read_buffer);
 }
 
 static bool accepts_input(const struct listener_client *client)
@@ -170,6 +171,7 @@ static void start_or_stop_reading(struct listener_client *client)
 {
     if (client->is_closed) return;
     bool should_read = !client->is_ending && !client->has_hung_up &&
+                       !client->listener->input_deadline.has_passed &&
                        (!client->is_paused || client->in.size < READ_AHEAD_MAX);
     if (should_read == client->is_reading) return;
     client->is_reading = should_read;
@@ -226,6 +228,10 @@ static void deliver_input(struct listener_client *client, const uint8_t *bytes, 
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
 {
     struct listener_client *client = socket->data;
+    if (size == UV_ENOBUFS && !buffer->len) {
+        start_or_stop_reading(client);
+        return;
+    }
     client->last_received_ms = uv_now(client->listener->loop);
     if (size < 0) {
         client->has_hung_up = true;
@@ -238,6 +244,13 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     if (client->has_hung_up && (!client->is_paused || !client->in.size)) finish_client(client);
     if (client->in.failed) listener_disconnect(client);
     start_or_stop_reading(client);
+}
+
+void listener_extend_input_deadline(struct listener *listener, double time_ms)
+{
+    if (!input_deadline_extend(&listener->input_deadline, time_ms)) return;
+    MYCO_LIST_EACH (link, &listener->clients)
+        start_or_stop_reading(MYCO_CONTAINER(link, struct listener_client, link));
 }
 
 void listener_pause(struct listener_client *client)

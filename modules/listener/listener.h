@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "listener/input_deadline.h"
 #include "listener/tls.h"
 
 struct listener;
@@ -85,6 +86,7 @@ struct listener {
     unsigned client_count, refs;
     uint64_t next_id, accepted, rejected;
     uint64_t timed_out_count; /* clients that read nothing for write_timeout_ms */
+    struct input_deadline input_deadline;
     bool is_closing;
     uint8_t read_buffer[64 * 1024]; /* shared by all sockets */
 };
@@ -98,6 +100,7 @@ int listener_listen_framed(struct listener *listener, const char *host, int port
     const struct listener_framing *framing, struct myco_err *err);
 /* Closes the ports. The clients stay connected. */
 void listener_stop_listening(struct listener *listener);
+void listener_extend_input_deadline(struct listener *listener, double time_ms);
 void listener_close(struct listener *listener); /* calls on_freed later */
 void listener_ref(struct listener *listener);
 void listener_unref(struct listener *listener); /* frees it at zero references */

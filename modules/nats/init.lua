@@ -250,7 +250,8 @@ return {
     local address <const> = self.endpoints[1].address
     local log_task <const> = task.start(log_dropped_messages_loop, self)
     local stop_permission_watch <const> =
-      node.access.revocation:watch_permissions(function() recheck_permissions(self) end)
+      node.access.revocation:watch_permissions(function() recheck_permissions(self) end,
+        function(deadline_ms) server:extend_input_deadline(deadline_ms) end)
     recheck_permissions(self) -- permissions may have changed while the service was being advertised
     core.note("nats", ("listening on %s://%s"):format(option_or_nil "certificate" and "tls" or "nats", address))
     return {

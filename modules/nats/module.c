@@ -284,6 +284,13 @@ static int listen_websocket(lua_State *L)
     return 2;
 }
 
+/* extend_input_deadline(time_ms): see listener/input_deadline.h. */
+static int extend_input_deadline(lua_State *L)
+{
+    listener_extend_input_deadline(nats_check_server(L)->listener, luaL_checknumber(L, 2));
+    return 0;
+}
+
 static int stop_listening(lua_State *L)
 {
     listener_stop_listening(nats_check_server(L)->listener);
@@ -531,10 +538,11 @@ int luaopen_nats(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"address", push_address}, {"set_info", set_server_info},
         {"listen_websocket", listen_websocket}, {"stop_listening", stop_listening},
-        {"dismiss", drain_clients}, {"counts", push_stats}, {"purges", push_purge_counts},
-        {"admit", admit_client}, {"refuse", reject_client}, {"reauthorize", recheck_permissions},
-        {"clients", push_clients}, {"done", end_request}, {"begun", mark_requests_started},
-        {"put", put_key}, {"bucket", register_bucket}, {"purgeable", register_purgeable_stream},
+        {"extend_input_deadline", extend_input_deadline}, {"dismiss", drain_clients},
+        {"counts", push_stats}, {"purges", push_purge_counts}, {"admit", admit_client},
+        {"refuse", reject_client}, {"reauthorize", recheck_permissions}, {"clients", push_clients},
+        {"done", end_request}, {"begun", mark_requests_started}, {"put", put_key},
+        {"bucket", register_bucket}, {"purgeable", register_purgeable_stream},
         {"deny", deny_publish}, {"listener", push_matching_sid}, {"reply", send_reply},
         {"close", close_server}, {"__gc", gc_server}, {NULL, NULL}};
     static const luaL_Reg functions[] = {{"open", open_server}, {"is_subject", is_valid_subject},

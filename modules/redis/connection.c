@@ -148,15 +148,20 @@ void redis_close_after_reply(struct redis_connection *connection)
 
 static void on_alloc(uv_handle_t *handle, size_t size, uv_buf_t *buf)
 {
-    struct redis_connection *connection = handle->data;
+    struct redis_server *server = ((struct redis_connection *)handle->data)->server;
     (void)size;
-    *buf = uv_buf_init(connection->server->read_buffer, sizeof connection->server->read_buffer);
+    *buf = input_deadline_buffer(
+        &server->input_deadline, server->read_buffer, sizeof server->read_buffer);
 }
 
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buf)
 {
     struct redis_connection *connection = socket->data;
     struct myco_slice bytes = {buf->base, size > 0 ? (size_t)size : 0};
+    if (size == UV_ENOBUFS && !buf->len) {
+        redis_connection_update_reading(connection);
+        return;
+    }
     if (size == UV_EOF && !connection->wait.command.size) { /* Finish buffered commands first. */
         connection->saw_eof = true;
         redis_process_from_loop(connection);
@@ -196,6 +201,7 @@ void redis_connection_update_reading(struct redis_connection *connection)
     if (uv_is_closing((uv_handle_t *)socket)) return;
     bool should_read =
         connection->state == REDIS_OPEN && !connection->saw_eof &&
+        !connection->server->input_deadline.has_passed &&
         connection->out.size < connection->server->options.unsent_bytes_max &&
         (connection->in.size < READ_AHEAD_BYTES || !(connection->is_busy || connection->is_paused));
     if (should_read == connection->is_reading) return;

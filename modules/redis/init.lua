@@ -153,7 +153,8 @@ local function open_listener(node, options, limits, listen_option, septa)
   config_command.apply_settings(self, {})
   local stop_advertising <const> = (is_cluster and cluster or sentinel).start(self)
   assert(keyspace_event_setting.enable_classes(self, options.events))
-  local stop_watching <const> = node.access.revocation:watch_permissions(function() self.auth:sync_permissions() end)
+  local stop_watching <const> = node.access.revocation:watch_permissions(function() self.auth:sync_permissions() end,
+    function(deadline_ms) self.server:extend_input_deadline(deadline_ms) end)
   local reopen_task <const> = task.start(databases.reopen_on_change, self)
   local monitor_task <const> = task.start(health.disconnect_while_unhealthy, self)
   local connections_max <const> = self.server:counts().most

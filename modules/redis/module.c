@@ -325,6 +325,16 @@ static int set_anonymous_access(lua_State *L)
     return 0;
 }
 
+/* extend_input_deadline(time_ms): see listener/input_deadline.h. */
+static int extend_input_deadline(lua_State *L)
+{
+    struct redis_server *server = redis_check_server(L);
+    if (!input_deadline_extend(&server->input_deadline, luaL_checknumber(L, 2))) return 0;
+    MYCO_LIST_EACH (link, &server->connections)
+        redis_connection_update_reading(MYCO_CONTAINER(link, struct redis_connection, link));
+    return 0;
+}
+
 /* events(classes): sets notify-keyspace-events. Returns whether it succeeded, and a message. */
 static int set_event_classes(lua_State *L)
 {
@@ -580,7 +590,8 @@ int luaopen_redis(lua_State *L)
         {"database", set_database_name}, {"events", set_event_classes}, {"unblock", unblock_client},
         {"track", set_tracking}, {"except", set_caching_flag}, {"prefixes", push_tracked_prefixes},
         {"set_anonymous_access", set_anonymous_access}, {"needs", set_required_access},
-        {"answer", reply_to_client}, {"user", set_authenticated_user}, {"protocol", set_protocol},
+        {"extend_input_deadline", extend_input_deadline}, {"answer", reply_to_client},
+        {"user", set_authenticated_user}, {"protocol", set_protocol},
         {"name", set_client_name_field}, {"kill", kill_connection}, {"clients", push_clients},
         {"query", run_read_commands}, {"drain", drain_server}, {"close", close_server},
         {"__gc", gc_server}, {NULL, NULL}};

@@ -15,6 +15,7 @@
 
 #include "base/list.h"
 #include "bridge/module_calls.h"
+#include "listener/input_deadline.h"
 #include "listener/tls.h"
 #include "platform/socket.h"
 #include "redis/batch_delay.h"
@@ -136,6 +137,7 @@ struct redis_server {
     /* What each command requires: REDIS_READ, REDIS_WRITE, REDIS_SUBSCRIBE and REDIS_PUBLISH. */
     unsigned required_permissions[REDIS_COMMAND_COUNT];
     struct redis_permissions anonymous; /* the permissions of unauthenticated clients */
+    struct input_deadline input_deadline;
     bool requires_auth;
     bool allows_remote; /* Anonymous clients may connect from other machines. */
     bool is_closing;

@@ -68,6 +68,22 @@ describe("on three nodes,", function()
     assert.equal(0, pulse("role", "set", "boss", "--", "admin:*:users").status)
   end)
 
+  it("unconditional changes do not conflict with each other", function()
+    for _, name in ipairs { "ada", "bo" } do
+      assert.equal(0, pulse("user", "set", name, "--role", "admin", "--no-secret").status)
+    end
+    local ended <const> = pulse("-e", [[
+      local user_set = require("mycorrizal.command").find "user set"
+      local function demote(name)
+        return select(3, user_set.run({ node = node, who = { all = true } }, { name = name }, { role = "" })) or "done"
+      end
+      local first, second = task.spawn(demote, "ada"), task.spawn(demote, "bo")
+      local results = { first:join(), (second:join()) }
+      table.sort(results)
+      return table.concat(results, " ")]])
+    assert.matches("EBUSY done", ended.out .. ended.err)
+  end)
+
   it("concurrent demotions of the last two administrators leave at least one", function()
     for _, second_node in ipairs { "a", "b", "c" } do
       for _, name in ipairs { "ada", "bo" } do

@@ -24,7 +24,6 @@ local DENIED <const> = "permission denied"
 local STALE <const> = "the token is invalid, expired or revoked"
 local UNKNOWN <const> = "this node has not joined its cluster yet, so it cannot check permissions: connect through "
   .. "its Unix socket, or to another node"
-
 local UNSAID <const> = "this cluster was restored from a backup without access control settings. Connect through a "
   .. "node's Unix socket, and run `pulse user set` or `pulse user open`"
 
@@ -43,6 +42,7 @@ local BUILT_IN <const> = {
 ---@field name string? nil: has not said who
 ---@field from string "socket", an address, or the node by way of which they come
 ---@field all boolean? may do everything: has the role admin, or is the node's own user
+---@field is_first boolean? signed in with the token for the first sign-in
 ---@field since integer? which life of a user of that name they logged in as
 ---@field rights string[]? on a daemon: the permissions of the user for whom the control plane asks
 

@@ -45,6 +45,7 @@ end
 ---@return string? code
 function M.run(node, caller, request, handle)
   local audit_log, who = node.audit, caller.who
+  if not who.all then node.access.revocation:wait_after_stall() end
   local is_allowed, denial, denied_code = M.authorize(node, who, request)
   if not is_allowed then
     audit_log:add(who, request, false)

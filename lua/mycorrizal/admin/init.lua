@@ -67,6 +67,7 @@ local LIMIT_S <const> = 30
 ---@field private count integer
 ---@field private tunnels myco.tunnels?
 ---@field private audit myco.audit?
+---@field private stop_detecting fun()? Ends the detection of stalls, which only clients of a TCP port need.
 ---@field private closing boolean?
 local Admin <const> = {}
 Admin.__index = Admin
@@ -317,6 +318,7 @@ function M.start(node, addresses)
       return nil, message, code
     end
     admin.listeners[#admin.listeners + 1] = listener
+    if not address.path then admin.stop_detecting = admin.stop_detecting or node.access.revocation:detect_stalls() end
   end
   local tunnels, message, code = tunnel.start(node, function(accepted) on_stream(admin, accepted) end)
   if not tunnels then
@@ -332,6 +334,7 @@ end
 ---@param callback fun()?
 function Admin:close(callback)
   self.closing = true
+  if self.stop_detecting then self.stop_detecting() end
   for _, listener in ipairs(self.listeners) do listener:close() end
   local open = {}
   for connection in pairs(self.connections) do open[#open + 1] = connection end

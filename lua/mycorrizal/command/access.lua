@@ -1,12 +1,28 @@
 -- Commands for users and roles.
 
 local access <const> = require "mycorrizal.access"
+local backoff <const> = require "mycorrizal.backoff"
+local task <const> = require "mycorrizal.task"
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
 
 local JSON <const>, IF_VERSION <const> = flags_of_many.json, flags_of_many["if-version"]
 
 local PASSWORD_MAX <const> = 255
+local CONFLICT_RETRIES_MAX <const> = 6
+
+-- Runs a change again if a concurrent one came first, unless the caller has asked for a specific version.
+local function retry_conflicts(change)
+  return function(context, args, flags)
+    local delays <const> = backoff.new(0.02, 0.5, 1)
+    for _ = 1, flags["if-version"] and 0 or CONFLICT_RETRIES_MAX do
+      local result <const>, message, code = change(context, args, flags)
+      if code ~= "ECONFLICT" then return result, message, code end
+      task.sleep(delays:next())
+    end
+    return change(context, args, flags)
+  end
+end
 
 local function words(text)
   local list = {}
@@ -78,9 +94,10 @@ local function user_set(context, args, flags)
   if not ok then return nil, message, code end
   local secret = flags.password
     or (flags.secret or not present and not flags["no-secret"]) and access.new_secret() or nil
+  local document <const> = { roles = roles, by = context.who.name, is_by_first_session = context.who.is_first }
   local version
-  version, message, code = context.node.access:set("user", args.name, { roles = roles, by = context.who.name }, secret,
-    flags["if-version"], context.who)
+  version, message, code =
+    context.node.access:set("user", args.name, document, secret, flags["if-version"], context.who)
   if not version then return nil, message, code end
   local credential = secret and not flags.password and ("%s:%s"):format(args.name, secret) or nil
   return { value = { name = args.name, roles = roles, credential = credential, version = version },
@@ -89,6 +106,7 @@ end
 
 local function remove(kind)
   return function(context, args, flags)
+    if kind == "role" and args.name == "admin" then return nil, "cannot remove the built-in role admin", "EINVAL" end
     if kind == "user" and not flags.yes and context.node.access:is_last(args.name) then
       return nil, "this is the last user; after it is removed, anyone on this machine has full access to the cluster. "
         .. "Pass --yes to confirm",
@@ -182,7 +200,7 @@ return {
       ["no-secret"] = { false,
         "Do not create a credential for the user. The user then logs in with a token from `mycorrizal token --user`." },
     },
-    run = user_set,
+    run = retry_conflicts(user_set),
   },
   { name = "user remove", summary = "Removes a user. The user's open sessions lose all permissions.",
     doc = "If a workflow that the removed user published uses a stream or septum (key-value bucket), the workflow "
@@ -196,7 +214,7 @@ return {
           "Confirm the removal of the last user. In a cluster without certificates, this turns off access control.",
       },
     },
-    run = remove("user") },
+    run = retry_conflicts(remove("user")) },
   { name = "user open", summary = "Allows access without login. Use it after restoring a backup that has no users.",
     doc = "Backups from older versions contain no users or roles. After you restore a backup that has no users, you "
       .. "can connect only through a node's Unix socket, as the system account that runs the node. After this command, "
@@ -214,10 +232,10 @@ return {
       { "name", names = "roles" },
       { "right", "Permissions, each in the form SYSTEM:METHOD:NAME.", rest = true },
     },
-    run = role_set,
+    run = retry_conflicts(role_set),
     flags = { json = JSON, ["if-version"] = IF_VERSION },
   },
   { name = "role remove", summary = "Removes a role. Users with that role lose its permissions.",
     args = { { "name", names = "roles" } }, flags = { json = JSON, ["if-version"] = IF_VERSION },
-    run = remove("role") },
+    run = retry_conflicts(remove("role")) },
 }

@@ -152,6 +152,19 @@ describe("pulse export", function()
     assert.equal(64, later("LLEN", "list"))
   end)
 
+  it("fails if old values take the node beyond its memory limit, and leaves it writable", function()
+    local small <const> = rdb.start_nodes({ "small" }, nil, "200MiB")
+    local _ <close> = setmetatable({}, { __close = function() small:close() end })
+    local server <close> = start "Redis"
+    local client <close> = rdb.connect(small.nodes.small.port)
+    for _ = 1, 110 do client("RPUSH", "list", ("a"):rep(1 << 20)) end
+    local process <const> = start_and_suspend(small.nodes.small, server)
+    for i = 0, 109 do client("LSET", "list", i, ("b"):rep(1 << 20)) end
+    process:kill "sigcont"
+    assert.matches("too much memory", finish(process, 2).err)
+    assert.equal(1, client("DEL", "list"))
+  end)
+
   it("starts again after a failover", function()
     local three <const> = rdb.start_nodes { "a", "b", "c" }
     local _ <close> = setmetatable({}, { __close = function() three:close() end })

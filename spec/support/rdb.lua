@@ -29,13 +29,14 @@ end
 
 function Client:has(command) return self("COMMAND", "INFO", command)[1] end
 
---- Starts nodes with the redis module. Each has the fields `port` and `cluster_port`.
-function M.start_nodes(names, options)
+--- Starts nodes with the redis module, and an optional memory limit. Each has the fields `port` and `cluster_port`.
+function M.start_nodes(names, options, memory)
   local cluster <const>, ports <const> = clusters.new(names, { expect = #names }), clusters.free_ports(2 * #names)
   for i, name in ipairs(names) do
     cluster:spawn(name, { args = { "--config", helper.write(("%s/%s.lua"):format(cluster.folder, name),
-      ('return { modules = { { "redis", listen = "127.0.0.1:%d", cluster_listen = "127.0.0.1:%d", shards = 2, %s } } }')
-        :format(ports[i], ports[#names + i], options or "")) } })
+      ([[return { memory = %q, modules = {
+        { "redis", listen = "127.0.0.1:%d", cluster_listen = "127.0.0.1:%d", shards = 2, %s } } }]])
+        :format(memory, ports[i], ports[#names + i], options or "")) } })
     cluster.nodes[name].port, cluster.nodes[name].cluster_port = ports[i], ports[#names + i]
   end
   for _, name in ipairs(names) do

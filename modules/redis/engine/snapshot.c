@@ -24,6 +24,7 @@
 
 #define PAUSE_MS_MAX       1000
 #define IDLE_TIMEOUT_MS    60000
+#define MEMORY_CHECK_MS    10
 #define HELD_BYTES_MIN     (64u << 20) /* Old values may take this much, */
 #define HELD_SHARE_DIVISOR 4           /* or this share of a larger database. */
 #define PAGE_BYTES         (256u * 1024)
@@ -34,12 +35,14 @@ struct snapshot {
     uint64_t id;
     struct redis_instance *instance;
     struct core_shard shard;
-    struct myco_shard_image *image; /* NULL while writes are paused */
+    struct myco_shard_image *image; /* NULL while writes are paused, and if memory ran out */
     uint64_t time_ms;               /* Keys that had expired by then are left out. */
     int64_t sent_part_count;
     uint64_t position;  /* within the current item; see redis_dump_item() */
     bool is_being_read; /* by a long run, which needs the snapshot to stay */
-    struct myco_timer timeout;
+    bool is_out_of_memory;
+    uint64_t memory_baseline;
+    struct myco_timer timeout, memory_timer;
 };
 
 enum page_ending { PAGE_HAS_MORE, PAGE_IS_LAST, PAGE_ENDS_IN_KEY };
@@ -54,9 +57,11 @@ static void drop_snapshot(void *data)
 {
     struct snapshot *snapshot = data;
     if (snapshot->is_being_read) return;
-    if (!snapshot->image) myco_shard_set_locked(snapshot->shard.shard, false);
+    if (!snapshot->image && !snapshot->is_out_of_memory)
+        myco_shard_set_locked(snapshot->shard.shard, false);
     myco_shard_image_free(snapshot->image);
     myco_timer_stop(&snapshot->timeout);
+    myco_timer_stop(&snapshot->memory_timer);
     myco_free(myco_map_del(&snapshot->instance->snapshots, snapshot->id));
 }
 
@@ -64,6 +69,20 @@ void redis_snapshots_drop(struct redis_instance *instance, const struct core_rep
 {
     MYCO_MAP_EACH (struct snapshot, snapshot, &instance->snapshots)
         if (!replica || snapshot->shard.replica == replica) drop_snapshot(snapshot);
+}
+
+/* Frees the old values if they take the node beyond its memory limit. Their own limit is not
+ * enough, because it is per database, and does not count the elements of collections. */
+static void check_memory(void *data)
+{
+    struct snapshot *snapshot = data;
+    if (snapshot->is_being_read ||
+        !redis_core.is_memory_exhausted(snapshot->instance->host.core, &snapshot->memory_baseline))
+        return;
+    myco_timer_stop(&snapshot->memory_timer);
+    myco_shard_image_free(snapshot->image);
+    snapshot->image = NULL;
+    snapshot->is_out_of_memory = true;
 }
 
 static void pause_writes(struct redis_run *run, uint64_t id)
@@ -77,6 +96,7 @@ static void pause_writes(struct redis_run *run, uint64_t id)
     myco_map_put(&run->instance->snapshots, id, snapshot);
     myco_shard_set_locked(run->shard.shard, true);
     myco_timer_init(&snapshot->timeout, run->host->env, drop_snapshot, snapshot);
+    myco_timer_init(&snapshot->memory_timer, run->host->env, check_memory, snapshot);
     myco_timer_start(&snapshot->timeout, PAUSE_MS_MAX, 0);
 }
 
@@ -90,6 +110,7 @@ static void start_snapshot(struct redis_run *run, struct snapshot *snapshot)
         return;
     }
     snapshot->time_ms = run->now_ms;
+    myco_timer_start(&snapshot->memory_timer, 0, MEMORY_CHECK_MS);
     myco_shard_set_locked(run->shard.shard, false);
     myco_timer_start(&snapshot->timeout, IDLE_TIMEOUT_MS, 0);
 }
@@ -176,6 +197,8 @@ void redis_do_snapshot(struct redis_call *call)
         myco_buf_u8(call->out, '+');
     } else if (!snapshot || snapshot->shard.replica != run->shard.replica) {
         redis_reject(call, "LOST");
+    } else if (snapshot->is_out_of_memory && !redis_is_word(step, "end")) {
+        redis_reject(call, "OOM");
     } else if (redis_is_word(step, "read") && call->argc == 6) {
         read_page(call, snapshot);
     } else {

@@ -23,8 +23,8 @@ local PAGE_IS_LAST <const>, PAGE_ENDS_IN_KEY <const> = 1, 2
 local ERRORS <const> = {
   LOST = { "its primary changed, was too slow, or discarded the snapshot", "ECONFLICT" },
   OOM = {
-    "clients overwrite keys faster than the export reads them. Run pulse on the node's machine, or at a time with "
-      .. "fewer writes", "ENOMEM",
+    "clients overwrite keys faster than the export reads them, and their old values take too much memory. Run pulse "
+      .. "on the node's machine, or at a time with fewer writes", "ENOMEM",
   },
   FIELDTTL = {
     "the hash '%s' has fields with TTLs, which the target cannot hold. Remove them with HPERSIST, or export for "

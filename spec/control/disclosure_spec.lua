@@ -99,6 +99,8 @@ describe("a user", function()
     local export <const> = pulse_as(credential, "export", site.folder .. "/dump.rdb")
     assert.equal(0, export.status, export.err)
     assert.matches("name=exported", helper.read(site.folder .. "/dump.rdb"), 1, true)
+    local reader <const> = site:user("guest", "mycel:read:*").credential
+    assert.matches("_redis-functions", pulse_as(reader, "export", site.folder .. "/dump.rdb").err, 1, true)
     local drain <const> = pulse_as(credential, "drain", "api-1", "--undo")
     assert.equal(0, drain.status, drain.err)
     assert.matches("EDENIED", pulse_as(credential, "remove", "api-1").err)

@@ -144,6 +144,10 @@ local function run_export(context, args, flags)
   end)
   local _ <close> = setmetatable({}, { __close = function() stop_watching() end })
   local databases <const>, message, code = fatal_error.catch(export, self, context, flags)
+  if code == "EDENIED" and message == "permission denied" then
+    message = message .. ": an export requires mycel:read for `septa`, for each exported septum, and for "
+      .. "`_redis-functions` if functions have been used"
+  end
   if not databases then return nil, ("cannot export to %s: %s"):format(args.file, message), code end
   local lines <const> = {}
   for i, entry in ipairs(databases) do

@@ -36,7 +36,6 @@ end
 -- Adds a remedy to the error of a failed connection, if there is a likely one.
 local function with_remedy(settings, message, code)
   local remedy <const> = message:find ": NOAUTH " and "Use --password-file"
-    or message:find ": LOADING " and "Import again when it has finished"
     or message:find "trusted CA" and "Specify its CA with --ca"
     or code == "ECLOSED" and not settings.tls and "If it requires TLS, use rediss://"
   return remedy and ("%s. %s"):format(message:gsub("%.$", ""), remedy) or message, code
@@ -60,7 +59,8 @@ function Source:pipeline(database, commands)
     local message <const>, code <const> = redis.reply_error(reply)
     if code == "EBUSY" then
       check(self.address, nil, is_redirection(reply) and "a slot has moved to another master (slot migration or "
-        .. "failover). Wait until the cluster is stable, and import again with --replace" or message, code)
+        .. "failover). Wait until the cluster is stable, and import again with --replace"
+        or reply.err:find "^LOADING " and message .. ". Import again when it has finished" or message, code)
     end
   end
   return replies

@@ -119,6 +119,13 @@ describe("the Helm chart", function()
     assert.matches('"mycorrizal@' .. digest, lab:run(template("tls.caSecret=ca,image.digest=" .. digest)), 1, true)
   end)
 
+  it("rejects a name that YAML does not read as text, and a repository with a tag", function()
+    local function error_of(value) return select(2, lab:try(template("tls.caSecret=ca," .. value))) end
+    assert.matches("does not read the name on as text", error_of "fullnameOverride=on")
+    assert.matches("includes a tag or digest", error_of "image.repository=host:5000/myco:1.2")
+    lab:run(template "tls.caSecret=ca,image.repository=host:5000/myco")
+  end)
+
   it("takes the public URL from the Ingress, whose path is a prefix unless it is the API's own", function()
     local values = "tls.caSecret=ca,ingress.enabled=true,ingress.hosts[0].host=a.test,ingress.hosts[0].paths[0].path="
     for path, url in pairs { ["/myco/"] = "http://a.test/myco", ["/api/v1"] = "http://a.test" } do

@@ -1,6 +1,12 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" (include "mycorrizal.name" .)) }}
 {{- fail (printf "%s is not a valid name for a StatefulSet: set fullnameOverride to lowercase letters, digits and dashes, starting with a letter" (include "mycorrizal.name" .)) }}
 {{- end }}
+{{- if has (include "mycorrizal.name" .) (list "y" "yes" "n" "no" "on" "off" "true" "false" "null") }}
+{{- fail (printf "YAML does not read the name %s as text: set fullnameOverride to another name" (include "mycorrizal.name" .)) }}
+{{- end }}
+{{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
+{{- fail (printf "image.repository is %s, which includes a tag or digest: move that to image.tag or image.digest" .Values.image.repository) }}
+{{- end }}
 {{- if and .Values.tls.enabled (not .Values.tls.caSecret) }}
 {{- fail "tls.caSecret is not set: name a Secret with the files from `mycorrizal init`, or set tls.enabled=false" }}
 {{- end }}

@@ -78,6 +78,8 @@ return { on = { site = "berlin" }, { "file", connection = "orders" },
     assert.matches("does not allow remote access to its records", reason.reason)
     assert.equal(403, (api:ask("GET", "/failed?daemon=berlin")))
     assert.equal(403, (api:ask("POST", "/failed/try", { key = "orders/1", daemon = "berlin" })))
+    assert.equal(1, select(2, api:ask("GET", "/failed/reasons?daemons=true&workflow=orders"))[1].count)
+    assert.equal(0, #select(2, api:ask("GET", "/failed/reasons?daemons=true&workflow=other")))
   end)
 end)
 

@@ -76,6 +76,9 @@ describe("what a request takes", function()
       }, text)
     end
     assert.is_true(covers("mycel:write:failed/orders", needed("failed retry", { key = "orders/app.log/7/1" })))
+    assert.is_true(covers("mycel:write:failed/orders", needed("failed edit", { key = "orders@n1/app.log/7/1" })))
+    assert.is_true(covers("mycel:read:failed/orders", needed("failed list", { workflow = "orders@n1" })))
+    assert.is_false(covers("mycel:write:failed/orders", needed("failed edit", { key = "orders2@n1/app.log/7/1" })))
     assert.is_false(covers("mycel:write:failed/orders", needed("failed retry", {})))
   end)
 

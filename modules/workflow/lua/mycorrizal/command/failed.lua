@@ -106,12 +106,23 @@ local function count_reasons(store, workflow_name)
   return rows
 end
 
+local function runs_workflow(daemon, name)
+  for _, workflow in ipairs(daemon.workflows) do
+    if workflow.name == workflow_location.workflow_of(name) then return true end
+  end
+  return false
+end
+
 -- Asks a daemon for its failure reasons. If it is offline or shares no records, returns one row with only the count.
 local function query_daemon_reasons(context, daemon, workflow_name)
   local result, message = workflow_location.run_on_daemon(context, daemon.name, {
     what = "failed reasons", args = { workflow = workflow_name }, flags = {},
   })
   if result and result.value then return result.value end
+  if workflow_name then
+    if not runs_workflow(daemon, workflow_name) then return {} end
+    message = ("%s (the count covers all workflows of this daemon)"):format(message)
+  end
   return { {
     workflow = daemon.name, step = "?", reason = message, general = message, count = daemon.failed, last_ms = 0,
     is_kept = true,

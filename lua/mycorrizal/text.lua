@@ -76,11 +76,13 @@ function M.parse_time(value, now_ms)
   local ago_ms = value:find "%a$" and M.parse_duration((value:gsub("^%-", "")))
   if ago_ms then return math.max(0, now_ms - ago_ms) // 1 end
   local year, month, day = value:match(DATE)
-  local hour, minute, second = (#value == 10 and "T00:00:00Z" or value:sub(11)):match(CLOCK)
+  local clock <const> = #value == 10 and "T00:00:00Z" or value:sub(11):gsub("%.%d+Z$", "Z")
+  local hour, minute, second = clock:match(CLOCK)
   if year and hour then
     local days = days_of(tonumber(year), tonumber(month), tonumber(day))
     local ms = ((days * 24 + tonumber(hour)) * 60 + tonumber(minute)) * 60000 + tonumber(second) * 1000
     if M.show_time(ms) == ("%s-%s-%sT%s:%s:%sZ"):format(year, month, day, hour, minute, second) then
+      ms = ms + tonumber(((value:match "%.(%d+)Z$" or "") .. "000"):sub(1, 3))
       if ms < now_ms + 1000 then return ms end
       return nil, ("the time %s is in the future"):format(value), "EINVAL"
     end

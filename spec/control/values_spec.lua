@@ -125,6 +125,35 @@ describe("values over HTTP", function()
     assert.equal("EEXISTS", select(2, api:ask("POST", "/septa", { name = "db", ["if-absent"] = true })).code)
   end)
 
+  it("reject a tag from an earlier septum with the same name", function()
+    local PATH <const> = "/septa/again/value"
+    local function create()
+      ok("POST", "/septa", { name = "again", types = "yes", shards = 1 })
+      ok("PUT", PATH, { key = "s", value = "1" })
+      ok("PUT", PATH, { key = "h", type = "hash", element = "a", value = "1" })
+      return ok("GET", PATH .. "?key=s").tag, ok("GET", PATH .. "?key=h").elements[1].tag
+    end
+    local key_tag, field_tag = create()
+    ok("DELETE", "/septa/again", { yes = true })
+    local new_tag = create()
+    assert.equal(409, (api:ask("PUT", PATH,
+      { key = "h", type = "hash", element = "a", value = "2", ["if-tag"] = field_tag })))
+    assert.equal(409, (api:ask("PUT", PATH, { key = "s", value = "2", ["if-tag"] = key_tag })))
+    assert.equal(409, (api:ask("DELETE", PATH, { key = "s", ["if-tag"] = key_tag })))
+    ok("PUT", PATH, { key = "s", value = "2", ["if-tag"] = new_tag })
+    assert.equal(409, (api:ask("DELETE", PATH, { key = "s", ["if-tag"] = new_tag })))
+    ok("DELETE", "/septa/again", { yes = true })
+  end)
+
+  it("are stored only in the Redis Cluster shard that has their slot", function()
+    ok("POST", "/septa", { name = "redis-slots-0-8191", types = "yes", shards = 1 })
+    local status, reply = api:ask("PUT", "/septa/redis-slots-0-8191/value", { key = "foo", value = "1" })
+    assert.equal(400, status)
+    assert.matches("hash slot 12182", reply.detail)
+    ok("PUT", "/septa/redis-slots-0-8191/value", { key = "{u:7}foo", value = "1" })
+    ok("DELETE", "/septa/redis-slots-0-8191", { yes = true })
+  end)
+
   it("reject what a Lua value or a score would round or omit", function()
     set { key = "lua", lua = true, value = '{"a":1.0,"b":[],"c":{},"id":1234567890123456789}' }
     assert.equal('{"a":1.0,"b":[],"c":{},"id":1234567890123456789}', show "lua".value)

@@ -220,6 +220,9 @@ test("any job of a long queue can be found, read whole and cancelled", async () 
   await cluster.evaluate(`for i = 1, 1001 do assert(node.jobs:push("many", "x", { unique = "n" .. i })) end
     assert(node.jobs:push("many", ("\\xff"):rep(500000), { unique = ".." }))`);
   const { page } = await visit("jobs/many");
+  await press(page, "Next jobs");
+  await until("the next jobs", async () => (await keysOf(page)).sort().join() === "n998,n999");
+  await screenshot(page, "jobs-next");
   await page.getByLabel("Start of a job ID").fill("..");
   await page.keyboard.press("Enter");
   await showsRows(page, [".."]);
@@ -242,4 +245,21 @@ test("a group's lag excludes the messages that its filter will skip", async () =
     keep(consumer)
     for i = 1, 10 do assert(stream:publish("n." .. i % 2, "x")) end`);
   assert.equal((await cluster.ask("GET", "/streams/mixed/consumers"))[0].lag, 5);
+});
+
+test("the live tail starts again when its stream is replaced", async () => {
+  const fill = (/** @type {number} */ count) =>
+    cluster.evaluate(`local stream = assert(cytoplasm:stream("again", {}))
+      for i = 1, ${count} do assert(stream:publish("n", "x")) end`);
+  await fill(5);
+  const { page } = await visit("streams/again?live=1");
+  await page.getByText("Live: 5 messages").waitFor();
+  const held = await new Promise((hold) => {
+    page.route(/\/browse\?/, hold, { times: 1 });
+  });
+  await cluster.ask("DELETE", "/streams/again", { yes: true });
+  await fill(2);
+  await held.continue();
+  await page.getByText("Live: 2 messages").waitFor();
+  await page.context().close();
 });

@@ -146,7 +146,7 @@ test("a key of every type is created, edited and deleted, and no form overwrites
 test("another client's change is overwritten only on request", async () => {
   await set({ key: "shared", value: "1" });
   const { page, allow, press, input } = await visit({ key: "shared" });
-  allow(412, "/value");
+  allow(409, "/value");
   await input("Value").fill("mine");
   await set({ key: "shared", value: "theirs" });
   await press("Save value");
@@ -281,4 +281,36 @@ test("a large element, and a key that no URL can name, are downloaded whole", as
     const [download] = await Promise.all([page.waitForEvent("download"), press("Download")]);
     assert.equal(statSync(await download.path()).size, 400000);
   }
+});
+
+test("an equal element that has moved to the selected index is not changed", async () => {
+  const push = (/** @type {string} */ value) => set({ key: "twins", type: "list", value, first: true });
+  for (const value of ["x", "y", "x"]) await push(value);
+  const { page, allow, press, input } = await visit({ key: "twins" });
+  allow(412, "/value");
+  const isRejected = () => page.getByText("Your change was not applied.").waitFor();
+  await press("2");
+  await input("Value").fill("edited");
+  for (const value of ["y", "x"]) await push(value);
+  await press("Save element");
+  await isRejected();
+  await press("Cancel");
+  await press("Delete x");
+  await press("Delete element");
+  await isRejected();
+  await press("Cancel");
+  await press("2");
+  await page.getByText("The list has changed").waitFor();
+  await screenshot(page, "list-changed");
+  assert.equal((await stored("twins")).elements.map(({ value }) => value).join(""), "xyxyx");
+});
+
+test("the last page is shown when a collection has shrunk", async () => {
+  await cluster.evaluate(`for i = 1, 60 do mycel:septum("db"):hash("shrinks"):put("f" .. i, "x") end`);
+  const { page, press } = await visit({ key: "shrinks" });
+  await press("Last");
+  await page.getByText("36–60 of 60").waitFor();
+  for (let i = 1; i <= 30; i++) await cluster.ask("DELETE", "/septa/db/value", { key: "shrinks", element: `f${i}` });
+  await press("Reload");
+  await page.getByText("6–30 of 30").waitFor();
 });

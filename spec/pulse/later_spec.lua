@@ -67,6 +67,8 @@ describe("pulse, about what is kept for later,", function()
       end
       while dead_count() ~= 1010 do task.sleep "20ms" end
       worker:close()]]).status)
+    local after = pulse("jobs", "list", "many").out:match "continue with %-%-after%-id (%x+)"
+    assert.equal(10, #ask("jobs", "list", "many", "--after-id", after, "--json"))
     assert.equal(1010, ask("jobs", "retry", "many", "--json").retried)
   end)
 
@@ -77,6 +79,14 @@ describe("pulse, about what is kept for later,", function()
     assert.matches("resize +img:7 +waiting +now", pulse("jobs", "list", "resize").out)
     assert.equal(0, pulse("jobs", "cancel", "resize", "img:7").status)
     assert.same({}, ask("jobs", "list", "resize", "--json"))
+  end)
+
+  it("does not cancel a job that is in another state than expected", function()
+    assert.equal(0, pulse("jobs", "push", "again", "1", "--unique", "a").status)
+    local function cancel(state) return pulse("jobs", "cancel", "again", "a", "--if-state", state) end
+    assert.matches("because it is now waiting", cancel("dead").err)
+    assert.equal(0, cancel("waiting").status)
+    assert.equal(1, cancel("waiting").status)
   end)
 
   it("hides the septum that they lie in, unless asked", function()

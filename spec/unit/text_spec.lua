@@ -38,6 +38,7 @@ describe("times", function()
     for given, ms in pairs {
       ["2026-12-24T10:00:00Z"] = now_ms, ["2026-12-24"] = now_ms - 36000000, ["90m"] = now_ms - 5400000,
       ["-90m"] = now_ms - 5400000, ["2024-02-29T23:59:59Z"] = 1709251199000, ["1970-01-01"] = 0,
+      ["1970-01-01T00:00:01.5Z"] = 1500, ["1970-01-01T00:00:01.049999Z"] = 1049,
     } do
       assert.equal(ms, text.parse_time(given, now_ms), given)
     end

@@ -97,17 +97,30 @@ local function queues(context)
   return { value = list, columns = { "queue", "waiting", "running", "dead" } }
 end
 
+local LISTED_MAX <const> = 1000 -- jobs in one listing
+
+-- Returns the ID after which the next listing of a queue starts, or nil if this one is the last.
+local function next_page_after(list)
+  if #list < LISTED_MAX then return nil end
+  local greatest = ""
+  for _, item in ipairs(list) do greatest = item.id > greatest and item.id or greatest end
+  return greatest
+end
+
 local function jobs(context, args, flags)
-  local list, message, code = context.node.jobs:list(args.queue, flags.state, flags.id)
+  local list, message, code = context.node.jobs:list(args.queue, flags.state, flags.id, flags["after-id"])
   if not list then return nil, message, code end
   local columns = { "queue", "id", "state", "due", "priority", "attempts", "progress", "node", "note" }
-  return shown(list, columns, function(item, now_ms)
+  local result <const> = shown(list, columns, function(item, now_ms)
     local row = { due = from_now(item.due_ms, now_ms), progress = item.progress .. "%" }
     for _, column in ipairs(columns) do row[column] = row[column] or item[column] end
     if item.state == "waiting" and item.due_ms <= now_ms then row.due = "now" end
     if item.state ~= "running" then row.node, row.progress = "-", "-" end
     return row
   end)
+  local after <const> = args.queue and next_page_after(list)
+  result.head = after and "more jobs may follow: continue with --after-id " .. after or nil
+  return result
 end
 
 local COUNT_MAX <const>, TIMEOUT_MS_MAX <const> = 0x7fffffff, 46 * 24 * 3600 * 1000
@@ -128,28 +141,33 @@ local function push(context, args, flags)
   return { value = { id = id }, text = id .. "\n" }
 end
 
-local function cancel_job(context, args)
+local function cancel_job(context, args, flags)
+  if flags["if-state"] then
+    local list <const>, message <const>, code <const> = context.node.jobs:list(args.queue, nil, args.id)
+    if not list then return nil, message, code end
+    for _, item in ipairs(list) do
+      if item.id == args.id and item.state ~= flags["if-state"] then
+        return nil, ("job %s was not cancelled, because it is now %s"):format(args.id, item.state), "ECONFLICT"
+      end
+    end
+  end
   return done(context.node.jobs:cancel(args.queue, args.id))
 end
-
-local LISTED_MAX <const> = 1000 -- jobs in one listing
 
 -- One job, or all that are dead.
 local function retry(context, args)
   if args.id then return done(context.node.jobs:retry(args.queue, args.id)) end
-  local count, is_retried = 0, {} -- A job that fails again meanwhile is not retried twice.
+  local count, after = 0, nil
   repeat
-    local count_before <const> = count
-    local list, message, code = context.node.jobs:list(args.queue, "dead")
+    local list <const>, message <const>, code <const> = context.node.jobs:list(args.queue, "dead", nil, after)
     if not list then return nil, message, code end
     for _, item in ipairs(list) do
-      if not is_retried[item.id] then
-        is_retried[item.id], message, code = context.node.jobs:retry(args.queue, item.id)
-        if not is_retried[item.id] and code ~= "ENOTFOUND" then return nil, message, code end
-        count = count + (is_retried[item.id] and 1 or 0)
-      end
+      local ok <const>, retry_message <const>, retry_code <const> = context.node.jobs:retry(args.queue, item.id)
+      if not ok and retry_code ~= "ENOTFOUND" then return nil, retry_message, retry_code end
+      count = count + (ok and 1 or 0)
     end
-  until #list < LISTED_MAX or count == count_before
+    after = next_page_after(list)
+  until not after
   return { value = { retried = count }, text = ("queued %d jobs for retry\n"):format(count) }
 end
 
@@ -216,12 +234,13 @@ return {
   },
   {
     name = "jobs list", summary = "Lists up to 1,000 jobs of one queue or of all queues.",
-    doc = "If more jobs match, an arbitrary 1,000 are listed. Use --id to reach the others.",
+    doc = "If more jobs of a queue match, those with the smallest IDs are listed. Continue with --after-id.",
     args = { { "queue", optional = true } },
     flags = {
       json = JSON, state = { "waiting|running|dead", "List only jobs in this state." },
       id = { "PREFIX", "List only jobs whose ID starts with this text. Data over 4 KiB is included only for the job "
         .. "with exactly this ID." },
+      ["after-id"] = { "ID", "List only jobs whose ID is greater than this one, such as the greatest of a full list." },
     },
     run = jobs,
   },
@@ -244,7 +263,11 @@ return {
   {
     name = "jobs cancel", summary = "Cancels a job, even if it is running.",
     args = { { "queue" }, { "id", "ID of the job." } },
-    flags = { json = JSON }, missing = "the job does not exist", run = cancel_job,
+    flags = {
+      json = JSON,
+      ["if-state"] = { "waiting|running|dead", "First check that the job with this ID is still in this state." },
+    },
+    missing = "the job does not exist", run = cancel_job,
   },
   {
     name = "jobs retry", summary = "Retries one or all of a queue's dead (permanently failed) jobs.",

@@ -4,6 +4,7 @@ local browse <const> = require "mycorrizal.stream.browse"
 local core <const> = require "mycorrizal.core"
 local partitions <const> = require "mycorrizal.stream.partitions"
 local positions <const> = require "mycorrizal.stream.positions"
+local shard_listing <const> = require "mycorrizal.mycel.shard_listing"
 local system_state <const> = require "mycorrizal.access.system_state"
 
 local JSON <const> = require("mycorrizal.command.flags").json
@@ -17,7 +18,7 @@ local function with_partitions(run)
     local infos
     if stream then infos, message, code = positions.select_partitions(stream, flags.partition) end
     if not infos then return nil, message, code end
-    return run(stream, infos, args, flags)
+    return run(stream, infos, args, flags, context.node)
   end
 end
 
@@ -38,7 +39,7 @@ local function page_start(stream, infos, flags)
   return offsets
 end
 
-local function browse_messages(stream, infos, _, flags)
+local function browse_messages(stream, infos, _, flags, node)
   local query <const> = {
     reverse = flags.reverse, count = flags.count or DEFAULT_COUNT, subject = flags.subject, contains = flags.contains,
   }
@@ -55,6 +56,7 @@ local function browse_messages(stream, infos, _, flags)
   local page
   page, message, code = browse.read_page(stream, infos, query)
   if not page then return nil, message, code end
+  page.stream_id = (shard_listing.inspect_septum(node, stream.name) or {}).id
   return {
     value = page, rows = page.messages, columns = { "partition", "offset", "time_ms", "subject", "headers", "data" },
     head = page.more and "more messages follow: continue with --cursor " .. page.next or nil,

@@ -142,15 +142,27 @@ local STATES <const> = { waiting = 1, running = 2, dead = 4 }
 ---@param state "waiting"|"running"|"dead"|nil The state of the jobs to list. (default: all states)
 ---@param id string? Lists only the jobs of `queue` whose ID starts with this text. The job with exactly this ID
 --- includes its data, whatever its size.
+---@param after string? Lists only the jobs of `queue` whose ID is greater than this one, in byte order. A list of one
+--- queue has the jobs with the smallest IDs, so pass its greatest ID to get the next 1,000.
 ---@return table[]?
 ---@return string? message
 ---@return string? code
-function Jobs:list(queue, state, id)
+function Jobs:list(queue, state, id, after)
   if state and state ~= "all" and not STATES[state] then
     return nil, ("cannot list jobs: invalid state '%s'; use 'waiting', 'running' or 'dead'"):format(state), "EINVAL"
   end
-  if id and not queue then return nil, "cannot list jobs by ID without the name of their queue", "EINVAL" end
-  return later.list(self.node, { verb = "list", queue = queue, id = id, states = STATES[state] or 7 })
+  if (id or after) and not queue then
+    return nil, "cannot list jobs by ID without the name of their queue", "EINVAL"
+  end
+  local list <const>, message <const>, code <const> =
+    later.list(self.node, { verb = "list", queue = queue, id = id, text = after, states = STATES[state] or 7 })
+  if not list then return nil, message, code end
+  for _, job in ipairs(list) do
+    if after and job.id <= after then
+      return nil, "cannot list further jobs: upgrade the node that stores the queue", "EVERSION"
+    end
+  end
+  return list
 end
 
 --- Returns a list with one table per job queue. The field `queue` is the queue's name. The fields `waiting`, `running`

@@ -85,6 +85,7 @@ return {
       next = "string: The cursor at which the page ended.",
       more = "boolean: Whether further messages follow. They may or may not match the filters.",
       examined = "integer: The number of messages that were compared with the filters.",
+      stream_id = "integer?: Changes when the stream is deleted and created again, which invalidates its cursors.",
     },
     GroupPosition = {
       "The position of a consumer group in one partition.",

@@ -19,6 +19,7 @@ return {
     ["GET /septa/:septum/value"] = {
       "A key's type, version and TTL, with its value or a page of its elements.",
       type = "string", version = "integer", expires_ms = "integer?: The key's remaining TTL, in milliseconds.",
+      tag = "string: Identifies the version and the septum, for the parameter `if-tag`.",
       value = VALUE, is_lua = IS_LUA, is_partial = IS_PARTIAL, size = "integer?: The size of a string, in bytes.",
       count = "integer?: The number of elements in a collection.", elements = "Element[]?",
     },

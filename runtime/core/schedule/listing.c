@@ -120,6 +120,7 @@ int core_timed_list(struct core_replica *replica, const struct myco_timed_reques
         .flags = request->state_mask,
         .visit = pack_item};
     myco_key_range_limit_to_prefix(&query.range, request->key);
+    if (request->text.size) myco_key_range_limit_after(&query.range, request->text);
     return core_table_scan_start(replica, &query, token);
 }
 

@@ -184,14 +184,16 @@ static void announce_once_cancelled(
 static void request_timed_listing(
     struct myco_core *core, const struct myco_schedule *request, myco_result_cb cb, void *data)
 {
-    char prefix[MYCO_TIMED_KEY_LENGTH_MAX + 1];
+    char prefix[MYCO_TIMED_KEY_LENGTH_MAX + 1], after[MYCO_TIMED_KEY_LENGTH_MAX + 1] = "";
     struct myco_timed_request shard_request = {
         .verb = request->verb == MYCO_SCHEDULE_LIST ? MYCO_TIMED_LIST : MYCO_TIMED_QUEUES,
         .list_limit = request->limit,
         .state_mask = (uint8_t)(request->states & 7)};
     write_key(request, request->id ? request->id : "", prefix, sizeof prefix);
     if (request->states && !request->queue) snprintf(prefix, sizeof prefix, "j/");
+    if (request->queue && request->text) write_key(request, request->text, after, sizeof after);
     shard_request.key = myco_str(prefix);
+    shard_request.text = myco_str(after);
     myco_core_timed_list(core, &shard_request, request->timeout_ms, cb, data);
 }
 

@@ -33,6 +33,16 @@ const ESCAPES = "Write \\xNN for a byte in hexadecimal.";
 export const change = (method, { septum, key, type }, fields) =>
   call(method, path`/septa/${septum}/value`, { key, ...(method === "PUT" && { type }), ...fields });
 
+/**
+ * The condition for changing an element. Equal elements of a list have the same tag, so the list must be unchanged.
+ * @param {Target} target
+ * @param {any} element with the `version` of the key in which the user selected it
+ */
+export const unchanged = ({ type }, { tag, version }) => ({
+  "if-tag": tag,
+  ...(type === "list" && { "if-version": version }),
+});
+
 /** @param {number | bigint | undefined} ms */
 export const expiry = (ms) => (ms == null ? "No expiry" : span(Number(ms) / 1000));
 
@@ -189,7 +199,7 @@ export function editElement(target, element, where, done) {
     kind: target.type === "sorted" ? "" : "wide",
     act: () =>
       guard
-        .run({ "if-tag": element.tag }, (condition) => change("PUT", target, { ...read(), ...where, ...condition }))
+        .run(unchanged(target, element), (condition) => change("PUT", target, { ...read(), ...where, ...condition }))
         .then(done),
   });
 }

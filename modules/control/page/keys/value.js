@@ -9,7 +9,17 @@ import { button, search, unavailable } from "../parts/controls.js";
 import { ask, attempt, dialog, toast } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { may } from "../session.js";
-import { addElement, change, conflictGuard, editElement, editTtl, ELEMENTS, expiry, TYPES } from "./forms.js";
+import {
+  addElement,
+  change,
+  conflictGuard,
+  editElement,
+  editTtl,
+  ELEMENTS,
+  expiry,
+  TYPES,
+  unchanged,
+} from "./forms.js";
 
 /** @typedef {import("../bytes.js").Bytes} Bytes */
 /** @typedef {import("./forms.js").Target} Target */
@@ -20,6 +30,7 @@ const NAME_IN_URL_MAX = 1000; // bytes
 const TYPING_MS = 250;
 const PARTIAL =
   "This value is too large, or cannot be written as JSON. It is shown in part, and cannot be edited here.";
+const LIST_CHANGED = "The list has changed, so this may be another element. To edit it, select it again.";
 
 const preview = (/** @type {Bytes} */ value) => escapeBytes(value).slice(0, PREVIEW);
 const entryText = (/** @type {Bytes[]} */ fields) =>
@@ -95,7 +106,10 @@ async function openElement(target, row, reload) {
     if (found) toast(`The ${ELEMENTS[target.type]} has been moved or deleted.`);
     return reload();
   }
-  if (may("value set") && !element.is_partial && !element.fields) return editElement(target, element, where, reload);
+  const isEditable = may("value set") && !element.is_partial && !element.fields;
+  const isStale = target.type === "list" && found.version !== row.version;
+  if (isEditable && !isStale) return editElement(target, { ...element, version: found.version }, where, reload);
+  if (isEditable) reload();
   const viewer = (/** @type {Bytes} */ item, label = "Value") => bytesEditor(item, { label, readOnly: true });
   const pair = (/** @type {Bytes} */ word, /** @type {number} */ i) =>
     i % 2 ? viewer(word, preview(element.fields[i - 1])) : h("h3", null, preview(word));
@@ -105,6 +119,7 @@ async function openElement(target, row, reload) {
     download(whole.value);
   }
   const body = [
+    isEditable && h("p", { class: "note" }, LIST_CHANGED),
     element.is_partial && h("p", { class: "note" }, PARTIAL),
     element.fields ? element.fields.map(pair) : viewer(element.value),
     element.is_partial && !element.fields && button("Download", () => attempt(save), { kind: "quiet" }),
@@ -123,7 +138,7 @@ function collectionView(target, show, changed) {
   let [from, total, typing] = [0, 0, 0];
   const remove = (/** @type {any} */ row) => {
     const where = locate(type, row);
-    confirmDeletion(noun, row.name ?? row.value, { "if-tag": row.tag }, "element" in where, (condition) =>
+    confirmDeletion(noun, row.name ?? row.value, unchanged(target, row), "element" in where, (condition) =>
       change("DELETE", target, { ...where, ...condition }).then(changed),
     );
   };
@@ -136,7 +151,7 @@ function collectionView(target, show, changed) {
     });
   const grid = table({
     label: "Elements",
-    key: (row) => `${row.index} ${row.tag}`,
+    key: (row) => `${row.index} ${row.tag} ${type === "list" ? row.version : ""}`,
     open: (row) => openElement(target, row, changed),
     blank: "Nothing found.",
     columns: [
@@ -172,7 +187,9 @@ function collectionView(target, show, changed) {
   );
   view.update = (/** @type {any} */ found, /** @type {any} */ selection) => {
     const first = selection.from ?? 0;
-    grid.update(found.elements, first !== from);
+    if (first >= found.count && first > 0) return show({ from: Math.max(0, found.count - PAGE_SIZE) });
+    const rows = found.elements.map((/** @type {any} */ row) => ({ ...row, version: found.version }));
+    grid.update(rows, first !== from);
     [from, shown, total] = [first, found.elements.length, found.count];
     pager.hidden = "element" in selection || (!from && shown === total);
     position.textContent = shown ? `${count(from + 1)}–${count(from + shown)} of ${count(total)}` : "";
@@ -195,9 +212,7 @@ function stringView(target, found, changed) {
   async function save() {
     try {
       const fields = { value: editor.read(), lua: found.is_lua };
-      await guard.run({ "if-version": found.version }, (condition) =>
-        change("PUT", target, { ...fields, ...condition }),
-      );
+      await guard.run({ "if-tag": found.tag }, (condition) => change("PUT", target, { ...fields, ...condition }));
       toast("Saved the value.");
       changed();
     } catch (error) {
@@ -243,7 +258,7 @@ export function keyView(septum, key, onchange) {
 
   function drawSummary(/** @type {Target} */ target, /** @type {any} */ found) {
     const remove = () =>
-      confirmDeletion("key", key, { "if-version": found.version }, true, (condition) =>
+      confirmDeletion("key", key, { "if-tag": found.tag }, true, (condition) =>
         change("DELETE", target, condition).then(() => onchange(true)),
       );
     fill(

@@ -60,7 +60,7 @@ function cancel(job) {
       yes: "Cancel job",
       isDanger: true,
       async act() {
-        await post(`${path`/jobs/${job.queue}`}/cancel`, { id: job.id });
+        await post(`${path`/jobs/${job.queue}`}/cancel`, { id: job.id, "if-state": job.state });
         toast(`Cancelled job ${id}.`);
       },
     },
@@ -136,27 +136,41 @@ function oneQueue(context) {
   const views = choose("State", tabs(), shown, (view) => (location.hash = address("jobs", queue, { view })));
   const all = button("Retry all…", () => retryAll(queue), { changes: true, hidden: true });
   const id = query.get("id") || "";
+  const after = query.get("after") || "";
+  const selection = Object.entries({ state: shown, id, "after-id": after })
+    .filter(([, text]) => text)
+    .map(([name, text]) => `${name}=${percentEncode(unescapeBytes(text))}`);
+  const listing = `${path`/jobs/${queue}`}?${selection.join("&")}`;
+  const turnTo = (/** @type {string} */ last) =>
+    (location.hash = address("jobs", queue, { view: shown, id, after: last }));
+  async function showNext() {
+    const { items, found } = await get(`${listing}&sort=-id&skip=0&limit=1`);
+    if (found < LISTED_MAX) toast("There are no more jobs.");
+    else turnTo(escapeBytes(items[0].id));
+  }
   const partial = h(
     "form",
     {
       class: "tools",
-      hidden: !id,
+      hidden: !id && !after,
       onsubmit(/** @type {any} */ event) {
         event.preventDefault();
         location.hash = address("jobs", queue, { view: shown, id: event.target.elements[0].value });
       },
     },
     search("Start of a job ID", id, () => {}),
-    h("p", null, `An arbitrary ${count(LISTED_MAX)} jobs are listed at most. Find others by ID, and press Enter.`),
+    after && button("First jobs", () => turnTo("")),
+    button("Next jobs", () => attempt(showNext)),
+    h("p", null, `Jobs are loaded ${count(LISTED_MAX)} at a time, by ID. Sorting and searching apply to those.`),
   );
   watch("/jobs", (queues, status) => {
     if (status !== 200) return; // The counts need a permission for all queues, which the list of jobs does not.
     const counts = queues.find((/** @type {any} */ one) => one.queue === queue) || { waiting: 0, running: 0, dead: 0 };
     views.offer(tabs(counts));
-    partial.hidden = !id && counts[shown] <= LISTED_MAX;
+    partial.hidden = !id && !after && counts[shown] <= LISTED_MAX;
   });
   const rows = list({
-    path: `${path`/jobs/${queue}`}?state=${shown}${id && `&id=${percentEncode(unescapeBytes(id))}`}`,
+    path: listing,
     thing: "job",
     hint: "ID, error or data",
     options: {
@@ -167,7 +181,11 @@ function oneQueue(context) {
       open: showJob,
       columns: jobColumns(shown),
     },
-    nothing: h("p", { class: "soft" }, `This queue has no ${shown} jobs${id && ` whose ID starts with ${id}`}.`),
+    nothing: h(
+      "p",
+      { class: "soft" },
+      `This queue has no ${after && "more "}${shown} jobs${id && ` whose ID starts with ${id}`}.`,
+    ),
     context,
     drawn: (jobs) => (all.hidden = shown !== "dead" || !jobs.length || !may("jobs retry")),
   });

@@ -85,6 +85,7 @@ export function messages(stream, { query, keep, leaving }) {
   let slices = [];
   let turn = 0; // Increasing it cancels the search or tail that is running.
   let timer = 0;
+  let followedId = 0;
   const cancel = () => {
     clearTimeout(timer);
     return ++turn;
@@ -181,6 +182,8 @@ export function messages(stream, { query, keep, leaving }) {
       fail(page);
       if (PERMANENT_ERRORS.includes(/** @type {any} */ (page).status)) return;
     } else if (page) {
+      if (newest && page.stream_id !== followedId) return begin(); // The stream was deleted and created again.
+      followedId = page.stream_id;
       if (newest && !page.messages.length) newest.newer = page.start;
       else slices.push({ rows: page.messages.toReversed(), older: page.next, newer: page.start });
       const isFull = (/** @type {any[]} */ rows) => rows.length > TAIL_ROWS || sizeOf(rows) > TAIL_BYTES;

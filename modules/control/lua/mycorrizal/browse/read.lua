@@ -5,6 +5,7 @@ local core <const> = require "mycorrizal.core"
 local entries <const> = require "mycorrizal.mycel.collections.stream"
 local number <const> = require "mycorrizal.util.format_number"
 local redis_only <const> = require "mycorrizal.browse.redis_only"
+local shard_listing <const> = require "mycorrizal.mycel.shard_listing"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 
 local M <const> = {}
@@ -32,11 +33,20 @@ function M.select(septum, key, flags)
   return shared.send_atomic_update(collection, "elements", core.query { keys = { entry_key } })
 end
 
+--- Returns the text with which the tags of a septum begin. A version alone does not identify a value, because the
+--- septum's name can pass to another one, by SWAPDB or when the septum is deleted and created again.
+---@param node myco.node
+---@param septum myco.septum
+---@return string
+function M.tag_prefix(node, septum)
+  return ("%s-"):format((shard_listing.inspect_septum(node, septum.name) or {}).id)
+end
+
 --- Returns a digest that changes when the element does.
 ---@param name string The field or member, or the value of a list's element.
 ---@param item string|number The field's value, or the member's score.
 ---@return string
-function M.tag(name, item)
+function M.digest(name, item)
   return core.digest(string.pack("s8", name) .. (math.type(item) and string.pack("d", item) or item)):sub(1, 32)
 end
 
@@ -65,7 +75,7 @@ local function describe_element(kind, name, item, count, is_whole)
   return row
 end
 
-local function describe_collection(node, septum, key, flags)
+local function describe_collection(node, septum, key, flags, prefix)
   local elements <const>, values, version = M.select(septum, key, flags)
   if not elements then return elements, values, version end
   local kind <const>, rows <const>, ttls = elements.type, {}, {}
@@ -79,12 +89,15 @@ local function describe_collection(node, septum, key, flags)
   for i, name in ipairs(elements) do
     local row <const> = describe_element(kind, name, values[i], #elements, flags.whole and #elements == 1)
     if row then
-      row.index, row.tag = elements.place + i - 1, M.tag(name, values[i])
+      row.index, row.tag = elements.place + i - 1, prefix .. M.digest(name, values[i])
       row.expires_ms = (ttls[i] or -1) >= 0 and ttls[i] or nil
       rows[#rows + 1] = row
     end
   end
-  return { type = kind, version = version, expires_ms = elements.expires_ms, count = count, elements = rows }
+  return {
+    type = kind, version = version, tag = prefix .. version, expires_ms = elements.expires_ms, count = count,
+    elements = rows,
+  }
 end
 
 --- Returns a key's type, version and TTL, with its value or some of its elements. Returns false if it does not exist.
@@ -96,12 +109,15 @@ end
 ---@return string? message
 ---@return string? code
 function M.describe(node, septum, key, flags)
+  local prefix <const> = M.tag_prefix(node, septum)
   local bytes <const>, version, expires_ms = septum:get_bytes(key)
-  if not bytes and expires_ms == "EINVAL" and key ~= "" then return describe_collection(node, septum, key, flags) end
+  if not bytes and expires_ms == "EINVAL" and key ~= "" then
+    return describe_collection(node, septum, key, flags, prefix)
+  end
   if not bytes and version then return nil, version --[[@as string]], expires_ms --[[@as string]] end
   if not bytes then return false end
   local result <const> = content.describe(bytes, flags.whole and math.maxinteger or SHOWN_BYTES_MAX) --[[@as table]]
-  result.type, result.version, result.expires_ms = "string", version, expires_ms
+  result.type, result.version, result.tag, result.expires_ms = "string", version, prefix .. version, expires_ms
   return result
 end
 

@@ -6,6 +6,7 @@
 local atomic_updates <const> = require "mycorrizal.mycel.atomic_updates"
 local content <const> = require "mycorrizal.browse.content"
 local entries <const> = require "mycorrizal.mycel.collections.stream"
+local native <const> = require "mycorrizal.modules.native"
 local read <const> = require "mycorrizal.browse.read"
 local redis_only <const> = require "mycorrizal.browse.redis_only"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
@@ -21,6 +22,7 @@ local INFINITE_SCORES <const> = { inf = math.huge, ["+inf"] = math.huge, ["-inf"
 ---@field flags table
 ---@field words string[] The values to store.
 ---@field is_database boolean
+---@field tag_prefix string
 ---@field kind string? The type of the collection.
 ---@field name string? The element's field or member.
 ---@field version integer? The version that was read, or 0 if the key does not exist.
@@ -135,7 +137,7 @@ local function read_and_check(change)
   if change.kind == "list" and flags.element then return nil, "select a list's element with --index", "EINVAL" end
   local name <const> = is_selected and elements and elements[1] or nil
   if name and flags["if-absent"] then return nil, "the element already exists", "EEXISTS" end
-  if flags["if-tag"] and not (name and read.tag(name, values[1]) == flags["if-tag"]) then
+  if flags["if-tag"] and not (name and change.tag_prefix .. read.digest(name, values[1]) == flags["if-tag"]) then
     return conflict "the element has been changed, moved or deleted"
   end
   if flags.index and not name then return nil, "no element has this index", "ENOTFOUND" end
@@ -147,7 +149,7 @@ local function change_element(node, septum, args, flags, write)
   ---@type myco.browse.change
   local change <const> = {
     septum = septum, key = args.key, flags = flags, words = args.value,
-    is_database = redis_only.is_database(node, septum.name),
+    is_database = redis_only.is_database(node, septum.name), tag_prefix = read.tag_prefix(node, septum),
   }
   for _ = 1, ATTEMPTS_MAX do
     local ok, item, code = read_and_check(change)
@@ -156,6 +158,23 @@ local function change_element(node, septum, args, flags, write)
     if write_code ~= "ECONFLICT" then return done, message, write_code end
   end
   return nil, "other clients keep changing the key: retry later", "EBUSY"
+end
+
+-- Returns the version that --if-version or a key's --if-tag requires, or false if no version can meet them.
+local function required_version(node, septum, flags)
+  if not flags["if-tag"] then return flags["if-version"] end
+  local prefix <const>, digits <const> = flags["if-tag"]:match "^(.*%-)([1-9]%d*)$"
+  local version <const> = prefix == read.tag_prefix(node, septum) and math.tointeger(tonumber(digits)) or false
+  return (flags["if-version"] or version) == version and version
+end
+
+-- Clients of the Redis Cluster listener look for a key only in the septum whose name includes the key's hash slot.
+local function find_slot_error(septum, key)
+  local first <const>, last <const> = septum.name:match "^redis%-slots%-(%d+)%-(%d+)$"
+  local rdb <const> = first and native.load "rdb"
+  local slot <const> = rdb and rdb.slot(key)
+  if not slot or slot >= tonumber(first) and slot <= tonumber(last) then return nil end
+  return ("the key has the hash slot %d: store it in the septum whose range of slots includes that"):format(slot)
 end
 
 --- Stores a string, or adds or replaces an element. The key keeps its TTL, unless --ttl is given.
@@ -171,13 +190,16 @@ function M.set(node, septum, args, flags)
   if flags.type == "stream" and (count == 0 or count % 2 == 1) or flags.type ~= "stream" and count ~= 1 then
     return nil, "specify one value, or pairs of a field and a value for a stream", "EINVAL"
   end
+  local slot_error <const> = find_slot_error(septum, args.key)
+  if slot_error then return nil, slot_error, "EINVAL" end
   if (flags.type or "string") ~= "string" then return change_element(node, septum, args, flags, set_element) end
-  if flags.element or flags.index or flags["if-tag"] then return nil, "specify the collection's --type", "EINVAL" end
+  if flags.element or flags.index then return nil, "specify the collection's --type", "EINVAL" end
+  local version <const> = required_version(node, septum, flags)
+  if version == false then return conflict "the key has changed" end
   local bytes <const>, message, code = content.encode(args.value[1], flags.lua)
   if not bytes then return nil, message, code end
   return septum:put_bytes(args.key, bytes, {
-    ttl = flags.ttl, keep_ttl = not flags.ttl, if_version = flags["if-version"],
-    if_absent = flags["if-version"] == 0 or flags["if-absent"],
+    ttl = flags.ttl, keep_ttl = not flags.ttl, if_version = version, if_absent = version == 0 or flags["if-absent"],
   })
 end
 
@@ -191,9 +213,10 @@ end
 ---@return string? code
 function M.delete(node, septum, args, flags)
   if flags.element or flags.index then return change_element(node, septum, args, flags, delete_element) end
-  if flags["if-tag"] then return nil, "--if-tag needs --element or --index", "EINVAL" end
-  if flags["if-version"] == 0 then return conflict "an existing key never has version 0" end
-  return septum:del(args.key, { if_version = flags["if-version"] })
+  local version <const> = required_version(node, septum, flags)
+  if version == false then return conflict "the key has changed" end
+  if version == 0 then return conflict "an existing key never has version 0" end
+  return septum:del(args.key, { if_version = version })
 end
 
 return M

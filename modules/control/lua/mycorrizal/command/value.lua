@@ -22,7 +22,10 @@ local function show(node, septum, args, flags) return read.describe(node, septum
 
 local ELEMENT <const> = { "NAME", "Select this hash field, member of a set or sorted set, or stream entry ID." }
 local INDEX <const> = { "N", "Select the element at this position. The first element has position 0.", integer = true }
-local IF_TAG <const> = { "TAG", "Make the change only if the element still has this `tag` from `pulse value show`." }
+local IF_TAG <const> = {
+  "TAG", "Make the change only if the selected element, or else the key, still has this `tag` from `pulse value show`. "
+    .. "Equal elements of a list have the same tag, so also pass --if-version for a list.",
+}
 local IF_VERSION <const> = {
   "V", "Make the change only if the key has this version. 0 means that the key must not exist.", integer = true,
 }

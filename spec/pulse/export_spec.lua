@@ -165,6 +165,20 @@ describe("pulse export", function()
     assert.equal(1, client("DEL", "list"))
   end)
 
+  it("fails with a remedy if a database is deleted meanwhile", function()
+    local one <const> = rdb.start_nodes { "a" }
+    local _ <close> = setmetatable({}, { __close = function() one:close() end })
+    local server <close> = start "Redis"
+    local client <close> = rdb.connect(one.nodes.a.port)
+    fill_large(client, 30, "a")
+    local process <const> = start_and_suspend(one.nodes.a, server)
+    finish(helper.spawn {
+      helper.build .. "/bin/pulse", "--connect", one.nodes.a.socket, "septum", "delete", "redis0", "--yes",
+    }, 0)
+    process:kill "sigcont"
+    assert.matches("septum redis0: it was deleted or restored.*Run the export again", finish(process, 2).err)
+  end)
+
   it("starts again after a failover", function()
     local three <const> = rdb.start_nodes { "a", "b", "c" }
     local _ <close> = setmetatable({}, { __close = function() three:close() end })

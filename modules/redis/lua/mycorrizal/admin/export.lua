@@ -74,6 +74,7 @@ local function send_bytes(self, bytes)
 end
 
 local function raise_for(snapshot, message, code)
+  if code == "ECLOSED" then message = "it was deleted or restored, or the node is stopping. Run the export again" end
   fatal_error.raise(("septum %s: %s"):format(snapshot.septum, message), code)
 end
 

@@ -82,6 +82,18 @@ describe("what a request takes", function()
     assert.is_false(covers("mycel:write:failed/orders", needed("failed retry", {})))
   end)
 
+  it("is a right on the failed records of a workflow on one node, or on all", function()
+    for text, expected in pairs {
+      ["failed/orders@n1"] = { true, false, false }, ["failed/orders@*"] = { true, true, false },
+      ["failed/orders"] = { true, true, true }, ["failed/order"] = { false, false, false },
+    } do
+      for i, key in ipairs { "orders@n1/app.log/7/1", "orders@n10/app.log/7/1", "orders" } do
+        local need = rights.of({ op = "command", name = "failed retry", args = { key = key } })[1]
+        assert.equal(expected[i], covers("mycel:write:" .. text, table.unpack(need)), text .. " " .. key)
+      end
+    end
+  end)
+
   it("has a row for each command and request", function()
     for _, definition in ipairs(command.all()) do
       assert.truthy(not definition.run or rights.of { op = "command", name = definition.name }, definition.name)

@@ -52,6 +52,9 @@ function M.covers(grants, system, method, name, group)
   -- Mycorrizal's own data needs stricter permissions. Checks with a `group` concern features, not data, so skip this.
   local protection <const> = not group and system_state.protection_level(system, method, name)
   if protection == "sealed" then return false end
+  -- A workflow that runs on every node stores its failed records under "NAME@NODE". A permission for NAME covers them.
+  local workflow <const> = group == "failed" and name:match "^([^@]*)@"
+  if workflow and M.covers(grants, system, method, workflow, group) then return true end
   for _, grant in ipairs(grants) do
     local grant_applies <const> = matches_operation(grant, system, method) and not (protection and grant.prefix)
     if grant_applies and (matches_name(grant, name) or group and matches_name(grant, group)) then return true end

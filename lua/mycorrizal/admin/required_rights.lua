@@ -113,9 +113,7 @@ end
 local function name_of(how, arguments)
   local group, argument = how:match "^=(%w+)/(%w+)$"
   if group then
-    local workflow <const> = workflow_of(arguments[argument])
-    -- A workflow that runs on every node stores its failed records under "NAME@NODE".
-    return ("%s/%s"):format(group, group == "failed" and workflow:match "^[^@]*" or workflow), group
+    return ("%s/%s"):format(group, workflow_of(arguments[argument])), group
   end
   local feature <const> = how:match "^=(.+)/$"
   if feature then return feature, feature end

@@ -147,9 +147,10 @@ test("an invitation is listed and withdrawn; a daemon is relabelled and removed"
   await page.getByRole("link", { name: "spare" }).click();
   await click("Edit labels…");
   await page.getByLabel("Labels", { exact: true }).fill("tier=edge, rack=7");
+  await cluster.ask("PATCH", "/daemons/spare", { set: "zone=b" }); // The form must not undo this.
   await click("Save labels");
   await page.getByRole("dialog", { name: "spare", exact: true }).getByText("tier=edge").waitFor();
-  assert.deepEqual((await cluster.ask("GET", "/daemons/spare")).labels, { tier: "edge", rack: "7" });
+  assert.deepEqual((await cluster.ask("GET", "/daemons/spare")).labels, { tier: "edge", rack: "7", zone: "b" });
   await screenshot(page, "daemon");
   await click("Remove…");
   await click("Remove spare");

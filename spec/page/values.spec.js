@@ -300,7 +300,9 @@ test("an equal element that has moved to the selected index is not changed", asy
   await isRejected();
   await press("Cancel");
   await press("2");
-  await page.getByText("The list has changed").waitFor();
+  await input("Value").fill("edited");
+  await press("Save element");
+  await isRejected();
   await screenshot(page, "list-changed");
   assert.equal((await stored("twins")).elements.map(({ value }) => value).join(""), "xyxyx");
 });

@@ -101,6 +101,17 @@ arrange({
   signIn: () => (signingIn ||= signInAgain().finally(() => (signingIn = null))),
 });
 
+// The first click of a double click can put another row's button, or a new dialog, under the pointer.
+addEventListener(
+  "click",
+  (/** @type {any} */ event) => {
+    const { detail, target } = event;
+    const isRisky = target.matches("dialog") || target.closest("button[data-changes], dialog footer");
+    if (detail > 1 && isRisky) event.stopPropagation();
+  },
+  { capture: true },
+);
+
 listenToKeys();
 try {
   const state = await get("/sign-in");

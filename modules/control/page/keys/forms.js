@@ -1,7 +1,7 @@
 // The dialogs that create keys, and that add and change the elements of collections.
 
 import { call, get, path, post } from "../api.js";
-import { escapeBytes, unescapeBytes } from "../bytes.js";
+import { escapeBytes, percentEncode, unescapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { span } from "../numbers.js";
 import { bytesEditor } from "../parts/bytes.js";
@@ -24,6 +24,30 @@ export const TYPES = {
 export const ELEMENTS = { hash: "field", list: "element", set: "member", sorted: "member", stream: "entry" };
 
 const ESCAPES = "Write \\xNN for a byte in hexadecimal.";
+const SEARCH_DISTANCE = 500; // list elements in each direction
+
+/**
+ * @param {{ septum: string, key: Bytes }} target
+ * @param {Record<string, Bytes | number>} [selection]
+ */
+export function readValue({ septum, key }, selection = {}) {
+  const encode = (/** @type {any} */ item) => (typeof item === "number" ? item : percentEncode(item));
+  const query = Object.entries({ key, ...selection }).map(([option, item]) => `${option}=${encode(item)}`);
+  return get(`${path`/septa/${septum}/value`}?${query.join("&")}`);
+}
+
+/**
+ * Returns the index of the list element that equals `element` and is nearest to its former index.
+ * @param {Target} target
+ * @param {any} element
+ * @returns {Promise<number>}
+ */
+export async function findEqual(target, { index, tag }) {
+  const found = await readValue(target, { from: Math.max(0, index - SEARCH_DISTANCE), limit: 2 * SEARCH_DISTANCE });
+  const indexes = (found.elements || []).filter((other) => other.tag === tag).map((other) => other.index);
+  if (!indexes.length) throw new Error("The element has been changed, deleted or moved far. Reload the list.");
+  return indexes.sort((a, b) => Math.abs(a - index) - Math.abs(b - index))[0];
+}
 
 /**
  * @param {"PUT" | "DELETE"} method
@@ -32,16 +56,6 @@ const ESCAPES = "Write \\xNN for a byte in hexadecimal.";
  */
 export const change = (method, { septum, key, type }, fields) =>
   call(method, path`/septa/${septum}/value`, { key, ...(method === "PUT" && { type }), ...fields });
-
-/**
- * The condition for changing an element. Equal elements of a list have the same tag, so the list must be unchanged.
- * @param {Target} target
- * @param {any} element with the `version` of the key in which the user selected it
- */
-export const unchanged = ({ type }, { tag, version }) => ({
-  "if-tag": tag,
-  ...(type === "list" && { "if-version": version }),
-});
 
 /** @param {number | bigint | undefined} ms */
 export const expiry = (ms) => (ms == null ? "No expiry" : span(Number(ms) / 1000));
@@ -53,16 +67,17 @@ const labelled = (/** @type {string} */ label, /** @type {HTMLElement} */ editor
   h("div", { class: "field" }, h("span", { class: "label" }, label), editor);
 
 /**
- * Makes a change conditional. After a conflict, it shows a box with which the user can drop the condition.
+ * Makes a change conditional. After a conflict, it shows a box with which the user can relax the condition.
  * @param {string} label
+ * @param {() => Promise<object> | object} [relaxed] returns the condition that applies then
  * @returns {HTMLElement & { run: (condition: object, write: (condition: object) => Promise<any>) => Promise<any> }}
  */
-export function conflictGuard(label) {
+export function conflictGuard(label, relaxed = () => ({})) {
   const box = h("input", { type: "checkbox" });
   const guard = h("div", { hidden: true }, field(label, box));
   guard.run = async (/** @type {object} */ condition, /** @type {(condition: object) => Promise<any>} */ write) => {
     try {
-      return await write(box.checked ? {} : condition);
+      return await write(box.checked ? await relaxed() : condition);
     } catch (error) {
       if (error.code !== "ECONFLICT") throw error;
       guard.hidden = false;
@@ -70,6 +85,30 @@ export function conflictGuard(label) {
     }
   };
   return guard;
+}
+
+/**
+ * Like conflictGuard(), for one element. run() passes the fields that select the element, with their condition.
+ * @param {Target} target
+ * @param {any} element with the `version` of the key in which the user selected it
+ * @param {{ element: Bytes } | { index: number }} where
+ * @param {string} label
+ * @returns {{ node: HTMLElement | false, run: (write: (fields: object) => Promise<any>) => Promise<any> }}
+ */
+export function elementGuard(target, element, where, label) {
+  const isList = target.type === "list";
+  const tagged = { "if-tag": element.tag };
+  const nearest = async () => ({ ...tagged, index: await findEqual(target, element) });
+  const guard = isList
+    ? conflictGuard("Use the nearest element that has the same value", nearest)
+    : conflictGuard(label);
+  // Equal elements of a list have the same tag, so the list must be unchanged.
+  const condition = isList ? { ...tagged, "if-version": element.version } : tagged;
+  return {
+    // After a conflict, an index may belong to another element, which must not be changed unconditionally.
+    node: (isList || "element" in where) && guard,
+    run: (write) => guard.run(condition, (fields) => write({ ...where, ...fields })),
+  };
 }
 
 /** The inputs for the pairs of a field and a value in a stream's entry. */
@@ -190,17 +229,13 @@ export function addElement(target, done) {
 export function editElement(target, element, where, done) {
   const { nodes, read } = valueInputs(target.type, element);
   const noun = ELEMENTS[target.type];
-  const guard = conflictGuard("Overwrite the other change");
+  const guard = elementGuard(target, element, where, "Overwrite the other change");
   const name = element.name != null && h("p", { class: "field" }, h("code", null, escapeBytes(element.name)));
-  // After a conflict, an index may belong to another element, which must not be overwritten.
-  ask(`Edit ${noun}`, [name, nodes, "element" in where && guard], {
+  ask(`Edit ${noun}`, [name, nodes, guard.node], {
     no: "Cancel",
     yes: `Save ${noun}`,
     kind: target.type === "sorted" ? "" : "wide",
-    act: () =>
-      guard
-        .run(unchanged(target, element), (condition) => change("PUT", target, { ...read(), ...where, ...condition }))
-        .then(done),
+    act: () => guard.run((fields) => change("PUT", target, { ...read(), ...fields })).then(done),
   });
 }
 

@@ -1,6 +1,6 @@
 // One key: its type, size and TTL, and its string or a page of its elements.
 
-import { API, get, path } from "../api.js";
+import { API, path } from "../api.js";
 import { escapeBytes, percentEncode, toArray, unescapeBytes } from "../bytes.js";
 import { h, fill } from "../dom.js";
 import { bytes, count } from "../numbers.js";
@@ -15,10 +15,12 @@ import {
   conflictGuard,
   editElement,
   editTtl,
+  elementGuard,
   ELEMENTS,
   expiry,
+  findEqual,
+  readValue,
   TYPES,
-  unchanged,
 } from "./forms.js";
 
 /** @typedef {import("../bytes.js").Bytes} Bytes */
@@ -30,7 +32,6 @@ const NAME_IN_URL_MAX = 1000; // bytes
 const TYPING_MS = 250;
 const PARTIAL =
   "This value is too large, or cannot be written as JSON. It is shown in part, and cannot be edited here.";
-const LIST_CHANGED = "The list has changed, so this may be another element. To edit it, select it again.";
 
 const preview = (/** @type {Bytes} */ value) => escapeBytes(value).slice(0, PREVIEW);
 const entryText = (/** @type {Bytes[]} */ fields) =>
@@ -57,16 +58,6 @@ const COLUMNS = {
   ],
 };
 
-/**
- * @param {{ septum: string, key: Bytes }} target
- * @param {Record<string, Bytes | number>} [selection]
- */
-function read({ septum, key }, selection = {}) {
-  const encode = (/** @type {any} */ item) => (typeof item === "number" ? item : percentEncode(item));
-  const query = Object.entries({ key, ...selection }).map(([option, item]) => `${option}=${encode(item)}`);
-  return get(`${path`/septa/${septum}/value`}?${query.join("&")}`);
-}
-
 /** Identifies an element by its name if it has one that fits into a URL, and otherwise by its index. */
 function locate(/** @type {string} */ type, /** @type {any} */ row) {
   const element = type === "set" ? row.value : row.name;
@@ -77,19 +68,12 @@ function locate(/** @type {string} */ type, /** @type {any} */ row) {
 /**
  * @param {string} noun
  * @param {Bytes} label
- * @param {object} condition
- * @param {boolean} mayForce whether the user can delete it after a conflict
- * @param {(condition: object) => Promise<any>} remove
+ * @param {HTMLElement | false} guard lets the user delete it after a conflict
+ * @param {() => Promise<any>} act
  */
-function confirmDeletion(noun, label, condition, mayForce, remove) {
-  const guard = conflictGuard("Delete it anyway");
+function confirmDeletion(noun, label, guard, act) {
   const warning = h("p", { class: "field" }, h("code", null, preview(label)), " will be deleted permanently.");
-  ask(`Delete this ${noun}?`, [warning, mayForce && guard], {
-    no: "Cancel",
-    yes: `Delete ${noun}`,
-    isDanger: true,
-    act: () => guard.run(condition, remove),
-  });
+  ask(`Delete this ${noun}?`, [warning, guard], { no: "Cancel", yes: `Delete ${noun}`, isDanger: true, act });
 }
 
 /**
@@ -99,27 +83,29 @@ function confirmDeletion(noun, label, condition, mayForce, remove) {
  * @param {() => void} reload
  */
 async function openElement(target, row, reload) {
-  const where = locate(target.type, row);
-  const found = await attempt(() => read(target, where));
+  let where = locate(target.type, row);
+  const found = await attempt(async () => {
+    const first = await readValue(target, where);
+    if (target.type !== "list" || first.elements?.[0]?.tag === row.tag) return first;
+    where = { index: await findEqual(target, row) };
+    return readValue(target, where);
+  });
   const element = found?.elements?.[0];
   if (!element || found.type !== target.type || ("index" in where && element.tag !== row.tag)) {
     if (found) toast(`The ${ELEMENTS[target.type]} has been moved or deleted.`);
     return reload();
   }
   const isEditable = may("value set") && !element.is_partial && !element.fields;
-  const isStale = target.type === "list" && found.version !== row.version;
-  if (isEditable && !isStale) return editElement(target, { ...element, version: found.version }, where, reload);
-  if (isEditable) reload();
+  if (isEditable) return editElement(target, { ...element, version: row.version }, where, reload);
   const viewer = (/** @type {Bytes} */ item, label = "Value") => bytesEditor(item, { label, readOnly: true });
   const pair = (/** @type {Bytes} */ word, /** @type {number} */ i) =>
     i % 2 ? viewer(word, preview(element.fields[i - 1])) : h("h3", null, preview(word));
   async function save() {
-    const whole = (await read(target, { ...where, whole: "true" })).elements?.[0];
+    const whole = (await readValue(target, { ...where, whole: "true" })).elements?.[0];
     if (whole?.tag !== element.tag) throw new Error(`The ${ELEMENTS[target.type]} has changed. Open it again.`);
     download(whole.value);
   }
   const body = [
-    isEditable && h("p", { class: "note" }, LIST_CHANGED),
     element.is_partial && h("p", { class: "note" }, PARTIAL),
     element.fields ? element.fields.map(pair) : viewer(element.value),
     element.is_partial && !element.fields && button("Download", () => attempt(save), { kind: "quiet" }),
@@ -137,9 +123,9 @@ function collectionView(target, show, changed) {
   const noun = ELEMENTS[type];
   let [from, total, typing] = [0, 0, 0];
   const remove = (/** @type {any} */ row) => {
-    const where = locate(type, row);
-    confirmDeletion(noun, row.name ?? row.value, unchanged(target, row), "element" in where, (condition) =>
-      change("DELETE", target, { ...where, ...condition }).then(changed),
+    const guard = elementGuard(target, row, locate(type, row), "Delete it anyway");
+    confirmDeletion(noun, row.name ?? row.value, guard.node, () =>
+      guard.run((fields) => change("DELETE", target, fields)).then(changed),
     );
   };
   const remover = (/** @type {any} */ row) =>
@@ -234,7 +220,7 @@ function stringView(target, found, changed) {
       !readOnly && button("Save value", save, { kind: "main", changes: true }),
       hasUrl
         ? h("a", { class: "button quiet", href, download: "" }, "Download")
-        : button("Download", () => attempt(async () => download((await read(target, { whole: "true" })).value))),
+        : button("Download", () => attempt(async () => download((await readValue(target, { whole: "true" })).value))),
     ),
   );
 }
@@ -257,10 +243,11 @@ export function keyView(septum, key, onchange) {
   }
 
   function drawSummary(/** @type {Target} */ target, /** @type {any} */ found) {
-    const remove = () =>
-      confirmDeletion("key", key, { "if-tag": found.tag }, true, (condition) =>
-        change("DELETE", target, condition).then(() => onchange(true)),
-      );
+    function remove() {
+      const guard = conflictGuard("Delete it anyway");
+      const write = (/** @type {object} */ condition) => change("DELETE", target, condition).then(() => onchange(true));
+      confirmDeletion("key", key, guard, () => guard.run({ "if-tag": found.tag }, write));
+    }
     fill(
       actions,
       button("Reload", () => load(selection), { kind: "small" }),
@@ -283,7 +270,7 @@ export function keyView(septum, key, onchange) {
   /** @param {typeof selection} wanted */
   async function load(wanted) {
     const own = ++turn;
-    const found = await read({ septum, key }, { ...wanted, limit: PAGE_SIZE }).catch((error) => error);
+    const found = await readValue({ septum, key }, { ...wanted, limit: PAGE_SIZE }).catch((error) => error);
     if (own !== turn) return;
     if (found instanceof Error) {
       const { status, message } = /** @type {any} */ (found);

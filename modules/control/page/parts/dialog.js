@@ -64,14 +64,23 @@ export function ask(title, body, { no, yes, isDanger, kind, act }) {
         await act();
         box.close();
       } catch (error) {
-        fill(wrong, withCode(/** @type {Error} */ (error).message));
+        const { message } = /** @type {Error} */ (error);
+        if (!box.open) return toast(message);
+        fill(wrong, withCode(message));
         go.disabled = false;
         go.focus();
       }
     },
     { kind: isDanger ? "danger" : "main", changes: true },
   );
-  const box = dialog(title, [body, wrong], { kind, actions: [button(no, () => box.close()), go] });
+  // The question belongs to the screen behind it, which the browser's Back button replaces. A redraw is not trusted.
+  const leave = (/** @type {Event} */ event) => event.isTrusted && box.close();
+  addEventListener("hashchange", leave);
+  const box = dialog(title, [body, wrong], {
+    kind,
+    actions: [button(no, () => box.close()), go],
+    onclose: () => removeEventListener("hashchange", leave),
+  });
   box.addEventListener("keydown", (/** @type {any} */ event) => {
     const isLine = event.target.matches("input:not([type=checkbox])");
     if (event.key === "Enter" && isLine && !isDanger) go.click();

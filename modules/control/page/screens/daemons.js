@@ -2,7 +2,7 @@
 
 import { call, path, post } from "../api.js";
 import { h, fill } from "../dom.js";
-import { checkLabels, formatLabels, labelsArgument } from "../labels.js";
+import { checkLabels, formatLabels, parseLabels } from "../labels.js";
 import { ago, bytes, count, some } from "../numbers.js";
 import { button, empty, facts, field, head, labels, state } from "../parts/controls.js";
 import { ask, dialog, toast } from "../parts/dialog.js";
@@ -116,7 +116,13 @@ function editLabels({ name, labels: before }) {
     no: "Cancel",
     yes: "Save labels",
     async act() {
-      await call("PATCH", path`/daemons/${name}`, { set: labelsArgument(input.value), replace: true });
+      const after = parseLabels(input.value);
+      if (!after) throw new Error(checkLabels(input.value));
+      // Only the differences are sent, so that labels that someone else has changed in the meantime stay.
+      const changed = Object.entries(after).filter(([key, value]) => value !== before?.[key]);
+      const removed = Object.keys(before || {}).filter((key) => !Object.hasOwn(after, key));
+      const set = changed.map((pair) => pair.join("=")).join(",");
+      await call("PATCH", path`/daemons/${name}`, { set, unset: removed.join(",") });
       toast(`Updated the labels of ${name}.`);
     },
   });

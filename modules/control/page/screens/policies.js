@@ -150,6 +150,7 @@ function one(kind, policy, history, alternatives, leaving) {
   const draftName = `policy/${kind}`;
   /** @type {Candidate} */
   let candidate = loadDraft(draftName) || candidateOf(policy);
+  let baseVersion = loadDraft(draftName)?.baseVersion ?? version;
   const isActive = () => JSON.stringify(requestFor(candidate)) === JSON.stringify(requestFor(active));
   const words = h("p", { class: "check", role: "status" });
   const result = h("section", { class: "trial", "aria-live": "polite" });
@@ -172,7 +173,8 @@ function one(kind, policy, history, alternatives, leaving) {
   leaving(() => clearTimeout(timer));
 
   function changed() {
-    saveDraft(draftName, isActive() ? null : candidate);
+    if (isActive()) baseVersion = version;
+    saveDraft(draftName, isActive() ? null : { ...candidate, baseVersion });
     apply.disabled = true;
     turn++;
     fill(result);
@@ -265,6 +267,8 @@ function one(kind, policy, history, alternatives, leaving) {
     ask(
       `Apply ${kind}, version ${version + 1}`,
       [
+        baseVersion !== version &&
+          h("p", { class: "note" }, `Version ${version} was applied after you began this draft, which replaces it.`),
         h("p", null, `The policy changes from ${described(active)} to ${described(candidate)}.`),
         h("p", null, "If the policy fails, the cluster rolls it back automatically."),
         field("Reason", reason, { doc: "The reason is recorded in the policy’s history." }),

@@ -25,6 +25,7 @@
 #include "sandbox/module_loader.h"
 
 #define DEFAULT_MEMORY_PERCENT 90
+#define RETAINED_HEAP_DIVISOR  32 /* The share of the memory limit that freed blocks may occupy. */
 
 #define LEAVE_TIMEOUT_MS           10000
 #define FREE_PORT_ATTEMPTS_MAX     32
@@ -188,6 +189,9 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
         .gossip_keys = keys->keys,
         .gossip_key_count = keys->count,
         .reads = node->reads = core_reads_new(myco_uv_env(node->env))};
+    /* An embedding program's heap is not ours to configure. */
+    if (node->is_standalone && options.memory_max && options.memory_max <= SIZE_MAX / 2)
+        myco_os_limit_retained_heap((size_t)options.memory_max / RETAINED_HEAP_DIVISOR);
     if (node->policies) options.policy = myco_policies_engine(node->policies);
     node->object_store = node->backup_store.object; /* Lua borrows it, and closes first. */
     node->backup_store.object = NULL;               /* The core takes ownership. */

@@ -26,9 +26,9 @@ void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages);
 
 /* Returns the free pages of the heap. */
 void myco_memory_trim(void);
-/* Makes the heap return each large block as soon as it is freed. That keeps the process small
- * while much data passes through, and makes such allocations a little slower. */
-void myco_os_release_large_blocks_eagerly(void);
+/* Makes the heap of the whole process retain at most about `size` bytes of freed large blocks. A
+ * small size makes such allocations slower. Of several calls, the smallest size applies. */
+void myco_os_limit_retained_heap(size_t size);
 /* Evicts the program's constant data from memory. It is reread from the file on demand. */
 void myco_os_release_file_pages(const void *start, size_t size);
 /* Drops the code pages of recently loaded libraries, as most are needed only at startup, and

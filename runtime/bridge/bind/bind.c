@@ -346,7 +346,7 @@ static int find_nearest_name(lua_State *L)
 static int enable_eager_memory_release(lua_State *L)
 {
     (void)L;
-    myco_os_release_large_blocks_eagerly();
+    myco_os_limit_retained_heap((size_t)128 << 10);
     return 0;
 }
 

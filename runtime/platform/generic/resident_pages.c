@@ -17,8 +17,9 @@ void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
     (void)base, (void)size, (void)pages;
 }
 
-void myco_os_release_large_blocks_eagerly(void)
+void myco_os_limit_retained_heap(size_t size)
 {
+    (void)size;
 }
 
 void myco_os_release_file_pages(const void *start, size_t size)

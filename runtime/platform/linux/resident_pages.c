@@ -11,7 +11,7 @@
 /* Pages are evicted this many calls after a library loads, so that it can initialise. */
 #define CALLS_BEFORE_PAGE_EVICTION 3
 #define HEAP_TRIM_RSS_MAX          (64 * 1024 * 1024) /* malloc_trim() is fast below this RSS */
-#define MMAP_THRESHOLD             (64 * 1024)
+#define GLIBC_TRIM_THRESHOLD_MAX   ((size_t)64 << 20)
 
 void myco_os_release_pages(void *start, size_t size)
 {
@@ -23,11 +23,16 @@ void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
     (void)madvise(base, size, pages == MYCO_OS_PAGES_HUGE ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
 }
 
-/* Pins the mmap threshold. Otherwise glibc raises it, and then retains large freed blocks. */
-void myco_os_release_large_blocks_eagerly(void)
+/* Pins two thresholds that glibc otherwise raises as large blocks are freed. It retains that much
+ * at the top of each thread's arena, where malloc_trim() does not reach. */
+void myco_os_limit_retained_heap(size_t size)
 {
+    static size_t limit = GLIBC_TRIM_THRESHOLD_MAX;
+    if (size >= limit) return;
+    limit = size;
 #ifdef M_MMAP_THRESHOLD
-    mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD);
+    mallopt(M_TRIM_THRESHOLD, (int)limit);
+    mallopt(M_MMAP_THRESHOLD, (int)limit / 2);
 #endif
 }
 

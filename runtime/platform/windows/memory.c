@@ -60,8 +60,9 @@ void myco_memory_trim(void)
     discard_free_pages_under_wine((HANDLE)_get_heap_handle());
 }
 
-void myco_os_release_large_blocks_eagerly(void)
+void myco_os_limit_retained_heap(size_t size)
 {
+    (void)size;
 }
 
 void myco_os_release_file_pages(const void *start, size_t size)

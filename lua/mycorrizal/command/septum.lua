@@ -217,7 +217,8 @@ local function reshard_and_wait(context, args, flags)
       return started
     end
     if state.phase == "idle" then
-      return nil, ("cannot reshard %s: %s. The septum is unchanged"):format(args.name, state.error), "ECANCELED"
+      local cause = state.error:gsub("^cannot reshard: ", "")
+      return nil, ("cannot reshard %s: %s. The septum is unchanged"):format(args.name, cause), "ECANCELED"
     end
     if progress(state) ~= last and not flags.json then io.stderr:write(progress(state), "\n") end
     last = progress(state)

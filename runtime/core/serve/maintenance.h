@@ -38,8 +38,10 @@ bool core_expire_is_due(const struct core_replica *replica);
 /* Logs the expiry of expired keys that `writes` overwrite, as the background scan would miss it. */
 int core_expire_overwritten_keys(
     struct core_replica *replica, const struct myco_write *writes, size_t count);
-/* Resets the background scan for expired keys, after the table or the septum's options changed. */
+/* Discards what the sweep knows, so that it scans the whole table. */
 void core_expire_reset(struct core_replica *replica);
+void core_expire_on_options(
+    struct core_replica *replica, const struct myco_septum_options *options);
 /* Returns the time until a key may have to be deleted: 0 means now, and UINT64_MAX means never. */
 uint64_t core_expire_delay_ms(const struct core_replica *replica);
 

@@ -335,6 +335,13 @@ void core_expire_reset(struct core_replica *replica)
     myco_list_init(&replica->expiry.link);
 }
 
+void core_expire_on_options(struct core_replica *replica, const struct myco_septum_options *options)
+{
+    if (!is_sweep_in_current_epoch(replica) ||
+        replica->expiry.idle_ms != core_idle_limit_ms(options))
+        core_expire_reset(replica);
+}
+
 uint64_t core_expire_delay_ms(const struct core_replica *replica)
 {
     if (!is_serving(replica)) return UINT64_MAX;

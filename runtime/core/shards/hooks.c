@@ -56,7 +56,7 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
         struct core_replica *replica = core_replica_find(core, septum->id, i);
         if (!replica) continue;
         core_activate(replica);
-        core_expire_reset(replica);
+        core_expire_on_options(replica, &septum->options);
     }
     core_moves_invalidate_policy(core);
 }

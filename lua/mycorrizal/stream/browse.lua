@@ -90,12 +90,20 @@ local function take(reader, reverse)
   return msg
 end
 
+---@class myco.browse.page
+---@field messages table[]
+---@field start string
+---@field next string
+---@field more boolean
+---@field examined integer
+---@field stream_id integer? Set by `pulse stream browse`.
+
 --- Returns a page. `start` is the cursor at which it began, and `next` the one at which it ended. `more` is whether
 --- further messages follow, and `examined` counts the messages that were compared with the filters.
 ---@param stream myco.stream
 ---@param infos table[] The partitions to read, from positions.select_partitions().
 ---@param query myco.browse.query
----@return { messages: table[], start: string, next: string, more: boolean, examined: integer }?
+---@return myco.browse.page?
 ---@return string? message
 ---@return string? code
 function M.read_page(stream, infos, query)

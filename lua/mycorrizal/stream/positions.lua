@@ -47,6 +47,7 @@ function M.resolve(stream, infos, position)
     local page <const>, message <const>, code <const> =
       stream:read { partition = info.partition, at = math.tointeger(time_ms), count = 1, bytes = true }
     if not page then return nil, message, code end
+    ---@cast page { [integer]: myco.delivery, next: integer }
     offsets[i] = page[1] and page[1].offset or page.next
   end
   return offsets

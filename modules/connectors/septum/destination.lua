@@ -64,6 +64,7 @@ local function write_batch(handle, batch, batch_position)
   end
   local septum <const>, open_error, open_code = cluster_data.septum(handle.node, options.septum)
   if not septum then return nil, open_error, open_code end
+  ---@type table|integer|nil, string?, string?, table<string, table>?
   local ok, message, code, failures = septum:put_many(entries, { fence = handle.fence, raw = true })
   if ok then ok, message, code, failures = septum:del_many(deleted_keys, { fence = handle.fence }) end
   if ok then return true end

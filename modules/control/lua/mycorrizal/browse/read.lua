@@ -62,14 +62,22 @@ local function describe_entry(name, bytes, count)
   return { name = entry.id, fields = fields, size = #bytes, is_partial = is_partial or nil }
 end
 
+---@class myco.browse.element: myco.browse.content
+---@field name string? The field, the member of a sorted set, or the ID of a stream's entry.
+---@field is_name_partial boolean?
+---@field index integer?
+---@field tag string?
+---@field expires_ms integer?
+
+---@return myco.browse.element?
 local function describe_element(kind, name, item, count, is_whole)
   if kind == "stream" then return describe_entry(name, item, count) end
   local size_max <const> = is_whole and math.maxinteger or SHOWN_BYTES_MAX // count
-  if kind == "list" then return content.describe(name, size_max) end
+  if kind == "list" then return content.describe(name, size_max) --[[@as myco.browse.element]] end
   if kind == "set" then
     return { value = content.truncate(name, size_max), size = #name, is_partial = #name > size_max or nil }
   end
-  local row <const> = kind == "hash" and content.describe(item, size_max)
+  local row <const> = kind == "hash" and content.describe(item, size_max) --[[@as myco.browse.element]]
     or { value = number.to_shortest_string(item):gsub("%.0$", ""), size = #name }
   row.name, row.is_name_partial = content.truncate(name, size_max), #name > size_max or nil
   return row

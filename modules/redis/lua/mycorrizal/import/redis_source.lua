@@ -161,9 +161,11 @@ function M.open(settings)
   local self <const> =
     setmetatable({ address = address, settings = settings, client = client, selected = settings.database or 0 }, Source)
   local ok <const>, message, code = fatal_error.catch(check_server_is_supported, self)
-  if ok then return self end
-  self:close()
-  return fatal_error.raise(with_remedy(settings, message, code))
+  if not ok then
+    self:close()
+    fatal_error.raise(with_remedy(settings, message, code))
+  end
+  return self
 end
 
 return M

@@ -320,6 +320,7 @@ static int open_channel(void)
     X(myco_stream_publish, myco_stream_publish(stream, "orders.1", text, NULL, &position, &err))   \
     X(myco_stream_publish_many,                                                                    \
         myco_stream_publish_many(stream, &message, 1, NULL, &position, &err))                      \
+    X(myco_relay_deliver, await(myco_relay_deliver(node, &relayed, on_result, NULL)))              \
     X(myco_stream_read, myco_stream_read(stream, 0, MYCO_FROM_OFFSET, middle, 1, 0, &kept, &err))  \
     X(myco_consume, join_group())                                                                  \
     X(myco_fetch, fetch())                                                                         \
@@ -341,6 +342,7 @@ static int run_step(const char *name)
 {
     const struct myco_change swap = {.kind = MYCO_CHANGE_SWAP, .key = key, .value = text};
     const struct myco_stream_message message = {.subject = "orders.1", .data = text};
+    const struct myco_msg relayed = {.subject = myco_str("idle.1"), .data = text};
     const struct myco_outbox_item mail = {.queue = "mail", .data = text};
 #define X(step, expression)                                                                        \
     if (strcmp(name, #step) == 0) return expression;

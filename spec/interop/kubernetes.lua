@@ -94,12 +94,13 @@ describe("other values", function()
   it("scale in to one pod, but not together with an update, and change the storage size", function()
     lab:install()
     lab:verify(3)
+    lab:run ": >lab/events"
     assert.error_matches(function() lab:helm "--set replicas=1,image.tag=next" end, "upgrade with replicas=3 first")
     assert.error_matches(function() lab:helm "--set storage.size=20Gi" end, "cascade=orphan")
     lab:run "kubectl delete statefulset mycorrizal --cascade=orphan"
     lab:helm "--set storage.size=20Gi"
     scale(1)
-    assert.equal(0, count_events "mycorrizal%-0 node")
+    assert.not_matches("mycorrizal%-0 node", lab:run "cat lab/events")
     lab:helm "--set image.tag=next"
     lab:verify(1)
   end)

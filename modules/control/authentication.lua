@@ -134,18 +134,6 @@ local function is_cross_site(self, request)
   return origin:match("^%a+://(.*)$") ~= (request.public_host or request.headers.host)
 end
 
--- The first session lasts until it has created an administrator, or until anyone else has created or changed a user.
-local function is_first_session_valid(access_control)
-  local users <const> = access_control:list "user"
-  for _, user in pairs(users) do
-    if not user.document.is_by_first_session then return false end
-    for _, role in ipairs(user.document.roles) do
-      if role == "admin" then return false end
-    end
-  end
-  return next(users) ~= nil or not access_control:has_users()
-end
-
 local function authenticate_session(self, request, client)
   local session_secret = session_cookie(request)
   if not session_secret then return nil, unauthorized_response(self.node.access.STRANGER, "EDENIED") end
@@ -158,13 +146,11 @@ local function authenticate_session(self, request, client)
   session, message, code = septum:get("session/" .. core.digest(session_secret))
   if not session and code then return nil, error_response.new(code, message) end
   local access_control = self.node.access
-  if not session or session.is_first and not is_first_session_valid(access_control)
+  if not session or session.is_first and access_control:has_users()
       or session.since ~= access_control:since(session.name) then
     return nil, unauthorized_response("the session has expired or was revoked: sign in again", "EDENIED")
   end
-  return {
-    name = session.name, since = session.since, from = client, all = session.is_first, is_first = session.is_first,
-  }
+  return { name = session.name, since = session.since, from = client, all = session.is_first }
 end
 
 --- Returns the user who sent a request, or nil and the error response.

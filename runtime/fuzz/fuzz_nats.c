@@ -50,6 +50,11 @@ void nats_send_info(struct nats_client *client)
     (void)client;
 }
 
+void nats_pull_directory_on_pong(struct nats_client *client)
+{
+    (void)client;
+}
+
 void nats_publish(struct nats_client *client, struct myco_slice subject, struct myco_slice reply,
     struct myco_slice headers, struct myco_slice data)
 {

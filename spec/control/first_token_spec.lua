@@ -6,7 +6,7 @@ local helper = require "spec.support.helper"
 local secured = require "spec.support.secured_cluster"
 
 describe("the token for the first sign-in", function()
-  it("is issued in a cluster with certificates, and its session lasts until it has created an administrator", function()
+  it("is issued in a cluster with certificates, and is valid until there is a user", function()
     local cluster <const> = clusters.new({ "a" }, { expect = 1 })
     finally(function() cluster:close() end)
     secured.issue(cluster)
@@ -16,7 +16,6 @@ describe("the token for the first sign-in", function()
     assert.same({ false, 401 }, { has_users(), (api:ask("GET", "/nodes")) })
     api:sign_in()
     assert.equal(200, (api:ask("GET", "/nodes")))
-    assert.equal(200, (api:ask("PUT", "/users/bo", { role = "reader" })))
     assert.equal(200, (api:ask("PUT", "/users/ada", { role = "admin" })))
     assert.same({ true, 401 }, { has_users(), (api:ask("GET", "/nodes")) })
   end)

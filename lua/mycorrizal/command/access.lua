@@ -94,7 +94,7 @@ local function user_set(context, args, flags)
   if not ok then return nil, message, code end
   local secret = flags.password
     or (flags.secret or not present and not flags["no-secret"]) and access.new_secret() or nil
-  local document <const> = { roles = roles, by = context.who.name, is_by_first_session = context.who.is_first }
+  local document <const> = { roles = roles, by = context.who.name }
   local version
   version, message, code =
     context.node.access:set("user", args.name, document, secret, flags["if-version"], context.who)

@@ -149,7 +149,8 @@ end
 
 --- Applies a change of the stored metadata: an update, a reset, a newly pinned client, or another node's progress.
 ---@param meta nats.consumer
-function ConsumerDelivery:apply_metadata(meta)
+---@param may_be_stale boolean? `meta` may predate the current leases, which are therefore kept.
+function ConsumerDelivery:apply_metadata(meta, may_be_stale)
   local state <const> = self.consumer
   self:sync_from_handle()
   if meta.edition < state.edition then return end
@@ -166,7 +167,7 @@ function ConsumerDelivery:apply_metadata(meta)
   if is_updated then configure_handle(self) end
   if is_updated or is_behind and not state.is_group then reset_reader(self) end
   consumer_pin_state.apply_pin(self, meta.pin)
-  push_consumer_leases.update_sending_state(self, meta.leases)
+  push_consumer_leases.update_sending_state(self, (may_be_stale and state or meta).leases)
 end
 
 --- Connects this node's subscribers to a push consumer.

@@ -70,7 +70,7 @@ function M.describe(request, consumer)
   local source <const>, config <const> = request.source, consumer.config
   local delivery = request.jetstream.registry:find_open(source.key .. config.name)
   if delivery and delivery.consumer.made ~= consumer.made then delivery = nil end
-  if delivery then delivery:apply_metadata(consumer) end
+  if delivery then delivery:apply_metadata(consumer, true) end
   local receiver_count <const> = delivery and delivery.receivers or 0
   local is_bound <const> = delivery and delivery.is_bound
     or push_consumer_leases.is_bound_elsewhere(consumer, request.jetstream.node.id)

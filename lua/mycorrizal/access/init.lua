@@ -42,7 +42,6 @@ local BUILT_IN <const> = {
 ---@field name string? nil: has not said who
 ---@field from string "socket", an address, or the node by way of which they come
 ---@field all boolean? may do everything: has the role admin, or is the node's own user
-
 ---@field since integer? which life of a user of that name they logged in as
 ---@field rights string[]? on a daemon: the permissions of the user for whom the control plane asks
 

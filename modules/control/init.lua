@@ -41,7 +41,7 @@ local WRITE_OPTIONS <const> = { cas = true, ["dry-run"] = true, ttl = true, vers
 
 -- A write must not ignore a condition or an argument in its query string. It ignores names that mean nothing to it.
 local function find_query_error(request, route)
-  for name in pairs(request.method ~= "GET" and request.method ~= "HEAD" and request.query or {}) do
+  for name in pairs(request.method ~= "GET" and request.query or {}) do
     local option <const> = name:lower():gsub("_", "-")
     local is_meaningful <const> = option:find "^if%-" or WRITE_OPTIONS[option] or (route.arguments or {})[option]
     if is_meaningful and not (route.query or {})[name] then
@@ -57,6 +57,7 @@ local function register_routes(node, server, proxy, session_store, rate_limiter)
   local function add_user_route(method, path, route, handle)
     local is_stream <const> = route.response_type == "text/event-stream"
     local handler <const> = tracing.wrap_handler(node.traces, API_PREFIX .. path, function(request)
+      request.method = method -- HEAD runs as GET, and the server omits the body.
       local user, error_reply = session_store:authenticate(request)
       if user then error_reply = rate_limiter:reject_if_over_limit(user) end
       local url_error <const> = not error_reply

@@ -100,6 +100,7 @@ function Feed:streaming_response(close)
         close()
       end })
       self.is_streaming = true
+      if not send "" then return end -- The response to HEAD has already ended.
       while true do
         local event_text <const> = wait_for_events(self)
         if event_text == "" and self.is_finished then return end

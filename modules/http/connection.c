@@ -73,19 +73,26 @@ static void detach_exchange(struct http_connection *connection)
     http_exchange_unref(exchange);
 }
 
+/* Returns a stand-in for a request whose head could not be read. Only HEAD affects the response. */
+static const struct http_head *unparsed_head(const struct myco_buf *input)
+{
+    static const struct http_head head_request = {.method = {"HEAD", 4}}, other_request = {0};
+    return input->size >= 5 && memcmp(input->data, "HEAD ", 5) == 0 ? &head_request
+                                                                    : &other_request;
+}
+
 /* Sends an error response. The connection closes afterwards unless the whole request was read. */
 static void send_error(
     struct http_connection *connection, int status, const char *detail, struct myco_slice headers)
 {
-    static const struct http_head empty_head = {0};
     struct http_exchange *exchange = connection->exchange;
     struct http_output *output = myco_alloc(sizeof *output);
     if (connection->phase != HTTP_PHASE_RESPONSE) { /* No other thread has the request yet. */
         connection->keep_alive = false;
         if (exchange) exchange->head.keep_alive = false;
     }
-    http_write_error_response(
-        &output->bytes, exchange ? &exchange->head : &empty_head, status, detail, headers);
+    http_write_error_response(&output->bytes,
+        exchange ? &exchange->head : unparsed_head(&connection->input), status, detail, headers);
     http_server_count_response(connection->server, status);
     output->is_last = true;
     detach_exchange(connection);
@@ -228,12 +235,12 @@ static bool parse_head(struct http_connection *connection)
     if (!head_size) return false;
     struct http_exchange *exchange =
         http_exchange_new(connection->server, (struct myco_slice){in->data, head_size});
-    myco_buf_drop_front(in, head_size);
-    connection->scanned_bytes = 0;
     if (!exchange) {
         reject_request(connection, 503, "out of memory");
         return true;
     }
+    myco_buf_drop_front(in, head_size);
+    connection->scanned_bytes = 0;
     exchange->connection = connection;
     memcpy(exchange->client_address, connection->client_address, sizeof exchange->client_address);
     connection->exchange = exchange;

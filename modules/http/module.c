@@ -121,40 +121,59 @@ static int push_request(lua_State *L)
     return 1;
 }
 
+/* A client would take a status below 200 for an interim response, and keep waiting. */
+static int check_final_status(lua_State *L)
+{
+    lua_Integer status = luaL_checkinteger(L, 2);
+    if (status < 200 || status > 999)
+        luaL_error(L, "cannot respond with status %I: use a status from 200 to 999", status);
+    return (int)status;
+}
+
+/* Raises an error if `bytes` is incomplete, because the client would misread all later output. */
+static void check_complete(lua_State *L, struct myco_buf *bytes)
+{
+    if (!bytes->failed) return;
+    myco_buf_free(bytes);
+    luaL_error(L, "cannot send an HTTP response: out of memory");
+}
+
 /* answer(status, lines, body): sends a complete response. */
 static int send_response(lua_State *L)
 {
     struct responder *responder = check_responder(L);
     const struct http_head *head = &responder->exchange->head;
-    int status = (int)luaL_checkinteger(L, 2);
+    int status = check_final_status(L);
     struct myco_slice headers = module_opt_slice(L, 3), body = module_opt_slice(L, 4);
     struct myco_buf bytes = {0};
     http_write_response_head(&bytes, head, status, headers, body.size);
     if (http_response_has_body(head, status)) myco_buf_bytes(&bytes, body.data, body.size);
-    if (bytes.failed) {
-        myco_buf_free(&bytes);
-        return luaL_error(L, "out of memory for an HTTP response of %d bytes", (int)body.size);
-    }
+    check_complete(L, &bytes);
     http_server_count_response(responder->exchange->server, status);
     http_exchange_send(responder->exchange, &bytes, true, false);
     end_exchange(responder);
     return 0;
 }
 
-/* begin(status, lines): starts a streamed response. */
+/* begin(status, lines): starts a streamed response. Returns false if the response must not have a
+ * body, in which case it is already complete. */
 static int begin_response(lua_State *L)
 {
     struct responder *responder = check_responder(L);
     struct myco_buf bytes = {0};
     luaL_argcheck(L, !responder->is_started, 1,
         "cannot start the response: the response has already started");
-    int status = (int)luaL_checkinteger(L, 2);
+    int status = check_final_status(L);
+    bool has_body = http_response_has_body(&responder->exchange->head, status);
     responder->closes_connection = http_write_response_head(
         &bytes, &responder->exchange->head, status, module_opt_slice(L, 3), HTTP_LENGTH_STREAMED);
+    check_complete(L, &bytes);
     responder->is_started = true;
     http_server_count_response(responder->exchange->server, status);
-    http_exchange_send(responder->exchange, &bytes, false, responder->closes_connection);
-    return 0;
+    http_exchange_send(responder->exchange, &bytes, !has_body, responder->closes_connection);
+    if (!has_body) end_exchange(responder);
+    lua_pushboolean(L, has_body);
+    return 1;
 }
 
 /* upgrade(): switches to the WebSocket protocol. Returns false if the client did not request it. */
@@ -188,6 +207,7 @@ static int send_chunk(lua_State *L)
             module_opt_slice(L, 2));
     else
         http_write_chunk(&bytes, &exchange->head, module_opt_slice(L, 2));
+    check_complete(L, &bytes);
     http_exchange_send(exchange, &bytes, false, responder->closes_connection);
     atomic_store(&exchange->wants_writable, true);
     lua_pushboolean(L, atomic_load(&exchange->unsent_bytes) < UNSENT_HIGH_WATER);

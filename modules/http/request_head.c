@@ -213,7 +213,7 @@ static bool apply_header(struct http_head *head, const struct http_header_field 
         if (!equals_ignore_case(field->value, "100-continue"))
             return set_rejection(
                 rejection, 417, "unsupported Expect header: only 100-continue is supported");
-        head->expects_continue = true;
+        head->expects_continue = !head->is_http_1_0; /* HTTP/1.0 has no interim responses. */
     }
     return true;
 }

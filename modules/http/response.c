@@ -9,9 +9,14 @@
 #include "base/calendar.h"
 #include "platform/text.h"
 
+static bool status_allows_body(int status)
+{
+    return status != 204 && status != 304;
+}
+
 bool http_response_has_body(const struct http_head *head, int status)
 {
-    return status >= 200 && status != 204 && status != 304 && !http_is_method(head, "HEAD");
+    return status_allows_body(status) && !http_is_method(head, "HEAD");
 }
 
 bool http_write_response_head(struct myco_buf *out, const struct http_head *head, int status,
@@ -22,7 +27,7 @@ bool http_write_response_head(struct myco_buf *out, const struct http_head *head
     strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", myco_utc_fields(time(NULL), &now));
     myco_buf_printf(out, "HTTP/1.1 %d %s\r\nDate: %s\r\n", status, http_status_text(status), date);
     myco_buf_bytes(out, headers.data, headers.size);
-    bool can_have_length = status >= 200 && status != 204;
+    bool can_have_length = status_allows_body(status);
     bool is_chunked = length == HTTP_LENGTH_STREAMED && !head->is_http_1_0;
     bool closes_connection =
         length == HTTP_LENGTH_STREAMED && head->is_http_1_0 && http_response_has_body(head, status);

@@ -11,7 +11,7 @@
  * HTTP_LENGTH_STREAMED. Returns true if the connection must be closed to end the body. */
 bool http_write_response_head(struct myco_buf *out, const struct http_head *head, int status,
     struct myco_slice headers, size_t length);
-/* Returns false if the response must not have a body: after HEAD, or for status 1xx, 204 or 304. */
+/* Returns false if the response must not have a body: after HEAD, or for status 204 or 304. */
 bool http_response_has_body(const struct http_head *head, int status);
 
 /* Write one chunk of a streamed body, and the end of that body. */

@@ -1,6 +1,7 @@
 -- Clients for the specs of the HTTP server: curl, and a raw connection.
 
 local helper <const> = require "spec.support.helper"
+local socket <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -15,7 +16,7 @@ end
 -- All that comes until the server closes the connection.
 function M.read_all(connection)
   local parts = {}
-  task.deadline("10s", function()
+  task.deadline("30s", function()
     for bytes in function() return connection:read() end do parts[#parts + 1] = bytes end
   end)
   return table.concat(parts)
@@ -25,6 +26,20 @@ function M.statuses(answers)
   local found = {}
   for status in answers:gmatch("HTTP/1%.1 (%d%d%d)") do found[#found + 1] = tonumber(status) end
   return found
+end
+
+--- Sends a request and then a GET on the same connection, as a proxy with a connection pool does. Returns the status
+--- line and headers of the first response, and all bytes after them.
+---@param address string
+---@param request string
+---@param next_path string The path of the GET.
+---@return string head
+---@return string rest
+function M.send_then_get(address, request, next_path)
+  local connection <close> = assert(socket.connect(address))
+  connection:write(("%sGET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"):format(request, next_path))
+  local head <const>, rest <const> = M.read_all(connection):match "^(.-\r\n)\r\n(.*)$"
+  return assert(head, "no response to " .. request), rest
 end
 
 return M

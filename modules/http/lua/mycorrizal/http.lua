@@ -59,11 +59,12 @@ local DEFAULT_OPTIONS <const> = {
 
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
----@field status integer? HTTP status. (default: 200, or 204 without a body)
+---@field status integer? HTTP status, from 200 to 999. (default: 200, or 204 without a body)
 ---@field headers table<string, string|string[]>? The response headers. To send a header several times, give it a list
---- of values.
+--- of values. The server ignores Content-Length and Transfer-Encoding, and sets them itself.
 ---@field body string|fun(send: fun(bytes: string): true?)|nil Response body. To stream the body at the client's pace,
---- pass a function that calls send() for each part. After the client has disconnected, send() returns nil.
+--- pass a function that calls send() for each part. send() returns nil after the client has disconnected, after HEAD,
+--- and with status 204 or 304.
 ---@field later (fun(reply: fun(give: fun(): myco.http.answer)): fun())? A function that defers the response. If you set
 --- `later`, set no other field. The server calls your `later` function with a callback, `reply`. When the response is
 --- ready, call `reply` with a function that returns the response. The server does not keep the request in memory while
@@ -149,6 +150,9 @@ end
 
 -- Responses
 
+-- Only the server may specify where a body ends.
+local FRAMING_HEADERS <const> = { ["content-length"] = true, ["transfer-encoding"] = true }
+
 local function format_headers(headers)
   local lines = {}
   for name, values in pairs(headers or {}) do
@@ -156,7 +160,7 @@ local function format_headers(headers)
       if not name:find("^[%w_-]+$") or tostring(value):find("[%z\1-\8\10-\31\127]") then
         error(("the header '%s' has an invalid name, or control characters in its value"):format(name), 0)
       end
-      lines[#lines + 1] = ("%s: %s\r\n"):format(name, value)
+      if not FRAMING_HEADERS[name:lower()] then lines[#lines + 1] = ("%s: %s\r\n"):format(name, value) end
     end
   end
   table.sort(lines)
@@ -186,7 +190,8 @@ end
 local function stream_response(self, key, exchange, response)
   -- Without this header, nginx holds the parts back until its buffer is full.
   local buffering_header <const> = (response.headers or {})["X-Accel-Buffering"] and "" or "X-Accel-Buffering: no\r\n"
-  exchange:begin(response.status or 200, format_headers(response.headers) .. buffering_header)
+  local has_body <const> = exchange:begin(response.status or 200, format_headers(response.headers) .. buffering_header)
+  if not has_body then return response.body(function() return nil end) end -- It may have resources to release.
   response.body(function(bytes)
     local has_capacity = exchange:send(bytes)
     if has_capacity == false then return self:wait_for_capacity(key) end

@@ -91,7 +91,6 @@ static bool wait_for_socket(myco_socket_t socket, int event, uint64_t until_ns)
 
 static bool send_all(const struct myco_call_conn *conn, struct myco_slice bytes, uint64_t until_ns)
 {
-    MYCO_METRIC_ADD(conn->metrics, FRAMES_OUT, 1);
     MYCO_METRIC_ADD(conn->metrics, BYTES_OUT, bytes.size);
     for (size_t done = 0; done < bytes.size;) {
         ptrdiff_t sent =
@@ -115,13 +114,16 @@ bool myco_call_send(struct myco_call_conn *conn, uint64_t until_ns)
             .type = MYCO_MESSAGE_REQUEST,
             .lane = MYCO_LANE_DATA});
     conn->awaits_reply = true;
+    MYCO_METRIC_ADD(conn->metrics, FRAMES_OUT, 1);
     if (!conn->tls) return send_all(conn, myco_buf_as_slice(request), until_ns);
     if (myco__tls_rekey_if_due(conn->tls)) MYCO_METRIC_ADD(conn->metrics, TLS_KEYS, 1);
     if (myco__tls_write(conn->tls, myco_buf_as_slice(request))) return false;
-    struct myco_slice ciphertext = myco__tls_pending_output(conn->tls);
-    bool is_sent = send_all(conn, ciphertext, until_ns);
-    myco__tls_consume_output(conn->tls, ciphertext.size);
-    return is_sent;
+    /* The ciphertext of a large request comes in several pieces. */
+    for (struct myco_slice piece; (piece = myco__tls_pending_output(conn->tls)).size > 0;) {
+        if (!send_all(conn, piece, until_ns)) return false;
+        myco__tls_consume_output(conn->tls, piece.size);
+    }
+    return true;
 }
 
 /* Returns 1 and sets `reply`, 0 if more bytes are needed, or an error. So does decrypt_reply(). */

@@ -1,6 +1,8 @@
 myco_test(net_link LAYERS net)
 myco_test(net_flow LAYERS net)
 myco_test(net_calls LAYERS net LIBS OpenSSL::Crypto)
+myco_test(net_credentials LAYERS net LIBS OpenSSL::SSL)
+myco_test(net_protocol LAYERS net LIBS OpenSSL::Crypto)
 myco_test(net_refuse LAYERS net)
 myco_test(net_tls LAYERS net LIBS OpenSSL::Crypto)
 

@@ -18,13 +18,15 @@ local THREADED <const> = {
   "api_lua", "api_uv",
 }
 local TSAN_OPTIONS <const> = "TSAN_OPTIONS=die_after_fork=0 "
-local DEBUG <const> = "SPEC_BUILD=build/debug "
+-- scripts/coverage sets TEST_PRESET, which replaces the build of the C tests, the specs and the simulator.
+local PRESET <const> = os.getenv "TEST_PRESET" or "debug"
+local DEBUG <const> = ("SPEC_BUILD=build/%s "):format(PRESET)
 
 ---@class suite.test: suite.job
 ---@field builds table<string, string>? The targets that the job needs, by the name of the build.
 
 -- The build "programs" is the part of the debug build that most jobs need. They can start before "debug" has finished.
-local BUILDS <const> = { "programs", "debug", "release", "asan", "tsan" }
+local BUILDS <const> = { "programs", PRESET, "release", "asan", "tsan" }
 local PROGRAMS <const> = { programs = "installed mycorrizal-previous" }
 local RELEASE <const> = { release = "installed" }
 local BOTH <const> = { programs = PROGRAMS.programs, release = RELEASE.release }
@@ -94,7 +96,7 @@ local function ctest_names(preset)
   return shell.lines(("ctest --test-dir build/%s -N | sed -n 's/.*#[0-9]*: //p'"):format(preset))
 end
 
-function LIST.c(add) add_ctest(add, "debug", "", ctest_names "debug") end
+function LIST.c(add) add_ctest(add, PRESET, "", ctest_names(PRESET)) end
 
 function LIST.asan(add) add_ctest(add, "asan", "asan:", ctest_names "asan") end
 
@@ -126,11 +128,12 @@ end
 
 -- Assertions are enabled in the release build too.
 function LIST.seeds(add)
+  local preset <const>, builds = PRESET == "debug" and "release" or PRESET, PRESET == "debug" and RELEASE or PROGRAMS
   for line in io.lines "spec/seeds.txt" do
     local options <const> = line:match "^([^#]*[^#%s])"
     if options then
       local name <const> = "sim:" .. options:gsub(" +", ",")
-      add(name, "build/release/bin/mycorrizal sim " .. options, nil, RELEASE).background = true
+      add(name, ("build/%s/bin/mycorrizal sim %s"):format(preset, options), nil, builds).background = true
     end
   end
 end
@@ -164,7 +167,7 @@ function M.with_builds(tests)
         table.insert(test.needs, build)
       end
     end
-    build.command = (". scripts/lib.sh && build %s %s"):format(name == "programs" and "debug" or name,
+    build.command = (". scripts/lib.sh && build %s %s"):format(name == "programs" and PRESET or name,
       table.concat(targets, " "))
     build.timeout, build.may_be_empty = 3600, true -- A successful build is not a passed test.
     if targets[1] then jobs[#jobs + 1] = build end

@@ -157,7 +157,12 @@ end
 --- Ends all that runs and removes the folder.
 function Cluster:close()
   for _, node in pairs(self.nodes) do
-    if node.process then node.process:kill("sigkill") end
+    if node.process and helper.build:find "/coverage$" then -- See runtime/test/coverage/kill_signal.c.
+      node.process:kill("sigvtalrm")
+      node.process:kill("sigcont")
+    elseif node.process then
+      node.process:kill("sigkill")
+    end
   end
   for _, node in pairs(self.nodes) do
     if node.process then task.deadline(60, function() return node.process:wait_end() end) end

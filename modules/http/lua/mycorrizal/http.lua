@@ -10,6 +10,7 @@
 -- Several Lua states in one process can serve different paths on the same address, if their options are the same.
 
 local core <const> = require "mycorrizal.core"
+local format_headers <const> = require "mycorrizal.http.format_headers"
 local io_socket <const> = require "mycorrizal.io.socket"
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
@@ -149,23 +150,6 @@ function M.match(route, path)
 end
 
 -- Responses
-
--- Only the server may specify where a body ends.
-local FRAMING_HEADERS <const> = { ["content-length"] = true, ["transfer-encoding"] = true }
-
-local function format_headers(headers)
-  local lines = {}
-  for name, values in pairs(headers or {}) do
-    for _, value in ipairs(type(values) == "table" and values or { values }) do
-      if not name:find("^[%w_-]+$") or tostring(value):find("[%z\1-\8\10-\31\127]") then
-        error(("the header '%s' has an invalid name, or control characters in its value"):format(name), 0)
-      end
-      if not FRAMING_HEADERS[name:lower()] then lines[#lines + 1] = ("%s: %s\r\n"):format(name, value) end
-    end
-  end
-  table.sort(lines)
-  return table.concat(lines)
-end
 
 --- Waits until the client has read most of what was sent. Returns nil if the client has disconnected.
 ---@param key any

@@ -31,6 +31,13 @@ local ADVICE_BY_STALLED_CONTROL_LOOP <const> = {
 ---@return table? timing nil if the node did not respond, or runs an older version
 local function timing_stats(node) return node.checkup and node.checkup.timing end
 
+function M.node.disk_error(report, node)
+  local timing = timing_stats(node)
+  if not timing or not timing.disk_error then return end
+  report("problem", "the node " .. timing.disk_error,
+    "remove the cause. The node retries every second, and needs no restart")
+end
+
 function M.node.disk_hung(report, node)
   local timing = timing_stats(node)
   if not timing then return end

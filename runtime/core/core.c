@@ -3,6 +3,7 @@
 #include "base/parse_units.h"
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/command_submission.h"
+#include "core/backup/same_store_proof.h"
 #include "core/bus/bus.h"
 #include "core/client/client.h"
 #include "core/client/read_through.h"
@@ -215,9 +216,10 @@ int myco_core_open(const struct myco_core_options *options, const struct myco_id
     myco_timer_init(&core->lifecycle->tick_timer, core->env, on_tick, core);
     myco_timer_init(&core->lifecycle->reclaim_timer, core->env, free_retired_memory, core);
     CORE_NOTIFY(open, core);
-    int rc = core_keys_open(core, err);
+    int rc = core_store_proof_load(core, err);
+    if (rc == 0) rc = core_keys_open(core, err);
     if (rc == 0) rc = open_raft_log(core, err); /* Replays the log to the opened components. */
-    if (rc == 0) core_cluster_id_open(core);
+    if (rc == 0) rc = core_cluster_id_open(core, err);
     if (rc == 0) rc = core_replicas_open(core, err);
     if (rc) {
         myco_core_free(core);
@@ -297,9 +299,8 @@ static void on_cluster_formed(void *data)
     core_cluster_id_on_formed(data);
 }
 
-static void start_bootstrap(struct myco_core *core)
+static int start_bootstrap(struct myco_core *core, struct myco_err *err)
 {
-    struct myco_err err = {0};
     struct myco_bootstrap_options options = {.env = core->env,
         .disk = core->options.disk,
         .swim = core->swim,
@@ -309,19 +310,19 @@ static void start_bootstrap(struct myco_core *core)
         .send = send_bootstrap_promise,
         .on_formed = on_cluster_formed,
         .data = core};
-    int rc = myco_bootstrap_new(&options, &core->lifecycle->bootstrap, &err);
-    if (rc && core->events.on_failed) core->events.on_failed(rc, err.message, core->events.data);
+    return myco_bootstrap_new(&options, &core->lifecycle->bootstrap, err);
 }
 
-void myco_core_start(
-    struct myco_core *core, struct myco_transport *transport, const struct myco_addr *addr)
+int myco_core_start(struct myco_core *core, struct myco_transport *transport,
+    const struct myco_addr *addr, struct myco_err *err)
 {
     myco_route_start(core->route, transport);
     core->transport = myco_route_transport(core->route);
     core->addr = *addr;
     start_gossip(core);
     core_controller_start(core);
-    start_bootstrap(core);
+    int rc =
+        start_bootstrap(core, err); /* Even if it fails, the rest starts, so that it can close. */
     myco_commands_start(core->commands, core->log);
     if (core->state->cluster) core_apply_lease_duration(core);
     myco_timer_start_aligned(&core->lifecycle->tick_timer, CORE_TICK_MS);
@@ -330,6 +331,7 @@ void myco_core_start(
     core_gossip_update_meta(core);
     core_topology_changed(core); /* Members may already be known from the loaded Raft state. */
     core_schedule_state_refresh(core);
+    return rc;
 }
 
 void myco_core_free(struct myco_core *core)

@@ -86,15 +86,15 @@ int myco_identity_read(
 int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
     struct myco_identity *identity, struct myco_err *err);
 
-/* Returns the ID of the cluster that the data directory belongs to, or 0 if unknown. Blocks. */
-uint64_t myco_cluster_id_read(struct myco_disk *disk);
+/* Reads the ID of the cluster that the data directory belongs to, which is 0 if unknown. Blocks. */
+int myco_cluster_id_read(struct myco_disk *disk, uint64_t *id, struct myco_err *err);
 
 /* Creates a core and recovers its state from disk. Blocks. The caller frees `*core`. */
 int myco_core_open(const struct myco_core_options *options, const struct myco_identity *identity,
     const struct myco_core_events *events, struct myco_core **core, struct myco_err *err);
-/* Starts networking. `addr` is the address that peers connect to. */
-void myco_core_start(
-    struct myco_core *core, struct myco_transport *transport, const struct myco_addr *addr);
+/* Starts networking. `addr` is the address that peers connect to. After an error, close the core. */
+int myco_core_start(struct myco_core *core, struct myco_transport *transport,
+    const struct myco_addr *addr, struct myco_err *err);
 /* Reports that this node rejoined with a new ID, after moving its corrupt data to `dir`. */
 void myco_core_report_rejoin(struct myco_core *core, const char *dir);
 void myco_core_add_seed_address(struct myco_core *core, const struct myco_addr *addr);

@@ -99,10 +99,27 @@ struct myco_disk_ops {
 
 struct myco_disk {
     const struct myco_disk_ops *ops;
+    const char *root; /* The root's path, for messages. May be NULL. */
 };
 struct myco_file {
     struct myco_disk *disk;
 };
+
+/* Returns whether a call failed only because a resource is lacking for now: space or quota (ENOSPC),
+ * descriptors (EMFILE), memory (ENOMEM), or a file that another program holds (EBUSY). The caller
+ * retries such a call later. Any other error means that the disk cannot be trusted.
+ *
+ * A failed call may still have taken effect, wholly or partly, without being durable. A failed sync
+ * also discards all unsynced writes of the file, although they stay readable. That file then rejects
+ * all writes with the same error, so the caller must open it again and repeat those writes. */
+bool myco_disk_error_is_temporary(int status);
+/* Describes an error as "cannot `operation`: cause (ROOT/`path`): remedy", and returns `status`. */
+int myco_disk_err(struct myco_err *err, int status, const struct myco_disk *disk, const char *path,
+    const char *operation);
+/* Reads up to `size` bytes from the start of a file, and blocks. For a missing file, returns
+ * ENOTFOUND and leaves `err` unchanged. */
+int myco_disk_read_start(struct myco_disk *disk, const char *path, void *bytes, size_t size,
+    size_t *bytes_read, struct myco_err *err);
 
 /* Like put(), but takes ownership of `bytes`, which avoids a copy if the disk supports that. */
 static inline void myco_disk_put_buf(struct myco_disk *disk, const char *path,

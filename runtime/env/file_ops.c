@@ -20,6 +20,7 @@
 
 static int error_code(int64_t result)
 {
+    if (result == -EMFILE || result == -ENFILE) return MYCO_EMFILE;
     return result < 0 ? myco_err_from_errno((int)-result) : 0;
 }
 

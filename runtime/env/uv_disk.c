@@ -290,7 +290,7 @@ int myco_uv_disk_open(
     }
     disk->disk.ops = &disk_ops;
     disk->stall_meter = myco_stall_meter_new();
-    disk->root_dir = myco_strdup(root);
+    disk->disk.root = disk->root_dir = myco_strdup(root);
     myco_mutex_init(&disk->meter_lock);
     myco_list_init(&disk->active_files);
     myco_list_init(&disk->files.list);

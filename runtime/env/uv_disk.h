@@ -9,7 +9,7 @@ struct uv_loop_s;
 
 /* Opens or creates `root`. The caller owns *disk. Errors include EDENIED, ENOSPC and EIO.
  *
- * After a failed sync, a file rejects writes with EIO until it is reopened, because the kernel may
+ * After a failed sync, a file rejects writes with that error until it is reopened, because the kernel may
  * have discarded the data, and a later successful sync would not restore it. Paths are limited to
  * 1,024 bytes, and listings to a million entries (ETOOBIG). An invalid path gives EINVAL. */
 int myco_uv_disk_open(

@@ -36,8 +36,8 @@ struct uv_file {
     struct myco_list done_writes;      /* finished writes whose callbacks have not run */
     bool has_write_job;                /* from submitting the job until its `done` callback ends */
     bool closed;
-    bool sync_failed;          /* A sync failed. The worker owns this while writes are in flight. */
-    bool preallocates;         /* opened with MYCO_DISK_RESERVE */
+    int sync_error;    /* Of a failed sync. The worker owns this while writes are in flight. */
+    bool preallocates; /* opened with MYCO_DISK_RESERVE */
     uint64_t preallocated_end; /* end of the preallocated space; the worker owns it during writes */
     myco_mutex lock;
     myco_cond job_done_cond;
@@ -62,7 +62,7 @@ static int timed_sync(struct uv_file *file)
     int status = myco__file_sync(file->fd);
     myco_stall_meter_end(disk->stall_meter, 0);
     uint64_t elapsed_ns = uv_hrtime() - start_ns;
-    if (status < 0) file->sync_failed = true;
+    if (status < 0) file->sync_error = status;
     myco_mutex_lock(&disk->meter_lock);
     myco_disk_latency_add(&disk->latency, elapsed_ns);
     myco_mutex_unlock(&disk->meter_lock);
@@ -139,8 +139,8 @@ static void perform_writes(struct uv_file *file, struct myco_list *writes)
     myco_stall_meter_begin(as_uv_disk(file->file.disk)->stall_meter, file->extra_time_ns);
     MYCO_LIST_EACH (item, writes) {
         struct write_request *write = MYCO_CONTAINER(item, struct write_request, link);
-        write->status =
-            file->sync_failed ? MYCO_EIO : myco__file_write(file->fd, write->offset, write->bytes);
+        write->status = file->sync_error ? file->sync_error
+                                         : myco__file_write(file->fd, write->offset, write->bytes);
         needs_sync = needs_sync || (write->needs_sync && write->status == 0);
         if (write->status == 0) extend_preallocation(file, write->offset + write->bytes.size);
     }
@@ -302,7 +302,7 @@ int myco__uv_file_truncate(struct myco_file *base, uint64_t size)
 {
     struct uv_file *file = as_uv_file(base);
     flush_writes(file);
-    if (file->sync_failed) return MYCO_EIO;
+    if (file->sync_error) return file->sync_error;
     int result = myco_os_file_truncate(file->fd, size);
     if (result < 0) return myco_err_from_errno(-result);
     file->preallocated_end = 0;
@@ -314,7 +314,7 @@ int myco__uv_file_write_sync(struct myco_file *base, uint64_t offset, struct myc
 {
     struct uv_file *file = as_uv_file(base);
     flush_writes(file);
-    if (file->sync_failed) return MYCO_EIO;
+    if (file->sync_error) return file->sync_error;
     int result = myco__file_write(file->fd, offset, bytes);
     return result == 0 ? timed_sync(file) : result;
 }

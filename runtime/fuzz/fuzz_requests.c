@@ -98,7 +98,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
             &options, &world->identity, &(struct myco_core_events){0}, &world->core, &err);
     MYCO_ASSERT(rc == 0);
     world->transport.ops = &transport_ops;
-    myco_core_start(world->core, &world->transport, &addr);
+    if (myco_core_start(world->core, &world->transport, &addr, NULL)) abort();
 }
 
 static void on_crash(struct myco_sim *sim, unsigned host, void *data)

@@ -261,8 +261,7 @@ static int open_core(struct myco *node, struct port_reservation *port, struct my
     rc = myco_net_open(&net_options, &events, &node->net, NULL, err);
     if (rc) return myco_err_wrap(err, "listen %s (TCP)", node->listen);
     myco_addr_text(bound_address, node->listen_text);
-    myco_core_start(node->core, myco_net_transport(node->net), &node->advertised);
-    return 0;
+    return myco_core_start(node->core, myco_net_transport(node->net), &node->advertised, err);
 }
 
 static void on_workflow_event(const char *name, const char *event, const char *reason, void *data)
@@ -351,6 +350,8 @@ static int check_memory_limit(const struct myco *node, struct myco_err *err)
 int node_components_open(struct myco *node, struct myco_err *err)
 {
     struct port_reservation port = {.tcp = MYCO_NO_SOCKET};
+    struct myco_last_run_member known[MYCO_KNOWN_MEMBERS_MAX];
+    unsigned known_count = 0;
     if (!node->is_standalone) make_absolute(&node->tls); /* Used later, maybe after a chdir(). */
     int rc = node_join_parse_option(node, err);
     if (rc == 0) rc = check_memory_limit(node, err);
@@ -358,12 +359,13 @@ int node_components_open(struct myco *node, struct myco_err *err)
     if (rc == 0) rc = open_sockets(node, &port, err);
     if (rc == 0) rc = open_store(node, err);
     if (rc == 0) rc = open_core(node, &port, err);
+    if (rc == 0) rc = node_known_members_read(node, known, &known_count, err);
     if (rc == MYCO_ENOSPC) advise_on_full_disk(err);
     release_tcp_port(&port);
     if (rc == 0) rc = open_lua_bridge(node, err);
     if (rc) return rc;
     if (!node->is_standalone) make_paths_absolute(node);
-    node_join_start(node);
+    node_join_start(node, known, known_count);
     return 0;
 }
 

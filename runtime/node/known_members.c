@@ -26,23 +26,20 @@ static bool parse_member_line(const char *line, struct myco_last_run_member *kno
     return myco_addr_parse(&known->addr, addr_text, NULL) == 0 && known->addr.port != 0;
 }
 
-unsigned node_known_members_read(
-    const struct myco *node, struct myco_last_run_member known[MYCO_KNOWN_MEMBERS_MAX])
+int node_known_members_read(const struct myco *node,
+    struct myco_last_run_member known[MYCO_KNOWN_MEMBERS_MAX], unsigned *count,
+    struct myco_err *err)
 {
-    const struct myco_disk_ops *ops = node->disk->ops;
     char text[MYCO_KNOWN_MEMBERS_MAX * MEMBER_LINE_SIZE + 1];
-    struct myco_file *file;
-    size_t text_size = 0;
-    unsigned member_count = 0;
-    if (ops->open(node->disk, MEMBERS_FILE, 0, &file, NULL)) return 0;
-    if (ops->read(file, 0, text, sizeof text - 1, &text_size)) text_size = 0;
-    ops->close(file);
+    size_t text_size;
+    *count = 0;
+    int rc = myco_disk_read_start(node->disk, MEMBERS_FILE, text, sizeof text - 1, &text_size, err);
+    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
     text[text_size] = 0;
     char *unparsed = text;
-    for (char *line;
-         member_count < MYCO_KNOWN_MEMBERS_MAX && (line = myco_strsep(&unparsed, "\n"));)
-        member_count += parse_member_line(line, &known[member_count]);
-    return member_count;
+    for (char *line; *count < MYCO_KNOWN_MEMBERS_MAX && (line = myco_strsep(&unparsed, "\n"));)
+        *count += parse_member_line(line, &known[*count]);
+    return 0;
 }
 
 /* Suspected members count as live, because suspicion changes every second while a node is slow. */

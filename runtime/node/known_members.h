@@ -6,8 +6,9 @@
 
 struct myco;
 
-/* Reads the members saved by the last run, skipping corrupt lines, and returns their number. */
-unsigned node_known_members_read(
-    const struct myco *node, struct myco_last_run_member known[MYCO_KNOWN_MEMBERS_MAX]);
+/* Reads the members saved by the last run, skipping corrupt lines. */
+int node_known_members_read(const struct myco *node,
+    struct myco_last_run_member known[MYCO_KNOWN_MEMBERS_MAX], unsigned *count,
+    struct myco_err *err);
 /* Stores the live members if they have changed. If none are live, the file stays as it is. */
 void node_known_members_save(struct myco *node);

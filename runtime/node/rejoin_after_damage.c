@@ -26,16 +26,29 @@ static bool is_mount_or_symlink(const char *directory)
 }
 
 /* Copies the stored gossip keys, which may be newer than those in the options. */
-static void copy_gossip_keys(struct myco_disk *from, struct myco_disk *to)
+static int copy_gossip_keys(struct myco_disk *from, struct myco_disk *to, struct myco_err *err)
 {
-    struct myco_file *file;
     uint8_t text[GOSSIP_KEY_FILE_SIZE_MAX];
-    size_t read_size = 0;
-    if (from->ops->open(from, "keys", 0, &file, NULL)) return;
-    if (from->ops->read(file, 0, text, sizeof text, &read_size) == 0 && read_size)
-        to->ops->put_blocking(to, "keys", myco_bytes(text, read_size), MYCO_DISK_PRIVATE);
-    from->ops->close(file);
+    size_t size;
+    int rc = myco_disk_read_start(from, "keys", text, sizeof text, &size, err);
+    if (rc == 0 && size) {
+        rc = to->ops->put_blocking(to, "keys", myco_bytes(text, size), MYCO_DISK_PRIVATE);
+        if (rc) myco_disk_err(err, rc, to, "keys", "copy the gossip keys");
+    }
     myco_wipe(text, sizeof text);
+    return myco_disk_error_is_temporary(rc) ? rc : 0; /* The damage may include this file. */
+}
+
+/* Opens the directory of the new node, and gives it what it needs from the corrupt one. */
+static int open_rejoin_directory(struct myco *node, struct myco_err *err)
+{
+    uint64_t new_cluster_id = 0;
+    int rc = myco_cluster_id_read(node->corrupt_disk, &node->rejoin_cluster_id, err);
+    if (myco_disk_error_is_temporary(rc)) return rc;
+    rc = node_data_open_disk(node, err);
+    if (rc == 0) rc = myco_cluster_id_read(node->disk, &new_cluster_id, err);
+    if (rc == 0 && !new_cluster_id) rc = copy_gossip_keys(node->corrupt_disk, node->disk, err);
+    return rc;
 }
 
 int node_data_start_rejoin(struct myco *node, struct myco_err *err)
@@ -54,13 +67,10 @@ int node_data_start_rejoin(struct myco *node, struct myco_err *err)
         "corrupted, run `mycorrizal recover` on an intact one",
         "data=%s damage=\"%s\"", node->data, corruption_err.message);
     node->rejoin_dir = node_path_with_suffix(node->data, ".anew");
-    node->rejoin_cluster_id = myco_cluster_id_read(corrupt_disk);
     node->options.expect = 0;
     node->corrupt_disk = corrupt_disk;
     node->disk = NULL;
-    int rc = node_data_open_disk(node, err);
-    if (rc == 0 && !myco_cluster_id_read(node->disk)) copy_gossip_keys(corrupt_disk, node->disk);
-    if (rc == 0) return 0;
+    if (open_rejoin_directory(node, err) == 0) return 0;
     struct myco_err cause = *err;
     return myco_err(err, corruption_err.code, "%.120s; the node cannot rejoin automatically: %.90s",
         corruption_err.message, cause.message);

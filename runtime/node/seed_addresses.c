@@ -265,12 +265,12 @@ int node_join_parse_option(struct myco *node, struct myco_err *err)
     return 0;
 }
 
-void node_join_start(struct myco *node)
+void node_join_start(
+    struct myco *node, const struct myco_last_run_member *known, unsigned known_count)
 {
     struct node_seed_discovery *join = node->discovery;
-    struct myco_last_run_member known[MYCO_KNOWN_MEMBERS_MAX];
     join->is_started = true;
-    join->known_count = node_known_members_read(node, known);
+    join->known_count = known_count;
     for (unsigned i = 0; i < join->known_count; i++) join->known_member_addrs[i] = known[i].addr;
     myco_core_set_known_members(node->core, known, join->known_count);
     myco_timer_init(&join->lookup_timer, myco_uv_env(node->env), resolve_seeds, node);

@@ -13,6 +13,7 @@
 #include <stdbool.h>
 
 #include "base/err.h"
+#include "core/core.h"
 
 struct myco;
 
@@ -23,7 +24,9 @@ bool myco_join_is_discovery_source(const char *entry); /* False for HOST:PORT */
 int myco_join_check_all(const char *join, const char *store, bool no_lua, struct myco_err *err);
 
 int node_join_parse_option(struct myco *node, struct myco_err *err);
-void node_join_start(struct myco *node); /* Call it after the core has started */
+/* Call it after the core has started. `known` lists the members of the last run. */
+void node_join_start(
+    struct myco *node, const struct myco_last_run_member *known, unsigned known_count);
 void node_join_stop(struct myco *node);
 /* Returns true if DNS lookups are in flight. `on_idle` is called with the node when they end. */
 bool node_join_await_lookups(struct myco *node, void (*on_idle)(void *data));

@@ -63,15 +63,16 @@ static void invoke_callback(struct file_request *request, int status, struct myc
 {
     struct file_request request_copy = *request;
     struct myco_buf empty_buf = {0};
+    const char *message = status_message(status);
+    if (status == MYCO_EMFILE) status = MYCO_EUNAVAILABLE; /* See myco_descriptors_check_free(). */
     request->cb = NULL;
     request->get_cb = NULL;
     request->list_cb = NULL;
-    if (request_copy.cb != NULL) request_copy.cb(status, status_message(status), request_copy.data);
+    if (request_copy.cb != NULL) request_copy.cb(status, message, request_copy.data);
     if (request_copy.get_cb != NULL)
-        request_copy.get_cb(
-            status, status_message(status), bytes != NULL ? bytes : &empty_buf, request_copy.data);
+        request_copy.get_cb(status, message, bytes != NULL ? bytes : &empty_buf, request_copy.data);
     if (request_copy.list_cb != NULL)
-        request_copy.list_cb(status, status_message(status), infos, info_count, request_copy.data);
+        request_copy.list_cb(status, message, infos, info_count, request_copy.data);
 }
 
 static void free_request(struct file_request *request)

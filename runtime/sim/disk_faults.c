@@ -1,6 +1,6 @@
-/* Injects disk faults: slow disks, full disks, I/O errors, bit rot, and a power failure of all
+/* Injects disk faults: slow disks, full disks, temporary errors, I/O errors, bit rot, and a power failure of all
  * machines, which leaves only synced data. A node must report a fault that it cannot tolerate, and
- * never trust bad data. A node that stops is restarted. One that rejects its corrupt data gets an
+ * never trust bad data. It must outlast a full disk and temporary errors. A node that stops is restarted. One that rejects its corrupt data gets an
  * empty disk and joins under a new identity.
  *
  * Bit rot never destroys the only copy of any data. A bit is flipped only while every shard has
@@ -23,6 +23,7 @@ enum fault_kind {
     BIT_ROT,
     STORE_ERRORS,
     POWER_FAILURE,
+    TEMPORARY_ERRORS,
     FAULT_COUNT
 };
 
@@ -228,6 +229,14 @@ static void schedule_bit_rot(struct sim_disks *disks, struct sim_node *node)
         myco_sim_schedule(disks->world->sim, i * 300 * MYCO_SIM_MS + 1, try_flip_bit, node);
 }
 
+static void set_temporary_errors(struct sim_disks *disks, struct myco_sim_disk_options *options)
+{
+    static const int errors[] = {MYCO_EMFILE, MYCO_ENOMEM, MYCO_ENOSPC, MYCO_EBUSY};
+    static const uint32_t rates_ppm[] = {30000, 100000, 400000, 1000000};
+    options->temporary_error = errors[myco_sim_random_below(&disks->random, 4)];
+    options->temporary_error_ppm = rates_ppm[myco_sim_random_below(&disks->random, 4)];
+}
+
 static void inject_fault(struct sim_disks *disks, enum fault_kind fault, struct sim_node *node)
 {
     struct sim_world *world = disks->world;
@@ -251,6 +260,9 @@ static void inject_fault(struct sim_disks *disks, enum fault_kind fault, struct 
         uint64_t free_bytes = myco_sim_random_below(&disks->random, 20000);
         options.size_max = myco_sim_disk_used_bytes(disk) + free_bytes;
         duration_ms *= 4; /* Long enough for other nodes to take over. */
+    } else if (fault == TEMPORARY_ERRORS) {
+        set_temporary_errors(disks, &options);
+        duration_ms *= 2;
     } else {
         options.error_ppm = (uint32_t)myco_sim_random_between(&disks->random, 1000, 100000);
         options.keeps_data_after_failed_sync = true;
@@ -258,7 +270,8 @@ static void inject_fault(struct sim_disks *disks, enum fault_kind fault, struct 
     disks->fault_counts[fault]++;
     sim_mark_exercised(world, SIM_DISK_FAULTS);
     myco_sim_note(world->sim, node->host, "its disk is %s for %llu ms",
-        (const char *[]){"slow", "full", "broken", "rotten", "broken (shared)", "dark"}[fault],
+        (const char *[]){"slow", "full", "broken", "rotten", "broken (shared)", "dark",
+            "short of resources"}[fault],
         (unsigned long long)duration_ms);
     myco_sim_disk_options(disk, &options);
     myco_sim_schedule(world->sim, duration_ms * MYCO_SIM_MS, repair_node_disk, node);
@@ -299,7 +312,26 @@ static void inject_random_fault(void *data)
                                                      !sim_has_feature(world, SIM_REPLICATED))) &&
                             (fault != STORE_ERRORS || world->options.has_store);
     if (is_fault_allowed) inject_fault(disks, fault, &world->nodes[host]);
+    /* Nodes on one machine run short together, and then also meet the errors in elections. */
+    if (fault == TEMPORARY_ERRORS && myco_sim_random_below(&disks->random, 2))
+        for (unsigned i = 0; i < world->options.nodes; i++)
+            if (i != host) inject_fault(disks, fault, &world->nodes[i]);
     myco_sim_schedule(world->sim, wait_ms * MYCO_SIM_MS, inject_random_fault, disks);
+}
+
+/* Makes the disks of some new nodes fail while they form or join the cluster. */
+static void fail_during_bootstrap(void *data)
+{
+    struct sim_node *node = data;
+    struct sim_disks *disks = node->world->disks;
+    if (myco_sim_random_below(&disks->random, 2)) inject_fault(disks, TEMPORARY_ERRORS, node);
+}
+
+void sim_disk_faults_before_first_start(struct sim_world *world)
+{
+    if (!sim_has_feature(world, SIM_DISK_FAULTS)) return;
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        myco_sim_schedule(world->sim, 0, fail_during_bootstrap, &world->nodes[i]);
 }
 
 void sim_disk_faults_start(struct sim_world *world, uint64_t duration_ms)
@@ -324,7 +356,7 @@ static void report_disk_faults(struct sim_world *world, FILE *file)
     const struct sim_disks *disks = world->disks;
     fprintf(file,
         "  disks: %llu slow, %llu full, %llu broken, %llu rotten (%llu refused), %llu errors of "
-        "the store (%llu times wrong bits), %llu power failures\n",
+        "the store (%llu times wrong bits), %llu power failures, %llu temporary errors\n",
         (unsigned long long)disks->fault_counts[SLOW_DISK],
         (unsigned long long)disks->fault_counts[FULL_DISK],
         (unsigned long long)disks->fault_counts[IO_ERRORS],
@@ -332,7 +364,8 @@ static void report_disk_faults(struct sim_world *world, FILE *file)
         (unsigned long long)disks->detected_rot_count,
         (unsigned long long)disks->fault_counts[STORE_ERRORS],
         (unsigned long long)disks->store_flip_count,
-        (unsigned long long)disks->fault_counts[POWER_FAILURE]);
+        (unsigned long long)disks->fault_counts[POWER_FAILURE],
+        (unsigned long long)disks->fault_counts[TEMPORARY_ERRORS]);
 }
 
 const struct sim_actor_hooks sim_disks_actor = {

@@ -121,12 +121,11 @@ static bool disks_may_fail(const struct sim_world *world)
 static void on_failed(int status, const char *message, void *data)
 {
     struct sim_node *node = data;
-    bool is_disk_error = status == MYCO_EIO || status == MYCO_ENOSPC;
     node->has_failed = true;
     if (node->uses_foreign_store && status == MYCO_EWRONGCLUSTER) return;
     if (node->has_damaged_disk && strcmp(message, myco_rolled_back_message) != 0)
         myco_sim_schedule(node->world->sim, 0, replace_disk, node);
-    else if (node->has_damaged_disk || (disks_may_fail(node->world) && is_disk_error))
+    else if (node->has_damaged_disk || (disks_may_fail(node->world) && status == MYCO_EIO))
         myco_sim_schedule(node->world->sim, 0, restart_node_if_failed, node);
     else
         sim_fail(node->world, "node %u failed: %s (%s)", node->host, message, myco_errname(status));
@@ -142,13 +141,14 @@ static void on_trace(const char *event, uint64_t a, uint64_t b, uint64_t c, void
 static void retry_start(void *data)
 {
     struct sim_node *node = data;
-    if (!node->core) sim_node_restart(node, 500);
+    if (!node->core || node->has_failed) sim_node_restart(node, 500);
 }
 
 static void handle_start_failure(struct sim_node *node, int status, const char *message)
 {
     struct sim_world *world = node->world;
-    bool is_disk_error = disks_may_fail(world) && (status == MYCO_ENOSPC || status == MYCO_EIO);
+    bool is_disk_error =
+        disks_may_fail(world) && (myco_disk_error_is_temporary(status) || status == MYCO_EIO);
     myco_sim_note(world->sim, node->host, "does not start: %s", message);
     if (node->has_damaged_disk && !is_disk_error)
         myco_sim_schedule(world->sim, 0, replace_disk, node);
@@ -223,7 +223,11 @@ static void on_host_start(struct myco_sim *sim, unsigned host, void *data)
     myco_sim_attach(sim, host, node->identity.id, node->identity.generation,
         myco_core_features(node->core), &transport_events);
     struct myco_addr addr = myco_sim_addr(host), seed = myco_sim_addr(0);
-    myco_core_start(node->core, myco_sim_transport(sim, host), &addr);
+    rc = myco_core_start(node->core, myco_sim_transport(sim, host), &addr, &err);
+    if (rc) {
+        node->has_failed = true;
+        handle_start_failure(node, rc, err.message);
+    }
     myco_core_add_seed_address(node->core, &seed);
     seed = myco_sim_addr(1 % world->options.nodes);
     myco_core_add_seed_address(node->core, &seed);
@@ -391,6 +395,7 @@ void sim_ignore_result(const struct myco_result *result, void *data)
 
 bool sim_form_cluster(struct sim_world *world)
 {
+    sim_disk_faults_before_first_start(world);
     for (unsigned i = 0; i < world->options.nodes; i++) myco_sim_start(world->sim, i);
     sim_wait_until(world, sim_all_nodes_ready, FORMATION_TIMEOUT_MS, "the cluster did not form");
     return !world->violation[0];

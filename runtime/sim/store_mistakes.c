@@ -68,7 +68,8 @@ void sim_start_misconfigured_node(struct sim_world *world)
     myco_sim_attach(world->sim, host, stores->outsider_identity.id,
         stores->outsider_identity.generation, myco_core_features(stores->outsider), &transport);
     struct myco_addr addr = myco_sim_addr(host), seed = myco_sim_addr(0);
-    myco_core_start(stores->outsider, myco_sim_transport(world->sim, host), &addr);
+    if (myco_core_start(stores->outsider, myco_sim_transport(world->sim, host), &addr, &err))
+        sim_fail(world, "the outsider cannot start: %s", err.message);
     if (!is_stray) myco_core_add_seed_address(stores->outsider, &seed);
 }
 

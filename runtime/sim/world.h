@@ -398,6 +398,7 @@ void sim_streams_trace(struct sim_node *node, const char *event, uint64_t stream
 void sim_streams_verify(struct sim_world *world); /* Checks that no acknowledged message is lost. */
 
 /* Disk faults (disk_faults.c). */
+void sim_disk_faults_before_first_start(struct sim_world *world);
 void sim_disk_faults_start(struct sim_world *world, uint64_t duration_ms);
 void sim_disk_faults_heal(struct sim_world *world);
 /* Returns true if `core` knows at least three voters, and all of its Raft servers are running. */

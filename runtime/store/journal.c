@@ -6,7 +6,7 @@
  * with a watermark: a record which states that the previous batch is durable. If no batch follows
  * soon, that watermark is written alone, without a sync.
  *
- * If the disk is full, appends are rejected and the file is closed. Every second, the journal
+ * After a temporary error, appends are rejected and the file is closed. Every second, the journal
  * reopens it, truncates it to what was durable, and retries the batch. After any other error
  * nothing more is written, because only recovery can tell how much of the batch is on disk. */
 #include <stdio.h>
@@ -115,7 +115,8 @@ int myco_journal_append(struct myco_journal *journal, uint64_t stream, uint64_t 
     size_t record_size = MYCO__LOG_RECORD_HEADER_SIZE + bytes.size;
     if (journal->is_closing) return MYCO_ECLOSED;
     if (journal->state == MYCO__JOURNAL_FAILED) return MYCO_EIO;
-    if (journal->disk_full) return MYCO_ENOSPC;
+    if (journal->temporary_error == MYCO_ENOSPC) return MYCO_ENOSPC;
+    if (journal->temporary_error != 0) return MYCO_EUNAVAILABLE;
     if (bytes.size > MYCO__LOG_RECORD_SIZE_MAX) return MYCO_ETOOBIG;
     bool is_empty = myco_list_empty(&journal->batches); /* If so, the size limit is waived. */
     if (!is_empty && journal->queued_size + record_size > journal->queued_size_max)
@@ -127,12 +128,18 @@ int myco_journal_append(struct myco_journal *journal, uint64_t stream, uint64_t 
     return 0;
 }
 
+void myco__journal_retry_later(struct myco_journal *journal)
+{
+    if (!myco_timer_active(&journal->retry_timer))
+        myco_timer_start(&journal->retry_timer, RETRY_DELAY_MS, 0);
+}
+
 void myco__journal_fail_write(struct myco_journal *journal, int status)
 {
-    bool will_retry = status == MYCO_ENOSPC && !journal->is_closing;
-    bool already_reported = journal->disk_full && will_retry;
+    bool will_retry = myco_disk_error_is_temporary(status) && !journal->is_closing;
+    bool already_reported = will_retry && journal->temporary_error == status;
     journal->state = will_retry ? MYCO__JOURNAL_WAITING : MYCO__JOURNAL_FAILED;
-    journal->disk_full = will_retry;
+    journal->temporary_error = will_retry ? status : 0;
     if (will_retry) {
         myco__segment_close(journal);
         myco_timer_start(&journal->retry_timer, RETRY_DELAY_MS, 0);
@@ -151,7 +158,9 @@ static void finish_batch(struct myco_journal *journal, struct myco__batch *batch
     journal->watermark_seq = journal->written_sequence; /* As in the batch's leading marker. */
     journal->end_offset += journal->bytes_being_written;
     journal->ends_with_synced_marker = false;
-    journal->disk_full = false;
+    if (journal->temporary_error != 0)
+        MYCO_INFO(journal->env->log, "journal", "the journal can be written again", NULL);
+    journal->temporary_error = 0;
     journal->written_sequence = journal->durable_sequence = batch->last_sequence;
     myco__segment_last(journal)->last_sequence = batch->last_sequence;
     batch_recycle(journal, batch);
@@ -207,7 +216,8 @@ static void start_next_write(struct myco_journal *journal)
         return;
     }
     myco_timer_stop(&journal->watermark_timer);
-    int status = journal->file == NULL ? myco__segment_reopen_and_truncate(journal) : 0;
+    int status = myco__loss_check_save_marker(journal);
+    if (status == 0 && journal->file == NULL) status = myco__segment_reopen_and_truncate(journal);
     if (status != 0) {
         myco__journal_fail_write(journal, status);
     } else if (needs_marker) {
@@ -354,7 +364,7 @@ void myco_journal_close(struct myco_journal *journal, void (*done)(void *data), 
     journal->is_closing = true;
     journal->on_closed = done;
     journal->closed_data = data;
-    /* If the disk was full, try writing once more. */
+    /* After a temporary error, try writing once more. */
     if (journal->state == MYCO__JOURNAL_WAITING) journal->state = MYCO__JOURNAL_IDLE;
     myco__journal_schedule_writes(journal);
 }

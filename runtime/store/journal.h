@@ -34,8 +34,9 @@ struct myco_journal_events {
         uint64_t stream, uint64_t position, uint8_t kind, struct myco_slice bytes, void *data);
     /* Everything up to and including `sequence` is on disk. */
     void (*on_durable)(uint64_t sequence, void *data);
-    /* A disk write failed, so appends since the last on_durable are not durable. After ENOSPC, the
-     * journal retries every second and calls on_durable when it succeeds. EIO is permanent. */
+    /* A disk write failed, so appends since the last on_durable are not durable. After a
+     * temporary error (see env/disk.h), the journal retries every second and calls on_durable when
+     * it succeeds. Other errors are permanent. */
     void (*on_failed)(int status, void *data);
     /* Requests a snapshot of a shard, because its records keep a segment older than the newest four
      * from being deleted. It is called at most once per second for each shard. */
@@ -49,7 +50,8 @@ int myco_journal_open(const struct myco_journal_options *options,
     const struct myco_journal_events *events, struct myco_journal **journal, struct myco_err *err);
 /* Appends a copy of a record, and sets *sequence to its increasing, nonzero number. The commit
  * starts in the next loop iteration, or after the one in flight. `kind` must be below 254. Fails
- * with EFULL, ETOOBIG (over 64 MiB), ENOMEM, EIO (permanent), ENOSPC (temporary) or ECLOSED. */
+ * with EFULL, ETOOBIG (over 64 MiB), ENOMEM, EIO (permanent), ECLOSED, and while a failed write
+ * is retried, with ENOSPC if the disk is full, or else with EUNAVAILABLE. */
 int myco_journal_append(struct myco_journal *journal, uint64_t stream, uint64_t position,
     uint8_t kind, struct myco_slice bytes, uint64_t *sequence);
 /* Replaces a stream's snapshot with a copy of `bytes`, which must cover all of the stream's records

@@ -64,7 +64,7 @@ enum myco__journal_state {
     MYCO__JOURNAL_MARKING,  /* Writing only a note of how far the journal is durable; no sync. */
     MYCO__JOURNAL_SEALING,  /* Writing and syncing the marker that ends a segment. */
     MYCO__JOURNAL_CREATING, /* Creating the next segment. */
-    MYCO__JOURNAL_WAITING,  /* Waiting for disk space. */
+    MYCO__JOURNAL_WAITING,  /* Waiting to retry after a temporary error. */
     MYCO__JOURNAL_FAILED,
 };
 
@@ -73,6 +73,7 @@ struct myco__journal_loss_check {
     bool enabled, must_exist;
     bool was_deleted; /* The journal existed before, but no segment was found. */
     bool incomplete, is_clearing;
+    bool is_marker_unsaved; /* The file "incomplete" must be written before any further record. */
     uint64_t complete_sequence; /* `incomplete` ends once records before this are durable; or 0. */
     struct myco_file *file;     /* The file "progress", which stores the last durable sequence. */
     struct myco_buf file_bytes;
@@ -98,7 +99,7 @@ struct myco_journal {
     size_t queued_size; /* The bytes of the records in `batches`. */
 
     enum myco__journal_state state;
-    bool disk_full;         /* Set when the disk is full, until a record next becomes durable. */
+    int temporary_error;    /* Set by a failed write, until a record next becomes durable. */
     struct myco_file *file; /* The last segment, or NULL if it must be reopened. */
     uint64_t end_offset;    /* The end of the successfully written data in `file`. */
     uint64_t bytes_being_written;
@@ -122,6 +123,7 @@ struct myco_journal {
     struct myco_map streams; /* By id. */
     struct myco_list busy_streams;
     unsigned running_jobs;
+    int last_job_status; /* Keeps a repeated error out of the log. */
 
     struct myco__journal_loss_check loss_check;
 
@@ -135,6 +137,8 @@ struct myco_journal {
 /* Implemented in journal.c. */
 void myco__journal_schedule_writes(
     struct myco_journal *journal); /* Queues its work on the event loop. */
+/* Retries failed deletions and snapshot jobs within a second. */
+void myco__journal_retry_later(struct myco_journal *journal);
 void myco__journal_fail_write(struct myco_journal *journal, int status);
 /* Numbers and queues a record. Can fail with ENOMEM, unless the record deletes a shard's data. */
 int myco__journal_enqueue(struct myco_journal *journal, struct myco__log_record *record);
@@ -186,6 +190,7 @@ int myco__audit_check_snapshots(
 int myco__loss_check_open(struct myco_journal *journal, struct myco_err *err); /* After recovery. */
 /* Returns whether records up to `sequence` may be deleted yet. If not, saves the snapshot list. */
 bool myco__loss_check_allows_trim(struct myco_journal *journal, uint64_t sequence);
+int myco__loss_check_save_marker(struct myco_journal *journal); /* Returns 0 if it is saved. */
 void myco__loss_check_write_files(struct myco_journal *journal);
 bool myco__loss_check_is_idle(const struct myco_journal *journal);
 void myco__loss_check_free(struct myco_journal *journal);

@@ -53,7 +53,7 @@ void myco_journal_check_invariants(const struct myco_journal *journal)
     MYCO_ASSERT(journal->written_sequence <= journal->durable_sequence);
     MYCO_ASSERT(journal->watermark_seq <= journal->written_sequence);
     MYCO_ASSERT_IF(journal->state == MYCO__JOURNAL_WRITING, !myco_list_empty(&journal->batches));
-    MYCO_ASSERT_IF(journal->state == MYCO__JOURNAL_WAITING, journal->disk_full);
+    MYCO_ASSERT_IF(journal->state == MYCO__JOURNAL_WAITING, journal->temporary_error);
     check_batches(journal);
     if (!myco_invariants_sample(journal->streams.count)) return;
     check_segments(journal);

@@ -50,13 +50,22 @@ bool myco_journal_is_incomplete(const struct myco_journal *journal)
     return journal->loss_check.incomplete;
 }
 
-int myco_journal_mark_incomplete(struct myco_journal *journal)
+int myco__loss_check_save_marker(struct myco_journal *journal)
 {
     struct myco_disk *disk = journal->disk;
-    journal->loss_check.complete_sequence = 0;
-    if (journal->loss_check.incomplete && !journal->loss_check.is_clearing) return 0;
-    journal->loss_check.incomplete = true;
-    return disk->ops->put_blocking(disk, INCOMPLETE_MARKER, myco_bytes("", 0), 0);
+    if (!journal->loss_check.is_marker_unsaved) return 0;
+    int status = disk->ops->put_blocking(disk, INCOMPLETE_MARKER, myco_bytes("", 0), 0);
+    journal->loss_check.is_marker_unsaved = status != 0;
+    return status;
+}
+
+int myco_journal_mark_incomplete(struct myco_journal *journal)
+{
+    struct myco__journal_loss_check *audit = &journal->loss_check;
+    audit->complete_sequence = 0;
+    if (!audit->incomplete || audit->is_clearing) audit->is_marker_unsaved = true;
+    audit->incomplete = true;
+    return myco__loss_check_save_marker(journal);
 }
 
 void myco_journal_clear_incomplete_mark(struct myco_journal *journal)
@@ -70,9 +79,10 @@ void myco_journal_clear_incomplete_mark(struct myco_journal *journal)
 static void on_incomplete_file_deleted(int status, void *data)
 {
     struct myco_journal *journal = data;
+    (void)status;
     journal->loss_check.is_clearing = false;
-    if (status == 0 && journal->loss_check.complete_sequence != 0)
-        journal->loss_check.incomplete = false;
+    if (journal->loss_check.complete_sequence != 0)
+        journal->loss_check.incomplete = journal->loss_check.is_marker_unsaved = false;
     journal->loss_check.complete_sequence = 0;
     myco__journal_schedule_writes(journal);
 }
@@ -186,7 +196,7 @@ int myco__audit_check_snapshots(
     return status == MYCO_ENOTFOUND ? 0 : status;
 }
 
-/* Resumes deleting segments. After a failure, the next deletion writes the snapshot list again. */
+/* Resumes deleting segments. After a failure, the retry writes the snapshot list again. */
 static void on_inventory_written(int status, void *data)
 {
     struct myco_journal *journal = data;
@@ -195,6 +205,8 @@ static void on_inventory_written(int status, void *data)
         journal->loss_check.trimmed_seq = journal->loss_check.trim_target;
         journal->loss_check.has_inventory = true;
         myco__journal_delete_obsolete_segments(journal);
+    } else {
+        myco__journal_retry_later(journal);
     }
     myco__journal_schedule_writes(journal);
 }

@@ -20,6 +20,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "store/journal_internal.h"
+#include "store/journal_loss_check.h"
 #include "store/journal_spill.h"
 
 #define FILE_NAME_HEX_DIGITS 16
@@ -360,11 +361,16 @@ static int create_first_segment(
             "%s: the journal has snapshots, but its segments are missing", journal->dir);
     }
     journal->loss_check.was_deleted = journal->loss_check.must_exist;
+    /* The loss is recorded first, because a later start would take the new segment for the old. */
+    bool is_lost = journal->loss_check.enabled && journal->loss_check.was_deleted;
+    int status = is_lost ? myco_journal_mark_incomplete(journal) : 0;
+    if (status != 0)
+        return myco_disk_err(
+            err, status, journal->disk, journal->dir, "record the loss of the journal");
     myco__segment_path(journal, 1, path);
     struct myco_buf header = {0};
     myco__segment_header_make(journal, 1, 0, &header);
-    int status =
-        journal->disk->ops->put_blocking(journal->disk, path, myco_buf_as_slice(&header), 0);
+    status = journal->disk->ops->put_blocking(journal->disk, path, myco_buf_as_slice(&header), 0);
     myco_buf_free(&header);
     if (status != 0)
         return myco_err(err, status, "cannot create %s: %s", path, myco_strerror(status));

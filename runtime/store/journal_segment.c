@@ -91,15 +91,20 @@ static void on_watermark_written(int status, void *data)
     myco__journal_schedule_writes(journal);
 }
 
-void myco__segment_write_watermark(struct myco_journal *journal, bool sync)
+static struct myco_slice encode_watermark(struct myco_journal *journal)
 {
     myco_buf_clear(&journal->marker_buf);
     myco__watermark_write(&journal->marker_buf, journal->written_sequence);
     MYCO_ASSERT(!journal->marker_buf.failed); /* Opening the journal reserved this memory. */
     myco__log_records_set_crcs(journal->marker_buf.data, journal->marker_buf.size, journal->nonce);
-    journal->bytes_being_written = journal->marker_buf.size;
+    return myco_buf_as_slice(&journal->marker_buf);
+}
+
+void myco__segment_write_watermark(struct myco_journal *journal, bool sync)
+{
+    struct myco_slice bytes = encode_watermark(journal);
+    journal->bytes_being_written = bytes.size;
     journal->state = sync ? MYCO__JOURNAL_SEALING : MYCO__JOURNAL_MARKING;
-    struct myco_slice bytes = myco_buf_as_slice(&journal->marker_buf);
     journal->disk->ops->write(
         journal->file, journal->end_offset, bytes, sync, on_watermark_written, journal);
 }
@@ -113,12 +118,24 @@ static int segment_open(struct myco_journal *journal, uint64_t first, uint64_t e
     return journal->disk->ops->open(journal->disk, path, 0, &journal->file, NULL);
 }
 
-/* Reopens the last segment after a failed write. This is the only sync that blocks the loop. */
+/* Writes the watermark that ends the segment again if it was never synced, because a failed sync
+ * has then discarded it. The next batch would follow a hole, which looks like corruption. */
+static int rewrite_unsynced_watermark(struct myco_journal *journal)
+{
+    bool ends_with_watermark = journal->watermark_seq == journal->written_sequence &&
+                               journal->end_offset > MYCO__SEGMENT_HEADER_SIZE;
+    if (!ends_with_watermark || journal->ends_with_synced_marker) return 0;
+    struct myco_slice bytes = encode_watermark(journal);
+    return journal->disk->ops->write_sync(journal->file, journal->end_offset - bytes.size, bytes);
+}
+
+/* Reopens the last segment after a failed write. These are the only syncs that block the loop. */
 int myco__segment_reopen_and_truncate(struct myco_journal *journal)
 {
     int status =
         segment_open(journal, myco__segment_last(journal)->first_sequence, journal->end_offset);
     if (status == 0) status = journal->disk->ops->truncate(journal->file, journal->end_offset);
+    if (status == 0) status = rewrite_unsynced_watermark(journal);
     if (status != 0) myco__segment_close(journal);
     return status;
 }
@@ -177,6 +194,8 @@ static void on_segment_deleted(int status, void *data)
         myco_list_remove(&segment->link);
         myco_free(segment);
         myco__journal_delete_obsolete_segments(journal);
+    } else {
+        myco__journal_retry_later(journal);
     }
     myco__journal_schedule_writes(journal);
 }

@@ -127,6 +127,12 @@ static void on_job_done(int status, void *data)
     myco_disk_cb done = job->on_done;
     void *done_data = job->data;
     bool should_retry = job->kind == MYCO__JOB_DROP && status != 0 && !journal->is_closing;
+    if (status != 0 && !job->is_cancelled && status != journal->last_job_status)
+        MYCO_WARN(journal->env->log, "journal",
+            "cannot write or delete the snapshot of a shard; old journal files stay until a retry "
+            "succeeds",
+            "error=\"%s\"", myco_strerror(status));
+    if (!job->is_cancelled) journal->last_job_status = status;
     journal->running_jobs--;
     job->started = false;
     if (status == 0) job->stream->oldest_needed = job->first_sequence_after_snapshot;
@@ -134,7 +140,7 @@ static void on_job_done(int status, void *data)
         job->stream->covered_sequence = job->kind == MYCO__JOB_SNAPSHOT ? job->covered_sequence : 0;
     if (should_retry) {
         job->awaits_retry = true; /* It is retried every second. */
-        myco_timer_start(&journal->retry_timer, 1000, 0);
+        myco__journal_retry_later(journal);
     } else {
         job_end(job);
         myco__journal_delete_obsolete_segments(journal);

@@ -61,6 +61,22 @@ local FAULTS <const> = {
     verify = has_all_keys,
   },
   {
+    name = "a journal whose syncs fail for lack of space", nodes = { "a" },
+    start = function(cluster) cluster:start({ "a" }, { program = program_with_faulty_disk(cluster) }) end,
+    prepare = function(cluster)
+      pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "1")
+      matrix.fill(cluster, "a", "carts", 100)
+    end,
+    inject = function(cluster)
+      helper.write(fault_file(cluster), ENOSPC .. " /journal/")
+      pulse(cluster, "a", "-e", 'assert(not mycel:septum("carts"):put("k1", "v"))')
+    end,
+    code = "disk_error", finding = "cannot write the journal: no space left %(.*/journal%)",
+    metric = { name = "mycorrizal_operations_failed_total" },
+    repair = function(cluster) assert(os.remove(fault_file(cluster))) end,
+    verify = has_all_keys,
+  },
+  {
     name = "files that were deleted under a running node",
     prepare = function(cluster)
       pulse(cluster, "a", "septum", "create", "carts", "--hyphae", "8", "--replicas", "0")

@@ -32,6 +32,7 @@ struct bootstrap_promise {
 };
 
 struct myco_bootstrap {
+    int last_save_status; /* Keeps the error of each retry out of the log. */
     struct myco_bootstrap_options options;
     struct myco_timer tick_timer;
     struct bootstrap_promise promise; /* Its nonce is 0 if there is none. */
@@ -141,7 +142,9 @@ static int save_bootstrap_promise(struct myco_bootstrap *bootstrap)
     myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
     int rc = disk->ops->put_blocking(disk, "pledge", myco_buf_as_slice(&out), 0);
     myco_buf_free(&out);
-    if (rc)
+    bool is_new_error = rc && rc != bootstrap->last_save_status;
+    bootstrap->last_save_status = rc;
+    if (is_new_error)
         MYCO_ERROR(bootstrap->options.env->log, "nodosum",
             "cannot write the cluster bootstrap state to the file 'pledge' in the data directory",
             "error=%s", myco_strerror(rc));
@@ -150,21 +153,11 @@ static int save_bootstrap_promise(struct myco_bootstrap *bootstrap)
 
 static int load_bootstrap_promise(struct myco_bootstrap *bootstrap, struct myco_err *err)
 {
-    struct myco_disk *disk = bootstrap->options.disk;
-    struct myco_file *file;
-    int rc = disk->ops->open(disk, "pledge", 0, &file, err);
-    if (rc == MYCO_ENOTFOUND) return 0;
-    if (rc)
-        return myco_err_wrap(
-            err, "cannot open the file 'pledge', which holds the cluster bootstrap state");
     uint8_t bytes[8 + 8 + 1 + 4 + 8 * EXPECTED_NODES_MAX + 4];
-    size_t bytes_read = 0;
-    rc = disk->ops->read(file, 0, bytes, sizeof bytes, &bytes_read);
-    disk->ops->close(file);
-    if (rc)
-        return myco_err(err, rc,
-            "cannot read the file 'pledge', which holds the cluster bootstrap state: %s",
-            myco_strerror(rc));
+    size_t bytes_read;
+    int rc = myco_disk_read_start(
+        bootstrap->options.disk, "pledge", bytes, sizeof bytes, &bytes_read, err);
+    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
     struct bootstrap_promise *promise = &bootstrap->promise;
     struct myco_reader in = myco_reader(bytes, bytes_read);
     promise->nonce = myco_read_u64(&in);
@@ -204,13 +197,11 @@ static int form_cluster(struct myco_bootstrap *bootstrap)
     for (uint32_t i = 0; i < count; i++)
         servers[i] = (struct myco_raft_server){
             promise->node_ids[i], i < VOTERS_MAX ? MYCO_ROLE_VOTER : MYCO_ROLE_STANDBY};
-    int rc = myco_raft_log_bootstrap(bootstrap->options.log, servers, count, &err);
-    if (rc) {
-        MYCO_ERROR(bootstrap->options.env->log, "nodosum",
-            "cannot write the initial cluster configuration", "error=\"%s\"", err.message);
-        return rc;
-    }
+    /* Even a failed write may leave the configuration on disk, so the list can no longer be
+     * withdrawn. The Raft log reports the error, and on_tick() retries. */
     promise->is_formed = true;
+    int rc = myco_raft_log_bootstrap(bootstrap->options.log, servers, count, &err);
+    if (rc) return rc;
     save_bootstrap_promise(bootstrap);
     MYCO_INFO(bootstrap->options.env->log, "nodosum", "the cluster is formed", "voters=%u", count);
     bootstrap->options.on_formed(bootstrap->options.data);

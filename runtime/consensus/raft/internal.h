@@ -238,6 +238,7 @@ struct myco__log_tailing_state {
     } snapshot;
     uint64_t base_index, base_term; /* The last entry that a received snapshot covers. */
     bool has_tail_file;             /* The file "tail" records that this node is in a cluster. */
+    bool is_paused; /* Nothing is fetched or applied until the file "tail" can be written. */
     /* State for passing the log on to other nodes. */
     struct myco__tail_follower followers[MYCO__TAIL_FOLLOWERS_MAX];
     unsigned follower_count;
@@ -265,7 +266,8 @@ struct myco__raft_segment_file {
 };
 
 struct myco__raft_disk_state {
-    struct myco_file *meta, *segment;
+    struct myco_file *meta; /* NULL after a failed write, until it is opened again. */
+    struct myco_file *segment;
     struct myco__raft_meta saved;
     struct myco__raft_segment_file *files; /* Oldest first. The last one is being written. */
     size_t file_count, file_capacity;
@@ -273,9 +275,9 @@ struct myco__raft_disk_state {
     uint64_t next_index;              /* The first index that still has to be written. */
     uint64_t write_first, write_last; /* The indexes being written; empty if superseded. */
     uint64_t write_start_ms;          /* When the last write of entries began. */
-    bool is_busy;       /* A write or segment creation is running. Only one may run at a time. */
-    bool disk_full;     /* While set, `retry_timer` retries once a second. */
-    bool has_torn_tail; /* An incomplete write after `offset` must be truncated. */
+    bool is_busy;        /* A write or segment creation is running. Only one may run at a time. */
+    int temporary_error; /* While it is set, `retry_timer` retries once a second. */
+    bool has_torn_tail;  /* An incomplete write after `offset` must be truncated. */
     struct myco_timer retry_timer;
     char (*obsolete)[MYCO__RAFT_PATH_MAX]; /* Files to be deleted, in this order. */
     size_t obsolete_count, obsolete_capacity;
@@ -285,7 +287,8 @@ struct myco__raft_disk_state {
 #define MYCO__RAFT_MESSAGES_AWAITING_VOTE_SYNC_MAX 64
 
 struct myco__raft_vote {
-    bool is_writing;
+    bool is_writing;             /* The term or vote is not durable yet. */
+    bool awaits_retry;           /* The write failed, and the retry timer will repeat it. */
     struct myco__raft_meta meta; /* The value being written. */
     struct myco__raft_held_message {
         uint64_t to;
@@ -401,6 +404,7 @@ struct myco_raft_log {
 };
 
 /* raft/step.c */
+int myco__raft_begin_term_if_only_voter(struct myco_raft_log *log); /* Precedes the next. Blocks. */
 int myco__raft_start(struct myco_raft_log *log, struct myco_err *err); /* Starts libraft. */
 /* Passes an event to libraft, and performs the actions it requests. Returns libraft's status. */
 int myco__raft_step(struct myco_raft_log *log, struct raft_event *event);
@@ -425,6 +429,7 @@ int myco__raft_translate_error(int raft_code);
 /* Writes the term and vote, and blocks. Only for opening, bootstrap and recovery. */
 int myco__raft_store_vote(struct myco_raft_log *log, uint64_t term, uint64_t vote);
 void myco__raft_start_vote_write(struct myco_raft_log *log); /* Starts writing the term and vote. */
+void myco__raft_retry_vote_write(struct myco_raft_log *log); /* Does nothing unless one failed. */
 /* Takes ownership of the payload, and sends it once the term and vote are durable. */
 void myco__raft_hold_message(
     struct myco_raft_log *log, uint64_t to, bool bulk, struct myco_buf *payload);
@@ -439,6 +444,7 @@ void myco__raft_schedule_callbacks(struct myco_raft_log *log);
 
 /* Following the Raft log from outside the Raft group (raft/tail.c). */
 int myco__tail_init(struct myco_raft_log *log, struct myco_err *err); /* Reads the file "tail". */
+void myco__tail_resume(struct myco_raft_log *log); /* Retries writing the file "tail". */
 void myco__tail_close(struct myco_raft_log *log);
 bool myco__tail_is_enabled(const struct myco_raft_log *log);
 /* Returns whether this node is in the Raft group, according to the newest known configuration. */
@@ -499,8 +505,9 @@ void myco__raft_install_free(struct myco_raft_log *log);
 /* raft/log_writer.c */
 /* Notes that the cached entries from index `from` on have changed and must be written. */
 void myco__raft_store_on_entries_changed(struct myco_raft_log *log, uint64_t from);
-/* If `status` is ENOSPC, schedules a retry of the write in a second, and returns true. */
-bool myco__raft_retry_if_disk_full(struct myco_raft_log *log, int status);
+/* Handles the result of a write, and returns whether it succeeded. After a temporary error, the
+ * retry timer resumes all pending writes in a second. Any other error fails the log. */
+bool myco__raft_check_write(struct myco_raft_log *log, int status, const char *operation);
 void myco__raft_log_writer_init(struct myco_raft_log *log);
 void myco__raft_flush_log_to_disk(struct myco_raft_log *log);
 /* Starts a new log file after index `base`. `reset` makes all older files obsolete. */
@@ -512,6 +519,8 @@ void myco__raft_register_segment(struct myco_raft_log *log, uint64_t sequence, u
 /* Deletes the segments that have no entry after `max_index`, except for the current one. */
 void myco__raft_delete_segments(struct myco_raft_log *log, uint64_t max_index);
 void myco__raft_queue_delete(struct myco_raft_log *log, const char *path);
+void myco__raft_delete_next_file(
+    struct myco_raft_log *log); /* Starts on the queue, if it is idle. */
 void myco__raft_close_log_files(struct myco_raft_log *log);
 void myco__raft_segment_path(
     const struct myco_raft_log *log, uint64_t sequence, char path[MYCO__RAFT_PATH_MAX]);

@@ -54,7 +54,11 @@ static int load_and_start(struct myco_raft_log *log, struct myco_err *err)
     }
     myco_buf_free(&bytes);
     if (status == 0) status = myco__tail_init(log, err);
-    return status != 0 ? status : myco__raft_start(log, err);
+    if (status != 0) return status;
+    status = myco__raft_begin_term_if_only_voter(log);
+    if (status != 0)
+        return myco_disk_err(err, status, log->disk, log->dir, "write the Raft term and vote");
+    return myco__raft_start(log, err);
 }
 
 int myco_raft_log_open(const struct myco_raft_log_options *options,
@@ -103,8 +107,7 @@ bool myco_raft_log_is_empty(const struct myco_raft_log *log)
            log->store.saved.term <= 1 && log->store.saved.vote == 0 && !log->vote.is_writing;
 }
 
-static int write_initial_config(
-    struct myco_raft_log *log, const struct myco__raft_config *config, struct myco_err *err)
+static int write_initial_config(struct myco_raft_log *log, const struct myco__raft_config *config)
 {
     struct myco_buf body = {0};
     myco__raft_config_write(&body, config);
@@ -114,10 +117,20 @@ static int write_initial_config(
     myco_buf_free(&body);
     /* Write the term first, because a log that is ahead of the stored term counts as corrupt. */
     if (status == 0) status = myco__raft_store_vote(log, 1, 0);
-    if (status != 0)
-        return myco_err(err, status, "cannot write the initial cluster configuration: %s",
-            myco_strerror(status));
-    return myco__raft_write_segment_sync(log, 0, false, err);
+    if (status == 0) status = myco__raft_write_segment_sync(log, 0, false, NULL);
+    return status != 0 ? status : myco__raft_begin_term_if_only_voter(log);
+}
+
+/* Makes the log empty again. The next attempt overwrites the files that this one may have left. */
+static void forget_initial_config(struct myco_raft_log *log)
+{
+    struct myco__raft_disk_state *store = &log->store;
+    myco__raft_cache_reset(&log->cache, 1);
+    store->next_index = 1;
+    if (store->segment != NULL) log->disk->ops->close(store->segment);
+    store->segment = NULL;
+    store->file_count = 0;
+    store->offset = 0;
 }
 
 int myco_raft_log_bootstrap(struct myco_raft_log *log, const struct myco_raft_server *servers,
@@ -134,13 +147,18 @@ int myco_raft_log_bootstrap(struct myco_raft_log *log, const struct myco_raft_se
     memcpy(config.servers, servers, count * sizeof *servers);
     if (!myco__raft_config_is_valid(&config))
         return myco_err(err, MYCO_EINVAL, "the initial cluster configuration is invalid");
-    int status = write_initial_config(log, &config, err);
-    if (status == 0) {
-        myco_timer_stop(&log->timer);
-        raft_close(&log->raft, NULL);
-        log->is_raft_initialized = false;
-        status = myco__raft_start(log, err);
+    static const char operation[] = "write the initial cluster configuration";
+    int status = write_initial_config(log, &config);
+    myco_timer_stop(&log->store.retry_timer);
+    if (!myco__raft_check_write(log, status, operation)) {
+        forget_initial_config(log);
+        return myco_disk_err(err, status, log->disk, log->dir, operation);
     }
+    log->tail.is_paused = false; /* The log now records the membership. */
+    myco_timer_stop(&log->timer);
+    raft_close(&log->raft, NULL);
+    log->is_raft_initialized = false;
+    status = myco__raft_start(log, err);
     if (status != 0)
         myco__raft_fail(log, status, "cannot bootstrap the cluster: %s",
             err != NULL ? err->message : myco_strerror(status));

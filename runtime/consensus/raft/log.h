@@ -60,7 +60,8 @@ int myco_raft_log_open(const struct myco_raft_log_options *options,
     const struct myco_raft_log_events *events, struct myco_raft_log **log, struct myco_err *err);
 void myco_raft_log_close(struct myco_raft_log *log); /* Waits for writes. No callback follows. */
 bool myco_raft_log_is_empty(const struct myco_raft_log *log); /* It was never in a cluster. */
-/* Writes the initial configuration to an empty log as entry 1 of term 1, alike on all servers. */
+/* Writes the initial configuration to an empty log as entry 1 of term 1, alike on all servers.
+ * After a temporary disk error, the log is still empty, and the caller must repeat the call. */
 int myco_raft_log_bootstrap(struct myco_raft_log *log, const struct myco_raft_server *servers,
     size_t count, struct myco_err *err);
 /* Handles a Raft message. Invalid messages are dropped and counted. */
@@ -94,6 +95,8 @@ bool myco_raft_log_can_grant_leases(const struct myco_raft_log *log); /* May it 
  * voter in both the committed and the latest configuration. */
 bool myco_raft_log_is_sole_voter(const struct myco_raft_log *log);
 uint64_t myco_raft_log_term(const struct myco_raft_log *log);
+/* Returns the temporary disk error after which the log is retrying a write, or 0. */
+int myco_raft_log_disk_error(const struct myco_raft_log *log);
 bool myco_raft_log_is_term_durable(const struct myco_raft_log *log); /* It survives a restart. */
 uint64_t myco_raft_log_commit_index(const struct myco_raft_log *log);
 uint64_t myco_raft_log_applied_index(const struct myco_raft_log *log);

@@ -403,8 +403,11 @@ int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snaps
                                   : reconcile_with_snapshot(&loader, snapshot);
     if (status == 0) status = check_last_entry_term(&loader);
     /* Rewrite the meta file, to record the current end of the log and to repair a corrupt copy. */
-    if (status == 0 && loader.has_meta)
+    if (status == 0 && loader.has_meta) {
         status = myco__raft_store_vote(log, log->store.saved.term, log->store.saved.vote);
+        if (status != 0)
+            myco_disk_err(err, status, log->disk, log->dir, "write the Raft term and vote");
+    }
     log->store.next_index = myco__raft_cache_last(&log->cache) + 1;
 out:
     myco_free(loader.segments.items);

@@ -1,7 +1,7 @@
 /* Appends entries to the current segment, with one synced write at a time for all pending entries.
  *
- * If the disk is full, nothing is acknowledged, the partial write is truncated, and the write is
- * retried. Any other error fails the log. */
+ * After a temporary error, nothing is acknowledged. The segment is opened again and truncated to its
+ * durable size, and the entries are written again from memory. Any other error fails the log. */
 #include "consensus/raft/internal.h"
 
 #include <stdio.h>
@@ -9,8 +9,8 @@
 #include "base/fault_injection.h"
 #include "base/mem.h"
 
-#define WRITE_SIZE_MAX     (1u << 20) /* Bytes per write, unless a single entry is larger. */
-#define DISK_FULL_RETRY_MS 1000       /* While the disk is full. */
+#define WRITE_SIZE_MAX (1u << 20) /* Bytes per write, unless a single entry is larger. */
+#define RETRY_DELAY_MS 1000       /* After a temporary error. */
 
 void myco__raft_meta_path(const struct myco_raft_log *log, char path[MYCO__RAFT_PATH_MAX])
 {
@@ -98,30 +98,41 @@ static int switch_segment(struct myco_raft_log *log, uint64_t sequence, uint64_t
     return 0;
 }
 
-bool myco__raft_retry_if_disk_full(struct myco_raft_log *log, int status)
+bool myco__raft_check_write(struct myco_raft_log *log, int status, const char *operation)
 {
-    if (status != MYCO_ENOSPC) return false;
-    if (!log->store.disk_full)
+    struct myco__raft_disk_state *store = &log->store;
+    struct myco_err err;
+    if (status == 0) {
+        if (store->temporary_error == 0 || myco_timer_active(&store->retry_timer)) return true;
+        MYCO_INFO(log->env->log, "consensus", "the consensus log can be written again", NULL);
+        store->temporary_error = 0;
+        return true;
+    }
+    myco_disk_err(&err, status, log->disk, log->dir, operation);
+    if (!myco_disk_error_is_temporary(status)) {
+        myco__raft_fail(log, status, "%s", err.message);
+        return false;
+    }
+    if (store->temporary_error != status)
         MYCO_ERROR(log->env->log, "consensus",
-            "no space left on disk for the consensus log: this node cannot store cluster changes "
-            "until you free some space",
-            "folder=%s", log->dir);
-    log->store.disk_full = true;
-    myco_timer_start(&log->store.retry_timer, DISK_FULL_RETRY_MS, 0);
-    return true;
+            "this node cannot store cluster changes, and retries every second", "error=\"%s\"",
+            err.message);
+    store->temporary_error = status;
+    if (!myco_timer_active(&store->retry_timer))
+        myco_timer_start(&store->retry_timer, RETRY_DELAY_MS, 0);
+    return false;
 }
 
-static void clear_disk_full(struct myco_raft_log *log)
+int myco_raft_log_disk_error(const struct myco_raft_log *log)
 {
-    if (log->store.disk_full)
-        MYCO_INFO(log->env->log, "consensus", "disk space is available again for the consensus log",
-            NULL);
-    log->store.disk_full = false;
+    return log->store.temporary_error;
 }
 
 static void on_write_retry_timer(void *data)
 {
     struct myco_raft_log *log = data;
+    myco__tail_resume(log);
+    myco__raft_retry_vote_write(log);
     myco__raft_install_continue(log);
     myco__raft_flush_log_to_disk(log);
 }
@@ -134,38 +145,47 @@ void myco__raft_log_writer_init(struct myco_raft_log *log)
 static void on_segment_created(struct myco_raft_log *log, int status, struct myco__raft_io *io)
 {
     log->store.is_busy = false;
-    struct myco_err err = {0};
     if (status == 0)
-        status = switch_segment(log, io->to, io->index, MYCO__RAFT_SEGMENT_HEADER_SIZE, &err);
-    if (myco__raft_retry_if_disk_full(log, status)) {
-        if (log->install.active) log->install.stage = MYCO__RAFT_INSTALL_WAIT;
+        status = switch_segment(log, io->to, io->index, MYCO__RAFT_SEGMENT_HEADER_SIZE, NULL);
+    if (!myco__raft_check_write(log, status, "create a segment of the consensus log")) {
+        log->install.stage = MYCO__RAFT_INSTALL_WAIT;
         return;
     }
-    if (status != 0) {
-        myco__raft_fail(log, status, "cannot create log segment %llu: %s",
-            (unsigned long long)io->to,
-            err.message[0] != '\0' ? err.message : myco_strerror(status));
-        return;
-    }
-    clear_disk_full(log);
     myco__raft_install_continue(log);
     myco__raft_flush_log_to_disk(log);
+}
+
+/* Opens the current segment again, because a file whose sync has failed rejects all writes. */
+static int reopen_segment(struct myco_raft_log *log)
+{
+    struct myco__raft_disk_state *store = &log->store;
+    char path[MYCO__RAFT_PATH_MAX];
+    struct myco_file *file;
+    myco__raft_segment_path(log, store->files[store->file_count - 1].sequence, path);
+    int status = log->disk->ops->open(log->disk, path, MYCO_DISK_RESERVE, &file, NULL);
+    if (status != 0) return status;
+    log->disk->ops->close(store->segment);
+    store->segment = file;
+    return 0;
 }
 
 /* Removes a partial write from the current segment: no earlier segment may end in one. */
 static bool truncate_torn_tail(struct myco_raft_log *log)
 {
     struct myco__raft_disk_state *store = &log->store;
-    int status = store->has_torn_tail ? log->disk->ops->truncate(store->segment, store->offset) : 0;
-    store->has_torn_tail = false;
-    if (status == 0) return true;
-    myco__raft_fail(log, status, "cannot truncate the consensus log: %s", myco_strerror(status));
-    return false;
+    if (!store->has_torn_tail) return true;
+    int status = reopen_segment(log);
+    if (status == 0) status = log->disk->ops->truncate(store->segment, store->offset);
+    store->has_torn_tail = status != 0;
+    return status == 0 || myco__raft_check_write(log, status, "truncate the consensus log");
 }
 
 void myco__raft_roll_segment(struct myco_raft_log *log, uint64_t base, bool reset)
 {
-    if (!truncate_torn_tail(log)) return;
+    if (!truncate_torn_tail(log)) {
+        log->install.stage = MYCO__RAFT_INSTALL_WAIT;
+        return;
+    }
     struct myco__raft_segment segment = next_segment(&log->store, base, reset);
     struct myco__raft_io *io = myco__raft_io_new(log, on_segment_created);
     io->to = segment.sequence;
@@ -211,17 +231,11 @@ static void on_entries_written(struct myco_raft_log *log, int status, struct myc
 {
     struct myco__raft_disk_state *store = &log->store;
     store->is_busy = false;
-    if (myco__raft_retry_if_disk_full(log, status)) {
+    if (!myco__raft_check_write(log, status, "append to the consensus log")) {
         store->has_torn_tail = true;
         if (store->write_last >= store->write_first) store->next_index = store->write_first;
         return;
     }
-    if (status != 0) {
-        myco__raft_fail(
-            log, status, "cannot append to the consensus log: %s", myco_strerror(status));
-        return;
-    }
-    clear_disk_full(log);
     store->offset += io->bytes.size;
     if (store->write_last >= store->write_first) {
         struct raft_event event = {
@@ -276,24 +290,27 @@ void myco__raft_flush_log_to_disk(struct myco_raft_log *log)
         write_batch(log);
 }
 
-static void delete_next_file(struct myco_raft_log *log);
-
-/* A file that cannot be deleted only wastes space, and the next startup tries again. */
+/* A file that cannot be deleted stays first in the queue, because deleting a later segment would
+ * leave a gap, which is corruption. It only wastes space, so the next deletion retries it. Only the
+ * installation of a snapshot must wait for it. */
 static void on_file_deleted(struct myco_raft_log *log, int status, struct myco__raft_io *io)
 {
     struct myco__raft_disk_state *store = &log->store;
     (void)io;
-    if (status != 0)
+    store->is_deleting_obsolete_files = false;
+    if (log->install.active && log->install.stage == MYCO__RAFT_INSTALL_DELETE)
+        myco__raft_check_write(log, status, "delete an obsolete file of the consensus log");
+    else if (status != 0)
         MYCO_WARN(log->env->log, "consensus", "cannot delete an obsolete file of the consensus log",
             "file=%s error=%s", store->obsolete[0], myco_errname(status));
-    store->is_deleting_obsolete_files = false;
+    if (status != 0) return;
     store->obsolete_count--;
     memmove(store->obsolete, store->obsolete + 1, store->obsolete_count * sizeof *store->obsolete);
-    delete_next_file(log);
+    myco__raft_delete_next_file(log);
     myco__raft_install_continue(log);
 }
 
-static void delete_next_file(struct myco_raft_log *log)
+void myco__raft_delete_next_file(struct myco_raft_log *log)
 {
     struct myco__raft_disk_state *store = &log->store;
     if (store->is_deleting_obsolete_files || store->obsolete_count == 0) return;
@@ -311,7 +328,7 @@ void myco__raft_queue_delete(struct myco_raft_log *log, const char *path)
             myco_realloc(store->obsolete, store->obsolete_capacity * sizeof *store->obsolete);
     }
     snprintf(store->obsolete[store->obsolete_count++], MYCO__RAFT_PATH_MAX, "%s", path);
-    delete_next_file(log);
+    myco__raft_delete_next_file(log);
 }
 
 void myco__raft_delete_segments(struct myco_raft_log *log, uint64_t max_index)

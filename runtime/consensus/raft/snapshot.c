@@ -66,7 +66,7 @@ static void on_snapshot_written(struct myco_raft_log *log, int status, struct my
         MYCO_WARN(log->env->log, "consensus", "cannot write a snapshot of the cluster state",
             "index=%llu error=%s", (unsigned long long)io->index, myco_errname(status));
         log->snapshot.retry_index = io->index + log->snapshot_threshold;
-        if (status != MYCO_ENOSPC && ++log->snapshot.failures >= WRITE_FAILURES_MAX)
+        if (!myco_disk_error_is_temporary(status) && ++log->snapshot.failures >= WRITE_FAILURES_MAX)
             myco__raft_fail(log, status, "cannot write a snapshot: %s", myco_strerror(status));
     } else if (log->install.active) {
         delete_snapshot(log, io->index); /* The leader's snapshot has superseded it. */
@@ -130,6 +130,11 @@ static void on_snapshot_read(struct myco_raft_log *log, int status, struct myco_
     struct myco__raft_snapshot snapshot;
     struct myco_slice bytes = myco_buf_as_slice(&io->bytes);
     if (status == MYCO_ENOTFOUND) return; /* A newer snapshot replaced it; libraft will retry. */
+    if (myco_disk_error_is_temporary(status)) { /* libraft retries this too. */
+        MYCO_WARN(log->env->log, "consensus", "cannot read a snapshot that another server needs",
+            "index=%llu error=\"%s\"", (unsigned long long)io->index, myco_strerror(status));
+        return;
+    }
     if (status == 0 && bytes.size > MYCO_MESSAGE_SIZE_MAX - MESSAGE_OVERHEAD_MAX) {
         MYCO_ERROR(log->env->log, "consensus", "a snapshot is too large to be sent",
             "to=%016llx index=%llu", (unsigned long long)io->to, (unsigned long long)io->index);
@@ -217,13 +222,8 @@ void myco__raft_install_begin(struct myco_raft_log *log, struct raft_update *upd
 
 static void on_install_written(struct myco_raft_log *log, int status, struct myco__raft_io *io)
 {
-    if (myco__raft_retry_if_disk_full(log, status)) {
+    if (!myco__raft_check_write(log, status, "write a snapshot of the cluster state")) {
         log->install.stage = MYCO__RAFT_INSTALL_WAIT;
-        return;
-    }
-    if (status != 0) {
-        myco__raft_fail(log, status, "cannot write snapshot %llu: %s",
-            (unsigned long long)io->index, myco_strerror(status));
         return;
     }
     log->install.stage = MYCO__RAFT_INSTALL_ROLL;
@@ -270,8 +270,11 @@ void myco__raft_install_continue(struct myco_raft_log *log)
     if (myco_timer_active(&log->store.retry_timer) || log->vote.is_writing) return;
     if (log->install.stage == MYCO__RAFT_INSTALL_WAIT) store_snapshot(log);
     if (log->install.stage == MYCO__RAFT_INSTALL_ROLL) delete_replaced_files(log);
-    if (log->install.stage == MYCO__RAFT_INSTALL_DELETE && log->store.obsolete_count == 0)
+    if (log->install.stage != MYCO__RAFT_INSTALL_DELETE) return;
+    if (log->store.obsolete_count == 0)
         finish_install(log);
+    else
+        myco__raft_delete_next_file(log);
 }
 
 void myco__raft_install_free(struct myco_raft_log *log)

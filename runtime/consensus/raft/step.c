@@ -581,7 +581,7 @@ static void get_newest_config(const struct myco_raft_log *log, struct myco__raft
     }
 }
 
-static int begin_term_if_only_voter(struct myco_raft_log *log)
+int myco__raft_begin_term_if_only_voter(struct myco_raft_log *log)
 {
     struct myco__raft_config config;
     get_newest_config(log, &config);
@@ -590,17 +590,14 @@ static int begin_term_if_only_voter(struct myco_raft_log *log)
         myco__raft_config_voter_count(&config) != 1)
         return 0;
     int status = myco__raft_store_vote(log, log->store.saved.term + 1, log->self);
-    log->own_vote_term = log->store.saved.term;
+    if (status == 0) log->own_vote_term = log->store.saved.term;
     return status;
 }
 
 int myco__raft_start(struct myco_raft_log *log, struct myco_err *err)
 {
-    int status = begin_term_if_only_voter(log);
-    if (status != 0)
-        return myco_err(
-            err, status, "cannot write the Raft term and vote: %s", myco_strerror(status));
-    if ((status = init_raft(log)) != 0) return myco_err(err, status, "cannot start libraft");
+    int status = init_raft(log);
+    if (status != 0) return myco_err(err, status, "cannot start libraft");
     myco_timer_init(&log->timer, log->env, on_timeout, log);
     myco__raft_log_writer_init(log);
     myco__raft_fast_election_init(log);

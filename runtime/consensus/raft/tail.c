@@ -102,12 +102,12 @@ bool myco__tail_has_upstream(const struct myco_raft_log *log)
 /* Returns whether to fetch the log from a neighbour. Raft servers first wait for the leader. */
 static bool needs_upstream(const struct myco_raft_log *log)
 {
-    if (log->failed != 0 || !myco__tail_is_enabled(log)) return false;
+    if (log->failed != 0 || !myco__tail_is_enabled(log) || log->tail.is_paused) return false;
     if (!myco__tail_is_raft_server(log))
         return !myco_raft_log_is_empty(log) || log->tail.gossip_leader_id != 0;
     /* A follower that cannot store entries gets none from the leader, so it needs a neighbour. */
     bool cannot_store =
-        (log->env->is_disk_hung || log->store.disk_full) && !myco_raft_log_is_leader(log);
+        (log->env->is_disk_hung || log->store.temporary_error) && !myco_raft_log_is_leader(log);
     if (myco__tail_has_leader_contact(log))
         return cannot_store || log->config_scanned_index < log->applied;
     uint64_t last_contact_ms = log->leader_contact_ms;
@@ -134,11 +134,18 @@ static int write_tail_marker_file(struct myco_raft_log *log, uint64_t index, uin
                      ? MYCO_ENOMEM
                      : log->disk->ops->put_blocking(log->disk, path, myco_buf_as_slice(&bytes), 0);
     myco_buf_free(&bytes);
-    if (status != 0)
-        myco__raft_fail(log, status, "cannot write %s: %s", path, myco_strerror(status));
-    else
-        log->tail.has_tail_file = true;
+    log->tail.has_tail_file = myco__raft_check_write(log, status, "record the cluster membership");
+    log->tail.is_paused = status != 0;
     return status;
+}
+
+/* A snapshot that could not be recorded was dropped, and is now fetched again. */
+void myco__tail_resume(struct myco_raft_log *log)
+{
+    if (!log->tail.is_paused) return;
+    log->tail.is_paused = false;
+    if (log->applied > 0) write_tail_marker_file(log, log->applied, log->applied_term);
+    myco__raft_schedule_callbacks(log);
 }
 
 static int read_tail_marker_file(struct myco_raft_log *log, struct myco_err *err)
@@ -557,12 +564,13 @@ void myco__tail_restore_snapshot(struct myco_raft_log *log)
         }
     }
     myco_buf_free(&bytes);
-    if (log->failed == 0 && tail->upstream_id != 0) subscribe_to(log, tail->upstream_id);
+    if (log->failed == 0 && !tail->is_paused && tail->upstream_id != 0)
+        subscribe_to(log, tail->upstream_id);
 }
 
 const struct myco__raft_entry *myco__tail_next_entry(const struct myco_raft_log *log)
 {
-    if (!myco__tail_is_enabled(log) || log->failed != 0) return NULL;
+    if (!myco__tail_is_enabled(log) || log->failed != 0 || log->tail.is_paused) return NULL;
     return myco__raft_cache_at(&log->tail.cache, log->applied + 1);
 }
 

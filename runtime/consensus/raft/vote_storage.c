@@ -1,7 +1,7 @@
 /* Persists the Raft term and vote asynchronously, so that a slow or hung disk does not stall the
  * event loop. Until they are durable, nothing that depends on them may be visible to others or
  * survive a crash: libraft's messages are held back, and no entry or snapshot is written. To the
- * other servers, this looks like a network delay. */
+ * other servers, this looks like a network delay. That includes the retries after a temporary error. */
 #include "consensus/raft/internal.h"
 
 #include "base/fault_injection.h"
@@ -25,15 +25,34 @@ static int encode_meta(struct myco_buf *bytes, const struct myco__raft_meta *met
     return MYCO_FAULT("consensus.vote") ? MYCO_EIO : 0;
 }
 
+static int open_meta_if_closed(struct myco_raft_log *log)
+{
+    char path[MYCO__RAFT_PATH_MAX];
+    if (log->store.meta != NULL) return 0;
+    myco__raft_meta_path(log, path);
+    return log->disk->ops->open(log->disk, path, 0, &log->store.meta, NULL);
+}
+
+/* Closes the file after an error, because a file whose sync has failed rejects all writes. */
+static void close_meta(struct myco_raft_log *log)
+{
+    if (log->store.meta != NULL) log->disk->ops->close(log->store.meta);
+    log->store.meta = NULL;
+}
+
 int myco__raft_store_vote(struct myco_raft_log *log, uint64_t term, uint64_t vote)
 {
     struct myco__raft_meta meta = next_vote_metadata(log, term, vote);
     struct myco_buf bytes = {0};
     int status = encode_meta(&bytes, &meta);
+    if (status == 0) status = open_meta_if_closed(log);
     if (status == 0)
         status = log->disk->ops->write_sync(log->store.meta, 0, myco_buf_as_slice(&bytes));
     myco_buf_free(&bytes);
-    if (status == 0) log->store.saved = meta;
+    if (status == 0)
+        log->store.saved = meta;
+    else
+        close_meta(log);
     return status;
 }
 
@@ -54,9 +73,9 @@ static void send_held_messages(struct myco_raft_log *log)
 static void on_vote_written(struct myco_raft_log *log, int status, struct myco__raft_io *io)
 {
     (void)io;
-    if (status != 0) {
-        myco__raft_fail(
-            log, status, "cannot write the Raft term and vote: %s", myco_strerror(status));
+    if (!myco__raft_check_write(log, status, "write the Raft term and vote")) {
+        close_meta(log);
+        log->vote.awaits_retry = true;
         return;
     }
     log->store.saved = log->vote.meta;
@@ -72,20 +91,32 @@ static void on_vote_written(struct myco_raft_log *log, int status, struct myco__
     myco__raft_after_step(log);
 }
 
-void myco__raft_start_vote_write(struct myco_raft_log *log)
+static void write_vote(struct myco_raft_log *log)
 {
-    uint64_t term = raft_current_term(&log->raft), vote = raft_voted_for(&log->raft);
-    if (log->vote.is_writing || (term == log->store.saved.term && vote == log->store.saved.vote))
-        return;
     struct myco__raft_io *io = myco__raft_io_new(log, on_vote_written);
     log->vote.is_writing = true;
-    log->vote.meta = next_vote_metadata(log, term, vote);
+    log->vote.awaits_retry = false;
+    log->vote.meta =
+        next_vote_metadata(log, raft_current_term(&log->raft), raft_voted_for(&log->raft));
     int status = encode_meta(&io->bytes, &log->vote.meta);
+    if (status == 0) status = open_meta_if_closed(log);
     if (status != 0)
         myco__raft_io_done(status, io);
     else
         log->disk->ops->write(
             log->store.meta, 0, myco_buf_as_slice(&io->bytes), true, myco__raft_io_done, io);
+}
+
+void myco__raft_start_vote_write(struct myco_raft_log *log)
+{
+    bool is_saved = raft_current_term(&log->raft) == log->store.saved.term &&
+                    raft_voted_for(&log->raft) == log->store.saved.vote;
+    if (!log->vote.is_writing && !is_saved) write_vote(log);
+}
+
+void myco__raft_retry_vote_write(struct myco_raft_log *log)
+{
+    if (log->vote.awaits_retry) write_vote(log);
 }
 
 /* Queues a message until the vote is durable. A full queue drops it, which Raft tolerates. */

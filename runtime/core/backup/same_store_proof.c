@@ -374,7 +374,6 @@ void core_store_proof_open(struct myco_core *core)
     store_heartbeat_open(store);
     if (!core->options.store) return;
     store->chain = myco_chain_new(core->options.store);
-    store_proof_load_from_disk(store);
 }
 
 void core_store_proof_stop(struct myco_core *core)

@@ -19,6 +19,8 @@
 
 struct myco_manifest;
 
+int core_store_proof_load(
+    struct myco_core *core, struct myco_err *err); /* Reads the file `store`. */
 void core_store_proof_open(struct myco_core *core);
 void core_store_proof_tick(struct myco_core *core);
 void core_store_proof_stop(struct myco_core *core); /* Call this before the store is closed. */

@@ -150,7 +150,6 @@ void store_request_proof_check(
 void store_rejections_expire(struct core_store *store);
 
 /* store_join_gate.c */
-void store_proof_load_from_disk(struct core_store *store);
 void store_proof_save_to_disk(struct core_store *store);
 /* Lets a joining node proceed or fails it, depending on the result of its store check. */
 void store_admission_decide(struct core_store *store);

@@ -9,6 +9,7 @@
 #include "consensus/leader/command_submission.h"
 #include "core/backup/same_store_proof.h"
 #include "core/backup/store_internal.h"
+#include "core/member/member.h"
 
 #define STORE_FILE_MAGIC             0x3145524f54534d4dull /* "MMSTORE1" */
 #define STORE_VERIFICATION_FILE_SIZE 28
@@ -19,41 +20,38 @@
 
 /* Loads the file `store`: u64 magic, proved_config, live_foreign_cluster_id; u32 CRC32C. Without a
  * valid file, the node's object store has to be verified again. */
-void store_proof_load_from_disk(struct core_store *store)
+int core_store_proof_load(struct myco_core *core, struct myco_err *err)
 {
-    struct myco_disk *disk = store->core->options.disk;
-    struct myco_file *file;
+    struct core_store *store = core->store_check;
     uint8_t bytes[STORE_VERIFICATION_FILE_SIZE];
-    size_t bytes_read = 0;
-    if (disk->ops->open(disk, "store", 0, &file, NULL)) return;
-    int rc = disk->ops->read(file, 0, bytes, sizeof bytes, &bytes_read);
-    disk->ops->close(file);
+    size_t bytes_read;
+    if (!core->options.store) return 0;
+    int rc =
+        myco_disk_read_start(core->options.disk, "store", bytes, sizeof bytes, &bytes_read, err);
+    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
     struct myco_reader in = myco_reader(bytes, bytes_read);
     uint64_t magic = myco_read_u64(&in), config = myco_read_u64(&in);
     uint64_t cluster_id = myco_read_u64(&in);
     uint32_t crc = myco_read_u32(&in);
-    if (rc || in.failed || magic != STORE_FILE_MAGIC ||
+    if (in.failed || magic != STORE_FILE_MAGIC ||
         crc != myco_crc32c(0, bytes, STORE_VERIFICATION_FILE_SIZE - 4))
-        return;
+        return 0;
     store->proved_config = config;
     store->live_foreign_cluster_id = cluster_id;
+    return 0;
 }
 
 void store_proof_save_to_disk(struct core_store *store)
 {
-    struct myco_disk *disk = store->core->options.disk;
+    static const struct core_small_file file = {
+        .path = "store", .risk = "this node can restart only while the object store is reachable"};
     struct myco_buf out = {0};
     myco_buf_u64(&out, STORE_FILE_MAGIC);
     myco_buf_u64(&out, store->proved_config);
     myco_buf_u64(&out, store->live_foreign_cluster_id);
     myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
-    int rc = disk->ops->put_blocking(disk, "store", myco_buf_as_slice(&out), 0);
+    core_small_file_save(store->core, &file, myco_buf_as_slice(&out));
     myco_buf_free(&out);
-    if (rc)
-        MYCO_WARN(store->core->env->log, "mycel",
-            "cannot write the file 'store' in the data directory; until it is written, this node "
-            "can restart only while the object store is reachable",
-            "error=%s", myco_strerror(rc));
 }
 
 void store_admission_decide(struct core_store *store)

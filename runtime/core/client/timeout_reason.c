@@ -43,10 +43,13 @@ static int explain_no_response(const struct core_op *op, char *message, size_t s
     if (!core_op_is_write(op))
         return set_message(
             message, size, MYCO_ETIMEDOUT, "timed out waiting for the primary to reply");
-    return set_message(message, size, MYCO_EUNKNOWN,
-        core_disk_space(op->core)->journal_full && op->state == CORE_OP_LOCAL
-            ? "no space left on disk; the write may still be applied later"
-            : "the primary did not reply in time; the write may have been applied");
+    int disk_error = op->state == CORE_OP_LOCAL ? core_disk_space(op->core)->journal_error : 0;
+    if (!disk_error)
+        return set_message(message, size, MYCO_EUNKNOWN,
+            "the primary did not reply in time; the write may have been applied");
+    snprintf(message, size, "%s; the write may still be applied later",
+        disk_error == MYCO_ENOSPC ? "no space left on disk" : myco_strerror(disk_error));
+    return MYCO_EUNKNOWN;
 }
 
 /* Explains the timeout of an operation that no primary accepted, as none seemed to be serving. */

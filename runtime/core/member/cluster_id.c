@@ -26,66 +26,65 @@
 
 static void save_cluster_id(struct myco_core *core)
 {
-    struct myco_disk *disk = core->options.disk;
+    static const struct core_small_file file = {
+        .path = "cluster", .risk = "after a restart, this node may join another cluster"};
     struct myco_buf out = {0};
     myco_buf_u64(&out, CLUSTER_FILE_MAGIC);
     myco_buf_u64(&out, core->member->own_cluster.id);
     myco_buf_u8(&out, core->member->own_cluster.is_id_committed);
     myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
-    int rc = disk->ops->put_blocking(disk, "cluster", myco_buf_as_slice(&out), 0);
+    core_small_file_save(core, &file, myco_buf_as_slice(&out));
     myco_buf_free(&out);
-    if (rc)
-        MYCO_WARN(core->env->log, "nodosum",
-            "cannot write the file 'cluster' in the data directory", "error=%s", myco_strerror(rc));
 }
 
-/* Reads the file `cluster`. A corrupt one counts as missing, because it is only a safeguard. */
-static bool load_cluster_id(struct myco_disk *disk, uint64_t *id, bool *is_committed)
+/* Reads the file `cluster`. A corrupt one gives ENOTFOUND too, because it is only a safeguard. */
+static int load_cluster_id(
+    struct myco_disk *disk, uint64_t *id, bool *is_committed, struct myco_err *err)
 {
-    struct myco_file *file;
     uint8_t bytes[21];
-    size_t read_size = 0;
-    if (disk->ops->open(disk, "cluster", 0, &file, NULL)) return false;
-    int rc = disk->ops->read(file, 0, bytes, sizeof bytes, &read_size);
-    disk->ops->close(file);
+    size_t read_size;
+    int rc = myco_disk_read_start(disk, "cluster", bytes, sizeof bytes, &read_size, err);
+    if (rc) return rc;
     struct myco_reader in = myco_reader(bytes, read_size);
     uint64_t magic = myco_read_u64(&in);
     *id = myco_read_u64(&in);
     *is_committed = myco_read_u8(&in);
     uint32_t crc = myco_read_u32(&in);
-    return rc == 0 && !in.failed && magic == CLUSTER_FILE_MAGIC && crc == myco_crc32c(0, bytes, 17);
+    bool is_intact = !in.failed && magic == CLUSTER_FILE_MAGIC && crc == myco_crc32c(0, bytes, 17);
+    return is_intact ? 0 : MYCO_ENOTFOUND;
 }
 
-uint64_t myco_cluster_id_read(struct myco_disk *disk)
+int myco_cluster_id_read(struct myco_disk *disk, uint64_t *id, struct myco_err *err)
+{
+    bool is_committed = false;
+    int rc = load_cluster_id(disk, id, &is_committed, err);
+    if (rc || !is_committed) *id = 0;
+    return rc == MYCO_ENOTFOUND ? 0 : rc;
+}
+
+int core_cluster_id_open(struct myco_core *core, struct myco_err *err)
 {
     uint64_t id = 0;
     bool is_committed = false;
-    return load_cluster_id(disk, &id, &is_committed) && is_committed ? id : 0;
-}
-
-static bool has_bootstrap_promise(struct myco_core *core)
-{
-    struct myco_file *file;
-    if (core->options.disk->ops->open(core->options.disk, "pledge", 0, &file, NULL)) return false;
-    core->options.disk->ops->close(file);
-    return true;
-}
-
-void core_cluster_id_open(struct myco_core *core)
-{
-    uint64_t id = 0;
-    bool is_committed = false;
-    bool has_file = load_cluster_id(core->options.disk, &id, &is_committed);
+    uint8_t byte;
+    size_t read_size;
+    int rc = myco_disk_read_start(core->options.disk, "pledge", &byte, 1, &read_size, err);
+    if (rc && rc != MYCO_ENOTFOUND) return rc;
+    bool has_bootstrap_promise = rc == 0;
+    rc = load_cluster_id(core->options.disk, &id, &is_committed, err);
+    if (rc && rc != MYCO_ENOTFOUND) return rc;
+    bool has_file = rc == 0;
     /* Older releases wrote no `cluster` file. A long log without it means bootstrap is over, so use
      * the cluster ID from gossip: a node outside the Raft group may never get it from the log. */
     bool is_older_format = !has_file && myco_raft_log_last_index(core->log) > PRE_INIT_ENTRIES_MAX;
     core->member->own_cluster.is_bootstrapped =
-        !myco_raft_log_is_empty(core->log) && has_bootstrap_promise(core) && !is_older_format;
+        !myco_raft_log_is_empty(core->log) && has_bootstrap_promise && !is_older_format;
     core->member->own_cluster.id = core->options.required_cluster_id;
-    if (core->state->cluster || myco_raft_log_is_empty(core->log)) return;
-    if (!has_file || (core->member->own_cluster.is_bootstrapped && !is_committed)) return;
+    if (core->state->cluster || myco_raft_log_is_empty(core->log)) return 0;
+    if (!has_file || (core->member->own_cluster.is_bootstrapped && !is_committed)) return 0;
     core->member->own_cluster.id = id;
     core->member->own_cluster.is_id_committed = is_committed;
+    return 0;
 }
 
 static bool may_choose_cluster(struct myco_core *core)

@@ -25,6 +25,18 @@ struct core_disk_start_sync_probe {
     bool writing, failed;
 };
 
+static void close_probe_file(struct core_disk_start_sync_probe *probe)
+{
+    if (probe->file) probe->file->disk->ops->close(probe->file);
+    probe->file = NULL;
+}
+
+static int open_probe_file(struct core_disk_start_sync_probe *probe)
+{
+    struct myco_disk *disk = probe->core->options.disk;
+    return probe->file ? 0 : disk->ops->open(disk, "probe", MYCO_DISK_CREATE, &probe->file, NULL);
+}
+
 static void on_probe_written(int status, void *data)
 {
     struct core_disk_start_sync_probe *probe = data;
@@ -32,6 +44,7 @@ static void on_probe_written(int status, void *data)
         myco_free(probe);
         return;
     }
+    if (status) close_probe_file(probe); /* After a failed sync, it must be opened again. */
     if (status && !probe->failed)
         MYCO_WARN(probe->core->env->log, "hypha",
             "cannot write the file 'probe' in the data directory: check the disk", "error=%s",
@@ -47,6 +60,11 @@ void core_disk_start_sync_probe(struct myco_core *core)
     probe->writing = true;
     probe->write_counter++;
     core->latency->disk.synced_ms = myco_now_ms(core->env);
+    int status = open_probe_file(probe);
+    if (status) {
+        on_probe_written(status, probe);
+        return;
+    }
     core->options.disk->ops->write(probe->file, 0,
         myco_bytes(&probe->write_counter, sizeof probe->write_counter), true, on_probe_written,
         probe);
@@ -54,19 +72,12 @@ void core_disk_start_sync_probe(struct myco_core *core)
 
 void core_disk_health_open(struct myco_core *core)
 {
-    struct myco_disk *disk = core->options.disk;
-    struct myco_file *file;
-    struct myco_err err = {0};
-    if (!disk->ops->latency) return;
-    if (disk->ops->open(disk, "probe", MYCO_DISK_CREATE, &file, &err)) {
-        MYCO_WARN(core->env->log, "hypha",
-            "cannot open the file 'probe', so disk latency will not be measured while the node is "
-            "idle",
-            "reason=\"%s\"", err.message);
-        return;
-    }
-    core->latency->disk.probe = myco_alloc(sizeof(struct core_disk_start_sync_probe));
-    *core->latency->disk.probe = (struct core_disk_start_sync_probe){.core = core, .file = file};
+    if (!core->options.disk->ops->latency) return;
+    struct core_disk_start_sync_probe *probe = myco_alloc(sizeof *probe);
+    probe->core = core;
+    core->latency->disk.probe = probe;
+    int status = open_probe_file(probe); /* Now, because creating the file blocks on a sync. */
+    if (status) on_probe_written(status, probe);
 }
 
 void core_disk_health_close(struct myco_core *core)
@@ -74,10 +85,9 @@ void core_disk_health_close(struct myco_core *core)
     struct core_disk_start_sync_probe *probe = core->latency->disk.probe;
     core->latency->disk.probe = NULL;
     if (!probe) return;
-    struct myco_file *file = probe->file;
     probe->core = NULL;
+    close_probe_file(probe);
     if (!probe->writing) myco_free(probe);
-    core->options.disk->ops->close(file);
 }
 
 static uint64_t median_sync_us(const struct myco_disk_latency *latency)

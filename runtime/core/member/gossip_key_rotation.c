@@ -127,16 +127,12 @@ static bool decode_ring(
 
 static int load_key_file(struct myco_core *core, struct myco_keys *keys, struct myco_err *err)
 {
-    struct myco_disk *disk = core->options.disk;
-    struct myco_file *file;
     char text[KEY_FILE_SIZE_MAX];
-    size_t read_size = 0;
+    size_t read_size;
     keys->count = 0;
-    int rc = disk->ops->open(disk, KEY_FILE_NAME, 0, &file, err);
+    int rc =
+        myco_disk_read_start(core->options.disk, KEY_FILE_NAME, text, sizeof text, &read_size, err);
     if (rc == MYCO_ENOTFOUND) return 0;
-    if (rc) return rc;
-    rc = disk->ops->read(file, 0, text, sizeof text, &read_size);
-    disk->ops->close(file);
     if (rc == 0) rc = myco_keys_parse(myco_bytes(text, read_size), keys, err);
     myco_wipe(text, sizeof text);
     return rc ? myco_err_wrap(err,
@@ -147,14 +143,12 @@ static int load_key_file(struct myco_core *core, struct myco_keys *keys, struct 
 
 static void save_keyring_file(struct myco_core *core, const struct myco_keys *ring)
 {
+    static const struct core_small_file file = {.path = KEY_FILE_NAME,
+        .flags = MYCO_DISK_PRIVATE,
+        .risk = "after a restart, peers may reject this node's gossip"};
     struct myco_buf text = {0};
     myco_keys_format_file(ring, &text);
-    int rc = core->options.disk->ops->put_blocking(
-        core->options.disk, KEY_FILE_NAME, myco_buf_as_slice(&text), MYCO_DISK_PRIVATE);
-    if (rc)
-        MYCO_ERROR(core->env->log, "gossip",
-            "cannot save the gossip key ring: after a restart, peers may reject this node's gossip",
-            "error=%s", myco_strerror(rc));
+    core_small_file_save(core, &file, myco_buf_as_slice(&text));
     if (text.size) myco_wipe(text.data, text.size);
     myco_buf_free(&text);
 }

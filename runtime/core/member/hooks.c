@@ -11,6 +11,7 @@ static void open_membership(struct myco_core *core)
     core->member->has_clean_journal = true;
     core->member->loops.progress.env = core->env;
     myco_list_init(&core->member->readiness_waiters);
+    myco_list_init(&core->member->unsaved_files);
     core_policy_open(core);
     core_topology_open(core);
     myco_timer_init(&core->member->lag_probe_timer, core->env, core_loop_lag_start_probe, core);
@@ -48,6 +49,7 @@ static void on_features_changed(struct myco_core *core, uint64_t active)
 static void after_tick(struct myco_core *core)
 {
     core_keys_tick(core);
+    core_small_files_tick(core);
     core_labels_tick(core);
     core_control_loops_tick(core);
     core_ack_leaving_peers(core); /* Polled: direct calls by host threads end silently. */
@@ -67,6 +69,7 @@ static void free_member_state(struct myco_core *core)
     core_lost_files_close(core);
     myco_map_free_with_values(&core->member->leave.stopping_peers);
     core_keys_close(core);
+    core_small_files_close(core);
     core_topology_close(core);
     myco_map_free_with_values(&core->member->own_cluster.other_cluster_nodes);
     core_policy_close(core);

@@ -11,22 +11,18 @@
 
 int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err)
 {
-    struct myco_file *file;
     uint8_t bytes[36];
-    size_t read_size = 0;
-    int rc = disk->ops->open(disk, "node", 0, &file, err);
-    if (rc == MYCO_ENOTFOUND) return 0;
-    if (rc) return rc;
-    rc = disk->ops->read(file, 0, bytes, sizeof bytes, &read_size);
-    disk->ops->close(file);
+    size_t read_size;
+    int rc = myco_disk_read_start(disk, "node", bytes, sizeof bytes, &read_size, err);
+    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
     struct myco_reader in = myco_reader(bytes, read_size);
     uint64_t magic = myco_read_u64(&in);
     identity->id = myco_read_u64(&in);
     identity->generation = myco_read_u64(&in);
     identity->cluster_name_hash = myco_read_u64(&in);
     uint32_t crc = myco_read_u32(&in);
-    if (rc || magic != IDENTITY_MAGIC || in.failed || crc != myco_crc32c(0, bytes, 32))
-        return myco_err(err, rc ? rc : MYCO_ECORRUPT,
+    if (magic != IDENTITY_MAGIC || in.failed || crc != myco_crc32c(0, bytes, 32))
+        return myco_err(err, MYCO_ECORRUPT,
             "the file 'node' in the data directory is corrupted: move the directory away to join "
             "as a new node");
     return 0;

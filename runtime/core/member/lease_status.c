@@ -6,6 +6,7 @@
 #include "core/member/adaptive_latency.h"
 #include "core/member/idle_sleep.h"
 #include "core/member/member_internal.h"
+#include "core/shards/replicas.h"
 
 #define RECENT_LEASE_LOSS_MS 600000
 #define LEASE_GAP_MIN_MS     1000 /* A shorter time without a lease is not reported as a fault. */
@@ -110,6 +111,31 @@ static void pack_unavailable_reason(struct myco_core *core, msgpack_packer *pack
         msgpack_pack_nil(pack);
 }
 
+bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t size)
+{
+    struct myco_err err;
+    struct myco_disk *disk = core->options.disk;
+    int journal_error = core_disk_space(core)->journal_error;
+    int log_error = myco_raft_log_disk_error(core->log);
+    if (journal_error)
+        myco_disk_err(&err, journal_error, disk, "journal", "write the journal");
+    else if (log_error)
+        myco_disk_err(&err, log_error, disk, "consensus", "write the consensus log");
+    else
+        return false;
+    snprintf(reason, size, "%s", err.message);
+    return true;
+}
+
+static void pack_disk_error(struct myco_core *core, msgpack_packer *pack)
+{
+    char reason[256];
+    if (core_disk_describe_error(core, reason, sizeof reason))
+        myco_pack_str(pack, reason);
+    else
+        msgpack_pack_nil(pack);
+}
+
 static void pack_peer_latencies(struct myco_core *core, msgpack_packer *pack)
 {
     const struct core_peer_latency *peer;
@@ -130,7 +156,7 @@ void core_pack_lease_and_latency_status(struct myco_core *core, msgpack_packer *
 {
     const struct core_latency *latency = core->latency;
     const uint64_t *metrics = core->env->metrics->values;
-    msgpack_pack_map(pack, 13);
+    msgpack_pack_map(pack, 14);
     myco_pack_key_u64(pack, "lease_ms", core->state->lease_ms);
     myco_pack_key_u64(pack, "lease_minimum_ms", core->state->lease.minimum_ms);
     myco_pack_key_u64(pack, "lease_adaptive_ms", core->state->lease.adaptive_ms);
@@ -143,6 +169,8 @@ void core_pack_lease_and_latency_status(struct myco_core *core, msgpack_packer *
     myco_pack_key_bool(pack, "disk_hung", core->env->is_disk_hung);
     myco_pack_key_u64(pack, "round_trip_us", latency->rtt_us);
     myco_pack_key_u64(pack, "pause_ms", core_node_loop_pause_ms(core, core->identity.id));
+    myco_pack_str(pack, "disk_error");
+    pack_disk_error(core, pack);
     myco_pack_str(pack, "not_serving");
     pack_unavailable_reason(core, pack);
     myco_pack_str(pack, "peers");

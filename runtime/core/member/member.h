@@ -28,7 +28,21 @@ void core_bootstrap_advance(struct myco_core *core); /* Advances the creation of
 void core_join_start(struct myco_core *core);
 void core_join_check_membership(struct myco_core *core); /* Checks if this node was removed. */
 
-void core_cluster_id_open(struct myco_core *core); /* Call it after the Raft log is open. */
+/* Describes the temporary error that stalls the journal or the Raft log. Returns false if none. */
+bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t size);
+
+/* A file of the data directory that is replaced as a whole, and read only at startup. */
+struct core_small_file {
+    const char *path;
+    int flags;        /* for put() of env/disk.h */
+    const char *risk; /* What can happen while the file is not saved, for the log. */
+};
+/* Writes the file and blocks. Logs an error, and retries after a temporary one. `file` is static. */
+void core_small_file_save(
+    struct myco_core *core, const struct core_small_file *file, struct myco_slice bytes);
+
+/* Call it after the Raft log is open. */
+int core_cluster_id_open(struct myco_core *core, struct myco_err *err);
 void core_cluster_id_on_formed(struct myco_core *core);
 void core_cluster_id_refresh(struct myco_core *core);
 bool core_cluster_admits_member(const struct myco_member *member, void *core);

@@ -56,7 +56,12 @@ struct core_lost_file_detector {
     char path[64];           /* The first file that was lost, or "". */
 };
 
+/* small_files.c */
+void core_small_files_tick(struct myco_core *core);
+void core_small_files_close(struct myco_core *core);
+
 struct core_membership_state {
+    struct myco_list unsaved_files; /* Defined in small_files.c. */
     struct core_cluster_id_state own_cluster;
     struct core_topology *topology;
     struct core_gossip_keys *keys;

@@ -111,7 +111,7 @@ void core_not_ready_reason(struct myco_core *core, char *reason, size_t size)
         snprintf(reason, size, "%s", core->failure.message);
     else if (core->ready)
         *reason = 0;
-    else
+    else if (!core_disk_describe_error(core, reason, size))
         find_unready_reason(core, reason, size);
 }
 

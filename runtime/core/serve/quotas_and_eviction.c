@@ -572,6 +572,9 @@ void core_limits_explain(const struct myco_core *core, uint64_t id, uint32_t sha
             "the stream %s is full and rejects new messages (maximum %s exceeded): consume or trim "
             "it",
             septum->name, core_partition_exceeded_limit(replica->partition));
+    else if (status == MYCO_EUNAVAILABLE && replica && core_disk_space(core)->journal_error)
+        snprintf(message, size, "the shard's primary cannot write its journal: %s",
+            myco_strerror(core_disk_space(core)->journal_error));
     else if (status == MYCO_ETOOBIG && (options->value_max || options->size_max))
         snprintf(message, size,
             "the value is too large for the septum %s: see its options value_size and size",

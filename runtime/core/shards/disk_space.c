@@ -3,6 +3,8 @@
  * (primary_handover.c). Disks often fill together, so a rejected write first waits until all
  * reports have spread. Then it goes to a node with space, or fails with ENOSPC.
  *
+ * Any other temporary error of the journal counts as a full disk, but writes then wait.
+ *
  * Streams reject messages well before the disk is full (options.disk_reserve_bytes). That leaves
  * room for writes that free data, such as acknowledgements, positions and snapshots.
  *
@@ -37,7 +39,7 @@ static void check_free_space(struct myco_core *core, uint64_t now_ms)
     uint64_t free_bytes = myco_disk_free_space(core->options.disk);
     space->checked_ms = now_ms;
     space->is_below_reserve = free_bytes < core->options.disk_reserve_bytes;
-    if (space->journal_full || free_bytes < FREE_BYTES_MIN) {
+    if (space->journal_error || free_bytes < FREE_BYTES_MIN) {
         if (!space->is_full) mark_disk_full(core, now_ms);
         space->full_until_ms = now_ms + space->recovery_ms;
         return;

@@ -198,7 +198,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
              sealed_max = HANDOVERS_MAX + core->replicas.count / REPLICAS_PER_HANDOVER;
     uint32_t visited_count = 0;
     bool has_more = false;
-    if (core->shards->space.journal_full || core_disk_is_hung(core))
+    if (core->shards->space.journal_error || core_disk_is_hung(core))
         sealed_max = HANDOVERS_ON_FULL_DISK_MAX;
     if (move_all || core_disk_is_exhausted(core) || core_disk_is_hung(core))
         activate_primaries_to_move(core, move_all);
@@ -219,7 +219,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
         if (!myco_shard_is_sealed(replica->shard))
             myco_shard_stop_writes_for_handover(replica->shard);
         if (!myco_shard_revoke_read_leases(replica->shard) || !is_flushed) continue;
-        bool is_disk_stuck = (core->shards->space.journal_full || core_disk_is_hung(core)) &&
+        bool is_disk_stuck = (core->shards->space.journal_error || core_disk_is_hung(core)) &&
                              core_replica_uses_journal(replica);
         if (core->shards->handover_in_flight ||
             !(is_disk_stuck || myco_shard_is_sealed_and_drained(replica->shard)))

@@ -493,7 +493,7 @@ static int load_record(
 static void on_journal_synced(uint64_t sequence, void *data)
 {
     struct myco_core *core = data;
-    core->shards->space.journal_full = false;
+    core->shards->space.journal_error = 0;
     MYCO_LIST_EACH (item, &core->shards->dirty_replicas) {
         struct core_replica *replica = MYCO_CONTAINER(item, struct core_replica, dirty_link);
         if (replica->last_sequence <= sequence) myco_list_remove(&replica->dirty_link);
@@ -506,15 +506,14 @@ static void on_journal_synced(uint64_t sequence, void *data)
 static void on_journal_failed(int status, void *data)
 {
     struct myco_core *core = data;
-    MYCO_ERROR(
-        core->env->log, "mycel", "cannot write the journal", "error=%s", myco_strerror(status));
-    core->shards->space.journal_full = status == MYCO_ENOSPC;
-    if (core->shards->space.journal_full) {
+    struct myco_err err;
+    myco_disk_err(&err, status, core->options.disk, "journal", "write the journal");
+    MYCO_ERROR(core->env->log, "mycel", "cannot write the journal", "error=\"%s\"", err.message);
+    core->shards->space.journal_error = myco_disk_error_is_temporary(status) ? status : 0;
+    if (core->shards->space.journal_error) {
         core_disk_space_on_full(core);
         return;
     }
-    struct myco_err err;
-    myco_err(&err, status, "cannot write the journal: %s", myco_strerror(status));
     core_fail_node_permanently(core, status, err.message);
 }
 

@@ -84,7 +84,7 @@ struct core_disk_space {
     uint64_t out_of_space_since_ms;      /* Since when the journal has lacked space, or 0. */
     uint64_t full_until_ms, recovery_ms; /* When `is_full` may be cleared; the delay until then. */
     uint64_t checked_ms;
-    bool journal_full;     /* The latest appends are not durable, because the disk is full. */
+    int journal_error; /* The temporary error that keeps the latest appends off the disk, or 0. */
     bool is_below_reserve; /* Less than options.disk_reserve is free. */
 };
 

@@ -19,6 +19,13 @@ static struct myco_sim *sim_of(const struct sim_disk *disk)
     return disk->host->sim;
 }
 
+/* Returns the temporary error of a blocking call, or 0. The calls of checkers never fail. */
+static int draw_error(struct sim_disk *disk)
+{
+    if (sim_of(disk)->current_host != disk->host->index) return 0;
+    return myco__sim_draw_temporary_error(disk->volume);
+}
+
 static void op_write(struct myco_file *base, uint64_t offset, struct myco_slice bytes, bool sync,
     myco_disk_cb cb, void *data)
 {
@@ -112,6 +119,8 @@ static int open_simulated_file(struct myco_disk *base, const char *path, int fla
     if (!myco__dir_is_valid_path(path))
         return myco_err(err, MYCO_EINVAL, "open %s: not a path", path);
     if (!disk->host->is_running) return myco_err(err, MYCO_EIO, "open %s: the host is down", path);
+    int error = draw_error(disk);
+    if (error != 0) return myco_err(err, error, "open %s: %s", path, myco_strerror(error));
     struct sim_inode *inode = myco__sim_inode_find(disk->volume, path);
     if (inode == NULL && !(flags & MYCO_DISK_CREATE)) {
         return myco_err(err, MYCO_ENOTFOUND, "open %s: no such file", path);
@@ -160,7 +169,7 @@ static void close_simulated_file(struct myco_file *base)
 static int op_size(struct myco_file *base, uint64_t *size)
 {
     *size = file_of(base)->inode->size;
-    return 0;
+    return draw_error(disk_of(base->disk));
 }
 
 static int op_read(
@@ -169,6 +178,9 @@ static int op_read(
     struct sim_file *file = file_of(base);
     struct sim_volume *volume = disk_of(base->disk)->volume;
     apply_pending_writes(file);
+    int error = draw_error(disk_of(base->disk));
+    *bytes_read = 0;
+    if (error != 0) return error;
     uint64_t bytes_left = offset < file->inode->size ? file->inode->size - offset : 0;
     *bytes_read = bytes_left < size ? (size_t)bytes_left : size;
     if (*bytes_read > 0) memcpy(bytes, file->inode->data + offset, *bytes_read);
@@ -180,21 +192,29 @@ static int op_truncate(struct myco_file *base, uint64_t size)
 {
     struct sim_file *file = file_of(base);
     struct sim_disk *disk = disk_of(base->disk);
-    if (!disk->host->is_running || file->sync_failed) return MYCO_EIO;
+    if (!disk->host->is_running) return MYCO_EIO;
     apply_pending_writes(file);
+    if (file->sync_error != 0) return file->sync_error;
     pause_if_sync_blocks(disk);
-    return myco__sim_inode_truncate(disk->volume, file->inode, size);
+    int error = draw_error(disk);
+    if (error == 0) return myco__sim_inode_truncate(disk->volume, file->inode, size);
+    myco__sim_fail_write(disk->volume, file->inode, file, size, myco_bytes(NULL, 0), true, error);
+    return error;
 }
 
 static int op_write_sync(struct myco_file *base, uint64_t offset, struct myco_slice bytes)
 {
     struct sim_file *file = file_of(base);
     struct sim_disk *disk = disk_of(base->disk);
-    if (!disk->host->is_running || file->sync_failed) return MYCO_EIO;
+    if (!disk->host->is_running) return MYCO_EIO;
     apply_pending_writes(file);
+    if (file->sync_error != 0) return file->sync_error;
     pause_if_sync_blocks(disk);
     file->inode->modified_ms = myco__sim_disk_clock_ms(disk);
-    return myco__sim_inode_write(disk->volume, file->inode, offset, bytes, true);
+    int error = draw_error(disk);
+    if (error == 0) return myco__sim_inode_write(disk->volume, file->inode, offset, bytes, true);
+    myco__sim_fail_write(disk->volume, file->inode, file, offset, bytes, true, error);
+    return error;
 }
 
 static int op_remove(struct myco_disk *base, const char *path)
@@ -202,8 +222,9 @@ static int op_remove(struct myco_disk *base, const char *path)
     struct sim_disk *disk = disk_of(base);
     if (!myco__dir_is_valid_path(path)) return MYCO_EINVAL;
     if (!disk->host->is_running) return MYCO_EIO;
-    myco__sim_inode_unlink(disk->volume, path);
-    return 0;
+    int error = draw_error(disk);
+    if (myco__sim_takes_effect(disk->volume, error)) myco__sim_inode_unlink(disk->volume, path);
+    return error;
 }
 
 static int op_list_blocking(
@@ -212,9 +233,10 @@ static int op_list_blocking(
     size_t entry_count;
     struct myco_disk_entry *entries =
         myco__sim_list_files(disk_of(base)->volume, prefix, &entry_count);
-    cb(0, entries, entry_count, data);
+    int error = draw_error(disk_of(base));
+    cb(error, entries, error == 0 ? entry_count : 0, data);
     myco__sim_listing_free(entries, entry_count);
-    return 0;
+    return error;
 }
 
 static int op_put_blocking(
@@ -224,7 +246,10 @@ static int op_put_blocking(
     if (!myco__dir_is_valid_path(path)) return MYCO_EINVAL;
     if (!disk->host->is_running) return MYCO_EIO;
     pause_if_sync_blocks(disk);
-    return myco__sim_put_file(disk, path, bytes, flags);
+    int error = draw_error(disk);
+    if (!myco__sim_takes_effect(disk->volume, error)) return error;
+    int status = myco__sim_put_file(disk, path, bytes, flags);
+    return error != 0 ? error : status;
 }
 
 static uint64_t op_free_space(struct myco_disk *base)

@@ -8,6 +8,7 @@
 
 #define UNREACHABLE_TIMEOUT_NS MYCO_SIM_NS_PER_S
 #define HUNG_DISK_POLL_NS      (50 * MYCO_SIM_MS)
+#define SECTOR_SIZE            512
 
 uint64_t myco__sim_disk_clock_ms(struct sim_disk *disk)
 {
@@ -53,7 +54,6 @@ int myco__sim_put_file(struct sim_disk *disk, const char *path, struct myco_slic
 
 static int apply_write(struct sim_op *op)
 {
-    if (op->file != NULL && op->file->sync_failed) return MYCO_EIO;
     if (op->caller_bytes.size > 0)
         MYCO_ASSERT(memcmp(op->bytes, op->caller_bytes.data, op->caller_bytes.size) == 0);
     op->inode->modified_ms = myco__sim_disk_clock_ms(op->disk);
@@ -94,25 +94,75 @@ static int apply_op(struct sim_op *op)
     }
 }
 
+int myco__sim_draw_temporary_error(struct sim_volume *volume)
+{
+    uint32_t ppm = volume->options.temporary_error_ppm;
+    bool fails = ppm > 0 && myco_sim_random_chance(&volume->random, ppm);
+    return fails ? volume->options.temporary_error : 0;
+}
+
+bool myco__sim_takes_effect(struct sim_volume *volume, int error)
+{
+    return error == 0 || myco_sim_random_chance(&volume->random, 500000);
+}
+
+static void fail_sync(struct sim_inode *inode, struct sim_file *file, int error)
+{
+    myco__sim_inode_fail_sync(inode);
+    if (file != NULL) file->sync_error = error;
+}
+
+void myco__sim_fail_write(struct sim_volume *volume, struct sim_inode *inode, struct sim_file *file,
+    uint64_t offset, struct myco_slice bytes, bool sync, int error)
+{
+    bool fails_in_sync = sync && myco__sim_takes_effect(volume, error);
+    if (!fails_in_sync && bytes.size > 0) {
+        uint64_t end = offset + myco_sim_random_below(&volume->random, bytes.size);
+        end -= end % SECTOR_SIZE;
+        bytes.size = end > offset ? (size_t)(end - offset) : 0;
+    }
+    if (bytes.size > 0) myco__sim_inode_write(volume, inode, offset, bytes, false);
+    if (fails_in_sync) fail_sync(inode, file, error);
+}
+
+static void fail_with_io_error(struct sim_op *op)
+{
+    op->status = MYCO_EIO;
+    if (op->kind != SIM_OP_WRITE || !op->sync) return;
+    if (op->volume->options.keeps_data_after_failed_sync)
+        myco__sim_inode_write(
+            op->volume, op->inode, op->offset, myco_bytes(op->bytes, op->size), false);
+    fail_sync(op->inode, op->file, MYCO_EIO);
+}
+
+static void fail_temporarily(struct sim_op *op, int error)
+{
+    op->status = error;
+    if (op->kind == SIM_OP_WRITE)
+        myco__sim_fail_write(op->volume, op->inode, op->file, op->offset,
+            myco_bytes(op->bytes, op->size), op->sync, error);
+    else if (myco__sim_takes_effect(op->volume, error))
+        apply_op(op);
+}
+
 /* Applies the operation and sets its status. An injected EIO prevents the operation. If the shared
  * disk became unreachable after the call, the operation takes effect but reports a timeout. */
 void myco__sim_disk_op_apply(struct sim_op *op)
 {
     struct sim_volume *volume = op->volume;
+    int temporary_error = myco__sim_draw_temporary_error(volume);
     op->is_applied = true;
     if (op->unreachable) {
         op->status = MYCO_ETIMEDOUT;
+    } else if (op->file != NULL && op->file->sync_error != 0) {
+        op->status = op->file->sync_error;
     } else if (myco_sim_random_chance(&volume->random, volume->options.error_ppm)) {
-        op->status = MYCO_EIO;
-        if (op->kind == SIM_OP_WRITE && op->sync && volume->options.keeps_data_after_failed_sync)
-            myco__sim_inode_write_with_failed_sync(
-                volume, op->inode, op->offset, myco_bytes(op->bytes, op->size));
+        fail_with_io_error(op);
+    } else if (temporary_error != 0) {
+        fail_temporarily(op, temporary_error);
     } else {
         op->status = apply_op(op);
         if (op->disk->unreachable && !op->is_orphaned) op->status = MYCO_ETIMEDOUT;
-    }
-    if (op->kind == SIM_OP_WRITE && op->status != 0 && op->sync && op->file != NULL) {
-        op->file->sync_failed = op->status == MYCO_EIO;
     }
 }
 
@@ -282,6 +332,7 @@ static void maybe_apply_after_crash(struct sim_op *op)
 static void apply_interrupted_op(struct sim_op *op)
 {
     if (op->is_applied || op->kind == SIM_OP_GET || op->kind == SIM_OP_LIST) return;
+    if (op->file != NULL && op->file->sync_error != 0) return;
     op->sync = false; /* The write may be only partly durable. */
     if (op->kind == SIM_OP_WRITE || myco_sim_random_chance(&op->volume->random, 500000))
         apply_op(op);

@@ -293,9 +293,8 @@ void myco__sim_inode_unlink(struct sim_volume *volume, const char *path);
 void myco__sim_inode_release(struct sim_volume *volume, struct sim_inode *inode);
 int myco__sim_inode_write(struct sim_volume *volume, struct sim_inode *inode, uint64_t offset,
     struct myco_slice bytes, bool sync);
-/* Applies a write whose sync failed. The new bytes are readable until a power failure. */
-void myco__sim_inode_write_with_failed_sync(
-    struct sim_volume *volume, struct sim_inode *inode, uint64_t offset, struct myco_slice bytes);
+/* Discards the unsynced writes, as a failed sync does. They are readable until a power failure. */
+void myco__sim_inode_fail_sync(struct sim_inode *inode);
 int myco__sim_inode_truncate(struct sim_volume *volume, struct sim_inode *inode, uint64_t size);
 
 enum sim_op_kind { SIM_OP_WRITE, SIM_OP_PUT, SIM_OP_GET, SIM_OP_LIST, SIM_OP_DEL };
@@ -304,7 +303,7 @@ struct sim_file {
     struct myco_file base;
     struct myco_list link;
     struct sim_inode *inode;
-    bool sync_failed; /* After a failed sync, writes fail until reopened, as with libuv. */
+    int sync_error; /* After a failed sync, writes fail with this until reopened, as with libuv. */
 };
 
 struct sim_op {
@@ -341,6 +340,13 @@ void myco__sim_file_free(struct sim_file *file);
 /* Schedules the operation's completion. Writes to one file complete in order. */
 void myco__sim_disk_op_start(struct sim_op *op, bool sync);
 void myco__sim_disk_op_apply(struct sim_op *op);
+/* Returns the temporary error with which the next call fails, or 0. */
+int myco__sim_draw_temporary_error(struct sim_volume *volume);
+/* Decides whether a call with this `error` takes effect, as if only its final sync had failed. */
+bool myco__sim_takes_effect(struct sim_volume *volume, int error);
+/* Applies a random part of a write that fails with `error`. `file` is NULL if it was closed. */
+void myco__sim_fail_write(struct sim_volume *volume, struct sim_inode *inode, struct sim_file *file,
+    uint64_t offset, struct myco_slice bytes, bool sync, int error);
 int myco__sim_put_file(struct sim_disk *disk, const char *path, struct myco_slice bytes, int flags);
 void myco__sim_maybe_flip_bit(struct sim_volume *volume, uint8_t *bytes, size_t size);
 struct myco_disk_entry *myco__sim_list_files(

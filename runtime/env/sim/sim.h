@@ -85,6 +85,10 @@ struct myco_sim_disk_options {
     bool sync_blocks_host;               /* Blocking syncs pause the host for sync_min_ns. */
     /* As on Linux, data whose sync failed stays readable, but is never written to the disk. */
     bool keeps_data_after_failed_sync;
+    /* The probability that any call of the host fails with `temporary_error`, such as EMFILE (0).
+     * The call may still take effect, in the ways that myco_disk_error_is_temporary() describes. */
+    uint32_t temporary_error_ppm;
+    int temporary_error;
 };
 
 struct myco_sim_options {

@@ -5,8 +5,8 @@
  * randomly kept, lost, or torn so that only a prefix survives. A write can be lost while a later
  * one is kept.
  *
- * With the option `failed_sync_visible`, data whose sync failed is also readable, but counts as
- * clean. It reaches the disk only if the same range is written and synced again. */
+ * Data whose sync failed is also readable, but counts as clean.
+ * It reaches the disk only if the same range is written and synced again. */
 #include "env/sim/private.h"
 
 struct unsynced_write {
@@ -173,19 +173,19 @@ static void forget_failed_sync_range(struct sim_inode *inode, uint64_t offset, u
     }
 }
 
-void myco__sim_inode_write_with_failed_sync(
-    struct sim_volume *volume, struct sim_inode *inode, uint64_t offset, struct myco_slice bytes)
+/* The oldest write comes last in the list, so that a power failure restores what preceded it. */
+void myco__sim_inode_fail_sync(struct sim_inode *inode)
 {
-    struct unsynced_overwrite *stale_range = myco_alloc(sizeof(*stale_range) + bytes.size);
-    uint64_t size_to_eof = offset < inode->size ? inode->size - offset : 0;
-    stale_range->offset = offset;
-    stale_range->size = bytes.size;
-    memset(stale_range->bytes, 0, bytes.size);
-    if (size_to_eof > 0)
-        memcpy(stale_range->bytes, inode->data + offset,
-            size_to_eof < bytes.size ? size_to_eof : bytes.size);
-    myco_list_append(&inode->failed_sync_ranges, &stale_range->link);
-    store_bytes(volume, inode, offset, bytes.data, bytes.size);
+    for (struct myco_list *link = inode->unsynced_writes.prev; link != &inode->unsynced_writes;
+         link = link->prev) {
+        const struct unsynced_write *write = MYCO_CONTAINER(link, struct unsynced_write, link);
+        struct unsynced_overwrite *range = myco_alloc(sizeof(*range) + write->size);
+        range->offset = write->offset;
+        range->size = write->size;
+        memcpy(range->bytes, write->bytes + write->size, write->overwritten_size);
+        myco_list_append(&inode->failed_sync_ranges, &range->link);
+    }
+    clear_unsynced_writes(inode);
 }
 
 int myco__sim_inode_write(struct sim_volume *volume, struct sim_inode *inode, uint64_t offset,
@@ -211,6 +211,7 @@ int myco__sim_inode_truncate(struct sim_volume *volume, struct sim_inode *inode,
         return MYCO_ENOSPC;
     }
     resize_file(volume, inode, size);
+    forget_failed_sync_range(inode, size, UINT64_MAX - size);
     clear_unsynced_writes(inode);
     return 0;
 }

@@ -187,13 +187,19 @@ int myco_os_make_directory(const char *path, int flags)
     return myco__os_result(mkdir(path, flags & MYCO_OS_PRIVATE ? 0700 : MYCO__DIRECTORY_MODE));
 }
 
+int myco__os_sync_directory(int fd)
+{
+    int result = myco_os_file_sync_all(fd);
+    return result == -EINVAL ? 0 : result; /* Some file systems cannot sync a directory. */
+}
+
 int myco_os_sync_names(const char *directory)
 {
     int fd = myco__os_open_at(AT_FDCWD, directory, MYCO_OS_READ, O_DIRECTORY);
     if (fd < 0) return fd;
-    int result = myco_os_file_sync_all(fd);
+    int result = myco__os_sync_directory(fd);
     close(fd);
-    return result == -EINVAL ? 0 : result; /* Some file systems cannot sync a directory. */
+    return result;
 }
 
 int myco__os_list_fd(int fd, int (*visit)(const char *name, void *data), void *data)

@@ -17,6 +17,8 @@ static inline int myco__os_result(int result)
 /* Like myco_os_file_open(), with further flags of open(2). */
 int myco__os_open_at(int dir_fd, const char *path, int flags, int posix_flags);
 int myco__os_rename_at(int from_fd, const char *from, int to_fd, const char *to, int flags);
+/* Like myco_os_sync_names(). */
+int myco__os_sync_directory(int fd);
 /* Like myco_os_list(). Closes `fd`. */
 int myco__os_list_fd(int fd, int (*visit)(const char *name, void *data), void *data);
 void myco__os_convert_stat(const struct stat *status, struct myco_os_file_info *info);

@@ -63,13 +63,21 @@ uint64_t myco_os_tree_free_space(const struct myco_os_tree *tree)
 #endif
 }
 
+/* Makes a new name durable, or else removes it, because a retry would take it for durable. */
+static int sync_new_name(int dir_fd, const char *name, int unlink_flags)
+{
+    int result = myco__os_sync_directory(dir_fd);
+    if (result < 0) unlinkat(dir_fd, name, unlink_flags);
+    return result;
+}
+
 /* Opens a subdirectory. With MYCO_OS_CREATE, durably creates a missing one. */
 static int open_subdirectory(int dir_fd, const char *name, int flags)
 {
     int fd = myco__os_open_at(dir_fd, name, MYCO_OS_READ, O_DIRECTORY | O_NOFOLLOW);
     if (fd != -ENOENT || !(flags & MYCO_OS_CREATE)) return fd;
     int result = myco__os_result(mkdirat(dir_fd, name, MYCO__DIRECTORY_MODE));
-    if (result == 0) result = myco_os_file_sync_all(dir_fd);
+    if (result == 0) result = sync_new_name(dir_fd, name, AT_REMOVEDIR);
     if (result < 0 && result != -EEXIST) return result; /* EEXIST: another call just created it. */
     return open_subdirectory(dir_fd, name, 0);
 }
@@ -95,7 +103,7 @@ static int open_parent(const struct myco_os_tree *tree, const char **path, int f
 static int create_durably(int parent, const char *name, int flags)
 {
     int fd = myco__os_open_at(parent, name, flags, O_NOFOLLOW);
-    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : myco_os_file_sync_all(parent);
+    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : sync_new_name(parent, name, 0);
     if (result == 0) return fd;
     close(fd);
     return result;
@@ -118,7 +126,7 @@ int myco_os_tree_rename(
     int parent = open_parent(tree, &to, flags);
     if (parent < 0) return parent;
     int result = myco__os_rename_at(tree->fd, from, parent, to, flags);
-    if (result == 0) result = myco_os_file_sync_all(parent);
+    if (result == 0) result = myco__os_sync_directory(parent);
     close_parent(tree, parent);
     return result;
 }
@@ -128,9 +136,11 @@ int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int f
     int parent = open_parent(tree, &path, 0);
     if (parent < 0) return parent;
     int result = myco__os_result(unlinkat(parent, path, 0));
-    if (result == 0 && !(flags & MYCO_OS_TEMPORARY)) result = myco_os_file_sync_all(parent);
+    /* The file may be missing because an earlier call removed it, and then failed to sync. */
+    bool must_sync = (result == 0 || result == -ENOENT) && !(flags & MYCO_OS_TEMPORARY);
+    int sync_result = must_sync ? myco__os_sync_directory(parent) : 0;
     close_parent(tree, parent);
-    return result;
+    return sync_result < 0 ? sync_result : result;
 }
 
 int myco_os_tree_info(

@@ -176,7 +176,11 @@ int myco_os_tree_rename(
     int result = resolve(tree, from, wide_from);
     if (result == 0) result = resolve(tree, to, wide_to);
     if (result == 0 && (flags & MYCO_OS_CREATE)) result = make_parents(tree, wide_to);
-    if (result == 0) result = myco__os_rename(wide_from, wide_to, flags);
+    if (result < 0) return result;
+    result = myco__os_rename(wide_from, wide_to, flags);
+    /* Windows denies access to a target that another program holds open, as a virus scanner does. */
+    DWORD attributes = result == -EACCES ? GetFileAttributesW(wide_to) : INVALID_FILE_ATTRIBUTES;
+    if (!(attributes & (FILE_ATTRIBUTE_DIRECTORY | FILE_ATTRIBUTE_READONLY))) return -EBUSY;
     return result < 0 ? result : sync_parent(wide_to);
 }
 

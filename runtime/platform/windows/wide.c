@@ -27,10 +27,14 @@ int myco__os_last_error(void)
     case ERROR_LOCK_VIOLATION:
     case ERROR_USER_MAPPED_FILE: return -EBUSY;
     case ERROR_DISK_FULL:
+    case ERROR_DISK_QUOTA_EXCEEDED:
     case ERROR_HANDLE_DISK_FULL: return -ENOSPC;
     case ERROR_FILE_TOO_LARGE: return -EFBIG;
     case ERROR_NOT_ENOUGH_MEMORY:
     case ERROR_OUTOFMEMORY:
+    case ERROR_NOT_ENOUGH_QUOTA: /* This quota, like the next, is one of memory. */
+    case ERROR_WORKING_SET_QUOTA:
+    case ERROR_COMMITMENT_LIMIT:
     case ERROR_NO_SYSTEM_RESOURCES: return -ENOMEM;
     case ERROR_TOO_MANY_OPEN_FILES: return -EMFILE;
     case ERROR_FILENAME_EXCED_RANGE:

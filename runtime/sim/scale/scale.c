@@ -122,7 +122,8 @@ static void on_host_start(struct myco_sim *sim, unsigned host, void *data)
     myco_sim_attach(sim, host, node->identity.id, node->identity.generation,
         myco_core_features(node->core), &transport);
     struct myco_addr addr = myco_sim_addr(host);
-    myco_core_start(node->core, myco_sim_transport(sim, host), &addr);
+    rc = myco_core_start(node->core, myco_sim_transport(sim, host), &addr, &err);
+    if (rc) on_failed(rc, err.message, node);
     for (unsigned i = 0; i < SEED_ADDRESS_COUNT; i++) {
         uint64_t seed_host = myco_sim_random_below(myco_sim_random(sim), scale->node_count);
         struct myco_addr seed = myco_sim_addr(i == 0 ? 0 : (unsigned)seed_host);

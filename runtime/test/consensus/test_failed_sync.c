@@ -33,6 +33,12 @@ static void on_state(struct myco_buf *out, void *data)
     (void)out, (void)data;
 }
 
+static int on_restore(uint64_t index, struct myco_slice bytes, struct myco_err *err, void *data)
+{
+    (void)index, (void)bytes, (void)err, (void)data;
+    return 0;
+}
+
 static void on_event(void *data)
 {
     (void)data;
@@ -61,6 +67,7 @@ static void start_log(struct myco_sim *sim, unsigned host, void *data)
     struct myco_raft_log_events events = {.send = on_send,
         .apply = on_apply,
         .snapshot = on_state,
+        .restore = on_restore,
         .changed = on_event,
         .established = on_established,
         .failed = on_log_failed,
@@ -194,6 +201,43 @@ static void test_log(void)
     myco_sim_free(sim);
 }
 
+static const struct myco_disk_ops *real_ops;
+static unsigned rejected_deletions;
+
+static void delete_unless_held(
+    struct myco_disk *disk, const char *path, myco_disk_cb cb, void *data)
+{
+    if (strcmp(path, "consensus/log-0000000000000001") != 0) {
+        real_ops->del(disk, path, cb, data);
+        return;
+    }
+    rejected_deletions++;
+    cb(MYCO_EBUSY, data);
+}
+
+/* Deleting the second segment but not the first would leave a gap, which is corruption. */
+static void test_segment_held_by_another_program(void)
+{
+    static const uint8_t command[8192];
+    struct node node;
+    struct myco_sim *sim = world(&node, start_log, stop_log);
+    struct myco_disk *disk = myco_sim_disk(sim, 0);
+    struct myco_disk_ops ops = *(real_ops = disk->ops);
+    ops.del = delete_unless_held;
+    disk->ops = &ops;
+    submit(&node);
+    for (int i = 0; i < 2200; i++) {
+        if (myco_raft_log_submit(node.log, myco_bytes(command, sizeof command)))
+            bail_out("cannot submit");
+        myco_sim_run_for(sim, 2);
+    }
+    ok(rejected_deletions > 1, "the deletion of a segment fails, and is retried");
+    disk->ops = real_ops;
+    again(sim, MYCO_SIM_KILL);
+    is_int(node.opened, 0, "the log opens afterwards");
+    myco_sim_free(sim);
+}
+
 static void test_journal(void)
 {
     struct node node;
@@ -218,6 +262,7 @@ static void test_journal(void)
 int main(void)
 {
     test_log();
+    test_segment_held_by_another_program();
     test_journal();
     return plan_done();
 }

@@ -20,6 +20,7 @@ struct run {
     struct myco_sim *sim;
     struct host hosts[HOSTS];
     uint64_t number;
+    bool has_disk_errors;
     char trouble[300];
 };
 
@@ -100,6 +101,16 @@ static void on_drain(uint64_t peer, enum myco_lane lane, void *data)
     (void)peer, (void)lane, (void)data;
 }
 
+static void retry_open(void *data)
+{
+    struct host *host = data;
+    struct myco_sim *sim = host->run->sim;
+    if (!myco_sim_is_running(sim, host->at)) return;
+    if (host->log != NULL && !myco_raft_log_is_empty(host->log)) return;
+    myco_sim_crash_kind(sim, host->at, MYCO_SIM_KILL);
+    myco_sim_start(sim, host->at);
+}
+
 static void open_log(struct run *run, struct host *host)
 {
     struct myco_err err = {0};
@@ -123,7 +134,9 @@ static void open_log(struct run *run, struct host *host)
     int status = myco_raft_log_open(&options, &events, &host->log, &err);
     if (status == 0 && myco_raft_log_is_empty(host->log))
         status = myco_raft_log_bootstrap(host->log, servers, HOSTS, &err);
-    if (status != 0)
+    if (myco_disk_error_is_temporary(status) && err.code == status)
+        myco_sim_schedule(run->sim, 50 * MYCO_SIM_MS, retry_open, host);
+    else if (status != 0)
         snprintf(run->trouble, sizeof run->trouble, "host %u: %.200s", host->at, err.message);
 }
 
@@ -167,7 +180,9 @@ static void submit(void *data)
 {
     struct run *run = data;
     struct host *host = leader(run);
-    if (host != NULL && myco_raft_log_submit(host->log, myco_bytes(&run->number, 8)) == 0)
+    uint64_t command[2048] = {run->number}; /* Large commands fill several segments. */
+    size_t size = run->has_disk_errors ? sizeof command : sizeof *command;
+    if (host != NULL && myco_raft_log_submit(host->log, myco_bytes(command, size)) == 0)
         run->number++;
     myco_sim_schedule(run->sim, 5 * MYCO_SIM_MS, submit, run);
 }
@@ -179,9 +194,28 @@ static bool together(const struct run *run)
     return run->hosts[0].applied > 0;
 }
 
-static uint64_t run_seed(uint64_t seed, bool *fine)
+/* Gives each disk a new temporary error and rate, or none, several times a second. */
+static void change_disk_errors(void *data)
 {
-    struct run run = {.number = 1};
+    static const int errors[] = {MYCO_EMFILE, MYCO_ENOMEM, MYCO_ENOSPC, MYCO_EBUSY};
+    static const uint32_t rates_ppm[] = {0, 0, 0, 0, 0, 0, 5000, 300000};
+    struct run *run = data;
+    struct myco_sim_random *random = myco_sim_random(run->sim);
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 1, HOSTS);
+    for (unsigned i = 0; i < HOSTS; i++) {
+        options.disk.temporary_error = errors[myco_sim_random_below(random, 4)];
+        options.disk.temporary_error_ppm =
+            run->has_disk_errors ? rates_ppm[myco_sim_random_below(random, 8)] : 0;
+        myco_sim_disk_options(myco_sim_disk(run->sim, i), &options.disk);
+    }
+    if (run->has_disk_errors)
+        myco_sim_schedule(run->sim, 300 * MYCO_SIM_MS, change_disk_errors, run);
+}
+
+static uint64_t run_seed(uint64_t seed, bool has_disk_errors, bool *fine)
+{
+    struct run run = {.number = 1, .has_disk_errors = has_disk_errors};
     struct myco_sim_options options;
     struct myco_sim_nemesis nemesis = {.duration_ms = 8000,
         .crash_interval_ms = 700,
@@ -196,16 +230,18 @@ static uint64_t run_seed(uint64_t seed, bool *fine)
     options.on_crash = on_crash;
     options.data = &run;
     run.sim = myco_sim_new(&options);
+    if (has_disk_errors) change_disk_errors(&run);
     for (unsigned i = 0; i < HOSTS; i++) myco_sim_start(run.sim, i);
     myco_sim_schedule(run.sim, 0, submit, &run);
     myco_sim_fault_schedule(run.sim, &nemesis);
     myco_sim_run_for(run.sim, 8000);
+    run.has_disk_errors = false;
     uint64_t number = run.number;
     myco_sim_run_for(run.sim, 4000);
     bool goes_on = run.number > number + 100;
     run.number = UINT64_MAX / 2; /* the same for all from here: let the last one arrive */
     myco_sim_run_for(run.sim, 3);
-    *fine = run.trouble[0] == '\0' && goes_on && number > 50;
+    *fine = run.trouble[0] == '\0' && goes_on && (number > 50 || has_disk_errors);
     for (int i = 0; i < 200 && !together(&run); i++) myco_sim_run_for(run.sim, 1);
     *fine = *fine && together(&run);
     if (!*fine)
@@ -216,16 +252,64 @@ static uint64_t run_seed(uint64_t seed, bool *fine)
     return hash;
 }
 
+static void fail_all_disk_calls(struct run *run, int error)
+{
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 1, HOSTS);
+    options.disk.temporary_error = error;
+    options.disk.temporary_error_ppm = error != 0 ? 1000000 : 0;
+    for (unsigned i = 0; i < HOSTS; i++)
+        myco_sim_disk_options(myco_sim_disk(run->sim, i), &options.disk);
+}
+
+static void test_election_during_disk_errors(void)
+{
+    struct run run = {0};
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 1, HOSTS);
+    options.on_start = on_start;
+    options.on_crash = on_crash;
+    options.data = &run;
+    run.sim = myco_sim_new(&options);
+    for (unsigned i = 0; i < HOSTS; i++) myco_sim_start(run.sim, i);
+    myco_sim_run_for(run.sim, 2000);
+    if (leader(&run) == NULL) bail_out("no leader was elected");
+    fail_all_disk_calls(&run, MYCO_ENOSPC);
+    myco_sim_crash_kind(run.sim, leader(&run)->at, MYCO_SIM_KILL);
+    myco_sim_run_for(run.sim, 5000);
+    unsigned leader_count = 0, error_count = 0;
+    for (unsigned i = 0; i < HOSTS; i++) {
+        const struct myco_raft_log *log = run.hosts[i].log;
+        leader_count += log != NULL && myco_raft_log_is_leader(log);
+        error_count += log != NULL && myco_raft_log_disk_error(log) == MYCO_ENOSPC;
+    }
+    is_int(leader_count, 0, "no server wins with votes that are not on disk");
+    ok(error_count > 0, "the candidate reports the cause");
+    fail_all_disk_calls(&run, 0);
+    myco_sim_run_for(run.sim, 3000);
+    ok(leader(&run) != NULL, "when the errors end, a leader is elected without a restart");
+    myco_sim_free(run.sim);
+}
+
 int main(void)
 {
+    test_election_during_disk_errors();
     unsigned fine_count = 0, same = 0, seeds = 20;
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         bool fine = false, again = false;
-        uint64_t first_arg = run_seed(seed, &fine);
-        same += first_arg == run_seed(seed, &again);
+        uint64_t first_arg = run_seed(seed, false, &fine);
+        same += first_arg == run_seed(seed, false, &again);
         fine_count += fine && again;
     }
     is_int(fine_count, seeds, "%u seeds of crashes and cuts: all come together", seeds);
     is_int(same, seeds, "the same seed gives the same run");
+    fine_count = 0;
+    seeds = 6;
+    for (uint64_t seed = 1; seed <= seeds; seed++) {
+        bool fine = false;
+        run_seed(seed, true, &fine);
+        fine_count += fine;
+    }
+    is_int(fine_count, seeds, "with temporary disk errors too, no log fails or becomes corrupt");
     return plan_done();
 }

@@ -47,7 +47,8 @@ static inline void core_kit_start_with(struct core_kit *kit, struct myco_sim *si
     struct myco_transport_events transport = myco_core_transport_events(kit->core);
     myco_sim_attach(sim, host, kit->identity.id, kit->identity.generation,
         myco_core_features(kit->core), &transport);
-    myco_core_start(kit->core, myco_sim_transport(sim, host), &addr);
+    if (myco_core_start(kit->core, myco_sim_transport(sim, host), &addr, &err))
+        bail_out("cannot start a core: %s", err.message);
 }
 
 /* expect: 0 when it may only join. */

@@ -31,7 +31,9 @@ int main(void)
     node_known_members_save(node);
     if (!myco_sim_run_until(trio.sim, is_saved, node, 5000)) bail_out("the write never ends");
     uint64_t written = node->known_members_hash;
-    is_int(node_known_members_read(node, known), 2, "both others are written down");
+    unsigned known_count;
+    is_int(node_known_members_read(node, known, &known_count, NULL), 0, "the file can be read");
+    is_int(known_count, 2, "both others are written down");
     myco_sim_pause(trio.sim, 2, 5000);
     ok(myco_sim_run_until(trio.sim, is_suspected, NULL, 5000),
         "one stands still, and is suspected");

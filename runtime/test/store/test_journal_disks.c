@@ -22,6 +22,7 @@ struct owner {
     uint64_t sequences[4096];   /* of what is not durable: by sequence, its stream */
     unsigned wrong, records, snapshots, closed, wanted;
     uint64_t durable;
+    int permanent_error;
     unsigned goal; /* appends that are left */
 };
 
@@ -89,7 +90,8 @@ static void on_durable(uint64_t sequence, void *data)
 
 static void on_failed(int status, void *data)
 {
-    (void)status, (void)data;
+    struct owner *o = data;
+    if (!myco_disk_error_is_temporary(status)) o->permanent_error = status;
 }
 
 static void on_wanted(uint64_t stream, void *data)
@@ -232,9 +234,60 @@ static void test_sim(void)
     ok(failed == 0 && lives == 72, "%u crashes, and nothing that was durable is lost", lives);
 }
 
+static void set_error_rate(struct myco_sim *sim, int error, uint32_t ppm)
+{
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 1, 1);
+    options.disk.temporary_error = error;
+    options.disk.temporary_error_ppm = ppm;
+    myco_sim_disk_options(myco_sim_disk(sim, 0), &options.disk);
+}
+
+/* Appends in bursts, so that errors also follow an unsynced watermark. Returns whether the journal
+ * has stored all records soon after the errors have ended. */
+static bool outlasts_errors(struct myco_sim *sim, struct owner *o, int error)
+{
+    set_error_rate(sim, error, 100000);
+    for (unsigned burst = 0; burst < 40; burst++) {
+        o->goal = (unsigned)myco_sim_random_below(myco_sim_random(sim), 60);
+        append(o, burst % STREAMS);
+        myco_sim_run_for(sim, 400);
+    }
+    set_error_rate(sim, error, 0);
+    myco_sim_run_for(sim, 2500);
+    return o->permanent_error == 0 && myco_journal_is_idle(o->journal) &&
+           memcmp(o->position, o->durable_position, sizeof o->position) == 0;
+}
+
+static void test_temporary_errors(int error)
+{
+    struct world world = {0};
+    struct myco_sim_options options;
+    unsigned recovered_count = 0;
+    myco_sim_options_init(&options, (uint64_t)-error, 1);
+    options.on_start = sim_start;
+    options.on_crash = sim_crash;
+    options.data = &world;
+    struct myco_sim *sim = myco_sim_new(&options);
+    myco_sim_start(sim, 0);
+    for (unsigned life = 0; life < 10 && world.failed == 0; life++) {
+        recovered_count += outlasts_errors(sim, &world.now, error);
+        myco_sim_crash_kind(sim, 0, MYCO_SIM_POWER_LOSS);
+        myco_sim_start(sim, 0);
+    }
+    if (world.failed > 0) note("%s", world.err.message);
+    is_int(recovered_count, 10, "the journal resumes after %s", myco_errname(error));
+    is_int(world.failed + world.lost + world.now.wrong, 0, "and survives a power failure");
+    myco_sim_free(sim);
+}
+
 int main(void)
 {
     test_uv();
     test_sim();
+    test_temporary_errors(MYCO_EMFILE);
+    test_temporary_errors(MYCO_ENOMEM);
+    test_temporary_errors(MYCO_ENOSPC);
+    test_temporary_errors(MYCO_EBUSY);
     return plan_done();
 }

@@ -273,10 +273,12 @@ static void verify_updates_workload(struct sim_world *world)
 {
     for (unsigned object = 0; object < OBJECT_COUNT; object++) {
         size_t count;
-        if (!sim_is_linearizable(&world->updates->history, object, &count))
-            sim_fail(world, "the changes of %s %u (%zu operations) are not linearizable",
+        const char *problem =
+            sim_check_history(&world->updates->history, object, SIM_SEARCH_STEPS_MAX, &count);
+        if (problem)
+            sim_fail(world, "the history of %s %u (%zu operations) %s",
                 (const char *[]){"counter", "list", "register", "twins"}[object_kind_of(object)],
-                object, count);
+                object, count, problem);
     }
 }
 

@@ -383,8 +383,9 @@ static void clients_verify(struct sim_world *world)
 {
     for (unsigned key = 0; key < KEYS; key++) {
         size_t count;
-        if (!sim_is_linearizable(&world->clients->history, key, &count))
-            sim_fail(world, "the history of k%u (%zu operations) is not linearizable", key, count);
+        const char *problem =
+            sim_check_history(&world->clients->history, key, SIM_SEARCH_STEPS_MAX, &count);
+        if (problem) sim_fail(world, "the history of k%u (%zu operations) %s", key, count, problem);
     }
 }
 

@@ -8,15 +8,13 @@
 #include "base/mem.h"
 #include "sim/world.h"
 
-#define SEARCH_STEPS_MAX 20000000
-
 struct history_checker {
     struct sim_operation *const *operations;
     size_t count, first_pending; /* All operations before `first_pending` are linearized. */
     uint8_t *is_linearized;
     /* The hashes of the (linearized set, value) pairs already tried. */
     struct myco_map visited_states;
-    uint64_t linearized_hash, steps;
+    uint64_t linearized_hash, steps, steps_max;
 };
 
 static bool has_known_outcome(const struct sim_operation *operation)
@@ -86,8 +84,7 @@ static bool find_linearization(struct history_checker *checker, uint64_t value)
             earliest_end_ns = checker->operations[i]->end_ns;
     }
     if (!has_remaining) return true;
-    if (++checker->steps > SEARCH_STEPS_MAX)
-        return true; /* Ends the search. The caller detects and reports the step limit. */
+    if (++checker->steps > checker->steps_max) return false;
     uint64_t state_hash = myco_hash_mix(checker->linearized_hash, value) | 1;
     if (myco_map_get(&checker->visited_states, state_hash)) return false;
     myco_map_put(&checker->visited_states, state_hash, checker);
@@ -138,11 +135,12 @@ struct sim_operation *sim_history_add(
     return copy;
 }
 
-bool sim_is_linearizable(const struct myco_buf *history, unsigned key, size_t *count)
+const char *sim_check_history(
+    const struct myco_buf *history, unsigned key, uint64_t steps_max, size_t *count)
 {
     struct sim_operation **all = (void *)history->data;
     struct sim_operation **relevant_ops = myco_alloc(history->size + sizeof *all);
-    struct history_checker checker = {.operations = relevant_ops};
+    struct history_checker checker = {.operations = relevant_ops, .steps_max = steps_max};
 
     for (size_t i = 0; i < history->size / sizeof *all; i++)
         if (all[i]->key == key && affects_history(all[i])) relevant_ops[checker.count++] = all[i];
@@ -150,10 +148,9 @@ bool sim_is_linearizable(const struct myco_buf *history, unsigned key, size_t *c
     checker.is_linearized = myco_alloc(checker.count + 1);
     bool ok = find_linearization(&checker, 0);
     if (!ok) print_history(&checker, key);
-    if (checker.steps > SEARCH_STEPS_MAX)
-        fprintf(stderr, "sim: the history of k%u is too hard to judge\n", key);
     myco_map_free(&checker.visited_states);
     myco_free(checker.is_linearized);
     myco_free(relevant_ops);
-    return ok;
+    if (ok) return NULL;
+    return checker.steps > steps_max ? "is too hard to judge" : "is not linearizable";
 }

@@ -360,8 +360,11 @@ bool sim_clients_poll_scan_matches_reads(
  * copy is freed with the world. `history` is an array of pointers, in the order of their starts. */
 struct sim_operation *sim_history_add(
     struct sim_world *world, struct myco_buf *history, struct sim_operation operation);
-/* Returns whether a key's history is linearizable. `*count` gets the number of operations used. */
-bool sim_is_linearizable(const struct myco_buf *history, unsigned key, size_t *count);
+#define SIM_SEARCH_STEPS_MAX 20000000
+/* Returns NULL if a search of up to `steps_max` steps proves that a key's history is linearizable,
+ * and otherwise the problem, as the end of a sentence. `*count` gets the number of operations. */
+const char *sim_check_history(
+    const struct myco_buf *history, unsigned key, uint64_t steps_max, size_t *count);
 
 /* The cache workload (cache.c). */
 void sim_cache_begin_final_reads(struct sim_world *world); /* Marks all keys for rereading. */

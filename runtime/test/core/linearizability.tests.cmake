@@ -1,0 +1,2 @@
+# The simulator's linearizability checker.
+myco_test(linearizability LAYERS sim)

@@ -4,6 +4,7 @@
 local clusters = require "spec.support.cluster"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
+local pulse_client = require "pulse.client"
 local text = require "mycorrizal.text"
 
 local NAMES <const> = { "a", "b", "c" }
@@ -106,9 +107,16 @@ describe("of a cluster that changes, pulse", function()
     for i = 1, KEYS do assert.equal(1, seen["k" .. i], "k" .. i) end
   end)
 
-  -- Two others suspect it, so there is a second in which it can refute that: on a busy machine that may be missed.
+  -- The node has about a second to refute the suspicion, so the test polls without starting a process.
   it("tells that a node which pauses is suspected, refutes that, and is dead when it does not", function()
-    local node, attempts = cluster.nodes.c, 0
+    local node = cluster.nodes.c
+    local admin <const> = assert(pulse_client.connect(cluster.nodes.a.socket))
+    finally(function() admin:close() end)
+    local function state()
+      for _, member in ipairs(assert(admin:request { op = "inspect", topic = "members" }).document) do
+        if member.name == "c" then return member.state end
+      end
+    end
     local function events(kind)
       local list = {}
       for line in done("a", "events", "--kind", kind, "--json"):gmatch("[^\n]+") do
@@ -117,18 +125,10 @@ describe("of a cluster that changes, pulse", function()
       end
       return list
     end
-    repeat
-      attempts = attempts + 1
-      local before = #events("member.suspected")
-      helper.pause(node.process)
-      helper.wait_until("the suspicion", 10, function() return #events("member.suspected") > before end)
-      node.process:kill("sigcont")
-      helper.wait_until("it to be well", 20, function()
-        for _, member in ipairs(cluster:ask("a", "members") or {}) do
-          if member.name == "c" then return member.state == "alive" end
-        end
-      end)
-    until #events("member.refuted") > 0 or attempts == 5
+    helper.pause(node.process)
+    helper.wait_until("the suspicion", 10, function() return state() ~= "alive" end, "20ms")
+    node.process:kill("sigcont")
+    helper.wait_until("the refutation", 20, function() return state() == "alive" end)
     assert.matches("^c is alive: it responded after being suspected", events("member.refuted")[1].text)
     assert.matches("^c is suspected by [abd,]+: it does not respond to probes", events("member.suspected")[1].text)
 
@@ -139,22 +139,5 @@ describe("of a cluster that changes, pulse", function()
     helper.wait_until("its death", 20, function() return #events("member.dead") > dead end)
     node.process:kill("sigcont")
     assert.matches("^c is dead: ", events("member.dead")[dead + 1].text)
-  end)
-
-  it("says whom doctor waits for", function()
-    local node, attempts, said = cluster.nodes.c, 0
-    local function state()
-      for _, member in ipairs(cluster:ask("a", "members") or {}) do
-        if member.name == "c" then return member.state end
-      end
-    end
-    repeat -- one that is dead already is not asked
-      attempts = attempts + 1
-      helper.wait_until("it to be well", 20, function() return state() == "alive" end)
-      helper.pause(node.process)
-      said = helper.pulse(cluster.nodes.a, { "doctor" }).err
-      node.process:kill("sigcont")
-    until said == "waiting for c\n" or attempts == 5
-    assert.equal("waiting for c\n", said)
   end)
 end)

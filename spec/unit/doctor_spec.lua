@@ -1,6 +1,8 @@
 -- Catches: a finding that is missed, a healthy cluster that is called ill, advice for the wrong node.
 
 local diagnosis = require "pulse.diagnosis"
+local doctor = require "pulse.doctor"
+local helper = require "spec.support.helper"
 
 local NOW_MS <const> = 1800000000000
 
@@ -123,6 +125,21 @@ local CLUSTER_CASES <const> = {
 describe("pulse doctor", function()
   it("finds nothing where nothing is wrong", function()
     assert.same({}, diagnosis.findings(healthy()))
+  end)
+
+  it("names the nodes that it has to wait for", function()
+    local members <const> = { { name = "b", id = "b", state = "alive" }, { name = "c", id = "c", state = "suspect" } }
+    local client <const>, notes <const> = {}, {}
+    function client.request(_, request)
+      if request.topic == "members" then return { document = members } end
+      return nil, "not available", "EUNAVAILABLE"
+    end
+    function client.reach(_, member)
+      if member.name == "c" then helper.wait_until("the note", 4, function() return notes[1] end) end
+      return nil, "not reachable", "EUNAVAILABLE"
+    end
+    assert(doctor.run { client = client, note = function(note) notes[#notes + 1] = note end })
+    assert.same({ "waiting for c" }, notes)
   end)
 
   it("finds what is wrong with a node, and says with which", function()

@@ -186,7 +186,7 @@ local function sum_up(list, path)
     if known[key_of(mutant)] then caught = caught + 1 end
   end
   print(("%d caught, %d survived"):format(caught, #list - caught))
-  return caught >= CAUGHT_MIN * #list
+  return #list > 0 and caught >= CAUGHT_MIN * #list
 end
 
 -- ── Selecting mutants ──

@@ -1,17 +1,17 @@
 -- The tiers of the test suite. A test runs in the default tier unless a long group lists it. scripts/suite/groups.lua
 -- documents the fields, and `scripts/test --help` the names of tests. To find slow tests, sort build/test/times.txt.
+-- To correct a duration, run the group alone on a new machine after the default tier, and read build/test/groups.txt.
+-- Split a group that takes more than 10 minutes, because CI has no more time than that after a change to runtime/.
+
+local DIRECTORY <const> = debug.getinfo(1, "S").source:match "^@(.-)[^/]*$"
 
 ---@type suite.group[]
 return {
   {
-    name = "default", minutes = 15, about = "What scripts/test runs without arguments, including all builds",
+    name = "default", minutes = 18, about = "What scripts/test runs without arguments, after scripts/setup",
     covers = "",
     tests = [[
-      asan:c/table asan:c/hypha_write asan:c/hypha_catchup asan:c/hypha_image asan:c/hypha_edit asan:c/hypha_recover
-      asan:c/journal asan:c/journal_recovery asan:c/container asan:c/log_basics asan:c/log_failover asan:c/lease
-      asan:c/swim asan:c/bus_model asan:c/group asan:c/consumers asan:c/uploads asan:c/chain asan:c/state
-      asan:c/job_control asan:c/replica_moves asan:c/sharding asan:c/net_link asan:fuzz/hypha asan:fuzz/journal
-      asan:fuzz/state asan:fuzz/frame asan:fuzz/stream sim:--seed,7,--nodes,3,--seconds,20,--all-faults,--twice
+      sim:--seed,7,--nodes,3,--seconds,20,--all-faults,--twice
       sim:--seed,22,--nodes,5,--seconds,20,--all-faults sim:--seed,5005,--nodes,3,--seconds,20,--disk-faults
       sim:--seed,9005,--nodes,9,--seconds,20,--topology,cohort-stars sim:--scale,--nodes,64,--seconds,30
       sim:--seed,3,--nodes,3,--seconds,15,--starved,95,--no-restore
@@ -22,13 +22,18 @@ return {
       docs/data.md docs/policies.md docs/testing.md]],
   },
   {
-    name = "analysis", minutes = 9, about = "The slow static checks: clang-tidy, cppcheck, musl, Lua types and go vet",
+    name = "tidy", minutes = 9, about = "The C sources under clang-tidy",
+    covers = "runtime/ modules/",
+    tests = "check:tidy",
+  },
+  {
+    name = "analysis", minutes = 6, about = "The other slow static checks: cppcheck, musl, Lua types and go vet",
     covers = "runtime/ lua/ modules/ pulse/ scripts/ spec/",
-    tests = "check:tidy check:cppcheck check:musl check:types check:go",
+    tests = "check:cppcheck check:musl check:types check:go",
   },
   {
     name = "simulator", minutes = 8, about = "The simulator's other fixed seeds, short campaigns, and the Spin model",
-    covers = "runtime/ spec/seeds.txt scripts/sim-campaign scripts/models",
+    required_by = "runtime/", covers = "spec/seeds.txt scripts/sim-campaign scripts/models",
     tests = "sim:*",
     commands = {
       { "scripts/sim-campaign -n 1 -s 1", background = true },
@@ -39,13 +44,13 @@ return {
     },
   },
   {
-    name = "sanitizers", minutes = 6, about = "Most other C tests and fuzzers under AddressSanitizer and UBSan",
-    covers = "runtime/ modules/workflow/record",
+    name = "sanitizers", minutes = 9, about = "Most C tests and fuzzers under AddressSanitizer and UBSan",
+    required_by = "runtime/", covers = "modules/workflow/record",
     tests = "asan:*",
   },
   {
     name = "sanitizers-slow", minutes = 9, about = "The slowest C tests under AddressSanitizer and UBSan",
-    covers = "runtime/ modules/workflow/record",
+    required_by = "runtime/", covers = "modules/workflow/record",
     tests = [[
       asan:c/backup_cost asan:c/pace asan:c/hypha_random asan:c/container_forms asan:c/backup_repair
       asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
@@ -53,7 +58,17 @@ return {
       asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object]],
   },
   {
-    name = "core", minutes = 2, about = "The slow C tests and Lua unit tests",
+    name = "tsan", minutes = 3, about = "The multithreaded C tests under ThreadSanitizer",
+    required_by = "runtime/", covers = "",
+    tests = "tsan:*",
+  },
+  {
+    name = "cost", minutes = 3, about = "The instructions per call, per record and per Redis command",
+    covers = "runtime/ modules/redis/ modules/workflow/record scripts/bench/",
+    tests = "cost:*",
+  },
+  {
+    name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
     covers = "runtime/ modules/workflow/record lua/mycorrizal/policy/",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
@@ -61,19 +76,17 @@ return {
       spec/unit/workflow_history_spec.lua]],
   },
   {
-    name = "core-only", minutes = 5, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",
+    name = "core-only", minutes = 8, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",
     covers = "CMakeLists.txt cmake/ lua/ pulse/ runtime/bridge/ runtime/node/ scripts/core-only spec/core_tests.txt",
     commands = {
       { "scripts/core-only", tap = true },
-      { "scripts/bench/core-build || [ $? = 1 ]", report = "\nnative_code_bytes: %d+\n" },
+      { "scripts/bench/core-build", report = "\nnative_code_bytes: %d+\n" },
     },
   },
   {
     name = "cluster", minutes = 3,
     about = "Membership, elections, security and upgrades, with real processes and broken networks",
-    covers = [[
-      runtime/core/ runtime/consensus/ runtime/gossip/ runtime/net/ runtime/node/ runtime/route/ runtime/store/
-      scripts/lab]],
+    required_by = "runtime/", covers = "scripts/lab",
     tests = [[
       spec/end_to_end/accept_loss_spec.lua spec/end_to_end/certificates_spec.lua spec/end_to_end/disk_spec.lua
       spec/end_to_end/escalation_spec.lua spec/end_to_end/key_rotation_spec.lua spec/end_to_end/keys_spec.lua
@@ -115,17 +128,42 @@ return {
       spec/pulse/import_spec.lua spec/pulse/rdb_spec.lua spec/pulse/redis_transfer_spec.lua]],
   },
   {
-    name = "redis-clients", minutes = 30,
-    about = "Ten Redis clients through node failures, and a long comparison with Valkey",
+    name = "redis-clients", minutes = 10, about = "redis-py, go-redis and redis_exporter through node failures",
     covers = "modules/redis/ spec/interop/redis",
+    commands = { { "scripts/interop redis --exclude-tags=jobs,java,frameworks", tap = true } },
+  },
+  {
+    name = "redis-jobs", minutes = 10, about = "Celery, Sidekiq and BullMQ through node failures",
+    covers = "modules/redis/ spec/interop/redis",
+    commands = { { "scripts/interop redis --tags=jobs", tap = true } },
+  },
+  {
+    name = "redis-java", minutes = 10, about = "Jedis and Lettuce through node failures",
+    covers = "modules/redis/ spec/interop/redis",
+    commands = { { "scripts/interop redis --tags=java", tap = true } },
+  },
+  {
+    name = "redis-frameworks", minutes = 9, about = "Socket.IO and Redisson through node failures",
+    covers = "modules/redis/ spec/interop/redis",
+    commands = { { "scripts/interop redis --tags=frameworks", tap = true } },
+  },
+  {
+    name = "redis-random-1", minutes = 7, about = "Random Redis commands, compared with Valkey: seeds 1 to 250",
+    covers = "modules/redis/ spec/support/redis_differential/",
     commands = {
-      { "scripts/interop redis", tap = true },
+      { "REDIS_DIFFERENTIAL_SEEDS=1-250 scripts/spec spec/end_to_end/redis_differential_spec.lua", tap = true },
     },
   },
   {
-    name = "nats", minutes = 6,
-    about = "The NATS module, compared with nats-server; three clients through node failures",
-    covers = "modules/nats/ runtime/core/stream/ runtime/stream/ spec/interop/nats",
+    name = "redis-random-2", minutes = 7, about = "Random Redis commands, compared with Valkey: seeds 251 to 500",
+    covers = "modules/redis/ spec/support/redis_differential/",
+    commands = {
+      { "REDIS_DIFFERENTIAL_SEEDS=251-500 scripts/spec spec/end_to_end/redis_differential_spec.lua", tap = true },
+    },
+  },
+  {
+    name = "nats", minutes = 6, about = "The NATS module, compared with nats-server",
+    covers = "modules/nats/ runtime/core/stream/ runtime/stream/",
     setup = "scripts/tools/nats-server install",
     tests = [[
       spec/end_to_end/jetstream_spec.lua spec/end_to_end/jetstream_batches_spec.lua
@@ -134,12 +172,14 @@ return {
       spec/end_to_end/nats_order_spec.lua spec/end_to_end/nats_reconnect_spec.lua
       spec/modules/jetstream_consumer_lifetime_spec.lua spec/modules/jetstream_settings_spec.lua
       spec/modules/nats_spec.lua spec/modules/nats_monitoring_spec.lua]],
-    commands = {
-      { "scripts/interop nats", tap = true },
-    },
   },
   {
-    name = "workflows", minutes = 4, about = "Workflows, daemons and every connector through kills",
+    name = "nats-clients", minutes = 9, about = "Three NATS clients through node failures, and the nats tool",
+    covers = "modules/nats/ spec/interop/nats",
+    commands = { { "scripts/interop nats", tap = true } },
+  },
+  {
+    name = "workflows", minutes = 5, about = "Workflows, daemons and every connector through kills",
     covers = "modules/workflow/ modules/daemon/ modules/control/lua/ modules/connectors/ spec/support/crash",
     setup = "scripts/tools/victorialogs install",
     tests = [[
@@ -152,7 +192,7 @@ return {
       spec/end_to_end/workflow_backfill_spec.lua]],
   },
   {
-    name = "connectors", minutes = 2, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
+    name = "connectors", minutes = 3, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
     covers = "modules/connectors/ modules/parquet/ modules/s3 modules/workflow/",
     setup = "scripts/tools/botocore install",
     tests = [[
@@ -167,7 +207,7 @@ return {
       spec/connectors/unreadable_paths_spec.lua]],
   },
   {
-    name = "databases", minutes = 5, about = "The PostgreSQL and MySQL connectors",
+    name = "databases", minutes = 6, about = "The PostgreSQL and MySQL connectors",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
       modules/workflow/lua/mycorrizal/connector/sql_ modules/workflow/lua/mycorrizal/connector/shadow_]],
     tests = [[
@@ -198,7 +238,7 @@ return {
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
   },
   {
-    name = "cut-over", minutes = 5, about = "workflow finish between all databases, and the move of a Django site",
+    name = "cut-over", minutes = 6, about = "workflow finish between all databases, and the move of a Django site",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sqlite
       modules/workflow/lua/mycorrizal/workflow/finish/ modules/workflow/lua/mycorrizal/workflow/verify/]],
     setup = "scripts/tools/django install",
@@ -206,33 +246,36 @@ return {
       spec/connectors/finish_migrations_spec.lua spec/connectors/casts_spec.lua]],
   },
   {
-    name = "database-matrix", minutes = 20,
-    about = "The database and Parquet specs with both MySQL engines, every destination and more seeds",
-    covers = "",
-    commands = {
-      { "scripts/interop databases", tap = true },
-    },
+    name = "mysql-matrix", minutes = 9, about = "The specs of MySQL's changes with both engines",
+    covers = "modules/connectors/mysql",
+    commands = { { "scripts/interop databases mysql", tap = true } },
   },
   {
-    name = "kafka", minutes = 5, about = "The Kafka connector with Debezium, Kafka Connect and a crash of the broker",
+    name = "mysql-random", minutes = 10, about = "Random changes with both MySQL engines, and more seeds",
+    covers = "modules/connectors/mysql",
+    commands = { { "scripts/interop databases mysql-random", tap = true } },
+  },
+  {
+    name = "database-matrix", minutes = 10, about = "The long specs of verification, PostgreSQL and Parquet",
+    covers = "modules/connectors/postgres modules/parquet/",
+    commands = { { "scripts/interop databases others", tap = true } },
+  },
+  {
+    name = "kafka", minutes = 9, about = "The Kafka connector with Debezium, Kafka Connect and a crash of the broker",
     covers = "modules/connectors/kafka/ scripts/kafka-server",
     tests = "spec/connectors/kafka_debezium_spec.lua spec/connectors/kafka_gaps_spec.lua",
-    commands = {
-      { "scripts/interop kafka", tap = true },
-    },
+    commands = { { "scripts/interop kafka", tap = true } },
   },
   {
-    name = "logs", minutes = 3,
+    name = "logs", minutes = 10,
     about = "The log destinations against VictoriaLogs, OpenSearch and the OpenTelemetry collector",
     covers = "modules/connectors/elasticsearch/ modules/connectors/loki/ modules/connectors/otlp/",
     setup = "scripts/tools/victorialogs install",
     tests = "spec/connectors/log_receivers_spec.lua",
-    commands = {
-      { "scripts/interop logs", tap = true },
-    },
+    commands = { { "scripts/interop logs", tap = true } },
   },
   {
-    name = "control", minutes = 4, about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
+    name = "control", minutes = 5, about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
     covers = "modules/control/ modules/http/ modules/jose/ spec/page/",
     tests = [[
       spec/control/enrolment_spec.lua spec/control/forward_spec.lua spec/control/id_token_spec.lua
@@ -251,7 +294,7 @@ return {
     tests = "spec/control/leaks_spec.lua",
   },
   {
-    name = "manual", minutes = 3, about = "The examples of the other pages of the manual",
+    name = "manual", minutes = 5, about = "The examples of the other pages of the manual",
     covers = "docs/ scripts/manual/",
     setup = "scripts/tools/kubernetes install", -- docs/kubernetes.md runs without a network.
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
@@ -261,52 +304,61 @@ return {
     covers = "scripts/deploy/chart/ scripts/kubernetes-lab",
     setup = "scripts/tools/kubernetes install",
     tests = "spec/end_to_end/kubernetes_spec.lua",
-    commands = {
-      { "scripts/interop kubernetes", tap = true },
-    },
+    commands = { { "scripts/interop kubernetes", tap = true } },
   },
   {
-    name = "install", minutes = 7, about = "Every installation method, in a disposable copy of the system",
+    name = "install", minutes = 10, about = "Every installation method, in a disposable copy of the system",
     covers = "CMakeLists.txt cmake/ docs/install.md scripts/install-test",
     tests = "install spec/deploy/static_spec.lua",
   },
   {
-    name = "deploy", minutes = 4, about = "The archive on Debian 12 and 13, and the container image",
+    name = "deploy", minutes = 10, about = "The archive on Debian 12 and 13, and the container image",
     covers = "scripts/archive scripts/deploy/ spec/deploy/",
     tests = "spec/deploy/archive_spec.lua",
-    commands = {
-      { "scripts/interop deploy", tap = true, root = true },
-    },
+    commands = { { "scripts/interop deploy", tap = true, root = true } },
   },
   {
-    name = "ports", minutes = 5, about = "Builds with clang and the generic POSIX code, and the demo without GNU tools",
+    name = "clang", minutes = 9, about = "The build with clang, and the demo without GNU tools",
     covers = "scripts/ports scripts/demo scripts/lib.sh runtime/platform/",
     setup = "scripts/setup --ports",
     commands = {
       { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
-      { "scripts/ports --short clang generic" },
+      { "scripts/ports --short clang" },
     },
   },
   {
-    name = "windows", minutes = 12, about = "The Windows build, and a sample of its tests under Wine",
+    name = "generic", minutes = 10, about = "The build with the generic POSIX code that macOS uses",
+    covers = "scripts/ports runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short generic" } },
+  },
+  -- Each of the next four groups spends most of its time on one cross build, so splitting it would not shorten it.
+  {
+    name = "windows", minutes = 28, about = "The Windows build, and a sample of its tests under Wine",
     covers = "scripts/ports spec/ports/ cmake/ runtime/platform/ lua/mycorrizal/io/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short windows" } },
   },
   {
-    name = "arm", minutes = 9, about = "The builds for ARM64 and armhf, and a sample of their tests under qemu-user",
+    name = "arm64", minutes = 14, about = "The build for ARM64, and a sample of its tests under qemu-user",
     covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short arm64" }, { "scripts/ports --short armhf" } },
+    commands = { { "scripts/ports --short arm64" } },
   },
   {
-    name = "macos", minutes = 12, about = "Cross-compiles and links the build for macOS on ARM64",
+    name = "armhf", minutes = 14, about = "The build for armhf, and a sample of its tests under qemu-user",
+    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short armhf" } },
+  },
+  {
+    name = "macos", minutes = 28, about = "Cross-compiles and links the build for macOS on ARM64",
     covers = "scripts/ports.d/macos cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short macos-arm64" } },
   },
   {
-    name = "tools", minutes = 4, about = "A short form of the mutation tests and of the release procedure",
+    name = "tools", minutes = 8, about = "A short form of the mutation tests and of the release procedure",
     covers = "scripts/mutants scripts/released spec/released/",
     commands = {
       { "scripts/mutants --named --again base/addr.c" },
@@ -314,71 +366,9 @@ return {
     },
   },
   {
-    name = "sizes", minutes = 5, about = "The cost of every public operation on a small node and on a large one",
+    name = "sizes", minutes = 6, about = "The cost of every public operation on a small node and on a large one",
     covers = "runtime/ lua/ modules/ pulse/ scripts/bench/cost docs/limits.md",
-    commands = {
-      { "scripts/bench/cost", tap = true },
-    },
+    commands = { { "scripts/bench/cost", tap = true } },
   },
-  {
-    name = "benchmarks", minutes = 4, about = "A short form of each benchmark of the core; no speed is judged",
-    covers = "scripts/bench/ scripts/soak",
-    setup = "scripts/setup --bench",
-    commands = {
-      { "scripts/bench/embedded --scale 1 --rounds 1 --time 50", report = "\n3 +scan " },
-      { "scripts/bench/jetstream-storage --scale 1 subjects replay acks", report = "\npostponed%-ack%-sync%-us " },
-      { "scripts/bench/pauses 16 1000 20 || [ $? = 1 ]", report = "\ncopy " },
-      { "scripts/bench/backup-cost 2 4 2 2", report = "requests" },
-      { "scripts/bench/batching '' 1" },
-      { "scripts/bench/bus 1" },
-      { "scripts/bench/detection 2", report = "\n{.*}\n$" },
-      { "scripts/bench/elections 100 1 5", report = "\n{.*}\n$" },
-      { "scripts/bench/evaluation 10", report = "\n{.*}\n$" },
-      { "scripts/bench/events 1 5000" },
-      { "scripts/bench/eviction 2000" },
-      { "scripts/bench/failover --kills 2", report = "\n{.*}\n$" },
-      { "scripts/bench/get 1 500" },
-      { "scripts/bench/go -rounds 1 -time 10ms" },
-      { "scripts/bench/hazelcast --scale 1 --rounds 1 --time 50 --warm-up 0", report = "\n3 +lock +16 " },
-      { "scripts/bench/idle 1", report = "\nidle_rss_mb: " },
-      { "scripts/bench/jetstream 1", report = "\ncreate%-500 " },
-      { "scripts/bench/journal '' 1" },
-      { "scripts/bench/nats 1 5000", report = "\nrequest, " },
-      { "scripts/bench/redis 1 getset", report = "\n%d+ goals met" },
-      { "scripts/bench/restart 10000 1", report = '"missing":0' },
-      { "scripts/bench/rolling --keys 5000 --kind durable --restart", report = "lost: 0 of 5000 keys, 0 ack" },
-      { "scripts/bench/scale 16", background = true },
-      { "scripts/bench/slow 1 5000" },
-      { "scripts/bench/steady --seconds 2 strings jobs", report = "\nstrings [^\n]* m%a+\njobs [^\n]* m%a+\n" },
-      { "scripts/bench/streams --rounds 1 --one 20 --many 500" },
-      { "scripts/bench/swaps 20" },
-      { "scripts/bench/ordered 10000 1" },
-      { "scripts/bench/table 1" },
-      { "scripts/bench/transport 1 500" },
-      { "scripts/bench/turns 4" },
-      { "scripts/bench/writes 1 1", report = "\n{.*}\n$" },
-      { "scripts/soak 10 || [ $? = 3 ]", report = "\nsoak: " },
-    },
-  },
-  {
-    name = "workflow-benchmarks", minutes = 3,
-    about = "A short form of each benchmark of workflows; no speed is judged",
-    covers = "scripts/bench/",
-    setup = "scripts/setup --bench",
-    commands = {
-      { "scripts/bench/backlog 2", report = "\nall %d+ rows are there" },
-      { "scripts/bench/changes 2 5000" },
-      { "KILLS=4 scripts/bench/connector-kills file" },
-      { "ROUNDS=1 scripts/bench/connectors sqlite" },
-      { "scripts/bench/daemons 10 1", report = "\n10 daemons take " },
-      { "scripts/bench/debezium 2000" },
-      { "scripts/bench/duckdb 1 20000" },
-      { "scripts/bench/records 1 20000" },
-      { "scripts/bench/s3 2000 5" },
-      { "scripts/bench/workflow-kills 4 sqlite" },
-      { "scripts/bench/workflow-large 1" },
-      { "scripts/bench/workflow-latency 100 2" },
-      { "scripts/bench/workflow-memory 3", report = "\nmemory_mb: " },
-    },
-  },
+  table.unpack(dofile(DIRECTORY .. "benchmark_groups.lua")),
 }

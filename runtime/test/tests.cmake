@@ -1,3 +1,9 @@
+# Declares a test that cannot run in this build, so that the suite counts it as skipped.
+function(myco_skip_test name reason)
+  add_test(NAME c/${name} COMMAND ${CMAKE_COMMAND} -E echo "1..0 # SKIP ${reason}")
+  set_tests_properties(c/${name} PROPERTIES SKIP_REGULAR_EXPRESSION "SKIP")
+endfunction()
+
 # Each test is a program that prints TAP. myco_test(name LAYERS …) builds test_<name>.c in the caller's directory, and
 # links it with the named layers and their dependencies. POSIX_ONLY and LINUX_ONLY give the reason why other systems skip
 # the test. LINUX_ONLY also excludes MYCO_GENERIC_POSIX.
@@ -6,8 +12,7 @@ function(myco_test name)
   if((ARG_POSIX_ONLY AND WIN32) OR (ARG_LINUX_ONLY AND (MYCO_GENERIC_POSIX OR NOT CMAKE_SYSTEM_NAME STREQUAL "Linux")))
     # scripts/test builds this empty target. It is added last, so that if(TARGET) is false in the lists of tests.
     cmake_language(EVAL CODE "cmake_language(DEFER CALL add_custom_target test_${name})")
-    add_test(NAME c/${name} COMMAND ${CMAKE_COMMAND} -E echo "ok 1 # SKIP ${ARG_POSIX_ONLY}${ARG_LINUX_ONLY}")
-    set_tests_properties(c/${name} PROPERTIES SKIP_REGULAR_EXPRESSION "SKIP")
+    myco_skip_test(${name} "${ARG_POSIX_ONLY}${ARG_LINUX_ONLY}")
     return()
   endif()
   foreach(layer ${ARG_LAYERS})          # Skip the test if one of its layers is not built.

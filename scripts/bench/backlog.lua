@@ -71,5 +71,5 @@ helper.wait_until("all rows", 1200, function() return count() == sent end)
 print(("all %d rows are there after %.0f s; %.1f MB"):format(sent, (loop.now_ms() - began) / 1000, memory "VmRSS"))
 if most > MOST_MB then
   print(("the workflow holds more than %d MB"):format(MOST_MB))
-  return 1 -- what it started ends with it
+  return 3 -- what it started ends with it
 end

@@ -104,10 +104,10 @@ end
 ---@param unit string
 ---@param count_all callgrind.count_all
 function M.check(benchmark, unit, count_all)
-  local recorded, are_ok = {}, true
+  local recorded, are_ok, planned = {}, true, 0
   for line in io.lines(RECORDED:format(benchmark)) do
     local name <const>, count <const> = line:match "^([^#].-) +(%d+)$"
-    if name then recorded[name] = tonumber(count) end
+    if name then recorded[name], planned = tonumber(count), planned + 1 end
   end
   count_all(function(name, count, failure, is_skipped)
     if is_skipped then return print(("ok - %s # SKIP %s"):format(name, failure)) end
@@ -117,6 +117,7 @@ function M.check(benchmark, unit, count_all)
       failure or ("%d instructions per %s"):format(count, unit), recorded[name], limit))
     are_ok = are_ok and is_ok
   end)
+  print("1.." .. planned)
   return are_ok
 end
 

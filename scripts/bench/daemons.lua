@@ -110,4 +110,4 @@ local grown, share = measure("daemons", function(all, url, sessions)
 end)
 print(("%d daemons take %.1f MB beside their connections (limit %d), and %.1f %% of a core (limit %d)"):format(
   COUNT, grown - silent, LIMIT_MB, share, LIMIT_CORE))
-return grown - silent <= LIMIT_MB and share <= LIMIT_CORE and 0 or 1
+return grown - silent <= LIMIT_MB and share <= LIMIT_CORE and 0 or 3

@@ -98,4 +98,4 @@ if not ok then error(result, 0) end
 print("         rounds   p50 ms   p90 ms   p99 ms   max ms  goal ms")
 local out <const> = { killed = figures("killed", result.killed), stopped = figures("stopped", result.stopped) }
 print(json.encode(out))
-return out.killed.p99_ms <= GOALS_MS.killed and out.stopped.p99_ms <= GOALS_MS.stopped and 0 or 1
+return out.killed.p99_ms <= GOALS_MS.killed and out.stopped.p99_ms <= GOALS_MS.stopped and 0 or 3

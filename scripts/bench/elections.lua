@@ -153,4 +153,4 @@ local ok, reached, interrupted = cluster.supervise(measure)
 for _, process in pairs(members) do process:kill("sigkill") end
 if interrupted then return 130 end
 if not ok then error(reached, 0) end
-return reached and 0 or 1
+return reached and 0 or 3

@@ -48,4 +48,4 @@ end
 local ok, reached, interrupted = cluster.supervise(measure)
 if interrupted then return 130 end
 if not ok then error(reached, 0) end
-return reached and 0 or 1
+return reached and 0 or 3

@@ -282,4 +282,4 @@ for _, system in ipairs(systems) do
 end
 if interrupted then return 130 end
 if not ok then error(result, 0) end
-return result and 0 or 1
+return result and 0 or 3

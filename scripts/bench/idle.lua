@@ -63,4 +63,4 @@ if interrupted then return 130 end
 if not ok then error(most, 0) end
 print(("idle_rss_mb: %.2f (goal: %.1f)  idle_percent: %.2f (goal: %.1f)"):format(
   most.mb, GOAL_MB, most.percent, GOAL_PERCENT))
-return most.mb <= GOAL_MB and most.percent <= GOAL_PERCENT and 0 or 1
+return most.mb <= GOAL_MB and most.percent <= GOAL_PERCENT and 0 or 3

@@ -121,4 +121,4 @@ is_good = report("copy", measure(function()
   if not cluster.nodes.b.process then cluster:spawn "b" end
   return cluster.nodes.b.process.out ~= "" and select(2, snapshot_of "b") >= SIZE
 end)) and is_good
-return is_good and 0 or 1
+return is_good and 0 or 3

@@ -35,4 +35,4 @@ end
 io.stdout:setvbuf "line"
 for _, section in ipairs(chosen[1] and chosen or SECTIONS) do section.run(rounds or section.rounds) end
 print(("\n%d goals met, %d missed"):format(report.met, report.missed))
-os.exit(report.missed == 0)
+os.exit(report.missed == 0 and 0 or 3)

@@ -70,7 +70,7 @@ local function start_all()
   return slowest
 end
 
-local ok, good, interrupted = cluster.supervise(function()
+local ok, status, interrupted = cluster.supervise(function()
   start_all()
   ask_all(part("fill"))
   local worst, missing = 0, 0
@@ -82,9 +82,9 @@ local ok, good, interrupted = cluster.supervise(function()
   end
   for _, checked in ipairs(ask_all(part("verify"))) do missing = missing + checked.missing + checked.wrong end
   print(json.encode({ keys = KEYS, kills = KILLS, ready_ms = worst, goal_ms = GOAL_MS, missing = missing }))
-  return worst <= GOAL_MS and missing == 0
+  return missing > 0 and 1 or worst > GOAL_MS and 3 or 0
 end)
 kill_all()
 if interrupted then return 130 end
-if not ok then error(good, 0) end
-return good and 0 or 1
+if not ok then error(status, 0) end
+return status

@@ -85,4 +85,4 @@ most = math.max(most, measure("PostgreSQL", function(i)
   return ('"postgres", url = %q, table = "lines%d", create = true'):format(server.url, i)
 end))
 print(("memory_mb: %.1f (limit: %d)"):format(most, LIMIT_MB))
-return most <= LIMIT_MB and 0 or 1
+return most <= LIMIT_MB and 0 or 3

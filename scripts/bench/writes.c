@@ -294,5 +294,5 @@ int main(int argc, char **argv)
         printf("{\"rounds\":%u,\"times_etcd\":{\"1\":%.2f,\"50\":%.2f},\"goal\":%.1f}\n", rounds,
             ratio[0], ratio[1], GOAL);
     for (unsigned i = 0; i < NODES; i++) myco_close(nodes[i]);
-    return ports && ratio[1] < GOAL;
+    return ports && ratio[1] < GOAL ? 3 : 0;
 }

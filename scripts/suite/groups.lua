@@ -1,12 +1,14 @@
--- Assigns jobs to the long groups of spec/groups.lua, and chooses the groups that CI runs.
+-- Assigns jobs to the long groups of spec/groups.lua, and finds the groups that cover a change.
 
 local M <const> = {}
 
 ---@class suite.group
 ---@field name string
----@field minutes number The approximate duration on two cores, after scripts/test has run.
+---@field minutes number The duration on two cores of a new machine that has run only the default tier. It includes
+--- the group's own setup and builds.
 ---@field about string
 ---@field covers string Path prefixes, separated by white space. CI prefers the group if a file below one has changed.
+---@field required_by string? Path prefixes. CI always runs the group if a file below one has changed.
 ---@field tests string? Names of jobs, separated by white space. `*` matches any characters.
 ---@field setup string? A shell command that installs what the group needs.
 ---@field commands suite.command[]? The jobs that exist only in this group.
@@ -48,40 +50,30 @@ function M.assign(groups, jobs)
   end
 end
 
----@param group suite.group
----@param path string
+--- Returns whether one of the paths starts with one of the prefixes.
+---@param paths string[]
+---@param prefixes string Separated by white space.
 ---@return boolean
-local function covers(group, path)
-  for prefix in group.covers:gmatch "%S+" do
-    if path:sub(1, #prefix) == prefix then return true end
-  end
-  for glob in (group.tests or ""):gmatch "%S+" do
-    if path:find(to_pattern(glob)) then return true end
+function M.has_prefix(paths, prefixes)
+  for prefix in prefixes:gmatch "%S+" do
+    for _, path in ipairs(paths) do
+      if path:sub(1, #prefix) == prefix then return true end
+    end
   end
   return false
 end
 
---- Returns the names of the groups that fit in a time budget. Groups that cover a changed file come first, beginning
---- with the first of the list. The seed rotates the order of all others, so that every group runs eventually.
----@param groups suite.group[]
----@param changed string[] paths
----@param minutes number
----@param seed integer
----@return string[]
-function M.choose(groups, changed, minutes, seed)
-  local related <const>, others <const>, chosen <const> = {}, {}, {}
-  for i = 1, #groups do
-    local group <const> = groups[i == 1 and 1 or 2 + (i + seed) % (#groups - 1)]
-    local list = others
-    for _, path in ipairs(changed) do
-      if covers(group, path) then list = related end
+--- Returns whether one of the paths is a file that the group covers, or one of its tests.
+---@param group suite.group
+---@param paths string[]
+---@return boolean
+function M.covers(group, paths)
+  for glob in (group.tests or ""):gmatch "%S+" do
+    for _, path in ipairs(paths) do
+      if path:find(to_pattern(glob)) then return true end
     end
-    list[#list + 1] = group
   end
-  for _, group in ipairs(table.move(others, 1, #others, #related + 1, related)) do
-    if group.minutes <= minutes then chosen[#chosen + 1], minutes = group.name, minutes - group.minutes end
-  end
-  return chosen
+  return M.has_prefix(paths, group.covers)
 end
 
 return M

@@ -17,6 +17,11 @@ local THREADED <const> = {
   "table_threads", "write_buffer", "net_calls", "api_reads", "api_direct", "api_threads", "api_events", "api_duties",
   "api_lua", "api_uv",
 }
+-- The tests of CTest that print no TAP. Their exit status is their result.
+local WITHOUT_TAP <const> = {
+  ["c/symbols"] = true, ["c/symbols_static"] = true, ["c/manual"] = true, ["c/install"] = true,
+  ["c/module_options"] = true, sim_object = true,
+}
 local TSAN_OPTIONS <const> = "TSAN_OPTIONS=die_after_fork=0 "
 -- scripts/coverage sets TEST_PRESET, which replaces the build of the C tests, the specs and the simulator.
 local PRESET <const> = os.getenv "TEST_PRESET" or "debug"
@@ -40,7 +45,7 @@ function LIST.commands(add, groups)
   for _, group in ipairs(groups) do
     for _, command in ipairs(group.commands or {}) do
       local format <const> = command.tap and "tap" or command.report and "report" or nil
-      local guard <const> = command.root and '[ "$(id -u)" = 0 ] || exec echo "ok 1 # SKIP it needs root"; ' or ""
+      local guard <const> = command.root and '[ "$(id -u)" = 0 ] || exec echo "1..0 # SKIP it needs root"; ' or ""
       local job <const> = add(command[1], guard .. command[1], format, BOTH)
       job.group, job.pattern, job.background, job.timeout = group.name, command.report, command.background, 3600
     end
@@ -51,13 +56,13 @@ function LIST.install(add) add("install", "scripts/install-test", "tap", RELEASE
 
 function LIST.specs(add)
   for _, path in ipairs(shell.glob "spec/*/*_spec.lua") do
-    -- scripts/install-test runs the examples, the group `ports` runs spec/ports/, and each page is a job of its own.
+    -- scripts/install-test runs the examples, scripts/ports runs spec/ports/, and each page is a job of its own.
     if not path:find "^spec/examples/" and not path:find "^spec/ports/" and path ~= "spec/docs/pages_spec.lua" then
       add(path, DEBUG .. "scripts/spec " .. path, "tap", path:find "/archive_spec" and BOTH or PROGRAMS)
     end
   end
   for _, path in ipairs(pages.all()) do
-    add(path, DEBUG .. "scripts/spec " .. path, "tap", PROGRAMS).may_be_empty = true
+    if pages.has_tests(path) then add(path, DEBUG .. "scripts/spec " .. path, "tap", PROGRAMS) end
   end
 end
 
@@ -87,7 +92,8 @@ local function add_ctest(add, preset, prefix, tests, environment)
   end
   for _, test in ipairs(tests) do
     local command <const> = ("ctest --test-dir build/%s -V --no-tests=error -R '^%s$'"):format(preset, test)
-    add(prefix .. test, (environment or "") .. command, "ctest", { [preset] = target_of(test, sources) })
+    local format <const> = not WITHOUT_TAP[test] and "ctest" or nil
+    add(prefix .. test, (environment or "") .. command, format, { [preset] = target_of(test, sources) })
   end
 end
 
@@ -106,7 +112,10 @@ end
 
 function LIST.s3(add)
   for _, name in ipairs { "test_s3_server", "test_s3_libs3" } do
-    add("s3:" .. name, "scripts/s3-server run build/asan/runtime/" .. name, "tap", { asan = name })
+    for prefix, preset in pairs { ["s3:"] = "debug", ["asan:s3:"] = "asan" } do
+      local command <const> = ("scripts/s3-server run build/%s/runtime/%s"):format(preset, name)
+      add(prefix .. name, command, "tap", { [preset] = name })
+    end
   end
 end
 
@@ -169,7 +178,7 @@ function M.with_builds(tests)
     end
     build.command = (". scripts/lib.sh && build %s %s"):format(name == "programs" and PRESET or name,
       table.concat(targets, " "))
-    build.timeout, build.may_be_empty = 3600, true -- A successful build is not a passed test.
+    build.timeout = 3600
     if targets[1] then jobs[#jobs + 1] = build end
   end
   return table.move(tests, 1, #tests, #jobs + 1, jobs)

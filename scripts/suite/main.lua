@@ -9,19 +9,41 @@ local shell <const> = require "scripts.suite.shell"
 
 local LOGS <const> = "build/test"
 local FOREGROUND_JOBS_PER_CORE <const> = 2
+local DURATIONS <const> = LOGS .. "/groups.txt"
 
 local function print_groups()
   print(("%-20s %7s  %s"):format("GROUP", "MINUTES", "CONTENTS"))
   for _, group in ipairs(GROUPS) do print(("%-20s %7d  %s"):format(group.name, group.minutes, group.about)) end
 end
 
--- Prints the long groups that fit in the time, given the changed paths on standard input. `used` is the duration of the
--- default tier on this machine. If that tier was slower than usual, the long groups will be too.
-local function print_choice(seconds, used, seed)
-  local changed <const> = {}
-  for path in io.lines() do changed[#changed + 1] = path end
-  local slowness <const> = math.max(1, used / 60 / GROUPS[1].minutes)
-  print(table.concat(groups.choose({ table.unpack(GROUPS, 2) }, changed, (seconds - used) / 60 / slowness, seed), " "))
+--- Appends the durations of the groups that ran completely to DURATIONS. The elapsed time and the builds can be
+--- attributed to a group only if it ran alone.
+---@param all suite.test[]
+---@param list suite.job[] The jobs that ran, including the builds.
+---@param seconds integer The elapsed time, including the setup.
+local function record_durations(all, list, seconds)
+  local cpu_seconds <const>, is_partial <const>, group_count, all_cpu_seconds = {}, {}, 0, 0
+  for _, job in ipairs(list) do all_cpu_seconds = all_cpu_seconds + job.cpu_seconds end
+  for _, job in ipairs(all) do
+    local name <const> = job.group or "default"
+    if not job.status then
+      is_partial[name] = true
+    else
+      if not cpu_seconds[name] then group_count = group_count + 1 end
+      cpu_seconds[name] = (cpu_seconds[name] or 0) + job.cpu_seconds
+    end
+  end
+  local file <close> = assert(io.open(DURATIONS, "a"))
+  for _, group in ipairs(GROUPS) do
+    if cpu_seconds[group.name] and not is_partial[group.name] then
+      local measured <const> = group_count == 1
+        and ("took %.1f, and %.1f of CPU time"):format(seconds / 60, all_cpu_seconds / 60)
+        or ("took %.1f of CPU time without builds, beside other groups"):format(cpu_seconds[group.name] / 60)
+      local line <const> = ("%s: listed at %d minutes, %s"):format(group.name, group.minutes, measured)
+      print(line)
+      assert(file:write(line, "\n"))
+    end
+  end
 end
 
 --- Returns the jobs that the words name. A section stands for its jobs in the default tier, unless `is_all` is true.
@@ -42,7 +64,7 @@ local function select_jobs(all, words, is_all)
     if is_selected then selected[#selected + 1] = job end
   end
   for _, word in ipairs(words) do
-    if not used[word] then error(("'%s' is not a group, a section or a test; see --help"):format(word), 0) end
+    if not used[word] then error(("'%s' is not a group, test or section of the tier; see --help"):format(word), 0) end
   end
   return selected
 end
@@ -57,10 +79,11 @@ local function set_up(selected)
 end
 
 ---@param list suite.job[]
----@return boolean success
+---@return suite.counts
 local function run(list)
-  local sections <const>, total <const> = {}, { passed = 0, failed = 0 }
+  local sections <const>, total <const> = {}, { passed = 0, failed = 0, skipped = 0 }
   local times <close> = assert(io.open(LOGS .. "/times.txt", "w"))
+  local skip_log <close> = assert(io.open(LOGS .. "/skips.txt", "w"))
   for i, job in ipairs(list) do
     local name <const> = job.name:gsub("[^%w.-]+", "_"):sub(1, 100)
     job.log = ("%s/%s/%s.log"):format(LOGS, job.section, job.section == "commands" and i .. "-" .. name or name)
@@ -72,21 +95,23 @@ local function run(list)
   end
 
   local function count(job)
-    if job.status == scheduler.NOT_RUN then return { passed = 0, failed = 0, skipped = 1 } end -- Its build has failed.
+    if job.status == scheduler.NOT_RUN then return { failed = 1 } end -- Its build has failed.
     local log <close> = assert(io.open(job.log))
     local output <const> = log:read "a"
-    local counts <const> = results.count(job, output)
+    local counts <const>, problems <const>, skips <const> = results.count(job, output)
+    for _, skip in ipairs(skips) do skip_log:write(job.name, ": ", skip, "\n") end
     if counts.failed > 0 then
       print(("FAILED: %s (see %s)\n%s"):format(job.name, job.log, results.excerpt(job, output)))
+      for _, problem in ipairs(problems) do print(("  (%s)"):format(problem)) end
     end
+    if job.section == "build" then counts.passed = 0 end -- A successful build is not a passed test.
     return counts
   end
 
   local started <const> = os.time()
   local function on_finish(job)
     local section <const>, counts <const> = sections[job.section], count(job)
-    for name, value in pairs(counts) do section[name] = section[name] + value end
-    total.passed, total.failed = total.passed + counts.passed, total.failed + counts.failed
+    for name, value in pairs(counts) do section[name], total[name] = section[name] + value, total[name] + value end
     section.seconds, section.cpu_seconds = section.seconds + job.seconds, section.cpu_seconds + job.cpu_seconds
     times:write(("%7.1f %7.1f %5d %-12s %s\n"):format(
       job.seconds, job.cpu_seconds, os.time() - started, job.group or "default", job.name)):flush()
@@ -102,22 +127,23 @@ local function run(list)
   print(("test: running %d jobs, with logs in %s"):format(#list, LOGS))
   local slots <const> = { foreground = foreground, background = cores }
   if not scheduler.run(list, slots, on_finish) then error("interrupted", 0) end
-  print(("%d passed, %d failed"):format(total.passed, total.failed))
-  return total.failed == 0 and total.passed > 0
+  return total
 end
 
 local function main(...)
   local words <const> = { ... }
   if words[1] == "--list" then return print_groups() or true end
-  if words[1] == "--choose" then
-    return print_choice(tonumber(words[2]), tonumber(words[3]), math.tointeger(words[4])) or true
-  end
+  local started <const> = os.time()
   local is_all <const> = words[1] == "--all" and table.remove(words, 1) ~= nil
   local all <const> = jobs.list(GROUPS)
   groups.assign(GROUPS, all)
   local selected <const> = select_jobs(all, words, is_all)
   set_up(selected)
-  return run(jobs.with_builds(selected))
+  local list <const> = jobs.with_builds(selected)
+  local total <const> = run(list)
+  record_durations(all, list, os.time() - started)
+  print(("%d skipped\n%d passed, %d failed"):format(total.skipped, total.passed, total.failed))
+  return total.failed == 0 and total.passed > 0
 end
 
 io.stdout:setvbuf "line"

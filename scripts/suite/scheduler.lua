@@ -15,7 +15,6 @@ local M <const> = {}
 ---@field needs suite.job[]? The jobs that must succeed first.
 ---@field background boolean?
 ---@field format suite.format? How the output reports results (default: the exit status is the only result).
----@field may_be_empty boolean? Whether a run without any result is a success.
 ---@field pattern string? For the format "report".
 ---@field timeout integer? In seconds. The timeout only detects hangs.
 ---@field group string? The long group, if the job is not in the default tier.

@@ -17,7 +17,7 @@ end
 
 describe("gaps in a Kafka topic", function()
   if kafka.why_not() then return pending(kafka.why_not()) end
-  local slow <const> = kafka.slow(it)
+  local slow <const> = kafka.slow(it, pending)
   local broker, folder, topic, run
 
   before_each(function()

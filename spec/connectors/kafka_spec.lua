@@ -31,7 +31,7 @@ end
 describe("kafka", function()
   local broker
   if kafka.why_not() then return pending(kafka.why_not()) end
-  local slow <const> = kafka.slow(it)
+  local slow <const> = kafka.slow(it, pending)
   setup(function() broker = kafka.start() end)
 
   local function new_topic(partitions) return broker:topic(nil, partitions) end

@@ -94,7 +94,8 @@ describe("Parquet", function()
       assert(client:request { method = "PUT", key = key, body = content:read "a" })
     end
 
-    local it_in_full <const> = os.getenv "PARQUET_FULL" and it or function() end
+    local it_in_full <const> = os.getenv "PARQUET_FULL" and it
+      or function(name) pending(name .. " (only in scripts/interop databases)") end
 
     it_in_full("pass the conformance suite of sources", function()
       check(conformance.source(function()

@@ -85,14 +85,13 @@ end)
 
 for _, path in ipairs(chosen_pages()) do
   local page = pages.read(path)
-  if page.marks.spec or page.marks.elsewhere then page.blocks = {} end -- elsewhere_spec.lua checks these pages.
 
   describe(path, function()
     local reader
     randomize(false) -- a page is read from its top
 
     setup(function()
-      if why_not or #page.blocks == 0 then return end
+      if why_not or not pages.has_tests(path) then return end
       if not prefix then
         prefix = helper.new_folder()
         readers.install(prefix)
@@ -109,9 +108,7 @@ for _, path in ipairs(chosen_pages()) do
     end)
 
     for at, block in ipairs(page.blocks) do
-      -- A block that is only displayed has nothing to test, and the reference has hundreds of them.
-      local is_displayed = (block.language == "text" or block.language == "mermaid") and not next(block.marks)
-      if not block.marks.elsewhere and not is_displayed then
+      if pages.is_test(page, block) then
         it(("line %d, %s"):format(block.line, block.language), function()
           if block.marks.file then assert(is_used(page, at), "nothing on the page uses " .. block.marks.file) end
           if block.marks.as then return assert.is_nil(find_other(block, block.marks.as)) end

@@ -23,16 +23,17 @@ local function jobs(run) run:check_jobs(0) end
 local function popped_jobs(run) run:check_jobs(2) end
 
 local ALL <const>, UNSHARDED <const> = { "sentinel", "balancer", "cluster" }, { "sentinel", "balancer" }
+-- The tags divide the clients among the groups of spec/groups.lua.
 local CLIENTS <const> = {
-  { "Celery", UNSHARDED, python "celery_jobs.py", popped_jobs },
-  { "Sidekiq", UNSHARDED, { SOURCES .. "unpacked", "ruby", SOURCES .. "sidekiq_jobs.rb" }, popped_jobs },
-  { "BullMQ", ALL, failover.node_program "failover_bullmq.js", jobs },
-  { "Socket.IO", UNSHARDED, failover.node_program "failover_socketio.js" },
+  { "Celery #jobs", UNSHARDED, python "celery_jobs.py", popped_jobs },
+  { "Sidekiq #jobs", UNSHARDED, { SOURCES .. "unpacked", "ruby", SOURCES .. "sidekiq_jobs.rb" }, popped_jobs },
+  { "BullMQ #jobs", ALL, failover.node_program "failover_bullmq.js", jobs },
+  { "Socket.IO #frameworks", UNSHARDED, failover.node_program "failover_socketio.js" },
   { "redis-py", ALL, python "redis_py.py", writes },
   { "go-redis", ALL, { BUILT .. "go-redis" }, writes },
-  { "Jedis", ALL, java "JedisProgram", writes },
-  { "Lettuce", ALL, java "LettuceProgram", writes },
-  { "Redisson", ALL, java "RedissonProgram", writes },
+  { "Jedis #java", ALL, java "JedisProgram", writes },
+  { "Lettuce #java", ALL, java "LettuceProgram", writes },
+  { "Redisson #frameworks", ALL, java "RedissonProgram", writes },
 }
 
 describe("through two node failures,", function()

@@ -35,10 +35,13 @@ function M.why_not()
 end
 
 --- Returns busted's `it` if the slow tests are to run, as in `scripts/interop kafka`, and otherwise a function that
---- defines no test.
+--- reports a test as skipped.
 ---@param it function
+---@param pending function
 ---@return function
-function M.slow(it) return uv.os_getenv "KAFKA_SLOW" and it or function() end end
+function M.slow(it, pending)
+  return uv.os_getenv "KAFKA_SLOW" and it or function(name) pending(name .. " (only in scripts/interop kafka)") end
+end
 
 --- Starts a broker that is not shared. It is removed when the process exits.
 ---@param settings string Additional lines for server.properties.

@@ -82,6 +82,26 @@ function M.all()
   return table.move(paths, 1, #paths, 5, { "README.md", "runtime/README.md", "lua/README.md", "modules/README.md" })
 end
 
+--- Returns whether a block is a test. The reference has hundreds of blocks that are only displayed, and
+--- spec/docs/elsewhere_spec.lua checks the pages and blocks that cannot run here.
+---@param page spec.page
+---@param block spec.block
+---@return boolean
+function M.is_test(page, block)
+  local is_displayed <const> = (block.language == "text" or block.language == "mermaid") and not next(block.marks)
+  return not (page.marks.spec or page.marks.elsewhere or block.marks.elsewhere or is_displayed)
+end
+
+---@param path string
+---@return boolean
+function M.has_tests(path)
+  local page <const> = M.read(path)
+  for _, block in ipairs(page.blocks) do
+    if M.is_test(page, block) then return true end
+  end
+  return false
+end
+
 -- ── What was printed, compared with what the page shows ──
 
 -- What differs from one run to the next, and counts for nothing: both sides get the same word for it.

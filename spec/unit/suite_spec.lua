@@ -1,11 +1,20 @@
 -- The test runner must never report a failure as a success, or lose a test between the tiers.
 
+local GROUPS <const> = require "spec.groups"
+local ci_plan <const> = require "scripts.suite.ci_plan"
 local groups <const> = require "scripts.suite.groups"
 local helper <const> = require "spec.support.helper"
 local results <const> = require "scripts.suite.results"
 local shell <const> = require "scripts.suite.shell"
 
 describe("the results of a job", function()
+  local getenv <const>, ci = os.getenv, nil
+  before_each(function()
+    ci = nil
+    os.getenv = function(name) return name == "CI" and ci or name ~= "CI" and getenv(name) or nil end -- luacheck: ignore
+  end)
+  after_each(function() os.getenv = getenv end) -- luacheck: ignore
+
   local function count(job, output)
     local counts <const> = results.count(job, output)
     return ("%d %d %d"):format(counts.passed, counts.failed, counts.skipped)
@@ -21,15 +30,44 @@ describe("the results of a job", function()
   it("include a failure if the process fails without reporting one", function()
     assert.equal("1 1 0", count({ format = "tap", status = 139 }, "ok 1\n"))
     assert.equal("0 1 0", count({ status = 124 }, ""))
-    assert.equal("0 1 0", count({ format = "tap", status = 1, may_be_empty = true }, ""))
   end)
 
   it("include a failure if no test ran", function()
     assert.equal("0 1 0", count({ format = "tap", status = 0 }, "1..0\n"))
+    assert.equal("0 1 0", count({ format = "ctest", status = 0 }, "100% tests passed\n"))
   end)
 
-  it("accept a benchmark that misses a goal, but not one that ends before its report", function()
-    assert.equal("1 0 0", count({ format = "report", pattern = "p99", status = 1 }, "p99: too slow\n"))
+  it("include a failure if a test ends before its plan", function()
+    assert.equal("2 0 0", count({ format = "tap", status = 0 }, "ok 1\nok 2\n1..2\n"))
+    assert.equal("1 1 0", count({ format = "tap", status = 0 }, "ok 1\n"))
+    assert.equal("1 1 0", count({ format = "tap", status = 0 }, "1..2\nok 1\n"))
+    assert.equal("1 1 0", count({ format = "ctest", status = 0 }, "7: ok 1\n"))
+    assert.equal("1 1 0", count({ format = "ctest", status = 0 }, "7: ok 1\n7: 1..2\n"))
+  end)
+
+  it("follow each program in a log of several", function()
+    assert.equal("3 0 0", count({ format = "mixed", status = 0 }, "7: ok 1\r\nok 1\n1..1\n7: 1..1\r\nok 1\n1..1\n"))
+    assert.equal("2 1 0", count({ format = "mixed", status = 0 }, "7: ok 1\n8: ok 1\n8: 1..1\n"))
+    assert.equal("2 1 0", count({ format = "mixed", status = 0 }, "ok 1\nok 1\n1..1\n"))
+  end)
+
+  it("include a failure for a skip in CI, unless the list gives its reason", function()
+    for format, output in pairs {
+      tap = "ok 1 - a # SKIP %s\n1..1\n", ctest = "7: ok 1 # SKIP %s\n7: 1..1\n", go = "    --- SKIP: %s\n",
+      mixed = "    ok 1 - a subtest # skip %s\n", [false] = "1..0 # SKIP %s\n",
+    } do
+      local job <const> = { format = format or nil, status = 0 }
+      ci = nil
+      assert.equal("0 0 1", count(job, output:format "kcat is not installed"))
+      ci = "true"
+      assert.equal("0 1 0", count(job, output:format "kcat is not installed"))
+      assert.equal("0 0 1", count(job, output:format "Windows has no fork()"))
+    end
+  end)
+
+  it("accept a benchmark that misses a goal, but not one that fails or ends before its report", function()
+    assert.equal("1 0 0", count({ format = "report", pattern = "p99", status = 3 }, "p99: too slow\n"))
+    assert.equal("0 1 0", count({ format = "report", pattern = "p99", status = 1 }, "p99: 1, failed requests: 7\n"))
     assert.equal("0 1 0", count({ format = "report", pattern = "p99", status = 0 }, "cannot start\n"))
     assert.equal("0 1 0", count({ format = "report", pattern = "p99", status = 134 }, "p99: 1\n"))
   end)
@@ -74,17 +112,91 @@ describe("long groups", function()
     assert.error_matches(function() assign(twice) end, "go twice")
     assert.error_matches(function() assign { { name = "x", tests = "c/gone" } } end, "no such test")
   end)
+end)
 
-  it("are chosen for CI by the changed files, within the budget, and otherwise in rotation", function()
-    local list <const>, seen <const> = {}, {}
-    for i, name in ipairs { "a", "b", "c", "d" } do list[i] = { name = name, minutes = 5, covers = name .. "/" } end
-    for seed = 1, 3 do
-      local chosen <const> = groups.choose(list, { "a/x.c" }, 14, seed)
-      assert.same({ "a", 2 }, { chosen[1], #chosen })
-      seen[chosen[2]] = true
-      assert.same({ "c" }, groups.choose(list, { "c/x.c" }, 5, seed))
+describe("CI", function()
+  local SETUP_MINUTES <const>, SPLIT_MINUTES <const> = 4, 10
+  local REQUIRED <const> = { "simulator", "sanitizers", "sanitizers-slow", "tsan", "cluster" }
+
+  -- Runs the real groups on a simulated clock. Returns the groups that ran, the required ones that did not, and the
+  -- total duration. `factor` returns how many times as long as listed a group takes.
+  local function simulate(changed, seed, factor)
+    local minutes <const>, ran <const>, missing <const>, elapsed = {}, {}, {}, SETUP_MINUTES
+    for _, group in ipairs(GROUPS) do minutes[group.name] = group.minutes end
+    ci_plan.run(GROUPS, changed, seed, {
+      elapsed_minutes = function() return elapsed end,
+      run = function(name) ran[name], elapsed = true, elapsed + minutes[name] * (factor and factor(name) or 1) end,
+      omit = function(name, is_required) missing[#missing + 1] = is_required and name or nil end,
+    })
+    return ran, missing, elapsed
+  end
+
+  local function is_reached(name, changed)
+    for seed = 1, #GROUPS do
+      if simulate(changed, seed)[name] then return true end
     end
-    assert.same({ b = true, c = true, d = true }, seen)
+    return false
+  end
+
+  it("runs the simulator, the sanitizers and the cluster tests for a change to runtime/, in 65 minutes", function()
+    for seed = 1, #GROUPS do
+      local ran <const>, _, elapsed <const> = simulate({ "docs/c.md", "runtime/base/map.c" }, seed)
+      for _, name in ipairs(REQUIRED) do assert.is_true(ran[name], name) end
+      assert.is_true(elapsed <= 65)
+    end
+  end)
+
+  it("reaches every group", function()
+    for _, group in ipairs(GROUPS) do assert.is_true(is_reached(group.name, { "LICENSE" }), group.name) end
+  end)
+
+  it("reaches a group beside the required ones, unless it is one that cannot be split", function()
+    local too_long <const> = {}
+    for _, group in ipairs { table.unpack(GROUPS, 2) } do
+      if group.minutes > SPLIT_MINUTES then
+        too_long[#too_long + 1] = group.name
+      else
+        assert.is_true(is_reached(group.name, { "runtime/x.c", group.covers:match "%S+" }), group.name)
+      end
+    end
+    assert.same({ "windows", "arm64", "armhf", "macos" }, too_long)
+  end)
+
+  it("prefers the groups that cover a change", function()
+    for seed = 1, #GROUPS do assert.is_true(simulate({ "modules/connectors/kafka/init.lua" }, seed).kafka) end
+  end)
+
+  it("meets its deadline on a slow machine, and if every long group takes longer than listed", function()
+    for _, factor in ipairs { function() return 1.8 end, function(name) return name == "default" and 1 or 1.4 end } do
+      for seed = 1, #GROUPS do
+        for _, path in ipairs { "LICENSE", "runtime/x.c" } do
+          assert.is_true(select(3, simulate({ path }, seed, factor)) <= ci_plan.DEADLINE_MINUTES)
+        end
+      end
+    end
+  end)
+
+  it("reports a required group for which there is no time", function()
+    assert.same(REQUIRED, (select(2, simulate({ "runtime/x.c" }, 1, function() return 4 end))))
+  end)
+
+  -- Runs the main program of CI with a stand-in for scripts/test. Returns its status and its last two lines.
+  local function run_ci(script, seconds_elapsed)
+    local folder <const> = helper.new_folder()
+    local ran <const> = helper.run_program { "bash", "-ec", [[
+      mkdir "$0/scripts" && printf '#!/bin/sh\n%s\n' "$1" >"$0/scripts/test" && chmod +x "$0/scripts/test"
+      top=$PWD && cd "$0" && LUA_PATH="$top/?.lua" lua5.4 "$top/scripts/suite/ci.lua" "$2" 1 </dev/null]],
+      folder, script, tostring(seconds_elapsed) }
+    helper.remove(folder)
+    return ("%d: %s"):format(ran.status, ran.out:match "[^\n]*\n[^\n]*\n$")
+  end
+
+  it("passes only if each run of scripts/test ends with a verdict, before the deadline", function()
+    local LATE <const> = 70 * 60 -- There is no time for a long group.
+    assert.equal("0: 2 skipped\n3 passed, 0 failed\n", run_ci("echo 2 skipped; echo 3 passed, 0 failed", LATE))
+    assert.equal("1: 0 skipped\n3 passed, 2 failed\n", run_ci("echo 3 passed, 2 failed; exit 1", LATE))
+    assert.equal("1: 0 skipped\n0 passed, 1 failed\n", run_ci("true", LATE))
+    assert.equal("1: 0 skipped\n0 passed, 1 failed\n", run_ci("sleep 1000", 60 * ci_plan.DEADLINE_MINUTES - 1))
   end)
 end)
 

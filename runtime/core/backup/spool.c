@@ -33,7 +33,7 @@ struct backup_spool {
     struct myco_env *env;
     struct myco_disk *disk;
     struct myco_file *file;
-    uint64_t disk_reserve, retry_ms;
+    uint64_t disk_reserve, retry_ms, read_retry_ms;
     size_t chunk_size;
     /* Bytes allocated for all chunks, and for those being written. */
     size_t memory_bytes, writing_bytes;
@@ -170,11 +170,16 @@ static void on_read(int status, struct myco_buf *bytes, void *data)
     if (status == 0 &&
         (bytes->size != chunk->size || myco_crc32c(0, bytes->data, bytes->size) != chunk->crc))
         status = MYCO_ECORRUPT;
-    if (status == 0) myco_buf_move(&chunk->bytes, bytes);
-    spool->memory_bytes += chunk->bytes.capacity;
-    chunk->status = status;
-    chunk->state = CHUNK_PINNED;
-    release_slot(chunk);
+    if (myco_disk_error_is_temporary(status)) {
+        chunk->state = CHUNK_ON_DISK;
+        if (!spool->is_closed) spool->read_retry_ms = myco_now_ms(spool->env) + RETRY_MS;
+    } else {
+        if (status == 0) myco_buf_move(&chunk->bytes, bytes);
+        spool->memory_bytes += chunk->bytes.capacity;
+        chunk->status = status;
+        chunk->state = CHUNK_PINNED;
+        release_slot(chunk);
+    }
     if (myco_list_empty(&chunk->link)) discard_chunk(chunk);
     finish_disk_request(spool);
 }
@@ -183,6 +188,7 @@ static void read_ahead(struct backup_spool_queue *queue, size_t size)
 {
     struct backup_spool *spool = queue->spool;
     size_t covered_bytes = 0;
+    if (myco_now_ms(spool->env) < spool->read_retry_ms) return;
     MYCO_LIST_EACH (item, &queue->chunks) {
         struct spool_chunk *chunk = MYCO_CONTAINER(item, struct spool_chunk, link);
         if (covered_bytes >= size || covered_bytes >= READ_AHEAD_CHUNKS * spool->chunk_size) return;
@@ -254,7 +260,7 @@ int backup_spool_queue_read(struct backup_spool_queue *queue, size_t size, struc
 {
     struct spool_chunk *chunk = MYCO_CONTAINER(queue->chunks.next, struct spool_chunk, link);
     read_ahead(queue, size);
-    if (chunk->state == CHUNK_READING) return MYCO_EBUSY;
+    if (chunk->state == CHUNK_READING || chunk->state == CHUNK_ON_DISK) return MYCO_EBUSY;
     if (chunk->status) return chunk->status;
     if (chunk->state == CHUNK_MEMORY) chunk->state = CHUNK_PINNED;
     myco_list_remove(&chunk->resident_link);

@@ -152,7 +152,7 @@ static int start_serving(
     if (rc) return rc;
     if (options->certificate) {
         server->tls = listener_tls_new(options->certificate, options->key, options->client_ca, err);
-        if (!server->tls) return err->code;
+        if (!server->tls) return myco_err_code(err);
     }
     http_server_ref(server);
     if (myco_thread_start(NULL, run_thread, server) == 0) return 0;

@@ -51,7 +51,7 @@ int http_certificate_load(struct http_certificate *certificate, SSL_CTX *tls, st
     certificate->last_check_time_s = time(NULL);
     certificate->seen_reload_count = myco_tls_listeners_reload_count();
     certificate->modified_s = newest_file_mtime(certificate, err);
-    if (!certificate->modified_s) return err->code;
+    if (!certificate->modified_s) return myco_err_code(err);
     struct myco_pem_files files = pem_files_of(certificate);
     return myco_tls_configure_listener(tls, &files, err);
 }
@@ -66,7 +66,7 @@ int http_certificate_renew(struct http_certificate *certificate, SSL_CTX *tls, s
     certificate->last_check_time_s = now;
     certificate->seen_reload_count = generation;
     time_t modified_s = newest_file_mtime(certificate, err);
-    if (!modified_s) return err->code;
+    if (!modified_s) return myco_err_code(err);
     if (!is_reload && modified_s == certificate->modified_s) return 0;
     struct myco_pem_files files = pem_files_of(certificate);
     int rc = myco_pem_files_check(&files, err);

@@ -109,8 +109,8 @@ static void republish_message(struct nats_batch *batch, const struct myco_relay_
 {
     struct myco_buf headers = {0};
     nats_write_headers(&headers, &message->msg);
-    struct nats_republish *republish = nats_republish_new(
-        batch->settings, myco_str(message->stored_subject), myco_buf_as_slice(&headers), payload);
+    struct nats_republish *republish = nats_republish_new(batch->settings,
+        myco_str(message->stored_subject), myco_buf_unchecked_slice(&headers), payload);
     if (republish) {
         batch->refcount++;
         if (headers.failed || nats_republish_send(batch->server, republish, batch->stream, sequence,
@@ -144,7 +144,7 @@ static void send_batch_ack(
         myco_buf_printf(&json, ",%.*s", (int)total.size - 2, (const char *)total.data + 1);
     }
     myco_buf_u8(&json, '}');
-    struct myco_msg msg = {.subject = batch->reply, .data = myco_buf_as_slice(&json)};
+    struct myco_msg msg = {.subject = batch->reply, .data = myco_buf_unchecked_slice(&json)};
     if (!json.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
 }

@@ -44,7 +44,7 @@ static bool add_consumer_headers(const struct nats_consumer *consumer, struct my
         msg->data.size = 0;
     }
     myco_buf_printf(headers, "\r\n");
-    msg->headers = myco_buf_as_slice(headers);
+    msg->headers = myco_buf_unchecked_slice(headers);
     return !headers->failed;
 }
 

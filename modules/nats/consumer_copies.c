@@ -62,7 +62,7 @@ int nats_publish_message_copy(const struct nats_consumer *consumer, const struct
     myco_buf_slice(&body, msg->headers);
     myco_buf_slice(&body, msg->data);
     struct myco_msg copy = {.subject = myco_str(format_internal_subject(consumer, "copy", subject)),
-        .data = myco_buf_as_slice(&body)};
+        .data = myco_buf_unchecked_slice(&body)};
     int rc =
         body.failed ? MYCO_ENOMEM : options->calls->try_publish(options->node, &copy, NULL, NULL);
     myco_buf_free(&body);

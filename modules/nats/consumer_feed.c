@@ -193,7 +193,7 @@ static void add_stream_record(struct nats_feed *feed, const struct myco_stream_r
     myco_buf_clear(headers);
     nats_write_headers(headers, &record->msg);
     if (headers->failed) feed->page_buffer.failed = true;
-    entry.msg.headers = myco_buf_as_slice(headers);
+    entry.msg.headers = myco_buf_unchecked_slice(headers);
     nats_feed_add(feed, &entry);
 }
 

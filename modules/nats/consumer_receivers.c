@@ -155,7 +155,7 @@ static void deliver_status(struct nats_receiver *receiver, const char *status)
     struct myco_buf headers = {0};
     myco_buf_printf(&headers, "NATS/1.0 %s\r\n\r\n", status);
     struct myco_msg msg = {
-        .subject = myco_str(receiver->subject), .headers = myco_buf_as_slice(&headers)};
+        .subject = myco_str(receiver->subject), .headers = myco_buf_unchecked_slice(&headers)};
     if (subscription && !headers.failed) deliver_to_receiver(receiver, subscription, &msg);
     myco_buf_free(&headers);
 }

@@ -72,7 +72,8 @@ static void send_response(const struct nats_fast_step *step, struct myco_buf *js
 {
     struct nats_client *client = step->batch->client;
     myco_buf_u8(json, '}');
-    struct myco_msg msg = {.subject = myco_str(step->reply), .data = myco_buf_as_slice(json)};
+    struct myco_msg msg = {
+        .subject = myco_str(step->reply), .data = myco_buf_unchecked_slice(json)};
     if (!json->failed && !step->error.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(json);
 }

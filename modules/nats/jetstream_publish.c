@@ -108,7 +108,7 @@ void nats_send_pub_ack(struct nats_client *client, struct myco_slice reply, cons
         nats_write_number_and_char(&json, result->version, result->value.size ? ',' : '}');
         if (result->value.size) put_literal(&json, "\"duplicate\":true}");
     }
-    msg.data = myco_buf_as_slice(&json);
+    msg.data = myco_buf_unchecked_slice(&json);
     if (!json.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
 }

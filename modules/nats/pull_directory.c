@@ -256,9 +256,9 @@ static void resubmit(struct nats_client *client, const struct listing *listing, 
     myco_buf_printf(&json, ",\"id\":");
     myco_buf_json(&json, pull->pin_id, strlen(pull->pin_id));
     myco_buf_u8(&json, '}');
-    struct myco_msg msg = {.subject = myco_buf_as_slice(&subject),
+    struct myco_msg msg = {.subject = myco_buf_unchecked_slice(&subject),
         .reply = myco_str(listing->reply),
-        .data = myco_buf_as_slice(&json)};
+        .data = myco_buf_unchecked_slice(&json)};
     if (subject.failed || json.failed)
         client->server->stats.dropped++;
     else

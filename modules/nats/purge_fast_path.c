@@ -58,7 +58,7 @@ static void send_purge_response(
         myco_buf_printf(
             &json, "\"purged\":%llu,\"success\":true", (unsigned long long)result->count);
     myco_buf_printf(&json, ",\"type\":\"" RESPONSE_TYPE "\"}");
-    struct myco_msg msg = {.subject = subject, .data = myco_buf_as_slice(&json)};
+    struct myco_msg msg = {.subject = subject, .data = myco_buf_unchecked_slice(&json)};
     if (!json.failed) nats_reply(client, &msg, myco_bytes(NULL, 0));
     myco_buf_free(&json);
 }

@@ -74,7 +74,7 @@ static int save_columns(lua_State *L)
     struct encoder *encoder = check_encoder(L);
     struct myco_buf packed = {0};
     pq_columns_pack(&encoder->set, &packed);
-    rec_write_base64(&encoder->out, myco_buf_as_slice(&packed));
+    rec_write_base64(&encoder->out, myco_buf_unchecked_slice(&packed));
     encoder->out.failed |= packed.failed;
     myco_buf_free(&packed);
     push_buffer(L, &encoder->out);

@@ -51,7 +51,7 @@ static void write_key(struct myco_buf *out, const struct pq_type *type, void *ve
     struct myco_buf key = {0};
     myco_buf_bytes(&key, out->data + key_offset, out->size - key_offset);
     out->size = key_offset;
-    rec_json_quote(out, myco_buf_as_slice(&key));
+    rec_json_quote(out, myco_buf_unchecked_slice(&key));
     if (key.failed) out->failed = true;
     myco_buf_free(&key);
 }

@@ -90,7 +90,7 @@ static bool put_text(struct parquet_writer *writer, const struct pq_type *type, 
     myco_buf_clear(scratch);
     if (type->flags & PQ_JSON) {
         pq_write_json(scratch, value);
-        value.text = myco_buf_as_slice(scratch);
+        value.text = myco_buf_unchecked_slice(scratch);
     } else if (type->id == DUCK_BYTES && value.type != REC_BYTES) {
         if (!myco_buf_reserve(scratch, value.text.size + 1)) return false;
         int64_t size = pq_bytes_decode(scratch->data, value.text);

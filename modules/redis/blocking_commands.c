@@ -270,7 +270,7 @@ static bool is_dollar_id(struct myco_slice id)
 static bool substitute_last_ids(struct myco_buf *command, struct myco_slice reply)
 {
     struct myco_reader ids = myco_reader(reply.data, reply.size);
-    struct redis_command_iter iter = redis_command_iter(myco_buf_as_slice(command));
+    struct redis_command_iter iter = redis_command_iter(myco_buf_unchecked_slice(command));
     struct myco_buf new_command = {0};
     int64_t count, size;
     bool ok = redis_read_header(&ids, '*', &count) && redis_command_iter_next(&iter);

@@ -213,7 +213,7 @@ static void publish_message(struct redis_connection *connection, enum redis_topi
     myco_buf_bytes(&data, message.data, message.size);
     struct myco_msg msg = {
         .subject = redis_channel_subject(channel, kind == REDIS_SHARD_CHANNEL, subject),
-        .data = myco_buf_as_slice(&data)};
+        .data = myco_buf_unchecked_slice(&data)};
     connection->publish_receiver_count =
         (int64_t)server->calls->count_receivers(server->node, channel, kind == REDIS_SHARD_CHANNEL);
     connection->is_busy = connection->in_flight = true; /* Reply first, then push messages. */

@@ -216,7 +216,7 @@ static int fetch_from_container(const struct myco_aws_client *client,
     else
         rc = request_credentials(&exchange, out, err);
     myco_aws_free_secret(file_token);
-    return rc ? myco_err_wrap(err, "cannot get credentials from %.100s", url) : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot get credentials from %.100s", url) : 0;
 }
 
 /* ── The instance metadata service (IMDSv2) ── */
@@ -242,7 +242,7 @@ static int query_instance(const struct myco_aws_client *client,
     exchange.request.header_count = 1;
     exchange.is_probe = is_probe;
     int rc = send_with_retries(&exchange, err);
-    if (rc) return myco_err_wrap(err, "no IMDSv2 token");
+    if (rc) return myco_err_wrap(err, rc, "no IMDSv2 token");
 
     char *token = first_line(&exchange);
     header = (struct myco_http_header){"X-aws-ec2-metadata-token", token};
@@ -340,7 +340,7 @@ static int assume_role(const struct myco_aws_client *client, const struct myco_a
     struct myco_buf form = {0};
     char *token = NULL;
     int rc = is_web_identity ? myco_aws_read_file(request->token_file, &token, err) : 0;
-    if (rc) return myco_err_wrap(err, "no web identity token");
+    if (rc) return myco_err_wrap(err, rc, "no web identity token");
     myco_buf_printf(
         &form, "Action=AssumeRole%s&Version=2011-06-15", is_web_identity ? "WithWebIdentity" : "");
     add_form_field(&form, "RoleArn", request->role_arn);
@@ -354,7 +354,7 @@ static int assume_role(const struct myco_aws_client *client, const struct myco_a
     myco_wipe(form.data, form.size);
     myco_buf_free(&form);
     myco_aws_free_secret(token);
-    return rc ? myco_err_wrap(err, "cannot assume the role %.100s", request->role_arn) : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot assume the role %.100s", request->role_arn) : 0;
 }
 
 int myco_aws_fetch(const struct myco_aws_client *client, const struct myco_aws_request *request,

@@ -325,7 +325,8 @@ static int read_source(const struct step *step, enum myco_aws_source source,
         return read_profile_keys(step->config, MYCO_AWS_CONFIG_FILE, step->profile, out, err);
     case MYCO_AWS_PROCESS:
         if (run_process(get(step, "credential_process"), out, err) == 0) return 0;
-        return myco_err_wrap(err, "credential_process of the AWS profile '%.40s'", step->profile);
+        return myco_err_wrap(err, myco_err_code(err),
+            "credential_process of the AWS profile '%.40s'", step->profile);
     default: return fetch_from_server(step, source, out, err);
     }
 }

@@ -148,7 +148,7 @@ void myco_s3_sign(const struct myco_s3_signing_input *request,
     size_t header_count =
         collect_signed_headers(request, dialect, time, credentials->token, headers);
     write_canonical_request(&text, request, headers, header_count);
-    myco_s3_sha256_hex(myco_buf_as_slice(&text), hash);
+    myco_s3_sha256_hex(myco_buf_unchecked_slice(&text), hash);
     snprintf(scope, sizeof(scope), "%s/%s/%s/%s", day, request->region, dialect->service,
         dialect->terminator);
     myco_buf_clear(&text);

@@ -134,7 +134,7 @@ static void s3_put_buf(struct myco_object_store *base, const char *key, struct m
     myco_buf_move(&task->body, body);
     if (task->body.failed && !task->reject_status) reject_task(task, MYCO_ENOMEM);
     if (task->reject_status) return;
-    struct myco_slice bytes = myco_buf_as_slice(&task->body);
+    struct myco_slice bytes = myco_buf_unchecked_slice(&task->body);
     myco_s3_sha256_hex(bytes, hash);
     if (bytes.size > MYCO_S3_PART_SIZE && !(flags & MYCO_OBJECT_IF_ABSENT)) {
         task->upload = myco__s3_upload(task->store, key, bytes, hash, on_uploaded, task);
@@ -177,7 +177,7 @@ static void on_deleted_many(
 {
     char code[64];
     if (status == 0) {
-        struct myco_slice body = myco_buf_as_slice(http->body);
+        struct myco_slice body = myco_buf_unchecked_slice(http->body);
         if (!myco_s3_is_document(body, "DeleteResult") ||
             myco_s3_read_element(body, "Code", code, sizeof(code)))
             status = MYCO_EIO,
@@ -226,7 +226,7 @@ static void s3_del_many(struct myco_object_store *base, const char *const *keys,
             .query_count = 1,
             .headers = {{"content-md5", (const char *)md5_text}},
             .header_count = 1,
-            .body = myco_buf_as_slice(&body),
+            .body = myco_buf_unchecked_slice(&body),
             .response_max = LIST_PAGE_SIZE_MAX};
         task->call = myco__s3_send(task->store, &request, on_deleted_many, task);
     }

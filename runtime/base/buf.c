@@ -20,13 +20,19 @@ void myco_buf_free(struct myco_buf *buf)
 void myco_buf_clear(struct myco_buf *buf)
 {
     buf->size = 0;
-    buf->failed = false;
+    buf->failed = buf->lacks_memory = false;
 }
 
 static bool mark_failed(struct myco_buf *buf)
 {
     buf->failed = true;
     return false;
+}
+
+static bool mark_out_of_memory(struct myco_buf *buf)
+{
+    buf->lacks_memory = true;
+    return mark_failed(buf);
 }
 
 /* Doubles the capacity, up to the limit, so that appending takes amortised constant time. The first
@@ -51,7 +57,7 @@ __attribute__((noinline)) static bool reserve_checked(struct myco_buf *buf, size
 
     size_t capacity = grown_capacity(buf, needed);
     uint8_t *data = myco_try_realloc(buf->data, capacity);
-    if (data == NULL) return mark_failed(buf);
+    if (data == NULL) return mark_out_of_memory(buf);
     buf->data = data;
     buf->capacity = capacity;
     return true;
@@ -116,6 +122,25 @@ void myco_buf_slice(struct myco_buf *buf, struct myco_slice slice)
     myco_buf_bytes(buf, slice.data, slice.size);
 }
 
+static void inherit_failure(struct myco_buf *buf, const struct myco_buf *part)
+{
+    if (!part->failed) return;
+    buf->failed = true;
+    buf->lacks_memory |= part->lacks_memory;
+}
+
+void myco_buf_append(struct myco_buf *buf, const struct myco_buf *part)
+{
+    inherit_failure(buf, part);
+    myco_buf_bytes(buf, part->data, part->size);
+}
+
+void myco_buf_nest(struct myco_buf *buf, const struct myco_buf *part)
+{
+    inherit_failure(buf, part);
+    myco_buf_slice(buf, myco_bytes(part->data, part->size));
+}
+
 void myco_buf_str(struct myco_buf *buf, const char *text)
 {
     myco_buf_slice(buf, myco_str(text));
@@ -135,7 +160,7 @@ void myco_buf_printf(struct myco_buf *buf, const char *format, ...)
     } else {
         char *large = myco_try_alloc((size_t)text_size + 1);
         if (large == NULL) {
-            mark_failed(buf);
+            mark_out_of_memory(buf);
         } else {
             vsnprintf(large, (size_t)text_size + 1, format, args_copy);
             myco_buf_bytes(buf, large, (size_t)text_size);
@@ -156,7 +181,21 @@ void myco_buf_drop_front(struct myco_buf *buf, size_t size)
 
 struct myco_slice myco_buf_as_slice(const struct myco_buf *buf)
 {
+    if (buf->failed && buf->lacks_memory) myco_abort_out_of_memory(buf->size + 1);
     return myco_bytes(buf->data, buf->size);
+}
+
+struct myco_slice myco_buf_unchecked_slice(const struct myco_buf *buf)
+{
+    return myco_bytes(buf->data, buf->size);
+}
+
+void myco_result_set_value(struct myco_result *result, const struct myco_buf *value)
+{
+    result->value = myco_bytes(value->data, value->failed ? 0 : value->size);
+    if (!value->failed || result->status) return;
+    result->status = MYCO_ENOMEM;
+    result->message = "out of memory for the result";
 }
 
 void myco_buf_move(struct myco_buf *to, struct myco_buf *from)

@@ -9,13 +9,15 @@
 #include "mycorrizal.h"
 #include "platform/text.h"
 
-/* A zeroed buffer is empty. `failed` stays set once an allocation has failed or a non-zero
- * `size_max` was exceeded, so callers can write everything and check once. */
+/* A zeroed buffer is empty. `failed` stays set once a large allocation has failed (see mem.h) or a
+ * non-zero `size_max` was exceeded, so callers can write everything and check once. A caller that
+ * forgets the check aborts in myco_buf_as_slice(), instead of using truncated contents. */
 struct myco_buf {
     uint8_t *data;
     size_t size, capacity;
     size_t size_max;
     bool failed;
+    bool lacks_memory; /* If `failed` is set: an allocation was the cause. */
 };
 
 void myco_buf_free(struct myco_buf *buf);  /* leaves it empty and reusable */
@@ -27,10 +29,17 @@ void myco_buf_u16(struct myco_buf *buf, uint16_t value);
 void myco_buf_u32(struct myco_buf *buf, uint32_t value);
 void myco_buf_u64(struct myco_buf *buf, uint64_t value);
 void myco_buf_slice(struct myco_buf *buf, struct myco_slice slice); /* u32 size, then the bytes */
+/* These append `part` like myco_buf_bytes() and myco_buf_slice(). If `part` failed, `buf` fails. */
+void myco_buf_append(struct myco_buf *buf, const struct myco_buf *part);
+void myco_buf_nest(struct myco_buf *buf, const struct myco_buf *part);
 void myco_buf_str(struct myco_buf *buf, const char *text); /* like myco_buf_slice(); no NUL */
 void myco_buf_printf(struct myco_buf *buf, const char *format, ...) MYCO_PRINTF(2, 3);
 void myco_buf_drop_front(struct myco_buf *buf, size_t size);
 struct myco_slice myco_buf_as_slice(const struct myco_buf *buf); /* valid until the next write */
+/* Returns the contents even if they are truncated, for a caller that checks `failed` afterwards. */
+struct myco_slice myco_buf_unchecked_slice(const struct myco_buf *buf);
+/* Lets a result borrow the contents as its value. If the buffer has failed, so does the result. */
+void myco_result_set_value(struct myco_result *result, const struct myco_buf *value);
 /* Transfers the contents to `to`, and leaves `from` empty. */
 void myco_buf_move(struct myco_buf *to, struct myco_buf *from);
 

@@ -94,13 +94,9 @@ void myco_read_str(struct myco_reader *reader, char *text, size_t size)
 char *myco_read_strdup(struct myco_reader *reader, size_t size_max)
 {
     struct myco_slice slice = myco_read_slice(reader);
-    char *text = NULL;
-    if (slice.size <= size_max && !contains_nul(slice)) text = myco_try_alloc(slice.size + 1);
-    if (text == NULL) {
+    if (slice.size > size_max || contains_nul(slice)) {
         reader->failed = true;
-        return myco_strdup("");
+        slice.size = 0;
     }
-    memcpy(text, slice.data, slice.size);
-    text[slice.size] = '\0';
-    return text;
+    return memcpy(myco_alloc(slice.size + 1), slice.data, slice.size);
 }

@@ -130,9 +130,16 @@ int myco_err_sys(struct myco_err *err, int errnum, const char *format, ...)
     return code;
 }
 
-int myco_err_wrap(struct myco_err *err, const char *format, ...)
+int myco_err_code(const struct myco_err *err)
 {
-    if (err == NULL) return MYCO_EINVAL;
+    return err != NULL && err->code < 0 ? err->code : MYCO_EINVAL;
+}
+
+int myco_err_wrap(struct myco_err *err, int code, const char *format, ...)
+{
+    if (code >= 0) code = myco_err_code(err);
+    if (err == NULL) return code;
+    if (err->code != code) myco_err(err, code, "%s", myco_strerror(code));
     char inner[sizeof err->message];
     memcpy(inner, err->message, sizeof inner);
 
@@ -142,7 +149,7 @@ int myco_err_wrap(struct myco_err *err, const char *format, ...)
     va_end(args);
     size_t used_size = strlen(err->message);
     snprintf(err->message + used_size, sizeof err->message - used_size, ": %s", inner);
-    return err->code;
+    return code;
 }
 
 int myco_err_from_errno(int errnum)

@@ -22,9 +22,14 @@ int myco_copy_options(void *options, size_t size, size_t size_min, const void *g
 /* Like myco_err(), but takes an errno value, whose text it appends to the message. */
 int myco_err_sys(struct myco_err *err, int errnum, const char *format, ...) MYCO_PRINTF(3, 4);
 
-/* Prefixes the message with the formatted text and ": ", and returns err's code. If `err` is NULL,
- * the code is unknown and the result is MYCO_EINVAL, so that a failure never becomes a success. */
-int myco_err_wrap(struct myco_err *err, const char *format, ...) MYCO_PRINTF(2, 3);
+/* Passes on the failure `code` of a call that received `err`: prefixes the message with the
+ * formatted text and ": ", and returns `code`. If the call did not fill in `err`, the code's
+ * standard text is the message. The result is never 0. */
+int myco_err_wrap(struct myco_err *err, int code, const char *format, ...) MYCO_PRINTF(3, 4);
+
+/* Returns the code of a failed call that reports it only in `err`, such as one that returns NULL.
+ * The result is never 0, even if `err` is NULL or was not filled in. */
+int myco_err_code(const struct myco_err *err);
 
 /* Maps an errno value to an error code, such as EDQUOT to MYCO_ENOSPC. The default is MYCO_EIO. */
 int myco_err_from_errno(int errnum);

@@ -51,11 +51,16 @@ const struct myco_allocator *myco_host_allocator(void)
     return uses_host_alloc() ? &host_allocator : NULL;
 }
 
-static void *abort_if_null(void *memory, size_t size)
+void myco_abort_out_of_memory(size_t size)
 {
-    if (memory != NULL) return memory;
     fprintf(stderr, "mycorrizal: out of memory: cannot allocate %zu bytes\n", size);
     abort();
+}
+
+static void *abort_if_null(void *memory, size_t size)
+{
+    if (memory == NULL) myco_abort_out_of_memory(size);
+    return memory;
 }
 
 /* malloc(0) may return NULL, which would look like a failure. */
@@ -123,14 +128,20 @@ static int should_inject_failure(void)
     return __atomic_fetch_sub(&fail_countdown, 1, __ATOMIC_RELAXED) == 1;
 }
 
+static void *abort_if_small(void *memory, size_t size)
+{
+    if (memory == NULL && size <= MYCO_SMALL_BLOCK_SIZE_MAX) myco_abort_out_of_memory(size);
+    return memory;
+}
+
 void *myco_try_alloc(size_t size)
 {
-    return should_inject_failure() ? NULL : allocate_memory(size);
+    return should_inject_failure() ? NULL : abort_if_small(allocate_memory(size), size);
 }
 
 void *myco_try_realloc(void *memory, size_t size)
 {
-    return should_inject_failure() ? NULL : resize_memory(memory, size);
+    return should_inject_failure() ? NULL : abort_if_small(resize_memory(memory, size), size);
 }
 
 void myco_free(void *memory)

@@ -211,6 +211,6 @@ int myco_options_set(const struct myco_option *options, void *object, const char
     const struct myco_option *option = myco_options_find(options, name);
     if (option == NULL) return myco__option_report_unknown(options, name, "", err);
     int result = myco__option_set(option, object, value, false, err);
-    if (result < 0) myco_err_wrap(err, "option %s", option->name);
+    if (result < 0) myco_err_wrap(err, result, "option %s", option->name);
     return result;
 }

@@ -85,7 +85,7 @@ static int set_arg(struct arg_parser *args, const struct myco_option *option, co
 {
     bool is_repeated = !myco_option_set_add(args->given, (size_t)(option - args->options));
     int result = myco__option_set(option, args->target_struct, value, is_repeated, err);
-    if (result < 0) myco_err_wrap(err, "%.*s", (int)strcspn(arg, "="), arg);
+    if (result < 0) myco_err_wrap(err, result, "%.*s", (int)strcspn(arg, "="), arg);
     return result;
 }
 

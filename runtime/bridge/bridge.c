@@ -129,7 +129,7 @@ int myco_bridge_open(
         if (args.start_error.code && err) *err = args.start_error;
         if (args.start_error.code) status = args.start_error.code;
     }
-    return status ? myco_err_wrap(err, "cannot start Lua") : 0;
+    return status ? myco_err_wrap(err, status, "cannot start Lua") : 0;
 }
 
 const char *myco_bridge_admin_address(const struct myco_bridge *bridge)

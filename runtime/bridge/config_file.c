@@ -301,7 +301,7 @@ static int protected_read_entry(lua_State *L)
         reader->set_option(name, push_option_as_string(L, 3), reader->err, reader->data);
     char text[512];
     if (reader->status)
-        myco_err_wrap(reader->err, "%s",
+        myco_err_wrap(reader->err, reader->status, "%s",
             find_location(reader->path, (const char *const[]){name, NULL}, text));
     return 0;
 }

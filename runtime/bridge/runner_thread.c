@@ -213,7 +213,7 @@ int myco__runner_open(
     }
     myco__callback_release(options->on_message);
     unref_runner(runner);
-    return err->code;
+    return myco_err_code(err);
 }
 
 void myco__runner_close(struct myco__runner *runner, bool has_ended)

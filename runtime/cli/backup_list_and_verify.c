@@ -140,8 +140,9 @@ int backup_choose_manifest(
             continue;
         }
         if (rc == MYCO_ECORRUPT)
-            return myco_err_wrap(err, "the newest manifest is damaged; choose an earlier restore "
-                                      "point from `mycorrizal backup list` with --at");
+            return myco_err_wrap(err, rc,
+                "the newest manifest is damaged; choose an earlier restore "
+                "point from `mycorrizal backup list` with --at");
         if (rc) return rc;
         if (!manifest->is_seal && manifest->written_at_ms <= at_ms) return 0;
         if (!manifest->is_seal) oldest_ms = manifest->written_at_ms;

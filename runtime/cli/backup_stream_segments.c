@@ -95,7 +95,7 @@ static void scan_partition(struct segment_scan *scan, const struct myco_manifest
     struct myco_err err = {0};
     int rc = load_partition(scan->store, manifest, partition, shard, &err);
     if (rc) {
-        myco_err_wrap(&err, "cannot verify the archived messages of stream %s, partition %u",
+        myco_err_wrap(&err, rc, "cannot verify the archived messages of stream %s, partition %u",
             stream, partition->shard);
         report_failure(scan, rc, &err);
     } else {

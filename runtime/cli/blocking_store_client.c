@@ -95,8 +95,8 @@ static int claim_incarnation(struct backup_store *store, struct myco_chain *chai
         struct store_response response = {.err = err, .manifest = &claim};
         myco_chain_claim_incarnation(chain, cluster, on_chain_result, &response);
         if (wait_for_response(store, &response))
-            return myco_err_wrap(
-                err, "cannot make the restored cluster the owner of the object store");
+            return myco_err_wrap(err, myco_err_code(err),
+                "cannot make the restored cluster the owner of the object store");
         *incarnation = claim.incarnation;
         myco_manifest_free(&claim);
     }
@@ -113,7 +113,7 @@ int backup_read_owner(struct backup_store *store, uint64_t *cluster, struct myco
     *cluster = owner_manifest.cluster;
     myco_manifest_free(&owner_manifest);
     myco_chain_free(chain);
-    return rc ? myco_err_wrap(err, "cannot determine which cluster owns the store") : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot determine which cluster owns the store") : 0;
 }
 
 int backup_store_open(
@@ -160,7 +160,8 @@ int backup_store_get_range(struct backup_store *store, const char *key, uint64_t
     struct store_response response = {.bytes = bytes, .err = err};
     store->node_store.object->ops->get(
         store->node_store.object, key, offset, size, on_get, &response);
-    return wait_for_response(store, &response) ? myco_err_wrap(err, "%s", key) : 0;
+    return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
+                                               : 0;
 }
 
 int backup_store_put(struct backup_store *store, const char *key, struct myco_slice bytes,
@@ -169,7 +170,8 @@ int backup_store_put(struct backup_store *store, const char *key, struct myco_sl
     struct store_response response = {.err = err};
     store->node_store.object->ops->put(
         store->node_store.object, key, bytes, flags, on_done, &response);
-    return wait_for_response(store, &response) ? myco_err_wrap(err, "%s", key) : 0;
+    return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
+                                               : 0;
 }
 
 int backup_store_put_buf(struct backup_store *store, const char *key, struct myco_buf *bytes,
@@ -177,14 +179,16 @@ int backup_store_put_buf(struct backup_store *store, const char *key, struct myc
 {
     struct store_response response = {.err = err};
     myco_object_put_buf(store->node_store.object, key, bytes, flags, on_done, &response);
-    return wait_for_response(store, &response) ? myco_err_wrap(err, "%s", key) : 0;
+    return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
+                                               : 0;
 }
 
 int backup_store_delete(struct backup_store *store, const char *key, struct myco_err *err)
 {
     struct store_response response = {.err = err};
     store->node_store.object->ops->del(store->node_store.object, key, on_done, &response);
-    return wait_for_response(store, &response) ? myco_err_wrap(err, "%s", key) : 0;
+    return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
+                                               : 0;
 }
 
 int backup_list_manifests(struct backup_store *store, struct backup_manifest_entry **list,
@@ -273,7 +277,8 @@ static int take_over_chain(struct backup_store *store, struct myco_chain *chain,
     struct store_response response = {.err = err, .manifest = newest};
     myco_chain_take_over(chain, incarnation << 48 | 1, on_chain_result, &response);
     if (wait_for_response(store, &response) == 0) return 0;
-    return myco_err_wrap(err, "cannot take ownership of the backup from the cluster that wrote it");
+    return myco_err_wrap(err, myco_err_code(err),
+        "cannot take ownership of the backup from the cluster that wrote it");
 }
 
 /* Salvage mode, which skips unreadable objects, is enabled only after a failure. Otherwise, a
@@ -306,5 +311,6 @@ int backup_write_manifest(struct backup_store *store, struct myco_chain *chain,
     struct store_response response = {.err = err};
     myco_chain_write_manifest(chain, manifest, on_done, &response);
     if (wait_for_response(store, &response) == 0) return 0;
-    return myco_err_wrap(err, "cannot write the manifest of the restored backup");
+    return myco_err_wrap(
+        err, myco_err_code(err), "cannot write the manifest of the restored backup");
 }

@@ -111,7 +111,7 @@ int myco_environment_read_options(const struct myco_option *options, void *objec
                 direct.name, file.name);
         int rc = file.value ? set_from_file(option, object, file.value, err)
                             : set_option_value(option, object, direct.value, err);
-        if (rc) return myco_err_wrap(err, "%s", file.value ? file.name : direct.name);
+        if (rc) return myco_err_wrap(err, rc, "%s", file.value ? file.name : direct.name);
         myco_option_set_add(given, i);
     }
     return 0;

@@ -107,7 +107,7 @@ static int enrol_node(
     myco_buf_free(&enrolment.ca);
     myco_buf_free(&enrolment.certificate);
     myco_buf_free(&request);
-    return rc ? myco_err_wrap(err, "cannot get a certificate") : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot get a certificate") : 0;
 }
 
 /* Returns the directory in the option `tls`, or else NAME.tls, written to `default_dir`. */

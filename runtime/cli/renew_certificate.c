@@ -102,7 +102,7 @@ static int read_node_name(
     int rc = myco_secret_read(options->dir, "node.pem", &cert_pem, err);
     if (rc == 0) rc = myco_ca_node_name(myco_buf_as_slice(&cert_pem), name, err);
     myco_buf_free(&cert_pem);
-    return rc ? myco_err_wrap(err, "cannot determine the node's name (pass --name)") : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot determine the node's name (pass --name)") : 0;
 }
 
 static int sign_locally(const struct renew_options *options, const struct myco_ca *ca,
@@ -186,7 +186,7 @@ static int renew_certificate(
     myco_buf_free(&enrolment.ca);
     myco_buf_free(&enrolment.certificate);
     myco_buf_free(&request);
-    return rc ? myco_err_wrap(err, "cannot renew the certificate") : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot renew the certificate") : 0;
 }
 
 static int renew_listener_certificate(
@@ -204,7 +204,7 @@ static int renew_listener_certificate(
     myco_secret_free(&key);
     myco_buf_free(&request);
     myco_buf_free(&certificate);
-    return rc ? myco_err_wrap(err, "cannot issue the listener certificate") : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot issue the listener certificate") : 0;
 }
 
 static int renew_token(
@@ -224,7 +224,7 @@ static int renew_token(
     }
     myco_wipe(text, sizeof text);
     if (rc == 0) print_renewed(options->dir, "admin.token", admin.expires_s);
-    return rc ? myco_err_wrap(err, "cannot renew the admin token") : 0;
+    return rc ? myco_err_wrap(err, rc, "cannot renew the admin token") : 0;
 }
 
 static int renew_credentials(const struct renew_options *options, struct myco_err *err)

@@ -303,7 +303,7 @@ static int check_file(const char *file, struct myco_err *err)
     if (rc == 0) {
         rc = myco_join_check_all(
             options.node.join, options.node.store, options.node.no_lua != 0, err);
-        if (rc) myco_err_wrap(err, "%s", file);
+        if (rc) myco_err_wrap(err, rc, "%s", file);
     }
     myco_options_release(myco_run_options, &options);
     myco_buf_free(&declarations);

@@ -99,7 +99,7 @@ void myco__begin_datagram(struct myco_swim *swim)
 /* Gets the finished datagram, encrypted if there is a key. Returns false if memory ran out. */
 static bool finish_datagram(struct myco_swim *swim, uint64_t key, struct myco_slice *bytes)
 {
-    *bytes = myco_buf_as_slice(&swim->out);
+    *bytes = myco_buf_unchecked_slice(&swim->out);
     if (swim->out.failed) {
         swim->out.failed = false;
         return false;

@@ -74,7 +74,7 @@ static int check_own_certificate(
 {
     const struct myco_net_options *options = &net->options;
     int rc = myco__tls_check_own_cert(context, net->name, status, err);
-    if (rc != 0 && net->tls_context != NULL) return myco_err_wrap(err, "%s", net->tls_dir);
+    if (rc != 0 && net->tls_context != NULL) return myco_err_wrap(err, rc, "%s", net->tls_dir);
     if (rc != 0)
         MYCO_ERROR(options->log, "net",
             "peers may reject this node's certificate, because it failed validation",
@@ -93,7 +93,7 @@ static int load_tls_context(struct myco_net *net, struct myco_err *err)
     void *context = myco__tls_context_new(net->tls_dir, err);
     if (context == NULL || check_own_certificate(net, context, &status, err) != 0) {
         myco__tls_context_free(context);
-        return err->code;
+        return myco_err_code(err);
     }
     myco__tls_context_free(net->tls_context); /* Existing connections hold references. */
     net->tls_context = context;
@@ -154,7 +154,7 @@ int myco_net_reload_tls(struct myco_net *net, struct myco_err *err)
     if (load_tls_context(net, err) != 0) {
         net->tls_status.load_error = *err;
         report_tls_status(net);
-        return err->code;
+        return myco_err_code(err);
     }
     MYCO_INFO(net->options.log, "net", "new certificates are active", "folder=%s expires=%" PRIu64,
         net->tls_dir, net->tls_status.expires_s);

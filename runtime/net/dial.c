@@ -48,7 +48,7 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
     if (status != 0) {
         myco_err(err, myco_err_from_errno(myco_os_errno_from_uv(status)), "%s: %s",
             myco_addr_text(&net->options.listen, text), uv_strerror(status));
-        return myco_err_wrap(err, "cannot listen for peers");
+        return myco_err_wrap(err, myco_err_code(err), "cannot listen for peers");
     }
     myco_os_close_on_fork(myco_os_socket_of(&net->listener));
     myco_addr_from_sockaddr(bound, &address);

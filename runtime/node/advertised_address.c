@@ -112,7 +112,7 @@ static int apply_advertise_option(
     struct myco_addr *addr = &node->advertised;
     int rc = parse_advertise(node->advertise, host, addr, err);
     if (rc == 0 && *host) rc = resolve_host(host, listen, addr, err);
-    if (rc) return myco_err_wrap(err, "advertise");
+    if (rc) return myco_err_wrap(err, rc, "advertise");
     if (is_wildcard_address(addr))
         return myco_err(err, MYCO_EINVAL,
             "cannot advertise %s: other nodes cannot connect to this address; specify one at which "
@@ -207,7 +207,7 @@ int node_address_choose(struct myco *node, const struct myco_addr *listen, struc
     *addr = *listen;
     if (!is_wildcard_address(listen)) return 0;
     if (!find_route_to_seeds(node->join, listen, addr) && pick_interface(listen, addr, err))
-        return myco_err_wrap(err, "listen %s", node->listen);
+        return myco_err_wrap(err, myco_err_code(err), "listen %s", node->listen);
     addr->port = listen->port;
     MYCO_INFO(&node->log, "hypha",
         "automatically chose the address that peers connect to; to override it, pass --advertise",

@@ -100,6 +100,7 @@ struct node_waiter {
     struct myco_result result;
     struct myco_err *err;
     struct myco_value *value; /* Receives the result's value, or NULL */
+    bool is_write;            /* If the value cannot be copied, the status is EUNKNOWN. */
 };
 void node_waiter_init(
     struct node_waiter *waiter, struct myco *node, struct myco_err *err, struct myco_value *value);

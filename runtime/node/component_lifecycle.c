@@ -115,14 +115,14 @@ static int open_sockets(struct myco *node, struct port_reservation *port, struct
 {
     struct myco_addr listen_addr;
     int rc = myco_addr_parse(&listen_addr, node->listen, err);
-    if (rc) return myco_err_wrap(err, "listen");
+    if (rc) return myco_err_wrap(err, rc, "listen");
     rc = node_check_exposure(node, node->security.mode, node->options.insecure_network, err);
     if (rc == 0) rc = node_address_choose(node, &listen_addr, err);
     if (rc) return rc;
     for (int tries = 0; tries < FREE_PORT_ATTEMPTS_MAX; tries++) {
         rc = myco_uv_env_open(
             &node->env, node->loop, &listen_addr, &port->bound, &node->log, &node->metrics, err);
-        if (rc) return myco_err_wrap(err, "listen %s (UDP)", node->listen);
+        if (rc) return myco_err_wrap(err, rc, "listen %s (UDP)", node->listen);
         if (!node->identity.id) rc = node_data_open(node, err);
         if (rc) return rc;
         if (listen_addr.port || reserve_tcp_port(port)) return 0;
@@ -207,7 +207,7 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
             .stop_calls = stop_direct_calls,
             .on_septa_changed = node_on_septa_deleted},
         &node->core, err);
-    return rc ? myco_err_wrap(err, "data %s", node_data_dir(node)) : 0;
+    return rc ? myco_err_wrap(err, rc, "data %s", node_data_dir(node)) : 0;
 }
 
 static void ignore_store_closed(void *data)
@@ -259,7 +259,7 @@ static int open_core(struct myco *node, struct port_reservation *port, struct my
     node_security_fill_net_options(node, &net_options);
     release_tcp_port(port);
     rc = myco_net_open(&net_options, &events, &node->net, NULL, err);
-    if (rc) return myco_err_wrap(err, "listen %s (TCP)", node->listen);
+    if (rc) return myco_err_wrap(err, rc, "listen %s (TCP)", node->listen);
     myco_addr_text(bound_address, node->listen_text);
     return myco_core_start(node->core, myco_net_transport(node->net), &node->advertised, err);
 }

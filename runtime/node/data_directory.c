@@ -33,7 +33,7 @@ int node_data_open_disk(struct myco *node, struct myco_err *err)
     if (rc == 0)
         rc = myco_identity_load(
             node->disk, myco_uv_env(node->env), node->cluster, &node->identity, err);
-    return rc ? myco_err_wrap(err, "data %s", directory) : 0;
+    return rc ? myco_err_wrap(err, rc, "data %s", directory) : 0;
 }
 
 static bool has_node_data(const char *directory)

@@ -182,7 +182,7 @@ int myco_join_check_all(const char *join, const char *store, bool no_lua, struct
         entry[size] = 0;
         cursor += size;
         int rc = size ? myco_join_check_entry(entry, err) : 0;
-        if (rc) return myco_err_wrap(err, "join");
+        if (rc) return myco_err_wrap(err, rc, "join");
         if (find_discovery_source(entry) < 0) continue;
         if (no_lua)
             return myco_err(err, MYCO_EINVAL, "join: '%s' requires Lua, but no_lua is set", entry);

@@ -234,7 +234,7 @@ static int open_node(struct myco **node_out, const struct myco_options *options,
     MYCO_DEFER_CANCEL();
     struct myco_err local_err = {0};
     struct myco *node = create_node(options, err ? err : &local_err);
-    if (!node) return err ? err->code : local_err.code;
+    if (!node) return myco_err_code(err ? err : &local_err);
     node->has_own_thread = true;
     node->is_standalone = is_standalone;
     node->loop = &node->own_loop;
@@ -254,7 +254,7 @@ static int open_node(struct myco **node_out, const struct myco_options *options,
     }
     myco_thread_join(thread);
     if (err) *err = node->start_error;
-    rc = node->start_error.code;
+    rc = myco_err_code(&node->start_error);
     myco_unref(node);
     return rc;
 }
@@ -326,7 +326,7 @@ int myco_open_uv(struct myco **node_out, uv_loop_t *loop, const struct myco_opti
     struct myco_err ignored_error = {0};
     if (!err) err = &ignored_error;
     struct myco *node = create_node(options, err);
-    if (!node) return err->code;
+    if (!node) return myco_err_code(err);
     node->loop = loop;
     node->thread = myco_thread_self();
     myco_os_sigpipe_protect_thread();

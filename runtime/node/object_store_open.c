@@ -68,8 +68,8 @@ int node_store_check(const char *url, struct myco_err *err)
 {
     if (file_url_directory(url) != NULL) return 0;
     const struct myco_store_module *module = load_module_for_url(url, err);
-    int rc = module == NULL ? err->code : module->check(url, err);
-    return rc ? myco_err_wrap(err, "\"%.200s\"", url) : 0;
+    int rc = module == NULL ? myco_err_code(err) : module->check(url, err);
+    return rc ? myco_err_wrap(err, rc, "\"%.200s\"", url) : 0;
 }
 
 int node_store_check_exists(const char *url, struct myco_err *err)
@@ -106,10 +106,10 @@ int node_store_open(struct node_store *store, uv_loop_t *loop, struct myco_env *
     } else {
         store->module = load_module_for_url(url, err);
         rc = store->module == NULL
-                 ? err->code
+                 ? myco_err_code(err)
                  : store->module->open(loop, env, url, &store->object, &store->handle, err);
     }
-    return rc ? myco_err_wrap(err, "store %.200s", url) : 0;
+    return rc ? myco_err_wrap(err, rc, "store %.200s", url) : 0;
 }
 
 void node_store_close(struct node_store *store, void (*closed)(void *data), void *data)

@@ -102,7 +102,7 @@ int myco_secret_open_ca(
     if (rc == 0) rc = myco_secret_read(directory, "ca.pem", &certificates, err);
     if (rc == 0) {
         rc = myco_ca_open(myco_buf_as_slice(&certificates), myco_buf_as_slice(&key), ca, err);
-        if (rc) myco_err_wrap(err, "%s/ca.pem", directory);
+        if (rc) myco_err_wrap(err, rc, "%s/ca.pem", directory);
     }
     myco_secret_free(&key);
     myco_buf_free(&certificates);

@@ -70,5 +70,5 @@ int node_store_keys_read(
         rc = myco_err(
             err, MYCO_ENOTFOUND, "the file contains no key: create one with `mycorrizal keygen`");
     myco_wipe(text, sizeof text);
-    return rc ? myco_err_wrap(err, "store key %s", source) : 0;
+    return rc ? myco_err_wrap(err, rc, "store key %s", source) : 0;
 }

@@ -34,7 +34,8 @@ int node_check_exposure(
 {
     static const uint8_t loopback6[16] = {[15] = 1};
     struct myco_addr addr;
-    if (myco_addr_parse(&addr, node->listen, err)) return myco_err_wrap(err, "listen");
+    if (myco_addr_parse(&addr, node->listen, err))
+        return myco_err_wrap(err, myco_err_code(err), "listen");
     bool is_loopback = addr.family == 4 ? addr.ip[0] == 127 : !memcmp(addr.ip, loopback6, 16);
     if (is_loopback || insecure_network || (node->tls && mode == MYCO_TLS_REQUIRE)) return 0;
     if (node->tls)

@@ -53,7 +53,7 @@ void myco_manifest_copy(struct myco_manifest *to, const struct myco_manifest *fr
     *to = *from;
     to->previous_key = myco_strdup(from->previous_key ? from->previous_key : "");
     to->definitions = (struct myco_buf){0};
-    myco_buf_bytes(&to->definitions, from->definitions.data, from->definitions.size);
+    myco_buf_append(&to->definitions, &from->definitions);
     to->objects = copy_items(from->objects, from->object_count, sizeof *to->objects);
     for (uint32_t i = 0; i < to->object_count; i++)
         to->objects[i].key = myco_strdup(from->objects[i].key);
@@ -149,7 +149,7 @@ void myco__manifest_put_header(
 static void put_body(struct myco_buf *out, const struct myco_manifest *manifest)
 {
     myco_buf_str(out, manifest->previous_key != NULL ? manifest->previous_key : "");
-    myco_buf_slice(out, myco_buf_as_slice(&manifest->definitions));
+    myco_buf_nest(out, &manifest->definitions);
     myco_buf_u32(out, manifest->object_count);
     for (uint32_t i = 0; i < manifest->object_count; i++) {
         myco_buf_str(out, manifest->objects[i].key);

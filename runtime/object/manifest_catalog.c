@@ -104,7 +104,7 @@ static bool is_after_base(
 
 static void put_septum_definitions(struct myco_buf *out, const struct myco_catalog *catalog)
 {
-    myco_buf_slice(out, myco_buf_as_slice(&catalog->manifest.definitions));
+    myco_buf_nest(out, &catalog->manifest.definitions);
     put_varint(out, catalog->retention_count);
     for (size_t i = 0; i < catalog->retention_count; i++) {
         put_varint(out, catalog->retentions[i].septum);
@@ -218,8 +218,7 @@ static void put_compressed_blocks(struct myco_buf *out, const struct myco_buf *b
         size_t size = body->size - offset < BLOCK_SIZE ? body->size - offset : BLOCK_SIZE;
         myco_buf_clear(&block);
         myco_compress(myco_bytes(body->data + offset, size), 0, &block);
-        myco_buf_slice(out, myco_buf_as_slice(&block));
-        out->failed |= block.failed;
+        myco_buf_nest(out, &block);
     }
     out->failed |= body->failed;
     myco_buf_free(&block);

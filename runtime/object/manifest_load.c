@@ -25,7 +25,7 @@ static void apply_manifest(
 {
     if (!load->err.code &&
         myco_catalog_apply(catalog, myco_buf_as_slice(&fetch->bytes), &load->err))
-        myco_err_wrap(&load->err, "%s", fetch->key);
+        myco_err_wrap(&load->err, myco_err_code(&load->err), "%s", fetch->key);
     myco_buf_free(&fetch->bytes);
 }
 
@@ -78,7 +78,7 @@ static void on_manifest_read(int status, const char *message, struct myco_buf *b
     if (status)
         myco_err(&load->err, status, "%s: %.200s", load->requested.key, message);
     else if (myco_catalog_peek(&header, &checkpoint_seq, myco_buf_as_slice(bytes), &load->err))
-        myco_err_wrap(&load->err, "%s", load->requested.key);
+        myco_err_wrap(&load->err, myco_err_code(&load->err), "%s", load->requested.key);
     else
         myco_buf_move(&load->requested.bytes, bytes);
     if (!load->err.code && checkpoint_seq && checkpoint_seq != header.sequence)

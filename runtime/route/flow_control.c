@@ -128,7 +128,7 @@ static void send_group(struct myco_route *route, const uint64_t *peers, size_t c
     uint16_t destination_count = 0;
     size_t last_index = first;
     myco_buf_reserve(&buf, payload->size + MYCO__RELAY_DEST_SIZE + MYCO__RELAY_TRAILER_SIZE);
-    myco_buf_bytes(&buf, payload->data, payload->size);
+    myco_buf_append(&buf, payload);
     for (size_t i = first; i < count && destination_count < MYCO__RELAY_DESTS_MAX; i++) {
         struct myco__peer *peer = results[i] == 1 ? myco__route_find_peer(route, peers[i]) : NULL;
         if (results[i] != 1) continue;
@@ -166,7 +166,7 @@ void myco__flow_send_many(struct myco_route *route, const uint64_t *peers, size_
         struct myco__peer *peer = results[i] == 1 ? myco__route_find_peer(route, peers[i]) : NULL;
         if (!peer || !myco__must_queue_sends(peer)) continue;
         struct myco_buf copy = {0};
-        myco_buf_bytes(&copy, payload->data, payload->size);
+        myco_buf_append(&copy, payload);
         results[i] = myco__flow_send(route, peer, lane, type, &copy);
         myco_buf_free(&copy);
     }

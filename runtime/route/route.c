@@ -403,7 +403,7 @@ void myco_route_send_many(struct myco_route *route, const uint64_t *peers, size_
         results[i] = 1; /* 1 tells myco__flow_send_many() to relay the message to this peer. */
         if (!peer || !myco__uses_direct_link(peer)) continue;
         struct myco_buf copy = {0};
-        myco_buf_bytes(&copy, payload->data, payload->size);
+        myco_buf_append(&copy, payload);
         results[i] = route->lower->ops->send(route->lower, peers[i], lane, type, &copy);
     }
     myco__flow_send_many(route, peers, count, lane, type, payload, results);

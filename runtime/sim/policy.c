@@ -69,7 +69,7 @@ int sim_policy_read(struct sim_initial_policy *policy, const char *path, struct 
     if (rc == 0)
         rc =
             myco__policy_check(policy->kind, policy->name, myco_buf_as_slice(&policy->source), err);
-    return rc ? myco_err_wrap(err, "%s", path) : 0;
+    return rc ? myco_err_wrap(err, rc, "%s", path) : 0;
 }
 
 struct policy_rollout {

@@ -321,7 +321,7 @@ static int run_file(const struct command *defaults, struct run_totals *totals, s
         snprintf(original_line, sizeof original_line, "%.*s", (int)strcspn(line, "\n"), line);
         rc = parse_line(&command, line, err);
         if (rc)
-            myco_err_wrap(err, "%s: %s", defaults->file, original_line);
+            myco_err_wrap(err, rc, "%s: %s", defaults->file, original_line);
         else if (command.seed_count && (rc = resolve_lua_path(&command)) == 0)
             run_command_line(&command, totals);
         free_policies(&command, defaults->options.policy_count);

@@ -17,19 +17,20 @@ static void set_bound(struct myco_buf *bound, struct myco_slice key)
 
 void myco_key_range_start_at(struct myco_key_range *range, struct myco_slice key)
 {
-    if (myco_key_compare(key, myco_buf_as_slice(&range->low)) > 0) set_bound(&range->low, key);
+    if (myco_key_compare(key, myco_buf_unchecked_slice(&range->low)) > 0)
+        set_bound(&range->low, key);
 }
 
 void myco_key_range_limit_after(struct myco_key_range *range, struct myco_slice key)
 {
-    if (!key.size || myco_key_compare(key, myco_buf_as_slice(&range->low)) < 0) return;
+    if (!key.size || myco_key_compare(key, myco_buf_unchecked_slice(&range->low)) < 0) return;
     set_bound(&range->low, key);
     myco_buf_u8(&range->low, 0);
 }
 
 void myco_key_range_end_before(struct myco_key_range *range, struct myco_slice key)
 {
-    struct myco_slice high_key = myco_buf_as_slice(&range->high);
+    struct myco_slice high_key = myco_buf_unchecked_slice(&range->high);
     if (key.size && (!high_key.size || myco_key_compare(key, high_key) < 0))
         set_bound(&range->high, key);
 }
@@ -44,7 +45,7 @@ void myco_key_range_limit_to_prefix(struct myco_key_range *range, struct myco_sl
     if (!prefix.size) return;
     myco_buf_bytes(&upper_bound, bytes, prefix.size - 1);
     myco_buf_u8(&upper_bound, (uint8_t)(bytes[prefix.size - 1] + 1));
-    myco_key_range_end_before(range, myco_buf_as_slice(&upper_bound));
+    myco_key_range_end_before(range, myco_buf_unchecked_slice(&upper_bound));
     range->high.failed |= upper_bound.failed;
     myco_buf_free(&upper_bound);
 }

@@ -146,7 +146,7 @@ static int append_next_record(struct myco_shard *shard)
     struct myco_buf body = {0};
     struct myco__record *record = NULL;
     int rc = encode_next_record(large, &record_end, &body);
-    struct myco_write group = {.op = MYCO_OP_GROUP, .value = myco_buf_as_slice(&body)};
+    struct myco_write group = {.op = MYCO_OP_GROUP, .value = myco_buf_unchecked_slice(&body)};
     if (rc == 0)
         record =
             myco__record_new(&group, shard->set.epoch, log->last + 1, large->time_ms, log->commit);

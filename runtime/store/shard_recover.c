@@ -374,7 +374,10 @@ static int journal_restored_state(
             shard->restore_buffer_pos = 0;
             int rc =
                 myco_image_read(shard->restore_image, piece_size, buffer, &shard->restore_read);
-            if (rc != 0) return myco_err(err, rc, "cannot restore a shard: %s", myco_strerror(rc));
+            if (rc != 0) {
+                free_restore_state(shard); /* The image has skipped items, so start again. */
+                return myco_err(err, rc, "cannot restore a shard: %s", myco_strerror(rc));
+            }
         }
         size_t remaining = buffer->size - shard->restore_buffer_pos;
         if (remaining > MYCO__PIECE_SIZE_MAX) remaining = MYCO__PIECE_SIZE_MAX;

@@ -55,8 +55,7 @@ struct myco_shard_image *myco__shard_image_new(struct myco_shard *shard, bool ta
     uint64_t internal_count = myco__internal_encode(shard, false, &internal_items);
     myco__state_write_header(
         shard, image->items_left + internal_count, unapplied_count, &image->pending_bytes);
-    myco_buf_bytes(&image->pending_bytes, internal_items.data, internal_items.size);
-    image->pending_bytes.failed |= internal_items.failed;
+    myco_buf_append(&image->pending_bytes, &internal_items);
     myco_buf_free(&internal_items);
     myco__state_write_unapplied(log, unapplied_count, &image->tail_records);
     image->pending_bytes.failed |= shard->apply_progress.is_partly_applied; /* Fail if mid-write. */
@@ -167,7 +166,7 @@ int myco_image_read(
     *complete = false;
     if (image->shard == NULL) return MYCO_ECANCELED;
     if (image->pending_bytes.failed || image->tail_records.failed) return MYCO_ENOMEM;
-    myco_buf_bytes(out, image->pending_bytes.data, image->pending_bytes.size);
+    myco_buf_append(out, &image->pending_bytes);
     myco_buf_free(&image->pending_bytes);
     while ((image->held_items || !image->walk_done) && writer.cost_bytes < size && !out->failed) {
         if (image->held_items != NULL) {
@@ -184,7 +183,7 @@ int myco_image_read(
     if (!image->walk_done || image->held_items != NULL) return 0;
     /* Items can be missing if ENOMEM interrupted a multi-key write before the snapshot began. */
     if (image->items_left != 0) return MYCO_ENOMEM;
-    myco_buf_bytes(out, image->tail_records.data, image->tail_records.size);
+    myco_buf_append(out, &image->tail_records);
     myco_buf_free(&image->tail_records);
     *complete = !out->failed;
     return out->failed ? MYCO_ENOMEM : 0;

@@ -434,7 +434,7 @@ int myco_shard_write_group(
     if (!writes[0].is_barrier) myco__write_group_encode(writes, count, &body);
     struct write_request request = {.writes = writes, .atomic_count = count};
     request.write = (struct myco_write){.op = MYCO_OP_GROUP,
-        .value = myco_buf_as_slice(&body),
+        .value = myco_buf_unchecked_slice(&body),
         .fence_name = writes[0].fence_name,
         .fence_epoch = writes[0].fence_epoch,
         .fence_epoch_max = writes[0].fence_epoch_max};

@@ -54,8 +54,7 @@ static void end_frame(
     struct myco_segment_builder *builder, size_t position, struct myco_buf *trailer)
 {
     struct myco_buf *file = &builder->file_bytes;
-    myco_buf_bytes(file, trailer->data, trailer->size);
-    file->failed |= trailer->failed;
+    myco_buf_append(file, trailer);
     myco_buf_clear(trailer);
     if (file->failed) return;
     size_t payload_size = file->size - position - FRAME_HEADER_SIZE;

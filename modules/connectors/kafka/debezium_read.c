@@ -115,9 +115,9 @@ static bool read_column(
     struct parse_state *state, enum row_image image, struct rec_cell schema, struct rec_cell value)
 {
     struct rec_batch *batch = state->batch;
-    if (change_is_reserved_name(myco_buf_as_slice(state->scratch)))
+    if (change_is_reserved_name(myco_buf_unchecked_slice(state->scratch)))
         myco_buf_u8(state->scratch, '_');
-    struct myco_slice name = myco_buf_as_slice(state->scratch);
+    struct myco_slice name = myco_buf_unchecked_slice(state->scratch);
     if (debezium_is_toast_placeholder(rec_cell_text(batch, value))) {
         if (image == IMAGE_NEW && state->needs_all_values) return reject_placeholder(state, name);
         if (image == IMAGE_NEW) append_json_name(&state->unchanged, '[', name);
@@ -165,7 +165,7 @@ static bool read_row(struct parse_state *state, enum row_image image, struct deb
         myco_buf_clear(state->scratch);
         myco_buf_bytes(state->scratch, name.data, name.size);
         struct rec_cell schema =
-            find_field_schema(batch, list, &fields, myco_buf_as_slice(state->scratch));
+            find_field_schema(batch, list, &fields, myco_buf_unchecked_slice(state->scratch));
         if (!read_column(state, image, schema, value)) return false;
     }
     return true;
@@ -191,7 +191,7 @@ static void read_table_name(struct parse_state *state, struct rec_cell source)
         myco_buf_u8(state->scratch, '.');
     }
     append_text(state, table);
-    put_field(batch, "_table", REC_STRING, myco_buf_as_slice(state->scratch));
+    put_field(batch, "_table", REC_STRING, myco_buf_unchecked_slice(state->scratch));
 }
 
 /* Reads a tombstone as a delete. The table is from a header, or the topic PREFIX.SCHEMA.TABLE. */
@@ -283,7 +283,7 @@ static bool may_be_same_key(struct parse_state *state, const rd_kafka_message_t 
         struct rec_cell before = rec_json_iter_cell(&a), after = rec_json_iter_cell(&b);
         myco_buf_clear(state->scratch);
         append_text(state, before);
-        struct myco_slice x = trim_trailing_spaces(myco_buf_as_slice(state->scratch));
+        struct myco_slice x = trim_trailing_spaces(myco_buf_unchecked_slice(state->scratch));
         struct myco_slice y = trim_trailing_spaces(rec_plain_text(batch, &after));
         if (ascii_ends_differ(x, y, false) || ascii_ends_differ(x, y, true)) return false;
     }
@@ -340,7 +340,7 @@ static void put_json_and_free(struct rec_batch *batch, const char *name, struct 
     if (json->size) {
         bool is_list = json->data[0] == '[';
         myco_buf_u8(json, is_list ? ']' : '}');
-        put_field(batch, name, is_list ? REC_LIST : REC_MAP, myco_buf_as_slice(json));
+        put_field(batch, name, is_list ? REC_LIST : REC_MAP, myco_buf_unchecked_slice(json));
     }
     batch->failed |= json->failed;
     myco_buf_free(json);

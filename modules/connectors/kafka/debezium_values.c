@@ -115,7 +115,7 @@ static bool set_value_and_free(
     struct rec_batch *batch, struct rec_cell *value, enum rec_type type, struct myco_buf *text)
 {
     batch->failed |= text->failed;
-    set_typed_text(batch, value, type, text->size ? myco_buf_as_slice(text) : myco_str(""));
+    set_typed_text(batch, value, type, text->size ? myco_buf_unchecked_slice(text) : myco_str(""));
     myco_buf_free(text);
     return true;
 }

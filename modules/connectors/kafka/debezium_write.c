@@ -107,7 +107,7 @@ static void write_value(
     } else if (!rec_is_null(value) && (kind == JSON || (kind == STRING && !is_text))) {
         struct myco_buf json = {0};
         rec_write_json_value(&json, batch, &value);
-        append_string(out, myco_buf_as_slice(&json));
+        append_string(out, myco_buf_unchecked_slice(&json));
         out->failed |= json.failed;
         myco_buf_free(&json);
     } else {
@@ -224,7 +224,7 @@ static struct myco_slice wrap_with_schema(struct ka_draft *draft, struct myco_bu
 {
     static const char *const row_schemas[] = {"before_schema", "after_schema"};
     if (!ka_get_string(draft->L, draft->route_index, "key_schema").data)
-        return myco_buf_as_slice(out);
+        return myco_buf_unchecked_slice(out);
     struct myco_buf *schema_fields = &draft->owner->schema, wrapped = {0};
     append_text(&wrapped, "{\"schema\":{\"type\":\"struct\",\"fields\":[");
     for (int i = 0; i < (is_key ? 1 : 2); i++) {
@@ -238,7 +238,7 @@ static struct myco_slice wrap_with_schema(struct ka_draft *draft, struct myco_bu
     wrapped.failed |= out->failed || schema_fields->failed;
     myco_buf_free(out);
     myco_buf_move(out, &wrapped);
-    return myco_buf_as_slice(out);
+    return myco_buf_unchecked_slice(out);
 }
 
 static struct myco_slice write_key(

@@ -111,7 +111,7 @@ static struct myco_slice copy_cell_text(
     if (!text.size) return text.data ? myco_str("") : text;
     myco_buf_clear(to);
     myco_buf_bytes(to, text.data, text.size);
-    return myco_buf_as_slice(to);
+    return myco_buf_unchecked_slice(to);
 }
 
 static void write_plain_message(struct ka_draft *draft)
@@ -126,7 +126,7 @@ static void write_plain_message(struct ka_draft *draft)
     } else if (!is_delete) {
         myco_buf_clear(&self->scratch);
         rec_write_json_row(&self->scratch, draft->batch, draft->row);
-        message.value = myco_buf_as_slice(&self->scratch);
+        message.value = myco_buf_unchecked_slice(&self->scratch);
     }
     if (message.key.data && !message.value.data)
         ka_draft_add_tombstone(draft, message.key);

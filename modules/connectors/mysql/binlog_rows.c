@@ -124,7 +124,7 @@ static void add_old_key(struct binlog_rows *rows, struct rec_batch *batch)
     }
     myco_buf_u8(&json, '}');
     batch->failed |= json.failed;
-    add_json_field(batch, "_old", REC_MAP, myco_buf_as_slice(&json));
+    add_json_field(batch, "_old", REC_MAP, myco_buf_unchecked_slice(&json));
     myco_buf_free(&json);
 }
 

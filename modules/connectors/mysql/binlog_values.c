@@ -386,7 +386,7 @@ bool binlog_read_value(struct rec_batch *batch, struct rec_cell *cell,
             batch->failed = true;
             return true;
         }
-        value = scratch->size ? myco_buf_as_slice(scratch) : myco_str("");
+        value = scratch->size ? myco_buf_unchecked_slice(scratch) : myco_str("");
     }
     my_decode_text(batch, cell, (enum my_decoding_kind)decodings[column->kind], value);
     return true;

@@ -65,7 +65,7 @@ static enum rows_write_result write_json(struct myco_buf *out, const struct rec_
     struct myco_buf quoted = {0};
     if (!is_raw) {
         rec_json_quote(&quoted, text);
-        text = myco_buf_as_slice(&quoted);
+        text = myco_buf_unchecked_slice(&quoted);
     }
     enum rows_write_result result =
         rows_is_text_too_long(text, length_max, reason) ? ROWS_TOO_WIDE : write_text(out, text);

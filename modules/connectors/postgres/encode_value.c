@@ -271,7 +271,7 @@ static enum rows_write_result write_json(struct myco_buf *out, const struct rec_
         myco_buf_u8(&quoted, '"');
         rec_json_escape(&quoted, text);
         myco_buf_u8(&quoted, '"');
-        text = myco_buf_as_slice(&quoted);
+        text = myco_buf_unchecked_slice(&quoted);
     }
     if (column->removes_nul)
         write_without_nul(out, text, true);
@@ -299,7 +299,7 @@ static void write_element(struct myco_buf *out, struct myco_slice json)
         myco_buf_u8(&quoted, plain_text.data[i]);
     }
     myco_buf_u8(out, '"');
-    write_escaped(out, myco_buf_as_slice(&quoted));
+    write_escaped(out, myco_buf_unchecked_slice(&quoted));
     myco_buf_u8(out, '"');
     if (plain_text.failed || quoted.failed) out->failed = true;
     myco_buf_free(&plain_text);

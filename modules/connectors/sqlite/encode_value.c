@@ -81,7 +81,7 @@ static enum rows_write_result write_json_string(struct myco_buf *out, struct myc
 {
     struct myco_buf quoted = {0};
     rec_json_quote(&quoted, text);
-    write_tagged_bytes(out, SQ_TAG_TEXT, myco_buf_as_slice(&quoted));
+    write_tagged_bytes(out, SQ_TAG_TEXT, myco_buf_unchecked_slice(&quoted));
     if (quoted.failed) out->failed = true;
     myco_buf_free(&quoted);
     return ROWS_WRITTEN;

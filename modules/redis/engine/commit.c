@@ -23,7 +23,7 @@ bool redis_writes_fit_log(const struct redis_run *run)
 void redis_reply_now(const struct redis_run *run, size_t done_size, const struct core_token *token)
 {
     struct myco_result result = {
-        .message = "", .value = myco_buf_as_slice(&run->reply), .count = done_size};
+        .message = "", .value = myco_buf_unchecked_slice(&run->reply), .count = done_size};
     redis_core.respond(token, &result);
 }
 

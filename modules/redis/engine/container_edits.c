@@ -94,7 +94,7 @@ bool redis_hide_expired_fields(struct redis_run *run, const struct myco_containe
         myco_edit_drop_expired(&edits, edit_progress.container, run->now_ms, UINT64_MAX);
         if (edits.failed) run->status = MYCO_ENOMEM;
         edit_progress.offset = 0;
-        if (!apply_edits(run, &edit_progress, myco_buf_as_slice(&edits))) break;
+        if (!apply_edits(run, &edit_progress, myco_buf_unchecked_slice(&edits))) break;
     }
     myco_buf_free(&edits);
     myco__container_unref(chunks_of(run), run->keyspace.unexpired);
@@ -172,8 +172,8 @@ static bool edit_replaced(struct redis_run *run, struct myco_write write, struct
             &head_edits, offset, myco_bytes((const char *)string.data + offset, size));
     }
     if (head_edits.failed) run->status = MYCO_ENOMEM;
-    bool ok =
-        record_edits(run, write, NULL, myco_buf_as_slice(&head_edits), without_type(edits), result);
+    bool ok = record_edits(
+        run, write, NULL, myco_buf_unchecked_slice(&head_edits), without_type(edits), result);
     myco_buf_free(&head_edits);
     return ok;
 }

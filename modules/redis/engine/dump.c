@@ -57,7 +57,7 @@ static void write_stream_entry(struct dump_state *dump, const struct myco__eleme
         myco_buf_slice(&dump->fields, field.value);
     }
     dump->out.failed |= dump->fields.failed;
-    rdb_entries_add(&dump->entry_writer, id, myco_buf_as_slice(&dump->fields));
+    rdb_entries_add(&dump->entry_writer, id, myco_buf_unchecked_slice(&dump->fields));
 }
 
 /* Redis stores a field's expiry time relative to the earliest one, with 0 for none. */
@@ -272,7 +272,7 @@ void redis_do_dump(struct redis_call *call)
     if (!look_up_key_to_dump(call, &dump)) return;
     write_typed_value(call, &dump, NULL);
     myco_buf_u16(&dump.out, (uint16_t)rdb_min_version(dump.code));
-    myco_buf_u64(&dump.out, redis_dump_payload_crc(call->run, myco_buf_as_slice(&dump.out)));
+    myco_buf_u64(&dump.out, redis_dump_payload_crc(call->run, myco_buf_unchecked_slice(&dump.out)));
     reply_and_close(call, &dump);
 }
 

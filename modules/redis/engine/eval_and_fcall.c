@@ -253,7 +253,7 @@ static bool host_call(struct redis_script_host *host, unsigned version, uint32_t
         redis_run_nested_command(run, &context->reply, count, arguments);
         run->resp_version = client_protocol;
     }
-    *reply = myco_buf_as_slice(&context->reply);
+    *reply = myco_buf_unchecked_slice(&context->reply);
     return !run->status && !context->reply.failed;
 }
 

@@ -53,7 +53,7 @@ void redis_do_info(struct redis_call *call)
         myco_buf_printf(&text, "# Server\r\nredis_version:" REDIS_VERSION "\r\n");
     if (wants_info_section(call, "replication"))
         myco_buf_printf(&text, "%s# Replication\r\nrole:master\r\n", text.size ? "\r\n" : "");
-    myco_resp_bytes(call->out, myco_buf_as_slice(&text));
+    myco_resp_bytes(call->out, myco_buf_unchecked_slice(&text));
     call->out->failed |= text.failed;
     myco_buf_free(&text);
 }

@@ -259,8 +259,8 @@ static void prepend_written_keys_report(struct redis_run *run)
         myco_buf_free(&keys);
     }
     redis_report_prepend(
-        &run->reply, (struct redis_run_report){
-                         flags, myco_buf_as_slice(&run->script_calls), myco_buf_as_slice(&keys)});
+        &run->reply, (struct redis_run_report){flags, myco_buf_unchecked_slice(&run->script_calls),
+                         myco_buf_unchecked_slice(&keys)});
     myco_buf_free(&keys);
 }
 

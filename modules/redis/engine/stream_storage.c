@@ -129,13 +129,13 @@ static bool find_element(
     const struct stream *stream, struct myco__element *element, uint64_t *index)
 {
     return stream->container && myco_container_find(stream->container,
-                                    myco_buf_as_slice(&stream->key_buf), element, index);
+                                    myco_buf_unchecked_slice(&stream->key_buf), element, index);
 }
 
 static uint64_t count_keys_below_key_buf(const struct stream *stream)
 {
     if (!stream->container) return 0;
-    return myco_container_key_rank(stream->container, myco_buf_as_slice(&stream->key_buf));
+    return myco_container_key_rank(stream->container, myco_buf_unchecked_slice(&stream->key_buf));
 }
 
 /* Returns the span of the keys that start with `key_buf`, and modifies that buffer. */
@@ -204,13 +204,13 @@ static struct myco_buf *get_edit_buffer(struct stream *stream)
 static void put_element(struct stream *stream)
 {
     struct myco__element element = {
-        myco_buf_as_slice(&stream->key_buf), myco_buf_as_slice(&stream->value_buf)};
+        myco_buf_unchecked_slice(&stream->key_buf), myco_buf_unchecked_slice(&stream->value_buf)};
     myco_edit_put(get_edit_buffer(stream), &element);
 }
 
 static void delete_element_at_key_buf(struct stream *stream)
 {
-    myco_edit_delete(get_edit_buffer(stream), myco_buf_as_slice(&stream->key_buf));
+    myco_edit_delete(get_edit_buffer(stream), myco_buf_unchecked_slice(&stream->key_buf));
 }
 
 /* ── Opening and saving ── */
@@ -344,7 +344,7 @@ void stream_put_entry(
         myco_element_write(&stream->value_buf, &(struct myco__element){pairs[i], pairs[i + 1]});
     myco_buf_reserve(&stream->edits, stream->value_buf.size + XADD_EDIT_OVERHEAD_BYTES);
     myco_edit_put(get_edit_buffer(stream),
-        &(struct myco__element){{key, sizeof key}, myco_buf_as_slice(&stream->value_buf)});
+        &(struct myco__element){{key, sizeof key}, myco_buf_unchecked_slice(&stream->value_buf)});
 }
 
 void stream_drop_entry(struct stream *stream, struct stream_id id)

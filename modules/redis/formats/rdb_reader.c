@@ -30,7 +30,7 @@ bool rdb_require(struct rdb_reader *reader, bool condition, const char *problem)
 struct myco_slice rdb_buffer_contents(struct rdb_reader *reader, const struct myco_buf *buffer)
 {
     if (buffer->failed) rdb_fail(reader, MYCO_ENOMEM, "out of memory");
-    return buffer->size ? myco_buf_as_slice(buffer) : myco_str("");
+    return buffer->size ? myco_buf_unchecked_slice(buffer) : myco_str("");
 }
 
 struct myco_slice rdb_take(struct rdb_reader *reader, size_t size)

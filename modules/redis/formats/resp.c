@@ -287,7 +287,7 @@ bool myco_resp_parse_inline_command(struct myco_slice line, struct myco_buf *out
         if (cursor == end) break;
         myco_buf_clear(&token);
         cursor = read_token(cursor, end, &token);
-        if (cursor) myco_resp_bytes(&tokens, myco_buf_as_slice(&token)), token_count++;
+        if (cursor) myco_resp_bytes(&tokens, myco_buf_unchecked_slice(&token)), token_count++;
     }
     if (cursor && token_count) {
         myco_resp_array(out, token_count);

@@ -188,7 +188,7 @@ static enum redis_job_outcome run_job(
     engine->job = NULL;
     engine->is_loading = false;
     lua_settop(engine->L, 0);
-    job->reply = myco_buf_as_slice(&engine->reply);
+    job->reply = myco_buf_unchecked_slice(&engine->reply);
     reset_buffer(&engine->scratch);
     myco_restore_locale(old_locale);
     return engine->abort_reason ? engine->abort_reason : failed ? REDIS_JOB_FAILED : REDIS_JOB_OK;

@@ -313,7 +313,7 @@ static void add_unique_name(struct myco_buf *names, const uint8_t *text, size_t 
     unsigned suffix = find_free_suffix(names, text, size);
     if (suffix > 1) myco_buf_printf(&name, "_%u", suffix);
     names->failed |= name.failed;
-    myco_buf_slice(names, myco_buf_as_slice(&name));
+    myco_buf_slice(names, myco_buf_unchecked_slice(&name));
     myco_buf_free(&name);
 }
 

@@ -62,9 +62,9 @@ static int add_formula(struct compute_step *compute, struct rec_keys *keys,
     int result = rec_lookup_init(&formula->lookup, keys, option->key, err);
     if (result) return result;
     result = rec_expr_compile(&formula->expr, keys, option->value, false, err);
-    return result
-               ? myco_err_wrap(err, "%.*s", (int)option->key.size, (const char *)option->key.data)
-               : 0;
+    return result ? myco_err_wrap(
+                        err, result, "%.*s", (int)option->key.size, (const char *)option->key.data)
+                  : 0;
 }
 
 static int create_compute_step(

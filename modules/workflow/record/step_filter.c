@@ -76,7 +76,7 @@ static int create_filter_step(
         result = rec_lookup_init(&filter->operation, keys, myco_str("_op"), err);
     const struct rec_option *where_option = rec_options_next(given, "where", &cursor);
     if (!result && rec_expr_compile(&filter->condition, keys, where_option->value, true, err))
-        result = myco_err_wrap(err, "where");
+        result = myco_err_wrap(err, myco_err_code(err), "where");
     return rec_step_finish_init(step, &filter->step, result);
 }
 

@@ -107,7 +107,7 @@ static void format_row(struct format_step *format, struct rec_batch *batch, stru
         myco_buf_clear(&format->text);
         for (size_t k = 0; k < template->segment_count; k++)
             if (!write_segment(format, &template->segments[k], batch, row)) return;
-        struct rec_cell value = rec_copy_string(batch, myco_buf_as_slice(&format->text));
+        struct rec_cell value = rec_copy_string(batch, myco_buf_unchecked_slice(&format->text));
         if (!rec_lookup_set(&template->lookup, batch, row, value)) return;
         batch->failed = batch->failed || format->text.failed;
     }

@@ -38,7 +38,7 @@ static const char *read_as_map(
     if (!error) rec_write_json_row(&parse->json_scratch, batch, row);
     batch->row_count--;
     if (error) return error;
-    *value = rec_copy_string(batch, myco_buf_as_slice(&parse->json_scratch));
+    *value = rec_copy_string(batch, myco_buf_unchecked_slice(&parse->json_scratch));
     value->type = REC_MAP;
     batch->failed |= parse->json_scratch.failed;
     return NULL;

@@ -86,7 +86,7 @@ static int read_route(
     struct route *route = add_route(router, name);
     int result = rec_expr_compile(&route->condition, keys,
         (struct myco_slice){colon + 1, text.size - name.size - 1}, true, err);
-    return result ? myco_err_wrap(err, "%.*s", (int)name.size, name_start) : 0;
+    return result ? myco_err_wrap(err, result, "%.*s", (int)name.size, name_start) : 0;
 }
 
 static int read_routes(struct route_step *router, struct rec_keys *keys, struct rec_options given,

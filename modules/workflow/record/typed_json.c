@@ -119,7 +119,7 @@ void rec_restore_types(struct rec_batch *batch)
             myco_buf_clear(&name);
             myco_buf_bytes(&name, key.data, key.size);
             batch->failed |= name.failed;
-            rec_restore_type(batch, row, name.size ? myco_buf_as_slice(&name) : myco_str(""),
+            rec_restore_type(batch, row, name.size ? myco_buf_unchecked_slice(&name) : myco_str(""),
                 rec_cell_text(batch, type));
         }
     }

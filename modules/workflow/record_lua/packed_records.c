@@ -138,7 +138,7 @@ static void pack_row(struct packer *packer, const struct rec_row *row, struct my
     }
     myco_buf_bytes(message, VALUE_MARK, 2);
     put_count(message, TAG_MAP32, entry_count);
-    put_string(message, TAG_STR32, myco_buf_as_slice(packer->notes));
+    put_string(message, TAG_STR32, myco_buf_unchecked_slice(packer->notes));
     myco_buf_u8(message, TAG_NIL);
     myco_buf_bytes(message, packer->out->data, packer->out->size);
 }

@@ -76,7 +76,7 @@ static bool is_same_scalar(
         rec_write_base64(compare->out, rec_cell_text(batch, sent));
         batch->failed |= compare->out->failed;
         return !compare->is_typed &&
-               slices_equal(myco_buf_as_slice(compare->out), rec_cell_text(batch, reply));
+               slices_equal(myco_buf_unchecked_slice(compare->out), rec_cell_text(batch, reply));
     }
     return slices_equal(rec_cell_text(batch, sent), rec_cell_text(batch, reply));
 }

@@ -49,7 +49,7 @@ static int create_builtin_step(lua_State *L, struct rec_keys *keys, lua_Integer 
     if (!kind) return myco_err(err, MYCO_EINVAL, "step %d: unknown step '%s'", (int)number, name);
     struct rec_options options = myco__record_options_from_table(L, table);
     int status = rec_step_new(kind, step, keys, options, err);
-    return status ? myco_err_wrap(err, "step %d, %s", (int)number, name) : 0;
+    return status ? myco_err_wrap(err, status, "step %d, %s", (int)number, name) : 0;
 }
 
 /* Copies the function on top of the stack into the engine's sandbox state. */
@@ -59,10 +59,12 @@ static int copy_function_to_sandbox(lua_State *L, struct record_engine *engine, 
     int top = lua_gettop(L);
     if (!engine->transform.L && myco__transform_open(&engine->transform, engine, engine->memory_max,
                                     engine->batch_time_limit_ms, err))
-        return err->code;
+        return myco_err_code(err);
     lua_getiuservalue(L, 1, 1);
     *function = myco__transform_copy_function(&engine->transform, L, top, top + 1, err);
-    return *function < 0 ? myco_err_wrap(err, "cannot load step %d, a function", (int)number) : 0;
+    return *function < 0 ? myco_err_wrap(err, myco_err_code(err), "cannot load step %d, a function",
+                               (int)number)
+                         : 0;
 }
 
 /* Returns whether the top of the stack is a step { "apply", reads = …, writes = …, call = … }. */
@@ -91,7 +93,7 @@ static int create_function_step(lua_State *L, struct record_engine *engine, lua_
     }
     struct rec_options options = myco__record_options_from_table(L, lua_gettop(L));
     result = myco__apply_step_new(apply, &engine->keys, options, err);
-    return result ? myco_err_wrap(err, "step %d, apply", (int)number) : 0;
+    return result ? myco_err_wrap(err, result, "step %d, apply", (int)number) : 0;
 }
 
 /* engine:steps(list): compiles a sequence of steps. Returns it, or nil, a message and a code. */

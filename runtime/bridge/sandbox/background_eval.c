@@ -59,7 +59,7 @@ int myco__evaluation_result(
     const struct myco__background_eval *evaluation, struct myco_buf *result, struct myco_err *err)
 {
     if (evaluation->status) return myco_err(err, evaluation->status, "%s", evaluation->err.message);
-    myco_buf_bytes(result, evaluation->result.data, evaluation->result.size);
+    myco_buf_append(result, &evaluation->result);
     return result->failed
                ? myco_err(err, MYCO_ENOMEM, "out of memory while storing the policy's result")
                : 0;

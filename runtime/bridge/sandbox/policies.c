@@ -78,9 +78,9 @@ static int run_in_sandbox(lua_CFunction work, struct policy_run *run, struct myc
     myco__sandbox_close(&sandbox);
     myco_buf_free(&run->scratch);
     if (status && run->kind >= 0)
-        myco_err_wrap(err, "policy %s/%s", myco_policy_kind_name(run->kind), run->name);
+        myco_err_wrap(err, status, "policy %s/%s", myco_policy_kind_name(run->kind), run->name);
     else if (status)
-        myco_err_wrap(err, "policy %s", run->name);
+        myco_err_wrap(err, status, "policy %s", run->name);
     return status;
 }
 

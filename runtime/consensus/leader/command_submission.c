@@ -136,7 +136,7 @@ static void send_to_leader(struct myco_commands *commands, struct pending_comman
         return;
     }
     struct myco_buf command_copy = {0};
-    myco_buf_bytes(&command_copy, pending->bytes.data, pending->bytes.size);
+    myco_buf_append(&command_copy, &pending->bytes);
     commands->events.send(leader, MYCO_MESSAGE_SUBMIT, &command_copy, commands->events.data);
 }
 
@@ -163,7 +163,7 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
     pending->data = data;
     myco_command_begin(
         &pending->bytes, kind, commands->self, commands->generation, pending->sequence);
-    myco_buf_bytes(&pending->bytes, body->data, body->size);
+    myco_buf_append(&pending->bytes, body);
     myco_buf_free(body);
     myco_list_append(&commands->pending, &pending->link);
     commands->pending_count++;

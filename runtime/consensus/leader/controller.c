@@ -231,7 +231,7 @@ void myco__controller_propose(
 {
     struct myco_buf command = {0};
     myco_command_begin(&command, kind, controller->options.self, controller->options.generation, 0);
-    myco_buf_bytes(&command, body->data, body->size);
+    myco_buf_append(&command, body);
     if (myco_raft_log_submit(controller->options.log, myco_buf_as_slice(&command)) == 0) {
         controller->pending_proposals++;
         controller->last_proposal_ns = myco_now_ns(controller->options.env);

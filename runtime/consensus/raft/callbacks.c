@@ -8,13 +8,9 @@
 /* Copies the pending commands for libraft, which requires all bodies in one allocation. */
 static struct raft_entry *build_batch_entries(struct myco_raft_log *log)
 {
-    struct raft_entry *entries = myco_try_alloc(log->batch_count * sizeof *entries);
+    struct raft_entry *entries = myco_alloc(log->batch_count * sizeof *entries);
     uint8_t *batch_data = raft_malloc(log->batch_size + 1), *cursor = batch_data;
-    if (entries == NULL || batch_data == NULL) {
-        myco_free(entries);
-        raft_free(batch_data);
-        return NULL;
-    }
+    if (batch_data == NULL) myco_abort_out_of_memory(log->batch_size);
     for (size_t i = 0; i < log->batch_count; i++) {
         const struct myco__raft_entry *source = &log->pending_commands[i];
         memcpy(cursor, source->body, source->body_size);
@@ -38,18 +34,15 @@ static void submit_pending_commands(struct myco_raft_log *log)
 {
     if (log->batch_count == 0) return;
     struct raft_entry *entries = build_batch_entries(log);
-    int code = RAFT_NOMEM;
-    if (entries != NULL) {
-        struct raft_event event = {
-            .type = RAFT_SUBMIT, .submit = {.entries = entries, .n = (unsigned)log->batch_count}};
-        void *block = entries[0].batch;
-        code = myco__raft_step(log, &event);
-        if (code != 0) {
-            raft_free(block);
-        } else {
-            MYCO_METRIC_ADD(log->env->metrics, RAFT_PROPOSED, log->batch_count);
-            MYCO_METRIC_ADD(log->env->metrics, RAFT_BATCHES, 1);
-        }
+    struct raft_event event = {
+        .type = RAFT_SUBMIT, .submit = {.entries = entries, .n = (unsigned)log->batch_count}};
+    void *block = entries[0].batch;
+    int code = myco__raft_step(log, &event);
+    if (code != 0) {
+        raft_free(block);
+    } else {
+        MYCO_METRIC_ADD(log->env->metrics, RAFT_PROPOSED, log->batch_count);
+        MYCO_METRIC_ADD(log->env->metrics, RAFT_BATCHES, 1);
     }
     myco_free(entries);
     clear_pending_commands(log);

@@ -30,30 +30,19 @@ struct myco__raft_entry *myco__raft_cache_at(const struct myco__raft_cache *cach
     return &cache->items[index - cache->first];
 }
 
-static bool grow_cache(struct myco__raft_cache *cache)
-{
-    size_t capacity = cache->capacity == 0 ? 64 : cache->capacity * 2;
-    void *items = myco_try_realloc(cache->items, capacity * sizeof *cache->items);
-    if (items == NULL) return false;
-    cache->items = items;
-    cache->capacity = capacity;
-    return true;
-}
-
-int myco__raft_cache_append(
+void myco__raft_cache_append(
     struct myco__raft_cache *cache, uint64_t term, uint8_t type, struct myco_slice body)
 {
-    if (cache->count == cache->capacity && !grow_cache(cache)) return MYCO_ENOMEM;
-    uint8_t *body_copy = myco_try_alloc(body.size > 0 ? body.size : 1);
-    if (body_copy == NULL) return MYCO_ENOMEM;
-    if (body.size > 0) memcpy(body_copy, body.data, body.size);
+    if (cache->count == cache->capacity) {
+        cache->capacity = cache->capacity == 0 ? 64 : cache->capacity * 2;
+        cache->items = myco_realloc(cache->items, cache->capacity * sizeof *cache->items);
+    }
     cache->end_offset += body.size;
     cache->items[cache->count++] = (struct myco__raft_entry){.term = term,
         .end_offset = cache->end_offset,
         .body_size = (uint32_t)body.size,
         .type = type,
-        .body = body_copy};
-    return 0;
+        .body = myco_memdup(body.data, body.size)};
 }
 
 void myco__raft_cache_truncate_from(struct myco__raft_cache *cache, uint64_t index)

@@ -171,7 +171,7 @@ void myco__raft_snapshot_write(struct myco_buf *buf, const struct myco__raft_sna
     myco_buf_u64(buf, snapshot->index);
     myco_buf_u64(buf, snapshot->term);
     myco_buf_u64(buf, snapshot->config.index);
-    myco_buf_slice(buf, myco_buf_as_slice(&config));
+    myco_buf_nest(buf, &config);
     myco_buf_slice(buf, snapshot->state_bytes);
     append_crc(buf, start_offset);
     myco_buf_free(&config);

@@ -90,7 +90,7 @@ void myco__raft_cache_reset(struct myco__raft_cache *cache, uint64_t first);
 uint64_t myco__raft_cache_last(const struct myco__raft_cache *cache); /* `first` - 1 if empty. */
 /* Returns the cached entry at `index`, or NULL. */
 struct myco__raft_entry *myco__raft_cache_at(const struct myco__raft_cache *cache, uint64_t index);
-int myco__raft_cache_append(struct myco__raft_cache *cache, uint64_t term, uint8_t type,
+void myco__raft_cache_append(struct myco__raft_cache *cache, uint64_t term, uint8_t type,
     struct myco_slice body); /* Copies `body`. May fail with ENOMEM. */
 void myco__raft_cache_truncate_from(struct myco__raft_cache *cache, uint64_t index);
 void myco__raft_cache_drop_through(struct myco__raft_cache *cache, uint64_t index);

@@ -50,7 +50,8 @@ static int load_and_start(struct myco_raft_log *log, struct myco_err *err)
         log->applied_term = snapshot.term;
         status = log->events.restore(snapshot.index, snapshot.state_bytes, err, log->events.data);
         if (status != 0)
-            myco_err_wrap(err, "cannot restore snapshot %llu", (unsigned long long)snapshot.index);
+            myco_err_wrap(
+                err, status, "cannot restore snapshot %llu", (unsigned long long)snapshot.index);
     }
     myco_buf_free(&bytes);
     if (status == 0) status = myco__tail_init(log, err);
@@ -111,12 +112,10 @@ static int write_initial_config(struct myco_raft_log *log, const struct myco__ra
 {
     struct myco_buf body = {0};
     myco__raft_config_write(&body, config);
-    int status = body.failed ? MYCO_ENOMEM : 0;
-    if (status == 0)
-        status = myco__raft_cache_append(&log->cache, 1, RAFT_CHANGE, myco_buf_as_slice(&body));
+    myco__raft_cache_append(&log->cache, 1, RAFT_CHANGE, myco_buf_as_slice(&body));
     myco_buf_free(&body);
     /* Write the term first, because a log that is ahead of the stored term counts as corrupt. */
-    if (status == 0) status = myco__raft_store_vote(log, 1, 0);
+    int status = myco__raft_store_vote(log, 1, 0);
     if (status == 0) status = myco__raft_write_segment_sync(log, 0, false, NULL);
     return status != 0 ? status : myco__raft_begin_term_if_only_voter(log);
 }

@@ -183,8 +183,7 @@ static const char *cache_record(
     const struct myco__raft_entry *previous = myco__raft_cache_at(cache, record->index - 1);
     if (previous != NULL && previous->term > record->term)
         return "the log entry's term is lower than that of the previous entry";
-    if (myco__raft_cache_append(cache, record->term, record->type, slice) != 0)
-        return "out of memory";
+    myco__raft_cache_append(cache, record->term, record->type, slice);
     return NULL;
 }
 

@@ -77,7 +77,7 @@ int myco_raft_log_recover(
     snapshot.config.servers[0] =
         (struct myco_raft_server){.id = log->self, .role = MYCO_ROLE_VOTER};
     log->events.snapshot(&saved_state, log->events.data);
-    snapshot.state_bytes = myco_buf_as_slice(&saved_state);
+    snapshot.state_bytes = myco_buf_unchecked_slice(&saved_state);
     myco__raft_snapshot_write(&file, &snapshot);
     int status = saved_state.failed || file.failed ? MYCO_ENOMEM : 0;
     if (status == 0) status = myco__raft_store_vote(log, term, 0);

@@ -106,7 +106,7 @@ void myco__raft_snapshot_if_due(struct myco_raft_log *log)
     struct myco__raft_snapshot snapshot = {.index = log->applied,
         .term = last->term,
         .config = log->config,
-        .state_bytes = myco_buf_as_slice(&saved_state)};
+        .state_bytes = myco_buf_unchecked_slice(&saved_state)};
     io->index = log->applied;
     log->snapshot.in_progress = true;
     myco__raft_snapshot_write(&io->bytes, &snapshot);

@@ -242,13 +242,13 @@ static void send_message(struct myco_raft_log *log, const struct raft_message *m
 static int cache_entry(struct myco_raft_log *log, const struct raft_entry *entry)
 {
     struct myco_slice body = myco_bytes(entry->buf.base, entry->buf.len);
-    if (entry->type != RAFT_CHANGE)
-        return myco__raft_cache_append(&log->cache, entry->term, (uint8_t)entry->type, body);
     struct myco_buf config = {0};
-    int status = myco__raft_change_from_libraft(&entry->buf, &config);
-    if (status == 0)
-        status = myco__raft_cache_append(
-            &log->cache, entry->term, RAFT_CHANGE, myco_buf_as_slice(&config));
+    int status = 0;
+    if (entry->type == RAFT_CHANGE) {
+        status = myco__raft_change_from_libraft(&entry->buf, &config);
+        body = myco_buf_as_slice(&config);
+    }
+    if (status == 0) myco__raft_cache_append(&log->cache, entry->term, (uint8_t)entry->type, body);
     myco_buf_free(&config);
     return status;
 }

@@ -405,13 +405,13 @@ static void fail_on_conflict(struct myco_raft_log *log, uint64_t index)
         (unsigned long long)index, (unsigned long long)log->tail.upstream_id);
 }
 
-static int cache_entry(
+static void cache_entry(
     struct myco_raft_log *log, uint64_t index, const struct myco__raft_entry_view *entry)
 {
     if (!has_unapplied_entries(log) &&
         (log->tail.cache.count == 0 || myco__raft_cache_last(&log->tail.cache) + 1 != index))
         myco__raft_cache_reset(&log->tail.cache, index);
-    return myco__raft_cache_append(&log->tail.cache, entry->term, entry->type, entry->body);
+    myco__raft_cache_append(&log->tail.cache, entry->term, entry->type, entry->body);
 }
 
 static void on_entries(struct myco_raft_log *log, const struct myco__tail_message *msg)
@@ -427,7 +427,7 @@ static void on_entries(struct myco_raft_log *log, const struct myco__tail_messag
     }
     for (size_t i = 0; i < msg->entry_count; i++) {
         uint64_t index = msg->index + 1 + i;
-        if (index > last_index && cache_entry(log, index, &msg->entries[i]) != 0) return;
+        if (index > last_index) cache_entry(log, index, &msg->entries[i]);
         known_term = index <= last_index ? term_at(log, index) : 0;
         if (known_term != 0 && known_term != msg->entries[i].term) fail_on_conflict(log, index);
     }

@@ -80,7 +80,7 @@ static bool make_snapshot(struct myco_raft_log *log, uint64_t follower_index)
     struct myco__raft_snapshot snapshot = {.index = log->applied,
         .term = log->applied_term,
         .config = *myco__tailed_raft_config(log),
-        .state_bytes = myco_buf_as_slice(&saved_state)};
+        .state_bytes = myco_buf_unchecked_slice(&saved_state)};
     tail->outgoing.index = log->applied;
     if (!saved_state.failed) myco__raft_snapshot_write(&tail->outgoing.bytes, &snapshot);
     if (saved_state.failed || tail->outgoing.bytes.failed) myco_buf_free(&tail->outgoing.bytes);

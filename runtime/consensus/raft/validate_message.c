@@ -87,8 +87,8 @@ static int step_append_part(struct myco_raft_log *log, const struct raft_sender 
         if (entry_views[0].type == RAFT_CHANGE &&
             myco__raft_change_to_libraft(entry_views[0].body, &config) != 0)
             return raft_status;
-        entries = myco_try_alloc(count * sizeof *entries);
-        if (entries == NULL || !copy_entry_bodies(entry_views, count, config, entries)) goto out;
+        entries = myco_alloc(count * sizeof *entries);
+        if (!copy_entry_bodies(entry_views, count, config, entries)) goto out;
     }
     message.append_entries.entries = entries;
     raft_status = pass_message_to_libraft(log, from, &message);

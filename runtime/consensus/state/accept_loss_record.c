@@ -124,7 +124,7 @@ void myco__offset_floors_save(const struct myco_state *state, struct myco_buf *o
             floor_count++;
         }
     myco_buf_u32(out, floor_count);
-    myco_buf_bytes(out, encoded_floors.data, encoded_floors.size);
+    myco_buf_append(out, &encoded_floors);
     myco_buf_free(&encoded_floors);
 }
 

@@ -52,7 +52,7 @@ static void save_sections(const struct myco_state *state, struct myco_buf *out)
         struct myco_buf bytes = {0};
         sections[i].save(state, &bytes);
         myco_buf_u8(out, (uint8_t)sections[i].feature);
-        myco_buf_slice(out, myco_buf_as_slice(&bytes));
+        myco_buf_nest(out, &bytes);
         myco_buf_free(&bytes);
     }
 }

@@ -27,7 +27,7 @@ int myco__apply_keyring(struct myco__apply_context *apply)
 void myco__keyring_save(const struct myco_state *state, struct myco_buf *out)
 {
     myco_buf_u64(out, state->keyring.version);
-    myco_buf_slice(out, myco_buf_as_slice(&state->keyring.encoded_keys));
+    myco_buf_nest(out, &state->keyring.encoded_keys);
 }
 
 void myco__keyring_load(struct myco_state *state, struct myco_reader *in)

@@ -50,7 +50,7 @@ void myco_command_policy_if_version(struct myco_buf *out, uint64_t version, uint
     *out = (struct myco_buf){0};
     myco_buf_u64(out, version);
     myco_buf_u8(out, command);
-    myco_buf_bytes(out, body.data, body.size);
+    myco_buf_append(out, &body);
     myco_buf_free(&body);
 }
 

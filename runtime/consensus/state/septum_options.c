@@ -195,7 +195,7 @@ static int read_spec(struct option_spec *spec, const char *text, struct myco_err
         if (*cursor == ',') *cursor = ' ';
     int rc = myco_options_parse_spec(option_table, spec, spec_copy, err);
     myco_free(spec_copy);
-    return rc ? myco_err_wrap(err, "invalid septum options") : 0;
+    return rc ? myco_err_wrap(err, rc, "invalid septum options") : 0;
 }
 
 int myco_septum_options_parse_unchecked(struct myco_septum_options *options, const char *defaults,

@@ -422,7 +422,7 @@ int myco_sharding_compile(
     int rc = msgpack_unpack_next(&doc, result.data, result.size, NULL) == MSGPACK_UNPACK_SUCCESS
                  ? compile_sharding_table(&doc.data, shards, &bytes, err)
                  : myco_err(err, MYCO_EPOLICY, "the sharding policy's result cannot be decoded");
-    if (!rc && bytes.size) myco_buf_bytes(out, bytes.data, bytes.size);
+    if (!rc && bytes.size) myco_buf_append(out, &bytes);
     msgpack_unpacked_destroy(&doc);
     myco_buf_free(&bytes);
     return rc;

@@ -107,7 +107,8 @@ int myco_state_check_subjects(const struct myco_state *state,
             "the long subject lists of all streams exceed 512 KiB in total: use wildcards");
     for (const char *cursor = subjects; myco_subjects_next(&cursor, &pattern);) {
         if (myco_subject_check(pattern, true, err))
-            return myco_err_wrap(err, "a subject in the stream's list of subjects is malformed");
+            return myco_err_wrap(
+                err, myco_err_code(err), "a subject in the stream's list of subjects is malformed");
         if (myco_subject_is_long(pattern) && !myco_state_feature(state, MYCO_FEATURE_SUBJECT_INDEX))
             return myco_err(err, MYCO_EINVAL,
                 "a subject of more than 255 bytes needs the feature subject_index: upgrade all "

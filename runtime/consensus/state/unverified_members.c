@@ -82,7 +82,7 @@ void myco__restart_verification_save(const struct myco_state *state, struct myco
             shard_count++;
         }
     myco_buf_u32(out, shard_count);
-    myco_buf_bytes(out, encoded_shards.data, encoded_shards.size);
+    myco_buf_append(out, &encoded_shards);
     myco_buf_free(&encoded_shards);
 }
 

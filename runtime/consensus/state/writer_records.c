@@ -100,7 +100,7 @@ static void encode_septum_writers(const struct myco_septum_record *septum, struc
     for (uint32_t i = 0; i < septum->writer_count; i++) {
         myco_buf_u64(out, septum->writers[i].id);
         myco_buf_str(out, septum->writers[i].name);
-        myco_buf_slice(out, myco_buf_as_slice(&septum->writers[i].prefix));
+        myco_buf_nest(out, &septum->writers[i].prefix);
     }
 }
 

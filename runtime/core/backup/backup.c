@@ -131,7 +131,7 @@ void backup_broadcast(struct core_backup *backup, struct myco_buf *payload)
     uint64_t peer;
     while (myco_map_next(&backup->core->peers, &cursor, &peer)) {
         struct myco_buf duplicate = {0};
-        myco_buf_bytes(&duplicate, payload->data, payload->size);
+        myco_buf_append(&duplicate, payload);
         backup_send(backup, peer, &duplicate);
     }
     backup_send(backup, backup->core->identity.id, payload);
@@ -325,7 +325,7 @@ void core_backup_report_unused_keys(struct myco_core *core, uint32_t count, stru
     struct myco_buf out = {0};
     myco_buf_u8(&out, BACKUP_MSG_UNUSED);
     myco_buf_u32(&out, count);
-    myco_buf_bytes(&out, names->data, names->size);
+    myco_buf_append(&out, names);
     myco_buf_free(names);
     if (leader_id)
         backup_send(core->backup, leader_id, &out);

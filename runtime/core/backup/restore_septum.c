@@ -20,7 +20,7 @@ struct restore_request {
 
 static void fail_restore(const char *septum, struct myco_err *err, myco_result_cb cb, void *data)
 {
-    myco_err_wrap(err, "cannot restore septum %s", septum);
+    myco_err_wrap(err, myco_err_code(err), "cannot restore septum %s", septum);
     core_call_back_with_error(err->code, err->message, cb, data);
 }
 

@@ -118,7 +118,7 @@ void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_c
 {
     struct myco_err err = {0};
     if (check_can_claim_store(core, &err)) {
-        myco_err_wrap(&err, "cannot take ownership of the object store");
+        myco_err_wrap(&err, myco_err_code(&err), "cannot take ownership of the object store");
         core_call_back_with_error(err.code, err.message, cb, data);
         return;
     }

@@ -148,7 +148,7 @@ static void on_service_instances_page(const struct myco_page *page, void *data)
     msgpack_pack_array(&pack, offer_count);
     for (size_t i = 0; i < offer_count; i++)
         myco_buf_bytes(&out, offers[i].value.data, offers[i].value.size);
-    result.value = myco_buf_as_slice(&out);
+    myco_result_set_value(&result, &out);
     result.count = offer_count;
     lookup->cb(&result, lookup->data);
     myco_buf_free(&out);

@@ -210,7 +210,7 @@ static int check_topic(
             rc = myco_err(err, MYCO_EEXISTS, "the stream %s already stores some of its subjects",
                 other->name);
     }
-    return rc ? myco_err_wrap(err, "stream %s", topic->name) : 0;
+    return rc ? myco_err_wrap(err, rc, "stream %s", topic->name) : 0;
 }
 
 int core_topics_check(struct myco_core *core, const struct myco_buf *result, struct myco_err *err)
@@ -240,7 +240,7 @@ static int check_stream_matches_topic(
     else
         return 0;
     check_topic(topics, topic, err); /* Overwrites `err` if the stream can never be changed. */
-    return err->code;
+    return myco_err_code(err);
 }
 
 void core_topics_pack_status(struct myco_core *core, struct msgpack_packer *pack)

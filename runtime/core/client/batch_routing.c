@@ -66,9 +66,7 @@ static void finish_item(
         core_near_cache_invalidate(batch->core, batch->septum, item->change.key);
     if (result->message && *result->message) item->reason = myco_strdup(result->message);
     item->result.message = item->reason ? item->reason : "";
-    myco_buf_bytes(&item->value, result->value.data, result->value.size);
-    item->result.value = myco_buf_as_slice(&item->value);
-    if (item->value.failed) item->result.status = MYCO_ENOMEM;
+    core_result_copy_value(&item->result, &item->value, item->change.kind != MYCO_CHANGE_GET);
 }
 
 /* Fails an item because its request failed. Unlike a write, a read never has an unknown outcome. */
@@ -179,8 +177,8 @@ void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_
     uint32_t change_count;
     struct myco_buf owned_bytes = {0};
     myco_buf_bytes(&owned_bytes, bytes.data, bytes.size);
-    struct myco_change *changes =
-        core_changes_read(myco_buf_as_slice(&owned_bytes), MYCO_BATCH_COUNT_MAX, &change_count);
+    struct myco_change *changes = core_changes_read(
+        myco_buf_unchecked_slice(&owned_bytes), MYCO_BATCH_COUNT_MAX, &change_count);
     if (!changes) { /* The caller encoded the changes validly, so this means out of memory. */
         myco_buf_free(&owned_bytes);
         cb(NULL, 0, data);

@@ -31,6 +31,14 @@
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
 
+void core_result_copy_value(struct myco_result *result, struct myco_buf *copy, bool is_write)
+{
+    bool has_taken_effect = is_write && !result->status;
+    myco_buf_bytes(copy, result->value.data, result->value.size);
+    myco_result_set_value(result, copy);
+    if (copy->failed && has_taken_effect) result->status = MYCO_EUNKNOWN;
+}
+
 static void deliver_result(void *data)
 {
     struct core_op *op = data;
@@ -122,10 +130,9 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
         deliver_result(op);
         return;
     }
-    myco_buf_bytes(&op->result_value, result->value.data, result->value.size);
-    op->result.value = myco_buf_as_slice(&op->result_value);
     snprintf(op->message, sizeof op->message, "%s", result->message ? result->message : "");
     op->result.message = op->message;
+    core_result_copy_value(&op->result, &op->result_value, core_op_is_write(op));
     myco_defer(op->core->env, &op->deferred, deliver_result, op);
 }
 

@@ -79,6 +79,9 @@ void core_op_finish_get(struct core_op *op, const struct myco_result *result);
 void core_op_serve_locally(struct core_op *op);
 
 bool core_op_is_write(const struct core_op *op);
+/* Makes `result` refer to a copy of its value. If memory is short, the result fails, and a
+ * successful write becomes EUNKNOWN, so that the caller does not take it for rejected. */
+void core_result_copy_value(struct myco_result *result, struct myco_buf *copy, bool is_write);
 bool core_op_needs_inactive_feature(const struct core_op *op);
 /* Returns the status of an operation whose deadline has passed, and writes the error message. */
 int core_op_timeout_reason(const struct core_op *op, char *message, size_t size);

@@ -299,7 +299,7 @@ static void read_at_primary(struct key_load *load)
     op->is_keyed = op->primary_only = true;
     op->is_idempotent = load->uses_leases; /* A lease request writes, but is safe to repeat. */
     if (load->uses_leases) op->options.ttl_ms = loader->options.ttl_ms;
-    myco_buf_bytes(&op->key, load->key.data, load->key.size);
+    myco_buf_append(&op->key, &load->key);
     core_op_start(op);
 }
 
@@ -331,8 +331,8 @@ static void store_with_load_lease(struct key_load *load, uint64_t ttl_ms)
     load->stage = STORING;
     load->joined_count_at_send = load->joined_caller_count;
     op->options.ttl_ms = ttl_ms ? ttl_ms : loader->options.ttl_ms;
-    myco_buf_bytes(&op->key, load->key.data, load->key.size);
-    myco_buf_bytes(&op->value, load->value.data, load->value.size);
+    myco_buf_append(&op->key, &load->key);
+    myco_buf_append(&op->value, &load->value);
     core_op_start(op);
 }
 

@@ -14,8 +14,8 @@ void core_request_write(struct myco_buf *out, const struct core_op *op)
     myco_buf_u8(out, (uint8_t)op->kind);
     myco_buf_u64(out, op->septum);
     myco_buf_u32(out, op->shard);
-    myco_buf_slice(out, myco_buf_as_slice(&op->key));
-    myco_buf_slice(out, myco_buf_as_slice(&op->value));
+    myco_buf_nest(out, &op->key);
+    myco_buf_nest(out, &op->value);
     myco_buf_u64(out, if_version);
     myco_buf_u64(out, op->options.ttl_ms);
     myco_buf_u8(out, op->options.if_absent);

@@ -124,7 +124,7 @@ static void deliver_page(struct scan_state *scan)
         value_types[i] = scan->items[i].type;
     }
     struct myco_page page = {scan->status, scan->message, items, item_count,
-        myco_buf_as_slice(&cursor), expires_in_ms, value_types};
+        myco_buf_unchecked_slice(&cursor), expires_in_ms, value_types};
     scan->on_page(&page, scan->data);
     myco_free(items);
     myco_buf_free(&cursor);
@@ -252,14 +252,13 @@ static void write_range(const struct scan_request *request, struct core_op *op)
     size_t item_quota = 2 * shard_count * scan->item_limit / scan->selected_count + QUOTA_SLACK;
     op->required_feature = MYCO_FEATURE_DIRECT_ACCESS;
     if (item_quota < op->limit) op->limit = (uint32_t)item_quota;
-    myco_buf_bytes(&op->key, scan->range.low.data, scan->range.low.size);
+    myco_buf_append(&op->key, &scan->range.low);
     myco_buf_u8(&op->value, scan->mode == COUNT   ? CORE_RANGE_COUNT
                             : scan->mode == PROBE ? CORE_RANGE_NO_WAIT
                             : scan->reverse       ? CORE_RANGE_REVERSE
                                                   : 0);
-    myco_buf_slice(&op->value, myco_buf_as_slice(&scan->range.high));
-    myco_buf_bytes(&op->value, request->shard_indexes.data, request->shard_indexes.size);
-    op->value.failed |= request->shard_indexes.failed;
+    myco_buf_nest(&op->value, &scan->range.high);
+    myco_buf_append(&op->value, &request->shard_indexes);
 }
 
 static bool supports_range_requests(const struct scan_state *scan)
@@ -292,7 +291,7 @@ static void send_request(struct scan_request *request)
     if (op->kind == MYCO_REQUEST_RANGE_SCAN) {
         write_range(request, op);
     } else {
-        myco_buf_bytes(&op->key, scan->prefix.data, scan->prefix.size);
+        myco_buf_append(&op->key, &scan->prefix);
         myco_buf_bytes(&op->value, scan->after_key.data, scan->after_key.size);
     }
     if (scan->status)
@@ -406,8 +405,8 @@ static void start_scan(struct scan_state *scan)
     scan->shard_count = record ? record->options.shard_count : 1;
     scan->reshard_count = record ? (uint16_t)record->reshard_count : 0;
     myco_free(scan->is_selected);
-    scan->is_selected = myco_sharding_shards_for_prefix(
-        record ? record->sharding : NULL, scan->shard_count, myco_buf_as_slice(&scan->prefix));
+    scan->is_selected = myco_sharding_shards_for_prefix(record ? record->sharding : NULL,
+        scan->shard_count, myco_buf_unchecked_slice(&scan->prefix));
     scan->selected_count = 0;
     for (uint32_t i = 0; i < scan->shard_count; i++) scan->selected_count += scan->is_selected[i];
     if (scan->prefix.failed || scan->cursor.failed || myco_key_range_failed(&scan->range))

@@ -175,7 +175,7 @@ int core_sharding_evaluate(struct myco_core *core, const char *name,
         rc = myco_sharding_compile(myco_buf_as_slice(&result), options->shard_count, table, err);
     myco_buf_free(&policy_input);
     myco_buf_free(&result);
-    return rc ? myco_err_wrap(err, "the sharding policy rejects the septum") : 0;
+    return rc ? myco_err_wrap(err, rc, "the sharding policy rejects the septum") : 0;
 }
 
 /* Encodes the command that creates a septum with policy-defined sharding, or fails the request. */

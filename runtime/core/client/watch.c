@@ -45,7 +45,7 @@ static void poll_shard(struct shard_watch *shard)
     op->shard = (uint32_t)(shard - watch->shards);
     op->name_tag = watch->name_tag;
     op->keys_only = watch->keys_only;
-    myco_buf_bytes(&op->key, watch->prefix.data, watch->prefix.size);
+    myco_buf_append(&op->key, &watch->prefix);
     myco_buf_u64(&op->value, shard->epoch);
     myco_buf_u64(&op->value, shard->offset);
     const struct myco_septum_record *current =
@@ -223,12 +223,13 @@ static void on_response(const struct myco_result *result, void *data)
     struct core_watch *watch = shard->watch;
     int status = result->status;
     shard->op = NULL;
+    myco_buf_clear(&shard->page);
+    myco_buf_bytes(&shard->page, result->value.data, result->value.size);
+    if (shard->page.failed) status = MYCO_ENOMEM;
     if (status == MYCO_ECOMPACTED && !result->value.size) {
         follow_resharding(watch, true); /* The old shards were deleted before we read them all. */
     } else if (status == 0 || status == MYCO_ECOMPACTED) {
         shard->status = status;
-        myco_buf_clear(&shard->page);
-        myco_buf_bytes(&shard->page, result->value.data, result->value.size);
         shard->has_page = true;
         if (!watch->paused) deliver_and_poll(shard);
     } else if (status == MYCO_EUNAVAILABLE || status == MYCO_ETIMEDOUT || status == MYCO_EFULL) {

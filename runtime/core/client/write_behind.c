@@ -54,6 +54,7 @@ struct core_writer {
 struct change_list {
     struct myco_change_event *items; /* Each owns one allocation, at key.data. */
     size_t count, capacity, bytes;
+    bool is_incomplete; /* A change is missing, because memory ran out. */
 };
 
 /* The state of a write-behind writer during one period in which this node is its leader. */
@@ -96,7 +97,9 @@ static void add_change(struct change_list *changes, const struct myco_change_eve
         changes->capacity = changes->capacity ? 2 * changes->capacity : 64;
         changes->items = myco_realloc(changes->items, changes->capacity * sizeof changes->items[0]);
     }
-    char *bytes = myco_alloc(key_size + value_size);
+    char *bytes = myco_try_alloc(key_size + value_size);
+    changes->is_incomplete |= !bytes;
+    if (!bytes) return;
     memcpy(bytes, event->key.data, key_size);
     if (value_size) memcpy(bytes + key_size, event->value.data, value_size);
     struct myco_change_event *added = &changes->items[changes->count++];
@@ -197,7 +200,8 @@ static void restart_term(struct writer_leadership *term, const char *reason)
 static bool schedule_batch_delivery(struct writer_leadership *term)
 {
     const struct myco_write_behind_options *options = &term->writer->options;
-    bool is_batch_ready = term->watch_failed || term->queue.count >= options->count_max ||
+    bool is_batch_ready = term->watch_failed || term->queue.is_incomplete ||
+                          term->queue.count >= options->count_max ||
                           term->queue.bytes >= QUEUED_CHANGE_BYTES_MAX;
     if (is_batch_ready)
         myco_timer_start(&term->timer, 0, 0);
@@ -259,6 +263,10 @@ static void save_position(struct writer_leadership *term)
 static void call_write_behind_writer(struct writer_leadership *term)
 {
     struct core_writer *writer = term->writer;
+    if (term->batch.is_incomplete) {
+        restart_term(term, "write-behind ran out of memory for a change");
+        return;
+    }
     term->stage = WRITING;
     term->has_pending_work = true;
     term->host_batch.changes = term->batch.items;
@@ -300,8 +308,9 @@ static void scan_next_page(struct writer_leadership *term)
 
 static void deliver_changes(struct writer_leadership *term)
 {
-    if (term->watch_failed) {
-        restart_term(term, "write-behind stopped reading changes: the watch was closed");
+    if (term->watch_failed || term->queue.is_incomplete) {
+        restart_term(
+            term, "write-behind stopped reading changes: the watch was closed, or memory ran out");
         return;
     }
     if (term->source == FROM_LOG && !core_registration_needs_watch(term->writer->registration)) {

@@ -219,7 +219,7 @@ struct core_backlog_reader *core_backlog_reader_new(struct myco_core *core, uint
     reader->events = *events;
     reader->shard_count = shard_count;
     for (uint32_t i = 0; i < shard_count; i++) reader->shards[i].reader = reader;
-    myco_buf_bytes(&reader->prefix, writer->prefix.data, writer->prefix.size);
+    myco_buf_append(&reader->prefix, &writer->prefix);
     myco_timer_init(&reader->timer, core->env, read_shard_backlogs, reader);
     myco_timer_init(&reader->check_timer, core->env, check_reader_health, reader);
     myco_timer_start(&reader->check_timer, CHECK_INTERVAL_MS, CHECK_INTERVAL_MS);

@@ -76,7 +76,7 @@ void core_subject_trace_on_query(
     myco_buf_u8(&out, CORE_TRACE_SUBJECT_REPLY);
     myco_buf_u64(&out, trace_id);
     myco_buf_u32(&out, entry_count);
-    myco_buf_bytes(&out, entries.data, entries.size);
+    myco_buf_append(&out, &entries);
     myco_buf_free(&entries);
     core_send(core, to, MYCO_MESSAGE_TRACE, &out);
 }
@@ -214,7 +214,7 @@ static void query_nodes(struct subject_trace *trace)
         }
         myco_buf_u8(&out, CORE_TRACE_SUBJECT_QUERY);
         myco_buf_u64(&out, trace->trace_id);
-        myco_buf_slice(&out, myco_buf_as_slice(&trace->subject));
+        myco_buf_nest(&out, &trace->subject);
         core_send(core, peer->node, MYCO_MESSAGE_TRACE, &out);
     }
 }

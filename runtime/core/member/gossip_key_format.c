@@ -133,7 +133,7 @@ int myco_keys_read(
     size_t size = 0;
     int rc = myco_keys_read_text("key", path, log, "gossip", text, &size, err);
     if (rc == 0 && (rc = myco_keys_parse(myco_bytes(text, size), keys, err)))
-        rc = myco_err_wrap(err, "key %s", path);
+        rc = myco_err_wrap(err, rc, "key %s", path);
     myco_wipe(text, sizeof text);
     return rc;
 }

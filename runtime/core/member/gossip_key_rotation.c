@@ -135,7 +135,7 @@ static int load_key_file(struct myco_core *core, struct myco_keys *keys, struct 
     if (rc == MYCO_ENOTFOUND) return 0;
     if (rc == 0) rc = myco_keys_parse(myco_bytes(text, read_size), keys, err);
     myco_wipe(text, sizeof text);
-    return rc ? myco_err_wrap(err,
+    return rc ? myco_err_wrap(err, rc,
                     "cannot load the gossip keys from the file '%s' in the data directory",
                     KEY_FILE_NAME)
               : 0;

@@ -66,7 +66,7 @@ static int encode_outbox_message(const struct myco_outbox_item *input, bool long
         return myco_err(err, MYCO_ETOOBIG, "the key or the ID of a message is longer than %d bytes",
             MYCO_ENTRY_TEXT_MAX);
     int rc = myco_headers_write(&headers, input->headers, input->header_count, err);
-    item.headers = myco_buf_as_slice(&headers);
+    item.headers = myco_buf_unchecked_slice(&headers);
     if (rc == 0) core_outbox_item_write(&item, out);
     out->failed |= headers.failed;
     myco_buf_free(&headers);
@@ -99,7 +99,7 @@ static int write_timed_item(
         .is_due_time_relative = !input->at_ms,
         .name = myco_str(input->queue),
         .id = myco_str(input->id),
-        .data = myco_buf_as_slice(&record)};
+        .data = myco_buf_unchecked_slice(&record)};
     core_outbox_item_write(&item, out);
     out->failed |= record.failed;
     myco_buf_free(&record);
@@ -131,7 +131,8 @@ int core_outbox_list_write(const struct myco_outbox_item *items, size_t count, b
         bool within_limits =
             count <= CORE_OUTBOX_ITEMS_MAX && items[i].data.size <= CORE_OUTBOX_LIST_SIZE_MAX;
         if (within_limits && write_item(&items[i], long_subjects, out, err))
-            return myco_err_wrap(err, "message or job %zu of %zu", i + 1, count);
+            return myco_err_wrap(
+                err, myco_err_code(err), "message or job %zu of %zu", i + 1, count);
         if (!within_limits || out->size > size_limit)
             return myco_err(err, MYCO_ETOOBIG,
                 "a transaction is limited to 1,000 messages and jobs, with 4 MiB in total");

@@ -217,7 +217,7 @@ static int store_records(struct delivery *delivery, struct myco_err *err)
     for (; record_count < records.count; record_count++)
         writes[record_count] = (struct myco_write){.op = MYCO_OP_PUT,
             .key = myco_str(records.items[record_count].key),
-            .value = myco_buf_as_slice(&records.items[record_count].value)};
+            .value = myco_buf_unchecked_slice(&records.items[record_count].value)};
     writes[record_count++] = core_mark_make_write(&mark, dedup_mark_after(delivery, previous_mark));
     if (delivery->dedup_mark_floor > floor_before)
         writes[record_count++] = core_mark_make_write(&floor_mark, delivery->dedup_mark_floor);

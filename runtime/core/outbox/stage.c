@@ -65,7 +65,7 @@ static int check_timed_item(const struct core_outbox_value *value, struct myco_e
     myco_timed_apply(
         &request, NULL, &(struct myco_timed_context){.now_ms = value->time_ms}, &outcome);
     *err = outcome.err;
-    return err->code;
+    return outcome.err.code;
 }
 
 /* Rejects a transaction above the stream's `per_subject` limit, since it cannot be split. */

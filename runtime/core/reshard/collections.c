@@ -226,7 +226,7 @@ static bool send_pending_edits(
     if (edits.failed) core_sender_fail(sender, MYCO_ENOMEM);
     if (consumed_bytes) {
         struct myco_table_item item = collection->item;
-        item.value = myco_buf_as_slice(&edits);
+        item.value = myco_buf_unchecked_slice(&edits);
         core_round_add(round, MYCO_OP_EDIT | (collection->is_new ? 0 : CORE_IMPORT_EXTENDS), &item,
             collection->is_new ? collection->scanned_bytes : 0);
         collection->is_new = false;

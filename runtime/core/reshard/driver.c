@@ -148,7 +148,7 @@ static void submit_action(struct driver_run *run, enum myco_reshard_action actio
     myco_command_reshard_header(&body, action, run->septum->id, run->septum->reshard->step_id);
     if (action == MYCO_RESHARD_CANCEL) myco_buf_str(&body, run->failure_reason);
     if (action == MYCO_RESHARD_REPORT) {
-        myco_buf_bytes(&body, run->reports.data, run->reports.size);
+        myco_buf_append(&body, &run->reports);
         run->core->reshard->next_progress_report_ms = run->now_ms + REPORT_INTERVAL_MS;
     }
     if (action == MYCO_RESHARD_RESTART || action == MYCO_RESHARD_RESUME)

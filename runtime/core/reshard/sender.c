@@ -186,8 +186,7 @@ static void send_request(struct import_request *request)
     myco_buf_u32(&op->key, sender->replica->index);
     myco_buf_u64(&op->key, sender->round);
     myco_buf_u64(&op->key, core_expiry_now(sender->replica));
-    myco_buf_bytes(&op->value, request->entries.data, request->entries.size);
-    op->value.failed |= request->entries.failed;
+    myco_buf_append(&op->value, &request->entries);
     core_op_start(op);
 }
 
@@ -233,7 +232,7 @@ static bool add_whole_collection(
         myco_edit_clear(&edits);
         myco_buf_bytes(&edits, part.data + 1, part.size - 1);
         if (edits.failed) core_sender_fail(round->sender, MYCO_ENOMEM);
-        item.value = myco_buf_as_slice(&edits);
+        item.value = myco_buf_unchecked_slice(&edits);
         core_round_add(round, MYCO_OP_EDIT, &item, bytes);
     }
     myco_buf_free(&part);

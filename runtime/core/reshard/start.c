@@ -49,7 +49,7 @@ static int write_reshard_command(
     if (rc == 0) {
         myco_command_reshard_header(body, MYCO_RESHARD_BEGIN, septum->origin_id, 0);
         myco_buf_u32(body, options.shard_count);
-        myco_buf_slice(body, myco_buf_as_slice(&sharding_table));
+        myco_buf_nest(body, &sharding_table);
     }
     myco_buf_free(&sharding_table);
     return rc;

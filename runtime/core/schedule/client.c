@@ -80,9 +80,9 @@ static void finish_listing(struct list_request *listing, const struct myco_resul
     msgpack_packer pack;
     myco_pack_init(&pack, &packed_array);
     msgpack_pack_array(&pack, listing->count);
-    myco_buf_bytes(&packed_array, listing->packed_items.data, listing->packed_items.size);
+    myco_buf_append(&packed_array, &listing->packed_items);
     struct myco_result merged_result = *result;
-    merged_result.value = myco_buf_as_slice(&packed_array);
+    myco_result_set_value(&merged_result, &packed_array);
     merged_result.count = listing->count;
     listing->cb(&merged_result, listing->data);
     myco_buf_free(&packed_array);
@@ -123,7 +123,7 @@ static void query_next_shard(struct list_request *listing)
     listing->shard_count = septum ? septum->options.shard_count : 1;
     op->shard = listing->shard;
     op->cancel_key = listing->data;
-    myco_buf_bytes(&op->value, listing->request.data, listing->request.size);
+    myco_buf_append(&op->value, &listing->request);
     core_op_start(op);
 }
 

@@ -234,11 +234,11 @@ static int log_and_reply(struct myco_core *core, struct core_replica *replica,
         .message = step->reason ? step->reason : "",
         .count = step->changed_count};
     if (step->op == MYCO_TIMED_PUT) myco_timed_record_write(&step->record, &record);
-    outcome.value = myco_buf_as_slice(&record);
+    outcome.value = myco_buf_unchecked_slice(&record);
     if (request->verb == MYCO_TIMED_TAKE && step->op == MYCO_TIMED_PUT) {
         myco_buf_slice(&job_reply, request->key);
         myco_buf_slice(&job_reply, outcome.value);
-        outcome.reply_value = myco_buf_as_slice(&job_reply);
+        outcome.reply_value = myco_buf_unchecked_slice(&job_reply);
     }
     int rc = record.failed || job_reply.failed
                  ? MYCO_ENOMEM
@@ -255,7 +255,7 @@ static int serve_listing(struct core_replica *replica, const struct myco_timed_r
     struct myco_result result = {.message = ""};
     if (request->verb == MYCO_TIMED_LIST) return core_timed_list(replica, request, token);
     result.count = core_timed_list_queues(replica->due_index->items, &page);
-    result.value = myco_buf_as_slice(&page);
+    result.value = myco_buf_unchecked_slice(&page);
     if (!page.failed) token->on_result(token, &result);
     myco_buf_free(&page);
     return page.failed ? MYCO_ENOMEM : 0;
@@ -375,7 +375,7 @@ static void log_due_outcome(struct core_replica *replica, struct myco_slice key,
     if (outcome->op == MYCO_TIMED_PUT) myco_timed_record_write(&outcome->record, &record);
     struct myco_write write = {.op = outcome->op == MYCO_TIMED_PUT ? MYCO_OP_PUT : MYCO_OP_DEL,
         .key = key,
-        .value = myco_buf_as_slice(&record),
+        .value = myco_buf_unchecked_slice(&record),
         .if_version = version};
     struct core_token token = {0}; /* No client waits for this write. */
     if (outcome->err.code)

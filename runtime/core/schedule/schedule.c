@@ -240,6 +240,11 @@ void myco_core_schedule(
         memcpy(pending->id, id, sizeof id);
         cb = on_added, data = pending;
         core_schedule_encode_record(request, &record);
+        if (record.failed) {
+            myco_buf_free(&record);
+            core_call_back_with_error(MYCO_ENOMEM, "out of memory for the payload", cb, data);
+            return;
+        }
         shard_request.record = myco_buf_as_slice(&record);
     }
     if (is_worker_operation(request->verb)) core_attempts_track(core, request, key, &cb, &data);

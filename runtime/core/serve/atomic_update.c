@@ -43,8 +43,7 @@ void core_change_write(const struct myco_change *change, struct myco_buf *out)
     }
     struct myco_buf processor_call = {0};
     write_processor_call(change, &processor_call);
-    myco_buf_slice(out, myco_buf_as_slice(&processor_call));
-    out->failed |= processor_call.failed;
+    myco_buf_nest(out, &processor_call);
     myco_buf_free(&processor_call);
 }
 
@@ -193,7 +192,7 @@ static void compute_incr(const struct myco_change *change, const struct core_cha
         return;
     }
     write_counter_value(counter, is_msgpack, &out->owned_bytes);
-    set_put_outcome(out, myco_buf_as_slice(&out->owned_bytes));
+    set_put_outcome(out, myco_buf_unchecked_slice(&out->owned_bytes));
     out->count = (uint64_t)counter;
 }
 
@@ -226,7 +225,7 @@ static void compute_append(const struct myco_change *change, const struct core_c
     if (out->owned_bytes.size > input->value_size_max)
         core_outcome_fail(out, MYCO_ETOOBIG, too_large);
     else
-        set_put_outcome(out, myco_buf_as_slice(&out->owned_bytes));
+        set_put_outcome(out, myco_buf_unchecked_slice(&out->owned_bytes));
 }
 
 /* Checks the conditions that apply to every kind of change. */
@@ -275,7 +274,7 @@ static uint64_t compute_expiry_ms(
 static void set_expiry_only_outcome(const struct myco_table_item *item, struct core_outcome *out)
 {
     myco_edits_begin(&out->owned_bytes, item->container->type);
-    set_put_outcome(out, myco_buf_as_slice(&out->owned_bytes));
+    set_put_outcome(out, myco_buf_unchecked_slice(&out->owned_bytes));
     out->op = MYCO_OP_EDIT;
 }
 

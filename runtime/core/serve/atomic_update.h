@@ -45,6 +45,7 @@ struct core_outcome {
 static inline void core_outcome_fail(struct core_outcome *outcome, int status, const char *message)
 {
     outcome->must_log_write = false;
+    outcome->value = outcome->reply_value = myco_bytes(NULL, 0);
     outcome->status = status;
     outcome->message = message;
 }

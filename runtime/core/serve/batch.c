@@ -28,12 +28,13 @@ static void finish_batch(struct core_batch *batch)
     struct myco_buf out = {0};
     for (uint32_t i = 0; i < batch->count; i++) {
         struct batch_result *item = &batch->items[i];
-        item->result.value = myco_buf_as_slice(&item->value);
+        item->result.value = myco_buf_unchecked_slice(&item->value);
+        out.failed |= item->value.failed;
         core_change_result_write(&item->result, &out);
         myco_buf_free(&item->value);
         myco_free(item->owned_message);
     }
-    struct myco_result response = {.message = "", .value = myco_buf_as_slice(&out)};
+    struct myco_result response = {.message = "", .value = myco_buf_unchecked_slice(&out)};
     if (out.failed)
         response.status = MYCO_EUNKNOWN,
         response.message =
@@ -50,7 +51,6 @@ static void set_result(struct core_batch *batch, uint32_t index, const struct my
     if (result->message && *result->message) item->owned_message = myco_strdup(result->message);
     item->result.message = item->owned_message;
     myco_buf_bytes(&item->value, result->value.data, result->value.size);
-    if (item->value.failed) item->result.status = MYCO_ENOMEM;
     batch->reply_size += item->value.size;
     if (--batch->unfinished_count == 0) finish_batch(batch);
 }

@@ -68,7 +68,7 @@ void core_compute_edit(const struct myco_change *change, const struct core_chang
         write_element_range(existing, position, count, out);
     else
         myco_buf_u8(&out->owned_bytes, (uint8_t)type), myco_buf_u16(&out->owned_bytes, 0);
-    out->reply_value = myco_buf_as_slice(&out->owned_bytes);
+    out->reply_value = myco_buf_unchecked_slice(&out->owned_bytes);
     out->must_log_write = true;
     out->op = MYCO_OP_EDIT;
     out->value = change->value;
@@ -92,8 +92,7 @@ static void find_elements_by_key(
     myco_buf_u8(&out->owned_bytes, (uint8_t)container->type);
     myco_varint_write(&out->owned_bytes, first_position);
     myco_varint_write(&out->owned_bytes, container->element_count);
-    myco_buf_bytes(&out->owned_bytes, elements.data, elements.size);
-    out->owned_bytes.failed |= elements.failed;
+    myco_buf_append(&out->owned_bytes, &elements);
     myco_buf_free(&elements);
 }
 
@@ -135,7 +134,7 @@ void core_query_elements(const struct myco_change *change, const struct core_cha
     } else {
         in.failed = true;
     }
-    out->reply_value = myco_buf_as_slice(&out->owned_bytes);
+    out->reply_value = myco_buf_unchecked_slice(&out->owned_bytes);
     out->count = container->element_count;
     if (in.failed)
         core_outcome_fail(out, MYCO_EINVAL,

@@ -86,7 +86,7 @@ static int add_to_buffer(struct direct_write_attempt *attempt)
     bool is_delete = attempt->outcome.op == MYCO_OP_DEL;
     myco_buf_clear(&attempt->stored);
     if (!is_delete && core_reads_compress_value(attempt->gates, value, &attempt->stored))
-        value = myco_buf_as_slice(&attempt->stored);
+        value = myco_buf_unchecked_slice(&attempt->stored);
     if (attempt->stored.failed) return MYCO_ENOMEM;
     struct myco_buffered_write *write = myco_buffered_write_new(&attempt->gates->reads->blocks,
         attempt->reader, attempt->change->key, attempt->hash, value);

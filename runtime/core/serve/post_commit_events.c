@@ -105,7 +105,13 @@ void core_apply_keyspace_effects(struct myco_core *core, struct myco_slice effec
             continue;
         }
         struct myco_msg msg = {.subject = subject, .data = data};
-        struct pending_message *pending = myco_alloc(sizeof *pending + myco_msg_size(&msg));
+        struct pending_message *pending = myco_try_alloc(sizeof *pending + myco_msg_size(&msg));
+        if (!pending) {
+            MYCO_WARN(core->env->log, "cytoplasm", "dropped a message: out of memory", "bytes=%zu",
+                data.size);
+            continue;
+        }
+        *pending = (struct pending_message){0};
         myco_msg_copy(&pending->publishing.msg, &msg, pending->bytes);
         pending->publishing.on_done = on_published;
         myco_core_publish_or_enqueue(core, &pending->publishing);

@@ -297,7 +297,7 @@ int core_table_scan_start(
     }
     token->on_result(token, &(struct myco_result){.status = reply.status,
                                 .message = reply.message,
-                                .value = myco_buf_as_slice(&reply.value),
+                                .value = myco_buf_unchecked_slice(&reply.value),
                                 .count = reply.count});
     myco_buf_free(&reply.value);
     query_free(&pass.query);

@@ -116,7 +116,7 @@ static int log_expired_fields(
         myco_edit_drop_expired(&edits, hash->container, sample->now_ms, drops_max);
     struct myco_write write = {.op = MYCO_OP_EDIT,
         .key = key,
-        .value = myco_buf_as_slice(&edits),
+        .value = myco_buf_unchecked_slice(&edits),
         .expires_ms = hash->expires_ms};
     int rc = edits.failed ? MYCO_ENOMEM : 0;
     if (drop_count && !rc) rc = core_drop_key(sample->replica->core, sample->replica, &write);

@@ -21,7 +21,7 @@ int core_compress_value(const struct myco_septum_options *options, struct myco_s
     if (!options->is_compressed) return 0;
     myco_buf_clear(scratch);
     myco_compress(plain, core_compress_min_bytes(options), scratch);
-    *stored = myco_buf_as_slice(scratch);
+    *stored = myco_buf_unchecked_slice(scratch);
     return scratch->failed ? MYCO_ENOMEM : 0;
 }
 

@@ -147,7 +147,7 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
     myco_buf_u64(out, page.epoch);
     myco_buf_u64(out, page.offset);
     myco_buf_u32(out, page.event_count);
-    myco_buf_bytes(out, events.data, events.size);
+    myco_buf_append(out, &events);
     if (events.failed) rc = MYCO_ENOMEM;
     myco_buf_free(&events);
     return out->failed ? MYCO_ENOMEM : rc;
@@ -188,7 +188,7 @@ static bool try_respond(struct core_parked_watch *parked, bool timed_out)
         myco_state_visible_septum(parked->core->state, parked->septum);
     bool was_resharded = current && current->id > parked->septum; /* Resharded: no more changes. */
     bool must_respond = rc || event_count || is_initial || timed_out || was_resharded;
-    if (must_respond) send_result(parked, rc, myco_buf_as_slice(&out));
+    if (must_respond) send_result(parked, rc, myco_buf_unchecked_slice(&out));
     myco_buf_free(&out);
     return must_respond;
 }

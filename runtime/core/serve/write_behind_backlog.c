@@ -430,10 +430,10 @@ int core_backlog_read(struct core_replica *replica, uint64_t id, struct myco_sli
     myco_buf_u64(&out, index->epoch);
     myco_buf_u64(&out, page.offset);
     myco_buf_u32(&out, page.count);
-    myco_buf_bytes(&out, page.events.data, page.events.size);
+    myco_buf_append(&out, &page.events);
     if (out.failed || page.events.failed) rc = MYCO_ENOMEM;
     struct myco_result result = {
-        .message = "", .value = myco_buf_as_slice(&out), .count = read_status};
+        .message = "", .value = myco_buf_unchecked_slice(&out), .count = read_status};
     if (!rc) token->on_result(token, &result);
     myco_buf_free(&page.events);
     myco_buf_free(&page.scratch);

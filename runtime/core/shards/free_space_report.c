@@ -94,7 +94,7 @@ static void send_report(struct myco_core *core, uint64_t node, const struct myco
 {
     struct myco_buf payload = {0};
     if (!core_peer_supports(core, node, MYCO_FEATURE_LARGE_DATA)) return;
-    myco_buf_bytes(&payload, report->data, report->size);
+    myco_buf_append(&payload, report);
     if (report->failed || payload.failed ||
         core->transport->ops->send(
             core->transport, node, MYCO_LANE_DATA, MYCO_MESSAGE_SHARD_LOAD, &payload) != 0)

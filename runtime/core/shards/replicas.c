@@ -56,7 +56,7 @@ static int send_shard_message(uint64_t node, bool bulk, struct myco_buf *payload
     myco_buf_reserve(&out, 12 + payload->size);
     myco_buf_u64(&out, replica->septum);
     myco_buf_u32(&out, replica->index);
-    myco_buf_bytes(&out, payload->data, payload->size);
+    myco_buf_append(&out, payload);
     myco_buf_free(payload);
     if (!core->transport || out.failed) {
         myco_buf_free(&out);

@@ -227,10 +227,11 @@ static int log_append(struct core_partition *partition, struct core_token *token
         partition, token, request->producer_name.size ? request->new_mark : partition->next);
     if (request->reply) myco_buf_move(&token->reply->value, request->reply);
     int64_t growth_bytes = net_growth_bytes(partition, request, writes);
-    int rc =
-        encoded_entries.failed || head.failed
-            ? MYCO_ENOMEM
-            : core_partition_remove(partition, &request->replaced, token, writes, message_count);
+    int rc = MYCO_ENOMEM;
+    if (encoded_entries.failed)
+        core_reply_free(token->reply);
+    else
+        rc = core_partition_remove(partition, &request->replaced, token, writes, message_count);
     myco_buf_free(&encoded_entries);
     myco_buf_free(&head);
     myco_free(buffers);
@@ -261,7 +262,7 @@ int core_partition_append_expiry_marker(
     struct myco_header header = {myco_str(MYCO_EXPIRY_MARKER), myco_str(ttl_text)};
     int rc = myco_headers_write(&headers, &header, 1, NULL);
     request.single =
-        (struct append_message){.subject = subject, .headers = myco_buf_as_slice(&headers)};
+        (struct append_message){.subject = subject, .headers = myco_buf_unchecked_slice(&headers)};
     if (!rc)
         rc = headers.failed ? MYCO_ENOMEM : log_append(partition, &no_client, &request, &no_fence);
     if (!rc) myco_subject_index_add(core_index_get(partition), partition->next - 1, subject);

@@ -153,7 +153,7 @@ static int increment_counter(
     if (rc == MYCO_ETOOBIG)
         return reject_batch(batch, rc, last_offset, "a counter can have at most 256 digits");
     message->data = myco_buf_as_slice(total);
-    myco_buf_bytes(&batch->counter_totals, total->data, total->size);
+    myco_buf_append(&batch->counter_totals, total);
     myco_buf_u8(&batch->counter_totals, 0);
     return batch->counter_totals.failed ? MYCO_ENOMEM : rc;
 }

@@ -64,7 +64,7 @@ static void send_acks(struct core_consumer_partition *partition)
     if (!partition->sent_acks.size) myco_buf_move(&partition->sent_acks, &partition->queued_acks);
     struct myco_buf request = core_group_request(CORE_VERB_ACK, consumer->name);
     myco_buf_u64(&request, consumer->member_id);
-    myco_buf_bytes(&request, partition->sent_acks.data, partition->sent_acks.size);
+    myco_buf_append(&request, &partition->sent_acks);
     partition->ack_op = core_stream_request(
         consumer->core, consumer->septum, partition->index, &request, 0, on_acked, partition);
 }

@@ -111,7 +111,7 @@ static int put_legacy_record(const struct core_partition *partition,
         MYCO_OFFSETS_EACH (offset, victims, first, record.last)
             myco_offsets_remove(&message_offsets, offset, offset);
         myco_segment_write(&record, &message_offsets, &encoded);
-        core_writes_put(writes, MYCO_SEGMENT_KEY_PREFIX, first, myco_buf_as_slice(&encoded));
+        core_writes_put(writes, MYCO_SEGMENT_KEY_PREFIX, first, myco_buf_unchecked_slice(&encoded));
         bool fits = record.initial_count - message_offsets.count <= MYCO_SEGMENT_REMOVED_MAX ||
                     core_partition_has_index_feature(partition);
         rc = encoded.failed ? MYCO_ENOMEM : fits ? 0 : MYCO_ETOOBIG;

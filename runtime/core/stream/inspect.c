@@ -175,10 +175,10 @@ static void finish_fan_out(struct fan_out *fan_out)
     myco_pack_init(&pack, &out);
     msgpack_pack_array(&pack, fan_out->count);
     for (uint32_t i = 0; i < fan_out->count; i++) {
-        myco_buf_bytes(&out, fan_out->replies[i].data, fan_out->replies[i].size);
+        myco_buf_append(&out, &fan_out->replies[i]);
         myco_buf_free(&fan_out->replies[i]);
     }
-    if (!result.status) result.value = myco_buf_as_slice(&out);
+    if (!result.status) myco_result_set_value(&result, &out);
     fan_out->cb(&result, fan_out->data);
     myco_buf_free(&out);
     myco_free(fan_out->replies);

@@ -51,9 +51,14 @@ static void finish_fetch(struct core_consumer *consumer, int status, const char 
     myco_buf_move(&pages, &pull->fetched_pages);
     pull->cb = NULL;
     myco_timer_stop(&pull->timer);
-    page.count =
-        decode_pages(consumer, myco_buf_as_slice(&pages), items, status ? 0 : pull->wanted_count);
-    if (!status) {
+    if (pages.failed) { /* The group delivers the messages again after their timeout. */
+        page.status = MYCO_ENOMEM;
+        page.message = "out of memory for the fetched messages";
+    } else {
+        page.count = decode_pages(
+            consumer, myco_buf_as_slice(&pages), items, status ? 0 : pull->wanted_count);
+    }
+    if (!page.status) {
         page.next = pull->lost_to_retention_count;
         pull->lost_to_retention_count = 0;
     }

@@ -112,8 +112,7 @@ int core_query_write_page(
     uint64_t end_offset = selection.first > selection.last ? selection.first : selection.last + 1;
     myco_buf_u64(
         out, request->load_offset || query->is_reverse ? request->load_offset : end_offset);
-    myco_buf_bytes(out, page->bytes.data, page->bytes.size);
-    if (page->bytes.failed) out->failed = true;
+    myco_buf_append(out, &page->bytes);
     *message_count = page->count;
     return 0;
 }
@@ -149,7 +148,7 @@ int core_query_serve_counts(struct core_partition *partition, enum core_stream_v
             partition, &range, result.count < query->count ? result.count : query->count, &out);
         result.count = myco_subject_index_count_subjects(core_index_get(partition));
     }
-    result.value = myco_buf_as_slice(&out);
+    result.value = myco_buf_unchecked_slice(&out);
     if (out.failed)
         rc = MYCO_ENOMEM;
     else

@@ -118,7 +118,7 @@ static bool try_reply(struct core_parked_request *request)
                                                              : 0;
         if (!status && request->group && request->counts_missed)
             request->group->unreported_missed = 0;
-        send_reply(request, status, myco_buf_as_slice(&out));
+        send_reply(request, status, myco_buf_unchecked_slice(&out));
         has_replied = true;
     }
     myco_buf_free(&out);

@@ -104,7 +104,8 @@ static void put_segment_record(struct core_writes *writes, const struct myco_seg
 {
     struct myco_buf bytes = {0};
     myco_segment_write(record, members, &bytes);
-    core_writes_put(writes, MYCO_SEGMENT_KEY_PREFIX, record->first, myco_buf_as_slice(&bytes));
+    core_writes_put(
+        writes, MYCO_SEGMENT_KEY_PREFIX, record->first, myco_buf_unchecked_slice(&bytes));
     writes->key_and_value_bytes.failed |= bytes.failed;
     myco_buf_free(&bytes);
 }

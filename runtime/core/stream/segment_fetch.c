@@ -123,7 +123,7 @@ static void store_fetched_file(struct core_segment *segment, struct myco_buf *fi
     MYCO_METRIC_ADD(core->env->metrics, MOVED_BYTES, file->size);
     if (segment->partition->storage.awaited_segment_first_offset == segment->record.first) {
         segment->partition->storage.awaited_segment_first_offset = 0;
-        myco_buf_bytes(&file_copy, file->data, file->size);
+        myco_buf_append(&file_copy, file);
         if (!file_copy.failed) core_segment_cache_fill(segment, &file_copy);
         myco_buf_free(&file_copy);
     }
@@ -255,7 +255,7 @@ static void send_reply(struct myco_core *core, uint64_t peer, uint64_t request_i
     myco_buf_u8(&out, MSG_REPLY);
     myco_buf_u64(&out, request_id);
     myco_buf_u32(&out, (uint32_t)(status == MYCO_EIO ? MYCO_ECORRUPT : status));
-    if (!status) myco_buf_bytes(&out, file->data, file->size);
+    if (!status) myco_buf_append(&out, file);
     if (out.failed)
         myco_buf_free(&out); /* Out of memory: send nothing, so the peer's request times out. */
     else

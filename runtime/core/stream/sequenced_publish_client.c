@@ -86,7 +86,7 @@ void core_stream_publish_sequenced(struct myco_core *core, uint64_t septum,
         myco_buf_u64(&op->value, batch->previous_mark);
         myco_buf_u64(&op->value, batch->new_mark);
         myco_buf_u32(&op->value, batches[i].message_count);
-        myco_buf_bytes(&op->value, batches[i].messages.data, batches[i].messages.size);
+        myco_buf_append(&op->value, &batches[i].messages);
         myco_buf_free(&batches[i].messages);
         core_op_start(op);
     }

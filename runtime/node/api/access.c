@@ -139,7 +139,7 @@ static void submit_change(struct access_change *change, const uint8_t *secret, s
     struct myco_buf stored_bytes = {0};
     if (change->document.size) {
         myco_buf_bytes(&stored_bytes, secret, secret_size);
-        myco_buf_bytes(&stored_bytes, change->document.data, change->document.size);
+        myco_buf_append(&stored_bytes, &change->document);
     }
     struct myco_access_record record = {
         .document = stored_bytes.data, .document_size = stored_bytes.size};

@@ -150,9 +150,9 @@ static void on_batch_results(const struct myco_result *results, size_t count, vo
         int status = results[i].status;
         if (batch->changed) value = &batch->changed[i].value;
         if (batch->values) value = &batch->values[i];
-        if (status == 0 && value != &ignored)
-            status = myco_value_copy(
-                value, results[i].value, results[i].version, results[i].expires_in_ms);
+        if (status == 0 && value != &ignored &&
+            myco_value_copy(value, results[i].value, results[i].version, results[i].expires_in_ms))
+            status = batch->changed ? MYCO_EUNKNOWN : MYCO_ENOMEM; /* The change took effect. */
         if (batch->changed) batch->changed[i].status = status;
         if (batch->changed) batch->changed[i].count = results[i].count;
         /* Prefer any other error to ECANCELED, which only means that another change failed. */

@@ -47,10 +47,10 @@ void node_waiter_init(
 
 static void copy_result_value(struct node_waiter *waiter, const struct myco_result *result)
 {
-    int rc = myco_value_copy(waiter->value, result->value, result->version, result->expires_in_ms);
-    if (rc)
+    if (myco_value_copy(waiter->value, result->value, result->version, result->expires_in_ms))
         waiter->result.status =
-            myco_err(waiter->err, rc, "out of memory for a value of %zu bytes", result->value.size);
+            myco_err(waiter->err, waiter->is_write ? MYCO_EUNKNOWN : MYCO_ENOMEM,
+                "out of memory for a value of %zu bytes", result->value.size);
 }
 
 /* Wakes the waiting thread. That must come last, because the thread may then free the node. */

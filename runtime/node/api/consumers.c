@@ -65,7 +65,7 @@ static int check_consume_options(
         return myco_err(
             err, MYCO_EINVAL, "consume: the filter is empty: omit it to receive all messages");
     if (myco_filter_check(myco_str(options->filter), err))
-        return myco_err_wrap(err, "consume: invalid filter");
+        return myco_err_wrap(err, myco_err_code(err), "consume: invalid filter");
     return 0;
 }
 
@@ -228,11 +228,12 @@ static size_t record_size(const struct myco_stream_record *record)
 }
 
 /* Copies a page into one allocation: the records, followed by all bytes that they point to. */
-static void copy_page(struct myco_stream_page *to, const struct myco_stream_page *from)
+static bool copy_page(struct myco_stream_page *to, const struct myco_stream_page *from)
 {
     size_t total_size = 0;
     for (size_t i = 0; i < from->count; i++) total_size += record_size(&from->items[i]);
-    struct myco_stream_record *items = myco_alloc(from->count * sizeof *items + total_size + 1);
+    struct myco_stream_record *items = myco_try_alloc(from->count * sizeof *items + total_size + 1);
+    if (!items) return false;
     char *cursor = (char *)&items[from->count];
     for (size_t i = 0; i < from->count; i++) {
         items[i] = from->items[i];
@@ -244,13 +245,15 @@ static void copy_page(struct myco_stream_page *to, const struct myco_stream_page
     }
     *to = (struct myco_stream_page){
         .message = "", .items = items, .count = from->count, .next = from->next};
+    return true;
 }
 
 static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct blocking_fetch *fetch = data;
     struct myco_result result = {.status = page->status, .message = page->message};
-    if (!page->status) copy_page(fetch->page, page);
+    if (!page->status && !copy_page(fetch->page, page))
+        result = (struct myco_result){MYCO_ENOMEM, "out of memory for the messages"};
     node_waiter_wake(&result, &fetch->call.waiter);
 }
 

@@ -121,8 +121,8 @@ static int handle_reply(const struct myco_pending *call, const struct myco_resul
             *result->message ? result->message : myco_strerror(result->status));
     changed->count = result->count;
     if (myco_value_copy(&changed->value, result->value, result->version, result->expires_in_ms))
-        return myco_err(
-            err, MYCO_ENOMEM, "out of memory for a value of %zu bytes", result->value.size);
+        return myco_err(err, call->is_write ? MYCO_EUNKNOWN : MYCO_ENOMEM,
+            "out of memory for a value of %zu bytes", result->value.size);
     return call->is_write ? 0 : core_reads_decompress(call->gates, &changed->value);
 }
 

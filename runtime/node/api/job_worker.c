@@ -115,13 +115,19 @@ static void report_progress(void *data)
 }
 
 static struct job_attempt *start_attempt(
-    const struct myco_worker *worker, struct myco_slice encoded_job)
+    const struct myco_worker *worker, struct myco_slice encoded_job, struct myco_err *err)
 {
     struct myco *node = worker->handle.node;
-    struct job_attempt *attempt = myco_alloc(sizeof *attempt + encoded_job.size);
+    struct job_attempt *attempt = myco_try_alloc(sizeof *attempt + encoded_job.size);
+    if (!attempt) {
+        myco_err(err, MYCO_ENOMEM, "out of memory for a job, which runs again after its timeout");
+        return NULL;
+    }
+    memset(attempt, 0, sizeof *attempt);
     char *bytes = attempt->bytes;
     if (!myco_job_decode(node_copy_slice(&bytes, encoded_job), &attempt->job)) {
         myco_free(attempt);
+        myco_err(err, MYCO_EPROTO, "cannot decode the job that the queue returned");
         return NULL;
     }
     myco_text_copy(attempt->queue, sizeof attempt->queue, worker->queue);
@@ -301,13 +307,10 @@ static void on_job_taken(const struct myco_result *result, void *data)
     } else if (status) {
         complete_request(request, NULL, status, result->message);
     } else {
-        const struct job_attempt *attempt = start_attempt(worker, result->value);
+        struct myco_err err = {0};
+        const struct job_attempt *attempt = start_attempt(worker, result->value, &err);
         wake_idle_take_request(worker); /* One notification may stand for several ready jobs. */
-        if (attempt)
-            complete_request(request, &attempt->job, 0, "");
-        else
-            complete_request(
-                request, NULL, MYCO_EPROTO, "cannot decode the job that the queue returned");
+        complete_request(request, attempt ? &attempt->job : NULL, err.code, err.message);
     }
 }
 

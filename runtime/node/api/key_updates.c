@@ -100,6 +100,7 @@ static int run_blocking_change(struct myco_septum *septum, const struct myco_cha
     if (rc == 0 && !value) myco_value_release(&changed.value);
     if (rc == MYCO_EUNAVAILABLE) {
         node_waiter_init(&waiter, septum->node, err, value);
+        waiter.is_write = change->kind != MYCO_CHANGE_GET && change->kind != MYCO_CHANGE_ELEMENTS;
         request.base.cb = node_waiter_wake;
         request.base.data = &waiter;
         request.base.is_on_caller_stack = true;

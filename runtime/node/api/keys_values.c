@@ -97,7 +97,7 @@ static int write_on_loop(struct myco_septum *septum, struct myco_slice key, stru
         .flags = flags};
     if (options) op.put_options = *options;
     if (!flags && gates && core_reads_compress_value(gates, value, &compressed)) {
-        op.value = myco_buf_as_slice(&compressed);
+        op.value = myco_buf_unchecked_slice(&compressed);
         op.flags = MYCO_WRITE_STORED;
     }
     rc =

@@ -89,8 +89,9 @@ static void begin_inspect(struct myco *node, struct node_request *base)
              : strcmp(topic, "security") == 0
                  ? node_pack_security_status(node, &out)
                  : myco_core_write_status_topic(node->core, topic, &out);
-    struct myco_result result = {
-        .status = rc, .message = rc ? myco_strerror(rc) : "", .value = myco_buf_as_slice(&out)};
+    struct myco_result result = {.status = rc,
+        .message = rc ? myco_strerror(rc) : "",
+        .value = myco_buf_unchecked_slice(&out)};
     struct myco_err err;
     if (rc == MYCO_EUNAVAILABLE && strchr(topic, '/') && core_check_formed(node->core, &err))
         result.message = err.message;

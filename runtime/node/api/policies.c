@@ -98,7 +98,7 @@ static int check_topics(
     int rc = myco__policy_evaluate(policy->kind, policy->name, myco_buf_as_slice(&policy->source),
         myco_buf_as_slice(&input), &result, NULL, err);
     if (rc == 0 && core_topics_check(node->core, &result, err)) {
-        myco_err_wrap(err, "cannot apply topics/%s", policy->name);
+        myco_err_wrap(err, myco_err_code(err), "cannot apply topics/%s", policy->name);
         rc = err->code = MYCO_EPOLICY;
     }
     myco_buf_free(&input);

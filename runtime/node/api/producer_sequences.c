@@ -51,7 +51,7 @@ static int write_message(const struct myco_stream *stream,
     myco_buf_u64(out, message->number);
     myco_buf_slice(out, subject);
     myco_buf_slice(out, message->key);
-    myco_buf_slice(out, myco_buf_as_slice(&headers));
+    myco_buf_nest(out, &headers);
     myco_buf_slice(out, message->data);
     if (headers.failed) out->failed = true;
     myco_buf_free(&headers);

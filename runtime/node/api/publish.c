@@ -70,7 +70,7 @@ int myco_publish_with(struct myco *node, const char *subject, struct myco_slice 
         .id = options.id};
     struct myco_buf headers = {0};
     rc = myco_headers_write(&headers, options.headers, options.header_count, err);
-    msg.headers = myco_buf_as_slice(&headers);
+    msg.headers = myco_buf_unchecked_slice(&headers);
     if (!rc) rc = headers.failed ? MYCO_ENOMEM : publish_and_wait(node, &msg, err);
     myco_buf_free(&headers);
     return rc;
@@ -175,7 +175,7 @@ int myco_publish_async(struct myco *node, const char *subject, struct myco_slice
     msg.fence = options.fence;
     msg.id = options.id;
     rc = myco_headers_write(&headers, options.headers, options.header_count, myco_thread_err());
-    msg.headers = myco_buf_as_slice(&headers);
+    msg.headers = myco_buf_unchecked_slice(&headers);
     if (!rc) rc = headers.failed ? MYCO_ENOMEM : post_message(node, &msg, cb, cb_data);
     myco_buf_free(&headers);
     return rc;

@@ -38,7 +38,7 @@ static int submit_request(struct myco *node, const struct myco_core_request *req
     pending->request.subject = node_copy_slice(&cursor, request->subject);
     pending->request.data = node_copy_slice(&cursor, request->data);
     int rc = myco_headers_write(&pending->headers, headers, header_count, myco_thread_err());
-    pending->request.headers = myco_buf_as_slice(&pending->headers);
+    pending->request.headers = myco_buf_unchecked_slice(&pending->headers);
     if (!rc && pending->headers.failed) rc = MYCO_ENOMEM;
     if (!rc) return node_request(node, &pending->base);
     node_request_free(&pending->base);

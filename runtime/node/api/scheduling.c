@@ -7,7 +7,8 @@
 
 struct schedule_request {
     struct node_request base;
-    struct myco_schedule operation; /* Owns its strings and data */
+    struct myco_schedule operation; /* Owns its strings */
+    struct myco_buf payload;
     struct myco_err argument_error; /* Code 0 if the arguments are valid */
 };
 
@@ -23,7 +24,7 @@ static void release_schedule(struct node_request *base)
     struct schedule_request *request = MYCO_CONTAINER(base, struct schedule_request, base);
     for (unsigned i = 0; string_field_at(&request->operation, i); i++)
         myco_free((char *)*string_field_at(&request->operation, i));
-    myco_free((void *)request->operation.data.data);
+    myco_buf_free(&request->payload);
 }
 
 static void begin_schedule(struct myco *node, struct node_request *base)
@@ -47,8 +48,10 @@ int myco_schedule_async(
     if (!NODE_COPY_OPTIONS(copied, myco_schedule, later, &request->argument_error) &&
         !core_schedule_check(&copied, &request->argument_error)) {
         request->operation = copied;
-        request->operation.data.data =
-            later->data.size ? myco_memdup(later->data.data, later->data.size) : NULL;
+        myco_buf_bytes(&request->payload, copied.data.data, copied.data.size);
+        request->operation.data = myco_buf_unchecked_slice(&request->payload);
+        if (request->payload.failed)
+            myco_err(&request->argument_error, MYCO_ENOMEM, "out of memory for the payload");
         for (unsigned i = 0; string_field_at(&request->operation, i); i++) {
             const char **text = string_field_at(&request->operation, i);
             if (*text) *text = myco_strdup(*text);

@@ -151,7 +151,7 @@ int myco_septum(struct myco *node, const char *name, const char *spec, struct my
     struct node_blocking_call call = {node, err, .version = &id};
     int rc = NODE_BLOCK(&call, node_open_septum, node, myco_core_septum_open, name, spec, 0);
     if (rc) {
-        myco_err_wrap(err, "septum %s", name);
+        myco_err_wrap(err, rc, "septum %s", name);
         return rc;
     }
     *septum = node_get_septum_handle(node, id, name);

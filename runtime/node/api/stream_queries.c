@@ -41,7 +41,7 @@ static int submit_query(struct myco_stream *stream, enum core_stream_verb verb,
     if (rc) return rc;
     struct myco_slice filter = myco_str(query.filter);
     if (myco_filter_check(filter, myco_thread_err()))
-        return myco_err_wrap(myco_thread_err(), "invalid filter");
+        return myco_err_wrap(myco_thread_err(), myco_err_code(myco_thread_err()), "invalid filter");
     if (verb == CORE_VERB_PURGE && (query.latest_at || query.count || query.reverse))
         return node_fail(MYCO_EINVAL,
             "a purge does not take latest_at, count or reverse: limit it with first, last or keep");

@@ -54,7 +54,7 @@ int myco_stream(struct myco *node, const char *name, const char *spec, struct my
     struct node_blocking_call call = {node, err, .version = &id};
     int rc = NODE_BLOCK(&call, node_open_septum, node, myco_core_stream_open, name, spec, 0);
     if (rc) {
-        myco_err_wrap(err, "stream %s", name);
+        myco_err_wrap(err, rc, "stream %s", name);
         return rc;
     }
     *stream = get_stream_handle(node, id, name);
@@ -154,7 +154,7 @@ int myco_stream_publish_async(struct myco_stream *stream, const char *subject,
     struct core_append append = {.subject = text,
         .key = options.key,
         .id = options.id,
-        .headers = myco_buf_as_slice(&headers),
+        .headers = myco_buf_unchecked_slice(&headers),
         .data = data,
         .timeout_ms = options.timeout_ms,
         .fence = options.fence};
@@ -194,7 +194,7 @@ static int write_messages(const struct myco_stream *stream, const struct myco_st
             rc = myco_headers_write(
                 &headers, list[i].headers, list[i].header_count, myco_thread_err());
         myco_buf_slice(out, subject);
-        myco_buf_slice(out, myco_buf_as_slice(&headers));
+        myco_buf_nest(out, &headers);
         myco_buf_slice(out, list[i].data);
         if (headers.failed) out->failed = true;
         myco_buf_free(&headers);

@@ -103,7 +103,7 @@ static int check_subscribe(
     int rc = myco_subject_check_lenient(pattern, true, err);
     if (rc) return rc;
     if (queue.size > 0 && myco_subject_check_short_only(queue, err)) {
-        return myco_err_wrap(err, "invalid queue group name");
+        return myco_err_wrap(err, myco_err_code(err), "invalid queue group name");
     }
     if (bus->sub_count >= MYCO__SUBS_MAX) {
         return myco_err(err, MYCO_EFULL, "this node already has the maximum of %d subscriptions",

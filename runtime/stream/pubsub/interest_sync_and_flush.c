@@ -54,8 +54,7 @@ static struct myco_list *encode_interest_batch(struct myco_bus *bus, struct myco
             myco__interest_pattern(interest), myco__queue_name(interest->group));
     }
     myco__interest_header_write(payload, reset ? MYCO__INTEREST_RESET : 0, *serial);
-    myco_buf_bytes(payload, items.data, items.size);
-    payload->failed |= items.failed;
+    myco_buf_append(payload, &items);
     myco_buf_free(&items);
     return link;
 }

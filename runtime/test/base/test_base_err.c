@@ -14,8 +14,16 @@ static void test_err(void)
 {
     struct myco_err err;
     is_int(myco_err(&err, MYCO_EIO, "read %s", "x"), MYCO_EIO, "myco_err returns its code");
-    is_int(myco_err_wrap(&err, "load hypha %d", 7), MYCO_EIO, "and so does wrap");
+    is_int(
+        myco_err_wrap(&err, myco_err_code(&err), "load hypha %d", 7), MYCO_EIO, "and so does wrap");
     is_str(err.message, "load hypha 7: read x", "wrap puts its words first");
+    struct myco_err unfilled = {0};
+    is_int(
+        myco_err_code(&unfilled), MYCO_EINVAL, "an error that was not filled in is not a success");
+    is_int(
+        myco_err_wrap(&unfilled, MYCO_ENOSPC, "open"), MYCO_ENOSPC, "wrap keeps the returned code");
+    ok(strstr(unfilled.message, myco_strerror(MYCO_ENOSPC)) != NULL, "and supplies its message");
+    is_int(myco_err_wrap(NULL, MYCO_EIO, "open"), MYCO_EIO, "also without an err");
     is_int(myco_err_sys(&err, ENOENT, "open"), MYCO_ENOTFOUND, "ENOENT is ENOTFOUND");
     is_str(err.message, "open: No such file or directory", "with the system's sentence");
     is_int(myco_err(NULL, MYCO_EFULL, "x"), MYCO_EFULL, "err may be NULL");
@@ -30,7 +38,7 @@ static void test_err(void)
     large[999] = '\0';
     myco_err(&err, MYCO_EIO, "%s", large);
     is_int(strlen(err.message), sizeof err.message - 1, "a long sentence is cut");
-    myco_err_wrap(&err, "%s", large);
+    myco_err_wrap(&err, myco_err_code(&err), "%s", large);
     myco_err_sys(&err, EIO, "%s", large);
     is_int(strlen(err.message), sizeof err.message - 1, "wherever it comes from");
 

@@ -146,7 +146,7 @@ int myco_bridge_read_config(const char *file, myco_config_set_cb set, void *data
 {
     if (strcmp(file, "bad.lua") == 0) {
         int result = set("tymeout", "1s", err, data);
-        myco_err_wrap(err, "bad.lua:3");
+        myco_err_wrap(err, myco_err_code(err), "bad.lua:3");
         return result;
     }
     int result = set("timeout", "1s", err, data);

@@ -173,7 +173,7 @@ static void test_memory(void)
         if (status == 0) break;
         refused++;
     }
-    ok(status == 0 && refused > 5, "no memory, at any of %u places, is an error", refused);
+    ok(status == 0 && refused >= 5, "no memory, at any of %u places, is an error", refused);
     myco_buf_free(&bytes);
     myco_manifest_free(&manifest);
 }

@@ -1,0 +1,8 @@
+/* Fails each system call that only a cluster of three nodes makes. See sweep.h. */
+#include "sweep.h"
+
+int main(int argc, char **argv)
+{
+    const struct sweep_options options = {.fails_allocations = false, .node_count = 3};
+    return sweep_main(&options, argc, argv);
+}

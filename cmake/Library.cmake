@@ -215,7 +215,7 @@ if(MYCO_PROGRAMS)
 endif()
 
 # Specs use this program as the old version in a rolling upgrade. It has the same objects as `mycorrizal`, except that
-# feature_previous.c replaces feature_own.c, so it announces no features.
+# feature_previous.c replaces feature_own.c, so it announces other features.
 if(MYCO_TESTS)
   add_executable(mycorrizal-previous ${cli} runtime/test/cli/feature_previous.c
     "$<FILTER:${objects},EXCLUDE,/feature_own\\.c>")

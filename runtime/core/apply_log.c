@@ -57,7 +57,7 @@ static void apply_command(uint64_t index, uint64_t term, struct myco_slice comma
             "the consensus log contains a command (kind %u, index %llu) from a newer version: "
             "upgrade this node",
             head.kind, (unsigned long long)index);
-        core_fail_node_permanently(core, MYCO_EVERSION, message);
+        core_fail_node_permanently(core, MYCO_EVERSION, *result.message ? result.message : message);
         return;
     }
     MYCO_CHECK_INVARIANTS(myco_state_check_invariants(core->state));
@@ -205,7 +205,7 @@ static void on_policy_changed(int kind, const struct myco_policy_version *versio
     if (core->controller) myco_controller_wake(core->controller);
 }
 
-static void on_features_changed(uint64_t active, void *data)
+static void on_features_changed(struct myco_features active, void *data)
 {
     CORE_NOTIFY(on_features, data, active);
     core_schedule_state_refresh(data);

@@ -22,8 +22,10 @@ struct core_parked_request; /* stream/stream_internal.h */
 struct msgpack_packer;
 
 struct core_peer {
-    uint64_t generation, features; /* Announced in the peer's handshake. */
-    bool is_leaving;               /* It gets no new requests (member/shutdown_request_drain.c). */
+    /* Both are from the peer's handshake. */
+    uint64_t generation;
+    struct myco_features features;
+    bool is_leaving; /* It gets no new requests (member/shutdown_request_drain.c). */
     /* Set during a graceful shutdown. If the peer is leaving, it has replied to all our requests.
      * If this node is leaving, the peer will send no more requests. */
     bool has_no_requests_left;
@@ -100,10 +102,11 @@ bool core_replica_set_is_unreachable(struct myco_core *core, const struct myco_r
 /* Returns whether the peer is connected, and both it and this node support the feature. */
 bool core_peer_supports(struct myco_core *core, uint64_t node, enum myco_feature feature);
 const char *core_member_name_or(const struct myco_core *core, uint64_t id, const char *fallback);
-/* Returns the features that the member announced when it joined, or else in its handshake. */
-uint64_t core_member_features(struct myco_core *core, const struct myco_member_record *member);
-/* Returns the features from the peer's handshake, or 0 if that generation is not connected. */
-uint64_t core_peer_features(uint64_t node, uint64_t generation, void *core);
+/* Returns the features that the member announced when it joined, and in its handshake. */
+struct myco_features core_member_features(
+    struct myco_core *core, const struct myco_member_record *member);
+/* Returns the features from the peer's handshake, or none if that generation is not connected. */
+struct myco_features core_peer_features(uint64_t node, uint64_t generation, void *core);
 
 /* Returns the handlers for messages and connection events of peers (message_dispatch.c). */
 struct myco_transport_events core_peer_events(struct myco_core *core);

@@ -180,7 +180,9 @@ static void create_layers(struct myco_core *core)
     core->reads = core->options.reads ? core->options.reads : core_reads_new(core->env);
     core->domain = core_reads_domain(core->reads);
     core->state = myco_state_new(&state_events);
-    core->state->features_supported &= ~core->options.hidden_features_mask;
+    core->state->features_supported = myco_features_without(
+        myco_features_union(myco_features_supported(), core->options.added_features),
+        core->options.hidden_features);
     core->commands = myco_commands_new(core->env, self, generation,
         &(struct myco_commands_events){.send = send_command,
             .data = core,

@@ -7,6 +7,7 @@
  * replies. */
 #pragma once
 
+#include "base/feature_set.h"
 #include "consensus/state/locks_semaphores_barriers.h"
 #include "consensus/state/policy.h"
 #include "gossip/swim.h"
@@ -40,13 +41,14 @@ struct myco_core_options {
     uint32_t expected_nodes;
     uint32_t lease_ms, timeout_ms, value_size_max;
     const struct myco_cipher_key *gossip_keys; /* Copied. The first one encrypts. */
-    unsigned gossip_key_count;     /* At most MYCO_KEYRING_KEYS_MAX. 0: no encryption. */
-    uint64_t hidden_features_mask; /* Feature bits that this node pretends to lack. */
-    uint32_t events_max;           /* The event log's capacity. 0: 4,096. */
-    uint64_t required_cluster_id;  /* The only cluster that it may join. 0: any. */
-    uint64_t disk_reserve_bytes;   /* With fewer free disk bytes, streams reject messages. */
-    uint32_t segment_size;         /* For tests: segment size in bytes. 0: 4 MiB. */
-    struct core_reads *reads;      /* Must outlive the core. NULL: no other thread reads. */
+    unsigned gossip_key_count; /* At most MYCO_KEYRING_KEYS_MAX. 0: no encryption. */
+    /* The features that this node pretends to have, and to lack. The latter take precedence. */
+    struct myco_features added_features, hidden_features;
+    uint32_t events_max;          /* The event log's capacity. 0: 4,096. */
+    uint64_t required_cluster_id; /* The only cluster that it may join. 0: any. */
+    uint64_t disk_reserve_bytes;  /* With fewer free disk bytes, streams reject messages. */
+    uint32_t segment_size;        /* For tests: segment size in bytes. 0: 4 MiB. */
+    struct core_reads *reads;     /* Must outlive the core. NULL: no other thread reads. */
     /* Finds a symbol of a native module (sandbox/module_loader.h). NULL: there are no modules. */
     void *(*load_module)(const char *name, const char *symbol, struct myco_err *err);
     bool lacks_redis_engine; /* The Redis command engine (engine/engine.h) is known to be absent. */
@@ -112,7 +114,8 @@ void myco_core_set_known_members(
     struct myco_core *core, const struct myco_last_run_member *known, unsigned count);
 bool myco_core_is_alone(const struct myco_core *core); /* Gossip knows no other live node. */
 struct myco_transport_events myco_core_transport_events(struct myco_core *core);
-uint64_t myco_core_features(const struct myco_core *core); /* The features that it announces. */
+struct myco_features myco_core_features(
+    const struct myco_core *core); /* The features that it announces. */
 /* Shuts down gracefully: flushes, hands over its roles, notifies the peers, and calls `on_left`.
  * Gives up after `timeout_ms` without progress. */
 void myco_core_leave(

@@ -25,7 +25,8 @@ void core_peer_lost(struct myco_core *core, uint64_t peer)
     CORE_NOTIFY(on_peer_down, core, peer);
 }
 
-static void on_peer_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_peer_up(
+    uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     struct myco_core *core = data;
     if (core_is_foreign_node(core, peer)) return;

@@ -20,7 +20,8 @@ bool core_peer_supports(struct myco_core *core, uint64_t node, enum myco_feature
 {
     const struct core_peer *peer = myco_map_get(&core->peers, node);
     if (!peer || feature == MYCO_FEATURE_NONE) return peer != NULL;
-    return peer->features & core->state->features_supported & MYCO_FEATURE_BIT(feature);
+    return myco_features_has(peer->features, feature) &&
+           myco_features_has(core->state->features_supported, feature);
 }
 
 const char *core_member_name_or(const struct myco_core *core, uint64_t id, const char *fallback)
@@ -29,27 +30,27 @@ const char *core_member_name_or(const struct myco_core *core, uint64_t id, const
     return member ? member->name : fallback;
 }
 
-uint64_t myco_core_features(const struct myco_core *core)
+struct myco_features myco_core_features(const struct myco_core *core)
 {
     return core->state->features_supported;
 }
 
-uint64_t core_peer_features(uint64_t node, uint64_t generation, void *data)
+struct myco_features core_peer_features(uint64_t node, uint64_t generation, void *data)
 {
     struct myco_core *core = data;
     const struct core_peer *peer = myco_map_get(&core->peers, node);
-    return peer && peer->generation == generation ? peer->features : 0;
+    return peer && peer->generation == generation ? peer->features : (struct myco_features){0};
 }
 
-uint64_t core_member_features(struct myco_core *core, const struct myco_member_record *member)
+struct myco_features core_member_features(
+    struct myco_core *core, const struct myco_member_record *member)
 {
     if (member->id == core->identity.id) return core->state->features_supported;
-    if (member->feature_mask || myco_state_feature(core->state, MYCO_FEATURE_FEATURES))
-        return member->feature_mask;
-    return core_peer_features(member->id, member->generation, core);
+    return myco_features_union(
+        member->features, core_peer_features(member->id, member->generation, core));
 }
 
-static const uint8_t message_features[256] = {
+static const uint16_t message_features[256] = {
 #define X(symbol, number, lane, feature, owner) [number] = MYCO_FEATURE_##feature,
     MYCO_MESSAGES(X)
 #undef X

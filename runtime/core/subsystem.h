@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/feature_set.h"
+
 struct core_replica;
 struct myco_core;
 struct myco_election_record;
@@ -32,7 +34,7 @@ struct core_component {
     void (*on_election)(struct myco_core *core, const struct myco_election_record *election);
     void (*on_septum)(struct myco_core *core, const struct myco_septum_record *septum);
     void (*on_policy)(struct myco_core *core, int kind, const struct myco_policy_version *version);
-    void (*on_features)(struct myco_core *core, uint64_t active);
+    void (*on_features)(struct myco_core *core, struct myco_features active);
     void (*on_security)(struct myco_core *core); /* Access control or gossip keys changed. */
 
     /* A write was committed in a local replica. */

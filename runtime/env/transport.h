@@ -9,6 +9,7 @@
 
 #include "base/addr.h"
 #include "base/buf.h"
+#include "base/feature_set.h"
 
 /* The priority lanes of a connection. Lanes with lower numbers are sent first, in chunks of at most
  * 64 KiB. Order is preserved only within a lane. */
@@ -31,7 +32,7 @@ enum myco_down_reason {
 
 struct myco_transport_events {
     /* The connection is established. `generation` and `features` are from the peer's handshake. */
-    void (*on_up)(uint64_t peer, uint64_t generation, uint64_t features, void *data);
+    void (*on_up)(uint64_t peer, uint64_t generation, struct myco_features features, void *data);
     /* The connection is lost or, if `was_up` is false, a connect attempt failed (may repeat). */
     void (*on_down)(uint64_t peer, bool was_up, enum myco_down_reason reason, void *data);
     /* A message has arrived. `payload` is valid only during the call. */

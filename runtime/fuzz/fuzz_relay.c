@@ -16,6 +16,8 @@
 #define SELF 1
 #define ALL  6
 
+static const struct myco_features relay_only = {{UINT64_C(1) << MYCO_FEATURE_RELAY}};
+
 struct world {
     struct myco_env env;
     struct myco_metrics metrics;
@@ -98,7 +100,7 @@ static const struct myco_transport_ops below_ops = {
 
 /* ── above ── */
 
-static void on_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_up(uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     struct world *world = data;
     (void)generation, (void)features;
@@ -128,7 +130,7 @@ static void on_drain(uint64_t peer, enum myco_lane lane, void *data)
 static struct myco_route *open_route(struct world *world)
 {
     struct myco_route_options options = {
-        .env = &world->env, .self = SELF, .generation = 1, .features = 1, .relay_feature_bit = 1};
+        .env = &world->env, .self = SELF, .generation = 1, .features = relay_only};
     struct myco_transport_events events = {.on_up = on_up,
         .on_down = on_down,
         .on_message = on_message,
@@ -167,8 +169,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
     struct myco_route *route = open_route(&world);
     struct myco_transport_events below = myco_route_events(route);
     myco__env_run_due_callbacks(&world.env);
-    below.on_up(2, 1, 1, below.data);
-    below.on_up(3, 1, 1, below.data);
+    below.on_up(2, 1, relay_only, below.data);
+    below.on_up(3, 1, relay_only, below.data);
     struct myco_reader input = myco_reader(bytes, size);
     while (myco_read_left(&input) >= 3) {
         world.prev = 2 + myco_read_u8(&input) % 3;
@@ -194,7 +196,8 @@ static void message(struct myco_buf *buf, unsigned index)
         MYCO__RELAY_OPEN, MYCO__RELAY_DATA, MYCO__RELAY_ACK, MYCO__RELAY_BREAK, MYCO__RELAY_DATA};
     struct myco__relay_message relay = {
         .sender_id = 4, .kind = kinds[index], .lane = index % 3, .hops_left = MYCO__RELAY_HOPS_MAX};
-    if (index == 0) myco__session_open_write(buf, &(struct myco__session_open){9, 0, 1, 1});
+    if (index == 0)
+        myco__session_open_write(buf, &(struct myco__session_open){9, 0, 1, relay_only});
     if (index == 2)
         for (int lane = 0; lane < 3; lane++) myco_buf_u64(buf, 68);
     if (index == 3) {

@@ -14,7 +14,7 @@
 static bool accepts_direct_calls(const struct myco__peer *peer)
 {
     return peer && peer->main_conn && peer->call_conn_dial_at_ms != MYCO__NEVER &&
-           peer->main_conn->features & MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS);
+           myco_features_has(peer->main_conn->features, MYCO_FEATURE_DIRECT_ACCESS);
 }
 
 /* Dials a peer for a caller that found no idle connection, at most once per handshake timeout. */

@@ -236,7 +236,7 @@ static void send_ping(struct myco__conn *conn)
     struct myco_buf frame = {0};
     uint64_t interval_ms = conn->net->up_count * UINT64_C(1000) / options->pings_per_s_max;
     bool use_long_interval = interval_ms > options->ping_ms &&
-                             conn->features & MYCO_FEATURE_BIT(MYCO_FEATURE_PING_INTERVAL);
+                             myco_features_has(conn->features, MYCO_FEATURE_PING_INTERVAL);
     conn->ping_interval_ms = use_long_interval ? (unsigned)interval_ms : 0;
     myco_link_put_ping(&frame, conn->ping_interval_ms);
     myco__conn_send_frame(conn, &frame);

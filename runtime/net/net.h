@@ -46,7 +46,7 @@ struct myco_net_options {
     uint64_t generation;
     const char *name;      /* Truncated to 63 bytes. */
     uint64_t cluster_hash; /* The hash of the cluster's name. Other clusters are rejected. */
-    uint64_t features;     /* A bit set. on_up reports the features that both sides have. */
+    struct myco_features features; /* on_up reports the features that both sides have. */
     /* The directory with ca.pem, node.pem and node.key, or NULL for plain TCP. It is polled for
      * changes. Certificates in its crl.pem are rejected, even if that list has expired. */
     const char *tls_dir;

@@ -63,9 +63,10 @@ struct myco__conn {
     struct myco_addr addr;
     struct myco_addr advertised_address; /* The address that the peer advertises. */
     uint64_t id; /* The peer's ID. For an incoming connection, it is 0 until HELLO. */
-    uint64_t generation, features, session; /* The peer's. `session` is 0 until it links us. */
-    uint64_t enrolment_id;                  /* Set if the client requested a certificate. */
-    size_t pre_hello_bytes;                 /* Bytes received before a valid HELLO. */
+    uint64_t generation, session;  /* The peer's. `session` is 0 until it links us. */
+    struct myco_features features; /* Those that both sides have. */
+    uint64_t enrolment_id;         /* Set if the client requested a certificate. */
+    size_t pre_hello_bytes;        /* Bytes received before a valid HELLO. */
     char name[MYCO_HELLO_NAME_MAX + 1];
     uint8_t protocol_version;
     bool ready_sent; /* The peer was told that this node wants the connection. */

@@ -269,7 +269,7 @@ static void on_hello(struct myco__conn *conn, struct myco_slice payload)
     }
     conn->generation = hello.generation;
     conn->advertised_address = hello.listen_address;
-    conn->features = hello.features & conn->net->options.features;
+    conn->features = myco_features_common(hello.features, conn->net->options.features);
     conn->session = hello.session;
     myco_text_copy(conn->name, sizeof conn->name, hello.name);
     if (conn->call_request_id) {

@@ -116,7 +116,7 @@ static uint64_t next_relay(const struct myco_route *route, const struct myco__pe
     MYCO_MAP_EACH (struct myco__peer, hop, &route->linked_peers) {
         uint64_t rank = relay_rank(route, peer, hop->id);
         if (rank <= after || rank > best_rank || (hop->slow && !include_slow)) continue;
-        if (!myco__can_relay(route, hop)) continue;
+        if (!myco__can_relay(hop)) continue;
         best_id = hop->id;
         best_rank = rank;
     }
@@ -139,7 +139,7 @@ struct myco__peer *myco__detour_hop(const struct myco_route *route, const struct
 {
     if (!route->mesh || !peer->broken || !peer->session) return NULL;
     struct myco__peer *via = myco__route_find_peer(route, peer->session->last_hop_id);
-    return myco__can_relay(route, via) ? via : NULL;
+    return myco__can_relay(via) ? via : NULL;
 }
 
 void myco_route_set_peer_slow(struct myco_route *route, uint64_t id, bool slow)
@@ -166,12 +166,12 @@ void myco__detour_on_timer(void *data)
     }
 }
 
-bool myco__detour_needs_probe(
-    struct myco_route *route, struct myco__peer *peer, uint64_t generation, uint64_t features)
+bool myco__detour_needs_probe(struct myco_route *route, struct myco__peer *peer,
+    uint64_t generation, struct myco_features features)
 {
     peer->is_probing = generation == peer->generation && keeps_losing_link(peer) && peer->broken &&
                        myco__session_state(peer) == MYCO__SESSION_OPEN &&
-                       features & route->options.path_switch_feature_bit;
+                       myco_features_has(features, MYCO_FEATURE_MOVES);
     if (!peer->is_probing) return false;
     peer->features = features;
     peer->redial_at_ms = 0;

@@ -25,7 +25,7 @@ struct myco__peer *myco__flow_next_hop(
 {
     const struct myco__session *session = peer->session;
     struct myco__peer *via = session ? myco__route_find_peer(route, session->last_hop_id) : NULL;
-    if (via == peer || !myco__can_relay(route, via)) via = NULL;
+    if (via == peer || !myco__can_relay(via)) via = NULL;
     if (via && session->state == MYCO__SESSION_OPEN && !myco_list_empty(&session->unacked))
         return via;
     struct myco__peer *hop = myco__detour_hop(route, peer);

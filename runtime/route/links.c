@@ -63,12 +63,11 @@ bool myco_route_wants_link(const struct myco_route *route, uint64_t peer)
     return route->mesh || star_wants_link(route, peer);
 }
 
-bool myco__can_relay(const struct myco_route *route, const struct myco__peer *peer)
+bool myco__can_relay(const struct myco__peer *peer)
 {
-    uint64_t relay_bit = route->options.relay_feature_bit;
     bool is_closing = peer && (peer->switch_state == MYCO__SWITCH_RELAY_SENT ||
                                   peer->switch_state == MYCO__SWITCH_RELAY_AGREED);
-    return peer && peer->up && !is_closing && (peer->features & relay_bit) == relay_bit;
+    return peer && peer->up && !is_closing && myco_features_has(peer->features, MYCO_FEATURE_RELAY);
 }
 
 static struct myco__peer *usable_relay(
@@ -76,14 +75,14 @@ static struct myco__peer *usable_relay(
 {
     if (id == 0 || id == except || id == to || id == route->options.self) return NULL;
     struct myco__peer *peer = myco__route_find_peer(route, id);
-    return myco__can_relay(route, peer) ? peer : NULL;
+    return myco__can_relay(peer) ? peer : NULL;
 }
 
 /* Picks the next hop: `to` itself, else its hub or standby hub, else those of this node. */
 struct myco__peer *myco__next_hop(const struct myco_route *route, uint64_t to, uint64_t except)
 {
     struct myco__peer *hop = myco__route_find_peer(route, to);
-    if (to != except && myco__can_relay(route, hop)) return hop;
+    if (to != except && myco__can_relay(hop)) return hop;
     const struct myco_route_position *target = myco__find_position(route, to),
                                      *own = route->own_position;
     hop = NULL;

@@ -31,9 +31,9 @@
 /* Below this many unacked bytes, sends pause to switch. */
 #define SWITCH_PAUSE_BACKLOG_BYTES (64 * 1024)
 
-static bool supports_path_switch(const struct myco_route *route, const struct myco__peer *peer)
+static bool supports_path_switch(const struct myco__peer *peer)
 {
-    return peer->features & route->options.path_switch_feature_bit;
+    return myco_features_has(peer->features, MYCO_FEATURE_MOVES);
 }
 
 bool myco__uses_direct_link(const struct myco__peer *peer)
@@ -120,7 +120,7 @@ static void send_to_relay(struct myco_route *route, struct myco__peer *peer, uin
 
 bool myco__switch_to_relay(struct myco_route *route, struct myco__peer *peer)
 {
-    if (!myco__uses_direct_link(peer) || !supports_path_switch(route, peer)) return false;
+    if (!myco__uses_direct_link(peer) || !supports_path_switch(peer)) return false;
     send_direct(route, peer, MYCO__RELAY_ECHO, MYCO_LANE_BULK, myco_now_ms(route->env), 0);
     return true;
 }
@@ -249,7 +249,7 @@ static void advance_switch_to_direct_link(struct myco_route *route, struct myco_
 
 bool myco__switch_to_direct(struct myco_route *route, struct myco__peer *peer, bool same_generation)
 {
-    if (!supports_path_switch(route, peer)) return false;
+    if (!supports_path_switch(peer)) return false;
     if (!same_generation || myco__session_state(peer) != MYCO__SESSION_OPEN) {
         if (peer->ever_had_session)
             send_direct(route, peer, MYCO__RELAY_TO_DIRECT, MYCO_LANE_CONTROL, 0, 0);

@@ -67,7 +67,8 @@ void myco__session_open_write(struct myco_buf *buf, const struct myco__session_o
     myco_buf_u64(buf, open->sender_number);
     myco_buf_u64(buf, open->receiver_number);
     myco_buf_u64(buf, open->generation);
-    myco_buf_u64(buf, open->features);
+    myco_buf_u64(buf, open->features.words[0]);
+    if (!open->omits_extension) myco_features_write_extension(buf, open->features);
 }
 
 int myco__session_open_read(struct myco__session_open *open, struct myco_slice payload)
@@ -76,6 +77,8 @@ int myco__session_open_read(struct myco__session_open *open, struct myco_slice p
     open->sender_number = myco_read_u64(&in);
     open->receiver_number = myco_read_u64(&in);
     open->generation = myco_read_u64(&in);
-    open->features = myco_read_u64(&in);
+    open->features = (struct myco_features){{myco_read_u64(&in)}};
+    open->omits_extension = myco_features_has_extension(open->features) && !myco_read_left(&in);
+    if (!open->omits_extension) myco_features_read_extension(&in, &open->features);
     return myco_read_done(&in) && open->sender_number != 0 ? 0 : MYCO_EPROTO;
 }

@@ -13,7 +13,7 @@
  *
  * The payloads of control messages:
  *      OPEN       u64 sender's session number, u64 receiver's (0: unknown), u64 generation,
- *                 u64 features
+ *                 u64 features, and their extension if the receiver can read it (session.c)
  *      ACK        for each lane, u64 units received so far (see flow_control.c)
  *      BREAK      u64 unreachable node, u32 tag, u8 reason (enum myco_route_drop_reason)
  *      TO_RELAY   u64 sender's number for the next session, u64 receiver's (0: unknown); sent on
@@ -22,7 +22,7 @@
  *      TO_DIRECT  the two numbers of the open session (0: none); sent on a new connection */
 #pragma once
 
-#include "base/buf.h"
+#include "base/feature_set.h"
 
 #define MYCO__RELAY_DESTS_MAX    1024 /* The most destinations of one relayed message. */
 #define MYCO__RELAY_DEST_SIZE    16
@@ -63,7 +63,9 @@ void myco__relay_put_trailer(
 
 struct myco__session_open {
     /* The two `_number` fields together identify the session. */
-    uint64_t sender_number, receiver_number, generation, features;
+    uint64_t sender_number, receiver_number, generation;
+    struct myco_features features;
+    bool omits_extension; /* Only the first word of `features` is in the message. */
 };
 void myco__session_open_write(struct myco_buf *buf, const struct myco__session_open *open);
 /* Parses the payload of an OPEN message. Fails with EPROTO if it is malformed. */

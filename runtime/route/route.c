@@ -215,8 +215,8 @@ static const struct myco_transport_ops ops = {.link = op_link,
     .send = op_send,
     .idle_sleep = op_idle_sleep};
 
-static void use_direct_link(
-    struct myco_route *route, struct myco__peer *peer, uint64_t generation, uint64_t features)
+static void use_direct_link(struct myco_route *route, struct myco__peer *peer, uint64_t generation,
+    struct myco_features features)
 {
     bool had_hub = myco__has_connected_hub(route);
     peer->up = true;
@@ -235,7 +235,7 @@ static void use_direct_link(
     if (!had_hub && myco__is_hub_or_standby(route, peer->id)) myco__schedule_check_all(route);
 }
 
-static void on_peer_up(uint64_t id, uint64_t generation, uint64_t features, void *data)
+static void on_peer_up(uint64_t id, uint64_t generation, struct myco_features features, void *data)
 {
     struct myco_route *route = data;
     struct myco__peer *peer = myco__route_find_peer(route, id);
@@ -266,7 +266,7 @@ static void on_down(uint64_t id, bool was_up, enum myco_down_reason reason, void
     if (was_connected) myco__session_hops_changed(route);
     /* A failed dial marks a peer that is only presumed reachable through hubs as down, but only if
      * it was once connected. Otherwise a firewall may be blocking just direct connections. */
-    bool is_only_presumed_up = peer->presumed_up && peer->features;
+    bool is_only_presumed_up = peer->presumed_up && myco_features_count(peer->features);
     if (!peer->is_removed && !is_lossless &&
         (was_connected || is_only_presumed_up || !myco__session_is_up(peer)))
         myco__notify_peer_down(route, peer, was_connected, reason);

@@ -19,15 +19,13 @@ struct myco_route;
 struct myco_route_options {
     struct myco_env *env;
     uint64_t self, generation;
-    uint64_t features;          /* This node's feature bits, announced to relayed peers. */
-    uint64_t relay_feature_bit; /* The feature bit for RELAY messages. */
-    /* The feature bit for lossless path changes (path_switch.c). */
-    uint64_t path_switch_feature_bit;
+    struct myco_features features; /* This node's features, announced to relayed peers. */
     /* The most peers to dial before the topology is first set. 0 means no limit. */
     uint32_t initial_links_max;
     /* Gets a peer's generation and features from gossip, or returns false. A peer that it finds is
      * reachable once there is a path, and is contacted only on a send. May be NULL. */
-    bool (*lookup_peer)(uint64_t peer, uint64_t *generation, uint64_t *features, void *data);
+    bool (*lookup_peer)(
+        uint64_t peer, uint64_t *generation, struct myco_features *features, void *data);
     /* The direct connection to a peer was replaced by a relayed session, so protocols that are
      * meant for neighbours should stop using that peer. May be NULL. */
     void (*on_switched_to_relay)(uint64_t peer, void *data);

@@ -14,6 +14,7 @@
 #include "base/map.h"
 #include "route/relay_codec.h"
 #include "route/route.h"
+#include "wire/feature.h"
 
 #define MYCO__ROUTE_TICK_MS 50
 
@@ -30,7 +31,8 @@ struct myco__session {
     uint64_t received_units[MYCO_LANE_COUNT];
     uint64_t unacked_received_units; /* Received, but not acknowledged yet. */
     bool was_full[MYCO_LANE_COUNT];  /* A send failed with EFULL, so on_drain must be called. */
-    uint64_t last_hop_id;            /* The neighbour that carried the last message. */
+    uint64_t remote_features; /* The first word of the features in the last OPEN received, or 0. */
+    uint64_t last_hop_id;     /* The neighbour that carried the last message. */
     uint64_t open_at_ms, last_progress_ms, stale_reply_ms, ack_at_ms;
     unsigned backoff_ms;
     struct myco_list opening, unacked, ack_pending; /* Links into the route's lists. */
@@ -69,7 +71,7 @@ struct myco__peer {
     bool was_session_attempted; /* A session was attempted since the peer last started. */
     bool ever_had_session; /* A session was attempted with any generation: old data may arrive. */
     uint64_t generation;   /* 0 if unknown. */
-    uint64_t features;     /* The features of the current connection. */
+    struct myco_features features;    /* The features of the current connection. */
     uint64_t max_peer_session_number; /* The highest session number seen from the peer. */
     bool broken, rejected, slow;      /* detour.c uses the fields from here to `redial_at_ms`. */
     bool is_probing;    /* A connection exists, but is not `up` until it passes a probe. */
@@ -145,7 +147,7 @@ struct myco__peer *myco__forwarding_hop(const struct myco_route *route, uint64_t
 bool myco__is_hub_or_standby(const struct myco_route *route, uint64_t id);
 /* Returns whether one of this node's hubs is connected, in which case all peers are reachable. */
 bool myco__has_connected_hub(const struct myco_route *route);
-bool myco__can_relay(const struct myco_route *route, const struct myco__peer *peer);
+bool myco__can_relay(const struct myco__peer *peer);
 void myco__drop_expired_links(struct myco_route *route, uint64_t now_ms);
 /* Returns whether the direct connection is unwanted by the topology and another path exists. */
 bool myco__can_drop_link(const struct myco_route *route, const struct myco__peer *peer);
@@ -154,8 +156,8 @@ void myco__drop_link(struct myco_route *route, struct myco__peer *peer);
 
 /* detour.c */
 /* Handles a new connection. Returns true if it must pass a test with large packets before use. */
-bool myco__detour_needs_probe(
-    struct myco_route *route, struct myco__peer *peer, uint64_t generation, uint64_t features);
+bool myco__detour_needs_probe(struct myco_route *route, struct myco__peer *peer,
+    uint64_t generation, struct myco_features features);
 /* Returns whether to ignore the peer's dial for now, because its connections keep getting lost. */
 bool myco__detour_defers_dial(const struct myco__peer *peer);
 void myco__detour_on_link_up(struct myco_route *route, struct myco__peer *peer);

@@ -26,7 +26,11 @@
  * and features, it is presumed reachable once a hub leads to it, and on_up is called without any
  * traffic. The first message opens the session, and waits for it. That is allowed only if neither
  * side can know an earlier session. After a loss, or when a peer is linked again, OPEN is exchanged
- * first. */
+ * first.
+ *
+ * Release 0.3.0 rejects an OPEN that has the extension of the feature set. So a node omits the
+ * extension until it knows that the peer can read it. Such a peer does not accept the incomplete
+ * OPEN, but replies with its own, which is complete. */
 #include <string.h>
 
 #include "base/hash.h"
@@ -82,11 +86,28 @@ static void adjust_relayed_session_count(struct myco_route *route, int change)
     MYCO_METRIC_SET(route->env->metrics, PEERS_OVER_HUBS, route->session_count);
 }
 
+static bool lookup_relay_peer(const struct myco_route *route, uint64_t id, uint64_t *generation,
+    struct myco_features *features)
+{
+    const struct myco_route_options *options = &route->options;
+    return options->lookup_peer && options->lookup_peer(id, generation, features, options->data) &&
+           myco_features_has(*features, MYCO_FEATURE_RELAY);
+}
+
+/* Returns whether the peer's last OPEN, or else gossip, shows that it reads the extension. */
+static bool reads_feature_extension(const struct myco_route *route, const struct myco__peer *peer)
+{
+    struct myco_features features = {{peer->session->remote_features}};
+    uint64_t generation;
+    return (features.words[0] || lookup_relay_peer(route, peer->id, &generation, &features)) &&
+           myco_features_has_extension(features);
+}
+
 void myco__session_send_open(struct myco_route *route, struct myco__peer *peer)
 {
     const struct myco__session *session = peer->session;
     struct myco__session_open open = {session->local_number, session->remote_number,
-        route->options.generation, route->options.features};
+        route->options.generation, route->options.features, !reads_feature_extension(route, peer)};
     struct myco__peer *hop = myco__flow_next_hop(route, peer);
     if (!hop) return;
     struct myco_buf payload = {0};
@@ -190,16 +211,8 @@ static void on_established(
         return;
     }
     adjust_relayed_session_count(route, 1);
-    uint64_t features = open->features & route->options.features;
+    struct myco_features features = myco_features_common(open->features, route->options.features);
     route->events.on_up(peer->id, open->generation, features, route->events.data);
-}
-
-static bool lookup_relay_peer(
-    const struct myco_route *route, uint64_t id, uint64_t *generation, uint64_t *features)
-{
-    const struct myco_route_options *options = &route->options;
-    return options->lookup_peer && options->lookup_peer(id, generation, features, options->data) &&
-           (*features & options->relay_feature_bit) == options->relay_feature_bit;
 }
 
 /* If the peer has restarted, closes the session, which the new process does not know. */
@@ -218,14 +231,15 @@ static void update_generation(
 
 void myco__session_reconcile(struct myco_route *route, struct myco__peer *peer)
 {
-    uint64_t generation = 0, features = 0;
+    uint64_t generation = 0;
+    struct myco_features features = {0};
     if (peer->is_removed || peer->up) return;
     bool is_relay_peer_known = lookup_relay_peer(route, peer->id, &generation, &features);
     if (is_relay_peer_known) update_generation(route, peer, generation);
     if (peer->is_removed || peer->up || peer->presumed_up) return;
     if (myco__session_state(peer) != MYCO__SESSION_CLOSED) return;
     if (peer->broken && (route->mesh || !myco__flow_next_hop(route, peer))) {
-        if (route->options.features & route->options.relay_feature_bit)
+        if (myco_features_has(route->options.features, MYCO_FEATURE_RELAY))
             myco__session_start(route, peer, 0);
         return;
     }
@@ -235,8 +249,8 @@ void myco__session_reconcile(struct myco_route *route, struct myco__peer *peer)
     } else if (myco__flow_next_hop(route, peer)) {
         peer->presumed_up = true;
         adjust_relayed_session_count(route, 1);
-        route->events.on_up(
-            peer->id, generation, features & route->options.features, route->events.data);
+        features = myco_features_common(features, route->options.features);
+        route->events.on_up(peer->id, generation, features, route->events.data);
     }
 }
 
@@ -307,6 +321,7 @@ void myco__session_on_open(
     struct myco__session *session = myco__session_ensure(peer);
     if (myco_list_empty(&session->unacked)) session->last_hop_id = prev;
     if (session->state == MYCO__SESSION_OPEN && open.sender_number == session->remote_number) {
+        session->remote_features = open.features.words[0];
         if (open.receiver_number != session->local_number) myco__session_send_open(route, peer);
         return;
     }
@@ -314,7 +329,10 @@ void myco__session_on_open(
     if (session->state == MYCO__SESSION_CLOSED) myco__session_start(route, peer, 0);
     if (peer->is_removed || session->state != MYCO__SESSION_OPENING) return;
     session->last_hop_id = prev;
-    if (open.receiver_number == 0 || open.receiver_number == session->local_number)
+    session->remote_features = open.features.words[0];
+    bool is_complete =
+        !open.omits_extension || !myco_features_has_extension(route->options.features);
+    if (is_complete && (open.receiver_number == 0 || open.receiver_number == session->local_number))
         on_established(route, peer, &open);
     else
         myco__session_send_open(route, peer);

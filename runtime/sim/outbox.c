@@ -53,7 +53,7 @@ static void on_committed(const struct myco_result *results, size_t count, void *
     if (transaction->status == 0) sim_mark_exercised(outbox->world, SIM_OUTBOX);
     outbox->unknown_count += transaction->status == MYCO_EUNKNOWN;
     for (unsigned i = 0; transaction->status == 0 && i < outbox->world->options.nodes; i++)
-        if (outbox->world->nodes[i].is_old_version)
+        if (sim_node_lacks_feature(&outbox->world->nodes[i], MYCO_FEATURE_OUTBOX))
             sim_fail(outbox->world, "an outbox was used before n%u was upgraded", i + 1);
 }
 

@@ -123,6 +123,7 @@ static void on_failed(int status, const char *message, void *data)
     struct sim_node *node = data;
     node->has_failed = true;
     if (node->uses_foreign_store && status == MYCO_EWRONGCLUSTER) return;
+    if (node->is_downgraded && status == MYCO_EVERSION) return;
     if (node->has_damaged_disk && strcmp(message, myco_rolled_back_message) != 0)
         myco_sim_schedule(node->world->sim, 0, replace_disk, node);
     else if (node->has_damaged_disk || (disks_may_fail(node->world) && status == MYCO_EIO))
@@ -150,7 +151,9 @@ static void handle_start_failure(struct sim_node *node, int status, const char *
     bool is_disk_error =
         disks_may_fail(world) && (myco_disk_error_is_temporary(status) || status == MYCO_EIO);
     myco_sim_note(world->sim, node->host, "does not start: %s", message);
-    if (node->has_damaged_disk && !is_disk_error)
+    if (node->is_downgraded && status == MYCO_EVERSION)
+        node->has_failed = true;
+    else if (node->has_damaged_disk && !is_disk_error)
         myco_sim_schedule(world->sim, 0, replace_disk, node);
     else if (is_disk_error)
         myco_sim_schedule(world->sim, 0, retry_start, node);
@@ -192,10 +195,10 @@ static int open_core(struct sim_node *node, struct myco_err *err)
         .lease_ms = world->options.lease_ms,
         .segment_size = SEGMENT_SIZE,
         .load_module = myco_module_symbol,
-        .hidden_features_mask = sim_unsupported_features(node),
         .disables_voter_links = world->options.topology_policy && world->options.seed % 2,
         .expected_nodes = world->options.nodes < 5 ? world->options.nodes : 5};
     sim_set_node_resource_limits(node, &options);
+    sim_upgrade_set_features(node, &options);
     if (node->policies) options.policy = myco_policies_engine(node->policies);
     struct myco_core_events events = {.on_failed = on_failed, .on_trace = on_trace, .data = node};
     return myco_core_open(&options, &node->identity, &events, &node->core, err);
@@ -601,6 +604,7 @@ static void run_phases(struct sim_world *world)
     sim_scale_in_finish(world);
     if (sim_has_feature(world, SIM_LASTING)) sim_run_lasting_faults_phase(world);
     quiesce_and_verify(world);
+    sim_upgrade_try_downgrade(world);
     lose_voter(world);
     /* Restoring twice checks that a restored cluster can itself be restored. */
     lose_all_and_restore(world);

@@ -6,6 +6,12 @@
 
 #define UPGRADE_INTERVAL_MS 3000 /* The time between the upgrades of two nodes. */
 
+/* Simulated nodes have two features above 63 that no release has. An old node also announces one
+ * that the other nodes do not know, which must never become active. */
+#define OLDER_FEATURE         127
+#define NEWEST_FEATURE        254
+#define FIRST_UNKNOWN_FEATURE 200
+
 void sim_upgrade_init(struct sim_world *world)
 {
     if (world->options.fsync_ms || world->options.rtt_ms || world->options.starve_all)
@@ -14,15 +20,48 @@ void sim_upgrade_init(struct sim_world *world)
         world->nodes[i].is_old_version = sim_has_feature(world, SIM_UPGRADE);
 }
 
-/* Returns the features that an old node lacks: all, or in most --swarm runs only the newest. */
-uint64_t sim_unsupported_features(const struct sim_node *node)
+/* Returns the features that a node lacks. An old node lacks all, except in most --swarm runs. There
+ * it lacks the last features of release 0.3.0 and all later ones, or just the later ones, or only
+ * NEWEST_FEATURE. */
+static struct myco_features hidden_features(const struct sim_node *node)
 {
     const struct sim_options *options = &node->world->options;
-    if (!node->is_old_version) return 0;
-    if (!options->is_swarm || options->seed % 4 == 0) return ~UINT64_C(0);
-    return MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA) |
-           MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS) | MYCO_FEATURE_BIT(MYCO_FEATURE_OUTBOX) |
-           MYCO_FEATURE_BIT(MYCO_FEATURE_LIVENESS);
+    struct myco_features hidden = {0};
+    if (!node->is_old_version && !node->is_downgraded) return hidden;
+    if (node->is_downgraded || (options->is_swarm && options->seed % 8 == 6)) {
+        hidden.words[NEWEST_FEATURE / 64] = UINT64_C(1) << NEWEST_FEATURE % 64;
+        return hidden;
+    }
+    bool lacks_all = !options->is_swarm || options->seed % 4 == 0;
+    for (unsigned i = lacks_all ? 0 : MYCO_FEATURE_MORE_FEATURES; i < MYCO_FEATURES_CAPACITY; i++)
+        myco_features_add(&hidden, i);
+    if (options->seed % 4 == 3) return hidden;
+    myco_features_add(&hidden, MYCO_FEATURE_LARGE_DATA);
+    myco_features_add(&hidden, MYCO_FEATURE_DIRECT_ACCESS);
+    myco_features_add(&hidden, MYCO_FEATURE_OUTBOX);
+    myco_features_add(&hidden, MYCO_FEATURE_LIVENESS);
+    return hidden;
+}
+
+static struct myco_features upgraded_features(void)
+{
+    struct myco_features features = myco_features_supported();
+    myco_features_add(&features, OLDER_FEATURE);
+    myco_features_add(&features, NEWEST_FEATURE);
+    return features;
+}
+
+void sim_upgrade_set_features(const struct sim_node *node, struct myco_core_options *options)
+{
+    options->hidden_features = hidden_features(node);
+    options->added_features = upgraded_features();
+    if (node->is_old_version && node->world->options.nodes > 1)
+        myco_features_add(&options->added_features, FIRST_UNKNOWN_FEATURE + node->host % 32);
+}
+
+bool sim_node_lacks_feature(const struct sim_node *node, enum myco_feature feature)
+{
+    return myco_features_has(hidden_features(node), feature);
 }
 
 static void install_new_version(struct sim_node *node)
@@ -59,12 +98,33 @@ void sim_upgrade_finish(struct sim_world *world)
 
 bool sim_is_upgraded(struct sim_world *world)
 {
-    uint64_t all_features = myco_features_supported();
     for (unsigned i = 0; i < world->options.nodes; i++) {
         struct myco_core *core = world->nodes[i].core;
-        if (!core || core->state->features_active != all_features) return false;
+        if (!core || !myco_features_has_all(core->state->features_active, upgraded_features()))
+            return false;
     }
     return true;
+}
+
+static bool is_downgrade_rejected(struct sim_world *world)
+{
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        if (world->nodes[i].is_downgraded) return world->nodes[i].has_failed;
+    return false;
+}
+
+void sim_upgrade_try_downgrade(struct sim_world *world)
+{
+    if (!sim_has_feature(world, SIM_UPGRADE) || world->violation[0]) return;
+    struct sim_node *node = &world->nodes[world->options.seed / 3 % world->options.nodes];
+    myco_sim_note(world->sim, node->host, "is downgraded");
+    sim_node_restart(node, 100);
+    node->is_downgraded = true;
+    sim_await_recovery(world, is_downgrade_rejected, "a node runs without an active feature");
+    sim_node_restart(node, 100);
+    node->is_downgraded = false;
+    sim_await_recovery(world, sim_all_nodes_ready, "a rejected node does not return upgraded");
+    sim_await_recovery(world, sim_clients_poll_reads, "a shard does not serve after a downgrade");
 }
 
 void sim_upgrade_check(struct sim_world *world)
@@ -73,10 +133,11 @@ void sim_upgrade_check(struct sim_world *world)
         const struct sim_node *node = &world->nodes[i];
         if (!node->core) continue;
         const struct myco_state *state = node->core->state;
-        if (state->features_active & ~state->features_supported)
+        if (!myco_features_has_all(state->features_supported, state->features_active))
             sim_fail(world, "node %u goes on with a feature that it lacks", i);
         MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
-            if (!member->has_left && state->features_active & ~member->feature_mask)
+            if (!member->has_left &&
+                !myco_features_has_all(member->features, state->features_active))
                 sim_fail(
                     world, "on node %u a feature is active that member %s lacks", i, member->name);
     }

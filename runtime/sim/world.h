@@ -42,6 +42,7 @@ struct sim_node {
     uint64_t leases_lost_before_checks; /* Leases lost before cpu_starvation.c began its checks. */
     bool has_failed;                    /* The node has reported a fatal error. */
     bool is_old_version;                /* It runs an older release until it is upgraded. */
+    bool is_downgraded;                 /* It lacks an active feature, so it must fail. */
     bool has_damaged_disk;              /* Its disk was corrupted, so it may refuse to start. */
     bool uses_foreign_store;            /* It is started with a store that is not the cluster's. */
     bool is_leaving;
@@ -429,11 +430,13 @@ void sim_accept_data_loss(
 
 /* Rolling upgrades (upgrade.c). */
 void sim_upgrade_init(struct sim_world *world); /* Some runs begin with older nodes. */
-uint64_t sim_unsupported_features(
-    const struct sim_node *node);                 /* Cluster features that it lacks. */
+void sim_upgrade_set_features(const struct sim_node *node, struct myco_core_options *options);
+bool sim_node_lacks_feature(const struct sim_node *node, enum myco_feature feature);
 void sim_upgrade_on_start(struct sim_node *node); /* A restart may upgrade the node. */
 void sim_upgrade_finish(struct sim_world *world); /* Upgrades the remaining nodes in turn. */
 bool sim_is_upgraded(struct sim_world *world);    /* True if all nodes have all features active. */
+/* Checks that a node is rejected if it restarts without an active feature. */
+void sim_upgrade_try_downgrade(struct sim_world *world);
 void sim_upgrade_check(struct sim_world *world);
 
 /* Hosts that are starved of CPU time (cpu_starvation.c). */

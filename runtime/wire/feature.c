@@ -3,30 +3,37 @@
 
 #include <stdio.h>
 
+#define X(symbol, number, built, name, doc)                                                        \
+    _Static_assert(number < MYCO_FEATURES_CAPACITY && number != MYCO_FEATURES_OVERFLOW_BIT,        \
+        "skip number 255, and raise MYCO_FEATURES_WORD_COUNT for the feature " name);
+MYCO_FEATURES(X)
+#undef X
+
 static const struct {
     const char *name, *doc;
-} features_by_bit[64] = {
+} features_by_bit[] = {
 #define X(symbol, number, built, name, doc) [number] = {name, doc},
     MYCO_FEATURES(X)
 #undef X
 };
+#define KNOWN_COUNT (sizeof features_by_bit / sizeof *features_by_bit)
 
 const char *myco_feature_name(unsigned bit)
 {
-    return bit < 64 ? features_by_bit[bit].name : NULL;
+    return bit < KNOWN_COUNT ? features_by_bit[bit].name : NULL;
 }
 
 const char *myco_feature_doc(unsigned bit)
 {
-    return bit < 64 ? features_by_bit[bit].doc : NULL;
+    return bit < KNOWN_COUNT ? features_by_bit[bit].doc : NULL;
 }
 
-const char *myco_features_text(uint64_t features, char *out, size_t size)
+const char *myco_features_text(struct myco_features features, char *out, size_t size)
 {
     size_t length = 0;
     if (size) out[0] = 0;
-    for (unsigned bit = 0; bit < 64; bit++) {
-        if (!(features & MYCO_FEATURE_BIT(bit)) || length >= size) continue;
+    for (unsigned bit = 0; bit < MYCO_FEATURES_CAPACITY; bit++) {
+        if (!myco_features_has(features, bit) || length >= size) continue;
         const char *name = myco_feature_name(bit), *comma = length ? ", " : "";
         int written = name ? snprintf(out + length, size - length, "%s%s", comma, name)
                            : snprintf(out + length, size - length, "%s%u", comma, bit);

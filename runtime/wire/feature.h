@@ -1,4 +1,4 @@
-/* Features: capabilities that older releases lack. Each has one bit, which is never reassigned.
+/* Features: capabilities that older releases lack. Each has a number, which is never reassigned.
  *
  * A node announces its features in the handshake with each peer, and in its JOIN command.
  *
@@ -9,12 +9,13 @@
  *   column in consensus/state/state.h. A node that lacks an active feature cannot join, because it
  *   could not apply the log.
  *
- * This allows rolling upgrades. A feature with `built` 0 only reserves a bit. */
+ * - A new format is stored, on disk or in a backup, only while its feature is active.
+ *
+ * This allows rolling upgrades. A feature with `built` 0 only reserves a number. Features above 63
+ * depend on MORE_FEATURES (base/feature_set.h). */
 #pragma once
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "base/feature_set.h"
 
 /* The cluster features, as X(symbol, bit, 1 if implemented or 0, "name", "description"). */
 #define MYCO_FEATURES(X)                                                                           \
@@ -131,22 +132,22 @@
         "Keeps the cluster serving while links between nodes are broken or nodes are slow")        \
     X(WIDE_SUBJECTS, 19, 1, "wide_subjects",                                                       \
         "Lets a stream store hundreds of subjects, and lets NATS clients publish on subjects "     \
-        "that contain wildcards")
+        "that contain wildcards")                                                                  \
+    X(MORE_FEATURES, 63, 1, "more_features", "Lets the cluster use more than 64 features")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,
     MYCO_FEATURES(X)
 #undef X
-        MYCO_FEATURE_NONE = 255 /* For commands and messages that all releases support. */
+    /* For commands and messages that all releases support. */
+    MYCO_FEATURE_NONE = MYCO_FEATURES_OVERFLOW_BIT
 };
 
-#define MYCO_FEATURE_BIT(feature) (UINT64_C(1) << (feature))
-
-/* Returns the bits of the features that this build supports. */
-uint64_t myco_features_supported(void);
+/* Returns the features that this build supports. */
+struct myco_features myco_features_supported(void);
 
 /* These return a static string, or NULL for a bit that this release does not know. */
 const char *myco_feature_name(unsigned bit);
 const char *myco_feature_doc(unsigned bit);
 /* Formats features as "tail, locks, 40", in at most `size` bytes with the NUL. Returns `out`. */
-const char *myco_features_text(uint64_t features, char *out, size_t size);
+const char *myco_features_text(struct myco_features features, char *out, size_t size);

@@ -2,12 +2,12 @@
  * `mycorrizal-previous` can replace it. */
 #include "wire/feature.h"
 
-uint64_t myco_features_supported(void)
+struct myco_features myco_features_supported(void)
 {
-    uint64_t feature_mask = 0;
+    struct myco_features features = {0};
 #define X(symbol, bit, built, name, doc)                                                           \
-    if (built) feature_mask |= MYCO_FEATURE_BIT(bit);
+    if (built) myco_features_add(&features, bit);
     MYCO_FEATURES(X)
 #undef X
-    return feature_mask;
+    return features;
 }

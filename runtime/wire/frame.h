@@ -22,6 +22,7 @@
 
 #include "base/addr.h"
 #include "base/buf.h"
+#include "base/feature_set.h"
 
 #define MYCO_FRAME_HEADER_SIZE         16
 #define MYCO_FRAME_PAYLOAD_MAX         (64 * 1024)
@@ -134,13 +135,14 @@ const char *myco_goodbye_reason_text(
  *     +-------+----+----+------+-------+-----+-----------+--------+-------+--------+
  *       u32    u8   u8   u64    u64     u64   u64          u64      slice   addr
  *
- * On a call connection (net/calls.h), the dialling side appends its tag as a u64.
+ * On a call connection (net/calls.h), the dialling side appends its tag as a u64. If the features
+ * have an extension (base/feature_set.h), it follows the tag, which is then present even if 0.
  * Later versions may add fields at the end, which older ones skip. */
 #define MYCO_HELLO_NAME_MAX 63
 
 struct myco_hello {
     uint8_t version_lowest, version_highest; /* The range that the sender supports. */
-    uint64_t features;                       /* A feature is used if both sides have it. */
+    struct myco_features features;           /* A feature is used if both sides have it. */
     uint64_t cluster;                        /* The hash of the cluster's name. */
     uint64_t id, generation;
     /* 0 until the sender has set up a link to the receiver. It then increases each time the sender

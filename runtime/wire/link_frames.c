@@ -41,14 +41,16 @@ void myco_link_put_hello(struct myco_buf *buf, const struct myco_hello *hello)
     myco_buf_u32(buf, LINK_MAGIC);
     myco_buf_u8(buf, hello->version_lowest);
     myco_buf_u8(buf, hello->version_highest);
-    myco_buf_u64(buf, hello->features);
+    myco_buf_u64(buf, hello->features.words[0]);
     myco_buf_u64(buf, hello->cluster);
     myco_buf_u64(buf, hello->id);
     myco_buf_u64(buf, hello->generation);
     myco_buf_u64(buf, hello->session);
     myco_buf_str(buf, hello->name);
     myco_buf_addr(buf, &hello->listen_address);
-    if (hello->call_tag) myco_buf_u64(buf, hello->call_tag);
+    if (hello->call_tag || myco_features_has_extension(hello->features))
+        myco_buf_u64(buf, hello->call_tag);
+    myco_features_write_extension(buf, hello->features);
     end_frame(buf, frame_start, MYCO_LINK_HELLO);
 }
 
@@ -138,7 +140,7 @@ int myco_link_get_hello(struct myco_hello *hello, struct myco_slice payload, str
             "the first frame is not a handshake: the sender is not a Mycorrizal node");
     hello->version_lowest = myco_read_u8(&reader);
     hello->version_highest = myco_read_u8(&reader);
-    hello->features = myco_read_u64(&reader);
+    hello->features.words[0] = myco_read_u64(&reader);
     hello->cluster = myco_read_u64(&reader);
     hello->id = myco_read_u64(&reader);
     hello->generation = myco_read_u64(&reader);
@@ -146,6 +148,7 @@ int myco_link_get_hello(struct myco_hello *hello, struct myco_slice payload, str
     myco_read_str(&reader, hello->name, sizeof hello->name);
     hello->listen_address = myco_read_addr(&reader);
     if (myco_read_left(&reader) >= sizeof(uint64_t)) hello->call_tag = myco_read_u64(&reader);
+    myco_features_read_extension(&reader, &hello->features);
     if (reader.failed || !is_safe_to_log(hello->name) || hello->id == 0 ||
         hello->version_lowest == 0 || hello->version_lowest > hello->version_highest)
         return myco_err(err, MYCO_EPROTO, "malformed handshake");

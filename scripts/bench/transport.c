@@ -50,7 +50,8 @@ static void on_any_drain(uint64_t peer, enum myco_lane lane, void *data)
     (void)peer, (void)lane, (void)data;
 }
 
-static void on_echo_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_echo_up(
+    uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     (void)peer, (void)generation, (void)features, (void)data;
 }
@@ -121,7 +122,7 @@ static void on_ask_message(uint64_t peer, uint8_t type, struct myco_slice bytes,
     if (ask.count < ask.wanted) ask_ours();
 }
 
-static void on_ask_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_ask_up(uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     (void)peer, (void)generation, (void)features, (void)data;
     ask.up = true;

@@ -3,11 +3,13 @@
 -- that becomes active too early, and a node of the older version that joins afterwards without being told why it can't.
 --
 -- `mycorrizal-previous` is this build with all features masked; SPEC_PREVIOUS names another program, such as one
--- that was built from an older commit.
+-- that was built from an older commit. SPEC_RELEASE_0_3 names the program of that release, which the last test
+-- otherwise imitates.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
 
 local PREVIOUS <const> = os.getenv("SPEC_PREVIOUS") or helper.build .. "/bin/mycorrizal-previous"
 
@@ -145,5 +147,53 @@ describe("a rolling upgrade", function()
       return removed.status == 0
     end)
     helper.wait_until("features", 20, function() return active("a") and active("b") end)
+  end)
+end)
+
+describe("a rolling upgrade to features above 63", function()
+  local cluster
+
+  -- Returns the options for a node that has features 0 to 62, and these.
+  local function with_features(numbers)
+    local environment <const> = { "SPEC_FEATURES=" .. numbers }
+    for name, value in pairs(uv.os_environ()) do environment[#environment + 1] = name .. "=" .. value end
+    return { program = helper.build .. "/bin/mycorrizal-previous", environment = environment }
+  end
+
+  local function restart(name, options)
+    cluster:stop(name)
+    cluster:start({ name }, options)
+  end
+
+  local function feature(name, bit)
+    for _, row in ipairs(cluster:ask(name, "features") or {}) do
+      if row.bit == bit then return row end
+    end
+    return {}
+  end
+
+  before_each(function() cluster = cluster_module.new({ "a", "b", "c", "d" }, { expect = 3 }) end)
+  after_each(function() cluster:close() end)
+
+  it("activates those that all members have, and then rejects a node without them", function()
+    local oldest <const> = os.getenv "SPEC_RELEASE_0_3"
+    cluster:start({ "a", "b", "c" }, oldest and { program = oldest } or with_features "")
+    assert.equal(0, cluster:pulse("a", "septum", "create", "orders", "--kind", "durable").status)
+    assert.equal(0, cluster:pulse("a", "put", "orders", "first", "1").status)
+    restart("a", with_features "200 254")
+    restart("b", with_features "200")
+    helper.wait_until("a to know the features of b", 30, function() return #feature("a", 200).lacking == 1 end)
+    assert.same({ "c" }, feature("a", 63).lacking)
+    assert.is_false(feature("a", 63).active)
+
+    restart("c", with_features "200")
+    helper.wait_until("feature 200", 30, function() return feature("a", 200).active and feature("c", 200).active end)
+    assert.is_true(feature("c", 63).active)
+    assert.is_false(feature("a", 254).active)
+    assert.equal("1", cluster:pulse("c", "get", "orders", "first").out:match "%d")
+
+    cluster:spawn("d", with_features "63")
+    assert.not_equal(0, cluster:wait_end("d"))
+    assert.matches("lacks %(?200", cluster:log("d"))
   end)
 end)

@@ -82,7 +82,7 @@ function Cluster:spawn(name, options)
   }
   if given.expect then table.move({ "--expect", tostring(given.expect) }, 1, 2, #argv + 1, argv) end
   table.move(given.args or {}, 1, #(given.args or {}), #argv + 1, argv)
-  node.process, node.program = helper.spawn(argv, { log = node.log }), argv[1]
+  node.process, node.program = helper.spawn(argv, { log = node.log, environment = given.environment }), argv[1]
   return node
 end
 

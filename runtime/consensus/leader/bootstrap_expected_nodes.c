@@ -44,7 +44,14 @@ struct myco_bootstrap {
 
 /* The tags of optional gossip metadata, which follows four fixed fields as u8 tag, u8 size, bytes.
  * Unknown tags are skipped, to allow new fields. Older releases read only the fixed fields. */
-enum { META_ADMIN = 1, META_VERSION, META_FEATURES, META_FAILURE, META_LACKS_ENGINE };
+enum {
+    META_ADMIN = 1,
+    META_VERSION,
+    META_FEATURES,
+    META_FAILURE,
+    META_LACKS_ENGINE,
+    META_MORE_FEATURES
+};
 
 static void write_optional_field(struct myco_buf *out, uint8_t tag, struct myco_slice bytes)
 {
@@ -52,6 +59,19 @@ static void write_optional_field(struct myco_buf *out, uint8_t tag, struct myco_
     myco_buf_u8(out, tag);
     myco_buf_u8(out, (uint8_t)bytes.size);
     myco_buf_bytes(out, bytes.data, bytes.size);
+}
+
+/* The extension has its own field, because release 0.3.0 ignores a META_FEATURES of another size. */
+static void write_features(struct myco_buf *out, struct myco_features features)
+{
+    if (!features.words[0]) return;
+    myco_buf_u8(out, META_FEATURES);
+    myco_buf_u8(out, sizeof features.words[0]);
+    myco_buf_u64(out, features.words[0]);
+    struct myco_buf extension = {0};
+    myco_features_write_extension(&extension, features);
+    write_optional_field(out, META_MORE_FEATURES, myco_buf_as_slice(&extension));
+    myco_buf_free(&extension);
 }
 
 /* Appends the node's fatal error as the last metadata field, truncated to the remaining space. */
@@ -76,11 +96,7 @@ void myco_node_gossip_metadata_encode(const struct myco_node_meta *meta, struct 
     myco_buf_u64(out, meta->cluster);
     write_optional_field(out, META_ADMIN, meta->admin_address);
     write_optional_field(out, META_VERSION, meta->version);
-    if (meta->feature_bits) {
-        myco_buf_u8(out, META_FEATURES);
-        myco_buf_u8(out, sizeof meta->feature_bits);
-        myco_buf_u64(out, meta->feature_bits);
-    }
+    write_features(out, meta->features);
     if (meta->lacks_redis) write_optional_field(out, META_LACKS_ENGINE, myco_bytes("\1", 1));
     write_failure(out, meta->failure_text);
 }
@@ -108,10 +124,10 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
         if (tag == META_VERSION && size <= MYCO_ADMIN_ADDRESS_MAX) meta->version = bytes;
         if (tag == META_FAILURE) meta->failure_text = bytes;
         if (tag == META_LACKS_ENGINE) meta->lacks_redis = true;
-        if (tag == META_FEATURES && size == sizeof meta->feature_bits) {
-            struct myco_reader number = myco_reader(bytes.data, size);
-            meta->feature_bits = myco_read_u64(&number);
-        }
+        struct myco_reader field = myco_reader(bytes.data, size);
+        if (tag == META_FEATURES && size == sizeof meta->features.words[0])
+            meta->features = (struct myco_features){{myco_read_u64(&field)}};
+        if (tag == META_MORE_FEATURES) myco_features_read_extension(&field, &meta->features);
     }
     return ok;
 }

@@ -14,6 +14,7 @@
  *   (any NO) forget the nonce; RELEASE nonce          →    forget the promise */
 #pragma once
 
+#include "base/feature_set.h"
 #include "consensus/raft/log.h"
 #include "gossip/swim.h"
 
@@ -30,7 +31,7 @@ struct myco_node_meta {
     uint32_t expected_nodes;
     uint64_t raft_term;
     uint64_t cluster;                         /* The cluster ID, or 0 before bootstrap. */
-    uint64_t feature_bits;                    /* See wire/feature.h. 0 from older releases. */
+    struct myco_features features;            /* See wire/feature.h. None from older releases. */
     struct myco_slice admin_address, version; /* Admin address and release. Borrowed, or empty. */
     /* The error that stopped the node, or empty. May be truncated. */
     struct myco_slice failure_text;

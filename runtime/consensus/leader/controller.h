@@ -46,8 +46,8 @@ struct myco_controller_options {
     uint64_t old_read_leases_end_ms;
     /* A live voter is replaced only after the desired set is stable this long. Default: 5,000. */
     unsigned voters_stable_ms;
-    /* Returns the feature bits from the peer's handshake, or 0 if unknown. May be NULL. */
-    uint64_t (*peer_features)(uint64_t node, uint64_t generation, void *data);
+    /* Returns the features from the peer's handshake, or none if unknown. May be NULL. */
+    struct myco_features (*peer_features)(uint64_t node, uint64_t generation, void *data);
     enum myco_placement_fitness (*fitness)(
         uint64_t node, void *data); /* If NULL, all are MYCO_FIT. */
     void *data;

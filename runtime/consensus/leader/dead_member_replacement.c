@@ -58,8 +58,8 @@ static const struct myco_member *get_if_down(const struct myco_controller *contr
     if (id == options->self || !record || record->has_left || record->is_replaced || !member)
         return NULL;
     if (member->state >= MYCO_MEMBER_DEAD) return get_if_dead(controller, id);
-    bool is_connected = !options->peer_features ||
-                        options->peer_features(id, member->generation, options->data) != 0;
+    bool is_connected = !options->peer_features || myco_features_count(options->peer_features(
+                                                       id, member->generation, options->data));
     return record->generation_at_last_placement && !is_connected ? member : NULL;
 }
 

@@ -2,17 +2,15 @@
 #include "base/log.h"
 #include "consensus/leader/controller.h"
 
-/* Returns a member's features from the Raft state, or from its handshake if none are recorded. */
-static uint64_t member_features(
+/* Returns a member's features. Its handshake supplies those that the state could not record. */
+static struct myco_features member_features(
     const struct myco_controller *controller, const struct myco_member_record *record)
 {
     const struct myco_controller_options *options = &controller->options;
     if (record->id == options->self) return options->state->features_supported;
-    if (record->feature_mask || myco_state_feature(options->state, MYCO_FEATURE_FEATURES))
-        return record->feature_mask;
-    return options->peer_features
-               ? options->peer_features(record->id, record->generation, options->data)
-               : 0;
+    if (!options->peer_features) return record->features;
+    return myco_features_union(
+        record->features, options->peer_features(record->id, record->generation, options->data));
 }
 
 /* Returns whether every Raft server is a cluster member. No feature is activated until then: a
@@ -32,25 +30,29 @@ static bool all_servers_are_members(const struct myco_controller *controller)
 bool myco__controller_activate_features(struct myco_controller *controller)
 {
     struct myco_state *state = controller->options.state;
-    uint64_t common_features = state->features_supported;
-    state->features_proposed = 0;
-    for (size_t i = 0; i < controller->member_count && common_features; i++)
-        common_features &= member_features(controller, controller->members[i].record);
-    if (!(common_features & MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES)) ||
-        !(common_features & ~state->features_active) || !controller->member_count ||
+    struct myco_features common = state->features_supported;
+    state->features_proposed = (struct myco_features){0};
+    if (myco_features_has_all(state->features_active, common)) return false;
+    for (size_t i = 0; i < controller->member_count; i++)
+        common = myco_features_common(
+            common, member_features(controller, controller->members[i].record));
+    if (!myco_features_has(common, MYCO_FEATURE_FEATURES) ||
+        myco_features_has_all(state->features_active, common) || !controller->member_count ||
         !all_servers_are_members(controller))
         return false;
     struct myco_buf body = {0};
     char text[128];
-    myco_command_activate_features(&body, common_features);
+    myco_command_activate_features(&body, common);
     for (size_t i = 0; i < controller->member_count; i++) {
         const struct myco_member_record *record = controller->members[i].record;
-        myco_command_append_member_features(&body, record, member_features(controller, record));
+        myco_command_append_member_features(
+            &body, common, record, member_features(controller, record));
     }
-    state->features_proposed = common_features;
+    state->features_proposed = common;
     MYCO_DEBUG(controller->options.env->log, "nodosum",
         "activating features that all members support", "features=\"%s\"",
-        myco_features_text(common_features & ~state->features_active, text, sizeof text));
+        myco_features_text(
+            myco_features_without(common, state->features_active), text, sizeof text));
     myco__controller_propose(controller, MYCO_COMMAND_FEATURES, &body);
     return true;
 }

@@ -28,9 +28,10 @@ void myco__security_begin_restore(struct myco__apply_context *apply)
         .version = 1,
         .document = document,
         .document_size = sizeof document};
-    state->features_active |=
-        MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(MYCO_FEATURE_ACCESS) |
-        MYCO_FEATURE_BIT(MYCO_FEATURE_KEYRING) | MYCO_FEATURE_BIT(MYCO_FEATURE_GUARDS);
+    myco_features_add(&state->features_active, MYCO_FEATURE_FEATURES);
+    myco_features_add(&state->features_active, MYCO_FEATURE_ACCESS);
+    myco_features_add(&state->features_active, MYCO_FEATURE_KEYRING);
+    myco_features_add(&state->features_active, MYCO_FEATURE_GUARDS);
     state->access.change_count = 1;
     myco__access_put(&state->access, &unknown_access_record);
 }

@@ -34,8 +34,8 @@ void myco_command_join(struct myco_buf *out, const struct myco_member_record *me
     myco_buf_str(out, myco_member_labels(member));
     myco_buf_addr(out, &member->addr);
     myco_buf_u8(out, clean);
-    if (!member->feature_mask) return; /* The JOIN of a release without features ends here. */
-    myco_buf_u64(out, member->feature_mask);
+    if (!member->features.words[0]) return; /* The JOIN of a release without features ends here. */
+    myco_buf_u64(out, member->features.words[0]);
     myco_buf_str(out, member->version);
 }
 
@@ -98,16 +98,15 @@ static int apply_join(struct myco__apply_context *apply)
     myco_read_str(&apply->in, labels, sizeof labels);
     record.addr = myco_read_addr(&apply->in);
     bool stopped_cleanly = myco_read_u8(&apply->in) == 1;
-    if (myco_read_left(&apply->in)) {
-        record.feature_mask = myco_read_u64(&apply->in);
-        myco_read_str(&apply->in, record.version, sizeof record.version);
-    }
+    myco__read_join_features(&apply->in, &record);
     if (apply->in.failed || !record.id || !myco__state_name_is_valid(record.name))
         return myco__reject(apply, MYCO_EINVAL, "malformed");
     if (myco_state_is_removed(state, record.id))
         return myco__reject(apply, MYCO_EDENIED, myco__removed_message);
-    if (state->features_active & ~record.feature_mask)
+    if (!myco_features_has_all(record.features, state->features_active))
         return myco__reject_outdated_joiner(apply, &record);
+    if (!myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES))
+        record.features = myco_features_first_word(record.features);
     struct myco_member_record *member = apply->sender;
     if ((member && member->generation > record.generation) ||
         !myco__check_join_restart(apply, &record))

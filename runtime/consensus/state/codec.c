@@ -2,7 +2,8 @@
  * order. Format 1 is written until the cluster feature FEATURES is active, because a node from
  * before features may have to load it. Format 2 adds the active features and those of each member,
  * and ends with one section for each active feature that has state:
- *      u32 count, then each: u8 feature, slice */
+ *      u32 count, then each: u8 feature, slice
+ * Feature sets have their extensions (base/feature_set.h) only once MORE_FEATURES is active. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "consensus/state/internal.h"
@@ -73,8 +74,8 @@ static void load_sections(struct myco_state *state, struct myco_reader *in)
     }
 }
 
-static void save_member(
-    struct myco_buf *out, const struct myco_member_record *member, bool is_old_format)
+static void save_member(const struct myco_state *state, struct myco_buf *out,
+    const struct myco_member_record *member, bool is_old_format)
 {
     myco_buf_u64(out, member->id);
     myco_buf_u64(out, member->generation);
@@ -86,7 +87,9 @@ static void save_member(
     for (size_t i = 0; i < MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX / 64; i++)
         myco_buf_u64(out, myco__member_dedup_word(member, i));
     if (is_old_format) return;
-    myco_buf_u64(out, member->feature_mask);
+    myco_buf_u64(out, member->features.words[0]);
+    if (myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES))
+        myco_features_write_extension(out, member->features);
     myco_buf_str(out, member->version);
 }
 
@@ -153,7 +156,7 @@ void myco_state_save(const struct myco_state *state, struct myco_buf *out)
     bool is_old_format = !myco_state_feature(state, MYCO_FEATURE_FEATURES);
     int kind_count = known_policy_kind_count(state);
     myco_buf_u32(out, is_old_format ? STATE_FORMAT_OLD : STATE_FORMAT);
-    if (!is_old_format) myco_buf_u64(out, state->features_active);
+    if (!is_old_format) myco_features_write(out, state->features_active);
     myco_buf_u64(out, state->cluster);
     myco_buf_u64(out, state->incarnation);
     myco_buf_u32(out, state->lease_ms);
@@ -163,7 +166,7 @@ void myco_state_save(const struct myco_state *state, struct myco_buf *out)
     myco_buf_u64(out, state->restored_from_sequence);
     myco_buf_u32(out, state->members.count);
     MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
-        save_member(out, member, is_old_format);
+        save_member(state, out, member, is_old_format);
     myco_buf_u32(out, state->election_count);
     for (uint32_t i = 0; i < state->election_count; i++) save_election(out, state->elections[i]);
     myco_buf_u32(out, state->septum_count);
@@ -195,7 +198,9 @@ static void load_member(struct myco_state *state, struct myco_reader *in, bool i
     for (size_t i = 0; i < MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX / 64; i++)
         myco__member_set_dedup_word(member, i, myco_read_u64(in));
     if (!is_old_format) {
-        member->feature_mask = myco_read_u64(in);
+        member->features.words[0] = myco_read_u64(in);
+        if (myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES))
+            myco_features_read_extension(in, &member->features);
         myco_read_str(in, member->version, sizeof member->version);
     }
     struct myco_member_record *previous = myco_map_put(&state->members, member->id, member);
@@ -290,7 +295,7 @@ static void emit_all_state_events(struct myco_state *state)
 {
     const struct myco_state_events *events = &state->events;
     if (state->cluster && events->on_cluster) events->on_cluster(events->data);
-    if (state->features_active && events->on_features)
+    if (myco_features_count(state->features_active) && events->on_features)
         events->on_features(state->features_active, events->data);
     if (state->keyring.version && events->on_keyring) events->on_keyring(events->data);
     if (state->access.change_count && events->on_access) events->on_access(events->data);
@@ -315,18 +320,22 @@ int myco_state_load(struct myco_state *state, struct myco_slice bytes, struct my
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
     uint32_t format = myco_read_u32(&in);
     bool is_old_format = format == STATE_FORMAT_OLD;
-    uint32_t newest_format = state->features_supported ? STATE_FORMAT : STATE_FORMAT_OLD;
+    uint32_t newest_format =
+        myco_features_count(state->features_supported) ? STATE_FORMAT : STATE_FORMAT_OLD;
     if (!is_old_format && format != newest_format)
         return myco_err(err, MYCO_EVERSION,
             "the snapshot of the replicated state has format %u, this version reads up to %u: "
             "upgrade this node",
             format, newest_format);
-    uint64_t active_features = is_old_format ? 0 : myco_read_u64(&in);
-    if (active_features & ~state->features_supported) {
+    struct myco_features active_features = {0};
+    if (!is_old_format) active_features = myco_features_read(&in);
+    struct myco_features missing =
+        myco_features_without(active_features, state->features_supported);
+    if (myco_features_count(missing)) {
         char names[128];
         return myco_err(err, MYCO_EVERSION,
             "the cluster uses features that this node lacks (%s): upgrade this node",
-            myco_features_text(active_features & ~state->features_supported, names, sizeof names));
+            myco_features_text(missing, names, sizeof names));
     }
     myco__state_clear(state);
     state->features_active = active_features;

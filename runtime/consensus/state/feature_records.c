@@ -4,7 +4,11 @@
  * The FEATURES command lists each member's features, because the state may lack them: while any
  * member runs a release that predates features, snapshots use the old format, which omits them. The
  * command takes effect only if it lists every current member, with its current generation and all
- * the features. So a concurrent JOIN invalidates it. */
+ * the features. So a concurrent JOIN invalidates it.
+ *
+ * For the same reason, the state has no features above 63 until MORE_FEATURES is active: release
+ * 0.3.0 would drop them, and its state would differ from that of newer nodes. The leader learns them
+ * from the members' handshakes instead, and FEATURES records them. */
 #include <stdio.h>
 #include <string.h>
 
@@ -13,7 +17,7 @@
 
 bool myco_state_feature(const struct myco_state *state, enum myco_feature feature)
 {
-    return feature == MYCO_FEATURE_NONE || (state->features_active & MYCO_FEATURE_BIT(feature));
+    return feature == MYCO_FEATURE_NONE || myco_features_has(state->features_active, feature);
 }
 
 /* Whether each command exists, and the feature that it needs, indexed by command number. */
@@ -36,10 +40,10 @@ bool myco__command_is_known(const struct myco_state *state, uint8_t kind)
 {
     enum myco_feature feature = commands[kind].feature;
     if (!commands[kind].known) return false;
-    return feature == MYCO_FEATURE_NONE || (state->features_supported & MYCO_FEATURE_BIT(feature));
+    return feature == MYCO_FEATURE_NONE || myco_features_has(state->features_supported, feature);
 }
 
-static void format_missing_features(char *out, size_t size, uint64_t missing)
+static void format_missing_features(char *out, size_t size, struct myco_features missing)
 {
     char names[64];
     snprintf(out, size,
@@ -51,39 +55,50 @@ int myco__reject_outdated_joiner(
     struct myco__apply_context *apply, const struct myco_member_record *joiner)
 {
     char message[sizeof apply->result->message];
-    format_missing_features(
-        message, sizeof message, apply->state->features_active & ~joiner->feature_mask);
+    format_missing_features(message, sizeof message,
+        myco_features_without(apply->state->features_active, joiner->features));
     return myco__reject(apply, MYCO_EVERSION, message);
 }
 
-/* FEATURES: u64 features, then for each member: u64 ID, generation, features, str version. */
+/* FEATURES: the features to activate, then for each member: u64 ID, u64 generation, its features,
+ * str version. The members' features have their extensions only if MORE_FEATURES is activated,
+ * because until then, release 0.3.0 may have to read or write the command. */
 
-void myco_command_activate_features(struct myco_buf *out, uint64_t features)
+void myco_command_activate_features(struct myco_buf *out, struct myco_features wanted)
 {
-    myco_buf_u64(out, features);
+    myco_features_write(out, wanted);
 }
 
-void myco_command_append_member_features(
-    struct myco_buf *out, const struct myco_member_record *member, uint64_t features)
+void myco_command_append_member_features(struct myco_buf *out, struct myco_features wanted,
+    const struct myco_member_record *member, struct myco_features features)
 {
     myco_buf_u64(out, member->id);
     myco_buf_u64(out, member->generation);
-    myco_buf_u64(out, features);
+    myco_buf_u64(out, features.words[0]);
+    if (myco_features_has_extension(wanted)) myco_features_write_extension(out, features);
     myco_buf_str(out, member->version);
+}
+
+static struct myco_features read_member_features(
+    struct myco_reader *in, struct myco_features wanted)
+{
+    struct myco_features features = {{myco_read_u64(in)}};
+    if (myco_features_has_extension(wanted)) myco_features_read_extension(in, &features);
+    return features;
 }
 
 /* Returns whether `in` lists every member's current generation as supporting all of `wanted`. */
 static bool all_members_support(
-    const struct myco_state *state, struct myco_reader in, uint64_t wanted)
+    const struct myco_state *state, struct myco_reader in, struct myco_features wanted)
 {
     size_t listed_count = 0, members = 0;
     uint64_t previous_id = 0; /* IDs must ascend, so that none counts twice. */
     while (myco_read_left(&in) && !in.failed) {
         uint64_t id = myco_read_u64(&in), generation = myco_read_u64(&in);
-        uint64_t features = myco_read_u64(&in);
+        struct myco_features features = read_member_features(&in, wanted);
         myco_read_slice(&in);
         const struct myco_member_record *member = myco_state_member(state, id);
-        if (id <= previous_id || wanted & ~features) return false;
+        if (id <= previous_id || !myco_features_has_all(features, wanted)) return false;
         previous_id = id;
         listed_count += member && !member->has_left && member->generation == generation;
     }
@@ -91,20 +106,23 @@ static bool all_members_support(
     return !in.failed && listed_count == members;
 }
 
-static void record_member_features(struct myco_state *state, struct myco_reader in)
+static void record_member_features(
+    struct myco_state *state, struct myco_reader in, struct myco_features wanted)
 {
     MYCO_MAP_EACH (struct myco_member_record, member, &state->members) {
         if (!member->has_left) continue;
-        member->feature_mask = 0; /* Reset, as nodes may disagree on a former member's value. */
+        /* Reset, as nodes may disagree on a former member's value. */
+        member->features = (struct myco_features){0};
         memset(member->version, 0, sizeof member->version);
     }
     while (myco_read_left(&in) && !in.failed) {
         struct myco_member_record *member = myco_map_get(&state->members, myco_read_u64(&in));
-        uint64_t generation = myco_read_u64(&in), features = myco_read_u64(&in);
+        uint64_t generation = myco_read_u64(&in);
+        struct myco_features features = read_member_features(&in, wanted);
         char version[MYCO_RELEASE_NAME_LENGTH_MAX + 1];
         myco_read_str(&in, version, sizeof version);
         if (!member || member->generation != generation) continue;
-        member->feature_mask = features;
+        member->features = features;
         memcpy(member->version, version, sizeof version);
     }
 }
@@ -112,22 +130,38 @@ static void record_member_features(struct myco_state *state, struct myco_reader 
 int myco__apply_feature_activation(struct myco__apply_context *apply)
 {
     struct myco_state *state = apply->state;
-    uint64_t feature_mask = myco_read_u64(&apply->in);
+    struct myco_features wanted = myco_features_read(&apply->in);
     if (apply->in.failed) return myco__reject_malformed(apply);
-    state->features_proposed = 0;
-    if (!all_members_support(state, apply->in, feature_mask))
+    state->features_proposed = (struct myco_features){0};
+    if (!all_members_support(state, apply->in, wanted))
         return myco__reject(
             apply, MYCO_ECONFLICT, "cannot activate the feature: a member does not support it");
-    if (feature_mask & ~state->features_supported) return MYCO_EVERSION;
-    record_member_features(state, apply->in);
-    state->features_active |= feature_mask;
-    apply->result->value = state->features_active;
+    if (!myco_features_has_all(state->features_supported, wanted)) {
+        format_missing_features(apply->result->message, sizeof apply->result->message,
+            myco_features_without(wanted, state->features_supported));
+        return MYCO_EVERSION;
+    }
+    record_member_features(state, apply->in, wanted);
+    state->features_active = myco_features_union(state->features_active, wanted);
     if (state->events.on_features)
         state->events.on_features(state->features_active, state->events.data);
     return 0;
 }
 
-static uint64_t read_features_from_join_command(struct myco_slice command)
+/* After the first word of the features, JOIN has the release, the two fields of
+ * unverified_members.c, and then the extension. Release 0.3.0 ignores the extension, so a malformed
+ * one must not change whether the command is accepted. */
+void myco__read_join_features(struct myco_reader *in, struct myco_member_record *joiner)
+{
+    if (!myco_read_left(in)) return;
+    joiner->features.words[0] = myco_read_u64(in);
+    myco_read_str(in, joiner->version, sizeof joiner->version);
+    struct myco_reader rest = *in;
+    myco_read_bytes(&rest, 2 * sizeof(uint64_t));
+    myco_features_read_extension(&rest, &joiner->features);
+}
+
+static struct myco_features read_features_from_join_command(struct myco_slice command)
 {
     struct myco_reader in = myco_reader(command.data, command.size);
     char text[MYCO_LABELS_SIZE_MAX + 1];
@@ -136,7 +170,9 @@ static uint64_t read_features_from_join_command(struct myco_slice command)
     myco_read_str(&in, text, sizeof text);
     myco_read_addr(&in);
     myco_read_u8(&in);
-    return myco_read_left(&in) ? myco_read_u64(&in) : 0;
+    struct myco_member_record joiner = {0};
+    myco__read_join_features(&in, &joiner);
+    return joiner.features;
 }
 
 int myco_state_check_command(
@@ -151,9 +187,11 @@ int myco_state_check_command(
     if (head.kind == MYCO_COMMAND_JOIN) {
         if (myco_state_is_removed(state, head.node))
             return myco_err(err, MYCO_EDENIED, "%s", myco__removed_message);
-        uint64_t needed = state->features_active | state->features_proposed;
-        uint64_t missing = needed & ~read_features_from_join_command(command);
-        if (!missing) return 0;
+        struct myco_features needed =
+            myco_features_union(state->features_active, state->features_proposed);
+        struct myco_features missing =
+            myco_features_without(needed, read_features_from_join_command(command));
+        if (!myco_features_count(missing)) return 0;
         format_missing_features(message, sizeof message, missing);
         return myco_err(err, MYCO_EVERSION, "%s", message);
     }

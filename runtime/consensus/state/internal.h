@@ -16,6 +16,8 @@ int myco__reject(struct myco__apply_context *apply, int status, const char *mess
 int myco__reject_malformed(struct myco__apply_context *apply);
 
 bool myco__command_is_known(const struct myco_state *state, uint8_t kind);
+/* Reads the features and the release of a JOIN command, and leaves `in` after the release. */
+void myco__read_join_features(struct myco_reader *in, struct myco_member_record *joiner);
 int myco__reject_outdated_joiner(
     struct myco__apply_context *apply, const struct myco_member_record *joiner);
 int myco__apply_feature_activation(struct myco__apply_context *apply);

@@ -18,7 +18,10 @@ static void check_member(const struct myco_state *state, const struct myco_membe
 {
     MYCO_ASSERT(member->id && myco_state_member(state, member->id) == member);
     MYCO_ASSERT(member->generation_at_last_placement <= member->generation);
-    MYCO_ASSERT_IF(!member->has_left, !(state->features_active & ~member->feature_mask));
+    MYCO_ASSERT_IF(
+        !member->has_left, myco_features_has_all(member->features, state->features_active));
+    MYCO_ASSERT_IF(!myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES),
+        myco_features_has_all(myco_features_first_word(member->features), member->features));
     MYCO_ASSERT_IF(!member->has_left, !myco_state_is_removed(state, member->id));
 }
 

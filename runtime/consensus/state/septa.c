@@ -370,13 +370,16 @@ void myco__septa_save_extra_options(const struct myco_state *state, struct myco_
 /* Activates a feature that restored data needs, so that releases without it cannot join. */
 void myco__activate_restored_feature(struct myco_state *state, enum myco_feature feature)
 {
-    uint64_t needed_mask = MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(feature);
+    struct myco_features needed = state->features_active;
+    myco_features_add(&needed, MYCO_FEATURE_FEATURES);
+    myco_features_add(&needed, feature);
     /* A Raft snapshot can store a sharding policy only if these earlier features are active. */
-    if (feature == MYCO_FEATURE_SHARDING)
-        needed_mask |=
-            MYCO_FEATURE_BIT(MYCO_FEATURE_PROCESSORS) | MYCO_FEATURE_BIT(MYCO_FEATURE_FLEET);
-    if ((state->features_active & needed_mask) == needed_mask) return;
-    state->features_active |= needed_mask;
+    if (feature == MYCO_FEATURE_SHARDING) {
+        myco_features_add(&needed, MYCO_FEATURE_PROCESSORS);
+        myco_features_add(&needed, MYCO_FEATURE_FLEET);
+    }
+    if (myco_features_has_all(state->features_active, needed)) return;
+    state->features_active = needed;
     if (state->events.on_features)
         state->events.on_features(state->features_active, state->events.data);
 }

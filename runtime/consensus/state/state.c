@@ -29,7 +29,7 @@ static void free_septum(struct myco_septum_record *septum)
 void myco__state_clear(struct myco_state *state)
 {
     struct myco_state_events events = state->events;
-    uint64_t supported_features = state->features_supported;
+    struct myco_features supported_features = state->features_supported;
     MYCO_MAP_EACH (struct myco_member_record, member, &state->members) {
         myco__member_clear(member);
         myco_free(member);

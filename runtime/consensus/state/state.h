@@ -105,8 +105,9 @@ struct myco_member_record {
     bool is_unverified; /* It restarted, and may lack acknowledged writes (unverified_members.c). */
     uint64_t process_start_id; /* Identifies the process that runs this generation. 0: unknown. */
     /* The features that the member's current process supports. Until the cluster feature FEATURES
-     * is active, nodes may disagree on it, and it may be 0 after loading an old-format snapshot. */
-    uint64_t feature_mask;
+     * is active, nodes may disagree on it, and it may be empty after loading an old-format snapshot.
+     * Features above 63 may be missing: see feature_records.c. */
+    struct myco_features features;
     char version[MYCO_RELEASE_NAME_LENGTH_MAX + 1]; /* Its release, for display. "" if unknown. */
     uint64_t generation_at_last_placement; /* Its generation when shards were last placed, or 0. */
     uint64_t max_sequence;
@@ -191,7 +192,7 @@ struct myco_state_events {
     void (*on_shard)(struct myco_septum_record *septum, uint32_t shard, void *data);
     void (*on_policy)(int kind, const struct myco_policy_version *version, void *data);
     void *data;
-    void (*on_features)(uint64_t active, void *data);
+    void (*on_features)(struct myco_features active, void *data);
     /* The lock request `entry` was granted (`epoch` is set), or its node is gone (`slot` is
      * UINT32_MAX). Both pointers are NULL after a snapshot load, when any lock may have changed. */
     void (*on_lock)(
@@ -242,9 +243,10 @@ struct myco_state {
     uint64_t next_septum_id;
     uint64_t removed_ids[MYCO_REMOVED_IDS_MAX]; /* Member IDs, in the order of removal. */
     uint32_t removed_id_count;
-    uint64_t features_active;    /* A feature is never deactivated. */
-    uint64_t features_supported; /* What this node supports. Not replicated. */
-    uint64_t features_proposed;  /* Proposed by this node, but not applied. Not replicated. */
+    struct myco_features features_active;    /* A feature is never deactivated. */
+    struct myco_features features_supported; /* What this node supports. Not replicated. */
+    struct myco_features
+        features_proposed; /* Proposed by this node, but not applied. Not replicated. */
     uint64_t restored_from_epoch, restored_from_sequence; /* The restored backup manifest. */
     struct myco_map members;                 /* Node ID → struct myco_member_record. */
     struct myco_election_record **elections; /* Sorted by name. */
@@ -364,11 +366,12 @@ void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t c
 void myco_command_remove_member(struct myco_buf *out, uint64_t id);
 void myco_command_drain(struct myco_buf *out, uint64_t id, bool draining);
 void myco_command_replaced(struct myco_buf *out, uint64_t id, uint64_t generation, bool replaced);
-/* Activates `features`. Follow it with myco_command_append_member_features() for each member. */
-void myco_command_activate_features(struct myco_buf *out, uint64_t features);
-void myco_command_append_member_features(
-    struct myco_buf *out, const struct myco_member_record *member, uint64_t features);
-/* Writes a JOIN. `clean`: the node's disk has everything that its previous run acknowledged. */
+/* Activates `wanted`. Follow it with myco_command_append_member_features() for each member. */
+void myco_command_activate_features(struct myco_buf *out, struct myco_features wanted);
+void myco_command_append_member_features(struct myco_buf *out, struct myco_features wanted,
+    const struct myco_member_record *member, struct myco_features features);
+/* Writes a JOIN. `clean`: the node's disk has everything that its previous run acknowledged. Follow
+ * it with myco_command_join_add_start_id(), and then myco_features_write_extension(). */
 void myco_command_join(struct myco_buf *out, const struct myco_member_record *member, bool clean);
 /* Writes the body of CAMPAIGN_WITH. */
 void myco_command_campaign(

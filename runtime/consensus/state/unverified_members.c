@@ -5,7 +5,7 @@
  * finds no complete replica marks its shard as incomplete for its own epoch. See
  * core/shards/replica_compare.c.
  *
- *   end of JOIN   u64 start_id, u64 newest epoch in the node's journal
+ *   in JOIN       u64 start_id, u64 newest epoch in the node's journal
  *   snapshot      u32 count, each: u64 member, u64 start_id, u8 unverified
  *                 u32 count, each: u64 septum, u32 shard (incomplete in its current epoch) */
 #include "consensus/state/internal.h"

@@ -22,7 +22,7 @@
 
 bool store_check_is_enabled(const struct myco_core *core)
 {
-    return core->state->features_supported & MYCO_FEATURE_BIT(MYCO_FEATURE_STORE_IDENTITY);
+    return myco_features_has(core->state->features_supported, MYCO_FEATURE_STORE_IDENTITY);
 }
 
 const struct myco_election_record *store_writer_election(const struct myco_core *core)
@@ -54,7 +54,7 @@ static bool supports_store_identity(struct myco_core *core, uint64_t node)
 {
     const struct myco_member_record *member = myco_state_member(core->state, node);
     return member &&
-           core_member_features(core, member) & MYCO_FEATURE_BIT(MYCO_FEATURE_STORE_IDENTITY);
+           myco_features_has(core_member_features(core, member), MYCO_FEATURE_STORE_IDENTITY);
 }
 
 bool core_store_is_usable(struct myco_core *core)

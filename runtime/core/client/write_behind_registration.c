@@ -44,7 +44,7 @@ bool core_registration_needs_watch(const struct core_registration *registration)
     if (septum && septum->options.stream) return true;
     if (myco_state_feature(state, MYCO_FEATURE_BACKING)) return false;
     MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
-        if (!member->has_left && !(member->feature_mask & MYCO_FEATURE_BIT(MYCO_FEATURE_BACKING)))
+        if (!member->has_left && !myco_features_has(member->features, MYCO_FEATURE_BACKING))
             return true;
     return false;
 }

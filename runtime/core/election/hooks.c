@@ -32,7 +32,7 @@ static void on_lease_changed(struct myco_core *core, bool valid)
     core_locks_on_lease_change(core);
 }
 
-static void on_features_changed(struct myco_core *core, uint64_t active)
+static void on_features_changed(struct myco_core *core, struct myco_features active)
 {
     (void)active;
     core_campaigns_on_features(core);

@@ -30,7 +30,8 @@ struct last_observed_cluster_state {
     struct myco_raft_server servers[RAFT_SERVERS_MAX];
     uint64_t last_contact_ms[RAFT_SERVERS_MAX]; /* The time of each server's last Raft message. */
     size_t server_count;
-    uint64_t leader, term, leader_seen_ms, features;
+    uint64_t leader, term, leader_seen_ms;
+    struct myco_features features;
     bool quorum_lost, lease_lost;
 };
 

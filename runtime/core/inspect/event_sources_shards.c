@@ -147,16 +147,17 @@ void events_on_accepted_loss(struct myco_core *core, const struct myco_septum_re
         *reason ? reason : "no reason was given");
 }
 
-void events_on_features(struct myco_core *core, uint64_t active)
+void events_on_features(struct myco_core *core, struct myco_features active)
 {
-    uint64_t new_features = active & ~core->inspect->observed->features;
+    struct myco_features new_features =
+        myco_features_without(active, core->inspect->observed->features);
     core->inspect->observed->features = active;
-    if (core->joined && new_features)
+    if (core->joined && myco_features_count(new_features))
         MYCO_INFO(core->env->log, "nodosum",
-            "activated the features that all members support; see pulse features", "count=%d",
-            __builtin_popcountll(new_features));
-    for (unsigned bit = 0; core->joined && bit < 64; bit++) {
-        if (!(new_features >> bit & 1)) continue;
+            "activated the features that all members support; see pulse features", "count=%u",
+            myco_features_count(new_features));
+    for (unsigned bit = 0; core->joined && bit < MYCO_FEATURES_CAPACITY; bit++) {
+        if (!myco_features_has(new_features, bit)) continue;
         const char *name = myco_feature_name(bit) ? myco_feature_name(bit) : "?";
         struct event_builder event = event_builder(MYCO_EVENT_FEATURE_ACTIVATED, name);
         event_add_number(&event, "bit", bit);

@@ -49,7 +49,7 @@ struct member_description {
     struct myco_addr addr;
     uint64_t state_since_ms;          /* On this node's monotonic clock, or 0 if unknown. */
     struct myco_slice admin, version; /* Borrowed. Empty if unknown. */
-    uint64_t feature_mask;
+    struct myco_features features;
 };
 
 /* Converts a monotonic time to wall-clock time, assuming that the wall clock has not jumped. */
@@ -94,7 +94,7 @@ static void pack_member(
     myco_pack_str(pack, "version");
     myco_pack_slice(pack, view->version);
     myco_pack_str(pack, "features");
-    inspect_feature_names(pack, view->feature_mask);
+    inspect_feature_names(pack, view->features);
 }
 
 /* A removed or replaced member counts as having left, although gossip shows it dead. */
@@ -126,7 +126,8 @@ static void pack_members(struct myco_core *core, msgpack_packer *pack)
         const struct myco_member_record *record = myco_state_member(core->state, member->id);
         struct myco_node_meta meta;
         bool has_meta = myco_node_meta_read(member, &meta);
-        uint64_t gossiped_features = has_meta ? meta.feature_bits : 0;
+        struct myco_features gossiped_features =
+            has_meta ? meta.features : (struct myco_features){0};
         struct member_description view = {member->id, member->generation, member->name,
             record ? myco_member_labels(record) : "",
             member_state_name(core->state, member, record), member->addr, member->changed_ms,
@@ -139,7 +140,7 @@ static void pack_members(struct myco_core *core, msgpack_packer *pack)
         if (record->id == core->identity.id || myco_swim_get(core->swim, record->id)) continue;
         struct member_description view = {record->id, record->generation, record->name,
             myco_member_labels(record), record->has_left || record->is_replaced ? "left" : "dead",
-            record->addr, 0, {"", 0}, myco_str(record->version), record->feature_mask};
+            record->addr, 0, {"", 0}, myco_str(record->version), record->features};
         pack_member(pack, core, &view);
     }
 }

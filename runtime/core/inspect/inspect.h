@@ -14,4 +14,4 @@ void inspect_locks(struct myco_core *core, struct msgpack_packer *pack);
 /* Implemented in inspect/inspect_topology.c. */
 void inspect_topology(struct myco_core *core, struct msgpack_packer *pack);
 void inspect_features(struct myco_core *core, struct msgpack_packer *pack);
-void inspect_feature_names(struct msgpack_packer *pack, uint64_t features);
+void inspect_feature_names(struct msgpack_packer *pack, struct myco_features features);

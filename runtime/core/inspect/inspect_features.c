@@ -11,19 +11,19 @@ static const char *feature_name_or_number(unsigned bit, char text[8])
     return name ? name : text;
 }
 
-void inspect_feature_names(msgpack_packer *pack, uint64_t features)
+void inspect_feature_names(msgpack_packer *pack, struct myco_features features)
 {
     char text[8];
-    msgpack_pack_array(pack, (size_t)__builtin_popcountll(features));
-    for (unsigned bit = 0; bit < 64; bit++)
-        if (features & MYCO_FEATURE_BIT(bit))
+    msgpack_pack_array(pack, myco_features_count(features));
+    for (unsigned bit = 0; bit < MYCO_FEATURES_CAPACITY; bit++)
+        if (myco_features_has(features, bit))
             myco_pack_str(pack, feature_name_or_number(bit, text));
 }
 
 static bool lacks_feature(
     struct myco_core *core, const struct myco_member_record *member, unsigned bit)
 {
-    return !member->has_left && !(core_member_features(core, member) & MYCO_FEATURE_BIT(bit));
+    return !member->has_left && !myco_features_has(core_member_features(core, member), bit);
 }
 
 static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned bit)
@@ -38,7 +38,7 @@ static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned 
     myco_pack_key_u64(pack, "bit", bit);
     myco_pack_key_str(pack, "doc",
         description ? description : "a feature of a newer version, which this node does not know");
-    myco_pack_key_bool(pack, "active", core->state->features_active & MYCO_FEATURE_BIT(bit));
+    myco_pack_key_bool(pack, "active", myco_features_has(core->state->features_active, bit));
     myco_pack_str(pack, "lacking");
     msgpack_pack_array(pack, lacking_count);
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
@@ -47,10 +47,11 @@ static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned 
 
 void inspect_features(struct myco_core *core, msgpack_packer *pack)
 {
-    uint64_t all_features = core->state->features_supported;
+    struct myco_features all_features = core->state->features_supported;
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
-        if (!member->has_left) all_features |= core_member_features(core, member);
-    msgpack_pack_array(pack, (size_t)__builtin_popcountll(all_features));
-    for (unsigned bit = 0; bit < 64; bit++)
-        if (all_features & MYCO_FEATURE_BIT(bit)) pack_feature(pack, core, bit);
+        if (!member->has_left)
+            all_features = myco_features_union(all_features, core_member_features(core, member));
+    msgpack_pack_array(pack, myco_features_count(all_features));
+    for (unsigned bit = 0; bit < MYCO_FEATURES_CAPACITY; bit++)
+        if (myco_features_has(all_features, bit)) pack_feature(pack, core, bit);
 }

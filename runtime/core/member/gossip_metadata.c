@@ -70,7 +70,7 @@ void core_gossip_update_meta(struct myco_core *core)
         .expected_nodes = core->options.expected_nodes,
         .raft_term = myco_raft_log_term(core->log),
         .cluster = core->state->cluster,
-        .feature_bits = core->state->features_supported,
+        .features = core->state->features_supported,
         .admin_address = myco_str(core->member->admin_addr),
         .version = myco_str(myco_version()),
         .failure_text = myco_str(should_gossip_failure(core) ? core->failure.message : ""),

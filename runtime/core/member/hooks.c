@@ -40,7 +40,7 @@ static void on_policy_changed(
     if (kind == MYCO_POLICY_TOPOLOGY) core_topology_changed(core);
 }
 
-static void on_features_changed(struct myco_core *core, uint64_t active)
+static void on_features_changed(struct myco_core *core, struct myco_features active)
 {
     (void)active;
     core_topology_changed(core);

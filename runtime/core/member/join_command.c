@@ -37,14 +37,14 @@ static void on_joined(const struct myco_result *result, void *data)
 
 static void submit_join(struct myco_core *core, myco_result_cb cb)
 {
-    struct myco_member_record member = {.addr = core->addr,
-        .feature_mask = core->state->features_supported,
-        .labels = core->labels};
+    struct myco_member_record member = {
+        .addr = core->addr, .features = core->state->features_supported, .labels = core->labels};
     struct myco_buf body = {0};
     myco_text_copy(member.name, sizeof member.name, core->name);
     myco_text_copy(member.version, sizeof member.version, myco_version());
     myco_command_join(&body, &member, core->member->has_clean_journal);
     core_compare_add_join_fields(core, &body);
+    myco_features_write_extension(&body, member.features);
     core->member->join_sent = true;
     myco_core_submit(core, MYCO_COMMAND_JOIN, &body, 5000, cb, core);
 }

@@ -52,7 +52,7 @@ static bool has_outdated_member(struct myco_core *core)
 {
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
         if (!member->has_left &&
-            !(core_member_features(core, member) & MYCO_FEATURE_BIT(MYCO_FEATURE_ROLLING)))
+            !myco_features_has(core_member_features(core, member), MYCO_FEATURE_ROLLING))
             return true;
     return false;
 }

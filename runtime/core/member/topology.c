@@ -299,7 +299,8 @@ void core_topology_multicast(const uint64_t *nodes, size_t count, uint8_t type,
 }
 
 /* Reads a peer's generation and features from gossip, so that it is usable before any handshake. */
-static bool get_peer_info(uint64_t peer, uint64_t *generation, uint64_t *features, void *data)
+static bool get_peer_info(
+    uint64_t peer, uint64_t *generation, struct myco_features *features, void *data)
 {
     struct myco_core *core = data;
     struct myco_node_meta meta;
@@ -307,8 +308,8 @@ static bool get_peer_info(uint64_t peer, uint64_t *generation, uint64_t *feature
     if (!member || member->state > MYCO_MEMBER_SUSPECT || !myco_node_meta_read(member, &meta))
         return false;
     *generation = member->generation;
-    *features = meta.feature_bits;
-    return meta.feature_bits != 0;
+    *features = meta.features;
+    return myco_features_count(meta.features) != 0;
 }
 
 /* The peer is now relayed, so stop fetching the Raft log from it: that needs a direct link. */
@@ -325,8 +326,6 @@ void core_topology_open(struct myco_core *core)
         .self = core->identity.id,
         .generation = core->identity.generation,
         .features = core->state->features_supported,
-        .relay_feature_bit = MYCO_FEATURE_BIT(MYCO_FEATURE_RELAY),
-        .path_switch_feature_bit = MYCO_FEATURE_BIT(MYCO_FEATURE_MOVES),
         .initial_links_max = INITIAL_LINKS_MAX,
         .lookup_peer = get_peer_info,
         .on_switched_to_relay = on_peer_relayed,

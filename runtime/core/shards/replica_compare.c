@@ -527,8 +527,7 @@ static void run_comparison_round(void *data)
 void core_compare_add_join_fields(struct myco_core *core, struct myco_buf *join)
 {
     uint64_t newest_epoch = 0;
-    if (!(core->state->features_supported & MYCO_FEATURE_BIT(MYCO_FEATURE_COMPARE_REPLICAS)))
-        return;
+    if (!myco_features_has(core->state->features_supported, MYCO_FEATURE_COMPARE_REPLICAS)) return;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         uint64_t floor = myco_shard_lock_floor_with_unapplied(replica->shard);
         if (myco_shard_last_epoch(replica->shard) > newest_epoch)

@@ -447,7 +447,7 @@ void myco__sim_transport_close(struct sim_transport *transport)
 }
 
 void myco_sim_attach(struct myco_sim *sim, unsigned index, uint64_t id, uint64_t generation,
-    uint64_t features, const struct myco_transport_events *events)
+    struct myco_features features, const struct myco_transport_events *events)
 {
     struct sim_transport *transport = &myco__sim_host(sim, index)->transport;
     MYCO_ASSERT(transport->host->is_running && transport->links.count == 0);

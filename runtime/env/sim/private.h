@@ -142,7 +142,8 @@ struct sim_transport {
     struct myco_transport_events events;
     bool is_attached;
     unsigned connection_count; /* established connections */
-    uint64_t id, generation, features;
+    uint64_t id, generation;
+    struct myco_features features;
     struct myco_map links; /* struct sim_link, by peer ID */
 };
 

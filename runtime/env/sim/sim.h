@@ -12,7 +12,7 @@
  *   static void on_start(struct myco_sim *sim, unsigned host, void *data)
  *   {
  *       core[host] = core_new(myco_sim_env(sim, host), myco_sim_disk(sim, host), …);
- *       myco_sim_attach(sim, host, core[host]->id, generation, 0, &events);
+ *       myco_sim_attach(sim, host, core[host]->id, generation, features, &events);
  *   }
  *   static void on_crash(struct myco_sim *sim, unsigned host, void *data)
  *   {
@@ -181,7 +181,7 @@ struct myco_transport *myco_sim_transport(struct myco_sim *sim, unsigned host);
 /* Sets the process's handshake identity and connection callbacks, and copies `*events`. Call it
  * from on_start. The host refuses connections until then, and again after a crash. */
 void myco_sim_attach(struct myco_sim *sim, unsigned host, uint64_t id, uint64_t generation,
-    uint64_t features, const struct myco_transport_events *events);
+    struct myco_features features, const struct myco_transport_events *events);
 
 void myco_sim_set_path(
     struct myco_sim *sim, unsigned from, unsigned to, const struct myco_sim_path *path);

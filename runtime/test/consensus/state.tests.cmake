@@ -1,6 +1,7 @@
 # The cluster's replicated state, and the leases that allow a node to act on it.
 myco_test(state LAYERS consensus)
 myco_test(features LAYERS consensus)
+myco_test(more_features LAYERS consensus)
 myco_test(state_locks LAYERS consensus)
 myco_test(state_septa LAYERS consensus)
 myco_test(state_reshard LAYERS consensus)

@@ -3,14 +3,15 @@
  * command in the log that a node of the version before halts at, a snapshot that it can't read, and
  * two nodes that disagree on what is active. */
 #include "consensus/state/state.h"
+#include "feature_kit.h"
 #include "tap.h"
 
-#define BIT(feature) MYCO_FEATURE_BIT(MYCO_FEATURE_##feature)
+#define BIT(feature) FEATURE_MASK(MYCO_FEATURE_##feature)
 
 static struct myco_command_result result;
 static unsigned told;
 
-static void on_features(uint64_t active, void *data)
+static void on_features(struct myco_features active, void *data)
 {
     (void)active, (void)data;
     told++;
@@ -20,7 +21,7 @@ static struct myco_state *open_state(uint64_t own)
 {
     struct myco_state_events events = {.on_features = on_features};
     struct myco_state *state = myco_state_new(&events);
-    state->features_supported = own;
+    state->features_supported.words[0] = own;
     return state;
 }
 
@@ -45,7 +46,7 @@ static void init(struct myco_state *state)
 
 static void join_bytes(struct myco_buf *body, uint64_t features)
 {
-    struct myco_member_record member = {.name = "n", .feature_mask = features, .version = "0.2"};
+    struct myco_member_record member = {.name = "n", .features = {{features}}, .version = "0.2"};
     myco_command_join(body, &member, true);
 }
 
@@ -61,10 +62,11 @@ static int join(struct myco_state *state, uint64_t node, uint64_t generation, ui
 static int activate(struct myco_state *state, uint64_t features, uint64_t has, uint64_t count)
 {
     struct myco_buf body = {0};
-    myco_command_activate_features(&body, features);
+    myco_command_activate_features(&body, FEATURES_OF(features));
     for (uint64_t id = 1; id <= count; id++) {
         struct myco_member_record member = {.id = id, .generation = 1, .version = "0.2"};
-        myco_command_append_member_features(&body, &member, has);
+        myco_command_append_member_features(
+            &body, FEATURES_OF(features), &member, FEATURES_OF(has));
     }
     int rc = apply(state, MYCO_COMMAND_FEATURES, 1, 1, &body);
     return rc ? rc : result.status;
@@ -92,12 +94,12 @@ static void test_activation(void)
         "a member that is not named stands against it");
     is_int(activate(state, BIT(FEATURES) | BIT(TAIL), BIT(FEATURES), 2), MYCO_ECONFLICT,
         "one that lacks a bit too");
-    is_int(state->features_active, 0, "nothing is active");
+    is_int(state->features_active.words[0], 0, "nothing is active");
     ok(!myco_state_feature(state, MYCO_FEATURE_TAIL), "and asked for in vain");
     is_int(activate(state, BIT(FEATURES), BIT(FEATURES), 2), 0, "all have it");
     ok(myco_state_feature(state, MYCO_FEATURE_FEATURES) && told == 1, "it is active, and told");
     is_int(format_of(state), 2, "snapshots in the new format");
-    is_int(myco_state_member(state, 2)->feature_mask, BIT(FEATURES), "what each has is known");
+    is_int(myco_state_member(state, 2)->features.words[0], BIT(FEATURES), "what each has is known");
     is_str(myco_state_member(state, 2)->version, "0.2", "its version too");
     is_int(join(state, 3, 1, 0), MYCO_EVERSION, "a node of the version before is refused");
     ok(strstr(result.message, "features") && strstr(result.message, "start it with"),
@@ -108,7 +110,7 @@ static void test_activation(void)
     apply(state, MYCO_COMMAND_LEAVE, 2, 1, &body);
     is_int(activate(state, BIT(TAIL), BIT(TAIL) | BIT(FEATURES), 1), 0,
         "who left does not stand against it");
-    is_int(state->features_active, BIT(FEATURES) | BIT(TAIL), "both stay active");
+    is_int(state->features_active.words[0], BIT(FEATURES) | BIT(TAIL), "both stay active");
     myco_state_free(state);
 }
 
@@ -138,7 +140,7 @@ static void test_older_node(void)
     myco_state_save(newer, &saved);
     is_int(myco_state_load(older, myco_buf_as_slice(&saved), &err), 0, "and its snapshot");
     is_int(myco_state_load(newer, myco_buf_as_slice(&saved), &err), 0, "as the newer does");
-    is_int(myco_state_member(newer, 1)->feature_mask, 0, "which can't say what a member has");
+    is_int(myco_state_member(newer, 1)->features.words[0], 0, "which can't say what a member has");
     is_int(activate(newer, BIT(FEATURES), BIT(FEATURES), 1), 0, "the command says it");
     is_int(activate(older, BIT(FEATURES), BIT(FEATURES), 1), MYCO_EVERSION,
         "at which the older one halts");
@@ -147,9 +149,9 @@ static void test_older_node(void)
     is_int(myco_state_load(older, myco_buf_as_slice(&saved), &err), MYCO_EVERSION,
         "or at the snapshot: %s", err.message);
     is_int(myco_state_load(newer, myco_buf_as_slice(&saved), &err), 0, "the newer one reads it");
-    is_int(newer->features_active, BIT(FEATURES), "and knows what is active");
-    is_int(myco_state_member(newer, 1)->feature_mask, BIT(FEATURES), "and what a member has");
-    newer->features_supported = 0;
+    is_int(newer->features_active.words[0], BIT(FEATURES), "and knows what is active");
+    is_int(myco_state_member(newer, 1)->features.words[0], BIT(FEATURES), "and what a member has");
+    newer->features_supported.words[0] = 0;
     is_int(myco_state_load(newer, myco_buf_as_slice(&saved), &err), MYCO_EVERSION, "gone back");
     myco_buf_free(&saved);
     myco_state_free(older);
@@ -174,7 +176,7 @@ static void test_gate(void)
     struct myco_buf body = {0};
     join_bytes(&body, 0);
     is_int(admits(state, MYCO_COMMAND_JOIN, &body), 0, "an older node may join");
-    state->features_proposed = BIT(FEATURES);
+    state->features_proposed.words[0] = BIT(FEATURES);
     join_bytes(&body, 0);
     is_int(admits(state, MYCO_COMMAND_JOIN, &body), MYCO_EVERSION,
         "not once FEATURES is on its way: it would halt there");
@@ -328,12 +330,14 @@ static void test_names(void)
 {
     char text[64], small[8];
     is_str(myco_feature_name(MYCO_FEATURE_TAIL), "tail", "a name");
-    ok(!myco_feature_name(63), "none of a bit of a newer version");
-    is_str(myco_features_text(BIT(TAIL) | BIT(LOCKS) | UINT64_C(1) << 63, text, sizeof text),
-        "tail, locks, 63", "several");
-    myco_features_text(~UINT64_C(0), small, sizeof small);
+    ok(!myco_feature_name(199), "none of a bit of a newer version");
+    is_str(myco_features_text(
+               features_with(FEATURES_OF(BIT(TAIL) | BIT(LOCKS)), 199), text, sizeof text),
+        "tail, locks, more_features, 199", "several");
+    myco_features_text(myco_features_supported(), small, sizeof small);
     is_int(strlen(small), sizeof small - 1, "cut to size");
-    ok(myco_features_supported() & BIT(FEATURES), "this build has features");
+    ok(myco_features_has(myco_features_supported(), MYCO_FEATURE_FEATURES),
+        "this build has features");
 }
 
 int main(void)

@@ -76,7 +76,7 @@ static void on_failed(int status, const char *message, void *data)
     snprintf(host->run->trouble, sizeof host->run->trouble, "host %u: %s", host->at, message);
 }
 
-static void on_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_up(uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     (void)peer, (void)generation, (void)features, (void)data;
 }
@@ -152,7 +152,7 @@ static void on_start(struct myco_sim *sim, unsigned at, void *data)
         .on_message = on_message,
         .on_drain = on_drain,
         .data = host};
-    myco_sim_attach(sim, at, at + 1, generation, 0, &events);
+    myco_sim_attach(sim, at, at + 1, generation, (struct myco_features){0}, &events);
     for (unsigned peer = 0; peer < HOSTS; peer++) {
         struct myco_addr addr = myco_sim_addr(peer);
         if (peer != at) host->transport->ops->link(host->transport, peer + 1, &addr);

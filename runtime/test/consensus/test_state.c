@@ -4,6 +4,7 @@
  * log and end up different. */
 #include "base/hash.h"
 #include "consensus/state/state.h"
+#include "feature_kit.h"
 #include "tap.h"
 
 struct world {
@@ -82,7 +83,7 @@ static int join(struct world *world, uint64_t node, uint64_t generation, bool cl
     struct myco_member_record member = {0};
     struct myco_buf body = {0};
     snprintf(member.name, sizeof member.name, "n%u", (unsigned)node);
-    member.feature_mask = world->state->features_active; /* as new as the cluster */
+    member.features = world->state->features_active; /* as new as the cluster */
     myco_command_join(&body, &member, clean);
     apply_as(world, MYCO_COMMAND_JOIN, node, generation, ++world->sequence, &body);
     return world->result.status;
@@ -387,8 +388,8 @@ static void test_new_kinds(void)
     open_world(&world);
     init(&world);
     world.state->features_supported = myco_features_supported();
-    world.state->features_active =
-        world.state->features_supported & ~MYCO_FEATURE_BIT(MYCO_FEATURE_FLEET);
+    world.state->features_active = myco_features_without(
+        world.state->features_supported, FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_FLEET)));
     myco_command_policy(&body, MYCO_POLICY_ROLLOUT, "slow", myco_str("x"), "me", 5);
     is_int(apply(&world, MYCO_COMMAND_POLICY, 1, &body), MYCO_EVERSION, "%s", world.result.message);
     myco_state_save(world.state, &saved);
@@ -485,8 +486,8 @@ static void test_policy_history(void)
     is_int(put_if(&world, 11), 0, "and is known by that number, too");
 
     world.state->features_supported = myco_features_supported();
-    world.state->features_active =
-        MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(MYCO_FEATURE_POLICY_HISTORY);
+    world.state->features_active.words[0] =
+        FEATURE_MASK(MYCO_FEATURE_FEATURES) | FEATURE_MASK(MYCO_FEATURE_POLICY_HISTORY);
     myco_state_save(world.state, &saved);
     open_world(&other);
     is_int(myco_state_load(other.state, myco_buf_as_slice(&saved), &err), 0, "a snapshot has it");

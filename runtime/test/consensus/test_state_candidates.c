@@ -1,5 +1,6 @@
 /* What candidates ask for. Would catch: a priority or labels that are lost in a snapshot, outlive
  * the candidacy, go to another node, or get into a state whose members do not know them. */
+#include "feature_kit.h"
 #include "tap.h"
 
 #include <string.h>
@@ -29,14 +30,14 @@ static struct world world_new(void)
     static const struct myco_state_events events = {0};
     struct world world = {.state = myco_state_new(&events)};
     for (uint64_t node = 1; node <= 3; node++) {
-        struct myco_member_record member = {.feature_mask = ~UINT64_C(0)};
+        struct myco_member_record member = {.features = {{UINT64_MAX >> 1}}};
         struct myco_buf body = {0};
         snprintf(member.name, sizeof member.name, "n%u", (unsigned)node);
         myco_command_join(&body, &member, true);
         apply(&world, MYCO_COMMAND_JOIN, node, &body);
     }
-    world.state->features_active =
-        MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(MYCO_FEATURE_CAMPAIGN_OPTIONS);
+    world.state->features_active.words[0] =
+        FEATURE_MASK(MYCO_FEATURE_FEATURES) | FEATURE_MASK(MYCO_FEATURE_CAMPAIGN_OPTIONS);
     return world;
 }
 

@@ -2,6 +2,7 @@
  * of order, a holding that a dead or restarted node keeps, an epoch that repeats, a barrier that
  * lets some pass, a name that is kept for nothing, a snapshot that forgets or lets through what is
  * malformed. */
+#include "feature_kit.h"
 #include "tap.h"
 
 #include "base/mem.h"
@@ -41,7 +42,7 @@ static int apply(struct world *world, uint8_t kind, uint64_t node, uint64_t gene
 
 static void join(struct world *world, uint64_t node, uint64_t generation)
 {
-    struct myco_member_record member = {.feature_mask = ~UINT64_C(0)};
+    struct myco_member_record member = {.features = {{UINT64_MAX >> 1}}};
     struct myco_buf body = {0};
     snprintf(member.name, sizeof member.name, "n%u", (unsigned)node);
     myco_command_join(&body, &member, true);
@@ -180,7 +181,7 @@ static void test_snapshot(void)
     struct world world, copy;
     open_world(&world), open_world(&copy);
     world.state->features_active = copy.state->features_supported =
-        MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(MYCO_FEATURE_LOCKS);
+        FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_FEATURES) | FEATURE_MASK(MYCO_FEATURE_LOCKS));
     lock(&world, 1, 11), lock(&world, 2, 21), lock(&world, 3, 31);
     ask(&world, MYCO_LOCK_BARRIER, "start", 1, 12, 3, false);
     struct myco_buf bytes = {0}, again = {0};
@@ -207,7 +208,7 @@ static void test_snapshot(void)
 /* The JOIN of a node whose shards know `epoch`. */
 static void join_knowing(struct world *world, uint64_t node, uint64_t epoch)
 {
-    struct myco_member_record member = {.name = "new", .feature_mask = ~UINT64_C(0)};
+    struct myco_member_record member = {.name = "new", .features = {{UINT64_MAX >> 1}}};
     struct myco_buf body = {0};
     myco_command_join(&body, &member, true);
     myco_command_join_add_start_id(&body, 1, epoch);
@@ -218,7 +219,7 @@ static void test_lost_entries(void)
 {
     struct world world;
     open_world(&world);
-    world.state->features_active |= myco_features_supported();
+    world.state->features_active.words[0] |= UINT64_MAX >> 1;
     lock(&world, 1, 11);
     lock(&world, 2, 21);
     uint64_t epoch = world.last_epoch;

@@ -1,5 +1,6 @@
 /* Restarts during a resharding. Would catch: a switch to shards of which a copy may have lost
  * records, and a switch that waits for a node whose restart cannot have affected them. */
+#include "feature_kit.h"
 #include "tap.h"
 
 #include "consensus/state/state.h"
@@ -25,7 +26,7 @@ static void apply(
 
 static void join(struct world *world, uint64_t node, uint64_t generation)
 {
-    struct myco_member_record member = {.feature_mask = ~UINT64_C(0)};
+    struct myco_member_record member = {.features = world->state->features_active};
     struct myco_buf body = {0};
     snprintf(member.name, sizeof member.name, "n%u", (unsigned)node);
     myco_command_join(&body, &member, true);
@@ -58,7 +59,7 @@ static void finish_step(struct world *world)
     apply(world, MYCO_COMMAND_RESHARD, PRIMARY, 1, &body);
 }
 
-static void open_world(struct world *world, uint64_t features)
+static void open_world(struct world *world, struct myco_features features)
 {
     struct myco_septum_options options;
     struct myco_buf body = {0};
@@ -89,7 +90,7 @@ static void reshard_until_sealed(struct world *world)
     finish_step(world);
 }
 
-static void test_earlier_restart(uint64_t features, uint32_t layout, const char *what)
+static void test_earlier_restart(struct myco_features features, uint32_t layout, const char *what)
 {
     struct world world;
     open_world(&world, features);
@@ -118,8 +119,9 @@ int main(void)
 {
     test_earlier_restart(
         myco_features_supported(), 1, "an earlier restart does not delay the switch");
-    test_earlier_restart(myco_features_supported() & ~MYCO_FEATURE_BIT(MYCO_FEATURE_LIVENESS), 0,
-        "beside older nodes, the switch waits for the restarted node");
+    test_earlier_restart(myco_features_without(myco_features_supported(),
+                             FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_LIVENESS))),
+        0, "beside older nodes, the switch waits for the restarted node");
     test_restart_before_switch();
     return plan_done();
 }

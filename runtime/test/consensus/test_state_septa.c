@@ -1,6 +1,7 @@
 /* The options of septa: read, shown, agreed on. Would catch: an option that is lost on its way
  * through a command, a snapshot or a manifest; one that changes though it must not; a change that
  * overwrites another's; a number of a newer version that is skipped. */
+#include "feature_kit.h"
 #include "tap.h"
 
 #include "base/mem.h"
@@ -23,9 +24,9 @@ static int apply(struct myco_state *state, uint8_t kind, struct myco_buf *body)
 static struct myco_state *open_state(void)
 {
     struct myco_state *state = myco_state_new(&(struct myco_state_events){0});
-    state->features_active =
-        MYCO_FEATURE_BIT(MYCO_FEATURE_FEATURES) | MYCO_FEATURE_BIT(MYCO_FEATURE_SEPTUM_OPTIONS);
-    struct myco_member_record member = {.name = "n1", .feature_mask = ~UINT64_C(0)};
+    state->features_active.words[0] =
+        FEATURE_MASK(MYCO_FEATURE_FEATURES) | FEATURE_MASK(MYCO_FEATURE_SEPTUM_OPTIONS);
+    struct myco_member_record member = {.name = "n1", .features = {{UINT64_MAX >> 1}}};
     struct myco_buf body = {0};
     myco_command_join(&body, &member, true);
     apply(state, MYCO_COMMAND_JOIN, &body);
@@ -117,7 +118,7 @@ static void test_deleted(void)
     struct myco_state *state = open_state(), *copy = open_state();
     struct myco_buf bytes = {0};
     struct myco_err err = {0};
-    state->features_active |= MYCO_FEATURE_BIT(MYCO_FEATURE_DELETION);
+    state->features_active.words[0] |= FEATURE_MASK(MYCO_FEATURE_DELETION);
     make(state, "carts", "");
     make(state, "others", "");
     uint64_t first = myco_state_septum_named(state, "carts")->id;
@@ -151,7 +152,7 @@ static void test_kept(void)
     make(state, "carts", "kind=durable hyphae=2 size=1MiB value_size=1k");
     alter(state, "carts", "idle=1m", 0);
     struct myco_buf writer = {0};
-    state->features_active |= MYCO_FEATURE_BIT(MYCO_FEATURE_BACKING);
+    state->features_active.words[0] |= FEATURE_MASK(MYCO_FEATURE_BACKING);
     myco_command_writer_register(
         &writer, myco_state_septum_named(state, "carts")->id, "db", myco_str("u:"));
     is_int(apply(state, MYCO_COMMAND_WRITER, &writer), 0, "a write-behind writer is registered");

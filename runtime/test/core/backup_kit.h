@@ -149,7 +149,7 @@ static inline void backup_kit_on_start(struct myco_sim *sim, unsigned host, void
         .disk_reserve_bytes = kit.disk_reserve,
         .measure_memory = kit.measure_memory,
         .trim_memory = backup_kit_trim_memory,
-        .hidden_features_mask = kit.masked[host],
+        .hidden_features = {{kit.masked[host]}},
         .policy = kit.policy};
     (void)data;
     core_kit_start_with(&kit.nodes[host], sim, host, options, &(struct myco_core_events){0});

@@ -185,7 +185,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     struct myco_addr seed = myco_sim_addr((host + 1) % CORE_TRIO);
     struct myco_core_options options = {.cluster = "trio",
         .expected_nodes = CORE_TRIO,
-        .hidden_features_mask = world.masked,
+        .hidden_features = {{world.masked}},
         .measure_memory = measure_memory};
     (void)data;
     core_kit_start_with(&world.trio.nodes[host], sim, host, options, &world.trio.events);

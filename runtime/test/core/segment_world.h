@@ -49,7 +49,7 @@ static inline void on_start(struct myco_sim *sim, unsigned host, void *data)
         .expected_nodes = CORE_TRIO,
         .timeout_ms = TIMEOUT_MS,
         .segment_size = SEGMENT,
-        .hidden_features_mask = world.features_masked};
+        .hidden_features = {{world.features_masked}}};
     if (world.has_store)
         options.store =
             myco_object_file_store_new(myco_sim_env(sim, host), myco_sim_shared_disk(sim, host));

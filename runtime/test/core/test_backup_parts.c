@@ -9,6 +9,7 @@
 #include "core/backup/spool.h"
 #include "core/client/client.h"
 #include "core/shards/replicas.h"
+#include "feature_kit.h"
 
 #define OBJECT_SIZE (192u * 1024)
 #define KEYS        1500
@@ -252,7 +253,7 @@ static void test_abandoned(void)
 static void test_earlier_release(void)
 {
     struct backup_reply reply = {0};
-    kit.masked[0] = MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA);
+    kit.masked[0] = FEATURE_MASK(MYCO_FEATURE_LARGE_DATA);
     kit.keys[0].key_count = 1;
     begin();
     start_full_backup(&reply);
@@ -268,7 +269,7 @@ static void test_corrupt_section(void)
 {
     struct myco_disk *store;
     char key[BACKUP_OBJECT_KEY_SIZE];
-    kit.masked[0] = MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA);
+    kit.masked[0] = FEATURE_MASK(MYCO_FEATURE_LARGE_DATA);
     begin();
     const struct myco_backup_section *section = &stored_shard()->sections[0];
     uint64_t at = section->offset + VALUE_SIZE / 2;

@@ -4,6 +4,7 @@
 #include "backup_kit.h"
 #include "core/backup/backup_internal.h"
 #include "env/sim/disk_damage.h"
+#include "feature_kit.h"
 
 #define KEYS 40
 
@@ -197,7 +198,7 @@ static void test_compaction(void)
 
 static void test_upgrade(void)
 {
-    kit.masked[0] = MYCO_FEATURE_BIT(MYCO_FEATURE_BACKUP_HISTORY);
+    kit.masked[0] = FEATURE_MASK(MYCO_FEATURE_BACKUP_HISTORY);
     begin("kind=durable hyphae=8");
     ok(!myco_chain_is_incremental(leader()->chain), "format 1 is written while a node is older");
     is_int(backup(0).status, MYCO_EVERSION, "and a backup on demand is refused");

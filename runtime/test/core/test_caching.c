@@ -9,6 +9,7 @@
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_reads.h"
 #include "core/shards/replicas.h"
+#include "feature_kit.h"
 
 /* ── Random histories ── */
 
@@ -452,7 +453,7 @@ static void restart(unsigned host)
 
 static void test_upgrade(void)
 {
-    start_world(2, "kind=durable hyphae=2", MYCO_FEATURE_BIT(MYCO_FEATURE_BACKING));
+    start_world(2, "kind=durable hyphae=2", FEATURE_MASK(MYCO_FEATURE_BACKING));
     start_writer(0);
     run(3000);
     for (unsigned i = 0; i < 4; i++) change(1, PUT, &world.keys[i]);

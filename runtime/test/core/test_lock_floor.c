@@ -9,6 +9,7 @@
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "core_kit.h"
+#include "feature_kit.h"
 #include "store/shard_lock_floor.h"
 
 #define LIMIT_MS 60000
@@ -158,7 +159,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     struct myco_core_options options = {.cluster = "trio",
         .expected_nodes = CORE_TRIO,
         .lease_ms = 5000, /* A primary keeps its lease while it is cut off from the leader. */
-        .hidden_features_mask = is_upgraded[host] ? 0 : MYCO_FEATURE_BIT(MYCO_FEATURE_OUTBOX)};
+        .hidden_features = {{is_upgraded[host] ? 0 : FEATURE_MASK(MYCO_FEATURE_OUTBOX)}}};
     (void)data;
     core_kit_start_with(&trio.nodes[host], sim, host, options, &trio.events);
     myco_core_add_seed_address(core_of(host), &seed);

@@ -4,6 +4,7 @@
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard.h"
 #include "core/stream/stream_internal.h"
+#include "feature_kit.h"
 #include "outbox_kit.h"
 
 static void begin(const char *spec)
@@ -310,7 +311,7 @@ static void test_redis(void)
 
 static void test_upgrade(void)
 {
-    kit.masked[2] = MYCO_FEATURE_BIT(MYCO_FEATURE_OUTBOX);
+    kit.masked[2] = FEATURE_MASK(MYCO_FEATURE_OUTBOX);
     begin(ONE_SHARD);
     is_int(push("s", "q", "1"), MYCO_EVERSION, "an older member prevents the use of the outbox");
     ok(!has_key("s", "1"), "and of the rest of the transaction");

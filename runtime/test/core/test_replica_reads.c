@@ -7,6 +7,7 @@
 #include "core/serve/direct_reads.h"
 #include "core/serve/serve_internal.h"
 #include "core_kit.h"
+#include "feature_kit.h"
 #include "store/shard_read_lease.h"
 
 enum { HOSTS = 5, SEEDS = 6 };
@@ -37,7 +38,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     struct myco_addr seed = myco_sim_addr((host + 1) % HOSTS);
     struct myco_core_options options = {.cluster = "five",
         .expected_nodes = HOSTS,
-        .hidden_features_mask = host ? 0 : world.features_masked};
+        .hidden_features = {{host ? 0 : world.features_masked}}};
     core_kit_start_with(&world.nodes[host], sim, host, options, &(struct myco_core_events){0});
     myco_core_add_seed_address(core(host), &seed);
 }
@@ -361,7 +362,7 @@ int main(void)
     test_no_lease("kind=durable replicas=2 hyphae=1 idle=1h", 0, "in a septum with `idle`");
     test_no_lease("kind=durable replicas=2 hyphae=1 replica_reads=no", 0, "with replica_reads=no");
     test_no_lease("kind=cache replicas=2 hyphae=1", 0, "in a cache");
-    test_no_lease("kind=durable replicas=2 hyphae=1", MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS),
+    test_no_lease("kind=durable replicas=2 hyphae=1", FEATURE_MASK(MYCO_FEATURE_DIRECT_ACCESS),
         "while a member has an older version");
     test_unverified();
     test_change(shrink, "removal from the in-sync set");

@@ -1,5 +1,6 @@
 /* Segment files and objects that are lost or corrupted, and the segments of earlier versions. */
 #include "core/stream/record_builder.h"
+#include "feature_kit.h"
 #include "segment_world.h"
 
 static uint64_t count_marked(enum core_segment_flag mark)
@@ -186,7 +187,7 @@ static void offload_as_legacy(uint64_t first, uint64_t last)
 
 static void legacy_segments_survive_an_upgrade(void)
 {
-    start_with(6, true, MYCO_FEATURE_BIT(MYCO_FEATURE_LARGE_DATA), "replicas=2 memory=128KiB");
+    start_with(6, true, FEATURE_MASK(MYCO_FEATURE_LARGE_DATA), "replicas=2 memory=128KiB");
     append(400, 1000);
     is_int(served()->storage.sealed_offset, 0, "nothing is sealed while a node lacks the feature");
     for (uint64_t first = 1; first < 300; first += 100) offload_as_legacy(first, first + 99);

@@ -4,6 +4,7 @@
 #include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "env/sim/disk_damage.h"
+#include "feature_kit.h"
 
 #define WAIT_MS 20000
 
@@ -84,7 +85,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     struct myco_addr seed = myco_sim_addr((host + 1) % CORE_TRIO);
     struct myco_core_options options = {.cluster = "trio",
         .expected_nodes = CORE_TRIO,
-        .hidden_features_mask = world.features_masked};
+        .hidden_features = {{world.features_masked}}};
     core_kit_start_with(&trio->nodes[host], sim, host, options, &trio->events);
     myco_core_add_seed_address(core_of(host), &seed);
 }
@@ -165,7 +166,7 @@ static bool has_limit(void *data)
 
 static void test_upgrade(void)
 {
-    world.features_masked = MYCO_FEATURE_BIT(MYCO_FEATURE_RESERVED_OFFSETS);
+    world.features_masked = FEATURE_MASK(MYCO_FEATURE_RESERVED_OFFSETS);
     start_cluster(3, "kind=cache hyphae=1 replicas=2");
     put(primary());
     is_int(set_at(0)->offset_limit, 0, "older nodes reserve no offsets");

@@ -18,13 +18,13 @@ struct side {
 static struct side sides[HOSTS];
 static uint64_t generations[HOSTS];
 
-static void on_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_up(uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     struct side *side = data;
     (void)peer;
     side->up++;
     side->generation = generation;
-    side->features = features;
+    side->features = features.words[0];
     memset(side->next, 0, sizeof(side->next));
 }
 
@@ -71,7 +71,8 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
         .on_drain = on_drain,
         .data = &sides[host]};
     sides[host].sim = sim;
-    myco_sim_attach(sim, host, 100 + host, ++generations[host], 40 + host, &events);
+    myco_sim_attach(
+        sim, host, 100 + host, ++generations[host], (struct myco_features){{40 + host}}, &events);
 }
 
 static void link_to(struct myco_sim *sim, unsigned from, unsigned to)

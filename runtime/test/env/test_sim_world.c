@@ -69,7 +69,7 @@ static void on_datagram(const struct myco_addr *from, struct myco_slice bytes, v
     core->counted += from->ip[3] + bytes.size;
 }
 
-static void on_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static void on_up(uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     struct core *core = data;
     (void)peer, (void)generation, (void)features;
@@ -112,7 +112,8 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     disk->ops->size(core->file, &core->offset);
     struct myco_transport_events events = {
         .on_up = on_up, .on_down = on_down, .on_message = on_message, .data = core};
-    myco_sim_attach(sim, host, host + 1, ++world->generation[host], 0, &events);
+    myco_sim_attach(
+        sim, host, host + 1, ++world->generation[host], (struct myco_features){0}, &events);
     myco_timer_init(&core->timer, core->env, on_timer, core);
     myco_timer_start(&core->timer, 1 + myco_random_below(core->env, 5), 7);
     link_all(core);

@@ -26,7 +26,8 @@ struct kit_node {
     unsigned up, down, failed; /* on_up; on_down of a link; on_down of an attempt */
     unsigned failed_by[MYCO_DOWN_DISPLACED + 1];
     enum myco_down_reason down_reason;
-    uint64_t up_peer, up_generation, up_features;
+    uint64_t up_peer, up_generation;
+    struct myco_features up_features;
     unsigned drains[MYCO_LANE_COUNT];
     uint64_t messages, bytes;
     void (*on_message)(
@@ -37,7 +38,8 @@ struct kit_node {
     bool closed;
 };
 
-static inline void kit_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static inline void kit_up(
+    uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     struct kit_node *node = data;
     node->up++;

@@ -195,7 +195,7 @@ static inline struct myco_hello peer_hello(uint64_t id)
 {
     return (struct myco_hello){.version_lowest = MYCO_WIRE_VERSION_LOWEST,
         .version_highest = MYCO_WIRE_VERSION_HIGHEST,
-        .features = UINT64_MAX >> 1,
+        .features = {{UINT64_MAX >> 1}},
         .cluster = 42,
         .id = id,
         .generation = 1,

@@ -2,9 +2,9 @@
  * reply that is taken for the next one; a caller that sleeps on after its peer is lost. Run it
  * under the thread sanitizer. */
 #include "certificate_kit.h"
+#include "feature_kit.h"
 #include "net/calls.h"
 #include "net_kit.h"
-#include "wire/feature.h"
 #include "wire/message.h"
 
 enum { THREADS = 3, CALLS = 300, PEER = 2, UNANSWERED = 0 };
@@ -94,7 +94,7 @@ static void open_node(struct kit_node *node, uint64_t id, const char *name, bool
     struct myco_net_options options = kit_options(&loop, id);
     char path[160];
     kit_path(name, path);
-    options.features = MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS);
+    options.features.words[0] = FEATURE_MASK(MYCO_FEATURE_DIRECT_ACCESS);
     options.name = name;
     options.tls_dir = has_tls ? path : NULL;
     options.tls_records_max = 100;

@@ -1,8 +1,8 @@
 /* Would catch: a pair that connects twice or flaps when both dial, a link that is not mended after
  * a reset, a wrong reason of its loss, a peer that is silent and not noticed, messages out of
  * order. */
+#include "feature_kit.h"
 #include "net_kit.h"
-#include "wire/feature.h"
 
 static uv_loop_t loop;
 
@@ -20,17 +20,19 @@ static void test_pair(void)
     uint32_t next[3] = {0};
     uv_loop_init(&loop);
     struct myco_net_options options = kit_options(&loop, 1);
-    options.features = 6;
+    options.features = features_with(features_with(FEATURES_OF(6), 64), 200);
     kit_open(&a, options);
     options = kit_options(&loop, 2);
-    options.features = 3, options.generation = 77;
+    options.features = features_with(features_with(FEATURES_OF(3), 65), 200),
+    options.generation = 77;
     kit_open(&b, options);
     ok(b.addr.port != 0, "a free port is bound and said");
     is_int(kit_send(&a, &b, MYCO_LANE_DATA, 1, "x", 1), MYCO_ENOTCONN, "not linked: ENOTCONN");
     kit_link(&a, &b);
     kit_link(&b, &a);
     kit_until(&loop, a.up && b.up, "two nodes are connected");
-    ok(a.up_peer == 2 && a.up_generation == 77 && a.up_features == 2,
+    ok(a.up_peer == 2 && a.up_generation == 77 &&
+            features_equal(a.up_features, features_with(FEATURES_OF(2), 200)),
         "on_up says id, generation, and the features that both have");
     ok(kit_is_up(&a, &b) && kit_is_up(&b, &a), "is_up agrees");
     is_int(a.metrics.values[MYCO_METRIC_PEERS_CONNECTED], 1, "and the metric");

@@ -24,7 +24,7 @@ static struct myco_net_options node_options(void)
     static char directory[160];
     struct myco_net_options options = kit_options(&loop, NODE_ID);
     options.tls_dir = peer_tls ? kit_path("node", directory) : NULL;
-    options.features = MYCO_FEATURE_BIT(MYCO_FEATURE_DIRECT_ACCESS);
+    myco_features_add(&options.features, MYCO_FEATURE_DIRECT_ACCESS);
     options.timeout_ms = options.handshake_timeout_ms = options.unlinked_timeout_ms = 600000;
     options.ping_ms = 10;
     return options;

@@ -3,13 +3,14 @@
 
 #include "base/mem.h"
 #include "env/sim/sim.h"
+#include "feature_kit.h"
 #include "route/relay_codec.h"
 #include "route/route.h"
 #include "tap.h"
+#include "wire/message.h"
 
-#define HOSTS   9
-#define FEATURE 4u
-#define TYPE    7
+#define HOSTS 9
+#define TYPE  7
 
 /* What one host knows of another: lives count its on_up; numbers are those of a life, by lane. */
 struct pair {
@@ -38,6 +39,7 @@ struct world {
     unsigned count;
     bool mesh, gossip, older; /* older: nobody can change its way without a loss */
     bool as_cores; /* who starts knows nobody's life yet, and has a word for each that is up */
+    unsigned hosts_without_extension; /* A mask of the hosts whose features end at 62. */
     unsigned downs, moved;
     unsigned wrong; /* what must not be */
     const char *what;
@@ -63,12 +65,24 @@ static void wrong(struct world *world, const char *what)
 
 static int send(struct host *host, unsigned to, unsigned lane, size_t size);
 
-static void on_up(uint64_t peer, uint64_t generation, uint64_t features, void *data)
+static struct myco_features host_features(const struct world *world, unsigned index)
+{
+    struct myco_features features = FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_RELAY));
+    if (!world->older) myco_features_add(&features, MYCO_FEATURE_MOVES);
+    if (!(world->hosts_without_extension >> index & 1)) myco_features_add(&features, 130);
+    return features;
+}
+
+static void on_up(uint64_t peer, uint64_t generation, struct myco_features features, void *data)
 {
     struct host *host = data;
     struct pair *pair = &host->pairs[index_of(peer)];
     if (pair->up) wrong(host->world, "up twice");
-    if (features != FEATURE || !generation) wrong(host->world, "features or generation");
+    struct myco_features own = host_features(host->world, host->index);
+    struct myco_features common =
+        myco_features_common(own, host_features(host->world, index_of(peer)));
+    if (!features_equal(myco_features_common(own, features), common) || !generation)
+        wrong(host->world, "features or generation");
     pair->up = true;
     pair->life++;
     if (pair->heard_life) pair->over = pair->heard_life;
@@ -113,11 +127,11 @@ static void on_drain(uint64_t peer, enum myco_lane lane, void *data)
     ((struct host *)data)->drains++;
 }
 
-static bool knows(uint64_t peer, uint64_t *generation, uint64_t *features, void *data)
+static bool knows(uint64_t peer, uint64_t *generation, struct myco_features *features, void *data)
 {
     const struct host *host = data;
     *generation = host->known[index_of(peer)];
-    *features = FEATURE;
+    *features = host_features(host->world, index_of(peer));
     return host->world->gossip && *generation;
 }
 
@@ -137,6 +151,21 @@ static void set_topology(struct host *host)
     myco_route_set_topology(host->route, world->mesh ? &mesh : &topology);
 }
 
+/* Counts the OPEN messages that arrive at the hosts without the extension. */
+static struct myco_transport_events overlay_events;
+static unsigned opens_received, extensions_received;
+
+static void count_opens(uint64_t peer, uint8_t type, struct myco_slice payload, void *data)
+{
+    struct myco__relay_message relay;
+    if (type == MYCO_MESSAGE_RELAY && myco__relay_decode(&relay, payload) == 0 &&
+        relay.kind == MYCO__RELAY_OPEN) {
+        opens_received++;
+        extensions_received += relay.payload.size != 4 * sizeof(uint64_t);
+    }
+    overlay_events.on_message(peer, type, payload, data);
+}
+
 static void on_start(struct myco_sim *sim, unsigned index, void *data)
 {
     struct world *world = data;
@@ -144,9 +173,7 @@ static void on_start(struct myco_sim *sim, unsigned index, void *data)
     struct myco_route_options options = {.env = myco_sim_env(sim, index),
         .self = id_of(index),
         .generation = ++host->generation,
-        .features = FEATURE,
-        .relay_feature_bit = FEATURE,
-        .path_switch_feature_bit = world->older ? 0 : FEATURE,
+        .features = host_features(world, index),
         .lookup_peer = knows,
         .on_switched_to_relay = on_moved,
         .data = host};
@@ -158,7 +185,9 @@ static void on_start(struct myco_sim *sim, unsigned index, void *data)
     memset(host->pairs, 0, sizeof host->pairs);
     host->route = myco_route_new(&options, &events);
     struct myco_transport_events below = myco_route_events(host->route);
-    myco_sim_attach(sim, index, options.self, options.generation, FEATURE, &below);
+    overlay_events = below;
+    if (!myco_features_has_extension(options.features)) below.on_message = count_opens;
+    myco_sim_attach(sim, index, options.self, options.generation, options.features, &below);
     myco_route_start(host->route, myco_sim_transport(sim, index));
     set_topology(host);
     struct myco_transport *transport = myco_route_transport(host->route);

@@ -187,8 +187,9 @@ static void test_late_word(void)
     world_start(&world);
     myco_sim_run_until(world.sim, all_up, &world, 5000);
     struct host *host = &world.hosts[2];
-    struct myco__session_open open = {
-        .sender_number = world.hosts[8].generation << 32, .generation = 1, .features = FEATURE};
+    struct myco__session_open open = {.sender_number = world.hosts[8].generation << 32,
+        .generation = 1,
+        .features = host_features(&world, 8)};
     struct myco__relay_message relay = {
         .sender_id = id_of(8), .kind = MYCO__RELAY_OPEN, .hops_left = 1};
     struct myco_buf payload = {0};
@@ -199,6 +200,19 @@ static void test_late_word(void)
     below.on_message(id_of(0), MYCO_MESSAGE_RELAY, myco_buf_as_slice(&payload), below.data);
     myco_buf_free(&payload);
     ok(host->pairs[8].up && !world.downs, "a late word of an earlier session ends nothing");
+    world_close(&world);
+}
+
+/* Release 0.3.0 rejects an OPEN with the extension. on_up() checks that newer hosts do get it. */
+static void test_feature_extension(void)
+{
+    struct world world;
+    world_open(&world, 14);
+    world.hosts_without_extension = 1 << 5;
+    world_start(&world);
+    ok(myco_sim_run_until(world.sim, all_up, &world, 5000) && !world.wrong,
+        "older and newer hosts learn each other's features without gossip");
+    ok(opens_received && !extensions_received, "and the older host is never sent the extension");
     world_close(&world);
 }
 
@@ -658,6 +672,7 @@ int main(int argc, char **argv)
     test_short_cut(false, false);
     test_short_cut(true, true);
     test_late_word();
+    test_feature_extension();
     test_started_again();
     test_full();
     test_many();

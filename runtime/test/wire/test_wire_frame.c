@@ -163,7 +163,7 @@ static void test_no_memory(void)
 static const struct myco_hello hello = {
     .version_lowest = 1,
     .version_highest = 3,
-    .features = 5,
+    .features = {{5}},
     .cluster = 0x1122334455667788,
     .id = 7,
     .generation = 8,
@@ -210,7 +210,7 @@ static void test_hello(void)
 
     struct myco_hello got;
     is_int(myco_link_get_hello(&got, message.payload, NULL), 0, "it is read");
-    ok(got.version_highest == 3 && got.features == 5 && got.cluster == hello.cluster &&
+    ok(got.version_highest == 3 && got.features.words[0] == 5 && got.cluster == hello.cluster &&
             got.id == 7 && got.generation == 8 && got.session == 9,
         "with its numbers");
     is_str(got.name, "api-1", "its name");
@@ -224,6 +224,29 @@ static void test_hello(void)
     is_int(refused, message.payload.size, "cut anywhere, it is refused");
     myco_frame_parser_free(&frames);
     myco_buf_free(&bytes);
+}
+
+/* Release 0.3.0 takes the first eight bytes after the address for the tag, and skips the rest. */
+static void test_hello_with_extension(uint64_t call_tag)
+{
+    struct myco_hello sent = hello, received;
+    struct myco_buf plain = {0}, extended = {0};
+    myco_link_put_hello(&plain, &sent);
+    sent.call_tag = call_tag;
+    myco_features_add(&sent.features, 130);
+    myco_link_put_hello(&extended, &sent);
+    struct myco_reader added = myco_reader(extended.data + plain.size, extended.size - plain.size);
+    is_int(myco_read_u64(&added), call_tag, "the tag precedes the extension");
+    struct myco_slice payload =
+        myco_bytes(extended.data + MYCO_FRAME_HEADER_SIZE, extended.size - MYCO_FRAME_HEADER_SIZE);
+    ok(myco_link_get_hello(&received, payload, NULL) == 0 && received.call_tag == call_tag &&
+            myco_features_has(received.features, 130),
+        "both are decoded");
+    payload.size--;
+    is_int(myco_link_get_hello(&received, payload, NULL), MYCO_EPROTO,
+        "a truncated extension is rejected");
+    myco_buf_free(&plain);
+    myco_buf_free(&extended);
 }
 
 static void test_versions(void)
@@ -273,6 +296,8 @@ int main(void)
     test_no_memory();
     test_greeting();
     test_hello();
+    test_hello_with_extension(0);
+    test_hello_with_extension(12);
     test_versions();
     test_small_frames();
     return plan_done();

@@ -1,6 +1,7 @@
-/* Linked into every native module to give it the host's allocator. See base/module_init.h. */
+/* Linked into every native module to share the library's state with it. See base/module_init.h. */
 #include "base/module_init.h"
 
+#include "base/descriptors.h"
 #include "platform/thread.h"
 
 void myco_module_init(const struct myco_allocator *allocator)
@@ -10,4 +11,9 @@ void myco_module_init(const struct myco_allocator *allocator)
     myco_mutex_lock(&mutex);
     myco_set_allocator(allocator);
     myco_mutex_unlock(&mutex);
+}
+
+void myco_module_set_shortage_counter(uint64_t *counter)
+{
+    myco_descriptors_use_shortage_counter(counter);
 }

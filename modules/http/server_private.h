@@ -7,6 +7,7 @@
 #include "env/wakeup.h"
 #include "http/connection.h"
 #include "listener/tls.h"
+#include "platform/acceptor.h"
 #include "platform/thread.h"
 
 #define HTTP_READ_SIZE (32 * 1024)
@@ -32,6 +33,7 @@ struct http_server {
     /* Used only on the server's thread, once that runs. */
     uv_loop_t loop;
     uv_tcp_t listener;
+    struct myco_os_acceptor *acceptor;
     uv_timer_t close_timer;    /* Deadline for the last responses */
     uv_idle_t deferred_handle; /* Active while there are `deferred_sockets` */
     struct myco_list sockets, deferred_sockets;

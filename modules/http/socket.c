@@ -3,6 +3,7 @@
  * A socket is closed in two steps, so that connection.c is never freed inside its own calls: after
  * http_socket_close() the http_socket_*() functions do nothing, and later the connection ends. */
 #include "platform/socket.h"
+#include "base/descriptors.h"
 #include "base/mem.h"
 #include "http/server_private.h"
 
@@ -237,6 +238,19 @@ static void open_connection(struct http_socket *socket)
     http_socket_set_reading(socket, true);
 }
 
+/* Responds without waiting for the request or a TLS handshake, which would hold the descriptor. */
+static void reject_immediately(struct http_socket *socket)
+{
+    static const char response[] = "HTTP/1.1 503 Service Unavailable\r\n"
+                                   "Content-Type: text/plain\r\nContent-Length: 54\r\n"
+                                   "Retry-After: 1\r\nConnection: close\r\n\r\n"
+                                   "the server has too many open connections: retry later\n";
+    atomic_fetch_add(&socket->server->rejected_count, 1);
+    if (!socket->server->tls)
+        myco_os_socket_send(myco_os_socket_of(&socket->tcp), response, sizeof response - 1);
+    http_socket_close(socket);
+}
+
 void http_socket_accept(struct http_server *server)
 {
     struct http_socket *socket = myco_alloc(sizeof *socket);
@@ -249,9 +263,11 @@ void http_socket_accept(struct http_server *server)
     myco_list_init(&socket->deferred_link);
     myco_list_append(&server->sockets, &socket->link);
     /* At twice the limit, too many connections are already being rejected with a 503. */
-    if (uv_accept((uv_stream_t *)&server->listener, (uv_stream_t *)&socket->tcp) ||
+    if (myco_os_accept(server->acceptor, &socket->tcp) ||
         atomic_load(&server->connection_count) >= 2 * server->connections_max)
         http_socket_close(socket);
+    else if (!myco_descriptors_admit(myco_os_socket_of(&socket->tcp), MYCO_DESCRIPTOR_CLIENT))
+        reject_immediately(socket);
     else
         open_connection(socket);
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/descriptors.h"
 #include "base/err.h"
 #include "http/server_private.h"
 #include "platform/uv_errno.h"
@@ -44,7 +45,10 @@ static void renew_certificate(struct http_server *server)
 
 static void on_connection(uv_stream_t *listener, int status)
 {
-    if (status) return; /* libuv keeps listening, for example after running out of descriptors. */
+    if (status) {
+        myco_descriptors_count_shortage();
+        return;
+    }
     renew_certificate(listener->data);
     http_socket_accept(listener->data);
 }
@@ -86,6 +90,7 @@ static void on_close_timeout(uv_timer_t *timer)
 static void stop_listening(struct http_server *server)
 {
     server->limits.is_closing = true;
+    myco_os_acceptor_close(server->acceptor);
     uv_close((uv_handle_t *)&server->listener, NULL);
     uv_timer_start(&server->close_timer, on_close_timeout, CLOSE_TIMEOUT_MS, 0);
     close_sockets(server, true);
@@ -134,7 +139,8 @@ static int start_listening(
             "cannot listen on '%s': the host must be a numeric IP address", options->host);
     myco_addr_to_sockaddr(&addr, &address);
     int rc = uv_tcp_bind(&server->listener, (struct sockaddr *)&address, 0);
-    if (rc == 0) rc = uv_listen((uv_stream_t *)&server->listener, LISTEN_BACKLOG, on_connection);
+    if (rc == 0)
+        rc = myco_os_listen(&server->acceptor, &server->listener, LISTEN_BACKLOG, on_connection);
     if (rc == 0) rc = uv_tcp_getsockname(&server->listener, (struct sockaddr *)&address, &size);
     if (rc)
         return myco_err_sys(

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
 
@@ -65,7 +66,11 @@ static void record_peer_address(struct listener_client *client)
 static void on_connection(uv_stream_t *socket, int status)
 {
     struct listener *listener = socket->data;
-    if (status) return;
+    bool is_framed = socket == (uv_stream_t *)&listener->framed.socket;
+    if (status) {
+        myco_descriptors_count_shortage();
+        return;
+    }
     struct listener_client *client = myco_alloc(listener->events.client_size);
     client->listener = listener;
     client->id = ++listener->next_id;
@@ -77,8 +82,13 @@ static void on_connection(uv_stream_t *socket, int status)
     myco_map_put(&listener->clients_by_id, client->id, client);
     myco_list_init(&client->ready);
     listener->client_count++;
-    if (uv_accept(socket, (uv_stream_t *)&client->socket) ||
+    if (myco_os_accept(
+            is_framed ? listener->framed.acceptor : listener->acceptor, &client->socket) ||
+        !myco_descriptors_admit(myco_os_socket_of(&client->socket), MYCO_DESCRIPTOR_CLIENT) ||
         listener->client_count > listener->options.clients_max) {
+        const char *rejection = listener->options.rejection;
+        if (!is_framed)
+            myco_os_socket_send(myco_os_socket_of(&client->socket), rejection, strlen(rejection));
         listener->rejected++;
         listener_disconnect(client);
         return;
@@ -87,8 +97,7 @@ static void on_connection(uv_stream_t *socket, int status)
     uv_tcp_nodelay(&client->socket, 1);
     uv_tcp_keepalive(&client->socket, 1, 300);
     record_peer_address(client);
-    if (socket == (uv_stream_t *)&listener->framed.socket)
-        client->framing_state = listener->framed.framing->new_state();
+    if (is_framed) client->framing_state = listener->framed.framing->new_state();
     if (listener->tls && (!listener->options.greets_before_tls || client->framing_state))
         listener_start_tls(client);
     listener->events.opened(client);
@@ -151,12 +160,12 @@ static int read_address(
 }
 
 /* Replaces `address` with the one that was bound. `host` and `port` are for the error message. */
-static int listen_at(uv_tcp_t *socket, const char *host, int port, struct sockaddr_storage *address,
-    struct myco_err *err)
+static int listen_at(uv_tcp_t *socket, struct myco_os_acceptor **acceptor, const char *host,
+    int port, struct sockaddr_storage *address, struct myco_err *err)
 {
     int address_size = sizeof *address;
     int rc = uv_tcp_bind(socket, (const struct sockaddr *)address, 0);
-    if (!rc) rc = uv_listen((uv_stream_t *)socket, BACKLOG, on_connection);
+    if (!rc) rc = myco_os_listen(acceptor, socket, BACKLOG, on_connection);
     if (!rc) rc = uv_tcp_getsockname(socket, (struct sockaddr *)address, &address_size);
     if (!rc) return 0;
     int code = rc == UV_EADDRINUSE ? MYCO_EADDRINUSE : rc == UV_EACCES ? MYCO_EDENIED : MYCO_EINVAL;
@@ -189,7 +198,8 @@ struct listener *listener_open(uv_loop_t *loop, const struct listener_options *o
     uv_prepare_init(loop, &listener->flush_prepare);
     uv_timer_init(loop, &listener->stall_timer);
     listener->socket.data = listener->flush_prepare.data = listener->stall_timer.data = listener;
-    int rc = listen_at(&listener->socket, options->host, options->port, &address, err);
+    int rc = listen_at(
+        &listener->socket, &listener->acceptor, options->host, options->port, &address, err);
     listener->options.port = format_address(&address, listener->address, sizeof listener->address);
     listener->options.host = listener->options.certificate = listener->options.key =
         listener->options.clients = NULL;
@@ -209,7 +219,7 @@ int listener_listen_framed(struct listener *listener, const char *host, int port
     listener->framed.socket.data = listener;
     listener->framed.framing = framing;
     listener_ref(listener);
-    rc = listen_at(&listener->framed.socket, host, port, &address, err);
+    rc = listen_at(&listener->framed.socket, &listener->framed.acceptor, host, port, &address, err);
     listener->framed.port =
         format_address(&address, listener->framed.address, sizeof listener->framed.address);
     return rc;
@@ -218,6 +228,8 @@ int listener_listen_framed(struct listener *listener, const char *host, int port
 void listener_stop_listening(struct listener *listener)
 {
     if (uv_is_closing((uv_handle_t *)&listener->socket)) return;
+    myco_os_acceptor_close(listener->acceptor);
+    myco_os_acceptor_close(listener->framed.acceptor);
     uv_close((uv_handle_t *)&listener->socket, on_closed);
     if (listener->framed.framing) uv_close((uv_handle_t *)&listener->framed.socket, on_closed);
 }

@@ -12,6 +12,7 @@
 #include "base/map.h"
 #include "listener/input_deadline.h"
 #include "listener/tls.h"
+#include "platform/acceptor.h"
 
 struct listener;
 struct listener_client;
@@ -31,6 +32,7 @@ struct listener_options {
     int port;                                /* 0 picks a free port */
     const char *certificate, *key, *clients; /* PEM files, not retained; NULL disables TLS */
     unsigned clients_max;
+    const char *rejection;     /* static; sent without TLS to a surplus client of the main port */
     unsigned write_timeout_ms; /* disconnect a client that reads nothing this long */
     bool greets_before_tls;    /* send a plain greeting, then listener_start_tls() */
 };
@@ -68,6 +70,7 @@ struct listener_events {
 
 struct listener {
     uv_tcp_t socket;
+    struct myco_os_acceptor *acceptor;
     uv_prepare_t flush_prepare; /* writes output before the loop blocks */
     uv_timer_t stall_timer;     /* disconnects clients that stop reading their output */
     uv_loop_t *loop;
@@ -78,6 +81,7 @@ struct listener {
     struct {
         const struct listener_framing *framing; /* NULL: there is no second port */
         uv_tcp_t socket;
+        struct myco_os_acceptor *acceptor;
         char address[80];
         int port;
     } framed;

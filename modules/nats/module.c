@@ -4,9 +4,9 @@
 
 #include "base/assert.h"
 #include "base/clamp_size.h"
+#include "base/descriptors.h"
 #include "base/mem.h"
 #include "http/listeners.h"
-#include "listener/file_limit.h"
 #include "nats/binding.h"
 #include "nats/consumer.h"
 #include "nats/websocket.h"
@@ -189,8 +189,9 @@ static int open_server(lua_State *L)
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .clients = module_string_option(L, "authorities"),
-        .clients_max = listener_raise_fd_limit((unsigned)module_integer_option(L, "clients")),
+        .clients_max = myco_descriptors_raise_limit((unsigned)module_integer_option(L, "clients")),
         .write_timeout_ms = (unsigned)module_integer_option(L, "patience"),
+        .rejection = "INFO {}\r\n-ERR 'maximum connections exceeded'\r\n",
         .greets_before_tls = true};
     struct nats_options options = {.calls = get_pointer_field(L, "calls"),
         .node = get_pointer_field(L, "node"),

@@ -1,5 +1,6 @@
 /* A client connection's socket: accepting, reading, writing and closing. */
 
+#include "base/descriptors.h"
 #include "base/mem.h"
 #include "redis/server.h"
 
@@ -244,7 +245,7 @@ void redis_connection_accept(struct redis_server *server)
     myco_list_init(&connection->unsent_link);
     myco_list_init(&connection->wait.link);
     redis_subscriber_lists_init(connection->subs);
-    if (uv_accept((uv_stream_t *)&server->socket, (uv_stream_t *)&connection->socket)) {
+    if (myco_os_accept(server->acceptor, &connection->socket)) {
         redis_connection_close(connection);
         return;
     }
@@ -255,11 +256,12 @@ void redis_connection_accept(struct redis_server *server)
     redis_local_address(
         &connection->socket, connection->local_address, sizeof connection->local_address);
     server->counts.connections++;
-    if (server->connection_count > server->options.connections_max) {
+    if (!myco_descriptors_admit(connection->fd, MYCO_DESCRIPTOR_CLIENT) ||
+        server->connection_count > server->options.connections_max) {
+        static const char error[] = "-ERR max number of clients reached\r\n";
         server->counts.rejected++;
-        if (!server->tls) myco_resp_error(&connection->out, "ERR max number of clients reached");
-        redis_close_after_reply(connection);
-        redis_connection_send(connection);
+        if (!server->tls) myco_os_socket_send(connection->fd, error, sizeof error - 1);
+        redis_connection_close(connection);
         return;
     }
     if (server->tls) connection->session = listener_session_new(server->tls);

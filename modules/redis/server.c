@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 
+#include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "listener/file_limit.h"
 
 #define LISTEN_BACKLOG         511
 #define IDLE_CHECK_INTERVAL_MS 1000
@@ -40,7 +40,10 @@ static void on_closed(uv_handle_t *handle)
 
 static void on_connection(uv_stream_t *socket, int status)
 {
-    if (status == 0) redis_connection_accept(socket->data);
+    if (status)
+        myco_descriptors_count_shortage();
+    else
+        redis_connection_accept(socket->data);
 }
 
 /* Returns whether the idle timeout has expired. As in Redis, waiting clients are exempt. */
@@ -115,7 +118,8 @@ static int start_listening(
     struct redis_server *server, const struct sockaddr_storage *address, struct myco_err *err)
 {
     int rc = uv_tcp_bind(&server->socket, (const struct sockaddr *)address, 0);
-    if (rc == 0) rc = uv_listen((uv_stream_t *)&server->socket, LISTEN_BACKLOG, on_connection);
+    if (rc == 0)
+        rc = myco_os_listen(&server->acceptor, &server->socket, LISTEN_BACKLOG, on_connection);
     if (rc)
         return myco_err(err, status_from_uv(rc), "cannot listen on %s port %d: %s",
             server->options.host, server->options.port, uv_strerror(rc));
@@ -141,7 +145,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
     server->calls = calls;
     server->callbacks = *events;
     server->options = *options;
-    server->options.connections_max = listener_raise_fd_limit(options->connections_max);
+    server->options.connections_max = myco_descriptors_raise_limit(options->connections_max);
     server->tls = tls;
     myco_list_init(&server->connections);
     myco_list_init(&server->deferred);
@@ -187,6 +191,7 @@ void redis_server_close(struct redis_server *server)
     uv_close((uv_handle_t *)&server->batch_delay_hook, on_closed);
     uv_close((uv_handle_t *)&server->send_replies_handle, on_closed);
     uv_close((uv_handle_t *)&server->deferred_work_handle, on_closed);
+    myco_os_acceptor_close(server->acceptor);
     uv_close((uv_handle_t *)&server->socket, on_closed);
 }
 

@@ -17,6 +17,7 @@
 #include "bridge/module_calls.h"
 #include "listener/input_deadline.h"
 #include "listener/tls.h"
+#include "platform/acceptor.h"
 #include "platform/socket.h"
 #include "redis/batch_delay.h"
 #include "redis/engine/command_table.h"
@@ -107,6 +108,7 @@ struct redis_unblocked_clients_barrier {
 
 struct redis_server {
     uv_tcp_t socket;
+    struct myco_os_acceptor *acceptor;
     uv_timer_t idle_check_timer; /* closes stalled or idle clients, and stops unused watches */
     uv_timer_t block_timer;      /* fires at the earliest timeout of a blocked client */
     uint64_t block_deadline_ms;

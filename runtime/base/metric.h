@@ -50,6 +50,9 @@
         "admin connections closed for sending too much data before the login")                     \
     X(ADMIN_CROWDED, "mycorrizal_admin_strangers_crowded_total", COUNTER,                          \
         "admin connections rejected because too many were still unauthenticated")                  \
+    X(DESCRIPTOR_SHORTAGES, "mycorrizal_descriptor_shortages_total", COUNTER,                      \
+        "connections that any listener of this process rejected or delayed for lack of file "      \
+        "descriptors")                                                                             \
     X(QUEUE_FULL, "mycorrizal_peer_queue_full_total", COUNTER,                                     \
         "frames not sent because the send queue of a peer was full")                               \
     X(GOSSIP_REFUSED, "mycorrizal_gossip_refused_total", COUNTER, "gossip datagrams rejected")     \

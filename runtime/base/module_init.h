@@ -10,3 +10,6 @@ const struct myco_allocator *myco_host_allocator(void);
 /* Every module of this project exports this function (modules/module_init.c). The library calls it
  * with its host allocator, if there is one, before it calls anything else in the module. */
 MYCO_API void myco_module_init(const struct myco_allocator *allocator);
+
+/* Also exported by every module, and called with myco_descriptors_shortage_counter(). */
+MYCO_API void myco_module_set_shortage_counter(uint64_t *counter);

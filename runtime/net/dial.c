@@ -2,6 +2,7 @@
  * Retry delays start at 20 ms and double up to a second. Jitter shortens each by up to half, so
  * that nodes that were disconnected together do not reconnect together. One timer serves all
  * peers. */
+#include "base/descriptors.h"
 #include "base/err.h"
 #include "net/net_private.h"
 #include "platform/descriptors.h"
@@ -13,9 +14,11 @@
 static void on_incoming(uv_stream_t *listener, int status)
 {
     struct myco_net *net = listener->data;
-    if (status != 0 || net->is_closing) return; /* libuv keeps listening after EMFILE etc. */
+    if (status != 0) myco_descriptors_count_shortage();
+    if (status != 0 || net->is_closing) return;
     struct myco__conn *conn = myco__conn_new(net, false);
-    if (uv_accept(listener, (uv_stream_t *)&conn->tcp) != 0) {
+    if (myco_os_accept(net->acceptor, &conn->tcp) != 0 ||
+        !myco_descriptors_admit(myco_os_socket_of(&conn->tcp), MYCO_DESCRIPTOR_PEER)) {
         myco__conn_close(conn);
         return;
     }
@@ -40,7 +43,8 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
     myco_addr_to_sockaddr(&net->options.listen, &address);
     /* uv_tcp_bind() sets SO_REUSEADDR, so a restarted node can reuse its port. */
     int status = uv_tcp_bind(&net->listener, (struct sockaddr *)&address, 0);
-    if (status == 0) status = uv_listen((uv_stream_t *)&net->listener, LISTEN_BACKLOG, on_incoming);
+    if (status == 0)
+        status = myco_os_listen(&net->acceptor, &net->listener, LISTEN_BACKLOG, on_incoming);
     int address_size = sizeof address;
     if (status == 0)
         status = uv_tcp_getsockname(&net->listener, (struct sockaddr *)&address, &address_size);

@@ -2,10 +2,14 @@
 #include "net/net.h"
 
 #include "base/assert.h"
+#include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "net/net_private.h"
+#include "platform/descriptors.h"
+
+#define SHORTAGE_LOG_INTERVAL_MS 10000
 
 static struct myco_net *net_of(struct myco_transport *transport)
 {
@@ -101,11 +105,28 @@ static void set_idle_sleep(struct myco_transport *transport, unsigned ms)
     if (!net->is_closing) arm_tick_timer(net);
 }
 
+/* Reports the descriptor shortages of all listeners, most of which have no access to the log. */
+static void report_descriptor_shortages(struct myco_net *net)
+{
+    uint64_t count = __atomic_load_n(myco_descriptors_shortage_counter(), __ATOMIC_RELAXED);
+    MYCO_METRIC_SET(net->options.metrics, DESCRIPTOR_SHORTAGES, count);
+    if (count == net->shortages.logged_count || uv_now(net->loop) < net->shortages.next_log_ms)
+        return;
+    MYCO_WARN(net->options.log, "net",
+        "cannot accept more connections, because the process is short of file descriptors: raise "
+        "the limit (ulimit -n, or LimitNOFILE= for systemd)",
+        "connections=%llu limit=%llu", (unsigned long long)(count - net->shortages.logged_count),
+        (unsigned long long)myco_os_raise_descriptor_limit(0));
+    net->shortages.logged_count = count;
+    net->shortages.next_log_ms = uv_now(net->loop) + SHORTAGE_LOG_INTERVAL_MS;
+}
+
 static void run_tick(struct myco_net *net)
 {
     net->tick_due_ms = uv_now(net->loop) + net->options.ping_ms / 2;
     arm_tick_timer(net);
     myco__certificates_tick(net);
+    report_descriptor_shortages(net);
     myco__calls_tick(net->options.call_pool, uv_now(net->loop));
     MYCO_LIST_EACH (link, &net->conns)
         myco__conn_tick(MYCO_CONTAINER(link, struct myco__conn, link));
@@ -183,6 +204,8 @@ int myco_net_open(const struct myco_net_options *options,
     net->transport.ops = &ops;
     net->events = *events;
     set_options(net, options);
+    net->shortages.logged_count =
+        __atomic_load_n(myco_descriptors_shortage_counter(), __ATOMIC_RELAXED);
     int status = options->tls_dir != NULL ? myco__certificates_open(net, options->tls_dir, err) : 0;
     if (status != 0) {
         myco_free(net);
@@ -253,6 +276,7 @@ void myco_net_close(struct myco_net *net, void (*cb)(void *data), void *data)
     MYCO_LIST_EACH (link, &net->conns)
         myco__conn_send_goodbye(
             MYCO_CONTAINER(link, struct myco__conn, link), MYCO_GOODBYE_LEAVING);
+    myco_os_acceptor_close(net->acceptor);
     close_handle(&net->listener);
     close_handle(&net->dial_timer);
     myco__net_conn_freed(net);

@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "net/net.h"
+#include "platform/acceptor.h"
 #include "wire/frame.h"
 
 _Static_assert(MYCO_LANE_COUNT == MYCO_FRAME_LANE_COUNT,
@@ -103,6 +104,7 @@ struct myco_net {
     struct myco_transport transport; /* The interface that the core uses. */
     uv_loop_t *loop;
     uv_tcp_t listener;
+    struct myco_os_acceptor *acceptor;
     uv_timer_t tick_timer, dial_timer;
     unsigned idle_sleep_ms; /* Extra delay of the tick timer in idle mode. */
     uint64_t tick_due_ms;   /* On the clock of uv_now(). */
@@ -128,6 +130,9 @@ struct myco_net {
     unsigned free_batch_count, batches_in_use, incoming_count, up_count;
     uint64_t last_session, jitter_state;
     uint64_t refusal_counts[MYCO_NET_REFUSED_COUNT], warned_ms[MYCO_NET_REFUSED_COUNT];
+    struct {
+        uint64_t logged_count, next_log_ms;
+    } shortages; /* See base/descriptors.h. */
     bool is_closing;
     unsigned handle_count; /* The net's own handles that are still open. */
     void (*on_closed)(void *data);

@@ -54,7 +54,8 @@ describe("a crowd of clients of the redis module", function()
     local client <const>, crowd <const>, _, stop <const> = start "-n 600"
     finally(stop)
     crowd(700)
-    assert.equal(344, fact(client, "connected_clients"))
+    assert.equal(344, fact(client, "maxclients"))
+    assert.near(344 - 32, fact(client, "connected_clients"), 32) -- The node's own descriptors count too.
     assert.equal("+OK", client:ask("set", "k", 1))
   end)
 end)

@@ -271,6 +271,10 @@ local function time_stranger(connection)
   end)
 end
 
+local function send_rejection(admin, accepted)
+  fail({ stream = accepted, admin = admin, running = {}, closed = true }, 0, "too many connections", "EFULL")
+end
+
 local function on_stream(admin, accepted)
   local here = accepted.from == "socket"
   local who = accepted.who or { from = accepted.from, name = here and "local" or nil, all = here }
@@ -281,7 +285,7 @@ local function on_stream(admin, accepted)
   local stranger = is_stranger(connection)
   connection.reader = frame.reader(stranger and M.STRANGERS.frame_size_max or nil)
   if not places.admit_connection(admin, who, stranger and M.STRANGERS or nil, is_stranger, close) then
-    fail({ stream = accepted, admin = admin, running = {}, closed = true }, 0, "too many connections", "EFULL")
+    send_rejection(admin, accepted)
     return accepted:close()
   end
   admin.connections[connection] = true
@@ -311,7 +315,10 @@ function M.start(node, addresses)
         "cannot listen on admin address %s: only loopback addresses and Unix sockets are allowed"):format(text),
           "EDENIED"
     elseif address then
-      listener, message, code = stream.listen(text, function(accepted) on_stream(admin, accepted) end)
+      listener, message, code = stream.listen(text, function(accepted) on_stream(admin, accepted) end, {
+        use = address.path and "admin_socket" or "admin_port",
+        on_rejected = function(rejected) send_rejection(admin, rejected) end,
+      })
     end
     if not listener then
       admin:close()

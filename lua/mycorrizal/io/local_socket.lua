@@ -3,6 +3,7 @@
 -- On POSIX systems, the path is a Unix socket. On Windows, it is a file that contains the name of a named pipe. The
 -- name is random, so that no other user can create the pipe first. Errors are strings in luv's form: "ENOENT: …".
 
+local acceptor <const> = require "mycorrizal.io.acceptor"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local platform <const> = require "mycorrizal.io.platform"
@@ -15,7 +16,6 @@ local uv <const> = require "luv"
 
 local PIPE_PREFIX <const> = [[\\.\pipe\]]
 local PIPE_NAME_MAX <const> = 256
-local BACKLOG <const> = 128
 
 -- Returns the name of the pipe, if the file at `path` contains one.
 local function read_pipe_name(path)
@@ -50,23 +50,20 @@ function unix.listen(path, on_pipe)
   -- The caller has locked the directory, so a socket in it is stale. A server on Windows may have left it.
   if unix.exists(path) or file_type(path) == "file" and read_pipe_name(path) then uv.fs_unlink(path) end
   local server <const> = uv.new_pipe(false)
-  local ok, message = server:bind(path)
-  if ok then
+  local stop
+  local is_bound, message = server:bind(path)
+  if is_bound then
     uv.fs_chmod(path, 384) -- 0600, before anybody can connect
-    ok, message = server:listen(BACKLOG, function(failure)
-      if failure then return end
-      local pipe <const> = uv.new_pipe(false)
-      if server:accept(pipe) then on_pipe(pipe) else pipe:close() end
-    end)
+    stop, message = acceptor.listen(server, function() return uv.new_pipe(false) end, on_pipe)
   end
-  if not ok then
+  if not stop then
     server:close()
     return nil, message
   end
   core.own(server:fileno())
   return function()
     if server:is_closing() then return end
-    server:close()
+    stop()
     uv.fs_unlink(path)
   end
 end

@@ -1,5 +1,6 @@
 -- Streams: TCP and local sockets, connected and accepted, read and written by tasks.
 
+local acceptor <const> = require "mycorrizal.io.acceptor"
 local core <const> = require "mycorrizal.core"
 local intake <const> = require "mycorrizal.util.byte_reader"
 local local_socket <const> = require "mycorrizal.io.local_socket"
@@ -215,25 +216,21 @@ end
 -- Returns a function that stops listening and the bound address, or nil and luv's error message.
 local function listen_tcp(address, alive, on_handle)
   local server <const> = uv.new_tcp()
-  local ok, message = server:bind(address.host, address.port)
-  if ok then
-    ok, message = server:listen(128, function(failed)
-      if failed then return end
-      local handle <const> = uv.new_tcp()
-      if not server:accept(handle) then return handle:close() end
+  local stop
+  local is_bound, message = server:bind(address.host, address.port)
+  if is_bound then
+    stop, message = acceptor.listen(server, uv.new_tcp, function(handle)
       if alive then handle:keepalive(true, alive) end
       local peer <const> = handle:getpeername() -- It is nil if the peer has already reset the connection.
       on_handle(handle, peer and peer.ip or "unknown")
     end)
   end
-  if not ok then
+  if not stop then
     server:close()
     return nil, message
   end
   core.own(server:fileno())
-  return function()
-    if not server:is_closing() then server:close() end
-  end, M.format_address(server:getsockname())
+  return stop, M.format_address(server:getsockname())
 end
 
 ---@class myco.listener
@@ -242,12 +239,17 @@ end
 local Listener <const> = {}
 Listener.__index = Listener
 
+---@class myco.io.listen_options
+---@field unread_max integer? The unread bytes of a connection above which reading pauses.
+---@field alive integer? The idle seconds after which the system sends keepalive probes.
+---@field room myco.io.read_budget? The limit on the unread bytes of all connections.
+---@field use "client"|"admin_port"|"admin_socket"? The share of the process's descriptors. Default: "client".
+---@field on_rejected fun(stream: myco.io.stream)? Called before a connection beyond that share is closed.
+
 --- Listens, and calls on_stream(stream) for each connection. Does not wait.
 ---@param text string address; port 0 binds a free one
 ---@param on_stream fun(stream: myco.io.stream)
----@param options { unread_max: integer?, alive: integer?, room: myco.io.read_budget? }? per connection: how many bytes
----  wait for who reads it; after how many quiet seconds the system asks whether the other side is still there; what all
----  of them may hold together
+---@param options myco.io.listen_options?
 ---@return myco.listener?
 ---@return string? message
 ---@return string? code
@@ -258,7 +260,9 @@ function M.listen(text, on_stream, options)
   local function on_handle(handle, from)
     local stream <const> = wrap(handle, options.unread_max, options.room)
     stream.from = from or "socket"
-    on_stream(stream)
+    if core.admit_descriptor(handle:fileno(), options.use) then return on_stream(stream) end
+    local rejected <close> = stream
+    if options.on_rejected then options.on_rejected(rejected) end
   end
   local stop, detail
   if address.path then

@@ -3,7 +3,9 @@
 
 #include <uv.h>
 
+#include "base/descriptors.h"
 #include "bridge/bind/bind.h"
+#include "platform/acceptor.h"
 #include "platform/resolver.h"
 #include "platform/socket.h"
 
@@ -44,6 +46,51 @@ static int close_socket(lua_State *L)
     return 0;
 }
 
+static int push_uv_error(lua_State *L, int rc)
+{
+    luaL_pushfail(L);
+    lua_pushfstring(L, "%s: %s", uv_err_name(rc), uv_strerror(rc));
+    return 2;
+}
+
+/* listen_socket(socket, backlog): returns true, or nil and a message. */
+static int listen_socket(lua_State *L)
+{
+    int rc =
+        myco_os_socket_listen((myco_socket_t)luaL_checkinteger(L, 1), (int)luaL_checkinteger(L, 2));
+    if (rc) return push_uv_error(L, rc);
+    lua_pushboolean(L, true);
+    return 1;
+}
+
+/* accept_socket(socket): returns a connection, nothing if none waits, or nil and a message. */
+static int accept_socket(lua_State *L)
+{
+    myco_socket_t client;
+    int rc = myco_os_socket_accept((myco_socket_t)luaL_checkinteger(L, 1), &client);
+    if (rc) return rc == UV_EAGAIN ? 0 : push_uv_error(L, rc);
+    lua_pushinteger(L, client);
+    return 1;
+}
+
+/* admit_descriptor(descriptor, use): returns whether a connection fits the process's budget. */
+static int admit_descriptor(lua_State *L)
+{
+    static const char *const names[] = {"client", "admin_port", "admin_socket", NULL};
+    static const enum myco_descriptor_use uses[] = {
+        MYCO_DESCRIPTOR_CLIENT, MYCO_DESCRIPTOR_ADMIN_PORT, MYCO_DESCRIPTOR_ADMIN_SOCKET};
+    enum myco_descriptor_use use = uses[myco__check_option(L, 2, names[0], names)];
+    lua_pushboolean(L, myco_descriptors_admit((intptr_t)luaL_checkinteger(L, 1), use));
+    return 1;
+}
+
+static int count_descriptor_shortage(lua_State *L)
+{
+    (void)L;
+    myco_descriptors_count_shortage();
+    return 0;
+}
+
 static void append_once(lua_State *L, int list, const char *text)
 {
     lua_Integer count = luaL_len(L, list);
@@ -79,4 +126,7 @@ static int list_name_servers(lua_State *L)
 
 const luaL_Reg myco__descriptor_functions[] = {{"own", mark_close_on_fork},
     {"descriptor_limit", push_descriptor_limit}, {"duplicate_socket", duplicate_socket},
-    {"close_socket", close_socket}, {"name_servers", list_name_servers}, {NULL, NULL}};
+    {"close_socket", close_socket}, {"listen_socket", listen_socket},
+    {"accept_socket", accept_socket}, {"admit_descriptor", admit_descriptor},
+    {"count_descriptor_shortage", count_descriptor_shortage}, {"name_servers", list_name_servers},
+    {NULL, NULL}};

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/descriptors.h"
 #include "base/module_init.h"
 #include "platform/library.h"
 #include "sandbox/lua_path.h"
@@ -28,6 +29,13 @@ static void share_allocator_with_module(void *library)
     if (init != NULL) init(allocator);
 }
 
+static void share_shortage_counter_with_module(void *library)
+{
+    __typeof__(myco_module_set_shortage_counter) *set =
+        myco_os_library_symbol(library, "myco_module_set_shortage_counter");
+    if (set != NULL) set(myco_descriptors_shortage_counter());
+}
+
 void *myco_module_symbol(const char *name, const char *symbol, struct myco_err *err)
 {
     char path[MYCO_LUA_PATH_MAX], error[512];
@@ -49,6 +57,7 @@ void *myco_module_symbol(const char *name, const char *symbol, struct myco_err *
         return NULL;
     }
     share_allocator_with_module(library);
+    share_shortage_counter_with_module(library);
     return address;
 }
 

@@ -156,7 +156,13 @@ function M.listen(options, context, handler)
     options = options, context = context, handler = handler, tls = tls or nil, open = {}, count = 0, warned_ms = {},
   }, Server)
   self.listener, message, code = socket.listen(options.listen, function(connection) on_connection(self, connection) end,
-    { unread_max = UNREAD_BYTES_MAX, alive = KEEPALIVE_SECONDS, room = read_budget.new(TOTAL_UNREAD_MAX) })
+    {
+      unread_max = UNREAD_BYTES_MAX, alive = KEEPALIVE_SECONDS, room = read_budget.new(TOTAL_UNREAD_MAX),
+      on_rejected = function(connection)
+        warn_rate_limited(self, "descriptors",
+          "rejected a connection from %s for lack of file descriptors: raise the limit (ulimit -n)", connection.from)
+      end,
+    })
   if not self.listener then
     if tls then tls:close() end
     return nil, message, code

@@ -351,8 +351,9 @@ static void load_reshard(
     }
     bool has_hidden =
         myco_state_septum(state, reshard->hidden_septum) && reshard->hidden_septum != septum->id;
-    if (reshard->phase > MYCO_RESHARD_RETIRE ||
-        myco_reshard_rejection_reason(septum, reshard->shard_count) ||
+    /* The conditions for starting need not hold any more: the septum may have gained a writer. */
+    if (reshard->phase > MYCO_RESHARD_RETIRE || reshard->shard_count < 1 ||
+        reshard->shard_count > MYCO_SHARDS_MAX || septum->options.stream ||
         (reshard->phase == MYCO_RESHARD_PREPARE ? reshard->hidden_septum != 0 : !has_hidden))
         in->failed = true;
 }

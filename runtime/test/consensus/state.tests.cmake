@@ -2,6 +2,7 @@
 myco_test(state LAYERS consensus)
 myco_test(features LAYERS consensus)
 myco_test(more_features LAYERS consensus)
+myco_test(state_model LAYERS consensus)
 myco_test(state_locks LAYERS consensus)
 myco_test(state_septa LAYERS consensus)
 myco_test(state_reshard LAYERS consensus)

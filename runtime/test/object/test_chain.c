@@ -539,6 +539,106 @@ static void test_claim(void)
     empty_store();
 }
 
+static int repair_claim(struct myco_chain *chain, struct result *result)
+{
+    reset(result);
+    myco_chain_repair_claim(chain, 42, on_manifest, result);
+    return end(result);
+}
+
+static void test_claim_repair(void)
+{
+    struct result result = {0};
+    struct faulty *faulty = faulty_new(open_store());
+    struct myco_chain *chain = myco_chain_new(&faulty->base);
+    ok(repair_claim(chain, &result) == 0 && !result.there,
+        "a store without a claim needs no repair");
+    claim(chain, 42, &result);
+    claim(chain, 42, &result);
+    ok(repair_claim(chain, &result) == 0 && !result.there, "an intact claim needs none either");
+    put_key("cluster/2", myco_str("damaged"));
+    is_int(claim(chain, 43, &result), MYCO_ECORRUPT, "a damaged claim blocks new claims");
+    faulty->next_put = FATE_FAIL;
+    is_int(repair_claim(chain, &result), MYCO_EIO, "a failed repair is reported");
+    ok(repair_claim(chain, &result) == 0 && result.manifest.cluster == 42 &&
+            result.manifest.incarnation == 2,
+        "the next repair rewrites the claim");
+    is_int(claim(chain, 43, &result), MYCO_EWRONGCLUSTER, "which then excludes other clusters");
+
+    put_key("cluster/2", myco_str("damaged"));
+    latest(chain, &result);
+    myco_chain_skip_unreadable_manifests(chain);
+    ok(claim(chain, 43, &result) == 0 && result.manifest.incarnation == 3,
+        "a salvaging restore claims the store despite the damage");
+    reset(&result);
+    myco_chain_free(chain);
+    faulty->base.ops->close(&faulty->base);
+    empty_store();
+}
+
+static unsigned vanished_reads_left;
+
+/* Makes the first manifest of epoch 1 seem deleted, although the store still lists it. */
+static void get_or_miss(struct myco_object_store *store, const char *key, uint64_t offset,
+    uint64_t size, myco_object_get_cb cb, void *data)
+{
+    bool is_missing =
+        vanished_reads_left && strcmp(key, "m/0000000000000001/0000000000000001") == 0;
+    vanished_reads_left -= is_missing;
+    faulty_get(store, is_missing ? "missing" : key, offset, size, cb, data);
+}
+
+static void test_stale_listing(void)
+{
+    struct result result = {0};
+    struct faulty *faulty = faulty_new(open_store());
+    struct myco_chain *writer = myco_chain_new(&faulty->base),
+                      *reader = myco_chain_new(&faulty->base);
+    faulty->ops.get = get_or_miss;
+    take_over(writer, 1, &result);
+    write_text(writer, "a");
+    vanished_reads_left = 3;
+    ok(latest(reader, &result) == 0 && says(&result, "a"),
+        "a reader lists again if a manifest vanishes");
+    vanished_reads_left = UINT32_MAX;
+    is_int(latest(reader, &result), MYCO_EUNAVAILABLE, "but not endlessly: %s", result.message);
+    is_int(take_over(reader, 2, &result), MYCO_ECORRUPT, "a takeover does not skip it: %s",
+        result.message);
+    vanished_reads_left = 3;
+    ok(take_over(reader, 3, &result) == 0 && says(&result, "a"),
+        "and succeeds once it is readable");
+    reset(&result);
+    myco_chain_free(writer);
+    myco_chain_free(reader);
+    faulty->base.ops->close(&faulty->base);
+    empty_store();
+}
+
+static void test_cancelled_drops(void)
+{
+    struct result result = {0};
+    struct myco_object_store *store = open_store();
+    struct myco_chain *chain = myco_chain_new(store), *restorer = myco_chain_new(store);
+    put_key("t/1/needed", myco_str("data"));
+    put_key("t/2/unused", myco_str("data"));
+    take_over(chain, 1, &result);
+    write_dropping(chain, "a", "t/1/needed");
+    write_dropping(chain, "b", "t/2/unused");
+    myco_chain_set_delete_grace_ms(restorer, 0);
+    take_over(restorer, 2, &result);
+    myco_chain_cancel_drops_with_prefix(restorer, "t/1/");
+    write_text(restorer, "c");
+    collect(restorer, store);
+    collect(restorer, store);
+    ok(exists("t/1/needed") && !exists("t/2/unused"),
+        "only the objects whose deletion was cancelled remain");
+    reset(&result);
+    myco_chain_free(chain);
+    myco_chain_free(restorer);
+    store->ops->close(store);
+    empty_store();
+}
+
 static void test_prune_backlog(void)
 {
     struct result result = {0};
@@ -629,6 +729,9 @@ int main(void)
     test_corrupt();
     test_misuse();
     test_claim();
+    test_claim_repair();
+    test_stale_listing();
+    test_cancelled_drops();
     test_overwriting_store();
     test_cheap();
     test_older_epoch();

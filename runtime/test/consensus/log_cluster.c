@@ -232,7 +232,7 @@ static void on_snapshot(struct myco_buf *out, void *data)
     myco_buf_u64(out, server->chain);
     myco_buf_u64(out, server->applied_index);
     myco_buf_u64(out, server->commands);
-    for (size_t i = 0; i < server->ballast; i++) myco_buf_u8(out, (uint8_t)i);
+    for (size_t i = 0; i < server->ballast; i++) myco_buf_u8(out, (uint8_t)(i % 251));
 }
 
 static int on_restore(uint64_t index, struct myco_slice bytes, struct myco_err *err, void *data)
@@ -244,6 +244,9 @@ static int on_restore(uint64_t index, struct myco_slice bytes, struct myco_err *
     server->commands = myco_read_u64(&reader);
     server->restores++;
     if (reader.failed) return myco_err(err, MYCO_ECORRUPT, "a short snapshot");
+    for (size_t i = 0; myco_read_left(&reader); i++)
+        if (myco_read_u8(&reader) != (uint8_t)(i % 251))
+            return myco_err(err, MYCO_ECORRUPT, "the chunks of a snapshot are out of order");
     if (server->applied_index > index ||
         (server->applied_index > 0 &&
             committed_at(server->world, server->applied_index)->chain != server->chain))

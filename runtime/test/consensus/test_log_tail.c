@@ -3,6 +3,7 @@
  * state of a node that was ahead of it; a node that joins or leaves the group and loses its place;
  * a node that tails and takes itself for fresh after a restart; one that never leaves a dead
  * feeder; one that is fed again and again what it has. */
+#include "consensus/raft/internal.h"
 #include "log_cluster.h"
 #include "tap.h"
 
@@ -111,6 +112,54 @@ static void behind_a_snapshot(void)
     world_free(&world);
 }
 
+static void receives_snapshot_in_chunks(uint64_t seed, unsigned loss_percent)
+{
+    struct world world;
+    begin(&world, seed);
+    world_crash(&world, 7);
+    same(&world, 700);
+    for (size_t i = 0; i < ALL; i++) world.servers[i].ballast = 3 * MYCO__TAIL_CHUNK_SIZE;
+    world.loss_percent = loss_percent;
+    world.duplicate_percent = loss_percent;
+    world_start(&world, 7, NULL);
+    hint_all(&world);
+    for (int i = 0; i < 300 && !world.servers[7].restores; i++) {
+        world_submit(&world, "meanwhile");
+        world_run(&world, 100);
+    }
+    ok(world.servers[7].restores && !world.servers[7].failed,
+        "a snapshot of four chunks arrives with %u %% loss", loss_percent);
+    world.loss_percent = 0;
+    hint_all(&world);
+    ok(same(&world, 5), "the node then follows the log");
+    is_str(world.violation, "", "no rule was broken");
+    world_free(&world);
+}
+
+/* A follower whose own history differs from that of its upstream node must stop. */
+static void stops_at_conflict(void)
+{
+    struct world world;
+    struct myco_buf payload = {0};
+    begin(&world, 4);
+    same(&world, 10);
+    struct server *follower = &world.servers[7];
+    struct myco__tail_message message = {.kind = MYCO__TAIL_ENTRIES,
+        .index = follower->applied_index,
+        .applied = follower->applied_index,
+        .index_term = 99,
+        .term = 99,
+        .leader = world_leader(&world)->id};
+    myco__tail_message_write(&payload, &message);
+    myco_raft_log_tail_receive(
+        follower->log, follower->log->tail.upstream_id, myco_buf_as_slice(&payload));
+    world_run(&world, 100);
+    ok(follower->failed == MYCO_ECORRUPT && strstr(follower->failure, "another cluster"),
+        "an entry of another term stops the follower: %s", follower->failure);
+    myco_buf_free(&payload);
+    world_free(&world);
+}
+
 static void survives(uint64_t seed)
 {
     struct world world;
@@ -136,6 +185,9 @@ int main(void)
     follows();
     joins_and_leaves();
     behind_a_snapshot();
+    receives_snapshot_in_chunks(1, 0);
+    for (uint64_t seed = 2; seed <= 4; seed++) receives_snapshot_in_chunks(seed, 15);
+    stops_at_conflict();
     for (uint64_t seed = 1; seed <= 5; seed++) survives(seed);
     return plan_done();
 }

@@ -160,6 +160,21 @@ local function try(mutant, only_named)
   return by ~= nil
 end
 
+-- A test that fails without a fault would seem to catch every mutant.
+local function check_baseline(list)
+  local has_passed = {}
+  local function check(name, unchanged)
+    local failed, problem = nil, nil
+    if not has_passed[name] then failed, problem = look(unchanged, true) end
+    assert(not (failed or problem), name .. " fails without a fault: see build/mutants/*/mutant.log")
+    has_passed[name] = true
+  end
+  for _, mutant in ipairs(list) do
+    for _, test in ipairs(mutant.tests) do check(test, { tests = { test } }) end
+    if mutant.sim then check("sim " .. mutant.sim, { tests = {}, sim = mutant.sim }) end
+  end
+end
+
 -- Runs every `parts`th mutant in this copy of the tree. `caught` is the path of a file that all copies share.
 local function run_part(list, first, parts, caught, only_named)
   local known, targets, mine = read_caught(caught), { "mycorrizal" }, {}
@@ -171,6 +186,7 @@ local function run_part(list, first, parts, caught, only_named)
     end
   end
   assert(#mine == 0 or build(targets), "it does not build without a fault: see build/mutants/*/mutant.log")
+  check_baseline(mine)
   for _, mutant in ipairs(mine) do
     if try(mutant, only_named) then
       local file <close> = assert(io.open(caught, "a"))

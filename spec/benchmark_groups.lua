@@ -10,7 +10,7 @@ return {
       { "scripts/bench/embedded --scale 1 --rounds 1 --time 50", report = "\n3 +scan " },
       { "scripts/bench/jetstream-storage --scale 1 subjects replay acks", report = "\npostponed%-ack%-sync%-us " },
       { "scripts/bench/pauses 16 1000 20", report = "\ncopy " },
-      { "scripts/bench/backup-cost 2 4 2 2", report = "requests" },
+      { "scripts/bench/backup-cost 2 4 70 10", tap = true },
       { "scripts/bench/batching '' 1" },
       { "scripts/bench/bus 1" },
       { "scripts/bench/detection 2", report = "\n{.*}\n$" },

@@ -63,6 +63,16 @@ return {
     tests = "tsan:*",
   },
   {
+    name = "sweeps", minutes = 6, about = "Fails each allocation and system call in turn, on one node and on three",
+    covers = "runtime/",
+    tests = "c/sweep_*",
+  },
+  {
+    name = "coverage", minutes = 40, about = "Measures the coverage of the tests, and fails if it has fallen",
+    covers = "runtime/ scripts/coverage spec/coverage/",
+    commands = { { "scripts/coverage --check" } },
+  },
+  {
     name = "cost", minutes = 3, about = "The instructions per call, per record and per Redis command",
     covers = "runtime/ modules/redis/ modules/workflow/record scripts/bench/",
     tests = "cost:*",

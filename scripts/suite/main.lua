@@ -141,7 +141,7 @@ local function main(...)
   set_up(selected)
   local list <const> = jobs.with_builds(selected)
   local total <const> = run(list)
-  record_durations(all, list, os.time() - started)
+  if not os.getenv "TEST_PRESET" then record_durations(all, list, os.time() - started) end
   print(("%d skipped\n%d passed, %d failed"):format(total.skipped, total.passed, total.failed))
   return total.failed == 0 and total.passed > 0
 end

@@ -25,6 +25,7 @@ return {
   ["only Linux "] = "the test does not apply to the other ports",
   ["a small disk is made by mounting a tmpfs"] = "the test does not apply to the other ports",
   ["this file system sets nothing aside"] = "only the code for Linux reserves disk space",
+  ["the sweeps need the debug build"] = "the test does not apply to the other ports",
   ["Wine binds a UDP socket"] = EMULATOR,
   ["as Wine 8 does"] = EMULATOR,
   ["qemu-user"] = EMULATOR,

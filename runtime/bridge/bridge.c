@@ -18,6 +18,7 @@ struct myco_bridge {
     struct myco__lua_state state;
     char admin_address[128];
     void (*on_workflow)(const char *name, const char *event, const char *error, void *data);
+    void (*on_module_status)(const char *module, int status, const char *message, void *data);
     int (*evaluate_policy)(const char *kind, struct myco_slice input, struct myco_buf *result,
         struct myco_err *err, void *data);
     void *data;
@@ -54,6 +55,16 @@ static int report_workflow_event(lua_State *L)
     return 0;
 }
 
+/* on_module_status(name, message, code): reports a failure, or without a message, a start. */
+static int report_module_status(lua_State *L)
+{
+    const struct myco_bridge *bridge = lua_touserdata(L, lua_upvalueindex(1));
+    const char *name = myco__check_text(L, 1), *message = myco__optional_message(L, 2, NULL);
+    int status = message ? myco__error_code(luaL_optstring(L, 3, ""), MYCO_ELUA) : 0;
+    bridge->on_module_status(name, status, message, bridge->data);
+    return 0;
+}
+
 /* evaluate_policy(kind, input): returns the active policy's result, or nil, message and code. */
 static int evaluate_policy(lua_State *L)
 {
@@ -85,6 +96,9 @@ static int protected_start(lua_State *L)
     lua_pushlightuserdata(L, args->bridge);
     lua_pushcclosure(L, report_workflow_event, 1);
     lua_setfield(L, -2, "on_workflow");
+    lua_pushlightuserdata(L, args->bridge);
+    lua_pushcclosure(L, report_module_status, 1);
+    lua_setfield(L, -2, "on_module_status");
     lua_pushlightuserdata(L, args->bridge);
     lua_pushcclosure(L, evaluate_policy, 1);
     lua_setfield(L, -2, "ask_policy");
@@ -120,6 +134,7 @@ int myco_bridge_open(
         myco_free(created);
     } else {
         created->on_workflow = options->on_workflow;
+        created->on_module_status = options->on_module_status;
         created->evaluate_policy = options->evaluate_policy;
         created->data = options->data;
         created->state.metrics = options->metrics;

@@ -27,6 +27,8 @@ struct myco_bridge_options {
     /* Reports a workflow event: "started", "stopped", "failed", "moved" (to another daemon) or
      * "returned" (to its previous version). `reason` is a message, or "". */
     void (*on_workflow)(const char *name, const char *event, const char *reason, void *data);
+    /* Reports that a module has stopped for good, or with a `status` of 0, that it runs. */
+    void (*on_module_status)(const char *module, int status, const char *message, void *data);
     /* Evaluates a kind's active policy (consensus/state/policy.h), with MessagePack in and out. */
     int (*evaluate_policy)(const char *kind, struct myco_slice input, struct myco_buf *result,
         struct myco_err *err, void *data);

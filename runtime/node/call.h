@@ -37,6 +37,7 @@ struct node_request {
     void *data;
     /* It is on a waiting caller's stack, so `begin` must not use it once `cb` may have run. */
     bool is_on_caller_stack;
+    bool works_if_stopped; /* Even a node that has stopped for good accepts it. */
 };
 /* Posts a request, and takes ownership of it even on failure. If this returns ECLOSED or EFORKED,
  * `cb` is not called. If the node closes before the request begins, `cb` receives ECLOSED. */
@@ -71,6 +72,9 @@ void node_handle_free(struct node_handle *handle);
  * the handle for the user before this call, and do not touch it afterwards: a callback may already
  * have used it, or even closed it. */
 int node_handle_start(struct node_handle *handle, struct myco *node,
+    int (*start)(struct myco *node, void *arg), void *arg);
+/* Like node_handle_start(), which a node that has stopped for good rejects. */
+int node_handle_start_even_if_stopped(struct node_handle *handle, struct myco *node,
     int (*start)(struct myco *node, void *arg), void *arg);
 /* Frees a handle after the calls that are already posted for it have run. */
 void node_handle_free_deferred(struct node_handle *handle);

@@ -51,16 +51,6 @@ static void on_not_ready(const char *reason, void *data)
     myco_mutex_unlock(&node->mutex);
 }
 
-static void on_failed(int status, const char *message, void *data)
-{
-    struct myco *node = data;
-    myco_mutex_lock(&node->mutex);
-    node->failed = true;
-    myco_err(&node->fail_error, status, "%s", message);
-    myco_cond_broadcast(&node->state_changed);
-    myco_mutex_unlock(&node->mutex);
-}
-
 static bool stop_direct_calls(uint64_t peer, void *data)
 {
     struct myco *node = data;
@@ -197,7 +187,7 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
     node->backup_store.object = NULL;               /* The core takes ownership. */
     int rc = myco_core_open(&options, &node->identity,
         &(struct myco_core_events){.on_ready = on_ready,
-            .on_failed = on_failed,
+            .on_failed = node_on_failed,
             .data = node,
             .on_not_ready = on_not_ready,
             .on_joined = node_data_on_joined,
@@ -293,6 +283,7 @@ static int open_lua_bridge(struct myco *node, struct myco_err *err)
         .log = &node->log,
         .metrics = &node->metrics,
         .on_workflow = on_workflow_event,
+        .on_module_status = node_on_module_status,
         .evaluate_policy = evaluate_policy,
         .data = node};
     int rc = myco_bridge_open(&options, &node->bridge, err);
@@ -434,6 +425,7 @@ static void free_core(void *data)
 {
     struct myco *node = data;
     myco_core_free(node->core);
+    node_failures_stop(&node->failures);
     node->core = NULL;
     if (node->net)
         myco_net_close(node->net, close_store, node);

@@ -48,6 +48,12 @@ int node_post(struct myco *node, struct node_post *post)
     return is_rejected ? node_fail(MYCO_ECLOSED, "the node is closed") : 0;
 }
 
+int node_post_operation(struct myco *node, struct node_post *post)
+{
+    int rc = node_check_not_stopped(node, myco_thread_err());
+    return rc ? rc : node_post(node, post);
+}
+
 void node_wake(struct myco *node)
 {
     __atomic_fetch_add(&node->posting_thread_count, 1, __ATOMIC_SEQ_CST);

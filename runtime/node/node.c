@@ -53,6 +53,7 @@ void myco_unref(struct myco *node)
         myco_free(MYCO_CONTAINER(link, struct node_handle, link));
     node_enrolment_free(node->enrolment);
     node_logins_free(node);
+    node_failures_free(&node->failures);
     myco_policies_free(node->policies);
     core_reads_free(node->reads);
     myco_call_pool_free(node->call_pool);
@@ -210,6 +211,7 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     myco_mutex_init(&node->mutex);
     node_publish_queue_init(&node->publish_queue);
     node->call_pool = myco_call_pool_new(&node->metrics);
+    node_failures_init(&node->failures);
     myco_list_init(&node->handles);
     myco_list_init(&node->workers);
     myco_list_init(&node->job_attempts);

@@ -17,6 +17,7 @@
 #include "mycorrizal_uv.h"
 #include "net/calls.h"
 #include "net/net.h"
+#include "node/failures.h"
 #include "node/object_store_open.h"
 #include "node/security.h"
 #include "platform/path.h"
@@ -144,10 +145,12 @@ struct myco {
     uint64_t average_wait_ns;      /* Atomic; mean duration of blocking calls, if spin_us is set */
     size_t posted_bytes;           /* Atomic; the size of the messages queued for publishing */
 
+    struct node_failures failures;
+
     myco_mutex mutex; /* Guards the following fields */
     myco_cond state_changed;
-    bool started, ready, failed, has_start_failed;
-    struct myco_err start_error, fail_error, leave_error;
+    bool started, ready, has_start_failed;
+    struct myco_err start_error, leave_error;
     char not_ready_reason[400]; /* Why the node is not ready yet */
     struct myco_septum *septa;
     struct myco_list handles;
@@ -181,6 +184,8 @@ void node_components_stop(struct myco *node); /* Stops the workflows, and then s
 void node_on_components_closed(void *node);
 
 int node_post(struct myco *node, struct node_post *post); /* Fails with ECLOSED or EFORKED */
+/* Like node_post(), for a task that starts an operation, which a stopped node rejects. */
+int node_post_operation(struct myco *node, struct node_post *post);
 /* Runs a task now instead of queuing it. Call it only on the event-loop thread. */
 void node_run_task_now(struct myco *node, struct node_post *post);
 /* Runs the queued tasks on the loop. If `closed` is true, runs all of them, so that each fails. */

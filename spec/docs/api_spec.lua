@@ -7,10 +7,10 @@ local source <const> = require "scripts.manual.source"
 
 -- Every function that returns a status is an operation, unless it is listed here or only modules need its header.
 local NOT_OPERATIONS <const> = {
-  ["start or describe a node"] = "open open_uv close_status set_allocator push perror",
+  ["start or describe a node"] = "open open_uv close_status check_failure set_allocator push perror",
   ["only convert their arguments"] = "edits_pack query_pack elements_unpack reply_set",
   ["create a handle on this node"] = [[subscribe subscribe_with watch watch_keys watch_events campaign campaign_with
-    observe advertise service_watch channel_open loader write_behind worker_open expose]],
+    observe advertise service_watch channel_open loader write_behind worker_open expose watch_failures]],
   ["use only this node's state"] = "join cancel watch_token service_health try_get try_publish job_watch",
   ["are sent in the background"] = "ack nack extend_ack requeue job_progress",
 }

@@ -95,7 +95,7 @@ end
 
 local launch
 
-local function fail(node, running, message)
+local function fail(node, running, message, code)
   core.report(("module %s: %s"):format(running.name, message))
   running.error = tostring(message):match("^[^\n]*")
   local former = running.former
@@ -104,18 +104,20 @@ local function fail(node, running, message)
     return launch(node, running, former.kind, former.state)
   end
   running.status = "failed"
+  node.report_module_status(running.name, running.error, type(code) == "string" and code or nil)
   task.start(stop_handle, running)
 end
 
 local function run(node, running, kind, state)
   local handle, message, code = kind.start(node, running.options, state)
-  if handle == nil and message then return fail(node, running, ("%s (%s)"):format(message, code)) end
+  if handle == nil and message then return fail(node, running, ("%s (%s)"):format(message, code), code) end
   if type(handle) ~= "table" or type(handle.stop) ~= "function" then
     return fail(node, running, "the module's start() function must return a handle with a function 'stop'")
   end
   running.handle = handle
   if running.status == "stopped" then return stop_handle(running) end
   running.status, running.kind, running.former = "running", kind, nil
+  node.report_module_status(running.name)
 end
 
 -- The task lasts as long as those that the module spawned: an error in one of them is the module's.

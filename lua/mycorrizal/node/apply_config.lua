@@ -21,7 +21,7 @@ local PASSING <const> = {
   EVERSION = true, -- a new cluster switches its features on within a second
 }
 
-local function insist(what, fn, ...)
+local function insist(node, what, fn, ...)
   local message, code
   for _ = 1, ATTEMPTS_MAX do
     local done
@@ -31,6 +31,7 @@ local function insist(what, fn, ...)
     task.sleep(1)
   end
   core.report(("cannot apply the configuration: %s: %s (%s)"):format(what, tostring(message), tostring(code)))
+  node.report_module_status("configuration", ("cannot apply %s: %s"):format(what, tostring(message)), code)
   return false, tostring(message)
 end
 
@@ -120,10 +121,10 @@ end
 ---@param declared table
 function M.carry_out(node, declared)
   for _, name in ipairs(sorted(declared.septa)) do
-    insist("septum " .. name, node.mycel.septum, node.mycel, name, declared.septa[name])
+    insist(node, "septum " .. name, node.mycel.septum, node.mycel, name, declared.septa[name])
   end
   for _, kind in ipairs(sorted(declared.policies)) do
-    local is_done, failure = insist("policy " .. kind, apply_policy, node, kind, declared.policies[kind])
+    local is_done, failure = insist(node, "policy " .. kind, apply_policy, node, kind, declared.policies[kind])
     if not is_done then configured.store_declaration(node, { kind = kind, failure = failure }) end
   end
 end

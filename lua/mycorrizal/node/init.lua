@@ -3,10 +3,12 @@
 local access <const> = require "mycorrizal.access"
 local core <const> = require "mycorrizal.core"
 local cytoplasm <const> = require "mycorrizal.cytoplasm"
+local handlers <const> = require "mycorrizal.util.handler"
 local hypha <const> = require "mycorrizal.hypha"
 local jobs <const> = require "mycorrizal.jobs"
 local mycel <const> = require "mycorrizal.mycel"
 local nodosum <const> = require "mycorrizal.nodosum"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local traces <const> = require "mycorrizal.traces"
@@ -40,6 +42,8 @@ local M <const> = {}
 ---@field private connection_pool myco.connection_pool? idle connections to the admin servers of other members
 ---@field private audit myco.audit?
 ---@field private tell_workflow fun(name: string, what: string, why: string?)? makes an event; in the node's own state
+---@field private report_module_status fun(name: string, message: string?, code: string?) tells the host; does nothing
+--- outside the node's own Lua state
 ---@field private ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
 ---@field private configured_policies table<string, myco.configured_policy>? by kind
 ---@field private handle userdata
@@ -50,13 +54,15 @@ Node.__index = Node
 
 local READY_EVERY <const> = 0.01
 
+local function ignore_module_status() end
+
 --- Returns whether the node has joined its cluster and can serve requests.
 ---@return boolean
 function Node:is_ready()
   return core.is_open(self.handle) and core.ready(self.handle)
 end
 
---- Waits until the node is ready.
+--- Waits until the node is ready. If the node has stopped for good, the call fails with the cause.
 ---@param timeout number|string? Maximum time to wait. (default: 30 s)
 ---@return true?
 ---@return string? message
@@ -64,6 +70,8 @@ end
 function Node:ready(timeout)
   local left_ms = text.duration_ms(timeout or 30)
   while not core.ready(self.handle) do
+    local failure <const> = self:failure()
+    if failure then return nil, failure.message, failure.code end
     if left_ms <= 0 then
       return nil, "the node is not ready: it did not finish joining its cluster before the timeout", "ETIMEDOUT"
     end
@@ -71,6 +79,50 @@ function Node:ready(timeout)
     left_ms = left_ms - READY_EVERY * 1000
   end
   return true
+end
+
+--- The reason why a node or one of its modules has stopped for good.
+---@class myco.failure
+---@field module string? Name of the module, "configuration" if the node gave up on a declaration of its configuration,
+--- or nil if the node itself has stopped.
+---@field code string Error code of the cause, such as "EIO".
+---@field message string Error message of the cause.
+
+--- A handler that is registered with `node:on_failure()`.
+---@class myco.failure_watch
+---@field private resource userdata?
+local FailureWatch <const> = {}
+FailureWatch.__index = FailureWatch
+
+--- Unregisters the handler.
+function FailureWatch:close()
+  session_resources.untrack(self)
+  if self.resource then core.release(self.resource) end
+  self.resource = nil
+end
+
+FailureWatch.__close = FailureWatch.close
+
+--- Calls a handler in a new task when the node or one of its modules stops for good, and also for those that have
+--- already stopped. New operations on a stopped node fail with ECLOSED, so close it and open it again.
+---@param handler fun(failure: myco.failure) The function to call for each failure.
+---@return myco.failure_watch?
+---@return string? message
+---@return string? code
+function Node:on_failure(handler)
+  if not handlers.is_callable(handler) then error("on_failure: the argument must be a function", 2) end
+  local resource <const>, message <const>, code <const> = core.watch_failures(self.handle, function(failure)
+    task.start(handlers.notify, "on_failure", handler, failure)
+  end)
+  if not resource then return nil, message, code end
+  return session_resources.track(setmetatable({ resource = resource }, FailureWatch))
+end
+
+--- Returns why the node or a module has stopped for good, or nil if it has not.
+---@param module string? Name of the module. (default: the node itself)
+---@return myco.failure?
+function Node:failure(module)
+  return core.failure(self.handle, module)
 end
 
 --- Returns a status document about the node or the cluster. The available documents include "members", "leaders",
@@ -111,6 +163,7 @@ Node.__tostring = function(self) return ("node %s (%s)"):format(self.name, self.
 function M.new(handle, owned)
   local self = setmetatable(core.about(handle), Node)
   self.handle, self.owned, self.modules, self.writers, self.resources = handle, owned, {}, {}, {}
+  self.report_module_status = ignore_module_status
   self.traces = traces.new(self)
   self.mycel, self.cytoplasm = mycel.new(self), cytoplasm.new(self)
   self.nodosum, self.hypha = nodosum.new(self), hypha.new(self)

@@ -1,7 +1,7 @@
 -- The Lua side of a node: the admin server, modules, and what its configuration declares. Called by
--- the bridge with the node's handle and {admin, socket, config, join, on_workflow, ask_policy}; returns {admin = as
--- bound, ready(), stop(callback) where there is something to stop before the node closes, close(callback)}, or nil,
--- message and code. Modules run before the node is ready: some say whether it is.
+-- the bridge with the node's handle and {admin, socket, config, join, on_workflow, on_module_status, ask_policy};
+-- returns {admin = as bound, ready(), stop(callback) where there is something to stop before the node closes,
+-- close(callback)}, or nil, message and code. Modules run before the node is ready: some say whether it is.
 
 local admin <const> = require "mycorrizal.admin"
 local discovery <const> = require "mycorrizal.discovery"
@@ -46,6 +46,7 @@ return function(handle, options)
   local self = node.new(handle, false)
   _G.node = self
   self.tell_workflow, self.ask_policy = options.on_workflow, options.ask_policy
+  self.report_module_status = options.on_module_status
   local declared = declare.read(options.config)
   local wanted, wrong, why = modules.resolve(declared.modules)
   if not wanted then return nil, wrong, why end

@@ -25,7 +25,7 @@ const (
 	ErrOutcomeUnknown Code = C.MYCO_EUNKNOWN      // The write may have taken effect.
 	ErrNotLeader      Code = C.MYCO_ENOTLEADER    // This node is not the leader.
 	ErrFenced         Code = C.MYCO_EFENCED       // The lock or leadership was lost.
-	ErrClosed         Code = C.MYCO_ECLOSED       // The node or object was closed or deleted.
+	ErrClosed         Code = C.MYCO_ECLOSED       // The node has stopped, or the object was closed or deleted.
 	ErrCanceled       Code = C.MYCO_ECANCELED     // The call was cancelled. A write had no effect.
 	ErrIO             Code = C.MYCO_EIO           // A disk or network operation failed.
 	ErrNoSpace        Code = C.MYCO_ENOSPC        // A bucket, stream or disk is full.

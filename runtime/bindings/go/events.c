@@ -296,6 +296,13 @@ void mygo_on_leader(const struct myco_leadership *leadership, void *data)
     end(queue);
 }
 
+void mygo_on_failure(const struct myco_failure *failure, void *data)
+{
+    struct mygo_queue *queue = begin(data, failure->code, failure->message);
+    add_bytes(queue, myco_str(failure->module));
+    end(queue);
+}
+
 void mygo_on_log(
     int level, const char *subsystem, const char *message, const char *fields, void *data)
 {

@@ -46,6 +46,7 @@ void mygo_on_job(const struct myco_job *job, int status, const char *message, vo
 void mygo_on_campaign(const struct myco_election_state *duty, void *data);
 void mygo_on_lock(const struct myco_lock_state *state, void *data);
 void mygo_on_leader(const struct myco_leadership *leadership, void *data);
+void mygo_on_failure(const struct myco_failure *failure, void *data);
 void mygo_on_log(
     int level, const char *subsystem, const char *message, const char *fields, void *data);
 

@@ -7,6 +7,7 @@ import "C"
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime"
@@ -42,6 +43,9 @@ type Options struct {
 
 	// Logger receives the node's log. By default, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
+
+	// OnFailure is called on a new goroutine when the node or one of its modules stops for good.
+	OnFailure func(Failure)
 }
 
 // A Node is a member of a cluster.
@@ -90,6 +94,11 @@ func Open(o Options) (*Node, error) {
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.processors = int32(runtime.GOMAXPROCS(0))
 	n.closeOnce = sync.OnceValue(n.shutDown)
+	if o.OnFailure != nil {
+		if err := n.watchFailures(o.OnFailure); err != nil {
+			return nil, errors.Join(err, n.Close())
+		}
+	}
 	return n, nil
 }
 

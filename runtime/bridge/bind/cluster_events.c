@@ -1,4 +1,4 @@
-/* Lua bindings for cluster events, Raft leadership transfer and gossip key rotation. */
+/* Lua bindings for cluster events, failures, Raft leadership transfer and gossip key rotation. */
 #include "bridge/bind/bind.h"
 #include "sandbox/msgpack.h"
 
@@ -45,6 +45,53 @@ static int watch_events(lua_State *L)
     return 1;
 }
 
+static int push_failure(lua_State *L, const void *payload)
+{
+    const struct myco_failure *failure = payload;
+    lua_createtable(L, 0, 3);
+    myco__set_string_field(L, "module", failure->module);
+    myco__set_string_field(L, "code", myco_errname(failure->code));
+    myco__set_string_field(L, "message", failure->message);
+    return 1;
+}
+
+static void on_failure(const struct myco_failure *failure, void *data)
+{
+    myco__callback_invoke(data, push_failure, failure);
+}
+
+static void unwatch_failures(struct myco__resource *resource)
+{
+    myco_unwatch_failures(resource->handle, NULL, NULL);
+    myco__callback_release(resource->callback);
+}
+
+/* watch_failures(node, function(failure)): returns a resource. */
+static int watch_failures(lua_State *L)
+{
+    struct myco_err err = {0};
+    struct myco_failure_watch *watch;
+    struct myco *node = myco__check_node(L, 1);
+    struct myco__resource *resource =
+        myco__resource_new(L, node, myco__callback_new(L, 2), unwatch_failures);
+    if (myco_watch_failures(node, on_failure, resource->callback, &watch, &err))
+        return myco__resource_fail(L, resource, &err);
+    resource->handle = watch;
+    return 1;
+}
+
+/* failure(node, module or nil): returns {module =, code =, message =}, or nil. */
+static int check_failure(lua_State *L)
+{
+    struct myco_err err = {0};
+    struct myco *node = myco__check_node(L, 1);
+    const char *module = myco__opt_text(L, 2, NULL);
+    if (myco_check_failure(node, module, &err))
+        return push_failure(L, &(struct myco_failure){module, err.code, err.message});
+    lua_pushnil(L);
+    return 1;
+}
+
 /* lead_transfer(node, to or nil): starts a transfer of the Raft leadership. */
 static int transfer_raft_leader(lua_State *L)
 {
@@ -64,4 +111,5 @@ static int change_gossip_keys(lua_State *L)
 }
 
 const luaL_Reg myco__cluster_event_functions[] = {{"follow", watch_events},
+    {"watch_failures", watch_failures}, {"failure", check_failure},
     {"lead_transfer", transfer_raft_leader}, {"keys_change", change_gossip_keys}, {NULL, NULL}};

@@ -222,7 +222,7 @@ int myco_access_update_async(
         if (requested.secret.size)
             memcpy(change->secret, requested.secret.data, requested.secret.size);
     }
-    rc = ok ? node_post(node, &change->post)
+    rc = ok ? node_post_operation(node, &change->post)
             : node_fail(
                   MYCO_EINVAL, "the name, secret or definition of the user or role is too long");
     if (rc == 0) return 0;

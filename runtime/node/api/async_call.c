@@ -32,7 +32,8 @@ int node_request(struct myco *node, struct node_request *request)
     if (!request->cb) request->cb = node_ignore_result;
     request->post.run = begin_request_on_loop;
     if (request->cb == node_waiter_wake) request->post.is_unordered = true;
-    int rc = node_post(node, &request->post);
+    int rc = request->works_if_stopped ? node_post(node, &request->post)
+                                       : node_post_operation(node, &request->post);
     if (rc) node_request_free(request);
     return rc;
 }
@@ -55,6 +56,7 @@ int node_request_with_timeout(
     struct timed_request *request = myco_alloc(sizeof *request);
     *request =
         (struct timed_request){{.begin = begin_timed, .cb = cb, .data = data}, start, timeout_ms};
+    request->base.works_if_stopped = start == myco_core_wait_ready; /* It reports the cause. */
     return node_request(node, &request->base);
 }
 

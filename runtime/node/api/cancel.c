@@ -14,6 +14,7 @@ int myco_cancel(struct myco *node, const void *data)
                                       "`data` pointer that you passed when you started it");
     struct node_request *request = myco_try_alloc(sizeof *request);
     if (!request) return MYCO_ENOMEM;
-    *request = (struct node_request){.begin = begin_cancel, .data = (void *)(uintptr_t)data};
+    *request = (struct node_request){
+        .begin = begin_cancel, .works_if_stopped = true, .data = (void *)(uintptr_t)data};
     return node_request(node, request);
 }

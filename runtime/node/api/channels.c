@@ -96,7 +96,7 @@ int myco_channel_open(struct myco *node, const char *name, myco_channel_cb cb, v
     if (rc == 0) return 0;
     *channel_out = NULL;
     return myco_err(err, rc, "cannot open channel %s: %s", name,
-        args.err.code ? args.err.message : myco_strerror(rc));
+        args.err.code ? args.err.message : node_strerror(node, rc));
 }
 
 int myco_channel_send(struct myco_channel *channel, const uint64_t *nodes, size_t count,

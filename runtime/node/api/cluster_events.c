@@ -30,7 +30,8 @@ int myco_watch_events(struct myco *node, uint64_t from, myco_event_cb cb, void *
     NODE_REQUIRE(cb, err);
     struct watch_events_args args = {.from_sequence = from, .cb = cb, .data = data};
     *follower = args.handle = myco_alloc(sizeof **follower);
-    int rc = node_handle_start(&args.handle->handle, node, start_event_watch, &args);
+    int rc =
+        node_handle_start_even_if_stopped(&args.handle->handle, node, start_event_watch, &args);
     if (rc == 0) return 0;
     *follower = NULL;
     if (rc == MYCO_EFULL)

@@ -87,7 +87,7 @@ int myco_consume_async(struct myco_stream *stream, const char *name,
     rc = node_handle_start(&args.handle->handle, stream->septum.node, start_consumer, &args);
     if (rc == 0) return 0;
     *consumer = NULL;
-    return myco_err(err, rc, "consume: %s", myco_strerror(rc));
+    return myco_err(err, rc, "consume: %s", node_strerror(stream->septum.node, rc));
 }
 
 int myco_consume(struct myco_stream *stream, const char *name,
@@ -151,7 +151,7 @@ static int acknowledge_message(struct myco_consumer *consumer, const struct myco
     ack->ack_kind = ack_kind;
     ack->delay_ms = after_ms;
     myco_text_copy(ack->reason, sizeof ack->reason, reason ? reason : "");
-    int rc = node_post(node, &ack->post);
+    int rc = node_post_operation(node, &ack->post);
     if (rc) myco_free(ack);
     return rc;
 }

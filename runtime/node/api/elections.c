@@ -61,7 +61,7 @@ int myco_campaign_with(struct myco *node, const char *name,
     rc = node_handle_start(&election->handle, node, start_campaign, election);
     if (rc == 0) return 0;
     *election_out = NULL;
-    return myco_err(err, rc, "campaign %s: %s", name, myco_strerror(rc));
+    return myco_err(err, rc, "campaign %s: %s", name, node_strerror(node, rc));
 }
 
 static int stop_campaign(struct myco *node, void *arg)
@@ -112,7 +112,7 @@ int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, 
     int rc = node_handle_start(&observer->handle, node, start_observer, observer);
     if (rc == 0) return 0;
     *observer_out = NULL;
-    return myco_err(err, rc, "observe %s: %s", pattern, myco_strerror(rc));
+    return myco_err(err, rc, "observe %s: %s", pattern, node_strerror(node, rc));
 }
 
 static int stop_observer(struct myco *node, void *arg)

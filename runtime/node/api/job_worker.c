@@ -349,7 +349,7 @@ static int post_request(struct job_take_request *request, struct myco_worker *wo
     *request = (struct job_take_request){
         .post.run = begin_request, .worker = worker, .wait_ms = wait_ms, .cb = cb, .data = data};
     __atomic_add_fetch(&worker->refcount, 1, __ATOMIC_RELAXED);
-    int rc = node_post(worker->handle.node, &request->post);
+    int rc = node_post_operation(worker->handle.node, &request->post);
     if (rc == 0) return 0;
     unref_worker(worker);
     myco_free(request);
@@ -461,8 +461,8 @@ int myco_worker_open(
     myco_text_copy(worker->queue, sizeof worker->queue, queue);
     rc = node_handle_start(&worker->handle, node, start_worker, worker);
     *worker_out = rc ? NULL : worker;
-    return rc ? myco_err(
-                    err, rc, "cannot start a worker for queue %s: %s", queue, myco_strerror(rc))
+    return rc ? myco_err(err, rc, "cannot start a worker for queue %s: %s", queue,
+                    node_strerror(node, rc))
               : 0;
 }
 

@@ -122,7 +122,7 @@ void node_enable_direct_access(struct myco_septum *septum)
 {
     struct myco_core *core = septum->node->core;
     uint32_t name_tag = core_reference_tag(septum->reference);
-    if (core_is_renamed(core, septum->id, name_tag)) return;
+    if (core->failed || core_is_renamed(core, septum->id, name_tag)) return;
     bool needs_name_check = name_tag && core_can_be_renamed(core, septum->id);
     struct core_gates **field = needs_name_check ? &septum->name_checked_gates : &septum->gates;
     struct core_gates *gates = core_gates_of(core, septum->id);
@@ -246,7 +246,10 @@ static inline int get_locally(
 int myco_try_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
 {
     int rc = get_locally(septum, key, value);
-    return rc == MYCO_EUNAVAILABLE && myco_septum_deleted(septum) ? MYCO_ECLOSED : rc;
+    if (rc != MYCO_EUNAVAILABLE) return rc;
+    bool is_closed =
+        myco_septum_deleted(septum) || node_check_not_stopped(septum->node, myco_thread_err());
+    return is_closed ? MYCO_ECLOSED : rc;
 }
 
 /* The slow path of a blocking get. `rc` is the result of get_locally(). */

@@ -76,7 +76,7 @@ int myco_lock_async(struct myco *node, const char *name, const struct myco_lock_
     rc = node_handle_start(&lock->handle, node, start_lock, lock);
     if (rc == 0) return 0;
     *lock_out = NULL;
-    return myco_err(err, rc, "lock %s: %s", name, myco_strerror(rc));
+    return myco_err(err, rc, "lock %s: %s", name, node_strerror(node, rc));
 }
 
 /* Starts to acquire the lock. If the node closes later, core_locks_close() ends the wait. */
@@ -107,7 +107,7 @@ int myco_lock(struct myco *node, const char *name, const struct myco_lock_option
         (struct node_post){.run = start_acquire, .runs_while_closing = true, .is_unordered = true};
     node_handle_register(&lock->handle, node);
     node_waiter_init(&waiter, node, &lock_err, NULL);
-    rc = node_waiter_wait(&waiter, node_post(node, &lock->post), "cannot begin");
+    rc = node_waiter_wait(&waiter, node_post_operation(node, &lock->post), "cannot begin");
     if (rc == 0) return 0;
     myco_unlock(lock, NULL, NULL);
     *lock_out = NULL;

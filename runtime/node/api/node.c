@@ -107,7 +107,8 @@ static struct inspect_request *new_inspect_request(const char *topic, myco_resul
     size_t topic_size = topic ? strlen(topic) : 0;
     struct inspect_request *request = myco_try_alloc(sizeof *request + topic_size + 1);
     if (!request) return NULL;
-    *request = (struct inspect_request){.base = {.begin = begin_inspect, .cb = cb, .data = data}};
+    *request = (struct inspect_request){
+        .base = {.begin = begin_inspect, .works_if_stopped = true, .cb = cb, .data = data}};
     if (topic_size) memcpy(request->topic, topic, topic_size);
     request->topic[topic_size] = 0;
     return request;
@@ -146,7 +147,7 @@ static void await_ready(struct myco *node, unsigned timeout_ms)
 {
     MYCO_CLEANUP_PUSH(unlock_node, node);
     uint64_t until_ns = timeout_ms ? uv_hrtime() + timeout_ms * UINT64_C(1000000) : 0;
-    while (!node->ready && !node->failed &&
+    while (!node->ready && !node_find_failure(node, NULL, NULL) &&
            node_cond_wait(&node->state_changed, &node->mutex, until_ns))
         continue;
     MYCO_CLEANUP_POP();
@@ -158,9 +159,8 @@ int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err
     if (rc) return rc;
     myco_mutex_lock(&node->mutex);
     await_ready(node, timeout_ms);
-    bool is_ready = node->ready && !node->failed;
-    if (node->failed && err) *err = node->fail_error;
-    int error_code = node->failed ? node->fail_error.code : 0;
+    int error_code = node_find_failure(node, NULL, err);
+    bool is_ready = node->ready && !error_code;
     char reason[sizeof node->not_ready_reason];
     memcpy(reason, node->not_ready_reason, sizeof reason);
     myco_mutex_unlock(&node->mutex);
@@ -179,7 +179,7 @@ bool myco_ready(const struct myco *node)
 {
     struct myco *mutable_node = (struct myco *)(uintptr_t)node; /* To lock the mutex. */
     myco_mutex_lock(&mutable_node->mutex);
-    bool is_ready = mutable_node->ready && !mutable_node->failed;
+    bool is_ready = mutable_node->ready && !node_check_not_stopped(node, NULL);
     myco_mutex_unlock(&mutable_node->mutex);
     return is_ready;
 }

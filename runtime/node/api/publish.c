@@ -37,6 +37,7 @@ static int publish_and_wait(struct myco *node, const struct myco_msg *msg, struc
 {
     if (node_on_loop(node)) {
         if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
+        if (node_check_not_stopped(node, err)) return MYCO_ECLOSED;
         if (core_stream_id_for_subject(node->core, msg->subject))
             return myco_err(err, MYCO_EBUSY,
                 "cannot publish without waiting, because messages on this subject must first be "
@@ -47,7 +48,7 @@ static int publish_and_wait(struct myco *node, const struct myco_msg *msg, struc
         .post = {.run = run_blocking_publish, .runs_while_closing = true, .is_unordered = true},
         .publishing = {.msg = *msg, .on_done = on_published}};
     node_waiter_init(&blocking.waiter, node, err, NULL);
-    return node_waiter_wait(&blocking.waiter, node_post(node, &blocking.post), "publish");
+    return node_waiter_wait(&blocking.waiter, node_post_operation(node, &blocking.post), "publish");
 }
 
 int myco_publish(struct myco *node, const char *subject, struct myco_slice data, const char *reply,
@@ -90,7 +91,8 @@ static int check_on_loop(const struct myco *node, const char *function, struct m
     if (!node_on_loop(node))
         return myco_err(
             err, MYCO_EINVAL, "%s() must be called on the node's event-loop thread", function);
-    return node->core ? 0 : myco_err(err, MYCO_ECLOSED, "the node is closing");
+    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
+    return node_check_not_stopped(node, err);
 }
 
 int myco_try_publish(
@@ -146,7 +148,7 @@ int myco_relay_deliver(struct myco *node, const struct myco_msg *msg, myco_resul
         .cb = cb,
         .data = data};
     myco_msg_copy(&queued->publishing.msg, msg, queued->bytes);
-    int rc = node_post(node, &queued->post);
+    int rc = node_post_operation(node, &queued->post);
     if (rc) myco_free(queued);
     return rc;
 }

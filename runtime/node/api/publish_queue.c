@@ -312,6 +312,7 @@ int node_post_message(
 {
     struct node_publish_queue *queue = &node->publish_queue;
     if (node_is_forked(node)) return MYCO_EFORKED;
+    if (node_check_not_stopped(node, myco_thread_err())) return MYCO_ECLOSED;
     if (is_subject_queue_full(node, msg))
         return node_fail(MYCO_EFULL, "a subscriber's buffer is full, and that subscriber does "
                                      "not allow dropping messages; retry later");

@@ -50,7 +50,7 @@ int myco_loader(struct myco_septum *septum, const struct myco_loader_options *us
     rc = node_handle_start(&loader->handle, septum->node, open_core_loader, loader);
     if (rc == 0) return 0;
     *loader_out = NULL;
-    return myco_err(err, rc, "loader of %s: %s", septum->name, myco_strerror(rc));
+    return myco_err(err, rc, "loader of %s: %s", septum->name, node_strerror(septum->node, rc));
 }
 
 static int close_loader(struct myco *node, void *arg)

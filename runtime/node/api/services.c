@@ -102,7 +102,7 @@ int myco_service_watch(struct myco *node, const char *name, const char *tag, myc
     int rc = node_handle_start(&watch->handle, node, start_service_watch, watch);
     if (rc == 0) return 0;
     *watch_out = NULL;
-    return myco_err(err, rc, "service watch: %s", myco_strerror(rc));
+    return myco_err(err, rc, "service watch: %s", node_strerror(node, rc));
 }
 
 static int stop_service_watch(struct myco *node, void *arg)

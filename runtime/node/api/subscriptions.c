@@ -38,7 +38,7 @@ int myco_subscribe(struct myco *node, const char *subject, const struct myco_sub
     if (rc == 0) return 0;
     *sub = NULL;
     return args.err.code ? myco_err(err, rc, "%s", args.err.message)
-                         : myco_err(err, rc, "subscribe %s: %s", subject, myco_strerror(rc));
+                         : myco_err(err, rc, "subscribe %s: %s", subject, node_strerror(node, rc));
 }
 
 int myco_subscribe_with(struct myco *node, const char *subject,

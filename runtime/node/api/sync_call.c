@@ -68,12 +68,21 @@ void node_handle_free(struct node_handle *handle)
     myco_free(handle);
 }
 
-int node_handle_start(struct node_handle *handle, struct myco *node,
+int node_handle_start_even_if_stopped(struct node_handle *handle, struct myco *node,
     int (*start)(struct myco *node, void *arg), void *arg)
 {
     node_handle_register(handle, node);
     int rc = node_call(node, start, arg);
     if (rc) node_handle_free(handle);
+    return rc;
+}
+
+int node_handle_start(struct node_handle *handle, struct myco *node,
+    int (*start)(struct myco *node, void *arg), void *arg)
+{
+    int rc = node_check_not_stopped(node, NULL);
+    if (rc == 0) return node_handle_start_even_if_stopped(handle, node, start, arg);
+    myco_free(handle);
     return rc;
 }
 

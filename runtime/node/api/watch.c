@@ -41,7 +41,7 @@ static int open_watch(struct watch_args args, struct myco_watch **watch)
     int rc = node_handle_start(&args.handle->handle, septum->node, start_watch, &args);
     if (rc == 0) return 0;
     *watch = NULL;
-    return rc == MYCO_EINVAL ? rc : myco_err(err, rc, "watch: %s", myco_strerror(rc));
+    return rc == MYCO_EINVAL ? rc : myco_err(err, rc, "watch: %s", node_strerror(septum->node, rc));
 }
 
 int myco_watch(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice token,

@@ -55,7 +55,7 @@ int myco_write_behind(struct myco_septum *septum, const char *name,
     if (rc == 0) return 0;
     *writer_out = NULL;
     if (rc == MYCO_ECONFLICT) return rc;
-    return myco_err(err, rc, "write-behind %s: %s", name, myco_strerror(rc));
+    return myco_err(err, rc, "write-behind %s: %s", name, node_strerror(septum->node, rc));
 }
 
 struct flush_call {

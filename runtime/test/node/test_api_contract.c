@@ -24,6 +24,7 @@ struct objects {
     struct myco_consumer *consumer;
     struct myco_election *election;
     struct myco_event_watch *follower;
+    struct myco_failure_watch *failure_watch;
     struct myco_loader *loader;
     struct myco_lock *lock;
     struct myco_observer *observer;
@@ -116,6 +117,7 @@ static void on_leader(const struct myco_leadership *leadership, void *run) { (vo
 static void on_lock(const struct myco_lock_state *state, void *run) { (void)state, notice(run); }
 static void on_instances(const struct myco_result *result, void *run) { (void)result, notice(run); }
 static void on_event(const struct myco_event *event, void *run) { (void)event, notice(run); }
+static void on_failure(const struct myco_failure *failure, void *run) { (void)failure, notice(run); }
 static int on_call(struct myco_slice arguments, struct myco_reply *reply, void *data) { (void)data; return myco_reply_set(reply, arguments); }
 /* clang-format on */
 
@@ -271,6 +273,7 @@ static void release(struct objects *objects)
     myco_consumer_close(objects->consumer, NULL, NULL);
     myco_resign(objects->election, NULL, NULL);
     myco_unwatch_events(objects->follower, NULL, NULL);
+    myco_unwatch_failures(objects->failure_watch, NULL, NULL);
     myco_loader_close(objects->loader, NULL, NULL);
     myco_unlock(objects->lock, NULL, NULL);
     myco_unobserve(objects->observer, NULL, NULL);

@@ -3,6 +3,7 @@
  * write, a delete, a growing or a shrinking index made the walk miss, one that is newer than the
  * image, and a step that does more than it was asked for. */
 #include "hypha_world.h"
+#include "store/shard_image_items.h"
 #include "tap.h"
 
 #define KEYS 6000u
@@ -147,6 +148,39 @@ static void test_writes_go_on(uint64_t seed, unsigned before, unsigned during)
     close_fixture(&fixture);
 }
 
+/* Versions are unique, so their count and sum show a missing, repeated or newer item. */
+static void test_items_during_writes(uint64_t seed, unsigned deletes_percent)
+{
+    struct fixture fixture;
+    const struct myco_table_item *item;
+    uint64_t missing_count = 0, missing_sum = 0;
+    int rc;
+    open_fixture(&fixture, seed);
+    churn(&fixture, 6000, 10);
+    for (uint64_t key = 0; key < KEYS; key++) {
+        missing_count += fixture.versions[key] != 0;
+        missing_sum += fixture.versions[key];
+    }
+    struct myco_shard_image *image = myco_image_begin_items(fixture.hypha, SIZE_MAX);
+    while ((rc = myco_image_current_item(image, &item)) == 0 || rc == MYCO_EBUSY) {
+        churn(&fixture, 1, deletes_percent);
+        if (rc != 0) continue;
+        missing_count--;
+        missing_sum -= item->version;
+        myco_image_drop_item(image);
+    }
+    is_int(rc, MYCO_ENOTFOUND, "an image can be read item by item");
+    ok(missing_count == 0 && missing_sum == 0, "it has the items from when it began");
+    myco_shard_image_free(image);
+
+    image = myco_image_begin_items(fixture.hypha, 1000);
+    churn(&fixture, 3000, 0);
+    is_int(myco_image_current_item(image, &item), MYCO_ENOMEM,
+        "it holds a limited size of old values");
+    myco_shard_image_free(image);
+    close_fixture(&fixture);
+}
+
 static void test_void(void)
 {
     struct fixture fixture;
@@ -203,6 +237,8 @@ int main(void)
         test_writes_go_on(seed, 60, 2);  /* grows meanwhile */
         test_writes_go_on(seed, 5, 95);  /* shrinks */
     }
+    test_items_during_writes(1, 2);
+    test_items_during_writes(2, 95);
     test_void();
     return plan_done();
 }

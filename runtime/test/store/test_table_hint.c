@@ -2,7 +2,7 @@
  * value is replaced, or is read as older than it is; a cost that is not what the table counts. */
 #include "tap.h"
 
-#include "store/table.h"
+#include "store/table_internal.h"
 
 static struct myco_table_item find(struct myco_table *table, const char *key)
 {
@@ -60,6 +60,13 @@ int main(void)
     myco_table_touch(table, &item);
     myco_table_track_usage(table, true, 0x1000004u);
     is_int(myco_table_idle_seconds(table, &item), 5, "the clock may wrap");
+    myco__usage_hint_set(table, &item, 90, 42);
+    is_int(myco_table_idle_seconds(table, &item), 90, "the idle time can be set");
+    is_int(myco_table_access_frequency(table, &item, 0), 42, "and so can the access count");
+    myco__usage_hint_set(table, &item, -1, -1);
+    ok(myco_table_idle_seconds(table, &item) == 0 &&
+            myco_table_access_frequency(table, &item, 0) == usage,
+        "negative values select those of a new entry");
     myco_table_sample(table, 12345, 100, see, NULL);
     is_int(seen, 3, "a sample ends after one round");
     myco_table_free(table);

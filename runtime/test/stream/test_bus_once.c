@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "bus_world.h"
+#include "stream/headers.h"
+#include "stream/pubsub/queue_names.h"
 
 struct word {
     int count, status;
@@ -138,6 +140,89 @@ static void test_bound(void)
     bus_world_free(world);
 }
 
+static void test_retry_after_failed_delivery(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct ear ear = {0};
+    listen(world, 0, &ear, "timed.*", NULL);
+    unsigned failure_count = 0;
+    for (long nth = 1; nth <= 4; nth++) {
+        char id[] = {(char)('0' + nth), '\0'};
+        myco_mem_fail_nth_allocation(nth);
+        int rc = once(world, 0, id, NULL);
+        myco_mem_fail_nth_allocation(0);
+        failure_count += rc == MYCO_ENOMEM;
+        if (rc) once(world, 0, id, NULL);
+    }
+    pump(world);
+    ok(failure_count > 0, "a publish fails without memory");
+    is_int(ear.count, 4, "its repetition is not taken for a duplicate");
+    bus_world_free(world);
+}
+
+static void test_id_with_headers(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct ear ear = {0};
+    struct myco_buf headers = {0};
+    struct myco_header header = {myco_str("trace"), myco_str("7")};
+    connect_all(world);
+    listen(world, 1, &ear, "timed.*", NULL);
+    pump(world);
+    if (myco_headers_write(&headers, &header, 1, NULL)) bail_out("cannot encode a header");
+    struct myco_msg msg = {.subject = myco_str("timed.1"),
+        .data = myco_str("body"),
+        .id = "a",
+        .headers = myco_buf_as_slice(&headers)};
+    for (unsigned at = 0; at < BUSES; at += 2)
+        myco_bus_publish_message(world->nodes[at].bus, &msg, NULL, NULL);
+    pump(world);
+    is_int(ear.count, 1, "the ID of a message with headers reaches other nodes");
+    is_str(ear.last, "body", "with its payload");
+    myco_buf_free(&headers);
+    bus_world_free(world);
+}
+
+static void check_queue_names(
+    struct bus_world *world, const char *subject, bool is_local, const char *expected)
+{
+    struct myco_buf names = {0};
+    char text[64] = "";
+    myco_bus_queue_names(world->nodes[0].bus, subject, is_local, &names);
+    for (size_t i = 0; i < names.size; i++) text[i] = names.data[i] ? (char)names.data[i] : ' ';
+    is_str(text, expected, "the %s queue groups of %s", is_local ? "local" : "cluster's", subject);
+    myco_buf_free(&names);
+}
+
+static void count_interest(const struct myco_bus_interest *interest, void *count)
+{
+    (void)interest;
+    ++*(unsigned *)count;
+}
+
+static void test_queue_names(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct ear ears[6] = {{0}};
+    connect_all(world);
+    listen(world, 0, &ears[0], "jobs.mail", "near");
+    listen(world, 0, &ears[1], "jobs.mail", NULL);
+    listen(world, 0, &ears[2], "*.mail", "wildcard");
+    listen(world, 1, &ears[3], "jobs.mail", "far");
+    listen(world, 2, &ears[4], "jobs.mailbox", "longer");
+    pump(world);
+    check_queue_names(world, "jobs.mail", true, "near ");
+    check_queue_names(world, "jobs.mail", false, "near far ");
+    check_queue_names(world, "jobs.", true, "near ");
+    check_queue_names(world, "jobs.mailbox", false, "longer ");
+    unsigned count = 0;
+    listen(world, 0, &ears[5], "jobs.mail", "near");
+    myco_bus_each_matching_interest(
+        world->nodes[0].bus, myco_str("jobs.mail"), count_interest, &count);
+    is_int(count, 4, "two members of one queue group are one interest");
+    bus_world_free(world);
+}
+
 int main(void)
 {
     test_heard_once();
@@ -145,5 +230,8 @@ int main(void)
     test_group();
     test_refused();
     test_bound();
+    test_retry_after_failed_delivery();
+    test_id_with_headers();
+    test_queue_names();
     return plan_done();
 }

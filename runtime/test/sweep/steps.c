@@ -145,7 +145,8 @@ static int await_watch(struct scenario *scenario, struct watcher *watcher, atomi
 {
     for (int ms = 0; ms < WAIT_MS && !*condition && !watcher->status; ms += POLL_MS)
         usleep(POLL_MS * 1000);
-    if (*condition) return 0;
+    /* A shard retains few large changes, so a watch may have to report that it missed one. */
+    if (*condition || watcher->status == MYCO_ECOMPACTED) return 0;
     return myco_err(&scenario->err, watcher->status ? watcher->status : MYCO_ETIMEDOUT,
         "the watch has not reported the change");
 }

@@ -15,7 +15,8 @@
 #include "os_kit.h"
 #include "scenario.h"
 
-#define RUNS_PER_CORE       12 /* A run mostly waits. */
+#define RUNS_PER_CORE       8 /* A run mostly waits. */
+#define FAILURES_MAX 60 /* After this many, no further run starts. */
 #define RUNS_MAX            64
 #define RUN_TIMEOUT_S       150
 #define LASTING_FAULT_MS    700
@@ -216,10 +217,12 @@ static void finish_run(struct sweep *sweep, struct run *run, int status)
 static void run_points(struct sweep *sweep)
 {
     struct run *runs = shared_memory(RUNS_MAX * sizeof *runs);
-    long slot_count = RUNS_PER_CORE * sysconf(_SC_NPROCESSORS_ONLN);
-    if (slot_count > RUNS_MAX) slot_count = RUNS_MAX;
+    const char *jobs = getenv("SWEEP_JOBS");
+    long slot_count = jobs ? strtol(jobs, NULL, 10) : RUNS_PER_CORE * sysconf(_SC_NPROCESSORS_ONLN);
+    if (slot_count < 1 || slot_count > RUNS_MAX) slot_count = RUNS_MAX;
     for (size_t next = 0;;) {
         int status;
+        if (sweep->failed_count >= FAILURES_MAX) next = sweep->point_count;
         for (long i = 0; i < slot_count && next < sweep->point_count; i++)
             if (!runs[i].pid) start_run(&runs[i], sweep->points[next++], NULL);
         pid_t pid = wait(&status);

@@ -5,7 +5,7 @@
  * A run fails if it crashes, hangs, leaks, or violates a check of scenario.h. It may abort after a
  * failed allocation, as far as mycorrizal.h allows. Its data must then open in another process.
  *
- * The test programs accept these arguments:
+ * SWEEP_JOBS sets the number of concurrent runs. The test programs accept these arguments:
  *
  *     TEXT     Run only the points whose description contains the text.
  *     --list   Only print the descriptions.

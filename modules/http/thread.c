@@ -170,8 +170,8 @@ static int start_serving(
 int http_thread_start(
     struct http_server *server, const struct http_options *options, struct myco_err *err)
 {
-    int rc = uv_loop_init(&server->loop);
-    if (rc) return myco_err_sys(err, myco_os_errno_from_uv(rc), "cannot start the HTTP server");
+    int rc = myco_loop_open(&server->loop, err);
+    if (rc) return myco_err_wrap(err, rc, "cannot start the HTTP server");
     if ((rc = myco_wakeup_open(&server->wakeup, &server->loop, on_wakeup, server, err)) == 0) {
         myco_list_init(&server->sockets);
         myco_list_init(&server->deferred_sockets);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
+#include "env/wakeup.h"
 #include "platform/thread.h"
 #include "sandbox/msgpack.h"
 
@@ -130,10 +131,8 @@ static int protected_load_script(lua_State *L)
 
 static int open_state(struct myco__runner *runner, struct myco_err *err)
 {
-    int rc = uv_loop_init(&runner->loop);
-    if (rc)
-        return myco_err(
-            err, MYCO_EIO, "cannot create the event loop for workflows: %s", uv_strerror(rc));
+    int rc = myco_loop_open(&runner->loop, err);
+    if (rc) return myco_err_wrap(err, rc, "cannot run workflows");
     rc = myco__state_open(
         &runner->state, &runner->loop, runner->options.lua_path, runner->options.log, err);
     if (rc) {

@@ -7,6 +7,7 @@
 #include "base/addr.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "env/wakeup.h"
 #include "node/store_key_file.h"
 #include "object/cluster_marker.h"
 #include "platform/text.h"
@@ -123,8 +124,8 @@ int backup_store_open(
     struct myco_store_keys keys;
     memset(store, 0, sizeof *store);
     int rc = key_file ? node_store_keys_read(key_file, &store->log, &keys, err) : 0;
+    if (rc == 0) rc = myco_loop_open(&store->loop, err);
     if (rc) return rc;
-    uv_loop_init(&store->loop);
     store->has_loop = true;
     myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
     rc = myco_uv_env_open(

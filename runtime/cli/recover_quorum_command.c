@@ -17,6 +17,7 @@
 #include "core/core.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"
+#include "env/wakeup.h"
 #include "platform/file.h"
 #include "platform/text.h"
 
@@ -357,8 +358,8 @@ static int recover_command(int argc, char **argv, struct myco_err *err)
     struct myco_addr loopback, bound;
     struct recover_context *recover = myco_alloc(sizeof *recover);
     int rc = parse_arguments(recover, argc, argv, err);
+    if (rc == 0) rc = myco_loop_open(&recover->loop, err);
     if (rc == 0) {
-        uv_loop_init(&recover->loop);
         myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
         rc = myco_os_check_access(recover->data_dir, MYCO_OS_READ | MYCO_OS_WRITE);
         if (rc) rc = myco_err(err, MYCO_ENOTFOUND, "%s", strerror(-rc));

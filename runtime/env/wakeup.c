@@ -2,8 +2,18 @@
 #include "env/wakeup.h"
 
 #include "base/assert.h"
+#include "platform/file.h"
 #include "platform/thread.h"
 #include "platform/uv_errno.h"
+
+int myco_loop_open(uv_loop_t *loop, struct myco_err *err)
+{
+    int rc = uv_loop_init(loop);
+    if (rc == 0) return 0;
+    /* libuv 1.44 leaves its epoll descriptor open. */
+    if (uv_backend_fd(loop) > 0) myco_os_file_close(uv_backend_fd(loop));
+    return myco_err_sys(err, myco_os_errno_from_uv(rc), "cannot create an event loop");
+}
 
 /* The flag is cleared first, so that a later send wakes the loop again. */
 static void on_readable(uv_poll_t *poll, int status, int events)

@@ -14,6 +14,9 @@ struct myco_wakeup {
     void *data;
 };
 
+/* Initialises a loop like uv_loop_init(), but leaks no descriptor if that fails. */
+int myco_loop_open(uv_loop_t *loop, struct myco_err *err);
+
 /* Initialises the wakeup. If this fails, do not close the wakeup. */
 int myco_wakeup_open(struct myco_wakeup *wakeup, uv_loop_t *loop, void (*on_wakeup)(void *data),
     void *data, struct myco_err *err);

@@ -111,9 +111,8 @@ static int start_node(struct myco *node, struct myco_err *err)
 
 static void run_loop(struct myco *node)
 {
-    int rc = uv_loop_init(node->loop);
+    int rc = myco_loop_open(node->loop, &node->start_error);
     if (rc) {
-        myco_err(&node->start_error, MYCO_EIO, "libuv: %s", uv_strerror(rc));
         signal_startup_result(node, false);
         return;
     }

@@ -65,6 +65,8 @@ int node_call(struct myco *node, int (*fn)(struct myco *node, void *arg), void *
 /* Like node_call(), for a function that cancels or closes something. It runs even while the node
  * leaves the cluster, so that the caller can rely on getting no more callbacks. */
 int node_call_teardown(struct myco *node, int (*fn)(struct myco *node, void *arg), void *arg);
+/* For a public function that must run on the loop. Also fails if the node has stopped. */
+int node_check_on_loop(const struct myco *node, const char *function, struct myco_err *err);
 /* Gives the handle to the node, which frees it on closing unless node_handle_free() did. */
 void node_handle_register(struct node_handle *handle, struct myco *node);
 void node_handle_free(struct node_handle *handle);

@@ -57,9 +57,7 @@ int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
 {
     NODE_REQUIRE(name, err);
     struct node_host_function *function = node->functions;
-    if (!node_on_loop(node))
-        return myco_err(err, MYCO_EINVAL,
-            "call %s: host functions can be called only on the event-loop thread", name);
+    if (node_is_forked(node) || !node_on_loop(node)) return node_check_on_loop(node, __func__, err);
     while (function && strcmp(function->name, name) != 0) function = function->next;
     if (!function)
         return myco_err(err, MYCO_ENOTFOUND, "the host program has no function '%s'", name);

@@ -83,22 +83,10 @@ int myco_publish_with_async(struct myco *node, const char *subject, struct myco_
     return myco_publish_async(node, subject, data, options, cb, cb_data);
 }
 
-static int check_on_loop(const struct myco *node, const char *function, struct myco_err *err)
-{
-    if (node_is_forked(node))
-        return myco_err(err, MYCO_EFORKED,
-            "the node belongs to the parent process and cannot be used after fork");
-    if (!node_on_loop(node))
-        return myco_err(
-            err, MYCO_EINVAL, "%s() must be called on the node's event-loop thread", function);
-    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
-    return node_check_not_stopped(node, err);
-}
-
 int myco_try_publish(
     struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
-    int status = check_on_loop(node, __func__, err);
+    int status = node_check_on_loop(node, __func__, err);
     if (status || myco_core_publish_now(node->core, msg, receivers, &status, err)) return status;
     return myco_err(err, MYCO_EBUSY,
         "the message cannot be published without waiting: use myco_publish_async()");
@@ -107,7 +95,7 @@ int myco_try_publish(
 int myco_relay_try_deliver(
     struct myco *node, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
-    int status = check_on_loop(node, __func__, err);
+    int status = node_check_on_loop(node, __func__, err);
     if (status || myco_core_relay_now(node->core, msg, receivers, &status, err)) return status;
     return myco_err(err, MYCO_EBUSY,
         "the message cannot be delivered without waiting: use myco_relay_deliver()");

@@ -47,13 +47,12 @@ int myco_stream_relay_bind(struct myco *node, const char *name, const char *subj
     NODE_REQUIRE(name, myco_thread_err());
     NODE_REQUIRE(subjects, myco_thread_err());
     NODE_REQUIRE(settings, myco_thread_err());
-    if (node_is_forked(node) || !node_on_loop(node) || !node->core)
-        return node_fail(
-            MYCO_EINVAL, "call this function on the event-loop thread of an open node");
+    int rc = node_check_on_loop(node, __func__, myco_thread_err());
+    if (rc) return rc;
     if (strlen(settings) > MYCO_RELAY_SETTINGS_MAX)
         return node_fail(
             MYCO_ETOOBIG, "the settings of the stream exceed %d bytes", MYCO_RELAY_SETTINGS_MAX);
-    int rc = myco_state_check_subjects_size(node->core->state, subjects, myco_thread_err());
+    rc = myco_state_check_subjects_size(node->core->state, subjects, myco_thread_err());
     if (rc) return rc;
     bool has_subject_index = myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX);
     if (*settings && !has_subject_index)
@@ -102,12 +101,14 @@ static int relay_message(struct myco *node, const struct myco_msg *msg, const ch
     const struct myco_stream_publish_options *options, enum delivery delivery, myco_result_cb cb,
     void *data, struct myco_err *err)
 {
+    int rc = node_check_on_loop(node, "myco_stream_relay_publish", err);
+    if (rc) return rc;
     uint64_t stream = find_storing_stream(node, msg->subject);
     struct core_append append;
     if (!stream)
         return myco_err(err, MYCO_ENOTFOUND,
             "no stream stores this subject: create a stream whose subjects include it");
-    int rc = core_subject_check(node->core, msg->subject, err);
+    rc = core_subject_check(node->core, msg->subject, err);
     if (!rc) rc = prepare_append(&append, msg, stored_subject, options, err);
     if (rc) return rc;
     if (!cb) cb = node_ignore_result;
@@ -210,7 +211,8 @@ int myco_stream_relay_store_batch(struct myco *node, const char *name,
     struct core_append append = {.keeps_append_order = true};
     struct myco_buf items = {0};
     uint64_t stream = 0;
-    int rc = 0;
+    int rc = node_check_on_loop(node, "myco_stream_relay_batch", err);
+    if (rc) return rc;
     NODE_REQUIRE(name, err);
     NODE_REQUIRE(messages, err);
     NODE_REQUIRE(cb, err);

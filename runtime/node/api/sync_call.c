@@ -51,6 +51,18 @@ int node_call_teardown(struct myco *node, int (*fn)(struct myco *node, void *arg
     return call_on_loop(node, fn, arg, true);
 }
 
+int node_check_on_loop(const struct myco *node, const char *function, struct myco_err *err)
+{
+    if (node_is_forked(node))
+        return myco_err(err, MYCO_EFORKED,
+            "the node belongs to the parent process and cannot be used after fork");
+    if (!node_on_loop(node))
+        return myco_err(
+            err, MYCO_EINVAL, "%s() must be called on the node's event-loop thread", function);
+    if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
+    return node_check_not_stopped(node, err);
+}
+
 void node_handle_register(struct node_handle *handle, struct myco *node)
 {
     handle->node = node;

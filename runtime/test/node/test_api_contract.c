@@ -1,334 +1,13 @@
 /* Holds every public function to the rules at the top of mycorrizal.h. api_rows.inc has one row per
  * function. A first run of a row shows which kinds of argument it has. The test then varies those
  * arguments, the thread, and the state of the handles. */
-#include <signal.h>
+#include "api_row_runner.h"
+#include "node/node.h"
 
-#include "api_kit.h"
-#include "mycorrizal_redis.h"
-#include "mycorrizal_relay.h"
-#include "mycorrizal_uv.h"
-
-#undef OPTIONAL /* <windows.h> defines these three. */
-#undef OUT
-#undef TEXT
-
-#define SEPTUM_SPEC "kind=cache hyphae=1 types=yes"
-
-/* Handles and results: those that all rows share, or those that one call returned. */
-struct objects {
-    struct myco *node;
-    struct myco_septum *septum;
-    struct myco_stream *stream;
-    struct myco_write_behind_writer *behind;
-    struct myco_channel *channel;
-    struct myco_consumer *consumer;
-    struct myco_election *election;
-    struct myco_event_watch *follower;
-    struct myco_failure_watch *failure_watch;
-    struct myco_loader *loader;
-    struct myco_lock *lock;
-    struct myco_observer *observer;
-    struct myco_service *service;
-    struct myco_service_watch *service_watch;
-    struct myco_sub *sub;
-    struct myco_watch *watch;
-    struct myco_worker *worker;
-    const struct myco_job *job;
-    struct myco_value value;
-    struct myco_page page;
-    struct myco_stream_page messages;
-    struct myco_elements elements;
-    uint64_t number;
-};
-
-enum argument { REQUIRED_TEXT, OPTIONAL_TEXT, REQUIRED_CB, OPTIONAL_CB };
-
-/* How a row is run. */
-struct variant {
-    const char *title;
-    const struct objects *with;
-    unsigned null_at, invalid_at; /* The position of an argument to replace, from 1. */
-    bool null_err, on_loop, stale;
-};
-
-/* One run of a row. Runs are never freed, because a late callback must find its run. */
-struct run {
-    struct run *previous;
-    const struct row *row;
-    struct variant variant;
-    enum argument arguments[8];
-    unsigned argument_count;
-    bool uses_err, uses_node, uses_data, loop_only, awaits, may_be_inline;
-    void **handle; /* Atomic. */
-    struct objects out;
-    struct myco_err err;
-    bool returned;
-    int rc, status;
-    unsigned completions;
-};
-
-struct row {
-    const char *name;
-    int (*call)(struct run *run);
-    bool has_status;
-    int status;
-    const char *file;
-};
-
-static struct objects live, stale;
-static struct run *last_run;
-static _Thread_local const struct run *calling;
-static unsigned inline_callbacks;
-
-/* ── Callbacks ── */
-
-static void notice(struct run *run)
-{
-    if (!run || calling != run || run->may_be_inline) return;
-    note("%s ran a callback from inside the call", run->row->name);
-    __atomic_add_fetch(&inline_callbacks, 1, __ATOMIC_RELAXED);
-}
-
-static void complete(struct run *run, int status)
-{
-    notice(run);
-    kit_lock();
-    run->completions++;
-    run->status = status;
-    kit_unlock();
-}
-
-/* clang-format off */
-static void on_result(const struct myco_result *result, void *run) { complete(run, result->status); }
-static void on_results(const struct myco_result *results, size_t count, void *run) { complete(run, results[count - 1].status); }
-static void on_page(const struct myco_page *page, void *run) { complete(run, page->status); }
-static void on_messages(const struct myco_stream_page *page, void *run) { complete(run, page->status); }
-static void on_septum(struct myco_septum *septum, int status, const char *message, void *run) { (void)septum, (void)message, complete(run, status); }
-static void on_stream(struct myco_stream *stream, int status, const char *message, void *run) { (void)stream, (void)message, complete(run, status); }
-static void on_job(const struct myco_job *job, int status, const char *message, void *run) { (void)job, (void)message, complete(run, status); }
-static bool on_changes(const struct myco_watch_page *page, void *run) { (void)page, notice(run); return true; }
-static void on_load(struct myco_load *load, void *run) { notice(run), myco_load_complete(load, myco_str("loaded"), 0); }
-static void on_batch(struct myco_batch *batch, void *run) { notice(run), myco_batch_complete(batch, 0, NULL); }
-static void on_message(const struct myco_msg *msg, void *run) { (void)msg, notice(run); }
-static void on_channel(uint64_t from, struct myco_slice data, void *run) { (void)from, (void)data, notice(run); }
-static void on_consumed(const struct myco_stream_record *msg, void *run) { (void)msg, notice(run); }
-static void on_duty(const struct myco_election_state *duty, void *run) { (void)duty, notice(run); }
-static void on_leader(const struct myco_leadership *leadership, void *run) { (void)leadership, notice(run); }
-static void on_lock(const struct myco_lock_state *state, void *run) { (void)state, notice(run); }
-static void on_instances(const struct myco_result *result, void *run) { (void)result, notice(run); }
-static void on_event(const struct myco_event *event, void *run) { (void)event, notice(run); }
-static void on_failure(const struct myco_failure *failure, void *run) { (void)failure, notice(run); }
-static int on_call(struct myco_slice arguments, struct myco_reply *reply, void *data) { (void)data; return myco_reply_set(reply, arguments); }
-/* clang-format on */
-
-/* ── Placeholders ── */
-
-/* Records an argument. Returns false if this run passes NULL for it. */
-static bool is_given(struct run *run, enum argument kind)
-{
-    run->arguments[run->argument_count++] = kind;
-    return run->argument_count != run->variant.null_at;
-}
-
-static const char *text(struct run *run, enum argument kind, const char *usual)
-{
-    if (!is_given(run, kind)) return NULL;
-    return run->argument_count == run->variant.invalid_at ? "not/a valid..name" : usual;
-}
-
-static bool mark(bool *flag)
-{
-    return *flag = true;
-}
-
-static void *expect_handle(struct run *run, void *handle)
-{
-    __atomic_store_n(&run->handle, handle, __ATOMIC_RELEASE);
-    return handle;
-}
-
-#define SHARED(member)      (mark(&run->uses_node), live.member)
-#define OF_DATA(member)     (mark(&run->uses_node), mark(&run->uses_data), run->variant.with->member)
-#define NODE                SHARED(node)
-#define SEPTUM              OF_DATA(septum)
-#define STREAM              OF_DATA(stream)
-#define CONSUMER            OF_DATA(consumer)
-#define LOADER              OF_DATA(loader)
-#define STALE               run->variant.stale
-#define LOOP_ONLY(argument) (mark(&run->loop_only), (argument))
-#define NAME(usual)         text(run, REQUIRED_TEXT, (usual))
-#define OPTIONAL(usual)     text(run, OPTIONAL_TEXT, (usual))
-#define CB(cb)              (is_given(run, REQUIRED_CB) ? (cb) : NULL)
-#define OPTIONAL_CB(cb)     (is_given(run, OPTIONAL_CB) ? (cb) : NULL)
-#define DONE(cb)            (is_given(run, OPTIONAL_CB) && mark(&run->awaits) ? (cb) : NULL)
-#define AWAIT(cb)           (is_given(run, REQUIRED_CB) && mark(&run->awaits) ? (cb) : NULL)
-#define INLINE_DONE(cb)     (mark(&run->may_be_inline), DONE(cb))
-#define DATA                run
-#define OUT(member)         (&run->out.member)
-#define HANDLE(member)      expect_handle(run, OUT(member))
-#define ERR                 (mark(&run->uses_err), run->variant.null_err ? NULL : &run->err)
-
-#define KEY     myco_str("k")
-#define TEXT    myco_str("some text")
-#define EMPTY   myco_str("")
-#define PUT     ((struct myco_change){.kind = MYCO_CHANGE_PUT, .key = KEY, .value = TEXT})
-#define EDIT    ((struct myco_edit){.kind = MYCO_EDIT_PUT, .element = {KEY, TEXT}})
-#define MESSAGE ((struct myco_msg){.subject = myco_str("news")})
-#define FIRST   ((struct myco_position){0, 1})
-#define PUSH(name)                                                                                 \
-    ((struct myco_schedule){sizeof(struct myco_schedule), MYCO_SCHEDULE_PUSH, .queue = (name)})
-
-/* ── The table ── */
-
-#define CLOSER(name) CHECK(name, (name(NULL, NULL, NULL), true))
-#define INIT(type, macro)                                                                          \
-    CHECK(type##_init, ({                                                                          \
-        static const struct type expected = macro;                                                 \
-        struct type got;                                                                           \
-        memset(&got, 0xff, sizeof got);                                                            \
-        type##_init(&got, sizeof got);                                                             \
-        memcmp((const char *)&got, (const char *)&expected, sizeof got) == 0;                      \
-    }))
-
-#define CALL(name, status, ...)                                                                    \
-    static int row_##name(struct run *run)                                                         \
-    {                                                                                              \
-        return name(__VA_ARGS__);                                                                  \
-    }
-#define CHECK(name, ...)                                                                           \
-    static int row_##name(struct run *run)                                                         \
-    {                                                                                              \
-        (void)run;                                                                                 \
-        return !(__VA_ARGS__);                                                                     \
-    }
-#define ELSEWHERE(name, file)
-#include "api_rows.inc"
-#undef CALL
-#undef CHECK
-#undef ELSEWHERE
-
-#define CALL(name, status, ...) {#name, row_##name, true, status},
-#define CHECK(name, ...)        {#name, row_##name},
-#define ELSEWHERE(name, path)   {#name, .file = path},
-static const struct row rows[] = {
-#include "api_rows.inc"
-};
-#define ROW_COUNT (sizeof rows / sizeof *rows)
-
-/* ── Running a row ── */
-
-static char activity[160];
-
-static void on_crash(int number)
-{
-    /* NOLINTNEXTLINE(bugprone-signal-handler): it only calls write(). */
-    myco_os_file_write(MYCO_OS_STDOUT, activity, strlen(activity));
-    signal(number, SIG_DFL);
-    raise(number);
-}
-
-static struct run *new_run(const struct row *row, struct variant variant)
-{
-    struct run *run = calloc(1, sizeof *run);
-    if (!run) bail_out("out of memory");
-    if (!variant.with) variant.with = &live;
-    *run = (struct run){.previous = last_run, .row = row, .variant = variant};
-    snprintf(activity, sizeof activity, "Bail out! crashed in or after %s: %s\n", row->name,
-        variant.title);
-    last_run = run;
-    return run;
-}
-
-static void *call(void *data)
-{
-    struct run *run = data;
-    calling = run;
-    myco_last_error(0); /* Forgets the failures of earlier runs. */
-    int rc = run->row->call(run);
-    calling = NULL;
-    if (!run->uses_err) run->err = *myco_last_error(rc);
-    kit_lock();
-    run->rc = rc;
-    run->returned = true;
-    kit_unlock();
-    return NULL;
-}
-
-static void call_on_loop(const struct myco_result *result, void *run)
-{
-    (void)result;
-    call(run);
-}
-
-static bool has_ended(void *data)
-{
-    const struct run *run = data;
-    return run->returned && (run->rc || !run->awaits || run->completions);
-}
-
-static void release(struct objects *objects)
-{
-    myco_write_behind_close(objects->behind, NULL, NULL);
-    myco_channel_close(objects->channel);
-    myco_consumer_close(objects->consumer, NULL, NULL);
-    myco_resign(objects->election, NULL, NULL);
-    myco_unwatch_events(objects->follower, NULL, NULL);
-    myco_unwatch_failures(objects->failure_watch, NULL, NULL);
-    myco_loader_close(objects->loader, NULL, NULL);
-    myco_unlock(objects->lock, NULL, NULL);
-    myco_unobserve(objects->observer, NULL, NULL);
-    myco_withdraw(objects->service);
-    myco_service_unwatch(objects->service_watch);
-    myco_unsubscribe(objects->sub, NULL, NULL);
-    myco_unwatch(objects->watch, NULL, NULL);
-    myco_worker_close(objects->worker);
-    myco_value_release(&objects->value);
-    myco_page_release(&objects->page);
-    myco_stream_page_release(&objects->messages);
-    myco_elements_release(&objects->elements);
-}
-
-static struct run *finish(struct run *run)
-{
-    if (!kit_wait(has_ended, run, KIT_WAIT_MS))
-        bail_out("%s, %s: no result", run->row->name, run->variant.title);
-    if (run->rc || !run->awaits) run->status = run->rc;
-    release(&run->out);
-    return run;
-}
-
-static struct run *run_row(const struct row *row, struct variant variant)
-{
-    struct run *run = new_run(row, variant);
-    if (!variant.on_loop)
-        call(run);
-    else if (myco_wait_ready_async(live.node, 0, call_on_loop, run))
-        bail_out("cannot reach the event loop");
-    return finish(run);
-}
-
-/* Returns the status of a variant. If the call fails, also checks its error struct, and err =
- * NULL. */
-static int status_of(const struct row *row, struct variant variant)
-{
-    const struct run *run = run_row(row, variant);
-    if (run->rc && row->has_status && !run->uses_err)
-        ok(strcmp(run->err.message, myco_strerror(run->rc)) != 0,
-            "%s, %s: myco_last_error() has the details", row->name, variant.title);
-    if (!run->rc || !run->uses_err) return run->status;
-    ok(run->err.code == run->rc && *run->err.message, "%s, %s: err has the code and a message",
-        row->name, variant.title);
-    variant.null_err = true;
-    is_int(run_row(row, variant)->rc, run->rc, "%s, %s: the same with err = NULL", row->name,
-        variant.title);
-    return run->status;
-}
-
-static void expect(const struct row *row, struct variant variant, int status)
-{
-    is_str(myco_errname(status_of(row, variant)), myco_errname(status), "%s, %s", row->name,
-        variant.title);
-}
+#ifndef _WIN32
+#include <sys/wait.h>
+#include <unistd.h>
+#endif
 
 /* ── The rules ── */
 
@@ -348,8 +27,53 @@ static void check_valid_calls(const struct row *row)
     expect(row, (struct variant){"valid arguments", .on_loop = probe->loop_only}, row->status);
 }
 
+static char oversized[2 * MYCO_VALUE_SIZE_MAX + 1];
+
+/* Whether a string is valid depends on the function. But none may cause a crash or a bare error. */
+static void check_invalid_texts(const struct row *row, const struct run *probe, unsigned at)
+{
+    const char *const end = oversized + sizeof oversized - 1;
+    const char *const texts[] = {"not/a valid..name", "", end - 200, end - MYCO_KEY_SIZE_MAX - 1};
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
+        status_of(row, (struct variant){"an invalid string", .invalid_at = at,
+                           .invalid_text = texts[i], .on_loop = probe->loop_only});
+}
+
+/* A row that fails anyway may report either of its errors. */
+static void expect_failure(const struct row *row, struct variant variant, int status)
+{
+    int got = status_of(row, variant);
+    is_str(myco_errname(got), myco_errname(row->status && got == row->status ? got : status),
+        "%s, %s", row->name, variant.title);
+}
+
+static void check_sizes_and_options(const struct row *row, const struct run *probe)
+{
+    const struct myco_slice long_key = {oversized, MYCO_KEY_SIZE_MAX + 1}, empty = {0};
+    const struct myco_slice long_value = {oversized, sizeof oversized};
+    const size_t defaults[32] = {probe->options_size}, uninitialised[32] = {1};
+    bool on_loop = probe->loop_only;
+    if (probe->uses_key) {
+        expect_failure(row, (struct variant){"a long key", .key = &long_key}, MYCO_ETOOBIG);
+        status_of(row, (struct variant){"an empty key", .key = &empty}); /* A valid prefix. */
+    }
+    if (probe->uses_value)
+        expect_failure(row, (struct variant){"a long value", .value = &long_value}, MYCO_ETOOBIG);
+    if (!probe->options_size) return;
+    expect(row, (struct variant){"default options", .options = defaults, .on_loop = on_loop},
+        row->status);
+    expect(row, (struct variant){"invalid options", .options = uninitialised, .on_loop = on_loop},
+        MYCO_EINVAL);
+}
+
 static void check_arguments(const struct row *row, const struct run *probe)
 {
+    if (row->has_status) check_sizes_and_options(row, probe);
+    if (row->has_status && probe->loop_only)
+        ok(status_of(row, (struct variant){"on another thread"}), "%s fails on another thread",
+            row->name);
+    else if (probe->loop_only)
+        call(new_run(row, (struct variant){"on another thread"})); /* It must not crash. */
     for (unsigned at = 1; at <= probe->argument_count; at++) {
         enum argument kind = probe->arguments[at - 1];
         struct variant null = {kind <= OPTIONAL_TEXT ? "a NULL string" : "a NULL callback",
@@ -360,10 +84,9 @@ static void check_arguments(const struct row *row, const struct run *probe)
             status_of(row, null);
         else
             expect(row, null, probe->awaits && !run_row(row, null)->awaits ? 0 : row->status);
-        if (kind <= OPTIONAL_TEXT)
-            status_of(row, (struct variant){
-                               "an invalid string", .invalid_at = at, .on_loop = probe->loop_only});
+        if (kind <= OPTIONAL_TEXT) check_invalid_texts(row, probe, at);
     }
+    expect(row, (struct variant){"after invalid calls", .on_loop = probe->loop_only}, row->status);
 }
 
 /* The event loop is stopped, so no callback can have run when the handle appears. */
@@ -396,11 +119,100 @@ static void check_stale_handles(const char *title)
                 rows[i].has_status ? MYCO_ECLOSED : 0);
 }
 
+static bool is_node_operation(size_t i)
+{
+    return rows[i].has_status && probes[i]->uses_node && !probes[i]->loop_only;
+}
+
 static void check_closed_node(void)
 {
     for (size_t i = 0; i < ROW_COUNT; i++)
-        if (rows[i].has_status && probes[i]->uses_node && !probes[i]->loop_only)
-            expect(&rows[i], (struct variant){"a closed node"}, MYCO_ECLOSED);
+        if (is_node_operation(i)) expect(&rows[i], (struct variant){"a closed node"}, MYCO_ECLOSED);
+}
+
+static void check_forked_child(void)
+{
+#ifndef _WIN32
+    int status = -1;
+    kit_lock();
+    pid_t child = fork();
+    myco_mutex_unlock(&kit_mutex);
+    if (child > 0) waitpid(child, &status, 0);
+    if (child != 0) {
+        is_int(status, 0, "in a forked child, every call fails with EFORKED");
+        return;
+    }
+    alarm(KIT_WAIT_MS / 1000);
+    status = 0;
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        if (!rows[i].call || !probes[i]->uses_node) continue;
+        struct run *run = new_run(&rows[i], (struct variant){"in a forked child"});
+        call(run);
+        if (!rows[i].has_status || run->rc == MYCO_EFORKED) continue;
+        note("%s returns %s", rows[i].name, myco_errname(run->rc));
+        status = 1;
+    }
+    fflush(stdout);
+    _exit(status);
+#endif
+}
+
+static void *close_node(void *node)
+{
+    myco_close(node);
+    return NULL;
+}
+
+static void start_closing(struct myco *node, struct node_post *post, bool closed)
+{
+    (void)post, (void)closed;
+    node_components_stop(node);
+}
+
+/* Queues calls behind the task that myco_close() would post from another thread. A node still sends
+ * the messages that it has accepted. */
+static void check_calls_queued_behind_close(void)
+{
+    struct run *runs[ROW_COUNT] = {0};
+    struct node_post post = {.run = start_closing};
+    struct kit_hold hold;
+    kit_hold(live.septum, &hold);
+    if (node_post(live.node, &post)) bail_out("cannot reach the event loop");
+    for (size_t i = 0; i < ROW_COUNT; i++)
+        if (is_node_operation(i) && probes[i]->awaits && !probes[i]->handle)
+            call(runs[i] = new_run(&rows[i], (struct variant){"queued when the node closes"}));
+    kit_go_on(&hold);
+    myco_close(live.node);
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        if (!runs[i]) continue;
+        bool sends_message = strstr("myco_publish_async myco_publish_with_async myco_relay_deliver "
+                                    "myco_channel_send_async",
+            rows[i].name);
+        is_str(myco_errname(finish(runs[i])->status), sends_message ? "OK" : "ECLOSED", "%s, %s",
+            rows[i].name, runs[i]->variant.title);
+    }
+}
+
+/* Makes all calls concurrently on a node that has no quorum, and closes the node after a pause. */
+static void check_calls_without_quorum(unsigned pause_ms)
+{
+    struct run *runs[ROW_COUNT] = {0};
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        if (!is_node_operation(i)) continue;
+        if (!live.septum && (probes[i]->uses_data || probes[i]->uses_shared)) continue;
+        runs[i] = new_run(&rows[i], (struct variant){"without a quorum"});
+        runs[i]->thread = kit_thread(call, runs[i]);
+    }
+    kit_sleep_ms(pause_ms); /* The checks hold whether or not a call has timed out by then. */
+    myco_close(live.node);
+    for (size_t i = 0; i < ROW_COUNT; i++) {
+        if (!runs[i]) continue;
+        const struct run *run = finish(runs[i]);
+        myco_thread_join(run->thread);
+        ok((!run->rc || (run->err.code == run->rc && *run->err.message)) &&
+                (run->status || !rows[i].status),
+            "%s, without a quorum: %s", rows[i].name, myco_errname(run->status));
+    }
 }
 
 static void check_callback_counts(void)
@@ -479,9 +291,10 @@ static void open_data(struct objects *objects, const char *septum, const char *s
 {
     struct myco_err err;
     struct myco_value value;
+    struct myco_slice key = myco_str("k");
     objects->septum = kit_septum(live.node, septum, SEPTUM_SPEC);
-    if (myco_put(objects->septum, KEY, TEXT, NULL, NULL, &err) ||
-        myco_get(objects->septum, KEY, &value, &err) || /* Enables reads on the calling thread. */
+    if (myco_put(objects->septum, key, key, NULL, NULL, &err) ||
+        myco_get(objects->septum, key, &value, &err) || /* Enables reads on the calling thread. */
         myco_loader(objects->septum, NULL, on_load, NULL, &objects->loader, &err) ||
         myco_stream(live.node, stream, "", &objects->stream, &err) ||
         myco_consume(objects->stream, "puller", NULL, NULL, NULL, &objects->consumer, &err))
@@ -489,12 +302,12 @@ static void open_data(struct objects *objects, const char *septum, const char *s
     myco_value_release(&value);
 }
 
-static void open_fixture(void)
+static void open_fixture(struct myco *node)
 {
     struct myco_err err;
-    struct myco *node = live.node = kit_single("solo");
+    live = (struct objects){node};
+    myco_ref(node);
     open_data(&live, "live", "live-stream");
-    open_data(&stale, "old", "old-stream");
     if (myco_watch(live.septum, EMPTY, EMPTY, on_changes, NULL, &live.watch, &err) ||
         myco_subscribe(node, "news", NULL, on_message, NULL, &live.sub, &err) ||
         myco_channel_open(node, "shared", on_channel, NULL, &live.channel, &err) ||
@@ -524,11 +337,58 @@ static void check_deletion(void)
     myco_stream_page_release(&page);
 }
 
+static void check_closing_node(void)
+{
+    struct myco_options options;
+    char path[160];
+    kit_options(&options, "closing", path);
+    options.no_lua = 1; /* The node would serve calls until its Lua code has stopped. */
+    struct myco *node = kit_open(&options);
+    kit_ready(node);
+    open_fixture(node);
+    check_calls_queued_behind_close();
+    release(&live);
+    myco_unref(node);
+}
+
+static void check_unformed_cluster(const char *name, unsigned timeout_ms)
+{
+    struct myco_options options;
+    char path[160];
+    kit_options(&options, name, path);
+    options.expect = KIT_NODES;
+    options.timeout_ms = timeout_ms;
+    live = (struct objects){kit_open(&options)};
+    myco_ref(live.node);
+    check_calls_without_quorum(300);
+    myco_unref(live.node);
+}
+
+static void check_isolated_member(void)
+{
+    struct myco *nodes[KIT_NODES];
+    struct kit_hold holds[KIT_NODES];
+    kit_cluster(nodes);
+    open_fixture(nodes[0]);
+    struct myco_septum *septa[] = {
+        NULL, kit_septum(nodes[1], "live", NULL), kit_septum(nodes[2], "live", NULL)};
+    for (int i = 1; i < KIT_NODES; i++) kit_hold(septa[i], &holds[i]);
+    check_calls_without_quorum(200);
+    release(&live);
+    myco_unref(live.node);
+    for (int i = 1; i < KIT_NODES; i++) kit_go_on(&holds[i]);
+    myco_thread closer = kit_thread(close_node, nodes[1]);
+    myco_close(nodes[2]);
+    myco_thread_join(closer);
+}
+
 int main(void)
 {
     signal(SIGSEGV, on_crash);
+    memset(oversized, 'x', sizeof oversized - 1);
     check_completeness();
-    open_fixture();
+    open_fixture(kit_single("solo"));
+    open_data(&stale, "old", "old-stream");
     for (size_t i = 0; i < ROW_COUNT; i++) {
         if (!rows[i].call) continue;
         check_valid_calls(&rows[i]);
@@ -537,12 +397,16 @@ int main(void)
     }
     check_close_after_fetch();
     check_deletion();
-    myco_ref(live.node);
+    check_forked_child();
     myco_close(live.node);
     check_closed_node();
     release(&live);
     release(&stale);
     myco_unref(live.node);
+    check_closing_node();
+    check_unformed_cluster("timing-out", 20);
+    check_unformed_cluster("waiting", KIT_WAIT_MS);
+    check_isolated_member();
     check_callback_counts();
     return plan_done();
 }

@@ -33,7 +33,7 @@ function(myco_test name)
   add_dependencies(c_tests test_${name})
   add_test(NAME c/${name} COMMAND test_${name})
   set(seconds 360) # This only detects hangs. A sanitizer build on a busy machine is several times slower.
-  if(CMAKE_CROSSCOMPILING_EMULATOR) # An emulator is twenty times slower.
+  if(CMAKE_CROSSCOMPILING_EMULATOR OR MYCO_COVERAGE) # An emulator is twenty times slower, and gcov several times.
     set(seconds 2400)
   endif()
   set_tests_properties(c/${name} PROPERTIES TIMEOUT ${seconds})

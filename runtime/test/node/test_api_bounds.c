@@ -128,6 +128,24 @@ static void test_near_cache(struct myco *nodes[KIT_NODES])
     is_int(bounded_count, KIT_NODES - 1, "all but the primary evict, to stay within `near`");
 }
 
+/* ── A flush that a stalled node does not confirm ── */
+
+static void test_flush_timeout(struct myco *nodes[KIT_NODES])
+{
+    struct subscriber subscriber = {0};
+    struct kit_result flush = {0};
+    struct kit_hold hold;
+    kit_hold(kit_septum(nodes[1], "near", NULL), &hold);
+    if (myco_subscribe(nodes[0], "a", NULL, on_message, &subscriber, &subscriber.sub, &err))
+        bail_out("%s", err.message);
+    if (myco_flush_async(nodes[0], 50, kit_done, &flush)) bail_out("cannot flush");
+    is_int(kit_result_wait(&flush), MYCO_ETIMEDOUT, "a flush times out while a peer is stalled");
+    kit_go_on(&hold);
+    is_int(myco_flush(nodes[0], &err), 0, "and succeeds afterwards");
+    is_int(flush.calls, 1, "the late confirmation does not complete the first flush again");
+    myco_unsubscribe(subscriber.sub, NULL, NULL);
+}
+
 /* ── Jobs that a host takes and never finishes ── */
 
 static void push_and_take(struct myco *node, const char *queue, unsigned timeout_ms)
@@ -162,6 +180,7 @@ int main(void)
     test_abandoned_jobs(node);
     kit_cluster(nodes);
     test_near_cache(nodes);
+    test_flush_timeout(nodes);
     for (unsigned i = 0; i < KIT_NODES; i++) myco_close(nodes[i]);
     return plan_done();
 }

@@ -144,6 +144,88 @@ static void test_collections(void)
             EPROTO, "", myco_elements_unpack(myco_bytes(no_score, size), 0, &elements, NULL));
 }
 
+static void test_collection_calls(void)
+{
+    const struct myco_edit edit = {(enum myco_edit_kind)99};
+    const struct myco_query query = {.scored = true, NAN};
+    struct myco_elements elements;
+    FAILS_LAST(EINVAL, "unknown operation",
+        myco_edit_async(septum, key, MYCO_TYPE_HASH, &edit, 1, NULL, NULL, NULL));
+    FAILS(EINVAL, "NaN", myco_elements(septum, key, &query, NULL, &elements, &err));
+    FAILS_LAST(EINVAL, "NaN", myco_elements_async(septum, key, &query, NULL, NULL, NULL));
+}
+
+static bool ignore_page(const struct myco_watch_page *page, void *data)
+{
+    (void)page, (void)data;
+    return true;
+}
+
+static void load_badly(struct myco_load *load, void *attempts)
+{
+    if (++*(unsigned *)attempts == 1)
+        myco_load_complete(load, bytes(8 * MIB + 1), 0);
+    else
+        myco_load_failed(load, 0, NULL);
+}
+
+static void test_watches_and_loaders(void)
+{
+    struct myco_watch *watch;
+    struct myco_loader *loader;
+    unsigned attempts = 0;
+    FAILS(ETOOBIG, "prefix",
+        myco_watch(septum, bytes(70000), bytes(0), ignore_page, NULL, &watch, &err));
+    FAILS(EINVAL, "", myco_watch(septum, bytes(0), bytes(3), ignore_page, NULL, &watch, &err));
+    SUCCEEDS(myco_loader(septum, NULL, load_badly, &attempts, &loader, &err));
+    FAILS(ETOOBIG, "", myco_loader_get(loader, myco_str("large"), &value, &err));
+    FAILS(EINVAL, "", myco_loader_get(loader, myco_str("failed"), &value, &err));
+    myco_loader_close(loader, NULL, NULL);
+}
+
+/* A fencing token of an election that does not exist is stale on every path. */
+static void test_stale_fencing_tokens(void)
+{
+    const struct myco_fence fence = {"election", 1};
+    const struct myco_change put = {MYCO_CHANGE_PUT, .key = key};
+    const struct myco_change_options *options = OPTIONS(change_options, .fence = fence);
+    ok(myco_change(septum, &put, options, NULL, &err), "a change is rejected: %s", err.message);
+    ok(myco_change_many(septum, &put, 1, options, NULL, &err), "a batch: %s", err.message);
+    ok(myco_commit(septum, &put, 1, options, NULL, &err), "a transaction: %s", err.message);
+    ok(myco_put(septum, key, key, &(struct myco_put_options){.fence = fence}, NULL, &err),
+        "a put: %s", err.message);
+}
+
+static void test_direct_get(void)
+{
+    struct myco_change get = {MYCO_CHANGE_GET, .key = key};
+    struct myco_pending *pending;
+    struct myco_changed changed = {0};
+    FAILS(ENOTFOUND, "", myco_get(septum, key, &value, &err)); /* Enables direct access. */
+    FAILS(ENOTFOUND, "", myco_change_begin(septum, &get, 0, &pending, &changed, &err));
+    get.if_version = 1;
+    is_int(myco_change_begin(septum, &get, 0, &pending, &changed, &err), MYCO_EUNAVAILABLE,
+        "a get with a condition is left to the event loop");
+}
+
+static void test_node_without_lua(void)
+{
+    struct myco_options options;
+    struct myco *other;
+    char path[160];
+    kit_options(&options, "other", path);
+    options.name = text(200);
+    is_int(myco_open(&other, &options, NULL), MYCO_EINVAL, "a long name is rejected without `err`");
+    options.name = options.cluster = options.listen = options.store =
+        ""; /* As if they were NULL. */
+    options.no_lua = 1;
+    other = kit_open(&options);
+    kit_ready(other);
+    FAILS(ENOTSUP, "without Lua", myco_policy_apply(other, "topics", "a", key, "", 0, NULL, &err));
+    FAILS(EINVAL, "", myco_join(other, "127.0.0.1:0", &err));
+    myco_close(other);
+}
+
 static void test_stream_publishing(void)
 {
     static struct myco_stream_message messages[1025];
@@ -346,6 +428,8 @@ static void test_on_loop(const struct myco_result *result, void *data)
     struct myco_relay_message batch[2] = {{stored}, {stored}};
     FAILS(EBUSY, "", myco_publish(node, "stored.a", key, NULL, &err));
     FAILS(EBUSY, "", myco_try_publish(node, &stored, NULL, &err));
+    is_str(myco_stream_for_subject(node, stored.subject), "stream", "a subject finds its stream");
+    ok(!myco_stream_for_subject(node, myco_str("stored..a")), "unless it is malformed");
     FAILS(ENOTFOUND, "no stream", relay((struct myco_msg){key}, NULL));
     FAILS(ETOOBIG, "ID", relay((struct myco_msg){stored.subject, .id = text(300)}, NULL));
     FAILS(EINVAL, "malformed", relay((struct myco_msg){stored.subject, .headers = key}, NULL));
@@ -384,6 +468,11 @@ int main(void)
     test_changes();
     test_outbox();
     test_collections();
+    test_collection_calls();
+    test_watches_and_loaders();
+    test_stale_fencing_tokens();
+    test_direct_get();
+    test_node_without_lua();
     test_stream_publishing();
     test_producers();
     test_stream_positions();

@@ -1,5 +1,5 @@
 /* Tests how a node checks its settings, and reads and writes the files that they name. Nothing here
- * opens a socket. */
+ * listens or connects. */
 #include "core/member/gossip_key_format.h"
 #include "node/advertised_address.h"
 #include "node/node.h"
@@ -118,6 +118,47 @@ static void test_addresses(void)
     }
 }
 
+static int choose_address(const char *listen, const char *advertise, const char *join, char *text)
+{
+    static struct myco node;
+    struct myco_addr addr;
+    node.log.level = MYCO_LOG_ERROR;
+    node.listen = (char *)(uintptr_t)listen;
+    node.advertise = (char *)(uintptr_t)advertise;
+    node.join = (char *)(uintptr_t)join;
+    if (myco_addr_parse(&addr, listen, &err)) bail_out("%s", err.message);
+    int rc = node_address_choose(&node, &addr, &err);
+    *text = 0;
+    if (!rc) myco_addr_text(&node.advertised, text);
+    return rc;
+}
+
+static void test_advertised_name(void)
+{
+#ifndef _WIN32
+    static const char name[] = "0x7f.1:7"; /* getaddrinfo() makes this 127.0.0.1, without DNS. */
+    static const char *const listens[] = {"127.0.0.1:1", "127.0.0.2:1", "0.0.0.0:1", "[::]:1"};
+    char text[MYCO_ADDR_TEXT_MAX];
+    for (size_t i = 0; i < sizeof listens / sizeof *listens; i++) {
+        choose_address(listens[i], name, NULL, text);
+        is_str(text, "127.0.0.1:7", "a node on %s advertises a name's IPv4 address", listens[i]);
+    }
+    expect(choose_address("[::1]:1", name, NULL, text), MYCO_EINVAL, "no IPv6 address", name);
+#endif
+}
+
+static void test_automatic_address(void)
+{
+    static const char *const wildcards[] = {"0.0.0.0:1", "[::]:1"};
+    char text[MYCO_ADDR_TEXT_MAX], without_seeds[MYCO_ADDR_TEXT_MAX];
+    for (size_t i = 0; i < sizeof wildcards / sizeof *wildcards; i++) {
+        choose_address(wildcards[i], NULL, NULL, without_seeds);
+        choose_address(wildcards[i], NULL, padded("127.0.0.1:1, [::1]:1,dns:", 100, ""), text);
+        is_str(
+            text, without_seeds, "seeds on loopback do not affect the choice for %s", wildcards[i]);
+    }
+}
+
 static void test_store_urls(void)
 {
     static const char *const invalid[] = {"file:", "://a", "s3:/a", "S3://a"};
@@ -129,6 +170,10 @@ static void test_store_urls(void)
     snprintf(url, sizeof url, "file:%s", kit_path("store", path));
     expect(node_store_check_exists(url, &err), MYCO_ENOTFOUND, "does not exist", "no directory");
     kit_write_file(path, "");
+    char long_form[200];
+    snprintf(long_form, sizeof long_form, "file://%s", path);
+    ok(node_store_config_hash(long_form, NULL) == node_store_config_hash(url, NULL),
+        "file:PATH and file://PATH name the same store");
     expect(node_store_check_exists(url, &err), MYCO_ENOTFOUND, "does not exist", "a file");
     struct myco_store_keys keys = {.key_count = 1};
     uint64_t plain = node_store_config_hash(url, NULL), keyed = node_store_config_hash(url, &keys);
@@ -256,6 +301,8 @@ int main(void)
     memset(filler, 'x', sizeof filler - 1);
     test_join();
     test_addresses();
+    test_advertised_name();
+    test_automatic_address();
     test_store_urls();
     test_store_keys();
     test_gossip_key_file();

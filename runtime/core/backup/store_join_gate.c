@@ -28,7 +28,8 @@ int core_store_proof_load(struct myco_core *core, struct myco_err *err)
     if (!core->options.store) return 0;
     int rc =
         myco_disk_read_start(core->options.disk, "store", bytes, sizeof bytes, &bytes_read, err);
-    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
+    /* A standalone workflow has a directory of this name, which holds its object store. */
+    if (rc) return myco_disk_error_is_temporary(rc) ? rc : 0;
     struct myco_reader in = myco_reader(bytes, bytes_read);
     uint64_t magic = myco_read_u64(&in), config = myco_read_u64(&in);
     uint64_t cluster_id = myco_read_u64(&in);

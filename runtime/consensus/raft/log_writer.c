@@ -267,10 +267,7 @@ static void write_batch(struct myco_raft_log *log)
     struct myco__raft_segment_file *segment = &store->files[store->file_count - 1];
     if (segment->index_max < store->write_last) segment->index_max = store->write_last;
     if (io->bytes.failed || MYCO_FAULT("consensus.append")) {
-        int status = io->bytes.failed ? MYCO_ENOMEM : MYCO_EIO;
-        myco__raft_fail(
-            log, status, "cannot append to the consensus log: %s", myco_strerror(status));
-        myco__raft_io_done(status, io);
+        myco__raft_io_done(io->bytes.failed ? MYCO_ENOMEM : MYCO_EIO, io);
         return;
     }
     log->disk->ops->write(

@@ -2,6 +2,7 @@
 #include "fault.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -109,6 +110,7 @@ int fault_check(const struct fault_call *call)
     if (recorded_sites) record_site(id, call, callers);
     if (!fault || id != fault->site_id || ++fault->seen_count != fault->nth) return 0;
     fault->first_size = fault->last_size = call->size;
+    fputs("The fault begins.\n", stderr);
     fault->fired_ms = myco_os_monotonic_ns() / 1000000;
     return fault->error;
 }

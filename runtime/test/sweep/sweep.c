@@ -151,8 +151,10 @@ static void note_details(const struct run *run)
         if (address) size += sprintf(command + size, " %" PRIxPTR, address - 1);
     }
     if (strstr(command, "exe ")) note_output(command);
-    snprintf(command, sizeof command, "uniq %s | tail -n %d", run->log, LOG_LINES_SHOWN);
+    snprintf(command, sizeof command, "uniq %s | tee sweep-%d.log | tail -n %d", run->log,
+        (int)run->pid, LOG_LINES_SHOWN);
     note_output(command);
+    note("  The whole log is in sweep-%d.log.", (int)run->pid);
 }
 
 /* ── Runs ── */

@@ -345,7 +345,8 @@ static int compute_altered_options(const struct alter_request *alter,
         return myco_err(err, MYCO_ECONFLICT,
             "the options of %s were changed concurrently: read them again and retry", alter->name);
     *options = septum->options;
-    if (myco_septum_options_alter(options, alter->options_text, err)) return err->code;
+    int rc = myco_septum_options_alter(options, alter->options_text, err);
+    if (rc) return rc;
     if (!options->memory_max || alter->core->options.store) return 0;
     return myco_err(err, MYCO_EINVAL,
         "the stream option 'memory' requires an object store: start the nodes with --store");

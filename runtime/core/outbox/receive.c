@@ -178,7 +178,7 @@ static int add_timed_record(struct core_replica *replica, const struct core_outb
     struct myco_timed_outcome outcome;
     core_timed_prepare_add(replica, &request, records->count, &outcome);
     *err = outcome.err;
-    if (err->code || outcome.op != MYCO_TIMED_PUT) return err->code;
+    if (outcome.err.code || outcome.op != MYCO_TIMED_PUT) return outcome.err.code;
     if (earlier)
         record = earlier;
     else

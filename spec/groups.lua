@@ -63,9 +63,19 @@ return {
     tests = "tsan:*",
   },
   {
-    name = "sweeps", minutes = 6, about = "Fails each allocation and system call in turn, on one node and on three",
+    name = "sweeps", minutes = 8, about = "Fails each allocation and system call of one node in turn",
     covers = "runtime/",
-    tests = "c/sweep_*",
+    tests = "c/sweep_memory c/sweep_calls",
+  },
+  {
+    name = "sweeps-cluster-1", minutes = 7, about = "Fails each further allocation of three nodes in turn",
+    covers = "runtime/",
+    tests = "c/sweep_memory_cluster",
+  },
+  {
+    name = "sweeps-cluster-2", minutes = 10, about = "Fails each further system call of three nodes in turn",
+    covers = "runtime/",
+    tests = "c/sweep_calls_cluster",
   },
   {
     name = "coverage", minutes = 40, about = "Measures the coverage of the tests, and fails if it has fallen",

@@ -11,7 +11,7 @@
 #include "platform/clock.h"
 
 #define CALL_TIMEOUT_MS 3000
-#define RECOVERY_MS     30000 /* Only detects a node that never recovers. */
+#define RECOVERY_MS     120000 /* On a busy machine, nodes copy their shards very slowly. */
 #define RETRY_DELAY_US  50000
 #define SMALL_SIZE      100
 /* These fill a segment of the stream, and with the other items a segment of the journal. */

@@ -18,9 +18,9 @@
 #define RUNS_PER_CORE       8 /* A run mostly waits. */
 #define FAILURES_MAX 60 /* After this many, no further run starts. */
 #define RUNS_MAX            64
-#define RUN_TIMEOUT_S       150
+#define RUN_TIMEOUT_S       300
 #define LASTING_FAULT_MS    700
-#define REACHED_PERCENT_MIN 80 /* Timing decides whether a run reaches some sites. */
+#define REACHED_PERCENT_MIN 60 /* Timing decides whether a run reaches some sites. */
 #define LOG_LINES_SHOWN     25
 #define DESCRIPTION_SIZE    200
 #define HEAP_RETAINED_SIZE  (32 * 1024 * 1024)

@@ -11,9 +11,10 @@
 #define GOES_TO_WRITER true
 #endif
 
-/* The initial-exec model makes this thread-local variable safe to read in a signal handler. */
-static _Thread_local
-    __attribute__((tls_model("initial-exec"))) volatile bool thread_ignores_sigpipe;
+/* Not the initial-exec model, because modules contain this file too, and dlopen() has static TLS
+ * for only a few of them. A thread's first read may therefore allocate, which is safe in the
+ * handler: the signal interrupts a write, never the allocator. */
+static _Thread_local volatile bool thread_ignores_sigpipe;
 
 static void on_sigpipe_ignore(int signum)
 {

@@ -3,8 +3,8 @@
 -- that becomes active too early, and a node of the older version that joins afterwards without being told why it can't.
 --
 -- `mycorrizal-previous` is this build with all features masked; SPEC_PREVIOUS names another program, such as one
--- that was built from an older commit. SPEC_RELEASE_0_3 names the program of that release, which the last test
--- otherwise imitates.
+-- that was built from an older commit. SPEC_RELEASE_0_3 names the program of that release, which the last tests
+-- otherwise imitate.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
@@ -195,5 +195,17 @@ describe("a rolling upgrade to features above 63", function()
     cluster:spawn("d", with_features "63")
     assert.not_equal(0, cluster:wait_end("d"))
     assert.matches("lacks %(?200", cluster:log("d"))
+  end)
+
+  it("stops release 0.3.0 on a directory in which they are active", function()
+    local oldest <const> = os.getenv "SPEC_RELEASE_0_3"
+    cluster:start({ "a" }, { expect = 1 })
+    helper.wait_until("feature 63", 30, function() return feature("a", 63).active end)
+    cluster:stop("a")
+    local options <const> = oldest and { program = oldest } or with_features ""
+    options.expect = 1
+    cluster:spawn("a", options)
+    assert.not_equal(0, cluster:wait_end("a"))
+    assert.matches("from a newer version", cluster:log("a"))
   end)
 end)

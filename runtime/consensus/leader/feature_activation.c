@@ -53,6 +53,8 @@ bool myco__controller_activate_features(struct myco_controller *controller)
         "activating features that all members support", "features=\"%s\"",
         myco_features_text(
             myco_features_without(common, state->features_active), text, sizeof text));
-    myco__controller_propose(controller, MYCO_COMMAND_FEATURES, &body);
+    myco__controller_propose(controller,
+        myco_features_has_extension(common) ? MYCO_COMMAND_MORE_FEATURES : MYCO_COMMAND_FEATURES,
+        &body);
     return true;
 }

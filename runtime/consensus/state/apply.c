@@ -284,7 +284,8 @@ int myco_state_apply(
     case MYCO_COMMAND_RELEASE: return myco__apply_election_release(&apply);
     case MYCO_COMMAND_LEASE: return myco__apply_lease_length(&apply);
     case MYCO_COMMAND_BARRIER: return 0;
-    case MYCO_COMMAND_FEATURES: return myco__apply_feature_activation(&apply);
+    case MYCO_COMMAND_FEATURES:
+    case MYCO_COMMAND_MORE_FEATURES: return myco__apply_feature_activation(&apply);
     case MYCO_COMMAND_REMOVE: return myco__apply_member_removal(&apply);
     case MYCO_COMMAND_REPLACED: return myco__apply_member_replaced(&apply);
     case MYCO_COMMAND_DRAIN: return myco__apply_drain(&apply);

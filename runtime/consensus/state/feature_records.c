@@ -62,7 +62,8 @@ int myco__reject_outdated_joiner(
 
 /* FEATURES: the features to activate, then for each member: u64 ID, u64 generation, its features,
  * str version. The members' features have their extensions only if MORE_FEATURES is activated,
- * because until then, release 0.3.0 may have to read or write the command. */
+ * because until then, release 0.3.0 may have to read or write the command. With extensions, the
+ * command is MORE_FEATURES, at which 0.3.0 halts. It would skip a FEATURES that it cannot parse. */
 
 void myco_command_activate_features(struct myco_buf *out, struct myco_features wanted)
 {
@@ -195,7 +196,9 @@ int myco_state_check_command(
         format_missing_features(message, sizeof message, missing);
         return myco_err(err, MYCO_EVERSION, "%s", message);
     }
-    if (head.kind == MYCO_COMMAND_FEATURES || myco_state_feature(state, feature)) return 0;
+    bool is_activation =
+        head.kind == MYCO_COMMAND_FEATURES || head.kind == MYCO_COMMAND_MORE_FEATURES;
+    if (is_activation || myco_state_feature(state, feature)) return 0;
     return myco_err(err, MYCO_EVERSION,
         "the feature '%s' is not active yet: a member runs an older version",
         myco_feature_name(feature));

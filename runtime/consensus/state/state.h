@@ -60,6 +60,7 @@
     X(BARRIER, 15, NONE)      /* A no-op. Once it is applied, so are all earlier commands. */      \
     X(RELEASE, 14, NONE)      /* Gives up a leadership, but not the candidacy. */                  \
     X(FEATURES, 16, FEATURES) /* Activates features, and records those of each member. */          \
+    X(MORE_FEATURES, 117, MORE_FEATURES)   /* FEATURES, if it includes MORE_FEATURES. */           \
     X(SEPTUM_MAKE, 40, SEPTUM_OPTIONS)     /* Creates a septum with all options. */                \
     X(SEPTUM_ALTER, 41, SEPTUM_OPTIONS)    /* Changes options by compare-and-set. */               \
     X(STORE, 112, STORE_IDENTITY)          /* Binds, claims or releases the object store. */       \

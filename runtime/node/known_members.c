@@ -34,7 +34,7 @@ int node_known_members_read(const struct myco *node,
     size_t text_size;
     *count = 0;
     int rc = myco_disk_read_start(node->disk, MEMBERS_FILE, text, sizeof text - 1, &text_size, err);
-    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
+    if (rc) return myco_disk_error_is_temporary(rc) ? rc : 0; /* The file is only a hint. */
     text[text_size] = 0;
     char *unparsed = text;
     for (char *line; *count < MYCO_KNOWN_MEMBERS_MAX && (line = myco_strsep(&unparsed, "\n"));)

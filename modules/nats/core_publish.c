@@ -183,7 +183,7 @@ static int convert_headers(struct nats_client *client, struct myco_slice headers
     myco_buf_clear(&server->bus_headers);
     int rc = nats_convert_headers(
         &server->bus_headers, headers, client->wants_no_echo ? sender_id : NULL, err);
-    msg->headers = myco_buf_as_slice(&server->bus_headers);
+    if (!rc) msg->headers = myco_buf_as_slice(&server->bus_headers);
     return rc;
 }
 
@@ -204,7 +204,7 @@ bool nats_kv_put(struct nats_server *server, struct nats_client *client, struct 
     int rc = put->headers.size
                  ? nats_convert_headers(&server->bus_headers, put->headers, NULL, &err)
                  : 0;
-    msg.headers = myco_buf_as_slice(&server->bus_headers);
+    msg.headers = myco_buf_unchecked_slice(&server->bus_headers);
     if (!client && nats_is_fast_batch_reply(msg.reply)) return true; /* The sender is gone. */
     if (!client) msg.reply.size = 0;
     /* Subscribers may respond, so the client needs permission for the reply subject. */

@@ -205,6 +205,11 @@ static void handle_watch(
     myco_resp_array(&multi->commands, count);
     myco_resp_bytes(&multi->commands, myco_str("versions"));
     for (uint32_t i = 1; i < count; i++) myco_resp_bytes(&multi->commands, arguments[i]);
+    if (multi->commands.failed) {
+        myco_buf_free(&multi->commands);
+        myco_resp_error(&connection->out, "OOM not enough memory for the keys to watch");
+        return;
+    }
     send_watch(connection);
 }
 

@@ -54,7 +54,7 @@ int myco_headers_write(
         myco_buf_u16(out, (uint16_t)headers[i].value.size);
         myco_buf_bytes(out, headers[i].value.data, headers[i].value.size);
     }
-    return rc;
+    return !rc && out->failed ? myco_err(err, MYCO_ENOMEM, "out of memory for the headers") : rc;
 }
 
 static bool read_header(struct myco_reader *reader, struct myco_header *header)

@@ -217,7 +217,9 @@ static bool advance_scan(struct core_scan *pass, size_t *budget)
                                          : scan_hash_tables(&step);
     myco_free(step.shards);
     if (done && !pass->reply->status && query->finish) query->finish(pass);
-    return pass->reply->value.failed ? fail_scan(pass, MYCO_ENOMEM, NULL) : done;
+    if (!pass->reply->value.failed) return done;
+    myco_buf_free(&pass->reply->value);
+    return fail_scan(pass, MYCO_ENOMEM, NULL);
 }
 
 static void query_free(struct core_scan_query *query)
@@ -297,7 +299,7 @@ int core_table_scan_start(
     }
     token->on_result(token, &(struct myco_result){.status = reply.status,
                                 .message = reply.message,
-                                .value = myco_buf_unchecked_slice(&reply.value),
+                                .value = myco_buf_as_slice(&reply.value),
                                 .count = reply.count});
     myco_buf_free(&reply.value);
     query_free(&pass.query);

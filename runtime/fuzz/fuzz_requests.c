@@ -5,6 +5,7 @@
  * still keeps a message, and gives it back as it was. */
 #include "fuzz.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"

@@ -15,8 +15,8 @@
 #include "os_kit.h"
 #include "scenario.h"
 
-#define RUNS_PER_CORE       8 /* A run mostly waits. */
-#define FAILURES_MAX 60 /* After this many, no further run starts. */
+#define RUNS_PER_CORE       8  /* A run mostly waits. */
+#define FAILURES_MAX        60 /* After this many, no further run starts. */
 #define RUNS_MAX            64
 #define RUN_TIMEOUT_S       300
 #define LASTING_FAULT_MS    700

@@ -274,7 +274,8 @@ static void write_body(uint8_t kind, struct command *command)
         myco_command_init(body, 9, "c", 300, 1, 0, 0, myco_bytes(NULL, 0));
         break;
     case MYCO_COMMAND_JOIN: write_join(command); break;
-    case MYCO_COMMAND_FEATURES: write_activation(body); break;
+    case MYCO_COMMAND_FEATURES:
+    case MYCO_COMMAND_MORE_FEATURES: write_activation(body); break;
     case MYCO_COMMAND_RESHARD: write_reshard(command); break;
     case MYCO_COMMAND_PLACE:
     case MYCO_COMMAND_SETS:

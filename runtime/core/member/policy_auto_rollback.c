@@ -131,13 +131,6 @@ static int set_policy(
     return status;
 }
 
-static int check_policy(
-    int kind, const char *name, struct myco_slice source, struct myco_err *err, void *data)
-{
-    struct core_policy_state *policy = data;
-    return policy->engine.check(kind, name, source, err, policy->engine.data);
-}
-
 /* Returns whether to retry a failed load. A policy that is never rolled back must not run stale. */
 static bool needs_policy_reload(const struct core_policy_state *policy, int kind)
 {
@@ -200,8 +193,11 @@ void core_policy_open(struct myco_core *core)
     myco_timer_init(&policy->timer, core->env, submit_rollbacks, policy);
     core->member->policy = policy;
     if (policy->engine.evaluate)
-        core->options.policy = (struct myco_policy_engine){set_policy, check_policy,
-            evaluate_policy, policy, .start = start_policy_evaluation, .finish = finish_evaluation};
+        core->options.policy = (struct myco_policy_engine){.set = set_policy,
+            .evaluate = evaluate_policy,
+            .data = policy,
+            .start = start_policy_evaluation,
+            .finish = finish_evaluation};
 }
 
 void core_policy_close(struct myco_core *core)

@@ -1,0 +1,66 @@
+/* Elections and locks on a node that is far ahead of the Raft log, or far behind it. */
+#include "consensus/leader/command_submission.h"
+#include "scenario_kit.h"
+
+#define CAMPAIGNS (MYCO_COMMANDS_PENDING_MAX + 400)
+
+static bool is_won[CAMPAIGNS];
+
+static void on_election(const struct myco_election_state *state, void *won)
+{
+    *(bool *)won = state->held;
+}
+
+/* Starts more campaigns than a node can submit at once. Returns how many of them it wins. */
+static unsigned win_many_elections(unsigned host)
+{
+    unsigned won = 0;
+    for (unsigned i = 0; i < CAMPAIGNS; i++)
+        myco_core_campaign(core_of(host), numbered("job", i).data, on_election, &is_won[i]);
+    run_for(5000);
+    for (unsigned i = 0; i < CAMPAIGNS; i++) won += is_won[i];
+    return won;
+}
+
+static void on_lock(const struct myco_lock_state *state, void *answer)
+{
+    on_answer(&(struct myco_result){.status = state->status, .count = state->held}, answer);
+}
+
+static struct myco_core_lock *request(
+    unsigned host, enum myco_lock_kind kind, struct answer *answer)
+{
+    bool is_barrier = kind == MYCO_LOCK_BARRIER;
+    return myco_core_lock(core_of(host), kind, is_barrier ? "start" : "order", is_barrier ? 2 : 1,
+        false, SCENARIO_TIMEOUT_MS, on_lock, answer);
+}
+
+int main(void)
+{
+    struct answer lock = {0}, barrier = {0}, other_party = {0};
+    node_options.lease_ms = 30000; /* The isolated node keeps its lease. */
+    scenario_start();
+    unsigned leader = 0;
+    while (!myco_raft_log_is_leader(core_of(leader)->log)) leader++;
+    unsigned lagging = (leader + 1) % CORE_TRIO;
+    struct myco_core_lock *held = request(lagging, MYCO_LOCK_LOCK, &lock);
+    require(&lock, "acquire the lock");
+    request(lagging, MYCO_LOCK_BARRIER, &barrier);
+    run_for(1000);
+
+    myco_sim_isolate(trio.sim, lagging);
+    myco_sim_break_connection(trio.sim, leader, lagging);
+    struct myco_core_lock *passed = request(leader, MYCO_LOCK_BARRIER, &other_party);
+    is_int(await(&other_party), 0, "a barrier is released while one of its parties is isolated");
+    myco_core_unlock(passed);
+    is_int(
+        win_many_elections(leader), CAMPAIGNS, "campaigns beyond the command limit are sent later");
+
+    /* The log has been compacted, so the node catches up from a snapshot. */
+    myco_sim_repair_all_links(trio.sim);
+    is_int(await(&barrier), MYCO_EUNKNOWN, "a party that missed the release does not wait forever");
+    run_for(3000);
+    ok(myco_core_lock_is_held(held) && !lock.calls, "a lock that the snapshot lists stays held");
+    scenario_stop();
+    return plan_done();
+}

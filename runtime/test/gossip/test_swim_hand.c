@@ -321,6 +321,26 @@ static void test_known_join(void)
     hand_close(&hand);
 }
 
+static void test_dropped_member(void)
+{
+    struct hand hand;
+    hand_open(&hand);
+    introduce(&hand, 2);
+    introduce(&hand, 3);
+    myco_swim_drop_member(hand.swim, 2);
+    myco_swim_drop_member(hand.swim, 2);
+    ok(!myco_swim_get(hand.swim, 2) && myco_swim_get(hand.swim, 3),
+        "dropping a member twice removes only that member");
+    hand.sent_count = 0;
+    run_ms(&hand, 3000);
+    unsigned to_dropped = 0;
+    struct myco_addr dropped = addr_of(2);
+    for (unsigned i = 0; i < hand.sent_count && i < 256; i++)
+        to_dropped += myco_addr_equal(&hand.sent[i].to, &dropped);
+    ok(hand.sent_count && !to_dropped, "only the remaining member is probed");
+    hand_close(&hand);
+}
+
 int main(void)
 {
     test_pause();
@@ -330,5 +350,6 @@ int main(void)
     test_relay();
     test_early_lists();
     test_known_join();
+    test_dropped_member();
     return plan_done();
 }

@@ -163,9 +163,24 @@ static void test_words(struct myco *node)
     myco_resign(NULL, NULL, NULL);
 }
 
+static void test_raft_transfer_on_follower(void)
+{
+    unsigned named_leader = 0;
+    for (unsigned i = 0; i < KIT_NODES; i++) {
+        struct myco_err error = {0};
+        /* A transfer to the leader itself changes nothing. */
+        if (myco_transfer_raft_leader(nodes[i], kit_names[i], &error) != MYCO_ENOTLEADER) continue;
+        for (unsigned other = 0; other < KIT_NODES; other++)
+            named_leader += other != i && strstr(error.message, kit_names[other]);
+    }
+    ok(named_leader > 0,
+        "a follower rejects a transfer of the Raft leadership, and names the leader");
+}
+
 int main(void)
 {
     kit_cluster(nodes);
+    test_raft_transfer_on_follower();
     test_one_of_three();
     for (int i = 0; i < KIT_NODES; i++) myco_close(nodes[i]);
     nodes[0] = kit_single("solo");

@@ -1,2 +1,3 @@
 myco_test(route LAYERS route)
 myco_test(relay LAYERS route)
+myco_test(route_drain LAYERS route)

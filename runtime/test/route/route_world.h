@@ -214,19 +214,24 @@ static void stars(struct world *world)
             id_of(i), id_of(i / 3 * 3), i / 3 * 3 + 1 < world->count ? id_of(i / 3 * 3 + 1) : 0};
 }
 
-static void world_open(struct world *world, uint64_t seed)
+static void world_open_with(struct world *world, struct myco_sim_options options)
 {
-    struct myco_sim_options options;
     memset(world, 0, sizeof *world);
     world->count = HOSTS;
     stars(world);
-    myco_sim_options_init(&options, seed, HOSTS);
     options.on_start = on_start;
     options.on_crash = on_crash;
     options.data = world;
     world->sim = myco_sim_new(&options);
     for (unsigned i = 0; i < HOSTS; i++)
         world->hosts[i] = (struct host){.world = world, .index = i};
+}
+
+static inline void world_open(struct world *world, uint64_t seed)
+{
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, seed, HOSTS);
+    world_open_with(world, options);
 }
 
 static void world_start(struct world *world)
@@ -240,7 +245,7 @@ static void world_close(struct world *world)
 }
 
 /* Gossip gets round, to some: a host hears of the present lives of others. */
-static void gossip(struct world *world)
+static inline void gossip(struct world *world)
 {
     for (unsigned i = 0; i < world->count; i++) {
         struct host *host = &world->hosts[i];
@@ -306,7 +311,7 @@ static bool nothing_lost(const struct world *world)
     return true;
 }
 
-static void all_to_all(struct world *world)
+static inline void all_to_all(struct world *world)
 {
     for (unsigned i = 0; i < world->count; i++)
         for (unsigned j = 0; j < world->count; j++)
@@ -314,7 +319,7 @@ static void all_to_all(struct world *world)
                 send(&world->hosts[i], j, (i + j) % 3, (i * j) % 7 ? 100 : 50000);
 }
 
-static uint64_t relayed(const struct world *world)
+static inline uint64_t relayed(const struct world *world)
 {
     uint64_t messages = 0;
     for (unsigned i = 0; i < world->count; i++) {

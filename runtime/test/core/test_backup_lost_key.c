@@ -2,7 +2,7 @@
  * The background verification must find them all, and have their data uploaded again. */
 #include "backup_kit.h"
 
-#define SEPTA 4
+#define SEPTA 40 /* At its normal pace, the verification reads one object per pass. */
 
 static void use_keys(uint8_t current, uint8_t previous)
 {
@@ -37,7 +37,7 @@ int main(void)
     septa[SEPTA - 1] = fill_septum(SEPTA - 1);
     use_keys(2, 0);
     backup_kit_restart(false);
-    myco_sim_run_for(kit.sim, 10 * MINUTE_MS);
+    myco_sim_run_for(kit.sim, 5 * MINUTE_MS);
 
     backup_kit_restart(true);
     for (unsigned i = 0; i < SEPTA; i++) {
@@ -45,7 +45,7 @@ int main(void)
         myco_core_get(kit.nodes[0].core, septa[i], myco_str("k"), 0, backup_kit_on_reply, &reply);
         restored += backup_kit_wait(&reply) == 0 && strcmp(reply.value, "v") == 0;
     }
-    is_int(restored, SEPTA, "ten minutes later, the new key alone restores every septum");
+    is_int(restored, SEPTA, "five minutes later, the new key alone restores every septum");
     backup_kit_stop();
     return plan_done();
 }

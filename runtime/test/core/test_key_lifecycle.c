@@ -20,15 +20,17 @@ static void test_near_cache_expiry(void)
     myco_core_put(
         core_of(primary), septum, myco_str("k"), zeros(10000), &options, on_answer, &answer);
     require(&answer, "put a key");
+    put(septum, myco_str("lasting"), zeros(10000));
     for (unsigned i = 0; i < 3; i++) {
         get(reader, septum, myco_str("k"));
+        get(reader, septum, myco_str("lasting"));
         run_for(300);
     }
-    ok(near_cache_bytes(reader) >= 10000, "the near cache holds the value");
-    run_for(1600);
-    myco_sim_pause(trio.sim, primary, 1500); /* No invalidation reaches the reader. */
-    run_for(1400);
-    ok(near_cache_bytes(reader) < 10000, "it frees the expired value without the primary's help");
+    run_for(2000);
+    is_int(near_cache_bytes(reader) / 10000, 2, "the near cache holds both values");
+    myco_sim_pause(trio.sim, primary, 500); /* No invalidation reaches the reader. */
+    run_for(450);
+    is_int(near_cache_bytes(reader) / 10000, 1, "it frees the expired one without the primary");
     is_int(get(reader, septum, myco_str("k")).status, MYCO_ENOTFOUND, "the key is gone");
     scenario_stop();
 }

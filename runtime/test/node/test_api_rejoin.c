@@ -46,6 +46,7 @@ int main(void)
     ok(kit_exists(kit_path("carl.anew/node", path)), "it runs in the new directory");
     ok(kit_exists(kit_path("carl/notes", path)), "an unrelated file keeps its path");
     myco_close(nodes[VICTIM]);
+    ok(kit_exists(kit_path("carl.anew/admitted", path)), "it records that the swap is pending");
 
     rename_fails = false;
     kit_ready(kit_member(nodes, VICTIM));

@@ -29,7 +29,9 @@ local function path_of(name) return ("%s/%s %s%s"):format(directory, NAME, ("n")
 test("a file has its name in UTF-8, and its bytes unchanged", function()
   local bytes <const> = "a\nb\r\n\26c"
   equal(read(write(path_of "bytes", bytes)), bytes)
-  local name <const> = uv.fs_scandir_next(assert(uv.fs_scandir(directory)))
+  local entries <const> = assert(uv.fs_scandir(directory))
+  local name <const> = uv.fs_scandir_next(entries)
+  equal(uv.fs_scandir_next(entries), nil) -- Without this call, libuv 1.44 leaks the last entry.
   equal(directory .. "/" .. name, path_of "bytes")
   local file <close> = assert(io.open(path_of "bytes", "r+b"))
   equal(file:seek "end", #bytes)

@@ -124,6 +124,7 @@ void sim_upgrade_try_downgrade(struct sim_world *world)
     sim_node_restart(node, 100);
     node->is_downgraded = false;
     sim_await_recovery(world, sim_all_nodes_ready, "a rejected node does not return upgraded");
+    sim_clients_stop(world); /* Makes the clients read every key again. */
     sim_await_recovery(world, sim_clients_poll_reads, "a shard does not serve after a downgrade");
 }
 

@@ -2,6 +2,7 @@
 
 local helper <const> = require "spec.support.helper"
 local socket <const> = require "mycorrizal.io.socket"
+local uv <const> = require "luv"
 
 local M <const> = {}
 
@@ -211,7 +212,9 @@ M.destinations = {
       return { "mysql", url = mysql(matrix).url, table = name, key = key, create = true, columns = "add" }
     end,
     read = function(matrix, name)
-      return "mysql", { name, "mariadb", "--no-defaults", "-NB", "-uroot", "-S", mysql(matrix).folder .. "/socket",
+      -- scripts/setup only unpacks MariaDB, unless it is installed.
+      local client <const> = uv.fs_realpath "build/mariadb/usr/bin/mariadb" or "mariadb"
+      return "mysql", { name, client, "--no-defaults", "-NB", "-uroot", "-S", mysql(matrix).folder .. "/socket",
         "--init-command=set time_zone = '+00:00'", "mycorrizal", "-e" }
     end,
   },

@@ -273,7 +273,10 @@ return {
   {
     name = "mysql-random", minutes = 10, about = "Random changes with both MySQL engines, and more seeds",
     covers = "modules/connectors/mysql",
-    commands = { { "scripts/interop databases mysql-random", tap = true } },
+    commands = {
+      { "SPEC_MYSQL_ENGINE=mariadb scripts/interop databases mysql-random", tap = true },
+      { "SPEC_MYSQL_ENGINE=mysql scripts/interop databases mysql-random", tap = true },
+    },
   },
   {
     name = "database-matrix", minutes = 10, about = "The long specs of verification, PostgreSQL and Parquet",

@@ -147,7 +147,8 @@ static unsigned pinned_shard(const struct model *model, const char *key)
     size_t longest = 0;
     for (size_t i = 0; i < PIN_COUNT; i++) {
         size_t size = strlen(pins[i]);
-        if (model->pinned_shards[i] == SHARD_COUNT || size < longest || strncmp(key, pins[i], size))
+        if (model->pinned_shards[i] == SHARD_COUNT || size < longest ||
+            strncmp(key, pins[i], size) != 0)
             continue;
         longest = size;
         shard = model->pinned_shards[i];

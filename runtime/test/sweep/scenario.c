@@ -101,9 +101,8 @@ static bool close_stopped_nodes(struct scenario *scenario)
     bool has_closed = false;
     for (unsigned i = 0; i < scenario->variant.node_count; i++) {
         struct myco_err err;
-        if (!scenario->nodes[i]) continue;
-        int rc = myco_wait_ready(scenario->nodes[i], 1, &err);
-        if (rc == 0 || rc == MYCO_ETIMEDOUT) continue;
+        if (!scenario->nodes[i] || myco_check_failure(scenario->nodes[i], NULL, &err) == 0)
+            continue;
         if (!scenario->fault || scenario->fault->error != EIO)
             scenario_fail("node n%u stopped: %s", i + 1, err.message);
         myco_close(scenario->nodes[i]);

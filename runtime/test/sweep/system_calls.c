@@ -27,9 +27,9 @@
 #define EXPORT __attribute__((visibility("default")))
 #define REAL(function)                                                                             \
     ({                                                                                             \
-        static __typeof__(function) *_Atomic real;                                                 \
-        if (!real) real = (__typeof__(function) *)dlsym(RTLD_NEXT, #function);                     \
-        real;                                                                                      \
+        static void *_Atomic real;                                                                 \
+        if (!real) real = dlsym(RTLD_NEXT, #function);                                             \
+        (__typeof__(function) *)real;                                                              \
     })
 
 /* These return the error with which the current call must fail, and set errno. 0 lets it run. */

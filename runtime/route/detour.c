@@ -5,7 +5,10 @@
  *         C          the neighbour through which the other end replied. If that neighbour has a
  *                    detour to the destination itself, it relays through that.
  *
- * So no node has to know which links work elsewhere, and a healthy cluster sends nothing for this.
+ * One end may never see a failure, if it keeps accepting handshakes that do not finish. It uses
+ * the detour that the other end has opened, also to relay for others.
+ *
+ * No node has to know which links work elsewhere, and a healthy cluster sends nothing for this.
  * The lower transport keeps dialling, and a new connection takes over without a loss
  * (path_switch.c).
  *
@@ -137,7 +140,8 @@ bool myco__detour_select_next_relay(struct myco_route *route, struct myco__peer 
 
 struct myco__peer *myco__detour_hop(const struct myco_route *route, const struct myco__peer *peer)
 {
-    if (!route->mesh || !peer->broken || !peer->session) return NULL;
+    if (!route->mesh || peer->up || !peer->session) return NULL;
+    if (!peer->broken && !peer->session->is_detour) return NULL;
     struct myco__peer *via = myco__route_find_peer(route, peer->session->last_hop_id);
     return myco__can_relay(via) ? via : NULL;
 }

@@ -40,6 +40,7 @@ struct myco__session {
     uint64_t queued_units[MYCO_LANE_COUNT]; /* Queued data, which counts towards the flow limit. */
     bool peer_confirmed;   /* The peer's request to go direct (TO_DIRECT) named this session. */
     bool is_changing_path; /* The path is changing, so sends wait until nothing is in flight. */
+    bool is_detour;        /* It was opened in a mesh, so at least one end found the link broken. */
     bool needs_reroute;    /* The relaying node is slow, so the session will be reopened. */
     struct myco__peer *peer;
 };

@@ -203,6 +203,7 @@ static void on_established(
     peer->generation = open->generation;
     myco_list_remove(&session->opening);
     mark_session_open(peer, open->sender_number);
+    session->is_detour = route->mesh;
     myco__detour_pause_dialling(route, peer);
     if (open->receiver_number == 0) myco__session_send_open(route, peer);
     if (was_presumed_up) {

@@ -22,6 +22,7 @@
 #define LOOP_TIME_PERCENT_MAX        50
 #define STEP_BUDGET_NS_MIN           100000 /* The smallest time budget of one transfer step. */
 #define IDLE_PAUSE_MS                5      /* The pause after a step that took no time. */
+#define PAUSE_MS_MAX                 1000 /* The duration of a step includes any stall of the machine. */
 #define STEP_BYTES_MAX               (256u * 1024)
 #define CHUNK_BYTES_MIN              (8u * 1024)
 #define UNTHROTTLED_TABLE_BYTES_MAX  (32u * 1024) /* Smaller tables bypass the concurrency limit. */
@@ -233,6 +234,7 @@ static void pace_moves(void *data)
     moves->slice_ns = share * 10000 > STEP_BUDGET_NS_MIN ? share * 10000 : STEP_BUDGET_NS_MIN;
     adapt_step_size(moves, budget_before - moves->budget_bytes, duration_ns);
     uint64_t pause_ms = duration_ns ? duration_ns * 100 / share / 1000000 + 1 : IDLE_PAUSE_MS;
+    if (pause_ms > PAUSE_MS_MAX) pause_ms = PAUSE_MS_MAX;
     myco_timer_start(&moves->pacing_timer, pause_ms, IDLE_PAUSE_MS);
     if (moves->active.next != first_link) return;
     myco_list_remove(first_link);

@@ -133,7 +133,8 @@ static void schedule_on_capacity_change(struct myco_controller *controller)
 bool myco__controller_place_shards(struct myco_controller *controller)
 {
     const struct myco_state *state = controller->options.state;
-    bool awaiting_members = has_awaited_members(controller);
+    bool awaiting_members =
+        myco__capacity_awaits_reports(controller) || has_awaited_members(controller);
     uint64_t hash = placement_input_hash(controller);
     schedule_on_capacity_change(controller);
     bool must_recount =

@@ -8,6 +8,7 @@
 #include "consensus/leader/controller.h"
 
 #define MIB            (1024.0 * 1024.0)
+#define REPORT_WAIT_MS 2000 /* How long placement waits for the first report of a member. */
 #define SHARD_SIZE_MAX (UINT64_C(1) << 46) /* Larger reports are clamped, so that sums fit. */
 
 static uint64_t shard_key(uint64_t septum, uint32_t index)
@@ -99,6 +100,34 @@ void myco_capacity_free(struct myco_capacity *capacity)
 {
     myco_map_free_with_values(&capacity->node_headroom);
     myco_map_free_with_values(&capacity->shard_sizes);
+    myco_map_free(&capacity->report_deadlines);
+}
+
+static bool is_report_due(
+    const struct myco_controller *controller, const struct myco_controller_member *member)
+{
+    return member->is_present && member->record->id != controller->options.self &&
+           myco_features_has(member->record->features, MYCO_FEATURE_LARGE_DATA) &&
+           !myco_map_get(&controller->capacity.node_headroom, member->record->id);
+}
+
+bool myco__capacity_awaits_reports(struct myco_controller *controller)
+{
+    struct myco_capacity *capacity = &controller->capacity;
+    struct myco_map deadlines = {0};
+    uint64_t now_ms = myco_now_ms(controller->options.env);
+    bool is_waiting = false;
+    for (size_t i = 0; i < controller->member_count; i++) {
+        if (!is_report_due(controller, &controller->members[i])) continue;
+        uint64_t id = controller->members[i].record->id;
+        uint64_t deadline_ms = myco_map_get_u64(&capacity->report_deadlines, id);
+        if (!deadline_ms) deadline_ms = now_ms + REPORT_WAIT_MS;
+        myco_map_put_u64(&deadlines, id, deadline_ms);
+        is_waiting |= now_ms < deadline_ms;
+    }
+    myco_map_free(&capacity->report_deadlines);
+    capacity->report_deadlines = deadlines;
+    return is_waiting;
 }
 
 struct sized_shard {

@@ -1,6 +1,7 @@
 /* The free memory and disk space of nodes, and the sizes of shards. These are not in the Raft log:
  * nodes report them to all peers (core/shards/free_space_report.c), so a new leader already has
- * them. Until a report arrives, a node counts as having unlimited space, and a shard as empty. */
+ * them. Until a report arrives, a node counts as having unlimited space, and a shard as empty. So
+ * existing shards are not placed again while a member's first report is due. */
 #pragma once
 
 #include "base/map.h"
@@ -22,6 +23,8 @@ struct myco_headroom {
 struct myco_capacity {
     struct myco_map node_headroom; /* Node ID → struct myco_headroom. */
     struct myco_map shard_sizes;   /* Septum ID << 32 | index → struct myco_space. */
+    /* Node ID → when the leader stops waiting for its first report, in ms. */
+    struct myco_map report_deadlines;
     bool has_new_report; /* A capacity report has arrived since shard placement last looked. */
 };
 
@@ -75,6 +78,10 @@ static inline struct myco_space myco_space_needed_to_receive(struct myco_space s
 {
     return (struct myco_space){size.memory, size.disk ? size.disk + size.memory : 0};
 }
+
+/* Returns whether to wait for a member's first report, which has its space and the sizes of its
+ * shards. The wait for each member is limited. Call it in every round of placement. */
+bool myco__capacity_awaits_reports(struct myco_controller *controller);
 
 /* Fails with EBUSY unless the other nodes have room for `node`'s replicas. `err` has the sizes. */
 int myco__capacity_check_drain(

@@ -1,10 +1,13 @@
 /* Reports this node's free space, and the sizes of the shards that it leads, to all peers. Only
- * noticeable changes are reported, so an idle cluster sends nothing. */
+ * noticeable changes are reported, so an idle cluster sends nothing. Placement must not act on the
+ * size that a shard had before a bulk load, so rapid growth and a new peer cause a report at once. */
 #include "core/shards/free_space_report.h"
 
+#include "consensus/leader/command_submission.h"
 #include "consensus/leader/controller.h"
 #include "core/serve/memory_pressure.h"
 #include "core/serve/serve.h"
+#include "core/shards/active_replicas.h"
 #include "core/shards/shards_internal.h"
 #include "core/stream/stream.h"
 #include "env/transport.h"
@@ -15,6 +18,7 @@
 /* Smaller changes in a shard's size are ignored. */
 #define SIZE_CHANGE_MIN     (UINT64_C(64) << 10)
 #define HEADROOM_CHANGE_MIN (UINT64_C(1) << 20) /* Smaller changes in free space are ignored. */
+#define RAPID_GROWTH_MIN    (UINT64_C(1) << 20) /* Less growth waits for the next interval. */
 /* Index and allocator bytes per key, which the table's size omits. */
 #define KEY_OVERHEAD 40
 
@@ -77,14 +81,36 @@ static bool space_differs(struct myco_space a, struct myco_space b, uint64_t ste
     return differs_noticeably(a.memory, b.memory, step) || differs_noticeably(a.disk, b.disk, step);
 }
 
+static bool is_primary(const struct core_replica *replica)
+{
+    return myco_shard_replica_set(replica->shard)->primary == replica->core->identity.id;
+}
+
+static struct myco_space size_to_report(struct core_replica *replica)
+{
+    struct myco_space size = replica_size(replica);
+    if (size.memory && core_is_evicting_cache(replica)) size.memory = 0;
+    return size;
+}
+
+static bool has_shard_grown_rapidly(struct myco_core *core)
+{
+    CORE_EACH_ACTIVE (replica, core) {
+        if (!is_primary(replica)) continue;
+        struct myco_space known = core_capacity_shard_size(core, replica->septum, replica->index);
+        struct myco_space size = size_to_report(replica);
+        if (size.memory > known.memory && space_differs(known, size, RAPID_GROWTH_MIN)) return true;
+    }
+    return false;
+}
+
 /* Reports the sizes of this node's primary shards: changed ones, or with `all` every known one. */
 static void write_shard_sizes(struct myco_core *core, bool all, struct myco_buf *report)
 {
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        if (myco_shard_replica_set(replica->shard)->primary != core->identity.id) continue;
+        if (!is_primary(replica)) continue;
         struct myco_space known = core_capacity_shard_size(core, replica->septum, replica->index);
-        struct myco_space size = replica_size(replica);
-        if (size.memory && core_is_evicting_cache(replica)) size.memory = 0;
+        struct myco_space size = size_to_report(replica);
         if (space_differs(known, size, SIZE_CHANGE_MIN) || (all && (known.memory || known.disk)))
             myco_capacity_report_add_shard(report, replica->septum, replica->index, size);
     }
@@ -127,25 +153,44 @@ static void report_capacity(struct myco_core *core)
     myco_buf_free(&report);
 }
 
-void core_capacity_tick(struct myco_core *core)
+static void report_capacity_now(struct myco_core *core)
 {
-    struct core_capacity_report_state *capacity = &core->shards->capacity;
-    capacity->sizes_may_have_changed |= !myco_list_empty(&core->active_replicas);
-    if (myco_now_ms(core->env) - capacity->reported_ms >= REPORT_INTERVAL_MS) report_capacity(core);
+    core->shards->capacity.sizes_may_have_changed = true;
+    report_capacity(core);
 }
 
-void core_capacity_on_peer_up(struct myco_core *core, uint64_t node)
+/* Sends all numbers to one peer. If this node has neither limits nor data, only the leader gets a
+ * report, because it waits for one. */
+static void send_full_report(struct myco_core *core, uint64_t node)
 {
-    core->shards->capacity.local_replicas_size = sum_replica_sizes(core);
     struct myco_headroom headroom = measure_headroom(core);
     struct myco_buf report = {0};
     myco_capacity_report_begin(&report, &headroom);
     size_t head_size = report.size;
     write_shard_sizes(core, true, &report);
     if (report.size > head_size || headroom.hard.memory != UINT64_MAX ||
-        headroom.hard.disk != UINT64_MAX)
+        headroom.hard.disk != UINT64_MAX || node == core->shards->capacity.informed_leader)
         send_report(core, node, &report);
     myco_buf_free(&report);
+}
+
+void core_capacity_tick(struct myco_core *core)
+{
+    struct core_capacity_report_state *capacity = &core->shards->capacity;
+    uint64_t leader = myco_commands_leader(core->commands);
+    capacity->sizes_may_have_changed |= !myco_list_empty(&core->active_replicas);
+    if (myco_now_ms(core->env) - capacity->reported_ms >= REPORT_INTERVAL_MS ||
+        has_shard_grown_rapidly(core))
+        report_capacity(core);
+    if (leader == capacity->informed_leader || !myco_map_get(&core->peers, leader)) return;
+    capacity->informed_leader = leader;
+    send_full_report(core, leader);
+}
+
+void core_capacity_on_peer_up(struct myco_core *core, uint64_t node)
+{
+    report_capacity_now(core);
+    send_full_report(core, node);
 }
 
 struct myco_space core_capacity_shard_size(struct myco_core *core, uint64_t septum, uint32_t index)
@@ -156,8 +201,7 @@ struct myco_space core_capacity_shard_size(struct myco_core *core, uint64_t sept
 /* Starts a ledger of each node's free space. Reports local sizes first, so it is current. */
 static struct myco_space_ledger open_space_ledger(struct myco_core *core)
 {
-    core->shards->capacity.sizes_may_have_changed = true;
-    report_capacity(core);
+    report_capacity_now(core);
     return (struct myco_space_ledger){.controller = core->controller};
 }
 

@@ -8,6 +8,7 @@ struct core_capacity_report_state {
     /* The total size of the local replicas, when last summed. */
     struct myco_space local_replicas_size;
     uint64_t reported_ms;
+    uint64_t informed_leader;    /* The Raft leader that was last sent a full report. */
     bool sizes_may_have_changed; /* A replica was active since the last report. */
     bool was_report_missed;      /* A peer missed a report, so the next one lists all sizes. */
 };

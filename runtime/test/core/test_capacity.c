@@ -1,13 +1,14 @@
 /* Nodes with little memory or disk space. Catches: a drain that starts although the data cannot
  * fit, a replica that is assigned to a node without space or stays assigned to it, a shard that is
- * not placed on another node instead or when space becomes free, and a replica that loses its node
- * because its own data was counted twice. */
+ * not placed on another node instead or when space becomes free, a replica that loses its node
+ * because its own data was counted twice, and placement that outruns the capacity reports. */
 #include "consensus/state/policy_msgpack.h"
 #include "core/shards/free_space_report.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "platform/memory.h"
 #include "platform/text.h"
+#include "wire/message.h"
 
 #define NODES 3
 #define MIB   (UINT64_C(1) << 20)
@@ -20,7 +21,10 @@ static struct myco_sim *sim;
 static struct core_kit nodes[NODES];
 static struct myco_core_events events;
 static uint64_t limits[NODES];
-static unsigned ever_assigned; /* a bit for each host */
+static unsigned ever_assigned;   /* a bit for each host */
+static unsigned founder_count;   /* The hosts that form the cluster. The others can join later. */
+static bool are_reports_blocked; /* n1 cannot send its capacity reports. */
+static const struct myco_transport_ops *real_transport;
 
 struct reply {
     bool done;
@@ -80,7 +84,8 @@ static int ask(
 {
     msgpack_packer pack;
     (void)data;
-    if (kind != MYCO_POLICY_PLACEMENT) return myco_err(err, MYCO_ENOTFOUND, "the built-in rule");
+    if (kind != MYCO_POLICY_PLACEMENT || founder_count < NODES)
+        return myco_err(err, MYCO_ENOTFOUND, "the built-in rule");
     unsigned host = 0;
     for (char name[] = "\xa2n0"; host + 1 < NODES; name[2]++, host++)
         if (myco_memmem(world.data, world.size, name, 3)) break;
@@ -91,17 +96,36 @@ static int ask(
     return 0;
 }
 
+static int send_unless_blocked(struct myco_transport *transport, uint64_t peer, enum myco_lane lane,
+    uint8_t type, struct myco_buf *payload)
+{
+    if (!are_reports_blocked || type != MYCO_MESSAGE_SHARD_LOAD)
+        return real_transport->send(transport, peer, lane, type, payload);
+    myco_buf_free(payload);
+    return MYCO_EFULL;
+}
+
+static void intercept_reports(struct myco_core *core)
+{
+    static struct myco_transport_ops ops;
+    real_transport = core->transport->ops;
+    ops = *real_transport;
+    ops.send = send_unless_blocked;
+    core->transport->ops = &ops;
+}
+
 static void on_start(struct myco_sim *started, unsigned host, void *data)
 {
-    struct myco_addr seed = myco_sim_addr((host + 1) % NODES);
+    struct myco_addr seed = myco_sim_addr((host + 1) % founder_count);
     struct myco_core_options options = {.cluster = "c",
-        .expected_nodes = NODES,
+        .expected_nodes = host < founder_count ? founder_count : 0,
         .policy = {.evaluate = ask},
         .memory_max = NODES * AMPLE + host,
         .measure_memory = measure_memory,
         .trim_memory = trim_memory};
     (void)data;
     core_kit_start_with(&nodes[host], started, host, options, &events);
+    if (host == 1) intercept_reports(nodes[host].core);
     myco_core_add_seed_address(nodes[host].core, &seed);
 }
 
@@ -114,7 +138,7 @@ static void on_crash(struct myco_sim *crashed, unsigned host, void *data)
 static bool all_ready(void *data)
 {
     (void)data;
-    for (unsigned i = 0; i < NODES; i++)
+    for (unsigned i = 0; i < founder_count; i++)
         if (!myco_core_is_ready(nodes[i].core)) return false;
     return true;
 }
@@ -140,28 +164,42 @@ static bool is_only_on(unsigned host)
            set->primary == nodes[host].identity.id;
 }
 
-/* One shard of 8 MiB on n0. */
-static void begin(uint64_t limit_1, uint64_t limit_2)
+/* Forms a cluster of the first `founders` hosts, with one empty shard on n0. */
+static void form_cluster(unsigned founders, const char *spec, uint64_t limit_1, uint64_t limit_2)
 {
-    static const char value[MIB];
     struct reply reply = {0};
     struct myco_sim_options options;
     limits[0] = AMPLE, limits[1] = limit_1, limits[2] = limit_2;
     ever_assigned = 0;
+    founder_count = founders;
+    are_reports_blocked = false;
+    memset(nodes, 0, sizeof nodes);
     myco_sim_options_init(&options, 7, NODES);
     options.on_start = on_start;
     options.on_crash = on_crash;
     sim = myco_sim_new(&options);
-    for (unsigned i = 0; i < NODES; i++) myco_sim_start(sim, i);
+    for (unsigned i = 0; i < founders; i++) myco_sim_start(sim, i);
     if (!myco_sim_run_until(sim, all_ready, NULL, 30000)) bail_out("no cluster");
-    myco_core_septum_open(
-        nodes[0].core, "s", "kind=durable hyphae=1 replicas=0", 5000, on_reply, &reply);
+    myco_core_septum_open(nodes[0].core, "s", spec, 5000, on_reply, &reply);
     if (await_reply(&reply)) bail_out("no septum");
+}
+
+static void fill_shard(void)
+{
+    static const char value[MIB];
+    struct reply reply = {0};
     for (char key = 0; key < KEYS; key++) {
         myco_core_put(nodes[0].core, septum()->id, myco_bytes(&key, 1), myco_bytes(value, MIB),
             &(struct myco_put_options){.timeout_ms = 5000}, on_reply, &reply);
         if (await_reply(&reply)) bail_out("no put: %s", reply.message);
     }
+}
+
+/* One shard of 8 MiB on n0. */
+static void begin(uint64_t limit_1, uint64_t limit_2)
+{
+    form_cluster(NODES, "kind=durable hyphae=1 replicas=0", limit_1, limit_2);
+    fill_shard();
     run(2000);
 }
 
@@ -236,11 +274,74 @@ static void test_counted_once(void)
     myco_sim_free(sim);
 }
 
+/* Starts n0 alone, with a shard of 8 MiB that lacks its second replica. */
+static void begin_alone(uint64_t limit_1)
+{
+    form_cluster(1, "kind=durable hyphae=1 replicas=1", limit_1, AMPLE);
+    fill_shard();
+}
+
+static void test_join_after_load(void)
+{
+    begin_alone(TIGHT);
+    myco_sim_start(sim, 1);
+    run(10000);
+    ok(myco_core_is_ready(nodes[1].core) && !ever_assigned,
+        "a node that joins right after a load gets no shard that is too large");
+    myco_sim_free(sim);
+}
+
+static void test_drain_after_load(void)
+{
+    struct reply reply = {0};
+    form_cluster(NODES, "kind=durable hyphae=1 replicas=0", TIGHT, TIGHT);
+    fill_shard();
+    run(CORE_TICK_MS + 10);
+    is_int(drain(&reply), MYCO_EBUSY, "the leader knows of a load one tick after it");
+    myco_sim_free(sim);
+}
+
+static void test_late_report(void)
+{
+    begin_alone(TIGHT);
+    run(2000);
+    are_reports_blocked = true;
+    myco_sim_start(sim, 1);
+    run(1000);
+    are_reports_blocked = false;
+    run(10000);
+    ok(myco_core_is_ready(nodes[1].core) && !ever_assigned,
+        "placement waits for the first report of a new node");
+    myco_sim_free(sim);
+}
+
+static void test_missing_report(void)
+{
+    struct reply reply = {0};
+    begin_alone(AMPLE);
+    are_reports_blocked = true;
+    myco_sim_start(sim, 1);
+    run(500);
+    myco_core_septum_open(nodes[0].core, "new", "kind=durable hyphae=1", 200, on_reply, &reply);
+    if (await_reply(&reply)) bail_out("no septum: %s", reply.message);
+    myco_core_put(nodes[0].core, myco_state_septum_named(nodes[0].core->state, "new")->id,
+        myco_str("key"), myco_str("value"), &(struct myco_put_options){.timeout_ms = 200}, on_reply,
+        &reply);
+    is_int(await_reply(&reply), 0, "a new septum does not wait for reports");
+    run(5000);
+    is_int(septum()->shards[0].set.in_sync_count, 2, "a node that never reports gets its replica");
+    myco_sim_free(sim);
+}
+
 int main(void)
 {
     test_refused_drain();
     test_other_node();
     test_withdrawn();
     test_counted_once();
+    test_join_after_load();
+    test_drain_after_load();
+    test_late_report();
+    test_missing_report();
     return plan_done();
 }

@@ -34,6 +34,8 @@ void core_fail_node_permanently(struct myco_core *core, int status, const char *
     myco_err(&core->failure, status, "%s", message);
     core_gossip_announce_failure(core);
     core_wake_readiness_waiters(core);
+    core_ops_expire(core);
+    core_inbox_on_node_failed(core);
     if (core->events.on_failed) core->events.on_failed(status, message, core->events.data);
 }
 

@@ -61,14 +61,16 @@ static bool deliver_next(struct node_failures *failures)
     return false;
 }
 
-static void deliver(void *failures)
+static void deliver(void *data)
 {
-    while (deliver_next(failures)) continue;
+    struct myco *node = data;
+    if (node->failures.has_node_stopped) node_workers_stop(node);
+    while (deliver_next(&node->failures)) continue;
 }
 
 static void schedule_delivery(struct myco *node)
 {
-    myco_defer(myco_uv_env(node->env), &node->failures.delivery, deliver, &node->failures);
+    myco_defer(myco_uv_env(node->env), &node->failures.delivery, deliver, node);
 }
 
 /* Replaces the record of the module, or of the node. A `status` of 0 only removes it. */

@@ -22,6 +22,7 @@
 #include "core/backup/maintenance.h"
 #include "core/backup/same_store_proof.h"
 #include "core/backup/upload_backlog.h"
+#include "core/failure.h"
 #include "core/member/member.h"
 #include "core/shards/replicas.h"
 #include "platform/text.h"
@@ -346,8 +347,11 @@ static void receive_on_demand_result(struct core_backup *backup, struct myco_rea
 static void request_tick(struct core_backup *backup, struct backup_request *request)
 {
     uint64_t now_ms = backup_now_ms(backup), leader = backup_leader_id(backup);
-    if (request->awaited_pass &&
-        backup->maintenance->verify.passes_ended >= request->awaited_pass) {
+    struct myco_err err;
+    if (core_check_not_failed(backup->core, &err)) {
+        end_request_with_status(backup, request, err.code, err.message);
+    } else if (request->awaited_pass &&
+               backup->maintenance->verify.passes_ended >= request->awaited_pass) {
         end_request_with_status(backup, request, 0, "");
     } else if (now_ms >= request->deadline_ms) {
         end_request_with_status(backup, request, MYCO_ETIMEDOUT,

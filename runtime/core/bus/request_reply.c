@@ -10,6 +10,7 @@
 
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
+#include "core/failure.h"
 #include "stream/pubsub/bus.h"
 
 #define INBOX_PREFIX_SIZE      24 /* "_inbox.<16 hex>." */
@@ -72,6 +73,12 @@ void core_inbox_cancel(struct myco_core *core, const void *caller)
         myco_err(&request->error, MYCO_ECANCELED, "%s", myco_strerror(MYCO_ECANCELED));
         defer_error_delivery(request);
     }
+}
+
+void core_inbox_on_node_failed(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct inbox_request, request, &core->messages->inbox_requests)
+        if (core_check_not_failed(core, &request->error)) defer_error_delivery(request);
 }
 
 void core_reply_inbox_close(struct myco_core *core)

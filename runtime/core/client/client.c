@@ -12,6 +12,7 @@
 #include "core/client/op.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
+#include "core/failure.h"
 #include "core/inspect/trace.h"
 #include "core/member/member.h"
 #include "core/outbox/outbox.h"
@@ -259,6 +260,14 @@ void core_ops_cancel(struct myco_core *core, const void *caller)
     }
 }
 
+void core_ops_expire(struct myco_core *core)
+{
+    MYCO_LIST_EACH (item, &core->client->pending_ops) {
+        MYCO_CONTAINER(item, struct core_op, link)->deadline_ns = 0;
+        start_fast_retry_timer(core);
+    }
+}
+
 static void send_to_primary(struct core_op *op, uint64_t primary)
 {
     struct myco_core *core = op->core;
@@ -419,7 +428,9 @@ static void on_deadline(struct core_op *op)
         return;
     }
     int status = core_op_timeout_reason(op, message, sizeof message);
-    fail_op(op, status, message);
+    /* A stopped node keeps the status, because ECLOSED would mean that the septum was deleted. */
+    struct myco_err cause;
+    fail_op(op, status, core_check_not_failed(op->core, &cause) ? cause.message : message);
 }
 
 /* If nothing awaits a retry, delays the timer until the next deadline, which may be far off. */

@@ -28,6 +28,7 @@ void core_ops_on_response(struct myco_core *core, uint64_t from, struct myco_sli
 /* Makes the watch omit values, starting with its next poll. */
 void core_watch_set_keys_only(struct core_watch *watch);
 void core_ops_cancel(struct myco_core *core, const void *caller); /* See myco_core_cancel(). */
+void core_ops_expire(struct myco_core *core); /* Makes all pending operations time out soon. */
 
 /* Drops the cached copy of a key. The result is ENOTFOUND if there was none. */
 void core_invalidate_cached_key(struct myco_core *core, uint64_t septum, struct myco_slice key,

@@ -2,6 +2,7 @@
 
 #include "core/client/client_internal.h"
 #include "core/client/write_behind.h"
+#include "core/failure.h"
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
@@ -59,7 +60,7 @@ static bool has_unflushed_writes(struct writer_flush *flush)
 {
     struct myco_core *core = flush->core;
     size_t index_budget = BACKLOG_INDEX_BUDGET_PER_POLL;
-    if (!core->joined || core->failed) return false;
+    if (!core->joined) return false;
     bool has_unwritten = core_writers_deliver_now(core, flush->septum, flush->started_ms);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
@@ -72,11 +73,11 @@ static bool has_unflushed_writes(struct writer_flush *flush)
     return has_unwritten;
 }
 
-static void finish_flush(struct writer_flush *flush, int status)
+static void finish_flush(struct writer_flush *flush, int status, const char *message)
 {
     myco_timer_stop(&flush->poll_timer);
     myco_list_remove(&flush->link);
-    struct myco_result result = {.status = status, .message = status ? myco_strerror(status) : ""};
+    struct myco_result result = {.status = status, .message = message};
     flush->cb(&result, flush->data);
     myco_map_free_with_values(&flush->shard_cutoffs);
     myco_free(flush);
@@ -87,12 +88,15 @@ static void poll_flush(void *data)
     struct writer_flush *flush = data;
     struct myco_core *core = flush->core;
     uint64_t now_ms = myco_now_ms(core->env);
-    if (!has_unflushed_writes(flush)) {
-        finish_flush(flush, 0);
+    struct myco_err err;
+    if (core_check_not_failed(core, &err)) {
+        finish_flush(flush, err.code, err.message);
+    } else if (!has_unflushed_writes(flush)) {
+        finish_flush(flush, 0, "");
     } else if (now_ms - flush->started_ms >= FLUSH_TIMEOUT_MS ||
                now_ms < core->client->no_flush_until_ms) {
         core->client->no_flush_until_ms = now_ms + NO_WAIT_AFTER_TIMEOUT_MS;
-        finish_flush(flush, MYCO_ETIMEDOUT);
+        finish_flush(flush, MYCO_ETIMEDOUT, myco_strerror(MYCO_ETIMEDOUT));
     }
 }
 
@@ -113,5 +117,6 @@ void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb 
 void core_writers_flush_stop(struct myco_core *core)
 {
     MYCO_LIST_EACH (link, &core->client->writer_flushes)
-        finish_flush(MYCO_CONTAINER(link, struct writer_flush, link), MYCO_ECLOSED);
+        finish_flush(
+            MYCO_CONTAINER(link, struct writer_flush, link), MYCO_ECLOSED, "the node is closing");
 }

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "core/election/election_internal.h"
+#include "core/failure.h"
 
 enum lock_stage { REQUESTED, WAITING, HELD, ENDED };
 
@@ -242,7 +243,8 @@ void core_locks_tick(struct myco_core *core)
     MYCO_MAP_EACH (struct myco_core_lock, lock, &core->election->locks_by_ticket) {
         bool pending = lock->stage == REQUESTED || lock->stage == WAITING;
         struct myco_err err;
-        if (pending && now_ns >= lock->deadline_ns && core_check_formed(core, &err))
+        if (pending && (core_check_not_failed(core, &err) ||
+                           (now_ns >= lock->deadline_ns && core_check_formed(core, &err))))
             end_lock(lock, err.code, err.message);
         else if (pending && now_ns >= lock->deadline_ns && lock->is_unsupported)
             end_lock(

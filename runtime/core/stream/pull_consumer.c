@@ -7,6 +7,7 @@
  * If a partition's next messages are in the object store, a fetch waits for them instead of
  * returning an empty page, and fails with the cause if they do not arrive. */
 #include "core/bus/subject_limits.h"
+#include "core/failure.h"
 #include "core/stream/consumer.h"
 #include "core/stream/stream_internal.h"
 
@@ -159,6 +160,11 @@ static void start_long_polls(struct core_consumer *consumer)
 void core_pull_advance_fetch(struct core_consumer *consumer)
 {
     struct core_pull_fetch *pull = &consumer->pull;
+    struct myco_err err;
+    if (pull->cb && core_check_not_failed(consumer->core, &err)) {
+        finish_fetch(consumer, err.code, err.message);
+        return;
+    }
     if (pull->cb && myco_state_septum_is_deleted(consumer->core->state, consumer->septum)) {
         finish_fetch(consumer, MYCO_ECLOSED, "the stream was deleted: open it again");
         return;

@@ -323,7 +323,10 @@ static void take_job(void *data)
     myco_timer_stop(&request->timer);
     myco_list_remove(&request->link);
     request->announcement_count = worker->announcement_count;
-    if (!worker->announcements)
+    struct myco_err err;
+    if (node_check_not_stopped(worker->handle.node, &err))
+        complete_request(request, NULL, err.code, err.message);
+    else if (!worker->announcements)
         complete_request(request, NULL, MYCO_ECLOSED, "cannot take a job: the worker has stopped");
     else if (myco_schedule_async(worker->handle.node, &take_request, on_job_taken, request))
         complete_request(request, NULL, MYCO_ECLOSED, "the node is closing");

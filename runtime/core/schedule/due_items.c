@@ -256,9 +256,10 @@ static int serve_listing(struct core_replica *replica, const struct myco_timed_r
     if (request->verb == MYCO_TIMED_LIST) return core_timed_list(replica, request, token);
     result.count = core_timed_list_queues(replica->due_index->items, &page);
     result.value = myco_buf_unchecked_slice(&page);
-    if (!page.failed) token->on_result(token, &result);
+    int rc = page.failed ? MYCO_ENOMEM : 0;
+    if (rc == 0) token->on_result(token, &result);
     myco_buf_free(&page);
-    return page.failed ? MYCO_ENOMEM : 0;
+    return rc;
 }
 
 /* Checks that the shard has room for a new item. Items are grouped: one group per queue, one for

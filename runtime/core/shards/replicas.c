@@ -60,7 +60,7 @@ static int send_shard_message(uint64_t node, bool bulk, struct myco_buf *payload
     myco_buf_free(payload);
     if (!core->transport || out.failed) {
         myco_buf_free(&out);
-        return out.failed ? MYCO_ENOMEM : MYCO_ENOTCONN;
+        return core->transport ? MYCO_ENOMEM : MYCO_ENOTCONN;
     }
     return core->transport->ops->send(core->transport, node, bulk ? MYCO_LANE_BULK : MYCO_LANE_DATA,
         bulk ? MYCO_MESSAGE_REPLICATION_BULK : MYCO_MESSAGE_REPLICATION, &out);

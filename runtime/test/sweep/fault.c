@@ -98,18 +98,14 @@ int fault_check(const struct fault_call *call)
 {
     struct fault *fault = armed_fault;
     if (!affected_root) return 0;
-    if (fault && fault->fired_ms) {
-        if (!is_lasting_for(fault, call)) return 0;
-        fault->last_size = call->size;
-        return fault->error;
-    }
+    if (fault && fault->fired_ms) return is_lasting_for(fault, call) ? fault->error : 0;
     void *callers[FAULT_FRAMES] = {0};
     /* Skips this file's and system_calls.c's functions, and those of base/mem.c that all share. */
     find_callers(__builtin_frame_address(0), call->kind == FAULT_ALLOCATION ? 3 : 2, callers);
     uint64_t id = site_id(call, callers);
     if (recorded_sites) record_site(id, call, callers);
     if (!fault || id != fault->site_id || ++fault->seen_count != fault->nth) return 0;
-    fault->first_size = fault->last_size = call->size;
+    fault->first_size = call->size;
     fputs("The fault begins.\n", stderr);
     fault->fired_ms = myco_os_monotonic_ns() / 1000000;
     return fault->error;

@@ -45,7 +45,7 @@ struct fault {
 
     atomic_uint seen_count;
     _Atomic uint64_t fired_ms;           /* 0: The run has not reached the point. */
-    atomic_size_t first_size, last_size; /* The first and the last allocation that failed. */
+    atomic_size_t first_size; /* Of the first allocation that failed. */
 };
 
 /* Installs the allocator. With `sites`, every call is recorded there. With `fault`, that call

@@ -2,12 +2,14 @@
 #include "scenario.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "platform/clock.h"
 
 #define CALL_TIMEOUT_MS 3000
@@ -55,7 +57,9 @@ static int open_node(struct scenario *scenario, unsigned index)
 {
     static char names[SCENARIO_NODES_MAX][3] = {"n1", "n2", "n3"};
     struct myco_options options = MYCO_OPTIONS_INIT;
-    char data[200], store[200], join[200] = "";
+    char data[200], store[200], cluster[20], join[200] = "";
+    /* A concurrent run may now listen on a port that one of these nodes had before. */
+    snprintf(cluster, sizeof cluster, "%" PRIx64, myco_hash(scenario->root, strlen(scenario->root)));
     snprintf(
         data, sizeof data, "%s/%s-%d", scenario->root, names[index], scenario->ledger->is_restored);
     snprintf(store, sizeof store, "file:%s/store", scenario->root);
@@ -64,6 +68,7 @@ static int open_node(struct scenario *scenario, unsigned index)
             snprintf(join + strlen(join), sizeof join - strlen(join), "%s%s", *join ? "," : "",
                 myco_listen_address(scenario->nodes[i]));
     options.name = options.log_data = names[index];
+    options.cluster = cluster;
     options.data = data;
     options.store = store;
     options.join = *join ? join : NULL;

@@ -172,24 +172,25 @@ static void start_run(struct run *run, struct point point, struct fault_site *si
     fork_run(run, sites);
 }
 
-/* A failed assertion also aborts, but does not print this message. */
-static bool is_out_of_memory(const struct run *run, int status)
+/* Returns the size of the allocation for which the run aborted, or 0. A failed assertion also
+ * aborts, but does not print this message. */
+static size_t aborted_size(const struct run *run, int status)
 {
+    static const char message[] = "mycorrizal: out of memory: cannot allocate ";
+    const char *found = NULL;
     char line[600];
-    bool is_found = false;
-    if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGABRT || run->is_recovering) return false;
+    if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGABRT || run->is_recovering) return 0;
     FILE *log = fopen(run->log, "r");
     if (!log) bail_out("cannot read %s", run->log);
-    while (!is_found && fgets(line, sizeof line, log))
-        is_found = strstr(line, "mycorrizal: out of memory") != NULL;
+    while (!found && fgets(line, sizeof line, log)) found = strstr(line, message);
     fclose(log);
-    return is_found && run->fault.first_size;
+    return found && run->fault.first_size ? strtoul(found + strlen(message), NULL, 10) : 0;
 }
 
 static const char *verdict(const struct run *run, int status)
 {
     if (status == 0) return NULL;
-    if (is_out_of_memory(run, status)) return "aborted for a size that input determines";
+    if (aborted_size(run, status)) return "aborted for a size that input determines";
     if (WIFSIGNALED(status)) return WTERMSIG(status) == SIGALRM ? "hung" : "crashed";
     return "violated a check";
 }
@@ -198,7 +199,8 @@ static const char *verdict(const struct run *run, int status)
 static void finish_run(struct sweep *sweep, struct run *run, int status)
 {
     char description[DESCRIPTION_SIZE];
-    if (is_out_of_memory(run, status) && run->fault.last_size < SCENARIO_LARGE_SIZE / 2) {
+    size_t size = aborted_size(run, status);
+    if (size > 0 && size < SCENARIO_LARGE_SIZE / 2) {
         sweep->aborted_count++;
         run->is_recovering = true;
         fork_run(run, NULL);

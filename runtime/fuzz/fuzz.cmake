@@ -47,7 +47,7 @@ function(myco_fuzz name)
   target_link_libraries(fuzz_${name} PRIVATE myco_warnings ${ARG_LIBS})
   myco_test_objects(fuzz_${name} ${ARG_LAYERS})
   add_test(NAME fuzz/${name} COMMAND ${run})
-  set_tests_properties(fuzz/${name} PROPERTIES TIMEOUT 120)
+  set_tests_properties(fuzz/${name} PROPERTIES TIMEOUT ${myco_test_timeout})
 endfunction()
 
 # Instrument the layers too, because libFuzzer needs the coverage of the code under test, not only that of the target.

@@ -1,3 +1,8 @@
+set(myco_test_timeout 360) # This only detects hangs. A sanitizer build on a busy machine is several times slower.
+if(CMAKE_CROSSCOMPILING_EMULATOR OR MYCO_COVERAGE) # An emulator is twenty times slower, and gcov several times.
+  set(myco_test_timeout 2400)
+endif()
+
 # Declares a test that cannot run in this build, so that the suite counts it as skipped.
 function(myco_skip_test name reason)
   add_test(NAME c/${name} COMMAND ${CMAKE_COMMAND} -E echo "1..0 # SKIP ${reason}")
@@ -32,11 +37,7 @@ function(myco_test name)
   endif()
   add_dependencies(c_tests test_${name})
   add_test(NAME c/${name} COMMAND test_${name})
-  set(seconds 360) # This only detects hangs. A sanitizer build on a busy machine is several times slower.
-  if(CMAKE_CROSSCOMPILING_EMULATOR OR MYCO_COVERAGE) # An emulator is twenty times slower, and gcov several times.
-    set(seconds 2400)
-  endif()
-  set_tests_properties(c/${name} PROPERTIES TIMEOUT ${seconds})
+  set_tests_properties(c/${name} PROPERTIES TIMEOUT ${myco_test_timeout})
 endfunction()
 
 add_custom_target(c_tests) # Builds the programs of all myco_test() calls.

@@ -136,7 +136,8 @@ bool myco_doc_to_u64(const msgpack_object *object, uint64_t *value)
     }
     bool is_float =
         object->type == MSGPACK_OBJECT_FLOAT64 || object->type == MSGPACK_OBJECT_FLOAT32;
-    if (!is_float || object->via.f64 < 0 || object->via.f64 >= 9e15) return false;
+    bool is_in_range = is_float && object->via.f64 >= 0 && object->via.f64 < 9e15; /* Not NaN. */
+    if (!is_in_range) return false;
     *value = (uint64_t)object->via.f64;
     return (double)*value == object->via.f64;
 }

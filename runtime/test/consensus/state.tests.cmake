@@ -8,6 +8,8 @@ myco_test(state_locks LAYERS consensus)
 myco_test(state_septa LAYERS consensus)
 myco_test(state_reshard LAYERS consensus)
 myco_test(state_candidates LAYERS consensus)
+myco_test(state_malformed LAYERS consensus)
+myco_test(state_limits LAYERS consensus)
 # Tests leader/lease.c and leader/lease_grants.c in isolation, on a fake log.
 if(TARGET myco_consensus)
   myco_test(lease LAYERS env SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/consensus/leader/lease.c

@@ -17,8 +17,7 @@ static void check_entries(const struct myco__raft_message *view)
         MYCO_ASSERT(entry->type >= RAFT_COMMAND && entry->type <= RAFT_CHANGE);
         term = entry->term;
         if (entry->type != RAFT_CHANGE) continue;
-        int status = myco__raft_change_to_libraft(entry->body, &config);
-        MYCO_ASSERT(status == 0);
+        myco__raft_change_to_libraft(entry->body, &config); /* It asserts that the body is valid. */
         raft_free(config.base);
     }
 }

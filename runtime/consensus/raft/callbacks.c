@@ -10,7 +10,6 @@ static struct raft_entry *build_batch_entries(struct myco_raft_log *log)
 {
     struct raft_entry *entries = myco_alloc(log->batch_count * sizeof *entries);
     uint8_t *batch_data = raft_malloc(log->batch_size + 1), *cursor = batch_data;
-    if (batch_data == NULL) myco_abort_out_of_memory(log->batch_size);
     for (size_t i = 0; i < log->batch_count; i++) {
         const struct myco__raft_entry *source = &log->pending_commands[i];
         memcpy(cursor, source->body, source->body_size);

@@ -6,6 +6,8 @@
  * libraft requires an address per server, so it gets the ID in hex. Routing never uses it. */
 #include "consensus/raft/internal.h"
 
+#include "base/assert.h"
+
 const char *myco_role_name(enum myco_role role)
 {
     switch (role) {
@@ -71,7 +73,7 @@ size_t myco__raft_config_voter_count(const struct myco__raft_config *config)
     return voter_count;
 }
 
-int myco__raft_config_to_libraft(
+void myco__raft_config_to_libraft(
     const struct myco__raft_config *config, struct raft_configuration *raft)
 {
     raft_configuration_init(raft);
@@ -79,12 +81,9 @@ int myco__raft_config_to_libraft(
         const struct myco_raft_server *server = &config->servers[i];
         char address[MYCO__RAFT_ADDRESS_SIZE];
         myco__raft_format_address(server->id, address);
-        if (raft_configuration_add(raft, server->id, address, (int)server->role) != 0) {
-            raft_configuration_close(raft);
-            return MYCO_ENOMEM; /* The only possible error for a valid configuration. */
-        }
+        int code = raft_configuration_add(raft, server->id, address, (int)server->role);
+        MYCO_ASSERT(code == 0); /* The configuration is valid. */
     }
-    return 0;
 }
 
 void myco__raft_config_from_libraft(
@@ -98,25 +97,30 @@ void myco__raft_config_from_libraft(
     }
 }
 
-int myco__raft_change_to_libraft(struct myco_slice body, struct raft_buffer *to)
+void myco__raft_config_encode(const struct myco__raft_config *config, struct raft_buffer *to)
+{
+    struct raft_configuration raft;
+    myco__raft_config_to_libraft(config, &raft);
+    int code = raft_configuration_encode(&raft, to);
+    MYCO_ASSERT(code == 0);
+    raft_configuration_close(&raft);
+}
+
+void myco__raft_change_to_libraft(struct myco_slice body, struct raft_buffer *to)
 {
     struct myco__raft_config config;
     int status = myco__raft_config_read(body, &config);
-    if (status != 0) return status;
-    struct raft_configuration raft_config;
-    if ((status = myco__raft_config_to_libraft(&config, &raft_config)) != 0) return status;
-    if (raft_configuration_encode(&raft_config, to) != 0) status = MYCO_ENOMEM;
-    raft_configuration_close(&raft_config);
-    return status;
+    MYCO_ASSERT(status == 0); /* Entries are validated when they arrive or are loaded. */
+    myco__raft_config_encode(&config, to);
 }
 
-int myco__raft_change_from_libraft(const struct raft_buffer *body, struct myco_buf *to)
+void myco__raft_change_from_libraft(const struct raft_buffer *body, struct myco_buf *to)
 {
     struct raft_configuration raft;
-    if (raft_configuration_decode(body, &raft) != 0) return MYCO_ENOMEM; /* Input is trusted. */
+    int code = raft_configuration_decode(body, &raft);
+    MYCO_ASSERT(code == 0); /* This node has encoded it. */
     struct myco__raft_config config;
     myco__raft_config_from_libraft(&config, &raft, 0);
     raft_configuration_close(&raft);
     myco__raft_config_write(to, &config);
-    return to->failed ? MYCO_ENOMEM : 0;
 }

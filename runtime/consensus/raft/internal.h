@@ -15,6 +15,7 @@
  *     message.c, entry_codec.c the wire formats of messages and of their entries
  *     config.c             the configuration: servers and their roles
  *     entry_cache.c              the entries in memory
+ *     heap.c               makes libraft's allocations abort instead of fail
  *     tail.c               receives the committed log on nodes outside the group
  *     tail_server.c        serves the log to such nodes
  *     tail_message.c       the wire format of tailing */
@@ -59,14 +60,16 @@ bool myco__raft_config_is_valid(const struct myco__raft_config *config);
 const struct myco_raft_server *myco__raft_config_find(
     const struct myco__raft_config *config, uint64_t id);
 size_t myco__raft_config_voter_count(const struct myco__raft_config *config);
-/* Converts to libraft's form, to be freed with raft_configuration_close(). May fail with ENOMEM. */
-int myco__raft_config_to_libraft(
+/* Converts to libraft's form, to be freed with raft_configuration_close(). */
+void myco__raft_config_to_libraft(
     const struct myco__raft_config *config, struct raft_configuration *raft);
 void myco__raft_config_from_libraft(
     struct myco__raft_config *config, const struct raft_configuration *raft, uint64_t index);
-/* Convert a RAFT_CHANGE body to and from libraft's encoding. Free libraft's with raft_free(). */
-int myco__raft_change_to_libraft(struct myco_slice body, struct raft_buffer *to);
-int myco__raft_change_from_libraft(const struct raft_buffer *body, struct myco_buf *to);
+/* Convert a valid RAFT_CHANGE body to and from libraft's encoding. Free libraft's with raft_free(). */
+void myco__raft_change_to_libraft(struct myco_slice body, struct raft_buffer *to);
+void myco__raft_change_from_libraft(const struct raft_buffer *body, struct myco_buf *to);
+/* Encodes a configuration for libraft. Free the result with raft_free(). */
+void myco__raft_config_encode(const struct myco__raft_config *config, struct raft_buffer *to);
 
 /* ── Entries in memory (raft/entry_cache.c) ── */
 
@@ -91,7 +94,7 @@ uint64_t myco__raft_cache_last(const struct myco__raft_cache *cache); /* `first`
 /* Returns the cached entry at `index`, or NULL. */
 struct myco__raft_entry *myco__raft_cache_at(const struct myco__raft_cache *cache, uint64_t index);
 void myco__raft_cache_append(struct myco__raft_cache *cache, uint64_t term, uint8_t type,
-    struct myco_slice body); /* Copies `body`. May fail with ENOMEM. */
+    struct myco_slice body); /* Copies `body`. */
 void myco__raft_cache_truncate_from(struct myco__raft_cache *cache, uint64_t index);
 void myco__raft_cache_drop_through(struct myco__raft_cache *cache, uint64_t index);
 /* Returns the total size of the bodies after index `after`. */

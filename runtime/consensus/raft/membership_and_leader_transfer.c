@@ -8,13 +8,9 @@
 
 static int submit_config(struct myco_raft_log *log, const struct myco__raft_config *config)
 {
-    struct raft_configuration raft_config;
     struct raft_buffer body;
-    if (myco__raft_config_to_libraft(config, &raft_config) != 0) return MYCO_ENOMEM;
-    int code = raft_configuration_encode(&raft_config, &body);
-    raft_configuration_close(&raft_config);
-    if (code == 0) code = myco__raft_submit_entry(log, RAFT_CHANGE, &body);
-    return myco__raft_translate_error(code);
+    myco__raft_config_encode(config, &body);
+    return myco__raft_translate_error(myco__raft_submit_entry(log, RAFT_CHANGE, &body));
 }
 
 /* Copies the current configuration, with one server added, removed or given a new role. */

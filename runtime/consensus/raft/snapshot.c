@@ -42,12 +42,9 @@ static void activate_snapshot(struct myco_raft_log *log, const struct myco__raft
                          .configuration_index = snapshot->config.index},
             .trailing = entries_to_retain(log, snapshot->index)}};
     uint64_t keep_after = snapshot->index - event.snapshot.trailing;
-    if (myco__raft_config_to_libraft(&snapshot->config, &event.snapshot.metadata.configuration) !=
-            0 ||
-        myco__raft_step(log, &event) != 0) {
-        myco__raft_fail(log, MYCO_ENOMEM, "cannot take a snapshot: out of memory");
-        return;
-    }
+    myco__raft_config_to_libraft(&snapshot->config, &event.snapshot.metadata.configuration);
+    myco__raft_fail_on_error(log, myco__raft_step(log, &event), "cannot take a snapshot");
+    if (log->failed != 0) return;
     if (log->snapshot.index > 0) delete_snapshot(log, log->snapshot.index);
     log->snapshot.index = snapshot->index;
     log->snapshot.term = snapshot->term;

@@ -58,7 +58,6 @@ int myco__raft_translate_error(int raft_code)
 {
     switch (raft_code) {
     case 0: return 0;
-    case RAFT_NOMEM: return MYCO_ENOMEM;
     case RAFT_NOTLEADER: return MYCO_ENOTLEADER;
     case RAFT_CANTCHANGE: return MYCO_EBUSY;
     case RAFT_NOTFOUND: return MYCO_ENOTFOUND;
@@ -239,18 +238,16 @@ static void send_message(struct myco_raft_log *log, const struct raft_message *m
 
 /* ── Executing updates ── */
 
-static int cache_entry(struct myco_raft_log *log, const struct raft_entry *entry)
+static void cache_entry(struct myco_raft_log *log, const struct raft_entry *entry)
 {
     struct myco_slice body = myco_bytes(entry->buf.base, entry->buf.len);
     struct myco_buf config = {0};
-    int status = 0;
     if (entry->type == RAFT_CHANGE) {
-        status = myco__raft_change_from_libraft(&entry->buf, &config);
+        myco__raft_change_from_libraft(&entry->buf, &config);
         body = myco_buf_as_slice(&config);
     }
-    if (status == 0) myco__raft_cache_append(&log->cache, entry->term, (uint8_t)entry->type, body);
+    myco__raft_cache_append(&log->cache, entry->term, (uint8_t)entry->type, body);
     myco_buf_free(&config);
-    return status;
 }
 
 /* Caches new entries, which replace any existing entries from their index on. */
@@ -262,11 +259,7 @@ static void cache_entries(struct myco_raft_log *log, struct raft_update *update)
     bool is_leader = raft_state(&log->raft) == RAFT_LEADER;
     for (unsigned i = 0; i < update->entries.n; i++) {
         const struct raft_entry *entry = &update->entries.batch[i];
-        if (cache_entry(log, entry) != 0) {
-            myco__raft_fail(log, MYCO_ENOMEM, "out of memory for consensus log entry %llu",
-                (unsigned long long)index);
-            break;
-        }
+        cache_entry(log, entry);
         if (is_leader && entry->type == RAFT_BARRIER && log->barrier_index == 0)
             log->barrier_index = index + i;
     }
@@ -342,9 +335,9 @@ static bool report_committed_config(struct myco_raft_log *log)
         MYCO_ASSERT(status == 0); /* Entries were validated on arrival. */
         config.index = log->config_scanned_index;
         log->config = config;
-        if (myco__raft_config_to_libraft(&config, &event.configuration.conf) != 0 ||
-            myco__raft_step(log, &event) != 0)
-            myco__raft_fail(log, MYCO_ENOMEM, "out of memory for the cluster configuration");
+        myco__raft_config_to_libraft(&config, &event.configuration.conf);
+        myco__raft_fail_on_error(
+            log, myco__raft_step(log, &event), "cannot apply the cluster configuration");
         return log->failed == 0;
     }
     return false;
@@ -354,12 +347,8 @@ static bool report_committed_config(struct myco_raft_log *log)
 static void submit_barrier(struct myco_raft_log *log)
 {
     if (raft_state(&log->raft) != RAFT_LEADER || log->barrier_index != 0) return;
-    struct raft_buffer body = {.base = raft_malloc(8), .len = 8};
-    int code = RAFT_NOMEM;
-    if (body.base != NULL) {
-        memset(body.base, 0, body.len);
-        code = myco__raft_submit_entry(log, RAFT_BARRIER, &body);
-    }
+    struct raft_buffer body = {.base = raft_calloc(1, 8), .len = 8};
+    int code = myco__raft_submit_entry(log, RAFT_BARRIER, &body);
     myco__raft_fail_on_error(log, code, "cannot begin this node's term as Raft leader");
 }
 
@@ -501,12 +490,13 @@ static void on_timeout(void *data)
 
 /* ── Startup ── */
 
-static int init_raft(struct myco_raft_log *log)
+static void init_raft(struct myco_raft_log *log)
 {
     struct raft *raft = &log->raft;
     myco__raft_format_address(log->self, log->address);
     memset(raft, 0, sizeof *raft);
-    if (raft_init(raft, NULL, NULL, log->self, log->address) != 0) return MYCO_ENOMEM;
+    int code = raft_init(raft, NULL, NULL, log->self, log->address);
+    MYCO_ASSERT(code == 0); /* Without I/O and state machine backends, it only allocates. */
     log->is_raft_initialized = true;
     raft->tracer = NULL; /* Otherwise every message is formatted and discarded. */
     raft_seed(raft, (unsigned)myco_random_u64(log->env));
@@ -517,7 +507,6 @@ static int init_raft(struct myco_raft_log *log)
     raft_set_install_snapshot_timeout(raft, 10000);
     raft_set_max_inflight_entries(raft, MYCO__RAFT_INFLIGHT_ENTRIES_MAX);
     raft_set_pre_vote(raft, true);
-    return 0;
 }
 
 /* Converts the cached entries for libraft's START event. libraft reads the result and `*batch`, and
@@ -527,36 +516,23 @@ static struct raft_entry *build_start_entries(struct myco_raft_log *log, void **
     size_t count = log->cache.count;
     struct raft_entry *entries = raft_calloc(count, sizeof *entries);
     *batch = raft_malloc(1);
-    if (entries == NULL || *batch == NULL) goto fail;
     for (size_t i = 0; i < count; i++) {
         const struct myco__raft_entry *source = &log->cache.items[i];
         entries[i] = (struct raft_entry){.term = source->term,
             .type = (enum raft_entry_type)source->type,
             .buf = {.base = source->body, .len = source->body_size},
             .batch = *batch};
-        if (source->type == RAFT_CHANGE &&
+        if (source->type == RAFT_CHANGE)
             myco__raft_change_to_libraft(
-                myco_bytes(source->body, source->body_size), &entries[i].buf) != 0)
-            goto fail_bodies;
+                myco_bytes(source->body, source->body_size), &entries[i].buf);
     }
     return entries;
-
-fail_bodies:
-    for (size_t i = 0; i < count; i++)
-        if (entries[i].type == RAFT_CHANGE) raft_free(entries[i].buf.base);
-fail:
-    raft_free(entries);
-    raft_free(*batch);
-    return NULL;
 }
 
 static int start_libraft_with_cached_entries(struct myco_raft_log *log, struct raft_event *event)
 {
     void *batch = NULL;
-    struct raft_entry *entries = NULL;
-    if (log->cache.count > 0 && (entries = build_start_entries(log, &batch)) == NULL)
-        return RAFT_NOMEM;
-
+    struct raft_entry *entries = log->cache.count > 0 ? build_start_entries(log, &batch) : NULL;
     event->start.entries = entries;
     event->start.n_entries = (unsigned)log->cache.count;
     int code = myco__raft_step(log, event);
@@ -596,8 +572,7 @@ int myco__raft_begin_term_if_only_voter(struct myco_raft_log *log)
 
 int myco__raft_start(struct myco_raft_log *log, struct myco_err *err)
 {
-    int status = init_raft(log);
-    if (status != 0) return myco_err(err, status, "cannot start libraft");
+    init_raft(log);
     myco_timer_init(&log->timer, log->env, on_timeout, log);
     myco__raft_log_writer_init(log);
     myco__raft_fast_election_init(log);
@@ -611,8 +586,7 @@ int myco__raft_start(struct myco_raft_log *log, struct myco_err *err)
             .voted_for = log->store.saved.vote,
             .start_index = log->cache.first}};
     if (log->snapshot.index > 0) {
-        if (myco__raft_config_to_libraft(&log->config, &metadata.configuration) != 0)
-            return myco_err(err, MYCO_ENOMEM, "cannot start libraft");
+        myco__raft_config_to_libraft(&log->config, &metadata.configuration);
         event.start.metadata = &metadata;
     }
     log->config_scanned_index = log->applied = log->snapshot.index;

@@ -49,13 +49,12 @@ static int pass_message_to_libraft(
 }
 
 /* Copies all bodies into one allocation, which libraft will own. The caller keeps `entries`. */
-static bool copy_entry_bodies(const struct myco__raft_entry_view *entry_views, size_t count,
+static void copy_entry_bodies(const struct myco__raft_entry_view *entry_views, size_t count,
     struct raft_buffer config, struct raft_entry *entries)
 {
     size_t batch_size = config.len + 1;
     for (size_t i = 0; i < count; i++) batch_size += entry_views[i].body.size;
     uint8_t *batch = raft_malloc(batch_size), *cursor = batch;
-    if (batch == NULL) return false;
     for (size_t i = 0; i < count; i++) {
         struct myco_slice body = entry_views[i].body;
         if (entry_views[i].type == RAFT_CHANGE) body = myco_bytes(config.base, config.len);
@@ -66,7 +65,6 @@ static bool copy_entry_bodies(const struct myco__raft_entry_view *entry_views, s
             .batch = batch};
         cursor += body.size;
     }
-    return true;
 }
 
 /* Passes `count` entries from position `start` to libraft. Only the first may be a RAFT_CHANGE. */
@@ -82,17 +80,14 @@ static int step_append_part(struct myco_raft_log *log, const struct raft_sender 
             .n_entries = (unsigned)count}};
     struct raft_buffer config = {0};
     struct raft_entry *entries = NULL;
-    int raft_status = RAFT_NOMEM;
     if (count > 0) {
-        if (entry_views[0].type == RAFT_CHANGE &&
-            myco__raft_change_to_libraft(entry_views[0].body, &config) != 0)
-            return raft_status;
+        if (entry_views[0].type == RAFT_CHANGE)
+            myco__raft_change_to_libraft(entry_views[0].body, &config);
         entries = myco_alloc(count * sizeof *entries);
-        if (!copy_entry_bodies(entry_views, count, config, entries)) goto out;
+        copy_entry_bodies(entry_views, count, config, entries);
     }
     message.append_entries.entries = entries;
-    raft_status = pass_message_to_libraft(log, from, &message);
-out:
+    int raft_status = pass_message_to_libraft(log, from, &message);
     myco_free(entries);
     raft_free(config.base);
     return raft_status;
@@ -340,13 +335,9 @@ static bool on_install_snapshot(
             .last_term = snapshot.term,
             .conf_index = snapshot.config.index}};
     struct raft_buffer *data = &message.install_snapshot.data;
-    if ((data->base = raft_malloc(msg->snapshot.size)) == NULL) return true;
     data->len = msg->snapshot.size;
-    memcpy(data->base, msg->snapshot.data, data->len);
-    if (myco__raft_config_to_libraft(&snapshot.config, &message.install_snapshot.conf) != 0) {
-        raft_free(data->base);
-        return true;
-    }
+    data->base = memcpy(raft_malloc(data->len), msg->snapshot.data, data->len);
+    myco__raft_config_to_libraft(&snapshot.config, &message.install_snapshot.conf);
     return pass_message_to_libraft(log, from, &message) == 0;
 }
 

@@ -103,9 +103,17 @@ static const struct myco_env_ops env_ops = {
 static void print_log(
     int level, const char *subsystem, const char *message, const char *fields, void *data)
 {
-    struct myco_log *log = data;
+    struct server *server = data;
     (void)subsystem;
-    printf("# %s %s: %s %s\n", log->name, myco_log_level_name(level), message, fields);
+    if (level >= MYCO_LOG_WARN)
+        snprintf(server->warning, sizeof server->warning, "%s %s", message, fields);
+    if (getenv("LOG_CLUSTER_VERBOSE"))
+        printf("# %s %s: %s %s\n", server->sink.name, myco_log_level_name(level), message, fields);
+}
+
+int world_fault(struct server *server, enum operation operation, const char *path)
+{
+    return server->world->fault != NULL ? server->world->fault(server, operation, path) : 0;
 }
 
 /* ── The rules ──────────────────────────────────────────────────────────────────────────────── */
@@ -188,8 +196,11 @@ static void on_send_tail(uint64_t to, bool bulk, struct myco_buf *payload, void 
     struct world *world = server->world;
     size_t from_at = (size_t)(server - world->servers), to_at = to - 1;
     if (to_at < world->count && !world->cut[from_at][to_at] &&
-        world_random(world, 100) >= world->loss_percent)
+        world_random(world, 100) >= world->loss_percent) {
         deliver_later(world, to_at, server->id, payload, bulk, true);
+        if (world->duplicate_percent && world_random(world, 100) < world->duplicate_percent)
+            deliver_later(world, to_at, server->id, payload, bulk, true);
+    }
     myco_buf_free(payload);
 }
 
@@ -233,12 +244,15 @@ static void on_snapshot(struct myco_buf *out, void *data)
     myco_buf_u64(out, server->applied_index);
     myco_buf_u64(out, server->commands);
     for (size_t i = 0; i < server->ballast; i++) myco_buf_u8(out, (uint8_t)(i % 251));
+    if (world_fault(server, OP_SAVE_STATE, "") != 0) out->failed = true;
 }
 
 static int on_restore(uint64_t index, struct myco_slice bytes, struct myco_err *err, void *data)
 {
     struct server *server = data;
     struct myco_reader reader = myco_reader(bytes.data, bytes.size);
+    int status = world_fault(server, OP_RESTORE_STATE, "");
+    if (status != 0) return myco_err(err, status, "the owner rejects the state");
     server->chain = myco_read_u64(&reader);
     server->applied_index = myco_read_u64(&reader);
     server->commands = myco_read_u64(&reader);
@@ -318,9 +332,9 @@ static struct myco_raft_log_options begin_life(struct world *world, struct serve
     struct myco_raft_log_options options = world->options;
     server->wake_ns = UINT64_MAX;
     myco__env_init(&server->env, &env_ops);
-    server->sink = (struct myco_log){.level = getenv("LOG_CLUSTER_VERBOSE") ? 0 : MYCO_LOG_OFF,
-        .sink = print_log,
-        .data = &server->sink};
+    bool logs = world->logs || getenv("LOG_CLUSTER_VERBOSE");
+    server->sink =
+        (struct myco_log){.level = logs ? 0 : MYCO_LOG_OFF, .sink = print_log, .data = server};
     snprintf(server->sink.name, sizeof server->sink.name, "server %u", (unsigned)server->id);
     server->env.log = &server->sink;
     server->env.metrics = &server->metrics;
@@ -534,6 +548,14 @@ struct server *world_await_leader(struct world *world, uint64_t ms)
     return world_until(world, has_leader, NULL, ms) ? world_leader(world) : NULL;
 }
 
+void world_announce_leader(struct world *world)
+{
+    struct server *leader = world_await_leader(world, 3000);
+    for (size_t i = 0; i < world->count; i++)
+        if (world->servers[i].log != NULL && leader != NULL)
+            myco_raft_log_tail_set_leader_hint(world->servers[i].log, leader->id);
+}
+
 static bool all_applied(struct world *world, void *data)
 {
     (void)data;
@@ -543,9 +565,8 @@ static bool all_applied(struct world *world, void *data)
     for (size_t i = 0; i < world->count; i++) {
         struct server *server = &world->servers[i];
         if (server->log == NULL || server->failed != 0) continue;
-        if (myco_raft_log_role(leader->log, server->id) == MYCO_ROLE_NONE ||
-            myco_raft_log_role(leader->log, server->id) == MYCO_ROLE_SPARE)
-            continue;
+        enum myco_role role = myco_raft_log_role(leader->log, server->id);
+        if (!world->tails && (role == MYCO_ROLE_NONE || role == MYCO_ROLE_SPARE)) continue;
         if (myco_raft_log_applied_index(server->log) != commit || server->chain != leader->chain)
             return false;
     }

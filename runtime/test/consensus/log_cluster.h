@@ -12,6 +12,19 @@
 
 struct world;
 
+/* What a log asks of its disk or its owner, and what a test can make fail. */
+enum operation {
+    OP_OPEN,
+    OP_LIST,
+    OP_READ,
+    OP_WRITE,
+    OP_TRUNCATE,
+    OP_PUT,
+    OP_DELETE,
+    OP_SAVE_STATE,
+    OP_RESTORE_STATE,
+};
+
 /* One file: `bytes` as a process sees it; of what is not synced a crash may take any part. */
 struct blob {
     char path[128];
@@ -45,6 +58,7 @@ struct server {
     size_t ballast; /* bytes that its snapshot is padded with */
     int failed;     /* what `failed` said */
     char failure[256];
+    char warning[256]; /* The last warning or error in its log, if the world `logs`. */
     uint64_t established_term, established_ns;
     unsigned changes, restores, applies;
 };
@@ -68,6 +82,9 @@ struct world {
     /* Sees every message as it is sent; false: it is lost. NULL: none. */
     bool (*filter)(struct world *world, uint64_t from, uint64_t to, struct myco_slice payload);
     void *filter_data;
+    /* Returns the error with which an operation fails, or 0. `path` is "" for the owner's. */
+    int (*fault)(struct server *server, enum operation operation, const char *path);
+    bool logs;
     /* what must never change */
     struct committed {
         uint64_t term, hash, chain;
@@ -105,3 +122,5 @@ bool world_commit(struct world *world, unsigned count);
 struct blob *world_blob(struct server *server, const char *path); /* NULL */
 struct blob *world_last_segment(struct server *server);
 void world_check(struct world *world);
+/* Gives every running server the leader's ID, as gossip would. */
+void world_announce_leader(struct world *world);

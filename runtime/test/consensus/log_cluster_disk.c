@@ -22,6 +22,16 @@ static struct server *server_of(struct server_disk *disk)
     return MYCO_CONTAINER(disk, struct server, disk);
 }
 
+static int fault(struct myco_disk *disk, enum operation operation, const char *path)
+{
+    return world_fault(server_of(of(disk)), operation, path);
+}
+
+static int file_fault(struct myco_file *file, enum operation operation)
+{
+    return fault(file->disk, operation, ((struct handle *)file)->blob->path);
+}
+
 static void unref(struct blob *blob)
 {
     if (--blob->references > 0) return;
@@ -78,6 +88,8 @@ static int disk_open(struct myco_disk *disk, const char *path, int flags, struct
     struct myco_err *err)
 {
     struct blob *blob = find(of(disk), path);
+    int status = fault(disk, OP_OPEN, path);
+    if (status != 0) return myco_err(err, status, "open %s: %s", path, myco_strerror(status));
     if (blob == NULL && !(flags & MYCO_DISK_CREATE))
         return myco_err(err, MYCO_ENOTFOUND, "open %s: not found", path);
     if (blob == NULL) blob = create(of(disk), path);
@@ -101,7 +113,7 @@ static void disk_close(struct myco_file *file)
 static int disk_size(struct myco_file *file, uint64_t *size)
 {
     *size = ((struct handle *)file)->blob->bytes.size;
-    return 0;
+    return file_fault(file, OP_READ);
 }
 
 static int disk_read(struct myco_file *file, uint64_t offset, void *bytes, size_t size, size_t *got)
@@ -109,21 +121,23 @@ static int disk_read(struct myco_file *file, uint64_t offset, void *bytes, size_
     const struct myco_buf *all = &((struct handle *)file)->blob->bytes;
     *got = offset >= all->size ? 0 : all->size - offset < size ? all->size - offset : size;
     if (*got > 0) memcpy(bytes, all->data + offset, *got);
-    return 0;
+    return file_fault(file, OP_READ);
 }
 
 static int disk_truncate(struct myco_file *file, uint64_t size)
 {
     struct blob *blob = ((struct handle *)file)->blob;
-    if (size < blob->bytes.size) blob->bytes.size = size;
-    return 0;
+    int status = file_fault(file, OP_TRUNCATE);
+    if (status == 0 && size < blob->bytes.size) blob->bytes.size = size;
+    return status;
 }
 
 static int disk_write_sync(struct myco_file *file, uint64_t offset, struct myco_slice bytes)
 {
     if (of(file->disk)->fail_writes) return MYCO_EIO;
-    overwrite(((struct handle *)file)->blob, offset, bytes.data, bytes.size);
-    return 0;
+    int status = file_fault(file, OP_WRITE);
+    overwrite(((struct handle *)file)->blob, offset, bytes.data, bytes.size / (status ? 2 : 1));
+    return status;
 }
 
 static int disk_remove(struct myco_disk *disk, const char *path)
@@ -137,6 +151,8 @@ static int disk_list_now(
 {
     struct myco_disk_entry entries[256];
     size_t count = 0;
+    int status = fault(disk, OP_LIST, prefix);
+    if (status != 0) return status;
     for (size_t i = 0; i < of(disk)->count; i++) {
         struct blob *blob = of(disk)->blobs[i];
         if (strncmp(blob->path, prefix, strlen(prefix)) != 0) continue;
@@ -152,13 +168,20 @@ static void put_blob(struct server_disk *disk, const char *path, const void *byt
     overwrite(create(disk, path), 0, bytes, size);
 }
 
+/* A rename or unlink that fails in the sync of its directory has already changed the name. */
+static bool takes_effect(struct server_disk *disk, int injected_status)
+{
+    return injected_status == 0 || world_random(disk->world, 2) == 0;
+}
+
 static int disk_put_now(
     struct myco_disk *disk, const char *path, struct myco_slice bytes, int flags)
 {
     (void)flags;
     if (of(disk)->fail_writes) return MYCO_EIO;
-    put_blob(of(disk), path, bytes.data, bytes.size);
-    return 0;
+    int status = fault(disk, OP_PUT, path);
+    if (takes_effect(of(disk), status)) put_blob(of(disk), path, bytes.data, bytes.size);
+    return status;
 }
 
 static struct event disk_event(
@@ -237,7 +260,8 @@ static void get_done(struct server *server, struct event *event)
     struct blob *blob = find(&server->disk, event->path);
     struct myco_buf bytes = {0};
     if (blob != NULL) myco_buf_bytes(&bytes, blob->bytes.data, blob->bytes.size);
-    event->read_cb(blob != NULL ? 0 : MYCO_ENOTFOUND, &bytes, event->data);
+    int status = blob != NULL ? world_fault(server, OP_READ, event->path) : MYCO_ENOTFOUND;
+    event->read_cb(status, &bytes, event->data);
     myco_buf_free(&bytes);
 }
 
@@ -247,21 +271,27 @@ void world_disk_happens(struct world *world, struct event *event)
     int status = server->disk.fail_writes ? MYCO_EIO : server->disk.full ? MYCO_ENOSPC : 0;
     switch (event->kind) {
     case WRITE:
-        if (status == MYCO_ENOSPC)
+        if (status == 0) status = world_fault(server, OP_WRITE, event->blob->path);
+        if (status != 0 && !server->disk.fail_writes)
             overwrite(event->blob, event->offset, event->lent.data, event->lent.size / 2);
         if (status == 0) overwrite(event->blob, event->offset, event->lent.data, event->lent.size);
         unref(event->blob);
         event->cb(status, event->data);
         break;
     case PUT:
-        if (status == 0) put_blob(&server->disk, event->path, event->bytes.data, event->bytes.size);
+        if (status == 0) {
+            status = world_fault(server, OP_PUT, event->path);
+            if (takes_effect(&server->disk, status))
+                put_blob(&server->disk, event->path, event->bytes.data, event->bytes.size);
+        }
         myco_buf_free(&event->bytes);
         event->cb(status, event->data);
         break;
     case GET: get_done(server, event); break;
     case DEL:
-        unlink_path(&server->disk, event->path);
-        event->cb(0, event->data);
+        status = world_fault(server, OP_DELETE, event->path);
+        if (takes_effect(&server->disk, status)) unlink_path(&server->disk, event->path);
+        event->cb(status, event->data);
         break;
     case DELIVER: break;
     }

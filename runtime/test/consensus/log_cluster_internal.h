@@ -24,6 +24,8 @@ struct event {
 
 void world_push(struct world *world, struct event event); /* at event.at_ns */
 
+int world_fault(struct server *server, enum operation operation, const char *path);
+
 extern const struct myco_disk_ops world_disk_ops;
 void world_disk_happens(struct world *world, struct event *event); /* it is done */
 /* The server died while this was under way: all, a part or nothing of it reached the disk. */

@@ -10,14 +10,6 @@
 #define VOTERS 3
 #define ALL    8
 
-static void hint_all(struct world *world)
-{
-    struct server *leader = world_await_leader(world, 3000);
-    for (size_t i = 0; i < world->count; i++)
-        if (world->servers[i].log != NULL && leader != NULL)
-            myco_raft_log_tail_set_leader_hint(world->servers[i].log, leader->id);
-}
-
 static bool same(struct world *world, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) world_submit(world, "tailed");
@@ -32,7 +24,7 @@ static void begin(struct world *world, uint64_t seed)
     world->options.snapshot_threshold = 60;
     world->options.retained_trailing_entries = 10;
     world_bootstrap(world, VOTERS);
-    hint_all(world);
+    world_announce_leader(world);
 }
 
 static void follows(void)
@@ -91,11 +83,11 @@ static void behind_a_snapshot(void)
     world_crash(&world, last);
     ok(same(&world, 700), "two are away while all let go of what they need");
     world_start(&world, feeder, NULL);
-    hint_all(&world);
+    world_announce_leader(&world);
     ok(same(&world, 0), "one comes back by a snapshot");
     for (size_t i = 0; i < feeder; i++) part(&world, last, i, true);
     world_start(&world, last, NULL);
-    hint_all(&world);
+    world_announce_leader(&world);
     for (int i = 0; i < 600 && world.servers[last].restores == 0; i++) world_run(&world, 100);
     ok(world.servers[last].restores == 1, "the other is fed by it");
     unsigned restores = world.servers[last].restores;
@@ -122,7 +114,7 @@ static void receives_snapshot_in_chunks(uint64_t seed, unsigned loss_percent)
     world.loss_percent = loss_percent;
     world.duplicate_percent = loss_percent;
     world_start(&world, 7, NULL);
-    hint_all(&world);
+    world_announce_leader(&world);
     for (int i = 0; i < 300 && !world.servers[7].restores; i++) {
         world_submit(&world, "meanwhile");
         world_run(&world, 100);
@@ -130,7 +122,7 @@ static void receives_snapshot_in_chunks(uint64_t seed, unsigned loss_percent)
     ok(world.servers[7].restores && !world.servers[7].failed,
         "a snapshot of four chunks arrives with %u %% loss", loss_percent);
     world.loss_percent = 0;
-    hint_all(&world);
+    world_announce_leader(&world);
     ok(same(&world, 5), "the node then follows the log");
     is_str(world.violation, "", "no rule was broken");
     world_free(&world);
@@ -171,10 +163,10 @@ static void survives(uint64_t seed)
         world_crash(&world, at);
         world_run(&world, 300 + world_random(&world, 1500));
         if (world_start(&world, at, NULL) != 0) break;
-        hint_all(&world);
+        world_announce_leader(&world);
     }
     world.loss_percent = 0;
-    hint_all(&world);
+    world_announce_leader(&world);
     ok(same(&world, 5), "seed %u: all come to the same", (unsigned)seed);
     is_str(world.violation, "", "no rule was broken");
     world_free(&world);

@@ -203,8 +203,10 @@ static void on_list(
     task->key_count = count;
     task->highest_listed_incarnation = 0;
     task->entries = myco_try_alloc((count + 1) * sizeof(*task->entries));
-    if (task->entries == NULL) task->status = MYCO_ENOMEM;
-    if (task->status == 0) {
+    if (task->entries == NULL) {
+        task->status = MYCO_ENOMEM;
+        myco_text_copy(task->message, sizeof(task->message), "out of memory for a listing");
+    } else if (task->status == 0) {
         for (size_t i = 0; i < count; i++) add_listed_key(task, &infos[i]);
     }
     task->index = task->entry_count;

@@ -35,6 +35,11 @@ struct get_request {
     char key[];
 };
 
+struct failed_put {
+    myco_object_cb cb;
+    void *data;
+};
+
 struct list_request {
     myco_object_list_cb cb;
     void *data;
@@ -111,14 +116,30 @@ static bool encrypt_object(
     return ok;
 }
 
+static void on_put_without_memory(int status, const char *message, void *data)
+{
+    struct failed_put put = *(struct failed_put *)data;
+    myco_free(data);
+    if (status == MYCO_ECANCELED)
+        put.cb(status, message, put.data);
+    else
+        put.cb(MYCO_ENOMEM, "not enough memory to encrypt the object", put.data);
+}
+
 static void encrypted_put(struct myco_object_store *base, const char *key, struct myco_slice bytes,
     int flags, myco_object_cb cb, void *data)
 {
     struct encrypted_store *store = as_encrypted_store(base);
     struct myco_buf out = {0};
-    /* A put must fail asynchronously, so on ENOMEM pass an empty key, which the store rejects. */
-    bool ok = encrypt_object(store, key, bytes, &out);
-    myco_object_put_buf(store->inner, ok ? key : "", &out, flags, cb, data);
+    if (encrypt_object(store, key, bytes, &out)) {
+        myco_object_put_buf(store->inner, key, &out, flags, cb, data);
+        return;
+    }
+    /* A put must fail asynchronously, so pass an empty key, which the store rejects. */
+    struct failed_put put = {cb, data};
+    myco_buf_free(&out);
+    store->inner->ops->put(store->inner, "", myco_str(""), flags, on_put_without_memory,
+        myco_memdup(&put, sizeof put));
 }
 
 static const struct myco_cipher_key *find_key_by_id(
@@ -130,8 +151,8 @@ static const struct myco_cipher_key *find_key_by_id(
 }
 
 /* Decrypts consecutive chunks, starting at index `first`. With `to_end`, fails unless the last one
- * is the object's final chunk, which detects truncation. */
-static bool decrypt_chunks(struct get_request *request, const struct myco_cipher_key *key,
+ * is the object's final chunk, which detects truncation. Errors: ECORRUPT, ENOMEM. */
+static int decrypt_chunks(struct get_request *request, const struct myco_cipher_key *key,
     uint64_t first, struct myco_slice ciphertext, bool to_end, struct myco_buf *out)
 {
     struct encrypted_store *store = request->store;
@@ -140,7 +161,7 @@ static bool decrypt_chunks(struct get_request *request, const struct myco_cipher
     uint8_t nonce[MYCO_CIPHER_NONCE_SIZE];
     derive_object_key(key, request->header, &derived_key);
     build_aad(request->header, request->key, &aad);
-    bool ok = !aad.failed && myco_buf_reserve(out, ciphertext.size + 1);
+    bool has_memory = !aad.failed && myco_buf_reserve(out, ciphertext.size + 1), ok = has_memory;
     for (size_t offset = 0; ok && offset < ciphertext.size; first++) {
         size_t remaining = ciphertext.size - offset,
                size = remaining < CIPHER_CHUNK_SIZE ? remaining : CIPHER_CHUNK_SIZE;
@@ -160,7 +181,7 @@ static bool decrypt_chunks(struct get_request *request, const struct myco_cipher
     }
     myco_wipe(&derived_key, sizeof derived_key);
     myco_buf_free(&aad);
-    return ok;
+    return ok ? 0 : has_memory ? MYCO_ECORRUPT : MYCO_ENOMEM;
 }
 
 static void finish_get(
@@ -236,14 +257,16 @@ static void decrypt_and_return(struct get_request *request, const struct myco_ci
     struct myco_buf plaintext = {0};
     struct myco_slice cipher_chunks = myco_bytes(
         offset ? ciphertext->data + offset : ciphertext->data, ciphertext->size - offset);
-    bool is_intact = decrypt_chunks(request, key, first, cipher_chunks, to_end, &plaintext);
+    int rc = decrypt_chunks(request, key, first, cipher_chunks, to_end, &plaintext);
     myco_buf_free(ciphertext);
-    if (is_intact) {
+    if (rc == 0) {
         reply_with_range(request, &plaintext, request->offset - first * PLAIN_CHUNK_SIZE);
         return;
     }
     myco_buf_free(&plaintext);
-    fail_get(request, MYCO_ECORRUPT, "the object is corrupted: it failed authentication");
+    fail_get(request, rc, "%s",
+        rc == MYCO_ENOMEM ? "not enough memory to decrypt the object"
+                          : "the object is corrupted: it failed authentication");
 }
 
 static void on_object_read(int status, const char *message, struct myco_buf *bytes, void *data)
@@ -384,8 +407,8 @@ static void on_reencrypted(int status, const char *message, void *data)
 static void on_reencrypt_read(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     struct reencrypt_request *request = data;
-    if (status) /* The header could be read, so EDENIED means an unknown key, not denied access. */
-        on_reencrypted(status == MYCO_EDENIED ? MYCO_ECORRUPT : status, message, request);
+    if (status)
+        on_reencrypted(status, message, request);
     else
         encrypted_put(&request->store->base, request->key, myco_buf_as_slice(bytes), 0,
             on_reencrypted, request);
@@ -394,13 +417,17 @@ static void on_reencrypt_read(int status, const char *message, struct myco_buf *
 static void on_reencrypt_header(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     struct reencrypt_request *request = data;
-    uint64_t key_id;
+    const struct encrypted_store *store = request->store;
+    uint64_t key_id = 0;
+    bool is_encrypted = !status && bytes->size >= HEADER_SIZE &&
+                        myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id);
     if (status)
         on_reencrypted(status, message, request);
-    else if (bytes->size >= HEADER_SIZE &&
-             myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id) &&
-             key_id == request->store->key_ids[0])
+    else if (is_encrypted && key_id == store->key_ids[0])
         on_reencrypted(MYCO_EEXISTS, "", request);
+    else if (is_encrypted ? !find_key_by_id(store, key_id) : !store->keys.allow_plaintext)
+        on_reencrypted(
+            MYCO_ECORRUPT, "none of this node's store keys decrypts the object", request);
     else
         encrypted_get(&request->store->base, request->key, 0, 0, on_reencrypt_read, request);
 }

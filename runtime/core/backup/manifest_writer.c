@@ -184,8 +184,10 @@ bool backup_leader_on_unused_segments(struct core_backup *backup, struct myco_re
         myco_read_str(in, key, sizeof key);
         if (in->failed || backup->unused_segments.size >= UNUSED_KEYS_SIZE_MAX) return false;
         if (strncmp(key, "t/", 2) != 0 || myco_chain_is_dropped(backup->chain, key)) continue;
-        myco_buf_str(&backup->unused_segments, key);
         backup->manifest_dirty = true;
+        /* Reserve first: a key that is written in part would end up in the manifest. */
+        if (!myco_buf_reserve(&backup->unused_segments, 4 + strlen(key))) return false;
+        myco_buf_str(&backup->unused_segments, key);
     }
     return true;
 }

@@ -254,14 +254,25 @@ static void start_withdrawal(struct myco_core *core, uint8_t kind, const char *n
     submit_withdrawal(withdrawal);
 }
 
+/* Updates the node's candidacy after a campaign has become active or inactive. `other` is the best
+ * of the node's other campaigns in that election, or NULL. */
+static void update_candidacy(const struct myco_campaign *changed, const struct myco_campaign *other)
+{
+    struct myco_core *core = changed->core;
+    if (is_resigning(core, changed->name)) return; /* on_withdrawal_applied() follows up. */
+    if (!has_active_campaign(core, changed->name))
+        start_withdrawal(core, MYCO_COMMAND_RESIGN, changed->name, 0);
+    else if (!other || has_custom_options(other) || has_custom_options(changed) ||
+             changed->needs_submit)
+        submit_candidacy(core, changed->name);
+}
+
 static void on_campaign_cooldown_end(void *data)
 {
     struct myco_campaign *campaign = data;
-    bool is_only_active = !has_active_campaign(campaign->core, campaign->name);
+    const struct myco_campaign *other = find_best_campaign(campaign->core, campaign->name);
     campaign->in_cooldown = false;
-    if ((is_only_active || has_custom_options(campaign)) &&
-        !is_resigning(campaign->core, campaign->name))
-        submit_candidacy(campaign->core, campaign->name);
+    update_candidacy(campaign, other);
 }
 
 static void start_cooldown(struct myco_campaign *campaign)
@@ -270,8 +281,7 @@ static void start_cooldown(struct myco_campaign *campaign)
     if (!campaign->cooldown_ms || core->leaving || campaign->in_cooldown) return;
     campaign->in_cooldown = true;
     myco_timer_start(&campaign->cooldown_timer, campaign->cooldown_ms, 0);
-    if (!has_active_campaign(core, campaign->name) && !is_resigning(core, campaign->name))
-        start_withdrawal(core, MYCO_COMMAND_RESIGN, campaign->name, 0);
+    update_candidacy(campaign, find_best_campaign(core, campaign->name));
 }
 
 /* Resubmits the commands that were rejected because too many were in flight. */
@@ -357,7 +367,7 @@ struct myco_campaign *myco_core_campaign_with_options(struct myco_core *core, co
     const struct myco_campaign_options *options, myco_election_cb cb, void *data)
 {
     struct myco_campaign *campaign = myco_alloc(sizeof *campaign);
-    bool is_first_campaign = !has_active_campaign(core, name);
+    const struct myco_campaign *other = find_best_campaign(core, name);
     campaign->core = core;
     campaign->cb = cb;
     campaign->data = data;
@@ -371,8 +381,7 @@ struct myco_campaign *myco_core_campaign_with_options(struct myco_core *core, co
     myco_timer_init(&campaign->cooldown_timer, core->env, on_campaign_cooldown_end, campaign);
     myco_list_append(&core->election->campaigns, &campaign->link);
     add_to_name_index(campaign);
-    if ((is_first_campaign || has_custom_options(campaign)) && !is_resigning(core, name))
-        submit_candidacy(core, name); /* If a resignation is pending, this happens after it. */
+    update_candidacy(campaign, other);
     myco_defer(core->env, &campaign->deferred, on_deferred_notify, campaign);
     return campaign;
 }
@@ -380,18 +389,13 @@ struct myco_campaign *myco_core_campaign_with_options(struct myco_core *core, co
 void myco_core_resign(struct myco_campaign *campaign)
 {
     struct myco_core *core = campaign->core;
-    bool was_candidate = !campaign->in_cooldown;
     myco_list_remove(&campaign->link);
     remove_from_name_index(campaign);
     core->election->unsent_campaigns -= campaign->needs_submit;
     myco_defer_cancel(&campaign->deferred);
     myco_timer_stop(&campaign->cooldown_timer);
-    if (was_candidate && !is_resigning(core, campaign->name)) {
-        if (!has_active_campaign(core, campaign->name))
-            start_withdrawal(core, MYCO_COMMAND_RESIGN, campaign->name, 0);
-        else if (has_custom_options(campaign))
-            submit_candidacy(core, campaign->name); /* Resubmit without this campaign's options. */
-    }
+    if (!campaign->in_cooldown || campaign->needs_submit)
+        update_candidacy(campaign, find_best_campaign(core, campaign->name));
     myco_free(campaign);
 }
 

@@ -25,6 +25,7 @@
 #define STORE_TIMEOUT_MS    10000 /* The longest wait for the newest backup manifest. */
 
 enum { REQUEST, RESPONSE };
+enum { REQUEST_ENTRY_SIZE = 12, RESPONSE_ENTRY_SIZE = 36 };
 
 struct surviving_replica {
     uint64_t node, epoch, offset, keys;
@@ -142,13 +143,13 @@ static void add_replica(struct lost_shard *lost, const struct surviving_replica 
 static void read_replica_positions(
     struct core_loss_request *loss, uint64_t node, struct myco_reader *in)
 {
-    while (myco_read_left(in) && !in->failed) {
+    while (myco_read_left(in)) {
         uint64_t septum = myco_read_u64(in);
         uint32_t index = myco_read_u32(in);
         struct surviving_replica replica = {.node = node, .epoch = myco_read_u64(in)};
         replica.offset = myco_read_u64(in);
         replica.keys = myco_read_u64(in);
-        for (uint32_t i = 0; i < loss->lost_shard_count && !in->failed; i++)
+        for (uint32_t i = 0; i < loss->lost_shard_count; i++)
             if (loss->lost_shards[i].loss.index == index && loss->septum == septum)
                 add_replica(&loss->lost_shards[i], &replica);
     }
@@ -163,7 +164,6 @@ static void send_response(
     for (uint32_t i = 0; myco_read_left(in) && i < MYCO_ACCEPT_LOSS_SHARDS_MAX; i++) {
         uint64_t septum = myco_read_u64(in);
         uint32_t index = myco_read_u32(in);
-        if (in->failed) break;
         write_replica_position(core, septum, index, &out);
     }
     core_send(core, to, MYCO_MESSAGE_COPIES, &out);
@@ -176,7 +176,9 @@ void core_accept_loss_receive(struct myco_core *core, uint64_t from, struct myco
     struct myco_reader in = myco_reader(payload.data, payload.size);
     uint8_t kind = myco_read_u8(&in);
     uint64_t request_id = myco_read_u64(&in);
-    if (in.failed || kind > RESPONSE) {
+    size_t entry_size = kind == REQUEST ? REQUEST_ENTRY_SIZE : RESPONSE_ENTRY_SIZE;
+    /* Ignoring only the partial entry would hide a replica, which may have the longest log. */
+    if (in.failed || kind > RESPONSE || myco_read_left(&in) % entry_size) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
     }

@@ -1,0 +1,187 @@
+/* Delayed messages, schedules and jobs at their limits: when many are due together, when there is no
+ * room for them, and when they change while they are being delivered. */
+#include "control_kit.h"
+#include "core/schedule/schedule.h"
+#include "core/shards/replicas.h"
+#include "stream/pubsub/bus.h"
+
+static struct reply reply;
+static unsigned received;
+
+static void count_message(const struct myco_msg *msg, void *data)
+{
+    (void)msg, (void)data;
+    received++;
+}
+
+static void subscribe(unsigned host)
+{
+    struct myco_bus_sub *subscription;
+    received = 0;
+    myco_bus_subscribe(myco_core_bus(core_of(host)), myco_str("due"), myco_str(""), count_message,
+        NULL, &subscription, NULL);
+}
+
+static int schedule(struct myco_schedule request)
+{
+    struct myco_err err = {0};
+    request.size = sizeof request;
+    int rc = core_schedule_check(&request, &err);
+    if (rc) return rc;
+    myco_core_schedule(core_of(0), &request, on_reply, &reply);
+    return await(&reply);
+}
+
+static int delay(const char *id, uint64_t delay_ms)
+{
+    return schedule((struct myco_schedule){
+        .verb = MYCO_SCHEDULE_PUBLISH, .id = id, .subject = "due", .delay_ms = delay_ms});
+}
+
+static bool drop_confirmations(
+    unsigned host, uint64_t peer, uint8_t type, struct myco_slice payload)
+{
+    (void)host, (void)peer, (void)payload;
+    return type != MYCO_MESSAGE_PUBLISH_ACK;
+}
+
+static void test_many_due(void)
+{
+    enum { COUNT = 2400 }; /* More than two nodes publish at a time. */
+    unsigned failures = 0;
+    cluster_start(3, 2, NO_STORE);
+    failures += delay("first", 0) != 0;
+    uint64_t due_ms = core_of(0)->env->ops->wall_ms(core_of(0)->env) + 3000;
+    subscribe(1);
+    for (unsigned i = 0; i < COUNT; i++) {
+        struct myco_schedule request = {.size = sizeof request,
+            .verb = MYCO_SCHEDULE_PUBLISH,
+            .id = key_of(i).data,
+            .subject = "due",
+            .at_ms = due_ms};
+        myco_core_schedule(
+            core_of(0), &request, i % 200 == 199 ? on_reply : core_ignore_result, &reply);
+        if (i % 200 == 199) failures += await(&reply) != 0;
+    }
+    received = 0;
+    cluster.accepts = drop_confirmations;
+    run_for(4500);
+    cluster.accepts = NULL;
+    run_for(10000);
+    ok(!failures && received == COUNT, "%u of %d due messages arrive, each once", received, COUNT);
+    cluster_stop();
+}
+
+static void test_no_room(void)
+{
+    int status = 0;
+    cluster_start(1, 1, NO_STORE);
+    delay("first", 60000);
+    myco_core_septum_alter(
+        core_of(0), CORE_TIMED_SEPTUM, MYCO_CORE_ANY_VERSION, "entries=1", 0, on_reply, &reply);
+    require(&reply, "limit the number of items");
+    for (unsigned i = 0; !status && i < 200; i++) status = delay(key_of(i).data, 60000);
+    ok(status == MYCO_ENOSPC && strstr(reply.message, "delayed message"), "%s", reply.message);
+    struct myco_schedule cron = {
+        .verb = MYCO_SCHEDULE_CRON, .line = "0 0 1 1 *", .queue = "work", .retries = -1};
+    status = 0;
+    for (unsigned i = 0; !status && i < 200; i++) {
+        cron.id = key_of(i).data;
+        status = schedule(cron);
+    }
+    ok(status == MYCO_ENOSPC && strstr(reply.message, "the schedule"), "%s", reply.message);
+    struct myco_schedule push = {.verb = MYCO_SCHEDULE_PUSH, .queue = "work"};
+    for (unsigned i = 0; i < 10 && schedule(push) == 0; i++) {
+    }
+    is_int(schedule(
+               (struct myco_schedule){.verb = MYCO_SCHEDULE_RUN_NOW, .id = "k0", .schedule = true}),
+        0, "a schedule is run while its queue is full");
+    run_for(3000);
+    is_int(metric_of(0, MYCO_METRIC_TIMED_REJECTED), 1, "the rejection is reported");
+    cluster_stop();
+}
+
+static void test_jobs(void)
+{
+    struct myco_job job;
+    struct myco_schedule push = {
+        .verb = MYCO_SCHEDULE_PUSH, .queue = "work", .id = "one", .retries = -1};
+    struct myco_schedule take = {.verb = MYCO_SCHEDULE_TAKE, .queue = "work"};
+    cluster_start(1, 1, NO_STORE);
+    is_int(delay("a\x7f", 0), MYCO_EINVAL, "an ID has no control characters");
+    is_int(schedule((struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .queue = "two words"}),
+        MYCO_EINVAL, "a queue's name has no spaces");
+    for (unsigned round = 0; round < 3; round++) {
+        int status = schedule(push);
+        run_for(100);
+        ok(status == 0 && schedule(take) == 0 &&
+                myco_job_decode(myco_bytes(reply.value, reply.value_size), &job),
+            "a job replaces a dead one with its ID");
+        struct myco_schedule report = {.verb = MYCO_SCHEDULE_PROGRESS,
+            .queue = "work",
+            .id = "one",
+            .fence = job.fence,
+            .progress = 500};
+        is_int(schedule(report), 0, "excessive progress is accepted");
+        report.verb = MYCO_SCHEDULE_FAIL;
+        report.text = round ? "it broke" : NULL;
+        is_int(schedule(report), 0, "the job fails for good");
+    }
+    push.id = "large";
+    push.data = zeros(100000);
+    schedule(push);
+    schedule((struct myco_schedule){.verb = MYCO_SCHEDULE_LIST, .states = 7, .limit = 1000000});
+    contains(reply_text(&reply), "large", "a listing of all queues omits large data");
+    cluster_stop();
+}
+
+static uint64_t stream_offset(void)
+{
+    return myco_shard_last_offset(
+        core_replica_find(core_of(0), septum_named(0, "log")->id, 0)->shard);
+}
+
+static bool is_appended(void *offset)
+{
+    return stream_offset() > *(uint64_t *)offset;
+}
+
+static int cancel_while_appended(const char *id, bool is_schedule)
+{
+    uint64_t offset = stream_offset();
+    run_until(is_appended, &offset, "the append");
+    int status = schedule(
+        (struct myco_schedule){.verb = MYCO_SCHEDULE_CANCEL, .id = id, .schedule = is_schedule});
+    run_for(1000);
+    return status;
+}
+
+/* A stream stores the subject, so a message is appended before it is published. */
+static void test_cancelled_while_appended(void)
+{
+    struct myco_buf body = {0};
+    cluster_start(1, 1, NO_STORE);
+    myco_core_stream_open(core_of(0), "log", "hyphae=1 level=disk", 0, on_reply, &reply);
+    require(&reply, "create a stream");
+    myco_command_set_subjects(&body, "log", "due");
+    myco_core_submit(core_of(0), MYCO_COMMAND_SUBJECTS, &body, 0, on_reply, &reply);
+    require(&reply, "give the stream a subject");
+    subscribe(0);
+    delay("late", 200);
+    is_int(cancel_while_appended("late", false), MYCO_ENOTFOUND, "a due message is not cancelled");
+    is_int(received, 1, "and reaches the subscribers");
+    schedule((struct myco_schedule){
+        .verb = MYCO_SCHEDULE_CRON, .id = "often", .subject = "due", .line = "* * * * *"});
+    is_int(cancel_while_appended("often", true), 0, "a due schedule is cancelled");
+    is_int(received, 1, "and its message is not published afterwards");
+    cluster_stop();
+}
+
+int main(void)
+{
+    test_many_due();
+    run_with_each_log(test_no_room);
+    run_with_each_log(test_jobs);
+    test_cancelled_while_appended();
+    return plan_done();
+}

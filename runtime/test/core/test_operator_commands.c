@@ -1,0 +1,254 @@
+/* The operator's commands when they cannot succeed: with wrong arguments, before the cluster has
+ * formed, without a quorum, beside an older node, or on a node that closes. Each must end once,
+ * with an error that names the cause. */
+#include "consensus/leader/command_submission.h"
+#include "control_kit.h"
+#include "core/backup/same_store_proof.h"
+#include "core/election/users_and_roles.h"
+#include "core/member/member.h"
+#include "feature_kit.h"
+#include "stream/pubsub/bus.h"
+
+static struct reply reply;
+
+static void test_before_formation(void)
+{
+    struct reply second = {0};
+    struct myco_buf body = {0};
+    cluster_create(3, 3, SHARED_STORE);
+    start_node(0);
+    run_for(500);
+    check_status_documents();
+    struct myco_core *core = core_of(0);
+    myco_core_trace(core, "rows", key_of(0), true, 0, on_reply, &reply);
+    expect(&reply, MYCO_EUNAVAILABLE, "not formed yet", "a trace needs a cluster");
+    core_store_claim(core, 0, on_reply, &reply);
+    expect(&reply, MYCO_EUNAVAILABLE, "not joined", "so does a claim");
+    myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 100, on_reply, &reply);
+    expect(&reply, MYCO_EUNAVAILABLE, "not formed yet", "a command waits until its deadline");
+    myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, on_reply, &second);
+    for (unsigned i = 1; i < MYCO_COMMANDS_PENDING_MAX; i++)
+        myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, NULL, NULL);
+    myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, on_reply, &reply);
+    ok(reply.calls && await(&reply) == MYCO_EUNAVAILABLE, "the queue of commands is bounded");
+    core_labels_set(core, "zone=a");
+    kill_node(0);
+    expect(&second, MYCO_ECLOSED, "closing", "closing the node ends a waiting command");
+    cluster_stop();
+}
+
+static void test_before_start(void)
+{
+    struct myco_core *core;
+    struct myco_buf out = {0};
+    struct myco_err err = {0};
+    cluster_start(1, 1, NO_STORE);
+    create_septum("rows", "kind=durable hyphae=1");
+    kill_node(0);
+    start_node(0);
+    myco_core_free(core_of(0));
+    if (open_core(0, &core, &err)) bail_out("cannot open the node: %s", err.message);
+    cluster.nodes[0].core = core;
+    is_int(myco_core_write_status_topic(core, "members", &out), MYCO_EUNAVAILABLE,
+        "a node has no status before it starts");
+    is_int(myco_core_write_status_topic(core, "septa/rows", &out), MYCO_EUNAVAILABLE,
+        "nor has a septum");
+    cluster_stop();
+}
+
+static void test_membership(void)
+{
+    char id[17];
+    cluster_start(4, 3, NO_STORE);
+    create_septum("rows", "kind=durable hyphae=1 replicas=2 min_in_sync=3");
+    myco_core_drain(core_of(0), "n1", false, 0, on_reply, &reply);
+    expect(&reply, MYCO_EBUSY, "needs 3 nodes", "a drain must leave enough replicas");
+    delete_septum(0, "rows");
+    myco_core_drain(core_of(0), "0123456789abcdeX", false, 0, on_reply, &reply);
+    expect(&reply, MYCO_ENOTFOUND, "no member", "an unknown member is rejected");
+    start_node(3);
+    await_ready();
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)core_of(3)->identity.id);
+    myco_core_remove_member(core_of(0), id, false, 0, on_reply, &reply);
+    expect(&reply, MYCO_EBUSY, "n3 is running", "a member is found by its ID");
+    stop_gracefully(3);
+    run_for(1000);
+    myco_core_drain(core_of(0), "n3", false, 0, on_reply, &reply);
+    expect(&reply, MYCO_EUNAVAILABLE, "not running", "a member that left cannot be drained");
+    myco_core_transfer_leadership(core_of(0), "mycel", "n3", 0, on_reply, &reply);
+    expect(&reply, MYCO_ENOTFOUND, "not a candidate", "nor can it lead");
+    myco_sim_isolate(cluster.sim, 0);
+    myco_core_remove_member(core_of(0), "n3", false, 300, on_reply, &reply);
+    expect(&reply, MYCO_ETIMEDOUT, "did not answer", "a removal needs a quorum");
+    myco_core_remove_member(core_of(0), "n3", false, 0, on_reply, &reply);
+    kill_node(0);
+    expect(&reply, MYCO_ECLOSED, "", "closing the node ends a removal");
+    myco_sim_repair_all_links(cluster.sim);
+    start_node(0);
+    wipe_node(3);
+    start_node(3);
+    await_ready();
+    check_status_documents();
+    myco_core_drain(core_of(0), "n3", false, 0, on_reply, &reply);
+    expect(&reply, 0, "", "of two members with one name, a drain takes the running one");
+    myco_core_remove_member(core_of(0), "n3", false, 0, on_reply, &reply);
+    expect(&reply, 0, "", "and a removal takes the other");
+    myco_core_remove_member(core_of(0), "n3", false, 0, on_reply, &reply);
+    expect(&reply, MYCO_EBUSY, "is running", "after which only the running one has that name");
+    ok(core_access_is_known_member(core_of(0), "n2"), "a member's name is known");
+    ok(!core_access_is_known_member(core_of(0), "n9"), "another name is not");
+    cluster_stop();
+}
+
+static void test_removed_node_stops(void)
+{
+    cluster_start(3, 3, NO_STORE);
+    unsigned leader = leader_host(0, "nodosum"), victim = (leader + 1) % 3;
+    myco_core_remove_member(core_of(victim), name_of(victim), true, 0, core_ignore_result, NULL);
+    run_for(8000);
+    myco_core_wait_ready(core_of(victim), 0, on_reply, &reply);
+    expect(&reply, MYCO_EDENIED, "removed", "a node that is removed by force stops");
+    core_labels_set(core_of(victim), "zone=a");
+    run_for(500);
+    check_status_documents();
+    stop_gracefully(victim);
+    cluster_stop();
+}
+
+static void test_labels(void)
+{
+    cluster_start(3, 3, NO_STORE);
+    myco_sim_isolate(cluster.sim, 1);
+    run_for(2000);
+    core_labels_set(core_of(1), "zone=late");
+    run_for(500);
+    myco_sim_repair_all_links(cluster.sim);
+    run_for(6000);
+    contains(status_text(0, "members"), "\"late\"", "new labels wait for a leader");
+    myco_core_leave(core_of(1), 10000, on_left, &reply);
+    core_labels_set(core_of(1), "zone=gone");
+    check_status_documents();
+    await(&reply);
+    run_for(500);
+    ok(myco_state_member(core_of(0)->state, core_of(1)->identity.id)->has_left,
+        "new labels do not bring a leaving node back");
+    cluster_stop();
+}
+
+static void test_older_member(void)
+{
+    cluster.nodes[2].options.hidden_features =
+        FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_STORE_IDENTITY) | FEATURE_MASK(MYCO_FEATURE_REMOVAL) |
+                    FEATURE_MASK(MYCO_FEATURE_ACCEPT_LOSS));
+    cluster_start(3, 3, SHARED_STORE);
+    create_septum("rows", "kind=durable hyphae=1");
+    core_store_claim(core_of(0), 0, on_reply, &reply);
+    expect(&reply, MYCO_EVERSION, "older version", "a claim needs every member's support");
+    myco_core_accept_loss(core_of(0), "rows", &(uint32_t){0}, 1, 0, NULL, 0, on_reply, &reply);
+    expect(&reply, MYCO_EBUSY, "is not lost", "a loss report does not wait for an older node");
+    unsigned leader = leader_host(0, "nodosum"), follower = leader == 0;
+    myco_core_remove_member(core_of(follower), "n2", true, 0, on_reply, &reply);
+    expect(&reply, MYCO_ENOTLEADER, name_of(leader), "a removal names the node to run it on");
+    cluster_stop();
+}
+
+static void ignore_message(const struct myco_msg *msg, void *data)
+{
+    (void)msg, (void)data;
+}
+
+static void test_inspection(void)
+{
+    struct myco_buf out = {0};
+    struct myco_bus_sub *subscription;
+    struct myco_err err = {0};
+    cluster_start(3, 3, NO_STORE);
+    create_septum("rows", "kind=durable hyphae=1");
+    struct myco_core *core = core_of(0);
+    is_int(myco_core_write_status_topic(core, "key/rows", &out), MYCO_ENOTFOUND, "a key is needed");
+    is_int(myco_core_write_status_topic(core, "shards/none", &out), MYCO_ENOTFOUND,
+        "an unknown septum has no shards");
+    is_int(myco_core_evaluate_policy(core, "balance", myco_str(""), &out, &err), MYCO_ENOTSUP,
+        "a node without Lua evaluates no policy");
+    core_restore_septum(
+        core, "m/0000000000000001-0000000000000001", "rows", "copy", false, 0, on_reply, &reply);
+    expect(&reply, MYCO_EINVAL, "", "a restore needs a store");
+    myco_core_trace_subject(core, myco_str("two words"), on_reply, &reply);
+    expect(&reply, MYCO_EINVAL, "", "an invalid subject is not traced");
+    myco_bus_subscribe(myco_core_bus(core_of(1)), myco_str("news"), myco_str(""), ignore_message,
+        NULL, &subscription, NULL);
+    run_for(200);
+    myco_sim_pause(cluster.sim, 1, 3000);
+    myco_core_trace_subject(core, myco_str("news"), on_reply, &reply);
+    require(&reply, "trace a subject");
+    contains(reply_text(&reply), "\"answered\"=>false", "a trace shows a node that is silent");
+    run_for(6000);
+    myco_core_trace_subject(core, myco_str("news"), on_reply, &reply);
+    kill_node(0);
+    expect(&reply, MYCO_ECLOSED, "closing", "closing the node ends a trace");
+    cluster_stop();
+}
+
+static void restore(const char *manifest, const char *septum, const char *name)
+{
+    core_restore_septum(core_of(0), manifest, septum, name, true, 0, on_reply, &reply);
+}
+
+static int fail_data_reads(unsigned host, char kind, const char *key)
+{
+    (void)host;
+    return kind == 'g' && key[0] == 'd' ? MYCO_EIO : 0;
+}
+
+static void test_restore(void)
+{
+    struct reply second = {0};
+    char manifest[64];
+    cluster_start(4, 3, SHARED_STORE);
+    start_node(3);
+    await_ready();
+    put_keys(0, create_septum("rows", "kind=durable hyphae=2"), 0, 6, 200000);
+    myco_core_stream_open(core_of(0), "log", "hyphae=1", 0, on_reply, &reply);
+    require(&reply, "create a stream");
+    stop_gracefully(3);
+    back_up(0);
+    snprintf(manifest, sizeof manifest, "%s", newest_manifest());
+    restore(manifest, "none", "copy");
+    expect(&reply, MYCO_ENOTFOUND, "no septum", "a septum must be in the backup");
+    restore(manifest, "log", "copy");
+    expect(&reply, MYCO_ENOTSUP, "stream", "a stream is not restored alone");
+    restore(manifest, "rows", "log");
+    expect(&reply, MYCO_ENOTSUP, "stream", "nor replaced");
+    cluster.store_fault = fail_data_reads;
+    restore(manifest, "rows", "copy");
+    require(&reply, "start a restore");
+    restore(manifest, "rows", "brief");
+    require(&reply, "start a restore");
+    run_for(2000);
+    check_status_documents();
+    core_store_claim(core_of(0), 0, on_reply, &reply);
+    expect(&reply, MYCO_EBUSY, "still being loaded", "a claim would drop a restore's source");
+    delete_septum(0, "brief");
+    check_status_documents();
+    cluster.store_fault = NULL;
+    is_int(count_keys(0, "copy"), 6, "a restore resumes when the store works again");
+    run_for(1000);
+    core_store_claim(core_of(0), 0, on_reply, &second);
+    core_store_claim(core_of(0), 0, on_reply, &reply);
+    expect(&reply, MYCO_EBUSY, "in progress", "one claim runs at a time");
+    expect(&second, 0, "", "the first claim succeeds");
+    cluster_stop();
+}
+
+int main(void)
+{
+    test_before_formation();
+    test_before_start();
+    test_membership();
+    run_with_each_log(test_removed_node_stops);
+    test_labels();
+    test_older_member();
+    test_inspection();
+    test_restore();
+    return plan_done();
+}

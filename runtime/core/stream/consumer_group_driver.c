@@ -180,12 +180,14 @@ void core_groups_load(struct core_partition *partition)
         core_group_open(partition, name, NULL, 0, &group);
 }
 
-void core_group_delete(struct core_group *group)
+int core_group_delete(struct core_group *group, const struct core_token *token)
 {
     struct core_partition *partition = group->partition;
-    if (core_group_store_delete(partition->replica, group->name, &group->stored_size)) return;
+    int rc = core_group_store_delete(partition->replica, group->name, &group->stored_size, token);
+    if (rc) return rc;
     group_free(group);
     core_release_queue_unneeded(partition, partition->first, partition->last);
+    return 0;
 }
 
 void core_group_seek(struct core_group *group, uint64_t offset)
@@ -510,7 +512,7 @@ void core_groups_tick(struct core_partition *partition)
         if (is_past_idle_timeout(group) && relay_clients_hold_messages(group))
             group->last_request_ms = myco_now_ms(core->env);
         if (is_past_idle_timeout(group)) {
-            core_group_delete(group);
+            core_group_delete(group, &(struct core_token){0}); /* Retried at the next tick. */
             continue;
         }
         uint64_t missed = group->dropped_unacked_count;

@@ -72,20 +72,20 @@ int core_group_store_load(struct core_replica *replica, const char *name,
 
 /* Logs a put or deletion of the group's full state, and the deletion of all its deltas. */
 static int replace_full_group_state(struct core_replica *replica, const char *name,
-    const struct core_group_stored_size *store, enum myco_op op, struct myco_slice value)
+    const struct core_group_stored_size *store, enum myco_op op, struct myco_slice value,
+    const struct core_token *token)
 {
-    struct core_token no_client = {0};
     struct group_key key;
     struct myco_write base_write = {.op = op, .key = base_key(&key, name), .value = value};
     uint32_t delta_count = store->delta_count;
-    if (!delta_count) return core_log_write(replica->core, replica, &base_write, &no_client);
+    if (!delta_count) return core_log_write(replica->core, replica, &base_write, token);
 
     struct myco_write *writes = myco_alloc((delta_count + 1) * sizeof *writes);
     struct group_key *keys = myco_alloc(delta_count * sizeof *keys);
     for (uint32_t i = 0; i < delta_count; i++)
         writes[i] = (struct myco_write){.op = MYCO_OP_DEL, .key = delta_key(&keys[i], name, i)};
     writes[delta_count] = base_write;
-    int rc = core_log_group(replica->core, replica, writes, delta_count + 1, &no_client);
+    int rc = core_log_group(replica->core, replica, writes, delta_count + 1, token);
     myco_free(keys);
     myco_free(writes);
     return rc;
@@ -94,7 +94,8 @@ static int replace_full_group_state(struct core_replica *replica, const char *na
 static int save_base(struct core_replica *replica, const char *name,
     struct core_group_stored_size *store, struct myco_slice value)
 {
-    int rc = replace_full_group_state(replica, name, store, MYCO_OP_PUT, value);
+    struct core_token no_client = {0};
+    int rc = replace_full_group_state(replica, name, store, MYCO_OP_PUT, value, &no_client);
     if (rc == 0) *store = (struct core_group_stored_size){.base_size = value.size};
     return rc;
 }
@@ -140,8 +141,8 @@ int core_group_store_save(struct core_replica *replica, const char *name,
     return rc;
 }
 
-int core_group_store_delete(
-    struct core_replica *replica, const char *name, const struct core_group_stored_size *store)
+int core_group_store_delete(struct core_replica *replica, const char *name,
+    const struct core_group_stored_size *store, const struct core_token *token)
 {
-    return replace_full_group_state(replica, name, store, MYCO_OP_DEL, myco_bytes(NULL, 0));
+    return replace_full_group_state(replica, name, store, MYCO_OP_DEL, myco_bytes(NULL, 0), token);
 }

@@ -10,6 +10,7 @@
 
 #include "mycorrizal.h"
 
+struct core_token;
 struct myco_group;
 
 #define CORE_GROUP_KEY_PREFIX 'g'
@@ -30,7 +31,7 @@ int core_group_store_load(struct core_replica *replica, const char *name,
 /* These save or delete a consumer group's state in one log record. A failure changes nothing. */
 int core_group_store_save(struct core_replica *replica, const char *name,
     struct core_group_stored_size *store, struct myco_group *group);
-int core_group_store_delete(
-    struct core_replica *replica, const char *name, const struct core_group_stored_size *store);
+int core_group_store_delete(struct core_replica *replica, const char *name,
+    const struct core_group_stored_size *store, const struct core_token *token);
 /* Returns the group's name from a table key of its state. The name's length is not checked. */
 struct myco_slice core_group_name_from_key(struct myco_slice key);

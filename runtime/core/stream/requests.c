@@ -418,7 +418,7 @@ static int serve_leave_consumer_group(
     /* First requeue the messages of any fetch reply that the member never received. */
     core_group_on_fetch(group, member, fetch_number);
     core_group_on_leave(group, member);
-    if (delete_group) core_group_delete(group);
+    if (delete_group) return core_group_delete(group, token);
     reply_now(token, myco_bytes(NULL, 0));
     return 0;
 }

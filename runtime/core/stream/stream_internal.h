@@ -289,7 +289,8 @@ int core_group_open(struct core_partition *partition, const char *name,
     const struct myco_group_options *options, uint64_t begin, struct core_group **group);
 /* Returns NULL unless the group is loaded. */
 struct core_group *core_group_find(const struct core_partition *partition, const char *name);
-void core_group_delete(struct core_group *group);
+/* Logs the group's deletion and frees it. `token` gets its result once the deletion is committed. */
+int core_group_delete(struct core_group *group, const struct core_token *token);
 void core_group_seek(struct core_group *group, uint64_t offset);
 /* Schedules saving the group's changes and serving its waiting requests. */
 void core_group_schedule_save_and_delivery(struct core_group *group);

@@ -1,0 +1,4 @@
+# The data path under faults, on three simulated nodes (data_kit.h).
+foreach(test group_lifecycle)
+  myco_test(${test} LAYERS core)
+endforeach()

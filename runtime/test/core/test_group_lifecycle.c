@@ -1,0 +1,239 @@
+/* Consumer groups from their creation to their deletion: idle timeouts, stored state, owners and
+ * dead letters. */
+#include "data_kit.h"
+
+static uint64_t stream;
+
+static bool has_group(const char *name)
+{
+    return core_group_find(partition_of(stream), name) != NULL;
+}
+
+static void start(const char *spec)
+{
+    scenario_start();
+    stream = open_stream("events", spec);
+}
+
+static void acknowledge(const char *group, uint64_t offset)
+{
+    struct myco_buf request = core_begin_ack_request(group);
+    core_ack_request_add(&request, offset, CORE_ACK_DONE, 0, "");
+    if (send_to_partition(stream, request)) bail_out("cannot acknowledge a message");
+}
+
+static int delete_group(const char *name, uint64_t owner)
+{
+    struct myco_buf request = core_group_request(CORE_VERB_LEAVE, name);
+    myco_buf_u64(&request, 0);
+    myco_buf_u8(&request, true);
+    myco_buf_u32(&request, 0);
+    myco_buf_u64(&request, owner);
+    return send_to_partition(stream, request);
+}
+
+static void fetch_and_leave(const char *group, struct myco_consume_options options)
+{
+    struct core_consumer *consumer = join_group(stream, group, options);
+    if (fetch(consumer, 1, 0).count != 1) bail_out("no message is delivered");
+    if (options.backoff_ms)
+        core_consumer_ack(consumer, &(struct myco_position){.offset = 1}, CORE_ACK_FAILED,
+            options.backoff_ms, "");
+    core_consumer_close(consumer);
+}
+
+static void test_idle_timeout(void)
+{
+    start("replicas=1");
+    append(stream, "a", zeros(1));
+    fetch_and_leave("plain", (struct myco_consume_options){.idle_ms = 2000});
+    fetch_and_leave("relayed", (struct myco_consume_options){.idle_ms = 2000, .relayed = true});
+    fetch_and_leave("delayed",
+        (struct myco_consume_options){.idle_ms = 2000, .relayed = true, .backoff_ms = 30000});
+    run_for(1000);
+    ok(has_group("plain"), "a group outlives its last member");
+    run_for(5000);
+    ok(!has_group("plain"), "it is deleted after its idle timeout");
+    ok(has_group("relayed"), "a relayed group stays while a client holds a message");
+    ok(has_group("delayed"), "it also stays while a message waits for a retry");
+    acknowledge("relayed", 1);
+    run_for(3000);
+    ok(!has_group("relayed"), "it is deleted once the message is acknowledged");
+    scenario_stop();
+}
+
+static void test_deletion(void)
+{
+    struct answer other_fetch = {0}, own_fetch = {0};
+    start("replicas=1");
+    struct core_consumer *other = join_group(stream, "other", (struct myco_consume_options){0});
+    struct core_consumer *own =
+        join_group(stream, "own", (struct myco_consume_options){.owner = 7});
+    core_consumer_fetch(other, 1, 9000, on_stream_page, &other_fetch);
+    core_consumer_fetch(own, 1, 3000, on_stream_page, &own_fetch);
+    run_for(100);
+    is_int(delete_group("own", 8), MYCO_ECONFLICT, "another owner cannot delete a group");
+    is_int(delete_group("own", 7), 0, "its owner can");
+    is_int(await(&own_fetch), MYCO_ECONFLICT, "a waiting fetch of that group fails");
+    append(stream, "a", zeros(1));
+    ok(await(&other_fetch) == 0 && other_fetch.count == 1, "that of another group continues");
+
+    is_int(delete_group("other", 0), 0, "a group is deleted just before a power failure");
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        myco_sim_crash_kind(trio.sim, host, MYCO_SIM_POWER_LOSS);
+    for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_start(trio.sim, host);
+    scenario_settle();
+    ok(!has_group("other"), "it does not come back");
+    scenario_stop();
+}
+
+static bool has_delta(const char *group)
+{
+    return core_group_find(partition_of(stream), group)->stored_size.delta_count > 0;
+}
+
+/* With many messages pending, acknowledgements are stored as changes to the group's state. */
+static void test_stored_changes(void)
+{
+    start("replicas=1");
+    append_many(stream, 600, 1);
+    struct core_consumer *consumer = join_group(stream, "g", (struct myco_consume_options){0});
+    fetch(consumer, 600, 0);
+    for (uint64_t offset = 2; offset <= 600; offset += 2) {
+        settle_message(consumer, offset, CORE_ACK_DONE);
+        if (offset % 200 == 0 || offset > 590) run_for(50);
+    }
+    ok(has_delta("g"), "the state of a large group is stored in parts");
+    restart_all_nodes();
+    struct answer page =
+        fetch(join_group(stream, "g", (struct myco_consume_options){0}), 600, 1000);
+    ok(page.version == 1 && page.count == 300, "only unacknowledged messages follow a restart");
+    scenario_stop();
+}
+
+static void test_malformed_state(void)
+{
+    start("replicas=1 keep=interest");
+    join_group(stream, "bad", (struct myco_consume_options){0});
+    append(stream, "a", zeros(1));
+    log_directly(stream,
+        (struct myco_write){.op = MYCO_OP_PUT, .key = myco_str("gbad"), .value = myco_str("?")});
+    restart_all_nodes();
+    ok(!has_group("bad"), "a group with malformed state is not loaded");
+    is_int(partition_of(stream)->live.count, 1, "the messages that it may need are retained");
+    is_int(fetch(join_group(stream, "bad", (struct myco_consume_options){0}), 1, 1000).count, 1,
+        "it can be created again");
+    scenario_stop();
+}
+
+static void test_start_positions(void)
+{
+    start("replicas=0");
+    append_many(stream, 5000, 3);
+    struct core_consumer *consumer =
+        join_group(stream, "state", (struct myco_consume_options){.latest_at = 9000});
+    struct answer page = fetch(consumer, 2000, 3000);
+    ok(page.version == 4998 && page.count == 3, "latest_at delivers each subject's newest message");
+
+    struct myco_buf seek = core_group_request(CORE_VERB_SEEK, "end");
+    myco_buf_u64(&seek, 9000);
+    consumer = join_group(stream, "end", (struct myco_consume_options){0});
+    is_int(send_to_partition(stream, seek), 0, "a group seeks beyond the last message");
+    uint64_t offset = append(stream, "a", zeros(1));
+    is_int(fetch(consumer, 0, 1000).version, offset, "it continues with the next one");
+    scenario_stop();
+}
+
+static struct core_consumer *closing_consumer;
+
+static void close_at_first_message(const struct myco_stream_record *record, void *count)
+{
+    core_consumer_ack(closing_consumer, &record->position, CORE_ACK_DONE, 0, NULL);
+    core_consumer_close(closing_consumer);
+    ++*(unsigned *)count;
+}
+
+static void test_members(void)
+{
+    unsigned count = 0;
+    start("replicas=1");
+    append_many(stream, 3, 1);
+    closing_consumer = core_consumer_open(core_of(0), stream, "g",
+        &(struct myco_consume_options){0}, close_at_first_message, &count, NULL, NULL);
+    run_for(1000);
+    is_int(count, 1, "a consumer that closes in its callback receives nothing more");
+    struct core_consumer *consumer = join_group(stream, "g", (struct myco_consume_options){0});
+    struct answer page = fetch(consumer, 3, 1000);
+    ok(page.version == 2 && page.count == 2, "the next member gets the remaining messages");
+
+    struct answer joined = {0};
+    unsigned host = remote_host(stream);
+    consumer = core_consumer_open(core_of(host), stream, "far", &(struct myco_consume_options){0},
+        NULL, NULL, on_answer, &joined);
+    require(&joined, "join a group");
+    fetch(consumer, 3, 1000);
+    myco_sim_isolate(trio.sim, host);
+    for (uint64_t offset = 1; offset <= 3; offset++)
+        settle_message(consumer, offset, CORE_ACK_DONE);
+    core_consumer_ack(consumer, &(struct myco_position){9, 1}, CORE_ACK_DONE, 0, NULL);
+    run_for(12000);
+    myco_sim_repair_all_links(trio.sim);
+    run_for(8000);
+    is_int(core_group_find(partition_of(stream), "far")->ack_floor, 3,
+        "acknowledgements survive a partition that outlasts their timeout");
+    scenario_stop();
+}
+
+static void fail_next_message(struct core_consumer *consumer)
+{
+    settle_message(consumer, fetch(consumer, 1, 1000).version, CORE_ACK_FAILED);
+    run_for(1500);
+}
+
+static void test_dead_letters(void)
+{
+    struct myco_consume_options options = {.attempts = 1, .dead_letters = "dead"};
+    struct answer answer = {0};
+    start("replicas=1");
+    uint64_t dead = open_stream("dead", "entries=1 eviction=none");
+    struct core_consumer *consumer = join_group(stream, "g", options);
+    append_many(stream, 3, 1);
+    fail_next_message(consumer);
+    fail_next_message(consumer);
+    fail_next_message(consumer);
+    is_int(core_group_find(partition_of(stream), "g")->ack_floor, 1,
+        "a message stays with its group while the dead-letter stream is full");
+    core_stream_delete_message(
+        core_of(0), stream, &(struct myco_position){.offset = 2}, 0, on_answer, &answer);
+    require(&answer, "delete a message");
+    alter("dead", "entries=10");
+    run_for(1500);
+    is_int(partition_of(dead)->last, 2, "it moves once there is room, unless it was deleted");
+
+    struct myco_buf headers = {0};
+    myco_headers_write(&headers, &(struct myco_header){myco_str("Large"), zeros(65500)}, 1, NULL);
+    try_append(stream, (struct core_append){myco_str("a"), .headers = myco_buf_as_slice(&headers)});
+    myco_buf_free(&headers);
+    fail_next_message(consumer);
+    is_int(partition_of(dead)->last, 3, "a message whose headers leave no room for more moves too");
+
+    delete_septum("dead");
+    append(stream, "a", zeros(1));
+    fail_next_message(consumer);
+    dead = open_stream("dead", "");
+    run_for(1500);
+    is_int(partition_of(dead)->last, 1, "it also waits for a deleted stream to be created again");
+    scenario_stop();
+}
+
+int main(void)
+{
+    test_idle_timeout();
+    test_deletion();
+    test_stored_changes();
+    test_malformed_state();
+    test_start_positions();
+    test_members();
+    test_dead_letters();
+    return plan_done();
+}

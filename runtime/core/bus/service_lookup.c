@@ -120,11 +120,12 @@ static void order_round_robin(
         total_weight += offers[i].weight;
     }
     for (size_t i = 0; i < count; i++) {
-        if (!total_weight) offers[i].weight = 1;
+        if (!total_weight) offers[i].weight = WEIGHT_SCALE;
         offers[i].credit = *get_service_credit(core, offers[i].key) += offers[i].weight;
     }
     qsort(offers, count, sizeof *offers, compare_offers);
-    *get_service_credit(core, offers[0].key) -= total_weight ? total_weight : (int64_t)count;
+    *get_service_credit(core, offers[0].key) -=
+        total_weight ? total_weight : (int64_t)count * WEIGHT_SCALE;
 }
 
 static void on_service_instances_page(const struct myco_page *page, void *data)

@@ -1,0 +1,147 @@
+/* Read-through loads that are slow, queued, cancelled or closed in each of their stages, with load
+ * leases and as in a cluster whose members do not all support them. */
+#include "core/client/read_through.h"
+#include "data_kit.h"
+
+static uint64_t septum;
+static struct myco_load *loads[8]; /* Those that the host has yet to complete. */
+static unsigned load_count;
+
+static void on_load(struct myco_load *load, void *data)
+{
+    (void)data;
+    loads[load_count++] = load;
+}
+
+static bool has_load(void *data)
+{
+    (void)data;
+    return load_count > 0;
+}
+
+static struct core_loader *open_loader(unsigned host, unsigned timeout_ms)
+{
+    struct myco_loader_options options = {.timeout_ms = timeout_ms, .loads_max = 1};
+    return core_loader_new(core_of(host), septum, &options, on_load, NULL);
+}
+
+static void begin_load(struct core_loader *loader, const char *key, struct answer *answer)
+{
+    core_loader_get(loader, myco_str(key), on_answer, answer);
+    run_until(has_load, NULL, "a load");
+}
+
+static void complete_load(int status, size_t size)
+{
+    core_load_complete(loads[--load_count], status, NULL, zeros(size), 0);
+}
+
+static void test_results(void)
+{
+    struct answer answer = {0};
+    struct core_loader *loader = open_loader(0, 0);
+    begin_load(loader, "found", &answer);
+    core_load_complete(loads[--load_count], 0, NULL, zeros(3), 60000);
+    ok(!await(&answer) && get(1, septum, myco_str("found")).value_size == 3, "a value is stored");
+    begin_load(loader, "absent", &answer);
+    complete_load(MYCO_ENOTFOUND, 0);
+    is_int(await(&answer), MYCO_ENOTFOUND, "an absent row is reported");
+    begin_load(loader, "raced", &answer);
+    put(septum, myco_str("raced"), zeros(5));
+    complete_load(0, 3);
+    ok(!await(&answer) && answer.value_size == 5, "a write during the load wins");
+    begin_load(loader, "large", &answer);
+    complete_load(0, 2000);
+    is_int(await(&answer), MYCO_ETOOBIG, "a value that the septum rejects fails the get");
+    core_loader_free(loader);
+}
+
+static void test_slow_host(void)
+{
+    struct answer slow = {0}, queued = {0}, cancelled = {0}, patient = {0}, impatient = {0};
+    struct core_loader *loaders[] = {
+        open_loader(0, 8000), open_loader(1, 8000), open_loader(2, 500)};
+    begin_load(loaders[0], "slow", &slow);
+    core_loader_get(loaders[0], myco_str("slow"), on_answer, &cancelled);
+    core_loader_get(loaders[1], myco_str("slow"), on_answer, &patient);
+    core_loader_get(loaders[2], myco_str("slow"), on_answer, &impatient);
+    run_for(100);
+    myco_core_cancel(core_of(0), &cancelled);
+    is_int(await(&cancelled), MYCO_ECANCELED, "a caller that waits for a load can be cancelled");
+    is_int(await(&impatient), MYCO_ETIMEDOUT, "a node times out while another loads the key");
+    run_for(5000);
+    is_int(load_count, 1, "the claim of a slow load is renewed");
+    complete_load(0, 4);
+    ok(!await(&slow) && !await(&patient) && patient.value_size == 4, "both nodes get its value");
+
+    begin_load(loaders[2], "hung", &slow);
+    core_loader_get(loaders[2], myco_str("queued"), on_answer, &queued);
+    ok(await(&queued) == MYCO_ETIMEDOUT && await(&slow) == MYCO_ETIMEDOUT,
+        "a hung load and the load behind it time out");
+    complete_load(0, 1);
+    for (unsigned i = 0; i < CORE_TRIO; i++) core_loader_free(loaders[i]);
+}
+
+/* Returns false once the gets complete before the loader is closed. */
+static bool close_after(unsigned event_count, unsigned *wrong_count)
+{
+    struct answer answers[3] = {0};
+    struct core_loader *loader = open_loader(remote_host(septum), 0);
+    struct core_loader *rival = open_loader(primary_host(septum), 0);
+    core_loader_get(rival, numbered("a", event_count), on_answer, &answers[0]);
+    core_loader_get(loader, numbered("a", event_count), on_answer, &answers[1]);
+    core_loader_get(loader, numbered("b", event_count), on_answer, &answers[2]);
+    for (unsigned event = 0; event < event_count; event++) {
+        myco_sim_step(trio.sim);
+        if (load_count) complete_load(0, 2);
+    }
+    bool was_interrupted = !answers[2].calls;
+    core_loader_free(loader);
+    core_loader_free(rival);
+    run_for(40);
+    while (load_count) complete_load(0, 2);
+    for (const struct answer *answer = answers; answer < answers + 3; answer++)
+        *wrong_count += answer->calls != 1 ||
+                        (answer->status ? answer->status != MYCO_ECLOSED : answer->value_size != 2);
+    return was_interrupted;
+}
+
+static void test_close(void)
+{
+    unsigned event_count = 0, wrong_count = 0;
+    while (close_after(event_count, &wrong_count)) event_count++;
+    is_int(wrong_count, 0, "each get has one result if its loader closes at any of %u points",
+        event_count);
+}
+
+static void test_collections(void)
+{
+    struct answer answer = {0};
+    struct core_loader *loader = open_loader(0, 0);
+    begin_load(loader, "hash", &answer);
+    add_element(septum, "hash", MYCO_TYPE_HASH, zeros(1));
+    complete_load(0, 1);
+    is_int(await(&answer), MYCO_EINVAL, "a get fails if the key has become a hash");
+    begin_load(loader, "deleted", &answer);
+    delete_septum("rows");
+    complete_load(0, 1);
+    is_int(await(&answer), MYCO_ECLOSED, "it fails if the septum is deleted during the load");
+    core_loader_free(loader);
+}
+
+int main(void)
+{
+    for (unsigned has_leases = 0; has_leases < 2; has_leases++) {
+        note("%s load leases", has_leases ? "with" : "without");
+        node_options.hidden_features =
+            FEATURES_OF(has_leases ? 0 : FEATURE_MASK(MYCO_FEATURE_BACKING));
+        scenario_start();
+        septum = open_septum("rows", "kind=durable hyphae=1 value_size=1000 types=yes", NULL);
+        test_close();
+        test_results();
+        test_slow_host();
+        test_collections();
+        scenario_stop();
+    }
+    return plan_done();
+}

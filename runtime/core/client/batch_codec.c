@@ -23,8 +23,7 @@ static struct myco_change *read_changes(
     *count = myco_read_u32(&in);
     if (in.failed || *count == 0 || *count > count_max || *count > bytes.size / CHANGE_SIZE_MIN)
         return NULL;
-    struct myco_change *changes = myco_try_alloc(*count * sizeof *changes);
-    if (!changes) return NULL;
+    struct myco_change *changes = myco_alloc(*count * sizeof *changes);
     for (uint32_t i = 0; i < *count; i++) {
         struct myco_slice key = myco_read_slice(&in);
         if (!core_change_read(&in, &changes[i])) in.failed = true;

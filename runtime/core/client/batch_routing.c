@@ -1,6 +1,7 @@
 /* The client side of a batch. Sends one request per primary, and resends the changes that certainly
  * had no effect, until all have a result or the deadline passes. */
 #include "core/client/batch_routing.h"
+#include "base/assert.h"
 #include "core/client/name_binding.h"
 #include "core/client/near_cache.h"
 #include "core/client/op.h"
@@ -177,13 +178,13 @@ void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_
     uint32_t change_count;
     struct myco_buf owned_bytes = {0};
     myco_buf_bytes(&owned_bytes, bytes.data, bytes.size);
-    struct myco_change *changes = core_changes_read(
-        myco_buf_unchecked_slice(&owned_bytes), MYCO_BATCH_COUNT_MAX, &change_count);
-    if (!changes) { /* The caller encoded the changes validly, so this means out of memory. */
-        myco_buf_free(&owned_bytes);
+    if (owned_bytes.failed) {
         cb(NULL, 0, data);
         return;
     }
+    struct myco_change *changes =
+        core_changes_read(myco_buf_as_slice(&owned_bytes), MYCO_BATCH_COUNT_MAX, &change_count);
+    MYCO_ASSERT(changes);
     struct batch_op *batch = myco_alloc(sizeof *batch + change_count * sizeof batch->items[0]);
     batch->core = core;
     batch->origin_id = batch->septum = core_reference_id(septum);

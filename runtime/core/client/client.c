@@ -59,6 +59,7 @@ static void invalidate_near_cache(const struct core_op *op)
     struct myco_change *changes = NULL;
     struct myco_slice outbox;
     uint32_t change_count = 0;
+    if (op->key.failed || op->value.failed) return; /* It was never sent. */
     if (op->kind == MYCO_REQUEST_COMMIT)
         changes = core_transaction_decode(myco_buf_as_slice(&op->value), &change_count, &outbox);
     for (uint32_t i = 0; changes && i < change_count; i++)

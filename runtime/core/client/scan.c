@@ -228,6 +228,10 @@ static void merge_pages(struct scan_state *scan)
         if (scan->has_more && is_beyond(scan, item->key, scan->bound_key)) break;
         bytes += ITEM_OVERHEAD_BYTES + item->key.size + item->value.size;
     }
+    if (!kept_count) { /* A node has sent its keys out of order. */
+        set_error(scan, MYCO_EPROTO, MALFORMED_MESSAGE);
+        return;
+    }
     scan->has_more |= kept_count < scan->count;
     scan->count = kept_count;
     scan->after_key = scan->items[kept_count - 1].item.key;
@@ -461,7 +465,7 @@ static bool read_cursor(struct scan_state *scan, struct myco_slice cursor)
     scan->has_cursor = true;
     scan->shard = shard;
     myco_buf_bytes(&scan->cursor, key.data, key.size);
-    scan->after_key = myco_buf_as_slice(&scan->cursor);
+    scan->after_key = myco_buf_unchecked_slice(&scan->cursor); /* start_scan() checks it. */
     const struct myco_septum_record *record =
         myco_state_visible_septum(scan->core->state, scan->origin_id);
     /* The node that made the cursor may be one resharding ahead of this node, but no more. */

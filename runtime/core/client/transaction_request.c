@@ -1,6 +1,7 @@
 /* The client side of a transaction: one request to the shard's primary, one result per change. */
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "consensus/raft/log.h"
 #include "core/client/batch_routing.h"
 #include "core/client/op.h"
@@ -82,11 +83,7 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     struct myco_slice outbox;
     struct myco_change *changes =
         core_transaction_decode(bytes, &transaction->change_count, &outbox);
-    if (!changes) { /* The encoding is known to be valid, so memory has run out. */
-        myco_free(transaction);
-        cb(NULL, 0, data);
-        return;
-    }
+    MYCO_ASSERT(changes);
     transaction->cb = cb;
     transaction->data = data;
     struct core_op *op =

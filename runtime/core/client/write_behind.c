@@ -292,6 +292,7 @@ static void on_scan_page(const struct myco_page *page, void *data)
     }
     myco_buf_clear(&leadership->cursor);
     myco_buf_bytes(&leadership->cursor, page->cursor.data, page->cursor.size);
+    leadership->batch.is_incomplete |= leadership->cursor.failed; /* The scan would end early. */
     call_write_behind_writer(leadership);
 }
 

@@ -49,7 +49,7 @@ static bool write_processor_input(const struct myco_septum_record *septum,
         }
     }
     msgpack_unpacked_destroy(&call);
-    return is_valid && !out->failed;
+    return is_valid;
 }
 
 static bool is_non_nil(const msgpack_object *object)
@@ -102,6 +102,8 @@ static void run_processor(struct myco_core *core, const struct myco_septum_recor
         out->status = MYCO_ENOTSUP;
     } else if (!write_processor_input(septum, change, input, &request)) {
         out->status = MYCO_EINVAL;
+    } else if (request.failed) {
+        out->status = MYCO_ENOMEM;
     } else {
         out->status = policy->evaluate(
             MYCO_POLICY_PROCESSOR, myco_buf_as_slice(&request), &result, &err, policy->data);
@@ -112,6 +114,7 @@ static void run_processor(struct myco_core *core, const struct myco_septum_recor
     if (!out->status) read_processor_result(&doc.data, input, out);
     if (out->status) {
         out->must_log_write = false;
+        out->value = out->reply_value = myco_bytes(NULL, 0);
         myco_text_copy(out->message_buffer, sizeof out->message_buffer,
             err.message[0] ? err.message : myco_strerror(out->status));
         out->message = out->message_buffer;

@@ -183,8 +183,10 @@ bool core_limits_find(struct myco_core *core, struct core_replica *replica, stru
     struct core_septum_stats *stats = core_septum_stats(core, replica->septum);
     bool found = myco_table_find(table, key, item) && !has_expired(replica, item);
     if (found && options && is_idle(replica, options, item)) found = false;
-    if (found && !item->usage_hint && myco_table_tracks_usage(table)) /* No usage data yet. */
-        found = reinsert_entry(table, key, item) == 0 && myco_table_find(table, key, item);
+    /* Adds usage data to an older entry. If memory is short, the entry stays as it is. */
+    if (found && !item->usage_hint && myco_table_tracks_usage(table) &&
+        reinsert_entry(table, key, item) == 0)
+        myco_table_find(table, key, item);
     if (found) myco_table_touch(table, item);
     core_hot_keys_record(replica, key);
     ++*(found ? &stats->hits : &stats->misses);

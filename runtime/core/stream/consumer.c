@@ -151,14 +151,15 @@ static void notify_ready(struct core_consumer *consumer, const struct myco_resul
     if (ready_cb) ready_cb(result, consumer->ready_data);
 }
 
-static bool is_segment_error(int status)
+static bool is_read_error(int status)
 {
-    return status == MYCO_EBUSY || status == MYCO_EIO || status == MYCO_ECORRUPT;
+    return status == MYCO_EBUSY || status == MYCO_EIO || status == MYCO_ECORRUPT ||
+           status == MYCO_ENOMEM;
 }
 
-/* Records that the primary cannot read a segment, and backs off. EBUSY means that the segment is
+/* Records that the next messages cannot be read, and backs off. EBUSY means that their segment is
  * still loading. It needs no backoff, because the next request waits at the primary. */
-static void on_segment_error(
+static void on_read_error(
     struct core_consumer_partition *partition, const struct myco_result *result)
 {
     myco_err(&partition->read_error, result->status, "%s", result->message);
@@ -210,8 +211,8 @@ static void on_fetched(const struct myco_result *result, void *data)
     consumer->callback_depth++;
     if (!result->status && !++partition->fetch_number) partition->fetch_number = 1;
     if (!result->status) partition->read_error.code = 0;
-    if (partition->joined && is_segment_error(result->status)) {
-        on_segment_error(partition, result);
+    if (partition->joined && is_read_error(result->status)) {
+        on_read_error(partition, result);
     } else if (partition->joined && result->status == MYCO_ECONFLICT && !consumer->cb) {
         myco_err(&partition->read_error, MYCO_ECONFLICT,
             "the consumer group was deleted: join it again");

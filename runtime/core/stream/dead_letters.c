@@ -57,7 +57,8 @@ static void add_dead_letter_headers(const struct core_group *group, const char *
     size_t old_size = out->size;
     myco_headers_write(out, headers, sizeof headers / sizeof *headers, NULL);
     /* If the headers exceed the limits, drop the original ones and keep the Dead-* headers. */
-    if (!myco_headers_are_valid(myco_buf_as_slice(out))) myco_buf_drop_front(out, old_size);
+    if (!out->failed && !myco_headers_are_valid(myco_buf_as_slice(out)))
+        myco_buf_drop_front(out, old_size);
 }
 
 static void send_dead_letter(struct core_group *group, const struct myco_septum_record *target,
@@ -71,9 +72,6 @@ static void send_dead_letter(struct core_group *group, const struct myco_septum_
     /* The message was removed meanwhile, so there is nothing to send. */
     if (found == CORE_NOT_FOUND) myco_group_ack(group->state, offset);
     if (!source || found != CORE_FOUND) return;
-    struct dead_letter *letter = myco_alloc(sizeof *letter);
-    *letter = (struct dead_letter){core, replica->septum, offset, target->id, replica->index, ""};
-    myco_text_copy(letter->group, sizeof letter->group, group->name);
     struct myco_buf headers = {0};
     char id[MYCO_ENTRY_TEXT_MAX + 1];
     /* Add the time, as a deleted stream of the same name may have used the same offset. */
@@ -81,6 +79,13 @@ static void send_dead_letter(struct core_group *group, const struct myco_septum_
         offset, entry.time_ms, group->name);
     myco_buf_bytes(&headers, entry.headers.data, entry.headers.size);
     add_dead_letter_headers(group, source->name, offset, attempts, reason, &headers);
+    if (headers.failed) { /* The next tick tries again. */
+        myco_buf_free(&headers);
+        return;
+    }
+    struct dead_letter *letter = myco_alloc(sizeof *letter);
+    *letter = (struct dead_letter){core, replica->septum, offset, target->id, replica->index, ""};
+    myco_text_copy(letter->group, sizeof letter->group, group->name);
     struct core_append append = {.subject = entry.subject,
         .key = entry.key,
         .id = myco_str(id),

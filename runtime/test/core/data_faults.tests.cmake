@@ -1,4 +1,9 @@
 # The data path under faults, on three simulated nodes (data_kit.h).
-foreach(test group_lifecycle messaging stream_limits segment_repair loader_stages write_behind_faults outbox_limits)
+foreach(test damaged_messages interrupted_operations group_lifecycle stream_limits segment_repair
+             loader_stages write_behind_faults key_requests messaging outbox_limits)
   myco_test(${test} LAYERS core)
 endforeach()
+# The linker cannot redirect calls in a build with link-time optimisation.
+if(CMAKE_BUILD_TYPE STREQUAL "Debug" AND LINUX)
+  myco_test(operation_memory LAYERS core LIBS -Wl,--wrap=myco_try_alloc,--wrap=myco_try_realloc)
+endif()

@@ -7,6 +7,7 @@
 #include "core/election/users_and_roles.h"
 #include "core/member/member.h"
 #include "feature_kit.h"
+#include "object/manifest.h"
 #include "stream/pubsub/bus.h"
 
 static struct reply reply;
@@ -161,6 +162,7 @@ static void test_inspection(void)
 {
     struct myco_buf out = {0};
     struct myco_bus_sub *subscription;
+    char manifest[64];
     struct myco_err err = {0};
     cluster_start(3, 3, NO_STORE);
     create_septum("rows", "kind=durable hyphae=1");
@@ -170,9 +172,9 @@ static void test_inspection(void)
         "an unknown septum has no shards");
     is_int(myco_core_evaluate_policy(core, "balance", myco_str(""), &out, &err), MYCO_ENOTSUP,
         "a node without Lua evaluates no policy");
-    core_restore_septum(
-        core, "m/0000000000000001-0000000000000001", "rows", "copy", false, 0, on_reply, &reply);
-    expect(&reply, MYCO_EINVAL, "", "a restore needs a store");
+    myco_manifest_key(manifest, 1, 1);
+    core_restore_septum(core, manifest, "rows", "copy", false, 0, on_reply, &reply);
+    expect(&reply, MYCO_EINVAL, "no object store", "a restore needs a store");
     myco_core_trace_subject(core, myco_str("two words"), on_reply, &reply);
     expect(&reply, MYCO_EINVAL, "", "an invalid subject is not traced");
     myco_bus_subscribe(myco_core_bus(core_of(1)), myco_str("news"), myco_str(""), ignore_message,

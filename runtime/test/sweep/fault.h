@@ -44,8 +44,8 @@ struct fault {
     unsigned duration_ms; /* How long calls that can have the error go on failing. 0: only once. */
 
     atomic_uint seen_count;
-    _Atomic uint64_t fired_ms;           /* 0: The run has not reached the point. */
-    atomic_size_t first_size; /* Of the first allocation that failed. */
+    _Atomic uint64_t fired_ms; /* 0: The run has not reached the point. */
+    atomic_size_t first_size;  /* Of the first allocation that failed. */
 };
 
 /* Installs the allocator. With `sites`, every call is recorded there. With `fault`, that call

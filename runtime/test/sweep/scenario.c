@@ -59,7 +59,8 @@ static int open_node(struct scenario *scenario, unsigned index)
     struct myco_options options = MYCO_OPTIONS_INIT;
     char data[200], store[200], cluster[20], join[200] = "";
     /* A concurrent run may now listen on a port that one of these nodes had before. */
-    snprintf(cluster, sizeof cluster, "%" PRIx64, myco_hash(scenario->root, strlen(scenario->root)));
+    snprintf(
+        cluster, sizeof cluster, "%" PRIx64, myco_hash(scenario->root, strlen(scenario->root)));
     snprintf(
         data, sizeof data, "%s/%s-%d", scenario->root, names[index], scenario->ledger->is_restored);
     snprintf(store, sizeof store, "file:%s/store", scenario->root);

@@ -4,6 +4,10 @@
 #include <string.h>
 #include <wchar.h>
 
+#ifndef ERROR_DISK_QUOTA_EXCEEDED /* MinGW-w64 10 lacks it. */
+#define ERROR_DISK_QUOTA_EXCEEDED 1295
+#endif
+
 int myco__os_last_error(void)
 {
     switch (GetLastError()) {

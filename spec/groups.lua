@@ -55,7 +55,8 @@ return {
       asan:c/backup_cost asan:c/pace asan:c/hypha_random asan:c/container_forms asan:c/backup_repair
       asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
       asan:c/long_runs asan:c/hypha_large asan:c/sim_world asan:c/caching asan:c/new_septum asan:c/cluster_id
-      asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object]],
+      asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object
+      asan:c/store_requests]],
   },
   {
     name = "tsan", minutes = 3, about = "The multithreaded C tests under ThreadSanitizer",
@@ -83,16 +84,16 @@ return {
     commands = { { "scripts/coverage --check" } },
   },
   {
-    name = "cost", minutes = 3, about = "The instructions per call, per record and per Redis command",
+    name = "cost", minutes = 3, about = "Instructions per call, record and Redis command, and memory under load",
     covers = "runtime/ modules/redis/ modules/workflow/record scripts/bench/",
-    tests = "cost:*",
+    tests = "cost:* spec/end_to_end/steady_spec.lua",
   },
   {
     name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
     covers = "runtime/ modules/workflow/record lua/mycorrizal/policy/",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
-      c/route fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua spec/unit/policy_sizes_spec.lua
+      c/route c/store_requests fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua spec/unit/policy_sizes_spec.lua
       spec/unit/workflow_history_spec.lua]],
   },
   {
@@ -112,7 +113,7 @@ return {
       spec/end_to_end/escalation_spec.lua spec/end_to_end/key_rotation_spec.lua spec/end_to_end/keys_spec.lua
       spec/end_to_end/later_spec.lua spec/end_to_end/reload_spec.lua spec/end_to_end/rights_spec.lua
       spec/end_to_end/scale_in_spec.lua spec/end_to_end/security_spec.lua spec/end_to_end/star_topology_spec.lua
-      spec/end_to_end/steady_spec.lua spec/end_to_end/topology_spec.lua spec/end_to_end/upgrade_spec.lua
+      spec/end_to_end/topology_spec.lua spec/end_to_end/upgrade_spec.lua
       spec/end_to_end/voters_spec.lua spec/lua_api/discovery_spec.lua spec/modules/script_spec.lua
       spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua]],
   },

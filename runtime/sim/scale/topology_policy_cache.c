@@ -33,13 +33,6 @@ static int set_policy(
     return policy_cache->engine.set(kind, name, source, err, policy_cache->engine.data);
 }
 
-static int check_policy(
-    int kind, const char *name, struct myco_slice source, struct myco_err *err, void *data)
-{
-    struct sim_scale_policies *policy_cache = data;
-    return policy_cache->engine.check(kind, name, source, err, policy_cache->engine.data);
-}
-
 static struct cached_result *find_cached_result(struct sim_scale_policies *shared, uint64_t hash)
 {
     for (unsigned i = 0; i < CACHE_SLOTS; i++)
@@ -90,5 +83,6 @@ void sim_scale_policy_cache_free(struct sim_scale_policies *shared)
 
 struct myco_policy_engine sim_scale_policy_engine(struct sim_scale_policies *shared)
 {
-    return (struct myco_policy_engine){set_policy, check_policy, evaluate_policy, shared};
+    return (struct myco_policy_engine){
+        .set = set_policy, .evaluate = evaluate_policy, .data = shared};
 }

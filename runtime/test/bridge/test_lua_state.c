@@ -121,6 +121,14 @@ static void test_locale(void)
     setlocale(LC_ALL, "C");
 }
 
+static void test_pending_request(void)
+{
+    ok(runs("require('luv').fs_stat('.', function() has_ended = true end)"), "a request begins");
+    ok(myco__state_drain_open_resources(&state) > 0, "the state cannot close while it is pending");
+    while (myco__state_drain_open_resources(&state) > 0) uv_run(state.loop, UV_RUN_ONCE);
+    ok(runs("assert(has_ended)"), "its callback runs before the state closes");
+}
+
 int main(void)
 {
     uv_loop_t loop;
@@ -135,6 +143,7 @@ int main(void)
     test_locale();
     uv_close((uv_handle_t *)&writer, NULL);
     while (myco__state_drain_open_resources(&state) > 0) uv_run(&loop, UV_RUN_NOWAIT);
+    test_pending_request();
     myco__state_close(&state);
     is_int(uv_loop_close(&loop), 0, "nothing stays open");
     return plan_done();

@@ -1,0 +1,10 @@
+# Nodes whose event loop, thread pool or process does not cooperate.
+set(needs_wrap LINUX_ONLY "it needs the linker's option --wrap")
+myco_test(api_background_work ${needs_wrap} LAYERS node LIBS -Wl,--wrap=myco_hash_password)
+myco_test(api_error_reports ${needs_wrap} LAYERS node LIBS -Wl,--wrap=myco_os_tree_open_file)
+myco_test(api_busy_loop LAYERS node)
+foreach(test test_api_background_work test_api_error_reports test_api_busy_loop)
+  if(TARGET ${test})
+    target_compile_definitions(${test} PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua")
+  endif()
+endforeach()

@@ -198,6 +198,9 @@ describe("a backup", function()
     local refused = restore("file:" .. folder .. "/other")
     assert.equal(1, refused.status)
     assert.matches("t/.*nothing was restored", refused.err)
+    local rest = helper.run { "restore", "--store", store, "--at", after.time, "--to", copy .. "2", "--skip-missing" }
+    assert.equal(0, rest.status, rest.err)
+    assert.matches("orders is restored empty", rest.err)
   end)
 
   -- Would catch: a mistyped folder that is there from then on, and holds nothing.

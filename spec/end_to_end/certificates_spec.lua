@@ -89,6 +89,20 @@ describe("certificates", function()
     assert.is_true(secured.metric(cluster, "a", "mycorrizal_admin_token_expires_seconds") > os.time() + 364 * 86400)
   end)
 
+  it("are renewed without --dir if the working directory has exactly one TLS directory", function()
+    local folder <const> = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local function renew()
+      local process <const> = helper.spawn({ helper.build .. "/bin/mycorrizal", "renew" }, { folder = folder })
+      process:wait_end()
+      return process.out .. process.err
+    end
+    secured.mycorrizal("init", "--name", "x", "--dir", folder .. "/x.tls")
+    assert.matches("Wrote x.tls/node.pem", renew(), 1, true)
+    secured.mycorrizal("init", "--name", "y", "--dir", folder .. "/y.tls")
+    assert.matches("does not contain exactly one", renew())
+  end)
+
   it("are not replaced by a command that cannot succeed", function()
     local before = secured.read(tls("b", "node.pem"))
     secured.mycorrizal("init", "--name", "x", "--dir", tls("x"))

@@ -83,6 +83,8 @@ describe("environment variables", function()
     start 'env MYCORRIZAL_LABELS_FILE=labels "$0" run --name n1'
     await_output "ready"
     assert.matches("zone=a,rack=b,row=c", helper.pulse({ socket = folder .. "/n1.myco/pulse.sock" }, { "config" }).out)
+    process:kill "sigterm"
+    assert.equal(0, status())
   end)
 
   for setting, message in pairs {

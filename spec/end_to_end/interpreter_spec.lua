@@ -47,6 +47,19 @@ describe("require 'mycorrizal' in lua5.4", function()
     assert.matches("is waiting for an event that cannot occur", lines[3], 1, true)
   end)
 
+  it("ends while one of its worker threads is still running", function()
+    helper.write(folder .. "/stuck.lua", "return function(_, send) send 'started' return function() end end")
+    local out, err, status = run [[
+      local myco, core, task = require "mycorrizal", require "mycorrizal.core", require "mycorrizal.task"
+      package.path = arg[0]:gsub("program.lua$", "?.lua;") .. package.path
+      print(myco.run(function(data)
+        local node <close> = assert(myco.open { name = "plain", data = data })
+        return (task.await(core.runner, node.handle, "stuck"))
+      end, arg[1]))
+    ]]
+    assert.same({ "started\n", "", 0 }, { out, err, status })
+  end)
+
   it("loads the record engine from its module, which completes I/O on the program's loop", function()
     local out, err = run [[
       local uv, _ = require "luv", require "mycorrizal"

@@ -84,6 +84,10 @@ describe("recover", function()
     assert.equal(0, done.status, done.err)
     assert.matches("accept-loss`\n", done.out, 1, true)
 
+    -- The recovered state is a snapshot, which the command must also be able to read.
+    local again = json.decode(recover("c", "--dry-run", "--json").out)
+    assert.same({ told.last_index + 1, 1, "orders" }, { again.last_index, #again.servers, again.septa[1].name })
+
     cluster:start({ "c" }, { expect = false })
     cluster:start({ "a", "b" }, { expect = false })
     for i = 1, 20 do

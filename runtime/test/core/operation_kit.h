@@ -11,7 +11,7 @@
 #include "data_kit.h"
 
 /* The operations only read the keys and messages that create_fixture() stores. */
-enum fixture { TYPED, COMPRESSED, NEAR, BACKED, ARCHIVE, EVENTS, FIXTURE_COUNT };
+enum fixture { TYPED, COMPRESSED, NEAR_CACHED, BACKED, ARCHIVE, EVENTS, FIXTURE_COUNT };
 
 static struct {
     const char *name, *spec, *subjects;

@@ -93,8 +93,8 @@ return {
     covers = "runtime/ modules/workflow/record lua/mycorrizal/policy/",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
-      c/route c/store_requests fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua spec/unit/policy_sizes_spec.lua
-      spec/unit/workflow_history_spec.lua]],
+      c/route c/store_requests fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua
+      spec/unit/policy_sizes_spec.lua spec/unit/workflow_history_spec.lua]],
   },
   {
     name = "core-only", minutes = 8, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",

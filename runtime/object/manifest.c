@@ -171,15 +171,19 @@ void myco_manifest_encode(const struct myco_manifest *manifest, struct myco_buf 
     myco_buf_u32(out, myco_crc32c(0, out->data + start_offset, out->size - start_offset));
 }
 
-/* Reads a count, and allocates that many zeroed items. Too little input fails the reader. */
-static void *read_items(struct myco_reader *reader, uint32_t *count, size_t wire_size, size_t size)
+/* Reads a count, and allocates that many zeroed items. Too little input fails the reader. So does
+ * too little memory, which also sets `*lacks_memory`. */
+static void *read_items(
+    struct myco_reader *reader, uint32_t *count, size_t wire_size, size_t size, bool *lacks_memory)
 {
     uint32_t encoded_count = myco_read_u32(reader);
     void *items = NULL;
     *count = 0;
     if (reader->failed || encoded_count == 0) return NULL;
-    if (encoded_count <= myco_read_left(reader) / wire_size)
+    if (encoded_count <= myco_read_left(reader) / wire_size) {
         items = myco_try_alloc(encoded_count * size);
+        *lacks_memory |= items == NULL;
+    }
     if (items == NULL) {
         reader->failed = true;
         return NULL;
@@ -201,12 +205,13 @@ static void read_section(struct myco_reader *reader, struct myco_backup_section 
     section->to = myco_read_u64(reader);
 }
 
-static void read_shard(struct myco_reader *reader, struct myco_manifest_shard *shard)
+static void read_shard(
+    struct myco_reader *reader, struct myco_manifest_shard *shard, bool *lacks_memory)
 {
     shard->septum = myco_read_u64(reader);
     shard->shard = myco_read_u32(reader);
-    shard->sections =
-        read_items(reader, &shard->section_count, SECTION_SIZE, sizeof(struct myco_backup_section));
+    shard->sections = read_items(reader, &shard->section_count, SECTION_SIZE,
+        sizeof(struct myco_backup_section), lacks_memory);
     for (uint32_t i = 0; i < shard->section_count; i++) read_section(reader, &shard->sections[i]);
 }
 
@@ -223,22 +228,24 @@ static void read_header(struct myco_reader *reader, struct myco_manifest *manife
     manifest->sealed_by = myco_read_u64(reader);
 }
 
-static void read_body(struct myco_reader *reader, struct myco_manifest *manifest)
+static void read_body(
+    struct myco_reader *reader, struct myco_manifest *manifest, bool *lacks_memory)
 {
     manifest->previous_key = myco_read_strdup(reader, KEY_SIZE_MAX);
     struct myco_slice definitions = myco_read_slice(reader);
     myco_buf_bytes(&manifest->definitions, definitions.data, definitions.size);
-    manifest->objects = read_items(
-        reader, &manifest->object_count, OBJECT_SIZE_MIN, sizeof(struct myco_manifest_object));
+    manifest->objects = read_items(reader, &manifest->object_count, OBJECT_SIZE_MIN,
+        sizeof(struct myco_manifest_object), lacks_memory);
     for (uint32_t i = 0; i < manifest->object_count; i++) {
         manifest->objects[i].key = myco_read_strdup(reader, KEY_SIZE_MAX);
         manifest->objects[i].size = myco_read_u64(reader);
     }
-    manifest->shards = read_items(
-        reader, &manifest->shard_count, SHARD_SIZE_MIN, sizeof(struct myco_manifest_shard));
-    for (uint32_t i = 0; i < manifest->shard_count; i++) read_shard(reader, &manifest->shards[i]);
-    manifest->dropped_keys =
-        read_items(reader, &manifest->dropped_count, DROPPED_SIZE_MIN, sizeof(char *));
+    manifest->shards = read_items(reader, &manifest->shard_count, SHARD_SIZE_MIN,
+        sizeof(struct myco_manifest_shard), lacks_memory);
+    for (uint32_t i = 0; i < manifest->shard_count; i++)
+        read_shard(reader, &manifest->shards[i], lacks_memory);
+    manifest->dropped_keys = read_items(
+        reader, &manifest->dropped_count, DROPPED_SIZE_MIN, sizeof(char *), lacks_memory);
     for (uint32_t i = 0; i < manifest->dropped_count; i++) {
         manifest->dropped_keys[i] = myco_read_strdup(reader, KEY_SIZE_MAX);
     }
@@ -322,11 +329,11 @@ int myco_manifest_decode(
     struct myco_reader reader;
     int status = myco__manifest_read_header(manifest, bytes, MYCO_MANIFEST_FULL, &reader, err);
     if (status != 0) return status;
-    if (!manifest->is_seal) read_body(&reader, manifest);
+    bool lacks_memory = false;
+    if (!manifest->is_seal) read_body(&reader, manifest, &lacks_memory);
     const char *error_text = NULL;
-    if (manifest->definitions.failed)
-        status = myco_err(
-            err, MYCO_ENOMEM, "out of memory for the cluster settings in the backup manifest");
+    if (lacks_memory || manifest->definitions.failed)
+        status = myco_err(err, MYCO_ENOMEM, "out of memory while reading the backup manifest");
     else if (!myco_read_done(&reader))
         error_text = "the backup manifest has unexpected data after its last field";
     else

@@ -266,15 +266,23 @@ static uint64_t read_varint(struct myco_reader *in)
     return 0;
 }
 
+struct body_reader {
+    struct myco_reader in;
+    bool lacks_memory; /* `in` has failed for this reason, so the manifest may be intact. */
+};
+
 /* Reads a length and extends *items, which has `count` items, by that many zeroed items. Each item
  * takes at least 3 bytes of input, which bounds the memory. Returns the new count. */
-static size_t read_list(struct myco_reader *in, void *items, size_t count, size_t item_size)
+static size_t read_list(struct body_reader *reader, void *items, size_t count, size_t item_size)
 {
+    struct myco_reader *in = &reader->in;
     uint64_t added_count = read_varint(in);
     void *old, *grown = NULL;
     if (in->failed || added_count == 0) return count;
-    if (added_count <= myco_read_left(in) / 3)
+    if (added_count <= myco_read_left(in) / 3) {
         grown = myco_try_alloc((count + added_count) * item_size);
+        reader->lacks_memory |= !grown;
+    }
     if (!grown) {
         in->failed = true;
         return count;
@@ -303,12 +311,14 @@ static struct myco_backup_object_provenance read_origin(struct myco_reader *in)
     return origin;
 }
 
-static void read_definitions(struct myco_reader *in, struct myco_catalog *catalog)
+static void read_definitions(struct body_reader *reader, struct myco_catalog *catalog)
 {
+    struct myco_reader *in = &reader->in;
     struct myco_slice definitions = myco_read_slice(in);
     myco_buf_clear(&catalog->manifest.definitions);
     myco_buf_bytes(&catalog->manifest.definitions, definitions.data, definitions.size);
-    catalog->retention_count = read_list(in, &catalog->retentions, 0, sizeof *catalog->retentions);
+    catalog->retention_count =
+        read_list(reader, &catalog->retentions, 0, sizeof *catalog->retentions);
     for (size_t i = 0; i < catalog->retention_count; i++) {
         catalog->retentions[i].septum = read_varint(in);
         catalog->retentions[i].retain_ms = read_varint(in);
@@ -316,12 +326,13 @@ static void read_definitions(struct myco_reader *in, struct myco_catalog *catalo
     }
 }
 
-static void read_manifest_objects(struct myco_reader *in, struct myco_catalog *catalog)
+static void read_manifest_objects(struct body_reader *reader, struct myco_catalog *catalog)
 {
+    struct myco_reader *in = &reader->in;
     struct myco_manifest *manifest = &catalog->manifest;
     uint32_t first_new = manifest->object_count;
     manifest->object_count =
-        (uint32_t)read_list(in, &manifest->objects, first_new, sizeof *manifest->objects);
+        (uint32_t)read_list(reader, &manifest->objects, first_new, sizeof *manifest->objects);
     catalog->origins =
         myco_realloc(catalog->origins, (manifest->object_count + 1) * sizeof *catalog->origins);
     for (uint32_t i = first_new; i < manifest->object_count; i++) {
@@ -331,16 +342,17 @@ static void read_manifest_objects(struct myco_reader *in, struct myco_catalog *c
     }
 }
 
-static void read_shard(struct myco_reader *in, struct myco_manifest_shard *shard,
+static void read_shard(struct body_reader *reader, struct myco_manifest_shard *shard,
     uint32_t first_new_object, bool has_sizes)
 {
+    struct myco_reader *in = &reader->in;
     shard->septum = read_varint(in);
     shard->shard = (uint32_t)read_varint(in);
     uint64_t base_section_count = read_varint(in);
     if (base_section_count > shard->section_count) in->failed = true;
     if (in->failed) return;
     shard->section_count =
-        (uint32_t)read_list(in, &shard->sections, base_section_count, sizeof *shard->sections);
+        (uint32_t)read_list(reader, &shard->sections, base_section_count, sizeof *shard->sections);
     for (uint32_t i = (uint32_t)base_section_count; i < shard->section_count; i++) {
         struct myco_backup_section *section = &shard->sections[i];
         uint64_t object = read_varint(in);
@@ -358,25 +370,27 @@ static void read_shard(struct myco_reader *in, struct myco_manifest_shard *shard
 }
 
 /* `first_new_object` is the index of the first object that this manifest adds. */
-static void read_shards(struct myco_reader *in, struct myco_manifest *manifest,
+static void read_shards(struct body_reader *reader, struct myco_manifest *manifest,
     uint32_t first_new_object, bool has_sizes)
 {
+    struct myco_reader *in = &reader->in;
     uint32_t old_count = manifest->shard_count;
     uint32_t capacity =
-        (uint32_t)read_list(in, &manifest->shards, old_count, sizeof *manifest->shards);
+        (uint32_t)read_list(reader, &manifest->shards, old_count, sizeof *manifest->shards);
     for (uint32_t remaining = capacity - old_count; remaining > 0 && !in->failed; remaining--) {
         uint64_t index = read_varint(in);
         if (index > manifest->shard_count) in->failed = true;
         if (in->failed) return;
         if (index == manifest->shard_count) manifest->shard_count++;
-        read_shard(in, &manifest->shards[index], first_new_object, has_sizes);
+        read_shard(reader, &manifest->shards[index], first_new_object, has_sizes);
     }
 }
 
-static void read_dropped_objects(struct myco_reader *in, struct myco_catalog *catalog)
+static void read_dropped_objects(struct body_reader *reader, struct myco_catalog *catalog)
 {
+    struct myco_reader *in = &reader->in;
     size_t first_new = catalog->drop_count;
-    catalog->drop_count = read_list(in, &catalog->drops, first_new, sizeof *catalog->drops);
+    catalog->drop_count = read_list(reader, &catalog->drops, first_new, sizeof *catalog->drops);
     catalog->drop_capacity = catalog->drop_count;
     for (size_t i = first_new; i < catalog->drop_count; i++) {
         catalog->drops[i].key = myco_read_strdup(in, KEY_SIZE_MAX);
@@ -386,11 +400,12 @@ static void read_dropped_objects(struct myco_reader *in, struct myco_catalog *ca
     }
 }
 
-static void read_checkpoints(struct myco_reader *in, struct myco_catalog *catalog)
+static void read_checkpoints(struct body_reader *reader, struct myco_catalog *catalog)
 {
+    struct myco_reader *in = &reader->in;
     const struct myco_manifest *manifest = &catalog->manifest;
     catalog->checkpoint_count =
-        read_list(in, &catalog->checkpoints, 0, sizeof *catalog->checkpoints);
+        read_list(reader, &catalog->checkpoints, 0, sizeof *catalog->checkpoints);
     for (size_t i = 0; i < catalog->checkpoint_count; i++) {
         catalog->checkpoints[i].position = read_position(in);
         catalog->checkpoints[i].stored_ms = read_varint(in);
@@ -424,21 +439,20 @@ static int read_manifest_body(
     struct myco_catalog *catalog, struct myco_slice body, bool has_sizes, struct myco_err *err)
 {
     struct myco_manifest *manifest = &catalog->manifest;
-    struct myco_reader in = myco_reader(body.data, body.size);
+    struct body_reader reader = {.in = myco_reader(body.data, body.size)};
     uint32_t first_new_object = manifest->object_count;
     bool is_delta = manifest->sequence != catalog->checkpoint_sequence;
     myco_free(manifest->previous_key);
-    manifest->previous_key = myco_read_strdup(&in, KEY_SIZE_MAX);
-    if (read_varint(&in)) read_definitions(&in, catalog);
-    read_manifest_objects(&in, catalog);
-    read_shards(&in, manifest, first_new_object, has_sizes);
-    read_dropped_objects(&in, catalog);
-    if (!is_delta) read_checkpoints(&in, catalog);
-    if (manifest->definitions.failed)
-        return myco_err(
-            err, MYCO_ENOMEM, "not enough memory for the cluster settings in the backup manifest");
+    manifest->previous_key = myco_read_strdup(&reader.in, KEY_SIZE_MAX);
+    if (read_varint(&reader.in)) read_definitions(&reader, catalog);
+    read_manifest_objects(&reader, catalog);
+    read_shards(&reader, manifest, first_new_object, has_sizes);
+    read_dropped_objects(&reader, catalog);
+    if (!is_delta) read_checkpoints(&reader, catalog);
+    if (reader.lacks_memory || manifest->definitions.failed)
+        return myco_err(err, MYCO_ENOMEM, "out of memory while reading the backup manifest");
     const char *problem =
-        myco_read_done(&in) ? myco__manifest_find_error(manifest) : "malformed body";
+        myco_read_done(&reader.in) ? myco__manifest_find_error(manifest) : "malformed body";
     if (problem) return myco_err(err, MYCO_ECORRUPT, "manifest: %s", problem);
     if (is_delta) remove_unused_objects(catalog);
     return 0;

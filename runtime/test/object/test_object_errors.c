@@ -208,6 +208,43 @@ static void test_manifest_without_memory(void)
     store->ops->close(store);
 }
 
+/* Fails each allocation of a read and of a takeover that skips corrupt manifests. */
+static void test_manifest_lists_without_memory(bool is_incremental)
+{
+    struct result result = {0};
+    struct myco_backup_section section = {.is_snapshot = true, .size = 1, .to = 1};
+    struct myco_manifest manifest = {.objects = &(struct myco_manifest_object){(char[]){"d/x"}, 1},
+        .object_count = 1,
+        .shards = &(struct myco_manifest_shard){.section_count = 1, .sections = &section},
+        .shard_count = 1};
+    unsigned failures = 0, wrong = 0;
+    for (unsigned i = 0; i < 2 * 60; i++) {
+        empty_store();
+        struct myco_object_store *store = open_store();
+        struct myco_chain *writer = myco_chain_new(store), *reader = myco_chain_new(store);
+        if (is_incremental) myco_chain_set_incremental(writer);
+        myco_chain_skip_unreadable_manifests(reader);
+        if (take_over(writer, 1, &result)) bail_out("cannot start a chain");
+        reset(&result);
+        myco_chain_write_manifest(writer, &manifest, on_done, &result);
+        if (end(&result)) bail_out("cannot write a manifest: %s", result.message);
+        myco_mem_fail_nth_allocation(1 + i / 2);
+        int rc = i % 2 ? take_over(reader, 2, &result) : latest(reader, &result);
+        myco_mem_fail_nth_allocation(0);
+        failures += rc != 0;
+        if (rc == MYCO_ENOMEM) rc = take_over(reader, 2, &result);
+        if ((rc || result.manifest.shard_count != 1) && ++wrong)
+            note("allocation %u: %s: %s", 1 + i / 2, myco_strerror(rc), result.message);
+        myco_chain_free(writer);
+        myco_chain_free(reader);
+        store->ops->close(store);
+    }
+    ok(failures && !wrong, "a manifest of format %d that lacks memory for a list is read again",
+        1 + is_incremental);
+    reset(&result);
+    myco_free(manifest.previous_key);
+}
+
 int main(void)
 {
     static char bytes[OBJECT_SIZE];
@@ -222,6 +259,8 @@ int main(void)
     sweep_reads("a re-encryption", reencrypt);
     test_foreign_objects();
     test_manifest_without_memory();
+    test_manifest_lists_without_memory(false);
+    test_manifest_lists_without_memory(true);
     conformance_reset(&answer);
     object_world_close(&world);
     return plan_done();

@@ -236,7 +236,7 @@ static enum binlog_result read_table_map(struct binlog_decoder *log, struct myco
     slot->table = NULL;
     myco_buf_clear(&slot->table_map);
     myco_buf_bytes(&slot->table_map, table_map.data, table_map.size);
-    return slot->table_map.failed ? BINLOG_CORRUPT : BINLOG_CONTINUE;
+    return slot->table_map.failed ? BINLOG_NO_MEMORY : BINLOG_CONTINUE;
 }
 
 static bool has_all_columns(struct myco_reader *in, uint32_t count)

@@ -54,6 +54,8 @@ static int decode_events(lua_State *L)
     decoder->is_stepping = lua_toboolean(L, 5);
     enum binlog_result result = binlog_decode(decoder, batch, batch_limit);
     if (batch->failed) return luaL_error(L, "the rows exceed the maximum batch size");
+    if (result == BINLOG_NO_MEMORY)
+        return luaL_error(L, "out of memory while reading the binary log");
     lua_pushstring(L, names[result]);
     switch (result) {
     case BINLOG_STATEMENT:

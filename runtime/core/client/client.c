@@ -1,5 +1,6 @@
 /* Routes this node's operations to their shard's primary. One that certainly had no effect is
- * retried until its deadline. A sent write fails with EUNKNOWN if its primary disconnects. */
+ * retried until its deadline. If its primary disconnects, a sent write fails with EUNKNOWN, unless
+ * it can be repeated. */
 #include <stdio.h>
 #include <string.h>
 
@@ -167,6 +168,14 @@ bool core_status_is_retryable(int status)
            status == MYCO_ENOTCONN;
 }
 
+/* Returns whether `op` acknowledges, seeks or deletes in a stream. Repeating it does no harm, and
+ * only the primary knows whether it needs `min_in_sync` replicas. */
+static bool is_stream_maintenance(const struct core_op *op)
+{
+    bool is_append = op->is_keyed || op->is_idempotent;
+    return op->kind == MYCO_REQUEST_STREAM && op->is_write && !is_append;
+}
+
 /* Retries a write with an unknown outcome if the primary can detect duplicates by its ID. */
 static bool retry_if_idempotent(struct core_op *op, int status)
 {
@@ -204,6 +213,8 @@ static void wait_after_refusal(struct core_op *op, const struct myco_result *res
     bool is_generic =
         !result->message || strcmp(result->message, myco_strerror(result->status)) == 0;
     snprintf(op->message, sizeof op->message, "%s", is_generic ? "" : result->message);
+    if (is_stream_maintenance(op) && result->count)
+        op->maybe_applied = true; /* See stream/requests.c. */
     core_op_requeue(op);
 }
 
@@ -385,7 +396,8 @@ static void attempt_op(struct core_op *op)
     const struct myco_shard_record *shard_record = &septum->shards[op->shard];
     uint64_t primary = shard_record->set.primary;
     if (!primary || shard_record->from_store) return;
-    if (core_op_is_write(op) && shard_record->set.in_sync_count < septum->options.min_in_sync)
+    if (core_op_is_write(op) && !is_stream_maintenance(op) &&
+        shard_record->set.in_sync_count < septum->options.min_in_sync)
         return;
     if (!myco_list_empty(&core->client->registrations) && core_registrations_must_delay(op)) return;
     if (op->order.number && !core_append_order_prepare_send(op)) return;
@@ -492,7 +504,8 @@ void core_ops_peer_down(struct myco_core *core, uint64_t node)
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         if (op->state != CORE_OP_SENT || op->sent_to != node) continue;
         if (retry_if_idempotent(op, MYCO_EUNKNOWN)) continue;
-        if (core_op_is_write(op))
+        op->maybe_applied |= is_stream_maintenance(op);
+        if (core_op_is_write(op) && !is_stream_maintenance(op))
             fail_op(op, MYCO_EUNKNOWN,
                 "the connection to the primary was lost; the write may have been applied");
         else
@@ -506,11 +519,11 @@ void core_ops_close(struct myco_core *core)
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         myco_defer_cancel(&op->deferred);
         op->hold_count = 0;
+        bool was_sent = op->state != CORE_OP_WAITING || op->maybe_applied;
         if (op->result.message)
             deliver_result(op);
         else
-            fail_op(op,
-                op->state != CORE_OP_WAITING && core_op_is_write(op) ? MYCO_EUNKNOWN : MYCO_ECLOSED,
+            fail_op(op, was_sent && core_op_is_write(op) ? MYCO_EUNKNOWN : MYCO_ECLOSED,
                 "the node is closing");
     }
     myco_map_free(&core->client->sent_requests);

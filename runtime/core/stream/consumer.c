@@ -151,10 +151,12 @@ static void notify_ready(struct core_consumer *consumer, const struct myco_resul
     if (ready_cb) ready_cb(result, consumer->ready_data);
 }
 
-static bool is_read_error(int status)
+/* A pull consumer reports read errors to its caller. One with a callback can only log them. */
+static bool is_read_error(const struct core_consumer *consumer, int status)
 {
-    return status == MYCO_EBUSY || status == MYCO_EIO || status == MYCO_ECORRUPT ||
-           status == MYCO_ENOMEM;
+    bool is_failure = status == MYCO_EIO || status == MYCO_ECORRUPT || status == MYCO_ENOMEM ||
+                      status == MYCO_EPROTO;
+    return status == MYCO_EBUSY || (is_failure && !consumer->cb);
 }
 
 /* Records that the next messages cannot be read, and backs off. EBUSY means that their segment is
@@ -183,6 +185,16 @@ static void on_fetch_failed(
     partition->is_deleted = result->status == MYCO_ECLOSED;
 }
 
+static bool is_valid_page(const struct core_consumer_partition *partition, struct myco_slice page)
+{
+    struct myco_reader in = myco_reader(page.data, page.size);
+    struct myco_stream_record record;
+    if (partition->reply_has_missed_count) myco_read_u64(&in);
+    while (!in.failed && myco_read_left(&in))
+        if (!core_stream_record_decode(&in, partition->index, &record)) return false;
+    return !in.failed;
+}
+
 static void deliver_page(struct core_consumer_partition *partition, struct myco_slice page)
 {
     struct core_consumer *consumer = partition->consumer;
@@ -204,6 +216,11 @@ static void on_fetched(const struct myco_result *result, void *data)
 {
     struct core_consumer_partition *partition = data;
     struct core_consumer *consumer = partition->consumer;
+    struct myco_result malformed = {
+        .status = MYCO_EPROTO, .message = "the reply to a stream fetch is malformed"};
+    /* The next fetch then repeats this one's number, so the group delivers the messages again. */
+    if (!result->status && partition->joined && !is_valid_page(partition, result->value))
+        result = &malformed;
     partition->fetch = NULL;
     consumer->requested -= partition->requested;
     partition->requested = 0;
@@ -211,7 +228,7 @@ static void on_fetched(const struct myco_result *result, void *data)
     consumer->callback_depth++;
     if (!result->status && !++partition->fetch_number) partition->fetch_number = 1;
     if (!result->status) partition->read_error.code = 0;
-    if (partition->joined && is_read_error(result->status)) {
+    if (partition->joined && is_read_error(consumer, result->status)) {
         on_read_error(partition, result);
     } else if (partition->joined && result->status == MYCO_ECONFLICT && !consumer->cb) {
         myco_err(&partition->read_error, MYCO_ECONFLICT,

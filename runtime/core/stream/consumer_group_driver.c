@@ -124,17 +124,17 @@ struct core_group *core_group_find(const struct core_partition *partition, const
     return group && strcmp(group->name, name) == 0 ? group : NULL;
 }
 
-static struct core_group *load_group(
-    struct core_partition *partition, const char *name, struct core_group_stored_size *store)
+static int load_group(struct core_partition *partition, const char *name,
+    struct core_group_stored_size *store, struct core_group **group)
 {
     struct myco_group *group_state;
     int rc = core_group_store_load(partition->replica, name, store, &group_state);
-    if (rc == 0) return group_add(partition, name, group_state, store);
-    if (rc == MYCO_ENOTFOUND) return NULL;
+    if (rc == 0) *group = group_add(partition, name, group_state, store);
+    if (rc != MYCO_ECORRUPT) return rc;
     partition->has_corrupt_group = true;
     MYCO_ERROR(partition->replica->core->env->log, "cytoplasm",
         "the state of a consumer group is malformed", "group=%s", name);
-    return NULL;
+    return MYCO_ENOTFOUND;
 }
 
 int core_group_open(struct core_partition *partition, const char *name,
@@ -143,8 +143,8 @@ int core_group_open(struct core_partition *partition, const char *name,
     struct core_group_stored_size stored_size;
     *group = core_group_find(partition, name);
     if (!*group && myco_map_get(&partition->groups_by_name, name_hash(name))) return MYCO_EEXISTS;
-    if (!*group) *group = load_group(partition, name, &stored_size);
-    if (!*group && !options) return MYCO_ENOTFOUND;
+    int rc = *group ? 0 : load_group(partition, name, &stored_size, group);
+    if (rc && !options) return rc;
     if (!*group && partition->group_count >= CORE_CONSUMER_GROUPS_PER_PARTITION_MAX)
         return MYCO_ETOOBIG;
     if (!*group) *group = group_add(partition, name, myco_group_new(begin - 1), &stored_size);

@@ -11,6 +11,7 @@
 #include "stream/headers.h"
 
 #define DEAD_LETTER_TIMEOUT_MS 5000
+#define WARNING_INTERVAL_MS    60000
 #define EXHAUSTED_SUBJECT      "_stream.exhausted"
 
 struct dead_letter {
@@ -19,6 +20,17 @@ struct dead_letter {
     uint32_t partition;
     char group[MYCO_STATE_NAME_MAX + 1];
 };
+
+/* Every tick retries the message, so this logs at most once per interval for each group. */
+static void warn_not_moved(struct core_group *group, uint64_t offset, const char *cause)
+{
+    struct myco_env *env = group->partition->replica->core->env;
+    if (myco_now_ms(env) < group->next_warning_ms) return;
+    group->next_warning_ms = myco_now_ms(env) + WARNING_INTERVAL_MS;
+    MYCO_WARN(env->log, "cytoplasm", "cannot move a message to the dead-letter stream; retrying",
+        "group=%s offset=%" PRIu64 " dead_letters=%s error=\"%s\"", group->name, offset,
+        myco_group_options(group->state)->dead_letter_stream, cause);
+}
 
 static void on_dead_letter_stored(const struct myco_result *result, void *data)
 {
@@ -36,6 +48,8 @@ static void on_dead_letter_stored(const struct myco_result *result, void *data)
             core_release_message_on_ack(replica->partition, letter->offset);
             core_group_process_dead_letters(group);
             core_group_schedule_save_and_delivery(group);
+        } else {
+            warn_not_moved(group, letter->offset, result->message);
         }
     }
     myco_free(letter);
@@ -79,7 +93,8 @@ static void send_dead_letter(struct core_group *group, const struct myco_septum_
         offset, entry.time_ms, group->name);
     myco_buf_bytes(&headers, entry.headers.data, entry.headers.size);
     add_dead_letter_headers(group, source->name, offset, attempts, reason, &headers);
-    if (headers.failed) { /* The next tick tries again. */
+    if (headers.failed) {
+        warn_not_moved(group, offset, myco_strerror(MYCO_ENOMEM));
         myco_buf_free(&headers);
         return;
     }
@@ -135,7 +150,10 @@ void core_group_process_dead_letters(struct core_group *group)
            myco_group_next_dead_letter(group->state, 0, &offset, &attempts, &reason)) {
         const struct myco_septum_record *target =
             *stream ? myco_state_septum_named(core->state, stream) : NULL;
-        if (*stream && !target) return; /* The dead-letter stream is being created. */
+        if (*stream && !target) {
+            warn_not_moved(group, offset, "the stream does not exist");
+            return;
+        }
         if (target) {
             send_dead_letter(group, target, offset, attempts, reason);
             return;

@@ -50,7 +50,12 @@ int core_group_store_load(struct core_replica *replica, const char *name,
     struct group_key key;
     *store = (struct core_group_stored_size){0};
     *group = NULL;
-    if (!myco_shard_find_latest(replica->shard, base_key(&key, name), &item)) return MYCO_ENOTFOUND;
+    if (!myco_shard_find_latest(replica->shard, base_key(&key, name), &item)) {
+        /* A failover could undo an uncommitted deletion, so callers must wait for its outcome. */
+        bool is_deletion_pending =
+            myco_table_find(myco_shard_table(replica->shard), base_key(&key, name), &item);
+        return is_deletion_pending ? MYCO_EUNAVAILABLE : MYCO_ENOTFOUND;
+    }
     store->base_size = item.value.size;
     struct myco_group *loaded = myco_group_decode(item.value, now_ms);
     bool is_valid = loaded != NULL;

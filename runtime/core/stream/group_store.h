@@ -25,7 +25,8 @@ struct core_group_stored_size {
     uint32_t delta_count;
 };
 
-/* Loads a group's state, or fails with ENOTFOUND or ECORRUPT. Always fills in `*store`. */
+/* Loads a group's state. Fails with ENOTFOUND, ECORRUPT, or EUNAVAILABLE while the group's deletion
+ * is uncommitted. Always fills in `*store`. */
 int core_group_store_load(struct core_replica *replica, const char *name,
     struct core_group_stored_size *store, struct myco_group **group);
 /* These save or delete a consumer group's state in one log record. A failure changes nothing. */

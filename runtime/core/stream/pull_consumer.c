@@ -193,7 +193,6 @@ void core_pull_consumer_on_page(struct core_consumer_partition *partition, struc
     uint32_t record_count = 0;
     if (partition->reply_has_missed_count) {
         pull->lost_to_retention_count += myco_read_u64(&in);
-        if (in.failed) return;
         page = myco_bytes((const char *)page.data + sizeof(uint64_t), myco_read_left(&in));
     }
     for (; myco_read_left(&in) && core_stream_record_decode(&in, partition->index, &record);

@@ -63,6 +63,11 @@ static void on_purged(const struct myco_result *result, void *data)
     }
     struct myco_result total_result = {
         .status = result->status, .message = result->message, .count = purge->removed};
+    /* The reply is empty only if there was nothing to remove. */
+    if (!result->status && result->count && in.failed) {
+        total_result.status = MYCO_EPROTO;
+        total_result.message = "the reply to a stream purge is malformed: purge the stream again";
+    }
     purge->cb(&total_result, purge->data);
     myco_free(purge);
 }

@@ -32,6 +32,8 @@ static void send_reply(struct core_parked_request *request, int status, struct m
 {
     struct myco_result result = {
         .status = status, .message = status ? myco_strerror(status) : "", .value = value};
+    /* Tell the client if a rejected request has changed its group, as that change may yet commit. */
+    result.count = status == MYCO_EUNAVAILABLE && request->awaited_change;
     request->token.on_result(&request->token, &result);
 }
 
@@ -291,7 +293,9 @@ static int serve_fetch(struct core_partition *partition, struct myco_reader *in,
     request.counts_missed = myco_read_left(in) && myco_read_u8(in) && max_count;
     is_valid = is_valid && myco_read_done(in);
     if (!is_valid || !*name || !request.member || from > MYCO_FROM_TIME) return MYCO_EPROTO;
-    bool is_new = core_group_open(partition, name, NULL, 0, &request.group) != 0;
+    int rc = core_group_open(partition, name, NULL, 0, &request.group);
+    if (rc == MYCO_EUNAVAILABLE) return rc;
+    bool is_new = rc != 0;
     /* Only a join (max_count 0) may create an owned group, so a late fetch cannot recreate it. */
     if (is_new ? options.owner && max_count : group_has_other_owner(request.group, options.owner))
         return MYCO_ECONFLICT;
@@ -303,7 +307,7 @@ static int serve_fetch(struct core_partition *partition, struct myco_reader *in,
     else if (from == MYCO_FROM_TIME && start_offset > partition->last &&
              core_partition_has_index_feature(partition))
         options.start_ms = start_value;
-    int rc = core_group_open(partition, name, &options, start_offset, &request.group);
+    rc = core_group_open(partition, name, &options, start_offset, &request.group);
     if (rc) return rc;
     core_group_touch_member(request.group, request.member,
         token->node ? token->node : partition->replica->core->identity.id);

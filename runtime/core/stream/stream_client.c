@@ -1,6 +1,6 @@
 /* The client side of appends, reads and trims. Each request is an operation (client/client.c) that
- * goes to its partition's primary. It is retried if it certainly had no effect. An append with a
- * message ID is also retried if its outcome is unknown. */
+ * goes to its partition's primary. It is retried if it certainly had no effect. If its primary
+ * disconnects, every request but an append without a message ID is sent again. */
 #include "core/bus/subject_limits.h"
 #include "core/client/op.h"
 #include "core/stream/append_order.h"
@@ -11,11 +11,19 @@
 #define APPEND_OVERHEAD 48 /* Bytes that an append request needs for its integers and lengths. */
 #define RECORD_SIZE_MIN 32 /* No encoded message of a page is shorter. */
 
+static bool changes_partition(enum core_stream_verb verb)
+{
+    return verb == CORE_VERB_ACK || verb == CORE_VERB_ACK_UP_TO || verb == CORE_VERB_SEEK ||
+           verb == CORE_VERB_LEAVE || verb == CORE_VERB_DROP || verb == CORE_VERB_TRIM ||
+           verb == CORE_VERB_PURGE || verb == CORE_VERB_DELETE_MARK;
+}
+
 struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uint32_t partition,
     struct myco_buf *request, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct core_op *op = core_op_new(core, MYCO_REQUEST_STREAM, septum, timeout_ms, cb, data);
     op->shard = partition;
+    op->is_write = request->size && changes_partition((enum core_stream_verb)request->data[0]);
     if (request->size && request->data[0] >= CORE_VERB_TRIM)
         op->required_feature = MYCO_FEATURE_READERS;
     if (request->size && request->data[0] >= CORE_VERB_APPEND_SEQUENCED)
@@ -177,14 +185,15 @@ static void on_read(const struct myco_result *result, void *data)
     if (capacity > CORE_FETCH_COUNT_MAX) capacity = CORE_FETCH_COUNT_MAX;
     struct myco_stream_record *items = myco_alloc(capacity * sizeof *items);
     if (!page.status) page.next = myco_read_u64(&in);
-    while (!page.status && myco_read_left(&in)) {
-        bool is_valid = page.count < capacity &&
-                        core_stream_record_decode(&in, context->partition, &items[page.count]);
-        if (!is_valid)
-            page.status = MYCO_EPROTO, page.message = "the reply to a stream read is malformed";
+    bool is_valid = !in.failed;
+    while (!page.status && is_valid && myco_read_left(&in)) {
+        is_valid = page.count < capacity &&
+                   core_stream_record_decode(&in, context->partition, &items[page.count]);
         if (is_valid) core_subject_truncate(context->core, &items[page.count++].msg.subject);
     }
-    if (page.status) page.count = 0;
+    if (!page.status && !is_valid)
+        page = (struct myco_stream_page){
+            .status = MYCO_EPROTO, .message = "the reply to a stream read is malformed"};
     page.items = items;
     context->cb(&page, context->data);
     myco_free(items);

@@ -129,6 +129,7 @@ struct core_group {
     /* All messages up to this offset are acked: its committed value, and its uncommitted one. */
     uint64_t ack_floor, pending_ack_floor;
     uint64_t dead_letter_offset;  /* The message being sent to the dead-letter stream, or 0. */
+    uint64_t next_warning_ms;     /* When a stuck dead letter may be logged again. */
     uint64_t last_request_ms;     /* When a member last sent a request. */
     uint64_t failures_in_metrics; /* The failures already added to the metrics. */
     /* Unacknowledged messages that retention has dropped since the last tick. */
@@ -284,7 +285,8 @@ static inline void core_stream_trace(struct myco_core *core, const char *action,
 
 /* ── core/stream/consumer_group_driver.c ── */
 /* Finds or loads a group. If it does not exist and `options` is set, creates it to start at
- * `begin`. Fails with ENOTFOUND, EEXISTS (name hash collision) or ETOOBIG (too many groups). */
+ * `begin`. Fails with ENOTFOUND, EUNAVAILABLE (uncommitted deletion), EEXISTS (name hash collision)
+ * or ETOOBIG (too many groups). */
 int core_group_open(struct core_partition *partition, const char *name,
     const struct myco_group_options *options, uint64_t begin, struct core_group **group);
 /* Returns NULL unless the group is loaded. */

@@ -32,7 +32,8 @@ enum {
     WRITES = 1,        /* It changes write_mark() if and only if it succeeds. */
     OPEN_REQUEST = 2,  /* A shorter or longer request can be valid too. */
     CHECKED_REPLY = 4, /* The client rejects any truncated reply. */
-    ENDS_SILENTLY = 8  /* It has no result if its node closes. */
+    ENDS_SILENTLY = 8, /* It has no result if its node closes. */
+    PAGE_REPLY = 16    /* The client rejects a reply that does not end between two messages. */
 };
 
 struct call {

@@ -11,6 +11,7 @@ static struct damage {
     bool is_armed;
     bool changed_size; /* Set when the message is sent. */
     size_t size;       /* The value's original size. */
+    bool is_page;      /* The changed value has the structure of a page of messages. */
 } damage;
 
 static const struct myco_transport_ops *real_transport;
@@ -30,6 +31,17 @@ static void damage_value(struct myco_buf *value)
     value->data[position] = replacements[change % BYTE_CHANGES];
 }
 
+static bool has_page_structure(const struct myco_buf *value)
+{
+    struct myco_reader in = myco_reader(value->data, value->size);
+    myco_read_u64(&in);
+    while (!in.failed && myco_read_left(&in)) {
+        myco_read_bytes(&in, 8 + 4); /* The offset and the attempt. */
+        myco_read_slice(&in);
+    }
+    return !in.failed;
+}
+
 static void damage_message(struct myco_buf *message)
 {
     struct myco_reader in = myco_reader(message->data, message->size);
@@ -41,6 +53,7 @@ static void damage_message(struct myco_buf *message)
     if (!original.size) return;
     myco_buf_bytes(&value, original.data, original.size);
     damage_value(&value);
+    damage.is_page = has_page_structure(&value);
     myco_buf_bytes(&damaged, message->data, header_size);
     myco_buf_nest(&damaged, &value);
     myco_buf_bytes(&damaged, in.at, myco_read_left(&in));
@@ -69,6 +82,8 @@ static const char *find_fault(const struct call *call, uint64_t mark_before)
 {
     unsigned traits = call->operation->traits;
     if (damage.type == MYCO_MESSAGE_RESPONSE) {
+        if (traits & PAGE_REPLY && !damage.is_page && call->status != MYCO_EPROTO)
+            return "it is not reported as malformed";
         bool is_truncated = damage.number && damage.number < damage.size;
         return is_truncated && traits & CHECKED_REPLY && !call->status ? "it is accepted" : NULL;
     }
@@ -98,11 +113,30 @@ static unsigned damage_each_byte(const struct operation *operation, uint8_t type
     }
 }
 
+static void count_message(const struct myco_stream_record *record, void *count)
+{
+    (void)record;
+    ++*(unsigned *)count;
+}
+
+static void test_callback_consumer(void)
+{
+    uint64_t stream = fixtures[ARCHIVE].id;
+    unsigned count = 0;
+    damage = (struct damage){.type = MYCO_MESSAGE_RESPONSE, .number = 5, .is_armed = true};
+    struct core_consumer *consumer = core_consumer_open(core_of(remote_host(stream)), stream, "",
+        &(struct myco_consume_options){0}, count_message, &count, NULL, NULL);
+    run_for(2000);
+    ok(!damage.is_armed && count == 2, "a consumer fetches a malformed page again");
+    core_consumer_close(consumer);
+}
+
 int main(void)
 {
     payload = zeros(20);
     start_with_fixtures();
     intercept_messages();
+    test_callback_consumer();
     EACH_OPERATION(operation)
     {
         size_t size = expected_size(operation);

@@ -1,5 +1,7 @@
 /* Consumer groups from their creation to their deletion: idle timeouts, stored state, owners and
  * dead letters. */
+#include "core/client/op.h"
+#include "core/stream/consumer.h"
 #include "data_kit.h"
 
 static uint64_t stream;
@@ -13,6 +15,24 @@ static void start(const char *spec)
 {
     scenario_start();
     stream = open_stream("events", spec);
+}
+
+static unsigned warning_count;
+
+static void count_warning(
+    int level, const char *subsystem, const char *message, const char *fields, void *text)
+{
+    (void)subsystem, (void)fields;
+    warning_count += level == MYCO_LOG_WARN && strstr(message, text);
+}
+
+/* Counts the warnings of all nodes that contain `text`, from now on. */
+static void watch_warnings(const char *text)
+{
+    warning_count = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        *core_of(host)->env->log =
+            (struct myco_log){.level = MYCO_LOG_WARN, .sink = count_warning, .data = (void *)text};
 }
 
 static void acknowledge(const char *group, uint64_t offset)
@@ -84,6 +104,119 @@ static void test_deletion(void)
     for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_start(trio.sim, host);
     scenario_settle();
     ok(!has_group("other"), "it does not come back");
+    scenario_stop();
+}
+
+static void hang_disks(uint64_t ms)
+{
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        myco_sim_disk_hang(myco_sim_disk(trio.sim, host), ms);
+}
+
+/* Starts a request about the group or producer "g", or about the message at offset 1. */
+static void start_request(
+    unsigned host, enum core_stream_verb verb, unsigned timeout_ms, struct answer *answer)
+{
+    struct myco_core *core = core_of(host);
+    struct myco_position first = {.offset = 1}, second = {.offset = 2};
+    if (verb == CORE_VERB_LEAVE) {
+        core_stream_delete_reader(core, stream, "g", 0, timeout_ms, on_answer, answer);
+    } else if (verb == CORE_VERB_DROP) {
+        core_stream_delete_message(core, stream, &first, timeout_ms, on_answer, answer);
+    } else if (verb == CORE_VERB_TRIM) {
+        core_stream_trim(core, stream, &second, timeout_ms, on_answer, answer);
+    } else if (verb == CORE_VERB_PURGE) {
+        struct myco_stream_query query = {.timeout_ms = timeout_ms};
+        core_stream_query(core, stream, verb, &query, on_answer, answer);
+    } else {
+        struct myco_buf request =
+            verb == CORE_VERB_ACK ? core_begin_ack_request("g") : core_group_request(verb, "g");
+        if (verb == CORE_VERB_ACK) core_ack_request_add(&request, 1, CORE_ACK_DONE, 0, "");
+        if (verb == CORE_VERB_SEEK || verb == CORE_VERB_ACK_UP_TO) myco_buf_u64(&request, 2);
+        core_stream_request(core, stream, 0, &request, timeout_ms, on_answer, answer);
+    }
+}
+
+/* Creates everything that start_request() refers to. */
+static void open_request_target(const char *spec)
+{
+    struct answer answer = {0};
+    struct core_sequenced_batch batch = {.producer_name = myco_str("g"), .new_mark = 1};
+    stream = open_stream("target", spec);
+    append_many(stream, 3, 1);
+    core_consumer_close(join_group(stream, "g", (struct myco_consume_options){0}));
+    core_stream_publish_sequenced(core_of(0), stream, &batch, on_answer, &answer);
+    require(&answer, "store a producer's sequence number");
+}
+
+static void test_uncommitted_deletion(void)
+{
+    struct answer first = {0}, second = {0}, seek = {0};
+    scenario_start();
+    open_request_target("replicas=1");
+    hang_disks(200);
+    start_request(primary_host(stream), CORE_VERB_LEAVE, 0, &first);
+    start_request(primary_host(stream), CORE_VERB_LEAVE, 0, &second);
+    start_request(primary_host(stream), CORE_VERB_SEEK, 0, &seek);
+    run_for(100);
+    is_int(first.calls + second.calls + seek.calls, 0, "no reply reveals an uncommitted deletion");
+    ok(!await(&first) && await(&second) == MYCO_ENOTFOUND && await(&seek) == MYCO_ENOTFOUND,
+        "the group is reported as missing after the commit");
+    scenario_stop();
+}
+
+static void test_unknown_outcomes(void)
+{
+    static const struct {
+        const char *name;
+        enum core_stream_verb verb;
+        int resent_status; /* Callers take ENOTFOUND for a completed deletion. */
+    } requests[] = {{"a group's deletion", CORE_VERB_LEAVE, MYCO_ENOTFOUND},
+        {"a message's deletion", CORE_VERB_DROP, MYCO_ENOTFOUND},
+        {"a mark's deletion", CORE_VERB_DELETE_MARK, MYCO_ENOTFOUND}, {"a trim", CORE_VERB_TRIM, 0},
+        {"a purge", CORE_VERB_PURGE, 0}, {"a seek", CORE_VERB_SEEK, 0},
+        {"an acknowledgement", CORE_VERB_ACK, 0}, {"an offset's commit", CORE_VERB_ACK_UP_TO, 0}};
+    struct answer answer = {0};
+    scenario_start();
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+        open_request_target("replicas=1");
+        hang_disks(200);
+        start_request(remote_host(stream), requests[i].verb, 100, &answer);
+        is_int(await(&answer), MYCO_EUNKNOWN, "%s times out in flight", requests[i].name);
+        delete_septum("target");
+
+        open_request_target("replicas=1");
+        hang_disks(200);
+        start_request(remote_host(stream), requests[i].verb, 0, &answer);
+        run_for(100);
+        myco_sim_break_connection(trio.sim, remote_host(stream), primary_host(stream));
+        is_int(await(&answer), requests[i].resent_status, "%s is resent", requests[i].name);
+        delete_septum("target");
+    }
+
+    open_request_target("replicas=1");
+    struct core_partition *partition = partition_of(stream);
+    unsigned primary = primary_host(stream);
+    for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_isolate(trio.sim, host);
+    start_request(primary, CORE_VERB_SEEK, 20000, &answer);
+    run_for(15000);
+    core_partition_fail_parked_requests(partition, NULL); /* As when the primary steps down. */
+    is_int(await(&answer), MYCO_EUNKNOWN, "a logged seek finds no other primary");
+    scenario_stop();
+}
+
+static void test_too_few_replicas(void)
+{
+    struct answer answer = {0};
+    scenario_start();
+    open_request_target("replicas=2 min_in_sync=3");
+    unsigned primary = primary_host(stream);
+    myco_sim_isolate(trio.sim, (primary + 1) % CORE_TRIO);
+    run_for(15000);
+    start_request(primary, CORE_VERB_DROP, 0, &answer);
+    is_int(await(&answer), MYCO_EUNAVAILABLE, "a deletion needs min_in_sync replicas");
+    start_request(primary, CORE_VERB_ACK, 0, &answer);
+    is_int(await(&answer), 0, "an acknowledgement does not");
     scenario_stop();
 }
 
@@ -184,6 +317,22 @@ static void test_members(void)
     scenario_stop();
 }
 
+static void test_failed_fetch(void)
+{
+    unsigned count = 0;
+    start("replicas=1");
+    closing_consumer = core_consumer_open(core_of(0), stream, "g",
+        &(struct myco_consume_options){0}, close_at_first_message, &count, NULL, NULL);
+    run_for(1000);
+    watch_warnings("cannot fetch");
+    core_op_finish_or_retry(closing_consumer->partitions[0].fetch, MYCO_ENOMEM, "", 0);
+    is_int(warning_count, 1, "a consumer with a callback logs a fetch that lacks memory");
+    append(stream, "a", zeros(1));
+    run_for(1000);
+    is_int(count, 1, "it then fetches again");
+    scenario_stop();
+}
+
 static void fail_next_message(struct core_consumer *consumer)
 {
     settle_message(consumer, fetch(consumer, 1, 1000).version, CORE_ACK_FAILED);
@@ -198,11 +347,13 @@ static void test_dead_letters(void)
     uint64_t dead = open_stream("dead", "entries=1 eviction=none");
     struct core_consumer *consumer = join_group(stream, "g", options);
     append_many(stream, 3, 1);
+    watch_warnings("dead-letter stream");
     fail_next_message(consumer);
     fail_next_message(consumer);
     fail_next_message(consumer);
     is_int(core_group_find(partition_of(stream), "g")->ack_floor, 1,
         "a message stays with its group while the dead-letter stream is full");
+    is_int(warning_count, 1, "the repeated rejection is logged once");
     core_stream_delete_message(
         core_of(0), stream, &(struct myco_position){.offset = 2}, 0, on_answer, &answer);
     require(&answer, "delete a message");
@@ -218,8 +369,10 @@ static void test_dead_letters(void)
     is_int(partition_of(dead)->last, 3, "a message whose headers leave no room for more moves too");
 
     delete_septum("dead");
+    run_for(60000);
     append(stream, "a", zeros(1));
     fail_next_message(consumer);
+    is_int(warning_count, 2, "a missing dead-letter stream is logged too");
     dead = open_stream("dead", "");
     run_for(1500);
     is_int(partition_of(dead)->last, 1, "it also waits for a deleted stream to be created again");
@@ -230,10 +383,14 @@ int main(void)
 {
     test_idle_timeout();
     test_deletion();
+    test_uncommitted_deletion();
+    test_unknown_outcomes();
+    test_too_few_replicas();
     test_stored_changes();
     test_malformed_state();
     test_start_positions();
     test_members();
+    test_failed_fetch();
     test_dead_letters();
     return plan_done();
 }

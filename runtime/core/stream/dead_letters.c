@@ -43,6 +43,7 @@ static void on_dead_letter_stored(const struct myco_result *result, void *data)
     if (group && group->dead_letter_offset == letter->offset) {
         group->dead_letter_offset = 0;
         if (result->status == 0) {
+            MYCO_METRIC_ADD(letter->core->env->metrics, STREAM_DEAD, 1);
             core_backup_record_data_move(replica, letter->target, CORE_MOVE_ANY_SHARD);
             myco_group_ack(group->state, letter->offset);
             core_release_message_on_ack(replica->partition, letter->offset);
@@ -108,7 +109,6 @@ static void send_dead_letter(struct core_group *group, const struct myco_septum_
         .data = entry.data,
         .timeout_ms = DEAD_LETTER_TIMEOUT_MS};
     group->dead_letter_offset = offset;
-    MYCO_METRIC_ADD(core->env->metrics, STREAM_DEAD, 1);
     core_stream_append(core, target->id, &append, on_dead_letter_stored, letter);
     myco_buf_free(&headers);
 }

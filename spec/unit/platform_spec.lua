@@ -98,6 +98,19 @@ describe("the platform layer", function()
     assert.is_nil(uv.fs_stat(address))
   end)
 
+  it("reads the configuration of the resolver, with each DNS server once", function()
+    local configuration <const>, is_listed <const> = platform.resolver_configuration(), {}
+    if not platform.is_windows then
+      return assert.equal(uv.fs_stat "/etc/resolv.conf" and helper.read "/etc/resolv.conf" or "", configuration)
+    end
+    for server in configuration:gmatch "nameserver ([^\n]+)" do
+      assert.matches("^[%x.:]+$", server)
+      assert.is_nil(is_listed[server])
+      is_listed[server] = true
+    end
+    assert.matches("\nsearch [^\n]*\n$", configuration)
+  end)
+
   it("rejects a path that is too long for a Unix socket, instead of truncating it", function()
     if platform.is_windows then return pending "Windows uses named pipes" end
     local address <const> = ("%s/%s"):format(folder, ("x"):rep(108))

@@ -56,7 +56,7 @@ return {
       asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
       asan:c/long_runs asan:c/hypha_large asan:c/sim_world asan:c/caching asan:c/new_septum asan:c/cluster_id
       asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object
-      asan:c/store_requests]],
+      asan:c/store_requests asan:c/state_limits]],
   },
   {
     name = "tsan", minutes = 3, about = "The multithreaded C tests under ThreadSanitizer",

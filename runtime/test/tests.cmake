@@ -1,5 +1,5 @@
-set(myco_test_timeout 360) # This only detects hangs. A sanitizer build on a busy machine is several times slower.
-if(CMAKE_CROSSCOMPILING_EMULATOR OR MYCO_COVERAGE) # An emulator is twenty times slower, and gcov several times.
+set(myco_test_timeout 360) # This only detects hangs.
+if(CMAKE_CROSSCOMPILING_EMULATOR OR MYCO_COVERAGE OR MYCO_SANITIZE) # These run up to twenty times slower.
   set(myco_test_timeout 2400)
 endif()
 

@@ -360,7 +360,8 @@ static void test_dead_letters(void)
     alter("dead", "entries=10");
     run_for(1500);
     is_int(partition_of(dead)->last, 2, "it moves once there is room, unless it was deleted");
-    is_int(metric_total(MYCO_METRIC_STREAM_DEAD), 2, "the metric counts dead letters, not attempts");
+    is_int(
+        metric_total(MYCO_METRIC_STREAM_DEAD), 2, "the metric counts dead letters, not attempts");
 
     struct myco_buf headers = {0};
     myco_headers_write(&headers, &(struct myco_header){myco_str("Large"), zeros(65500)}, 1, NULL);

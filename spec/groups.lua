@@ -44,12 +44,12 @@ return {
     },
   },
   {
-    name = "sanitizers", minutes = 9, about = "Most C tests and fuzzers under AddressSanitizer and UBSan",
+    name = "sanitizers", minutes = 10, about = "Most C tests and fuzzers under AddressSanitizer and UBSan",
     required_by = "runtime/", covers = "modules/workflow/record",
     tests = "asan:*",
   },
   {
-    name = "sanitizers-slow", minutes = 9, about = "The slowest C tests under AddressSanitizer and UBSan",
+    name = "sanitizers-slow", minutes = 7, about = "The slowest C tests under AddressSanitizer and UBSan",
     required_by = "runtime/", covers = "modules/workflow/record",
     tests = [[
       asan:c/backup_cost asan:c/pace asan:c/hypha_random asan:c/container_forms asan:c/backup_repair
@@ -79,12 +79,12 @@ return {
     tests = "c/sweep_calls_cluster",
   },
   {
-    name = "coverage", minutes = 40, about = "Measures the coverage of the tests, and fails if it has fallen",
+    name = "coverage", minutes = 30, about = "Measures the coverage of the tests, and fails if it has fallen",
     covers = "runtime/ scripts/coverage spec/coverage/",
     commands = { { "scripts/coverage --check" } },
   },
   {
-    name = "cost", minutes = 3, about = "Instructions per call, record and Redis command, and memory under load",
+    name = "cost", minutes = 4, about = "Instructions per call, record and Redis command, and memory under load",
     covers = "runtime/ modules/redis/ modules/workflow/record scripts/bench/",
     tests = "cost:* spec/end_to_end/steady_spec.lua",
   },
@@ -128,7 +128,7 @@ return {
       spec/pulse/load_spec.lua]],
   },
   {
-    name = "backup", minutes = 3, about = "Backups and restores, also against a real S3 server",
+    name = "backup", minutes = 4, about = "Backups and restores, also against a real S3 server",
     covers = "runtime/core/backup/ runtime/object/ modules/s3 modules/curl/",
     tests = [[
       spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
@@ -149,22 +149,22 @@ return {
       spec/pulse/import_spec.lua spec/pulse/rdb_spec.lua spec/pulse/redis_transfer_spec.lua]],
   },
   {
-    name = "redis-clients", minutes = 10, about = "redis-py, go-redis and redis_exporter through node failures",
+    name = "redis-clients", minutes = 7, about = "redis-py, go-redis and redis_exporter through node failures",
     covers = "modules/redis/ spec/interop/redis",
     commands = { { "scripts/interop redis --exclude-tags=jobs,java,frameworks", tap = true } },
   },
   {
-    name = "redis-jobs", minutes = 10, about = "Celery, Sidekiq and BullMQ through node failures",
+    name = "redis-jobs", minutes = 6, about = "Celery, Sidekiq and BullMQ through node failures",
     covers = "modules/redis/ spec/interop/redis",
     commands = { { "scripts/interop redis --tags=jobs", tap = true } },
   },
   {
-    name = "redis-java", minutes = 10, about = "Jedis and Lettuce through node failures",
+    name = "redis-java", minutes = 6, about = "Jedis and Lettuce through node failures",
     covers = "modules/redis/ spec/interop/redis",
     commands = { { "scripts/interop redis --tags=java", tap = true } },
   },
   {
-    name = "redis-frameworks", minutes = 9, about = "Socket.IO and Redisson through node failures",
+    name = "redis-frameworks", minutes = 6, about = "Socket.IO and Redisson through node failures",
     covers = "modules/redis/ spec/interop/redis",
     commands = { { "scripts/interop redis --tags=frameworks", tap = true } },
   },
@@ -195,7 +195,7 @@ return {
       spec/modules/nats_spec.lua spec/modules/nats_monitoring_spec.lua]],
   },
   {
-    name = "nats-clients", minutes = 9, about = "Three NATS clients through node failures, and the nats tool",
+    name = "nats-clients", minutes = 8, about = "Three NATS clients through node failures, and the nats tool",
     covers = "modules/nats/ spec/interop/nats",
     commands = { { "scripts/interop nats", tap = true } },
   },
@@ -228,7 +228,7 @@ return {
       spec/connectors/unreadable_paths_spec.lua]],
   },
   {
-    name = "databases", minutes = 6, about = "The PostgreSQL and MySQL connectors",
+    name = "databases", minutes = 8, about = "The PostgreSQL and MySQL connectors",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
       modules/workflow/lua/mycorrizal/connector/sql_ modules/workflow/lua/mycorrizal/connector/shadow_]],
     tests = [[
@@ -248,7 +248,7 @@ return {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
-    name = "table-errors", minutes = 5, about = "Paused tables and large values, between all databases",
+    name = "table-errors", minutes = 7, about = "Paused tables and large values, between all databases",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
       modules/workflow/lua/mycorrizal/connector/table_ modules/workflow/lua/mycorrizal/workflow/engine/paused_]],
     tests = "spec/connectors/table_errors_spec.lua",
@@ -259,7 +259,7 @@ return {
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
   },
   {
-    name = "cut-over", minutes = 6, about = "workflow finish between all databases, and the move of a Django site",
+    name = "cut-over", minutes = 8, about = "workflow finish between all databases, and the move of a Django site",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sqlite
       modules/workflow/lua/mycorrizal/workflow/finish/ modules/workflow/lua/mycorrizal/workflow/verify/]],
     setup = "scripts/tools/django install",
@@ -291,7 +291,7 @@ return {
     commands = { { "scripts/interop kafka", tap = true } },
   },
   {
-    name = "logs", minutes = 10,
+    name = "logs", minutes = 5,
     about = "The log destinations against VictoriaLogs, OpenSearch and the OpenTelemetry collector",
     covers = "modules/connectors/elasticsearch/ modules/connectors/loki/ modules/connectors/otlp/",
     setup = "scripts/tools/victorialogs install",

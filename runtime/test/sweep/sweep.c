@@ -172,25 +172,25 @@ static void start_run(struct run *run, struct point point, struct fault_site *si
     fork_run(run, sites);
 }
 
-/* Returns the size of the allocation for which the run aborted, or 0. A failed assertion also
+/* Returns the size of the allocation for which the run aborted, or -1. A failed assertion also
  * aborts, but does not print this message. */
-static size_t aborted_size(const struct run *run, int status)
+static long aborted_size(const struct run *run, int status)
 {
     static const char message[] = "mycorrizal: out of memory: cannot allocate ";
     const char *found = NULL;
     char line[600];
-    if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGABRT || run->is_recovering) return 0;
+    if (!WIFSIGNALED(status) || WTERMSIG(status) != SIGABRT || run->is_recovering) return -1;
     FILE *log = fopen(run->log, "r");
     if (!log) bail_out("cannot read %s", run->log);
     while (!found && fgets(line, sizeof line, log)) found = strstr(line, message);
     fclose(log);
-    return found && run->fault.first_size ? strtoul(found + strlen(message), NULL, 10) : 0;
+    return found && run->fault.first_size ? strtol(found + strlen(message), NULL, 10) : -1;
 }
 
 static const char *verdict(const struct run *run, int status)
 {
     if (status == 0) return NULL;
-    if (aborted_size(run, status)) return "aborted for a size that input determines";
+    if (aborted_size(run, status) >= 0) return "aborted for a size that input determines";
     if (WIFSIGNALED(status)) return WTERMSIG(status) == SIGALRM ? "hung" : "crashed";
     return "violated a check";
 }
@@ -199,8 +199,8 @@ static const char *verdict(const struct run *run, int status)
 static void finish_run(struct sweep *sweep, struct run *run, int status)
 {
     char description[DESCRIPTION_SIZE];
-    size_t size = aborted_size(run, status);
-    if (size > 0 && size < SCENARIO_LARGE_SIZE / 2) {
+    long size = aborted_size(run, status);
+    if (size >= 0 && size < SCENARIO_LARGE_SIZE / 2) {
         sweep->aborted_count++;
         run->is_recovering = true;
         fork_run(run, NULL);

@@ -127,7 +127,7 @@ static void enter_state(enum state state, struct peer *peer, struct peer *link)
 
 static void test_frame_in_state(const struct frame_case *frame, enum state state, const char *name)
 {
-    struct peer peer, link;
+    struct peer peer = {0}, link = {0};
     open_node(node_options());
     enter_state(state, &peer, &link);
     if (frame->payload.data)
@@ -260,7 +260,7 @@ static void test_close_with_unresponsive_peer(void)
 static void test_corrupt_tls_record(enum state state)
 {
     static const uint8_t record[5 + 32] = {23, 3, 3, 0, 32};
-    struct peer peer, link;
+    struct peer peer = {0}, link = {0};
     open_node(node_options());
     enter_state(state, &peer, &link);
     peer_send_raw(&peer, myco_bytes(record, sizeof record));

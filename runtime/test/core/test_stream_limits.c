@@ -56,7 +56,7 @@ static void test_field_sizes(void)
     is_int(message_count(), 1, "no rejected message is stored");
 
     char subject[301] = "";
-    for (size_t i = 0; i < 300; i += 4) memcpy(subject + i, "\xf0\x9f\x8d\x84", 4);
+    for (size_t i = 0; i < 300; i++) subject[i] = "\xf0\x9f\x8d\x84"[i % 4];
     struct core_append message = {.subject = myco_str(subject)};
     is_int(core_stream_partition_key(core_of(0), stream, &message).size, 252,
         "the key of a long subject has only whole characters");

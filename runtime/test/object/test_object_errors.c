@@ -149,7 +149,8 @@ static void test_foreign_objects(void)
         failing_get = 2;
         get_error = MYCO_EIO;
         is_int(get_range(&run), MYCO_EIO, "a failed read of plaintext is reported");
-        ok(reencrypt(&run) == 0 && reencrypt(&run) == MYCO_EEXISTS, "it is then encrypted once");
+        is_int(reencrypt(&run), 0, "it is then encrypted");
+        is_int(reencrypt(&run), MYCO_EEXISTS, "it is encrypted only once");
         run.store->ops->close(run.store);
     }
     run = open_encrypted(2, 0, false);

@@ -18,7 +18,7 @@ static void check_file(const char *format, int status, unsigned count, const cha
     struct myco_keys parsed;
     struct myco_err err = {0};
     for (; *format; format++) { /* A digit stands for the key with that index. */
-        if (*format >= '0' && *format <= '9')
+        if (*format >= '0' && *format <= '8')
             myco_buf_printf(&text, "%s", texts[*format - '0']);
         else
             myco_buf_u8(&text, (uint8_t)*format);

@@ -1,8 +1,9 @@
 /* Holds every public function to the rules at the top of mycorrizal.h. api_rows.inc has one row per
  * function. A first run of a row shows which kinds of argument it has. The test then varies those
  * arguments, the thread, and the state of the handles. */
-#include "api_row_runner.h"
 #include "node/node.h"
+/* This comes last, because its macros have short names that the other headers use too. */
+#include "api_row_runner.h"
 
 #ifndef _WIN32
 #include <sys/wait.h>

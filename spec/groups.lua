@@ -347,39 +347,39 @@ return {
     setup = "scripts/setup --ports",
     commands = {
       { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
-      { "scripts/ports --short clang" },
+      { "scripts/ports --short clang", tap = true },
     },
   },
   {
     name = "generic", minutes = 10, about = "The build with the generic POSIX code that macOS uses",
     covers = "scripts/ports runtime/platform/",
     setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short generic" } },
+    commands = { { "scripts/ports --short generic", tap = true } },
   },
   -- Each of the next four groups spends most of its time on one cross build, so splitting it would not shorten it.
   {
     name = "windows", minutes = 28, about = "The Windows build, and a sample of its tests under Wine",
     covers = "scripts/ports spec/ports/ cmake/ runtime/platform/ lua/mycorrizal/io/",
     setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short windows" } },
+    commands = { { "scripts/ports --short windows", tap = true } },
   },
   {
     name = "arm64", minutes = 14, about = "The build for ARM64, and a sample of its tests under qemu-user",
     covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short arm64" } },
+    commands = { { "scripts/ports --short arm64", tap = true } },
   },
   {
     name = "armhf", minutes = 14, about = "The build for armhf, and a sample of its tests under qemu-user",
     covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short armhf" } },
+    commands = { { "scripts/ports --short armhf", tap = true } },
   },
   {
     name = "macos", minutes = 28, about = "Cross-compiles and links the build for macOS on ARM64",
     covers = "scripts/ports.d/macos cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short macos-arm64" } },
+    commands = { { "scripts/ports --short macos-arm64", tap = true } },
   },
   {
     name = "tools", minutes = 8, about = "A short form of the mutation tests and of the release procedure",

@@ -16,11 +16,11 @@ return { workflows = { published = "any" }, modules = {
   { "redis", listen = %q, timeout = "60s", gather = false }, { "nats", listen = %q },
   { "control", listen = %q, rate = 0 }, { "./scripts/bench/cost.d/probe.lua", listen = %q } } }]]
 
--- The timer callbacks that an idle node runs. They do not count. All others do, because an operation may continue in a
--- timer. A callback that is missing here only makes some samples too high.
+-- The timer callbacks that an idle node runs, also to defragment after earlier deletions. They do not count. All others
+-- do, because an operation may continue in a timer. A callback that is missing here makes samples too high.
 local IDLE_TIMERS <const> = {
   "on_tick", "run_tick", "core_lag_start_probe", "on_timeout", "on_timer", "on_retry_timer", "on_watermark_timer",
-  "run_round", "on_upload_timer",
+  "run_round", "on_upload_timer", "compact_step",
 }
 
 ---@class cost.node

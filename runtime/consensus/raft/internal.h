@@ -498,7 +498,7 @@ int myco__raft_apply_options(
 /* Implemented in raft/snapshot.c. */
 void myco__raft_snapshot_if_due(struct myco_raft_log *log);
 void myco__raft_snapshot_send(struct myco_raft_log *log, uint64_t to, uint64_t index);
-/* Starts to install the snapshot in `update`, and takes ownership of its data. */
+/* Starts to install the snapshot in `update`, whose content is in log->install.bytes. */
 void myco__raft_install_begin(struct myco_raft_log *log, struct raft_update *update);
 /* Returns the rejected log index to report to libraft, lowered if a snapshot must be resent now. */
 uint64_t myco__raft_fix_rejected_index(struct myco_raft_log *log, uint64_t from, uint64_t rejected);

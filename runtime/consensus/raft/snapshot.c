@@ -9,6 +9,7 @@
  * A crash during installing leaves either the old log or the snapshot (raft/log_reader.c). */
 #include "consensus/raft/internal.h"
 
+#include "base/mem.h"
 #include "env/transport.h"
 
 #define MESSAGE_OVERHEAD_MAX    64 /* Bytes that a message adds to the snapshot file it carries. */
@@ -206,7 +207,6 @@ void myco__raft_install_begin(struct myco_raft_log *log, struct raft_update *upd
     log->install.active = true;
     log->install.stage = MYCO__RAFT_INSTALL_WAIT;
     log->install.metadata = update->snapshot.metadata;
-    log->install.bytes = update->snapshot.chunk;
     log->install.replaced_index = log->snapshot.index;
     log->snapshot.index = update->snapshot.metadata.index;
     log->snapshot.term = update->snapshot.metadata.term;
@@ -277,7 +277,7 @@ void myco__raft_install_continue(struct myco_raft_log *log)
 void myco__raft_install_free(struct myco_raft_log *log)
 {
     if (log->install.active) raft_configuration_close(&log->install.metadata.configuration);
-    raft_free(log->install.bytes.base);
+    myco_free(log->install.bytes.base);
     log->install.bytes = (struct raft_buffer){0};
     log->install.active = log->install.needs_restore = false;
 }

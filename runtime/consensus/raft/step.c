@@ -15,7 +15,7 @@
  *   bodies. It returns the batch as update.entries[0].batch (with `entries` pointing into our
  *   array) or frees it, also on errors. SUBMIT: it takes the batch only on success, and returns it
  *   the same way, as it does for its own barrier. START: it takes neither, but frees both on
- *   errors. RECEIVE of an install: it takes the data and configuration, and returns them in
+ *   errors. RECEIVE of an install: it takes the configuration, and returns it in
  *   update.snapshot. CONFIGURATION, SNAPSHOT, PERSISTED_SNAPSHOT and START take the configuration.
  *   update.messages, with its addresses, is valid until the next step.
  * - Barrier. libraft appends one at the start of a term only if some entries are not known to be

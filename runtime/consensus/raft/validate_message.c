@@ -334,11 +334,15 @@ static bool on_install_snapshot(
             .last_index = snapshot.index,
             .last_term = snapshot.term,
             .conf_index = snapshot.config.index}};
-    struct raft_buffer *data = &message.install_snapshot.data;
-    data->len = msg->snapshot.size;
-    data->base = memcpy(raft_malloc(data->len), msg->snapshot.data, data->len);
+    /* libraft does not read the bytes, so they bypass it and its allocator, which aborts. */
+    void *copy = myco_try_alloc(msg->snapshot.size);
+    if (copy == NULL) return true; /* The leader sends the snapshot again. */
+    memcpy(copy, msg->snapshot.data, msg->snapshot.size);
+    log->install.bytes = (struct raft_buffer){.base = copy, .len = msg->snapshot.size};
     myco__raft_config_to_libraft(&snapshot.config, &message.install_snapshot.conf);
-    return pass_message_to_libraft(log, from, &message) == 0;
+    int raft_code = pass_message_to_libraft(log, from, &message);
+    if (!log->install.active) myco__raft_install_free(log); /* libraft has declined it. */
+    return raft_code == 0;
 }
 
 static bool on_timeout_now(

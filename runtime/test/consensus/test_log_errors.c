@@ -1,5 +1,6 @@
 /* Tests how the Raft log responds to invalid arguments, to snapshots that it cannot write, read or
  * trust, and to tailing messages that are late or malformed. */
+#include "base/mem.h"
 #include "consensus/raft/internal.h"
 #include "log_cluster.h"
 #include "tap.h"
@@ -194,6 +195,30 @@ static void test_invalid_snapshot_messages(void)
     finish();
 }
 
+static void test_snapshot_without_memory(void)
+{
+    struct server *leader = start(10), *follower = &world.servers[a_follower(leader)];
+    struct myco_buf payload = {0};
+    world_isolate(&world, a_follower(leader), true);
+    for (unsigned i = 0; i < 50; i++) {
+        if (world_submit(&world, "x")) bail_out("cannot submit");
+        world_run(&world, 20);
+    }
+    myco__raft_message_write(
+        &payload, &(struct myco__raft_message){.type = RAFT_INSTALL_SNAPSHOT,
+                      .term = leader->established_term,
+                      .snapshot = myco_buf_as_slice(&snapshot_file(leader)->bytes)});
+    myco_mem_fail_nth_allocation(1);
+    myco_raft_log_receive(follower->log, leader->id, myco_buf_as_slice(&payload));
+    myco_mem_fail_nth_allocation(0);
+    ok(!follower->log->install.active && !follower->failed,
+        "a follower ignores a snapshot that it cannot copy");
+    world_heal(&world);
+    ok(world_commit(&world, 1) && follower->restores == 1, "it installs the next one");
+    myco_buf_free(&payload);
+    finish();
+}
+
 static void test_large_entries_are_compacted(void)
 {
     static const char command[MYCO__RAFT_COMMAND_SIZE_MAX];
@@ -292,6 +317,7 @@ int main(void)
     test_unwritable_snapshots(MYCO_EIO);
     test_corrupt_snapshot_is_not_sent();
     test_invalid_snapshot_messages();
+    test_snapshot_without_memory();
     test_large_entries_are_compacted();
     test_invalid_tail_messages();
     test_subscriber_of_another_cluster();

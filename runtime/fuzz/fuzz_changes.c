@@ -47,8 +47,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
     struct myco_slice list = {bytes + 1 + there, size - 1 - there};
     uint32_t count;
     results(list);
-    struct myco_change *changes = core_changes_read(list, 64, &count);
-    if (!changes) return 0;
+    struct myco_change *changes;
+    if (core_changes_read(list, 64, &changes, &count)) return 0;
     const struct myco_change *pointers[64];
     struct myco_buf again = {0};
     for (uint32_t i = 0; i < count; i++) {

@@ -1,7 +1,6 @@
 /* The client side of a batch. Sends one request per primary, and resends the changes that certainly
  * had no effect, until all have a result or the deadline passes. */
 #include "core/client/batch_routing.h"
-#include "base/assert.h"
 #include "core/client/name_binding.h"
 #include "core/client/near_cache.h"
 #include "core/client/op.h"
@@ -12,7 +11,6 @@
 
 struct batch_item {
     struct myco_change change; /* Points into batch.bytes. */
-    struct myco_result result; /* Points into `value` and `reason`. */
     struct myco_buf value;
     char *reason;
     uint32_t shard;
@@ -29,6 +27,7 @@ struct batch_op {
     void *data;
     uint32_t count, unfinished_count, requests_in_flight;
     struct myco_buf bytes;
+    struct myco_result *results; /* Each points into the `value` and `reason` of its item. */
     struct batch_item items[];
 };
 
@@ -41,12 +40,15 @@ struct batch_request {
 
 static void send_unsent(struct batch_op *batch, bool is_retry);
 
+static uint32_t request_capacity(uint32_t item_count)
+{
+    return item_count < REQUEST_ITEMS_MAX ? item_count : REQUEST_ITEMS_MAX;
+}
+
 static void finish_batch(struct batch_op *batch)
 {
-    struct myco_result *results = myco_alloc(batch->count * sizeof *results);
-    for (uint32_t i = 0; i < batch->count; i++) results[i] = batch->items[i].result;
-    batch->cb(results, batch->count, batch->data);
-    myco_free(results);
+    batch->cb(batch->results, batch->count, batch->data);
+    myco_free(batch->results);
     for (uint32_t i = 0; i < batch->count; i++) {
         myco_buf_free(&batch->items[i].value);
         myco_free(batch->items[i].reason);
@@ -59,15 +61,16 @@ static void finish_batch(struct batch_op *batch)
 static void finish_item(
     struct batch_op *batch, struct batch_item *item, const struct myco_result *result)
 {
-    item->result = *result;
+    struct myco_result *stored = &batch->results[item - batch->items];
+    *stored = *result;
     item->done = true;
     batch->unfinished_count--;
     core_near_cache_note_version(batch->core, batch->septum, item->shard, result);
     if (item->change.kind != MYCO_CHANGE_GET)
         core_near_cache_invalidate(batch->core, batch->septum, item->change.key);
     if (result->message && *result->message) item->reason = myco_strdup(result->message);
-    item->result.message = item->reason ? item->reason : "";
-    core_result_copy_value(&item->result, &item->value, item->change.kind != MYCO_CHANGE_GET);
+    stored->message = item->reason ? item->reason : "";
+    core_result_copy_value(stored, &item->value, item->change.kind != MYCO_CHANGE_GET);
 }
 
 /* Fails an item because its request failed. Unlike a write, a read never has an unknown outcome. */
@@ -136,7 +139,7 @@ static void send_to_primary_of(struct batch_op *batch, const struct myco_septum_
     uint32_t first, const struct myco_change **changes, bool is_retry)
 {
     struct batch_request *request =
-        myco_alloc(sizeof *request + (batch->count - first) * sizeof(uint32_t));
+        myco_alloc(sizeof *request + request_capacity(batch->count - first) * sizeof(uint32_t));
     uint64_t primary = septum ? septum->shards[batch->items[first].shard].set.primary : 0;
     size_t request_size = 0;
     bool has_writes = false;
@@ -161,7 +164,8 @@ static void send_unsent(struct batch_op *batch, bool is_retry)
     const struct myco_septum_record *septum =
         myco_state_visible_septum(batch->core->state, batch->origin_id);
     if (septum) batch->septum = septum->id;
-    const struct myco_change **changes = myco_alloc(batch->count * sizeof *changes);
+    const struct myco_change **changes =
+        myco_alloc(request_capacity(batch->count) * sizeof *changes);
     for (uint32_t i = 0; i < batch->count; i++) {
         struct batch_item *item = &batch->items[i];
         item->shard = septum ? myco_shard_for_key(septum, item->change.key) : 0;
@@ -172,20 +176,42 @@ static void send_unsent(struct batch_op *batch, bool is_retry)
     myco_free(changes);
 }
 
+/* Returns a batch with a copy of the changes, which are valid, or NULL if memory is exhausted. */
+static struct batch_op *batch_new(struct myco_slice bytes)
+{
+    struct myco_buf copy = {0};
+    struct myco_change *changes;
+    uint32_t count;
+    myco_buf_bytes(&copy, bytes.data, bytes.size);
+    if (copy.failed ||
+        core_changes_read(myco_buf_as_slice(&copy), MYCO_BATCH_COUNT_MAX, &changes, &count)) {
+        myco_buf_free(&copy);
+        return NULL;
+    }
+    struct myco_result *results = myco_try_alloc(count * sizeof *results);
+    struct batch_op *batch =
+        results ? myco_try_alloc(sizeof *batch + count * sizeof batch->items[0]) : NULL;
+    if (batch) {
+        *batch = (struct batch_op){
+            .count = count, .unfinished_count = count, .bytes = copy, .results = results};
+        for (uint32_t i = 0; i < count; i++)
+            batch->items[i] = (struct batch_item){.change = changes[i]};
+    } else {
+        myco_free(results);
+        myco_buf_free(&copy);
+    }
+    myco_free(changes);
+    return batch;
+}
+
 void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_slice bytes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data)
 {
-    uint32_t change_count;
-    struct myco_buf owned_bytes = {0};
-    myco_buf_bytes(&owned_bytes, bytes.data, bytes.size);
-    if (owned_bytes.failed) {
+    struct batch_op *batch = batch_new(bytes);
+    if (!batch) {
         cb(NULL, 0, data);
         return;
     }
-    struct myco_change *changes =
-        core_changes_read(myco_buf_as_slice(&owned_bytes), MYCO_BATCH_COUNT_MAX, &change_count);
-    MYCO_ASSERT(changes);
-    struct batch_op *batch = myco_alloc(sizeof *batch + change_count * sizeof batch->items[0]);
     batch->core = core;
     batch->origin_id = batch->septum = core_reference_id(septum);
     batch->name_tag = core_reference_tag(septum);
@@ -195,9 +221,5 @@ void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_
     if (fence && fence->name) batch->fence.name = myco_strdup(fence->name);
     batch->cb = cb;
     batch->data = data;
-    batch->count = batch->unfinished_count = change_count;
-    batch->bytes = owned_bytes;
-    for (uint32_t i = 0; i < change_count; i++) batch->items[i].change = changes[i];
-    myco_free(changes);
     send_unsent(batch, false);
 }

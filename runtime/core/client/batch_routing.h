@@ -9,10 +9,12 @@
 /* Encodes changes: u32 count, then a key slice and a change (serve/atomic_update.h) for each. */
 void core_change_list_encode(
     const struct myco_change *const *changes, uint32_t count, struct myco_buf *out);
-/* Decodes changes, which point into `bytes`. The caller frees the array. Returns NULL if the list
- * is malformed, empty or longer than `count_max`. */
-struct myco_change *core_changes_read(struct myco_slice bytes, uint32_t count_max, uint32_t *count);
-/* Decodes a transaction's changes. `*outbox` gets its messages and jobs (core/outbox/item.h). */
+/* Decodes changes, which point into `bytes`. The caller frees the array. Fails with MYCO_ENOMEM, or
+ * with MYCO_EPROTO if the list is malformed, empty or longer than `count_max`. */
+int core_changes_read(
+    struct myco_slice bytes, uint32_t count_max, struct myco_change **changes, uint32_t *count);
+/* Decodes a transaction's changes, or returns NULL if they are malformed. `*outbox` gets its
+ * messages and jobs (core/outbox/item.h). */
 struct myco_change *core_transaction_decode(
     struct myco_slice bytes, uint32_t *count, struct myco_slice *outbox);
 

@@ -1,5 +1,7 @@
 /* Serves a batch of changes on the primary of their shards. Each change is checked and logged
  * independently, and the response is sent when the last one has finished. */
+#include <string.h>
+
 #include "core/client/batch_routing.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_reads.h"
@@ -114,9 +116,16 @@ int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_sli
     const struct myco_septum_record *septum = myco_state_septum(core->state, septum_id);
     uint32_t change_count;
     if (!septum) return MYCO_EUNAVAILABLE; /* This node does not know the new septum yet. */
-    struct myco_change *changes = core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &change_count);
-    if (!changes) return MYCO_EPROTO;
-    struct core_batch *batch = myco_alloc(sizeof *batch + change_count * sizeof batch->items[0]);
+    struct myco_change *changes;
+    int rc = core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &change_count);
+    if (rc) return rc;
+    size_t size = sizeof(struct core_batch) + change_count * sizeof(struct batch_result);
+    struct core_batch *batch = myco_try_alloc(size);
+    if (!batch) {
+        myco_free(changes);
+        return MYCO_ENOMEM;
+    }
+    memset(batch, 0, size);
     batch->core = core;
     batch->caller = *caller_token;
     batch->count = change_count;

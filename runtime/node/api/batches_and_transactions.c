@@ -31,9 +31,10 @@ static void release_changes(struct node_request *base)
 static void report_to_all(const struct myco_result *result, void *data)
 {
     const struct batch_request *request = data;
-    struct myco_result *results = myco_alloc(request->change_count * sizeof *results);
-    for (uint32_t i = 0; i < request->change_count; i++) results[i] = *result;
-    request->cb(results, request->change_count, request->data);
+    struct myco_result *results = myco_try_alloc(request->change_count * sizeof *results);
+    uint32_t count = results ? request->change_count : 0;
+    for (uint32_t i = 0; i < count; i++) results[i] = *result;
+    request->cb(results, count, request->data);
     myco_free(results);
 }
 

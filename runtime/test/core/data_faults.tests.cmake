@@ -5,5 +5,6 @@ foreach(test damaged_messages interrupted_operations group_lifecycle stream_limi
 endforeach()
 # The linker cannot redirect calls in a build with link-time optimisation.
 if(CMAKE_BUILD_TYPE STREQUAL "Debug" AND LINUX)
-  myco_test(operation_memory LAYERS core LIBS -Wl,--wrap=myco_try_alloc,--wrap=myco_try_realloc)
+  myco_test(operation_memory LAYERS core
+    LIBS -Wl,--wrap=myco_alloc,--wrap=myco_try_alloc,--wrap=myco_try_realloc)
 endif()

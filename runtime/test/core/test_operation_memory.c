@@ -1,6 +1,6 @@
 /* Fails each large allocation of each kind of operation, on whichever node makes it. As
  * myco_set_allocator() promises, only the operation may fail, with the right cause and without an
- * effect, and background work is retried. The linker redirects the fallible allocations here. */
+ * effect, and background work is retried. The linker redirects the allocations here. */
 #include "core/client/read_through.h"
 #include "core/client/write_behind.h"
 #include "operation_list.h"
@@ -8,6 +8,7 @@
 static unsigned countdown; /* The large allocations until one fails, or 0. */
 static unsigned period;    /* The next value of `countdown`. */
 static unsigned failure_count;
+static size_t aborting_size_max; /* The largest allocation whose failure would have aborted. */
 
 static bool must_fail(size_t size)
 {
@@ -17,10 +18,18 @@ static bool must_fail(size_t size)
     return true;
 }
 
+void *__real_myco_alloc(size_t size);
 void *__real_myco_try_alloc(size_t size);
 void *__real_myco_try_realloc(void *memory, size_t size);
+void *__wrap_myco_alloc(size_t size);
 void *__wrap_myco_try_alloc(size_t size);
 void *__wrap_myco_try_realloc(void *memory, size_t size);
+
+void *__wrap_myco_alloc(size_t size)
+{
+    if (size > aborting_size_max) aborting_size_max = size;
+    return __real_myco_alloc(size);
+}
 
 void *__wrap_myco_try_alloc(size_t size)
 {
@@ -75,6 +84,28 @@ static unsigned fail_each_allocation(const struct operation *operation, bool is_
         fault_count += fault != NULL;
         if (!has_failed) return fault_count;
     }
+}
+
+static void test_longest_batch(void)
+{
+    static const struct myco_change *changes[MYCO_BATCH_COUNT_MAX];
+    struct myco_change get = {.kind = MYCO_CHANGE_GET, .key = myco_str("k")};
+    struct myco_buf list = {0};
+    struct call call = {0};
+    scenario_start();
+    uint64_t cache = open_septum("cache", "kind=cache hyphae=1 replicas=0", NULL);
+    put(cache, get.key, zeros(1));
+    for (size_t i = 0; i < MYCO_BATCH_COUNT_MAX; i++) changes[i] = &get;
+    core_change_list_encode(changes, MYCO_BATCH_COUNT_MAX, &list);
+    aborting_size_max = 0;
+    myco_core_write_batch(
+        core_of(remote_host(cache)), cache, myco_buf_as_slice(&list), 0, NULL, on_values, &call);
+    run_until(has_result, &call, "the batch");
+    is_int(call.size, MYCO_BATCH_COUNT_MAX, "the longest batch returns every value");
+    ok(aborting_size_max < MYCO_BATCH_COUNT_MAX,
+        "no allocation that can abort grows with it: the largest has %zu bytes", aborting_size_max);
+    myco_buf_free(&list);
+    scenario_stop();
 }
 
 static void test_operations(void)
@@ -286,6 +317,7 @@ int main(void)
         text[i] = (char)('0' + myco_sim_random_below(&random, 75));
     payload = myco_bytes(text, sizeof text);
     test_operations();
+    test_longest_batch();
     test_background_work();
     test_resynchronisation();
     return plan_done();

@@ -37,10 +37,14 @@ foreach(needs CURL:curl JOSE:cjose MYSQL:mariadb POSTGRES:libpq REDIS_SCRIPTS:lu
     list(APPEND libraries ${needs})
   endif()
 endforeach()
+set(toolchain "")
+if(CMAKE_TOOLCHAIN_FILE) # CMake makes this path absolute only when it first configures a directory.
+  file(REAL_PATH ${CMAKE_TOOLCHAIN_FILE} toolchain BASE_DIRECTORY ${CMAKE_SOURCE_DIR})
+endif()
 file(GLOB recipes ${CMAKE_CURRENT_LIST_DIR}/dependencies/*.cmake)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${recipes})
 execute_process(COMMAND ${CMAKE_COMMAND} -DSOURCES=${MYCO_DEPENDENCY_SOURCES} -DPREFIX=${MYCO_DEPENDENCY_PREFIX}
-  -DSYSTEM=${CMAKE_SYSTEM_NAME} -DPROCESSOR=${CMAKE_SYSTEM_PROCESSOR} -DTOOLCHAIN=${CMAKE_TOOLCHAIN_FILE}
+  -DSYSTEM=${CMAKE_SYSTEM_NAME} -DPROCESSOR=${CMAKE_SYSTEM_PROCESSOR} -DTOOLCHAIN=${toolchain}
   -DOPTIMIZE=${MYCO_DEPENDENCY_FLAGS} "-DLIBRARIES=${libraries}" -P ${CMAKE_CURRENT_LIST_DIR}/dependencies/build.cmake
   COMMAND_ERROR_IS_FATAL ANY)
 

@@ -3,6 +3,7 @@
 
 local OTHER_JOB <const> = "another job runs this test"
 local WINDOWS <const> = "the test does not apply to the port to Windows"
+local LINUX <const> = "the test does not apply to the other ports"
 local EMULATOR <const> = "the emulator of a port lacks this feature, and the native build runs the test"
 local SANITIZER <const> = "the test cannot work under a sanitizer, and the debug build runs it"
 local NO_FAULTS <const> = "the release builds of the ports have no fault points, and the debug build runs the test"
@@ -22,10 +23,12 @@ return {
   ["Windows uses named pipes"] = WINDOWS,
   ["a program cannot replace the resolver of Windows"] = WINDOWS,
   ["this system does not name the holder"] = WINDOWS,
-  ["only Linux "] = "the test does not apply to the other ports",
-  ["a small disk is made by mounting a tmpfs"] = "the test does not apply to the other ports",
+  ["only Linux "] = LINUX,
+  ["a small disk is made by mounting a tmpfs"] = LINUX,
+  ["it needs the linker's option --wrap"] = LINUX,
+  ["it needs the priorities of constructors"] = LINUX,
   ["this file system sets nothing aside"] = "only the code for Linux reserves disk space",
-  ["the sweeps need the debug build"] = "the test does not apply to the other ports",
+  ["the sweeps need the debug build"] = LINUX,
   ["Wine binds a UDP socket"] = EMULATOR,
   ["as Wine 8 does"] = EMULATOR,
   ["qemu-user"] = EMULATOR,

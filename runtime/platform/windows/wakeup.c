@@ -2,6 +2,10 @@
 #include "platform/wakeup.h"
 
 #include "platform/socket_private.h"
+#include "platform/thread.h"
+
+/* Winsock does not support concurrent sends on a stream. Under Wine, the second send fails. */
+static myco_mutex send_mutex = MYCO_MUTEX_INIT;
 
 int myco_os_wakeup_open(struct myco_os_wakeup *wakeup)
 {
@@ -29,7 +33,9 @@ void myco_os_wakeup_close(struct myco_os_wakeup *wakeup)
 
 void myco_os_wakeup_signal(const struct myco_os_wakeup *wakeup)
 {
+    myco_mutex_lock(&send_mutex);
     send(wakeup->writer, "", 1, 0); /* If the buffer is full, the reader is readable already. */
+    myco_mutex_unlock(&send_mutex);
 }
 
 bool myco_os_wakeup_clear(const struct myco_os_wakeup *wakeup)

@@ -128,6 +128,32 @@ static void test_wakeup(void)
     myco_os_wakeup_close(&wakeup);
 }
 
+#ifdef _WIN32
+#define SIGNALS_PER_THREAD 1000
+
+static void *signal_repeatedly(void *wakeup)
+{
+    for (int i = 0; i < SIGNALS_PER_THREAD; i++) myco_os_wakeup_signal(wakeup);
+    return NULL;
+}
+
+/* Each signal is one byte on the socket. */
+static void test_concurrent_signals(void)
+{
+    struct myco_os_wakeup wakeup;
+    myco_thread thread;
+    char bytes[2 * SIGNALS_PER_THREAD];
+    if (myco_os_wakeup_open(&wakeup) || myco_thread_start(&thread, signal_repeatedly, &wakeup))
+        bail_out("cannot start the second sender");
+    signal_repeatedly(&wakeup);
+    myco_thread_join(thread);
+    kit_sleep_ms(QUIET_MS);
+    is_int(myco_os_socket_receive(wakeup.reader, bytes, sizeof bytes, false), sizeof bytes,
+        "no signal is lost when two threads send at once");
+    myco_os_wakeup_close(&wakeup);
+}
+#endif
+
 static bool reports(struct myco_os_socket_set *set, myco_socket_t socket, int events)
 {
     struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
@@ -226,6 +252,9 @@ int main(void)
     test_transfers();
     test_shutdown();
     test_wakeup();
+#ifdef _WIN32
+    test_concurrent_signals();
+#endif
     test_socket_set();
     test_full_socket_in_set();
     test_idle_set();

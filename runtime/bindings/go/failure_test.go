@@ -26,7 +26,7 @@ func receiveFailure(t *testing.T, failures <-chan Failure) Failure {
 }
 
 func TestFailureOfModule(t *testing.T) {
-	script := filepath.Join(t.TempDir(), "broken.lua")
+	script := filepath.Join(tempDir(t), "broken.lua")
 	check(os.WriteFile(script, []byte(`return { start = function() return nil, "no license", "EDENIED" end }`), 0o600))
 	node, failures := openWatched(t, Options{DataDir: tempDir(t), Config: fmt.Sprintf("return { modules = { %q } }", script)})
 	got := receiveFailure(t, failures)

@@ -388,7 +388,7 @@ struct reply {
 static inline void on_reply(const struct myco_result *result, void *data)
 {
     struct reply *reply = data;
-    if (reply->calls) bail_out("an operation ended twice: %s", result->message);
+    if (reply->calls) bail_out("an operation ended twice: %s", myco_strerror(result->status));
     *reply = (struct reply){.calls = 1,
         .status = result->status,
         .version = result->version,

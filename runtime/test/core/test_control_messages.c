@@ -90,7 +90,7 @@ static void check_traces(void)
     require(&other, "trace a subject");
     for (unsigned host = 0; host < NODES; host++) {
         char expected[64];
-        snprintf(expected, sizeof expected, "\"%s\", \"answered\"=>true", name_of(host));
+        snprintf(expected, sizeof expected, "\"%.32s\", \"answered\"=>true", name_of(host));
         contains(reply_text(&reply), expected, "a subject's trace has each node's answer");
     }
     myco_core_trace(core_of(0), "rows", key_of(0), false, 0, on_reply, &reply);

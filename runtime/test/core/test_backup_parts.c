@@ -195,6 +195,11 @@ static void test_corrupt_spool(void)
     backup_kit_stop();
 }
 
+static bool has_snapshot_after(void *offset)
+{
+    return stored_shard()->sections[0].to > *(uint64_t *)offset;
+}
+
 static void test_stalled(void)
 {
     struct backup_reply reply = {0};
@@ -213,10 +218,9 @@ static void test_stalled(void)
     ok(core_backup_offset(core(), septum, 0) == myco_shard_applied_offset(shard()),
         "later records overtake it");
     kit.refuses = NULL;
-    backup_kit_await(is_stored, NULL, "the snapshot");
+    backup_kit_await(has_snapshot_after, &first, "the snapshot");
     const struct myco_manifest_shard *stored = stored_shard();
-    ok(stored->sections[0].to > first &&
-            stored->sections[stored->section_count - 1].to > stored->sections[0].to,
+    ok(stored->sections[stored->section_count - 1].to > stored->sections[0].to,
         "the snapshot continues where it stopped, and keeps those records");
     ok(restores(), "and all of it is restored");
     backup_kit_stop();

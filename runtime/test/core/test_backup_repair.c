@@ -291,7 +291,8 @@ static void lose_records(const struct myco_sim_disk_image *earlier)
     backup_kit_await(backup_kit_is_ready, NULL, "the restart");
 }
 
-/* After two losses back to the same record, the new log uses the offsets of the stored one. */
+/* After two losses back to the same record, the new log uses the offsets of the stored one, unless
+ * offsets are reserved. */
 static void test_lost_log(unsigned fills_before, unsigned fills_after, const char *what)
 {
     unsigned failures = 0;
@@ -325,6 +326,10 @@ int main(void)
     test_damage_while_down("all manifests rot", "m/", FLIP);
     test_lost_log(3, 1, "the new log is shorter");
     test_lost_log(1, 3, "the new log is longer");
+    kit.masked[0] = FEATURE_MASK(MYCO_FEATURE_RESERVED_OFFSETS);
+    test_lost_log(3, 1, "the new log is shorter, and no offsets are reserved");
+    kit.masked[0] = FEATURE_MASK(MYCO_FEATURE_RESERVED_OFFSETS);
+    test_lost_log(1, 3, "the new log is longer, and no offsets are reserved");
     test_now();
     test_rotation();
     test_compaction();

@@ -159,7 +159,7 @@ describe("CI", function()
         assert.is_true(is_reached(group.name, { "runtime/x.c", group.covers:match "%S+" }), group.name)
       end
     end
-    assert.same({ "coverage", "windows", "arm64", "armhf", "macos" }, too_long)
+    assert.same({ "coverage", "windows" }, too_long)
   end)
 
   it("prefers the groups that cover a change", function()

@@ -120,13 +120,20 @@ static bool differ_significantly(uint64_t a_us, uint64_t b_us)
     return high_us > low_us + low_us / 2 + NEGLIGIBLE_LATENCY_MS * UINT64_C(1000);
 }
 
-static void add_sample(struct core_peer_latency *peer, uint64_t sample_us)
+/* While either node pauses, all samples may include a pause. A longer round trip then counts only
+ * once it has outlasted a burst of pauses, for the reason given in loop_lag_and_slow_node.c. */
+static void add_sample(struct myco_core *core, struct core_peer_latency *peer, uint64_t sample_us)
 {
+    uint64_t now_ms = myco_now_ms(core->env), rtt_us = UINT64_MAX;
     peer->sample_us[peer->sample_count++ % CORE_RTT_SAMPLES] = sample_us ? sample_us : 1;
     if (peer->sample_count < CORE_RTT_SAMPLES) return;
-    peer->rtt_us = UINT64_MAX;
     for (size_t i = 0; i < CORE_RTT_SAMPLES; i++)
-        if (peer->sample_us[i] < peer->rtt_us) peer->rtt_us = peer->sample_us[i];
+        if (peer->sample_us[i] < rtt_us) rtt_us = peer->sample_us[i];
+    bool may_be_pause = (peer->pause_ms || core->member->lag.pause_ms) && peer->rtt_us &&
+                        rtt_us > peer->rtt_us && differ_significantly(rtt_us, peer->rtt_us);
+    if (may_be_pause && now_ms < peer->rtt_updated_ms + MYCO_LAG_BURST_MS) return;
+    peer->rtt_us = rtt_us;
+    peer->rtt_updated_ms = now_ms;
 }
 
 bool core_peer_is_stalled(const struct myco_core *core, uint64_t node)
@@ -223,7 +230,7 @@ void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_sli
     } else if (pinged_ns && pinged_ns == peer->ping_sent_ns) {
         uint64_t sample_us = (myco_now_ns(core->env) - pinged_ns) / 1000;
         peer->ping_sent_ns = 0;
-        add_sample(peer, sample_us);
+        add_sample(core, peer, sample_us);
         if (!peer->rtt_us || differ_significantly(sample_us, peer->rtt_us)) ping_peer(core, from);
     }
 }

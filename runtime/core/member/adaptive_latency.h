@@ -10,7 +10,7 @@ struct core_peer_latency {
     uint64_t sample_count, sample_us[CORE_RTT_SAMPLES];
     uint64_t rtt_us;       /* The smallest sample, which excludes pauses. 0 if there are too few. */
     uint64_t ping_sent_ns; /* 0: no ping is in flight */
-    uint64_t received_ms;
+    uint64_t received_ms, rtt_updated_ms;
     uint32_t fsync_ms, pause_ms; /* These four fields hold what the peer reported. */
     bool stalled, needs_lease;
 };

@@ -25,9 +25,8 @@
 
 #define PAUSE_MS_MIN               40 /* Shorter event-loop pauses do not extend any timeouts. */
 #define LOOP_PAUSE_ESTIMATE_MS_MAX 2000
-/* Estimated pause: at most this multiple of the third-longest one seen. */
-#define PAUSE_ESTIMATE_FACTOR  4
-#define PAUSE_ESTIMATE_HOLD_MS 20000
+#define PAUSE_ESTIMATE_HOLD_MS     20000
+#define BURST_PAUSE_MS_MAX         75 /* A burst counts as pauses of at most this length. */
 
 /* Top samples kept, to compute the p99. */
 #define TOP_LAG_SAMPLE_COUNT (MYCO_LAG_SAMPLES / 100 + 2)
@@ -59,12 +58,17 @@ static void record_slowness_change(struct core_lag *lag, uint64_t now_ms)
 }
 
 /* Estimates the length of recurring event-loop pauses, ignoring one or two isolated ones. The
- * estimate rises at once, but falls only after exceeding twice the measured value for a while. */
-static void estimate_loop_pause_ms(
-    struct core_lag *lag, const uint32_t largest[TOP_LAG_SAMPLE_COUNT], uint64_t now_ms)
+ * estimate rises at once, but falls only after exceeding twice the measured value for a while.
+ *
+ * A failover waits for a lease of eight times the estimate, long after a burst of pauses is over.
+ * So long pauses count only up to `lasting_ms`: a length seen both now and before any burst. */
+static void estimate_loop_pause_ms(struct core_lag *lag,
+    const uint32_t largest[TOP_LAG_SAMPLE_COUNT], uint64_t lasting_ms, uint64_t now_ms)
 {
     uint64_t recurring_ms = largest[SLOW_NODE_LATE_TICKS_MIN - 1];
-    uint64_t estimate_ms = recurring_ms < PAUSE_MS_MIN ? 0 : PAUSE_ESTIMATE_FACTOR * recurring_ms;
+    uint64_t limit_ms = lasting_ms < recurring_ms ? lasting_ms : recurring_ms;
+    if (limit_ms < BURST_PAUSE_MS_MAX) limit_ms = BURST_PAUSE_MS_MAX;
+    uint64_t estimate_ms = recurring_ms < PAUSE_MS_MIN ? 0 : limit_ms;
     if (estimate_ms > largest[0]) estimate_ms = largest[0];
     if (estimate_ms > LOOP_PAUSE_ESTIMATE_MS_MAX) estimate_ms = LOOP_PAUSE_ESTIMATE_MS_MAX;
     if (estimate_ms > lag->pause_ms ||
@@ -76,6 +80,7 @@ static void estimate_loop_pause_ms(
 bool core_lag_add_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms, uint32_t limit_ms)
 {
     uint32_t largest_ms[TOP_LAG_SAMPLE_COUNT] = {0}, count = 0, late_count = 0;
+    uint64_t before_burst_ms = 0;
     size_t slot = lag->sample_count++ % MYCO_LAG_SAMPLES;
     lag->samples[slot].at_ms = now_ms + 1; /* 0 marks an unused slot. */
     lag->samples[slot].lag_ms = lag_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)lag_ms;
@@ -83,11 +88,15 @@ bool core_lag_add_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms,
         if (!lag->samples[i].at_ms || lag->samples[i].at_ms + MYCO_LAG_WINDOW_MS <= now_ms)
             continue;
         insert_into_top_samples(largest_ms, lag->samples[i].lag_ms);
+        bool is_before_burst = lag->samples[i].at_ms + MYCO_LAG_BURST_MS <= now_ms;
+        if (is_before_burst && lag->samples[i].lag_ms > before_burst_ms)
+            before_burst_ms = lag->samples[i].lag_ms;
         count++;
         late_count += lag->samples[i].lag_ms > limit_ms;
     }
     lag->max_ms = largest_ms[0];
-    estimate_loop_pause_ms(lag, largest_ms, now_ms);
+    uint64_t lasting_ms = lag_ms < before_burst_ms ? lag_ms : before_burst_ms;
+    estimate_loop_pause_ms(lag, largest_ms, lasting_ms, now_ms);
     lag->p99_ms = largest_ms[count - 1 - (count - 1) * 99 / 100];
     if (lag_ms > limit_ms) lag->late_at_ms = now_ms;
     bool was_slow = lag->is_slow;

@@ -8,6 +8,7 @@
 
 #define MYCO_LAG_SAMPLES           256   /* Enough for 12 s of ticks. */
 #define MYCO_LAG_WINDOW_MS         10000 /* The window of the p99 and the maximum. */
+#define MYCO_LAG_BURST_MS          4000  /* Pauses that recur for less time are only a burst. */
 #define MYCO_LAG_RECOVERY_MS       15000 /* A node stops counting as slow after this long without lag. */
 #define MYCO_LAG_RELAPSE_WINDOW_MS 3600000 /* Lagging again this soon makes recovery 4× longer. */
 #define MYCO_LAG_RELAPSES_MAX      3       /* Caps the recovery time at 15 s × 4³ = 16 minutes. */

@@ -1,6 +1,7 @@
 /* Nodes that lack CPU time, in virtual time. Catches: leases that are lost and requests that fail
- * although the pauses are known, timeouts that stay long or grow without need, and a single node
- * that loses its own lease or keeps it after a second voter has joined. */
+ * although the pauses are known, timeouts that stay long or grow without need, a slow failover
+ * after pauses that have ended, and a single node that loses its own lease or keeps it after a
+ * second voter has joined. */
 #include "core_kit.h"
 
 #define ALL_HOSTS 7u
@@ -121,6 +122,98 @@ static void test_isolated_pauses(void)
     myco_sim_free(trio.sim);
 }
 
+static void test_sparse_pauses(void)
+{
+    start_trio(1);
+    uint64_t lost = 0;
+    for (unsigned round = 0; round < 12; round++) {
+        if (round == 4) lost = leases_lost();
+        for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_pause(trio.sim, i, 900);
+        myco_sim_run_for(trio.sim, 4500);
+    }
+    is_int(leases_lost() - lost, 0, "long pauses that recur every few seconds cost no lease");
+    myco_sim_free(trio.sim);
+}
+
+/* ── Failover after pauses ── */
+
+static void ignore_lock(const struct myco_lock_state *state, void *data)
+{
+    (void)state, (void)data;
+}
+
+/* Pauses every node for about 100 ms twice per second, as a busy machine does. */
+static void run_under_load(uint64_t duration_ms)
+{
+    struct myco_sim_random *random = myco_sim_random(trio.sim);
+    for (uint64_t ms = 0; ms < duration_ms; ms += STEP_MS) {
+        for (unsigned i = 0; i < CORE_TRIO; i++)
+            if (!myco_sim_is_paused(trio.sim, i) && !myco_sim_random_below(random, 500 / STEP_MS))
+                myco_sim_pause(trio.sim, i, myco_sim_random_between(random, 40, 100));
+        myco_sim_run_for(trio.sim, STEP_MS);
+    }
+}
+
+static void pause_twice_under_load(unsigned host)
+{
+    for (unsigned round = 0; round < 2; round++) {
+        run_under_load(5000);
+        myco_sim_pause(trio.sim, host, 2000);
+        run_under_load(2000);
+    }
+}
+
+static void pause_in_a_burst(unsigned host)
+{
+    for (unsigned round = 0; round < 8; round++) {
+        myco_sim_pause(trio.sim, host, 400);
+        myco_sim_run_for(trio.sim, 450);
+    }
+}
+
+/* The node runs so briefly between its pauses that consecutive pings all meet one. */
+static void pause_in_a_dense_burst(unsigned host)
+{
+    run_under_load(3000);
+    for (unsigned round = 0; round < 12; round++) {
+        myco_sim_pause(trio.sim, host, 280);
+        myco_sim_run_for(trio.sim, 280);
+    }
+}
+
+/* Kills `victim`, and returns the time until another node has written to every shard. */
+static unsigned measure_failover_ms(unsigned victim)
+{
+    enum { KEY_COUNT = 40 };
+    unsigned elapsed_ms = 0;
+    myco_sim_crash_kind(trio.sim, victim, MYCO_SIM_KILL);
+    myco_sim_run_for(trio.sim, STEP_MS);
+    succeeded = 0;
+    for (uint64_t key = 0; key < KEY_COUNT; key++) put((victim + 1) % CORE_TRIO, key);
+    for (; succeeded < KEY_COUNT && elapsed_ms < 10000; elapsed_ms += STEP_MS)
+        myco_sim_run_for(trio.sim, STEP_MS);
+    return STEP_MS + elapsed_ms;
+}
+
+/* Each node holds a lock, which it cannot hand over, so the lease must cover all nodes' pauses. */
+static void test_failover_after(void (*disturb)(unsigned host), const char *situation)
+{
+    static const char *const locks[CORE_TRIO] = {"a", "b", "c"};
+    unsigned longest_ms = 0;
+    for (unsigned run = 0; run < CORE_TRIO * CORE_TRIO; run++) {
+        unsigned paused = run / CORE_TRIO, killed = run % CORE_TRIO;
+        start_trio(1);
+        for (unsigned i = 0; i < CORE_TRIO; i++)
+            myco_core_lock(core(i), MYCO_LOCK_LOCK, locks[i], 1, false, 0, ignore_lock, NULL);
+        disturb(paused);
+        myco_sim_run_for(trio.sim, 1000);
+        unsigned failover_ms = measure_failover_ms(killed);
+        if (failover_ms > longest_ms) longest_ms = failover_ms;
+        myco_sim_free(trio.sim);
+    }
+    ok(longest_ms < 1000, "after %s, a kill stops writes for at most %u ms", situation, longest_ms);
+}
+
 /* ── A single node ── */
 
 static void start_alone_or_join(struct myco_sim *sim, unsigned host, void *data)
@@ -142,11 +235,6 @@ static bool has_three_voters(void *data)
     for (unsigned i = 0; i < CORE_TRIO; i++)
         if (myco_raft_log_role(core(0)->log, core(i)->identity.id) != MYCO_ROLE_VOTER) return false;
     return true;
-}
-
-static void ignore_lock(const struct myco_lock_state *state, void *data)
-{
-    (void)state, (void)data;
 }
 
 static void test_single_node(void)
@@ -189,6 +277,10 @@ int main(void)
     test_adaptation(false, 95);
     test_adaptation(false, 1200);
     test_isolated_pauses();
+    test_sparse_pauses();
+    test_failover_after(pause_twice_under_load, "two long pauses under load");
+    test_failover_after(pause_in_a_burst, "a burst of pauses");
+    test_failover_after(pause_in_a_dense_burst, "a dense burst of pauses under load");
     test_single_node();
     return plan_done();
 }

@@ -13,7 +13,10 @@
 #define RECEIVE_BUF_SIZE (16 * 1024)
 #define READ_TIMEOUT_MS  10    /* The longest a read blocks before the caller switches to a wait. */
 #define IDLE_TIMEOUT_MS  60000 /* After this time, an idle connection is closed. */
-#define SLOT_MUST_CLOSE  UINT64_MAX /* An `idle` entry whose connection the loop must close. */
+/* A connection that was idle for this long is checked before use. Checking one that is in constant
+ * use would cost each call a system call, and could only find a close that is still in transit. */
+#define CHECK_AFTER_IDLE_NS 100000
+#define SLOT_MUST_CLOSE     UINT64_MAX /* An `idle` entry whose connection the loop must close. */
 
 #define LOAD_ACQUIRE(at)         __atomic_load_n((at), __ATOMIC_ACQUIRE)
 #define STORE_RELEASE(at, value) __atomic_store_n((at), (value), __ATOMIC_RELEASE)
@@ -28,6 +31,7 @@ struct myco_call_conn {
     struct myco_buf request;
     bool awaits_reply;       /* A request was sent, at least in part, and has no reply yet. */
     bool is_ended, was_used; /* Both atomic: must be closed; was used since the last tick. */
+    uint64_t released_ns;    /* When its last call ended, or 0. */
     uint64_t active_ms;      /* Used only by the loop. */
     uint8_t receive_buf[RECEIVE_BUF_SIZE];
 };
@@ -50,11 +54,19 @@ static bool claim_idle_connection(uint64_t *idle, uint64_t peer)
 
 /* ── Called by application threads ── */
 
+/* A peer sends nothing on an idle connection, so one that is readable has been closed. */
+static bool is_usable(const struct myco_call_conn *conn)
+{
+    if (LOAD_ACQUIRE(&conn->is_ended)) return false;
+    return uv_hrtime() - conn->released_ns < CHECK_AFTER_IDLE_NS ||
+           !myco_os_socket_wait(conn->socket, MYCO_OS_READABLE, 0);
+}
+
 struct myco_call_conn *myco_call_conn_acquire(struct myco_call_pool *calls, uint64_t peer)
 {
     for (unsigned i = 0; i < MYCO_CALLS_MAX; i++) {
         if (!claim_idle_connection(&calls->idle[i], peer)) continue;
-        if (!LOAD_ACQUIRE(&calls->conns[i]->is_ended)) return calls->conns[i];
+        if (is_usable(calls->conns[i])) return calls->conns[i];
         STORE_RELEASE(&calls->idle[i], SLOT_MUST_CLOSE);
     }
     STORE_RELEASE(&calls->peer_needing_connection, peer);
@@ -65,7 +77,9 @@ void myco_call_release(struct myco_call_conn *conn)
 {
     if (conn->request.capacity > RECEIVE_BUF_SIZE || conn->request.failed)
         myco_buf_free(&conn->request);
+    myco_frame_parser_free(&conn->frames); /* It holds the last reply, which may be large. */
     if (conn->awaits_reply) myco_os_socket_shutdown(conn->socket);
+    conn->released_ns = uv_hrtime();
     STORE_RELEASE(&conn->was_used, true);
     STORE_RELEASE(conn->idle, conn->awaits_reply ? SLOT_MUST_CLOSE : conn->peer);
 }

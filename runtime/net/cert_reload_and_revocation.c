@@ -128,6 +128,8 @@ bool myco__conn_is_trusted(const struct myco__conn *conn, const char *name)
 void myco_net_recheck_peers(struct myco_net *net)
 {
     if (net->is_closing || net->tls_context == NULL) return;
+    /* Other threads own the TLS state of pooled connections, so new handshakes check those. */
+    myco__calls_close_idle(net->options.call_pool, 0, false);
     MYCO_LIST_EACH (link, &net->conns) {
         struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
         if (conn->tls == NULL || myco__conn_is_closing(conn) || !myco__tls_has_peer_cert(conn->tls))
@@ -167,6 +169,7 @@ void myco_net_set_tls_mode(struct myco_net *net, enum myco_tls_mode mode)
     net->options.tls_mode = mode;
     report_tls_status(net);
     if (mode != MYCO_TLS_REQUIRE) return;
+    myco__calls_close_idle(net->options.call_pool, 0, false);
     MYCO_LIST_EACH (link, &net->conns) {
         struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
         if (conn->tls == NULL && conn->state != MYCO__CONN_DIALLING && !myco__conn_is_closing(conn))

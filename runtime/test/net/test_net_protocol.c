@@ -426,6 +426,45 @@ static void test_idle_call_connection(void)
     close_node();
 }
 
+/* A write on a connection that the peer has closed would end with an unknown outcome. */
+static void test_call_connection_closed_by_peer(void)
+{
+    struct peer link, call;
+    open_node(node_options());
+    establish_link(&link, HIGHER_ID);
+    myco_call_release(begin_call(&call, 0));
+    peer_close(&call);
+    bool is_used = true;
+    for (uint64_t until_ms = kit_now_ms() + KIT_WAIT_MS; is_used && kit_now_ms() < until_ms;) {
+        kit_sleep_ms(1);
+        struct myco_call_conn *conn = myco_call_conn_acquire(pool, HIGHER_ID);
+        if ((is_used = conn != NULL)) myco_call_release(conn);
+    }
+    ok(!is_used, "an idle call connection is not used once the peer has closed it");
+    peer_close(&link);
+    close_node();
+}
+
+static void require_tls(struct myco_net *net)
+{
+    myco_net_set_tls_mode(net, MYCO_TLS_REQUIRE);
+}
+
+/* A call connection can have another certificate than the link, or none. */
+static void test_call_connection_after(void (*change)(struct myco_net *net), const char *what)
+{
+    struct peer link, call;
+    open_node(node_options());
+    establish_link(&link, HIGHER_ID);
+    myco_call_release(begin_call(&call, 0));
+    change(node.net);
+    ok(!myco_call_conn_acquire(pool, HIGHER_ID), "%s, a call needs a new handshake", what);
+    is_int(node.down, 0, "but a valid link stays up");
+    peer_close(&call);
+    peer_close(&link);
+    close_node();
+}
+
 static void test_all(void)
 {
     test_frames();
@@ -447,6 +486,7 @@ static void test_all(void)
     test_reply(MYCO_LANE_DATA, 0, false, MYCO_ENOTCONN, "an invalid frame fails it");
     test_calls_stopped_during_handshake();
     test_idle_call_connection();
+    test_call_connection_closed_by_peer();
 }
 
 int main(void)
@@ -467,6 +507,8 @@ int main(void)
     test_corrupt_tls_record(UNLINKED);
     test_corrupt_tls_record(UP);
     test_corrupt_tls_record(SERVING_CALLS);
+    test_call_connection_after(myco_net_recheck_peers, "after a revocation");
+    test_call_connection_after(require_tls, "once TLS is required");
     myco__tls_context_free(peer_tls);
     kit_done(&loop);
     return plan_done();

@@ -1,7 +1,7 @@
 /* A lock-free list through which other threads post work. The event loop takes it as a whole. */
 #include "node/call.h"
 
-#include "core/serve/direct_writes.h"
+#include "core/serve/direct_calls.h"
 
 #define POSTS_PER_ITERATION_MAX 4096
 #define BUSY_TASKS_MIN          4 /* This many tasks in one iteration keep the loop polling */
@@ -93,7 +93,7 @@ void node_run_task_now(struct myco *node, struct node_post *post)
 void node_run_posted_tasks(struct myco *node, bool closed)
 {
     unsigned ordered_count = 0;
-    if (node->core) core_write_buffers_poll(node->core);
+    if (node->core) core_direct_calls_poll(node->core);
     if (!node->dequeued_posts) node->dequeued_posts = take_posted_tasks(node);
     for (node->iteration_tasks = 0; closed || node->iteration_tasks < POSTS_PER_ITERATION_MAX;
          node->iteration_tasks++) {

@@ -21,6 +21,7 @@
 #include "core/schedule/schedule.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_read_gate.h"
+#include "core/serve/hot_keys.h"
 #include "core/serve/replica_reads.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
@@ -297,15 +298,26 @@ static void send_to_primary(struct core_op *op, uint64_t primary)
     myco_map_put(&core->client->sent_requests, op->request_id, op);
 }
 
+/* Counts a get from a replica or a near cache, as serve/direct_reads.c does on other threads. */
+static void count_local_read(const struct core_op *op, const struct myco_result *result)
+{
+    struct core_septum_stats *stats = core_septum_stats(op->core, op->septum);
+    ++*(result->status ? &stats->misses : &stats->hits);
+    MYCO_METRIC_ADD(op->core->env->metrics, GETS, 1);
+    core_hot_keys_sample(op->core, op->septum, op->shard, myco_buf_as_slice(&op->key));
+}
+
 static bool try_local_read(struct core_op *op)
 {
     struct myco_result result = {.message = ""};
     bool needs_name_check = op->name_tag && core_can_be_renamed(op->core, op->septum);
     if (!needs_name_check && core_replica_try_get(op, &result)) {
+        count_local_read(op, &result);
         core_op_finish_get(op, &result);
         return true;
     }
     if (!core_near_cache_try_get(op, &result)) return false;
+    count_local_read(op, &result);
     op->near_sequence = 0;
     finish_op(op, &result);
     return true;

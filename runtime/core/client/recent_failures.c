@@ -6,6 +6,7 @@
 
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
+#include "core/serve/direct_read_gate.h"
 
 #define FAILURE_REPORT_DURATION_MS 15000
 
@@ -33,24 +34,87 @@ static struct core_recent_shard_failure *find_entry(
     return NULL;
 }
 
+/* Such a failure outlasts a success, because deletions succeed in a full shard. */
+static bool is_lack_of_space(int status)
+{
+    return status == MYCO_ENOSPC || status == MYCO_ENOMEM;
+}
+
+static struct core_gate *find_gate(const struct myco_core *core, uint64_t septum, uint32_t shard)
+{
+    struct core_gates *gates = core_gates_find(core, septum);
+    return gates ? &gates->gates[shard] : NULL;
+}
+
+/* Counts a failure and describes it, on any thread. `gate` may be NULL. */
+static struct core_recent_shard_failure count_failure(struct core_reads *reads,
+    struct core_gate *gate, uint64_t septum, uint32_t shard, bool is_write, int status,
+    const char *message)
+{
+    struct core_recent_shard_failure failure = {
+        .septum = septum, .shard = shard, .status = status, .is_write = is_write};
+    snprintf(failure.message, sizeof failure.message, "%s", message ? message : "");
+    MYCO_METRIC_ADD(reads->metrics, OPERATIONS_FAILED, 1);
+    if (gate) STORE_RELAXED(&gate->has_succeeded[is_write], false);
+    return failure;
+}
+
+static void add_entry(struct myco_core *core, struct core_recent_shard_failure failure)
+{
+    struct core_recent_failures *failures = &core->client->failures;
+    const struct myco_septum_record *record = myco_state_septum(core->state, failure.septum);
+    if (!record) return;
+    struct core_recent_shard_failure *replaced =
+        find_entry(failures, failure.septum, failure.shard, failure.is_write);
+    if (!replaced && failures->entry_count == CORE_RECENT_FAILURES_MAX)
+        replaced = failures->entries;
+    if (replaced) remove_entry(failures, replaced);
+    failure.epoch = record->shards[failure.shard].set.epoch;
+    failure.time_ms = myco_now_ms(core->env);
+    failures->entries[failures->entry_count++] = failure;
+}
+
 void core_failures_add(struct myco_core *core, uint64_t septum, uint32_t shard, bool is_write,
     int status, const char *message)
 {
-    struct core_recent_failures *failures = &core->client->failures;
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (!is_cluster_fault(status) || !record || shard >= record->options.shard_count) return;
-    MYCO_METRIC_ADD(core->env->metrics, OPERATIONS_FAILED, 1);
-    struct core_recent_shard_failure *failure = find_entry(failures, septum, shard, is_write);
-    if (!failure && failures->entry_count == CORE_RECENT_FAILURES_MAX) failure = failures->entries;
-    if (failure) remove_entry(failures, failure);
-    failure = &failures->entries[failures->entry_count++];
-    *failure = (struct core_recent_shard_failure){.septum = septum,
-        .epoch = record->shards[shard].set.epoch,
-        .time_ms = myco_now_ms(core->env),
-        .shard = shard,
-        .status = status,
-        .is_write = is_write};
-    snprintf(failure->message, sizeof failure->message, "%s", message ? message : "");
+    struct core_gate *gate = find_gate(core, septum, shard);
+    add_entry(core, count_failure(core->reads, gate, septum, shard, is_write, status, message));
+}
+
+bool core_failures_record_direct(struct core_gates *gates, struct core_gate *gate, bool is_write,
+    int status, const char *message)
+{
+    if (!is_cluster_fault(status)) {
+        bool *has_succeeded = &gate->has_succeeded[is_write];
+        if (!LOAD_RELAXED(has_succeeded)) STORE_RELAXED(has_succeeded, true);
+        return false;
+    }
+    struct core_reads *reads = gates->reads;
+    uint32_t shard = (uint32_t)(gate - gates->gates);
+    struct core_recent_shard_failure failure =
+        count_failure(reads, gate, gates->septum, shard, is_write, status, message);
+    struct failure_slot *slot =
+        &reads->failure_slots[(2 * (gates->septum + shard) + is_write) % CORE_RECENT_FAILURES_MAX];
+    if (!claim_slot(&slot->state)) return false;
+    slot->failure = failure;
+    STORE_RELEASE(&slot->state, SLOT_FULL);
+    return !__atomic_exchange_n(&reads->has_failures, true, __ATOMIC_ACQ_REL);
+}
+
+void core_failures_collect_direct(struct myco_core *core)
+{
+    struct core_reads *reads = core->reads;
+    if (!LOAD_RELAXED(&reads->has_failures) ||
+        !__atomic_exchange_n(&reads->has_failures, false, __ATOMIC_ACQ_REL))
+        return;
+    for (unsigned i = 0; i < CORE_RECENT_FAILURES_MAX; i++) {
+        struct failure_slot *slot = &reads->failure_slots[i];
+        if (LOAD_ACQUIRE(&slot->state) != SLOT_FULL) continue;
+        add_entry(core, slot->failure);
+        STORE_RELEASE(&slot->state, SLOT_EMPTY);
+    }
 }
 
 void core_recent_failures_record(const struct core_op *op, const struct myco_result *result)
@@ -61,15 +125,17 @@ void core_recent_failures_record(const struct core_op *op, const struct myco_res
     if (!op->deadline_ns || op->kind == MYCO_REQUEST_WATCH) return;
     bool is_write = core_op_is_write(op);
     struct core_recent_shard_failure *entry = find_entry(failures, op->septum, op->shard, is_write);
-    /* Keep a recorded ENOSPC or ENOMEM even after a success: deletions succeed in a full shard. */
-    if (entry && entry->status != MYCO_ENOSPC && entry->status != MYCO_ENOMEM)
-        remove_entry(failures, entry);
+    if (entry && !is_lack_of_space(entry->status)) remove_entry(failures, entry);
     core_failures_add(op->core, op->septum, op->shard, is_write, result->status, result->message);
 }
 
 static bool is_current(const struct myco_core *core, const struct core_recent_shard_failure *entry)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, entry->septum);
+    const struct core_gate *gate = find_gate(core, entry->septum, entry->shard);
+    if (gate && LOAD_RELAXED(&gate->has_succeeded[entry->is_write]) &&
+        !is_lack_of_space(entry->status))
+        return false;
     return septum && septum->shards[entry->shard].set.epoch == entry->epoch &&
            myco_now_ms(core->env) - entry->time_ms < FAILURE_REPORT_DURATION_MS;
 }

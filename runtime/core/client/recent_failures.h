@@ -6,6 +6,9 @@
 
 #define CORE_RECENT_FAILURES_MAX 16
 
+struct core_gate;
+struct core_gates;
+
 /* The last failed read, or the last failed write, of one shard. */
 struct core_recent_shard_failure {
     uint64_t septum, epoch, time_ms;
@@ -26,6 +29,12 @@ void core_failures_add(struct myco_core *core, uint64_t septum, uint32_t shard, 
 
 /* Records an operation's result. A success removes the failure of the same kind on its shard. */
 void core_recent_failures_record(const struct core_op *op, const struct myco_result *result);
+
+/* Like core_recent_failures_record(), for a call that bypassed the event loop, and on its thread.
+ * If it returns true, the loop must call core_failures_collect_direct(). */
+bool core_failures_record_direct(struct core_gates *gates, struct core_gate *gate, bool is_write,
+    int status, const char *message);
+void core_failures_collect_direct(struct myco_core *core);
 
 /* Removes failures that are old, or whose shard has a new primary, and returns the rest. */
 const struct core_recent_failures *core_prune_and_get_recent_failures(struct myco_core *core);

@@ -4,14 +4,16 @@
 
 #include "consensus/state/key_to_shard.h"
 #include "core/client/operation_latency.h"
+#include "core/client/recent_failures.h"
 #include "core/serve/direct_reads.h"
 #include "env/quick_clock.h"
 #include "store/btree.h"
 #include "store/write_buffer.h"
 
-#define THREAD_COUNTERS 16 /* This many threads get their own hit counter; others share one. */
-#define EXPIRY_SLACK_MS 5  /* Direct reads leave keys this close to expiry to the event loop. */
-#define IDLE_SLACK_MS   1000
+#define THREAD_COUNTERS       16 /* This many threads get their own counters; others share them. */
+#define EXPIRY_SLACK_MS       5 /* Direct reads leave keys this close to expiry to the event loop. */
+#define IDLE_SLACK_MS         1000
+#define DIRECT_VALUE_SIZE_MAX (MYCO_WRITE_BLOCK_SIZE / 2) /* For a buffered write. */
 
 /* Lets application threads access a shard directly. What a plain get needs is in one cache line. */
 struct core_gate {
@@ -28,17 +30,27 @@ struct core_gate {
     /* The remote primary to which a calling thread may send reads or writes directly, or 0. */
     uint64_t read_primary, write_primary;
     bool wants_buffer, is_queued; /* Set by calling threads, cleared by the event loop. */
+    bool has_load_leases;         /* A loader may be loading an absent key. */
+    bool has_succeeded[2]; /* By `is_write`: a direct call succeeded since the last failure. */
     struct core_gate *next_queued;
     struct core_replica *buffer_owner; /* The replica that owns `buffer`. Loop only. */
 };
 
-struct hit_counter {
-    _Alignas(64) uint64_t hits;
-    uint64_t misses;
+/* The calls that a thread has answered without the loop, which adds them to the metrics later. */
+enum core_call_count {
+    CORE_COUNT_HITS,
+    CORE_COUNT_MISSES,
+    CORE_COUNT_REJECTED_PUTS,
+    CORE_COUNT_REJECTED_CHANGES,
+    CORE_COUNT_KINDS
+};
+
+struct call_counters {
+    _Alignas(64) uint64_t counts[CORE_COUNT_KINDS];
 };
 
 struct core_gates {
-    struct hit_counter counters[THREAD_COUNTERS + 1]; /* Any further threads share the last one. */
+    struct call_counters counters[THREAD_COUNTERS + 1]; /* Further threads share the last one. */
     struct core_gates *next;
     struct core_reads *reads;
     uint64_t septum;
@@ -53,7 +65,21 @@ struct core_gates {
     struct core_gate gates[];
 };
 
+/* A slot passes one item from any thread to the loop. An item is dropped if its slot is in use. */
 enum { SLOT_EMPTY, SLOT_FILLING, SLOT_FULL };
+
+static inline bool claim_slot(int *state)
+{
+    int empty = SLOT_EMPTY;
+    return __atomic_compare_exchange_n(
+        state, &empty, SLOT_FILLING, false, __ATOMIC_ACQUIRE, __ATOMIC_RELAXED);
+}
+
+struct failure_slot {
+    int state;
+    struct core_recent_shard_failure failure;
+};
+
 struct key_sample_slot {
     int state;
     struct core_key_sample sample;
@@ -63,14 +89,14 @@ struct core_reads {
     struct myco_reclaim_domain *domain;
     struct myco_env *env; /* Only passed to `ops`, never dereferenced here: it may be freed. */
     const struct myco_env_ops *ops;
+    struct myco_metrics *metrics;
     uint64_t lease_deadline_ns;
     uint64_t stale_read_deadline_ns; /* Stale reads are allowed until then. */
     /* The two deadlines above in CPU cycles (myco_read_tsc()), or 0 to use the clock instead. */
     uint64_t lease_deadline_cycles, stale_deadline_cycles;
     struct myco_quick_clock clock;
-    uint64_t wall_offset_ms;          /* The wall clock minus the monotonic clock. */
-    unsigned timeout_ms;              /* Default call timeout, adapted to the measured latency. */
-    uint64_t read_total_at_last_tick; /* The total of all counters at the last tick. */
+    uint64_t wall_offset_ms; /* The wall clock minus the monotonic clock. */
+    unsigned timeout_ms;     /* Default call timeout, adapted to the measured latency. */
     struct core_gates *septum_gates_list;
     struct myco_map gates_by_septum; /* The same gates by septum ID, for the event loop. */
     struct key_sample_slot sample_slots[CORE_KEY_SAMPLE_SLOTS];
@@ -78,6 +104,9 @@ struct core_reads {
     bool loop_polls_write_queue; /* The loop polls `queued_gates`, so writers need not wake it. */
     struct myco_write_blocks blocks;
     struct core_operation_latency read_latency, write_latency; /* For direct calls. */
+    uint64_t counts_at_last_tick[CORE_COUNT_KINDS];
+    bool has_failures; /* A slot below may be full. */
+    struct failure_slot failure_slots[CORE_RECENT_FAILURES_MAX];
 };
 
 #define LOAD_ACQUIRE(at)         __atomic_load_n((at), __ATOMIC_ACQUIRE)
@@ -114,6 +143,12 @@ static inline bool core_buffered_write_to_item(
         .expires_ms = write->expires_ms};
     return !write->is_delete;
 }
+
+/* Any thread: counts a call, and now and then samples its key for the hot-key statistics. */
+void core_gate_count_call(struct core_gates *gates, const struct core_gate *gate,
+    struct myco_slice key, const struct myco_table_reader *reader, enum core_call_count kind);
+/* Adds writes that threads have made to a local cache to the metrics. */
+void core_reads_count_writes(struct core_reads *reads, uint64_t put_count, uint64_t change_count);
 
 /* Each returns NULL if no thread has used the septum directly (bypassing the event loop). */
 

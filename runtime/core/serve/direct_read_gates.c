@@ -17,6 +17,7 @@ struct core_reads *core_reads_new(struct myco_env *env)
     reads->domain = myco_domain_new();
     reads->env = env;
     reads->ops = env->ops;
+    reads->metrics = env->metrics;
     core_reads_tick(reads, false);
     return reads;
 }
@@ -229,15 +230,45 @@ bool core_reads_take_key_sample(
     return true;
 }
 
+static void add_counts(const struct core_gates *gates, uint64_t totals[CORE_COUNT_KINDS])
+{
+    for (int i = 0; i <= THREAD_COUNTERS; i++)
+        for (int kind = 0; kind < CORE_COUNT_KINDS; kind++)
+            totals[kind] += LOAD_RELAXED(&gates->counters[i].counts[kind]);
+}
+
 void core_reads_sum_counters(
     const struct core_reads *reads, uint64_t septum, uint64_t *hits, uint64_t *misses)
 {
     const struct core_gates *gates = myco_map_get(&reads->gates_by_septum, septum);
-    *hits = *misses = 0;
-    for (int i = 0; gates && i <= THREAD_COUNTERS; i++) {
-        *hits += LOAD_RELAXED(&gates->counters[i].hits);
-        *misses += LOAD_RELAXED(&gates->counters[i].misses);
+    uint64_t totals[CORE_COUNT_KINDS] = {0};
+    if (gates) add_counts(gates, totals);
+    *hits = totals[CORE_COUNT_HITS];
+    *misses = totals[CORE_COUNT_MISSES];
+}
+
+void core_reads_count_writes(struct core_reads *reads, uint64_t put_count, uint64_t change_count)
+{
+    MYCO_METRIC_ADD(reads->metrics, PUTS, put_count);
+    MYCO_METRIC_ADD(reads->metrics, CHANGES, change_count);
+    MYCO_METRIC_ADD(reads->metrics, WRITES_DIRECT, put_count + change_count);
+    core_operation_latency_add(&reads->write_latency, 0, put_count + change_count);
+}
+
+uint64_t core_reads_count_calls(struct core_reads *reads)
+{
+    uint64_t counts[CORE_COUNT_KINDS] = {0}, call_count = 0;
+    for (struct core_gates *gates = reads->septum_gates_list; gates; gates = gates->next)
+        add_counts(gates, counts);
+    for (int kind = 0; kind < CORE_COUNT_KINDS; kind++) {
+        counts[kind] -= reads->counts_at_last_tick[kind];
+        reads->counts_at_last_tick[kind] += counts[kind];
+        call_count += counts[kind];
     }
+    MYCO_METRIC_ADD(reads->metrics, GETS, counts[CORE_COUNT_HITS] + counts[CORE_COUNT_MISSES]);
+    core_reads_count_writes(
+        reads, counts[CORE_COUNT_REJECTED_PUTS], counts[CORE_COUNT_REJECTED_CHANGES]);
+    return call_count;
 }
 
 bool core_reads_allow_stale(const struct core_reads *reads)
@@ -260,24 +291,17 @@ bool core_reads_detect_suspend(struct core_reads *reads)
     return true;
 }
 
-uint64_t core_reads_tick(struct core_reads *reads, bool has_leader)
+void core_reads_tick(struct core_reads *reads, bool has_leader)
 {
     uint64_t now_ns = reads->ops->now_ns(reads->env), now_ms = now_ns / 1000000;
-    uint64_t previous_reads = reads->read_total_at_last_tick;
     myco_quick_clock_tick(&reads->clock, reads->env);
     core_reads_set_lease(reads, reads->lease_deadline_ns);
     if (has_leader) STORE_RELEASE(&reads->stale_read_deadline_ns, now_ns + STALE_READ_WINDOW_NS);
     STORE_RELEASE(&reads->stale_deadline_cycles,
         myco_quick_clock_to_tsc(&reads->clock, reads->ops, reads->stale_read_deadline_ns));
     STORE_RELAXED(&reads->wall_offset_ms, reads->ops->wall_ms(reads->env) - now_ms);
-    reads->read_total_at_last_tick = 0;
-    for (struct core_gates *gates = reads->septum_gates_list; gates; gates = gates->next) {
-        uint64_t hits, misses;
+    for (struct core_gates *gates = reads->septum_gates_list; gates; gates = gates->next)
         STORE_RELAXED(&gates->has_fast_path,
             !gates->compress_min_bytes &&
                 (reads->lease_deadline_cycles || reads->stale_deadline_cycles));
-        core_reads_sum_counters(reads, gates->septum, &hits, &misses);
-        reads->read_total_at_last_tick += hits + misses;
-    }
-    return reads->read_total_at_last_tick - previous_reads;
 }

@@ -39,7 +39,7 @@
  * until no call can be in flight. Neither the loop nor a reader ever waits for the other.
  *
  * A cache's newest writes may still be in its write buffer, so that is searched before the table
- * (serve/direct_writes.c).
+ * (serve/direct_writes.h).
  *
  * On a replica, the read lease replaces the node's lease, and a key with an unapplied record is not
  * served (serve/replica_reads.c).
@@ -54,21 +54,16 @@
 #include "base/hash.h"
 #include "base/zstd_value.h"
 #include "core/serve/direct_read_gate.h"
+#include "core/serve/direct_read_steps.h"
 #include "store/shard_read_lease.h"
 #include "store/table_lookup.h"
-
-#define PREFETCH_BATCH_KEYS 16
 
 /* Records a key for the hot-key statistics. The sample is dropped if its shared slot is in use. */
 static __attribute__((noinline)) void record_sample(struct core_gates *gates,
     const struct core_gate *gate, struct myco_slice key, uint64_t slot_hint)
 {
     struct key_sample_slot *slot = &gates->reads->sample_slots[slot_hint % CORE_KEY_SAMPLE_SLOTS];
-    int empty = SLOT_EMPTY;
-    if (key.size > CORE_SAMPLE_KEY_MAX) return;
-    if (!__atomic_compare_exchange_n(
-            &slot->state, &empty, SLOT_FILLING, false, __ATOMIC_ACQUIRE, __ATOMIC_RELAXED))
-        return;
+    if (key.size > CORE_SAMPLE_KEY_MAX || !claim_slot(&slot->state)) return;
     slot->sample.septum = gates->septum;
     slot->sample.shard = (uint32_t)(gate - gates->gates);
     slot->sample.key_size = (uint16_t)key.size;
@@ -85,27 +80,28 @@ static inline uint64_t increment_counter(uint64_t *counter, bool is_exclusive)
     return new_count;
 }
 
+static inline void count_call(struct core_gates *gates, const struct core_gate *gate,
+    struct myco_slice key, unsigned thread_index, enum core_call_count kind)
+{
+    bool owns_counters = thread_index < THREAD_COUNTERS;
+    uint64_t *counts = gates->counters[owns_counters ? thread_index : THREAD_COUNTERS].counts;
+    uint64_t call_count = increment_counter(&counts[kind], owns_counters);
+    if (call_count % CORE_READS_PER_KEY_SAMPLE == 0)
+        record_sample(gates, gate, key, call_count / CORE_READS_PER_KEY_SAMPLE);
+}
+
+void core_gate_count_call(struct core_gates *gates, const struct core_gate *gate,
+    struct myco_slice key, const struct myco_table_reader *reader, enum core_call_count kind)
+{
+    count_call(gates, gate, key, myco_table_reader_index(reader), kind);
+}
+
 static inline void count_lookup(struct core_gates *gates, const struct core_gate *gate,
     struct myco_slice key, unsigned thread_index, int status)
 {
-    bool owns_counter = thread_index < THREAD_COUNTERS;
-    struct hit_counter *counter = &gates->counters[owns_counter ? thread_index : THREAD_COUNTERS];
     if (status && status != MYCO_ENOTFOUND) return;
-    uint64_t read_count =
-        increment_counter(status ? &counter->misses : &counter->hits, owns_counter);
-    if (read_count % CORE_READS_PER_KEY_SAMPLE == 0)
-        record_sample(gates, gate, key, read_count / CORE_READS_PER_KEY_SAMPLE);
+    count_call(gates, gate, key, thread_index, status ? CORE_COUNT_MISSES : CORE_COUNT_HITS);
 }
-
-/* The state of one key's read, across the steps described at the top of this file. */
-struct direct_read {
-    struct core_gate *gate;
-    const struct myco_table *table; /* NULL if other threads may not read the shard now. */
-    uint64_t sequence, hash;
-    enum core_direct_read_source kind;
-    struct myco_table_item item;
-    int status;
-};
 
 /* Step 1 of a direct read: loads the shard's seqlock counter and, if access is open, its table. */
 static inline void begin_read(
@@ -170,10 +166,6 @@ static inline int lookup_key(
 
 /* Step 3 of a direct read. The order matters: first the value (by an acquire load, see
  * store/table_hash_index.c), then the deadlines, and then the clock. */
-struct clock_reading {
-    uint64_t lease_ns, stale_deadline_ns, now_ns;
-};
-
 static inline struct clock_reading read_clock_and_deadlines(struct core_reads *reads)
 {
     struct clock_reading clock = {.lease_ns = LOAD_ACQUIRE(&reads->lease_deadline_ns),
@@ -305,28 +297,50 @@ int core_reads_get_without_read_lease(
     return finish_read(gates, key, &lookup, value, reader);
 }
 
-/* Prefetches the entries of all keys first, so that the cache misses overlap. */
-static void read_batch(struct core_gates *gates, const struct myco_slice *keys, size_t count,
-    struct myco_value *values, int *statuses)
+/* Prefetches the entries of all keys, so that the cache misses overlap. */
+static void begin_batch(struct core_read_batch *batch)
 {
-    struct core_reads *reads = gates->reads;
-    struct direct_read lookups[PREFETCH_BATCH_KEYS];
-    struct myco_table_reader *reader = myco_domain_enter(reads->domain);
-    bool is_compressed = LOAD_RELAXED(&gates->compress_min_bytes) != 0;
-    for (size_t i = 0; i < count; i++) {
-        begin_read(gates, keys[i], myco_hash(keys[i].data, keys[i].size), &lookups[i]);
+    struct direct_read *lookups = batch->lookups;
+    batch->reader = myco_domain_enter(batch->gates->reads->domain);
+    for (size_t i = 0; i < batch->count; i++) {
+        struct myco_slice key = batch->keys[i];
+        begin_read(batch->gates, key, myco_hash(key.data, key.size), &lookups[i]);
         if (lookups[i].table) myco_table_prefetch_bucket(lookups[i].table, lookups[i].hash);
     }
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < batch->count; i++)
         if (lookups[i].table) myco_table_prefetch_entry(lookups[i].table, lookups[i].hash);
-    for (size_t i = 0; i < count; i++)
-        lookups[i].status = lookup_key(&lookups[i], keys[i], is_compressed, &values[i]);
-    struct clock_reading clock = read_clock_and_deadlines(reads);
-    for (size_t i = 0; i < count; i++) {
-        statuses[i] = validate_read(reads, &lookups[i], &clock, &values[i]);
-        count_lookup(gates, lookups[i].gate, keys[i], myco_table_reader_index(reader), statuses[i]);
+}
+
+static void look_up_batch(struct core_read_batch *batch)
+{
+    bool is_compressed = LOAD_RELAXED(&batch->gates->compress_min_bytes) != 0;
+    for (size_t i = 0; i < batch->count; i++)
+        batch->lookups[i].status =
+            lookup_key(&batch->lookups[i], batch->keys[i], is_compressed, &batch->values[i]);
+}
+
+static void validate_batch(struct core_read_batch *batch)
+{
+    unsigned thread_index = myco_table_reader_index(batch->reader);
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct direct_read *lookup = &batch->lookups[i];
+        int status = batch->statuses[i] =
+            validate_read(batch->gates->reads, lookup, &batch->clock, &batch->values[i]);
+        count_lookup(batch->gates, lookup->gate, batch->keys[i], thread_index, status);
     }
-    myco_domain_leave(reader);
+    myco_domain_leave(batch->reader);
+}
+
+bool core_read_batch_step(struct core_read_batch *batch)
+{
+    switch (batch->step) {
+    case CORE_READ_BEGIN: begin_batch(batch); break;
+    case CORE_READ_LOOK_UP: look_up_batch(batch); break;
+    case CORE_READ_CLOCK: batch->clock = read_clock_and_deadlines(batch->gates->reads); break;
+    case CORE_READ_VALIDATE: validate_batch(batch); return false;
+    }
+    batch->step++;
+    return true;
 }
 
 bool core_reads_compress_value(
@@ -335,27 +349,6 @@ bool core_reads_compress_value(
     uint32_t size_min = LOAD_RELAXED(&gates->compress_min_bytes);
     if (size_min) myco_compress(value, size_min, stored);
     return size_min != 0;
-}
-
-uint64_t core_gates_primary_id(const struct core_gates *gates, struct myco_slice key, bool is_write,
-    uint64_t *septum, uint32_t *shard)
-{
-    *septum = gates->septum;
-    *shard = shard_of_key(gates, key, myco_hash(key.data, key.size));
-    const struct core_gate *gate = &gates->gates[*shard];
-    if (!is_write) return LOAD_ACQUIRE(&gate->read_primary);
-    return LOAD_ACQUIRE(&gates->async_writes_in_flight) ? 0 : LOAD_ACQUIRE(&gate->write_primary);
-}
-
-unsigned core_reads_timeout_ms(const struct core_reads *reads)
-{
-    return LOAD_RELAXED(&reads->timeout_ms);
-}
-
-void core_reads_record_latency(struct core_reads *reads, bool is_write, uint64_t duration_ns)
-{
-    core_operation_latency_add(
-        is_write ? &reads->write_latency : &reads->read_latency, duration_ns, 1);
 }
 
 int core_reads_decompress(const struct core_gates *gates, struct myco_value *value)
@@ -372,8 +365,15 @@ int core_reads_decompress(const struct core_gates *gates, struct myco_value *val
 void core_reads_get_many(struct core_gates *gates, const struct myco_slice *keys, size_t count,
     struct myco_value *values, int *statuses)
 {
-    for (size_t start = 0; start < count; start += PREFETCH_BATCH_KEYS) {
-        size_t size = count - start < PREFETCH_BATCH_KEYS ? count - start : PREFETCH_BATCH_KEYS;
-        read_batch(gates, keys + start, size, values + start, statuses + start);
+    struct core_read_batch batch;
+    for (size_t start = 0; start < count; start += batch.count) {
+        size_t left = count - start;
+        batch.gates = gates;
+        batch.keys = keys + start;
+        batch.count = left < CORE_READ_BATCH_KEYS_MAX ? left : CORE_READ_BATCH_KEYS_MAX;
+        batch.values = values + start;
+        batch.statuses = statuses + start;
+        batch.step = CORE_READ_BEGIN;
+        while (core_read_batch_step(&batch)) continue;
     }
 }

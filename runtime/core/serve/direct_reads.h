@@ -31,12 +31,6 @@ int core_reads_get_without_read_lease(
 void core_reads_get_many(struct core_gates *gates, const struct myco_slice *keys, size_t count,
     struct myco_value *values, int *statuses);
 
-/* Returns the primary to which the calling thread may send a get or write of the key, or 0 to use
- * the event loop. Sets *septum (resharding changes it) and *shard for that request. */
-uint64_t core_gates_primary_id(const struct core_gates *gates, struct myco_slice key, bool is_write,
-    uint64_t *septum, uint32_t *shard);
-void core_reads_record_latency(struct core_reads *reads, bool is_write, uint64_t duration_ns);
-unsigned core_reads_timeout_ms(const struct core_reads *reads);
 /* Decompresses a value in place, or releases it on failure. Fails with ENOMEM or, for a corrupt
  * value, with EUNAVAILABLE, which makes the event loop repeat the get and report the corruption. */
 int core_reads_decompress(const struct core_gates *gates, struct myco_value *value);
@@ -71,8 +65,10 @@ void core_reads_set_lease(struct core_reads *reads, uint64_t deadline_ns);
  * its clock. If so, reads by other threads stop until the next lease. */
 bool core_reads_detect_suspend(struct core_reads *reads);
 const struct myco_quick_clock *core_reads_clock(const struct core_reads *reads);
-/* Refreshes the readers' clocks, as the wall clock may jump. Returns the reads since last time. */
-uint64_t core_reads_tick(struct core_reads *reads, bool has_leader);
+/* Refreshes the readers' clocks, as the wall clock may jump. */
+void core_reads_tick(struct core_reads *reads, bool has_leader);
+/* Adds the calls that threads have answered since last time to the metrics, and returns them. */
+uint64_t core_reads_count_calls(struct core_reads *reads);
 /* Returns whether reads that can be stale (read=local, read=near) may be served now. */
 bool core_reads_allow_stale(const struct core_reads *reads);
 void core_reads_sum_counters(

@@ -1,168 +1,20 @@
-/* Buffers application threads' cache writes, and applies them on the loop (direct_writes.h). */
+/* The event loop's side of buffered writes (direct_writes.h): it opens and closes the buffers, and
+ * applies their writes. direct_calls.c has the side of the application threads. */
 #include "core/serve/direct_writes.h"
 
 #include "base/assert.h"
-#include "base/hash.h"
-#include "base/zstd_value.h"
 #include "core/client/client.h"
-#include "core/serve/atomic_update.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/serve_internal.h"
 #include "core/shards/active_replicas.h"
 #include "env/time_slice.h"
 #include "store/shard_time.h"
-#include "store/table_lookup.h"
 
 #define BUFFER_POLL_MS               1
 #define BUFFERED_WRITES_MAX          (MYCO_BUFFER_SLOTS - 2)
-#define DIRECT_VALUE_SIZE_MAX        (MYCO_WRITE_BLOCK_SIZE / 2)
 #define LARGE_WRITES_TOTAL_BYTES_MAX (64u * 1024)
 #define BUFFER_LIMIT_DIVISOR         8 /* A buffer may add 1/8 of the shard's size and entry limits. */
-
-/* ── The caller's thread ── */
-
-struct direct_write_attempt {
-    struct core_gates *gates;
-    struct core_gate *gate;
-    struct myco_write_buffer *buffer;
-    struct myco_table_reader *reader;
-    const struct myco_change *change;
-    uint64_t hash, ticket, version;
-    struct core_outcome outcome;
-    struct myco_buf plain, stored; /* With compression: the old value, and the new one. */
-};
-
-static bool can_write_directly(enum myco_change_kind kind)
-{
-    return kind > MYCO_CHANGE_GET && kind < MYCO_CHANGE_PROCESS && kind != MYCO_CHANGE_CHECK;
-}
-
-static bool find_latest_item(const struct direct_write_attempt *attempt,
-    const struct myco_table *table, struct myco_table_item *item)
-{
-    struct myco_slice key = attempt->change->key;
-    const struct myco_buffered_write *write =
-        myco_write_buffer_find(attempt->buffer, key, attempt->hash);
-    return write ? core_buffered_write_to_item(write, item)
-                 : myco_table_lookup(table, key, attempt->hash, item);
-}
-
-/* Computes the write's result. Returns false if the event loop must do that instead, for example
- * for an expired key, whose expiry must be logged before the write. */
-static bool try_compute_write_result(struct direct_write_attempt *attempt)
-{
-    const struct core_gates *gates = attempt->gates;
-    struct core_reads *reads = gates->reads;
-    uint64_t sequence = LOAD_ACQUIRE(&attempt->gate->sequence);
-    const struct myco_table *table = LOAD_ACQUIRE(&attempt->gate->table);
-    struct myco_table_item item;
-    if (sequence % 2 == 0 || !table) return false;
-    bool is_present = find_latest_item(attempt, table, &item);
-    uint64_t lease_ns = LOAD_ACQUIRE(&reads->lease_deadline_ns);
-    uint64_t now_ns = myco_quick_clock_ns(&reads->clock, reads->ops, reads->env);
-    if (now_ns >= lease_ns || LOAD_ACQUIRE(&attempt->gate->sequence) != sequence) return false;
-    struct core_change_input input = {.item = is_present ? &item : NULL,
-        .now_ms = expiry_now_ms(reads, attempt->gate, now_ns / 1000000),
-        .ttl_ms = LOAD_RELAXED(&gates->default_ttl_ms),
-        .value_size_max = LOAD_RELAXED(&gates->value_size_max)};
-    if (is_present && (item.container || item.from_loader)) return false;
-    if (is_present && item.expires_ms && item.expires_ms <= input.now_ms + EXPIRY_SLACK_MS)
-        return false;
-    if (is_present && LOAD_RELAXED(&gates->compress_min_bytes) &&
-        attempt->change->kind != MYCO_CHANGE_PUT &&
-        myco_decompress(item.value, DIRECT_VALUE_SIZE_MAX, &attempt->plain, &item.value))
-        return false;
-    myco_buf_free(&attempt->outcome.owned_bytes);
-    core_change_compute(attempt->change, &input, &attempt->outcome);
-    return attempt->outcome.status != MYCO_ETOOBIG &&
-           attempt->outcome.value.size <= input.value_size_max;
-}
-
-/* Fails with ECONFLICT if another write came first. */
-static int add_to_buffer(struct direct_write_attempt *attempt)
-{
-    struct myco_slice value = attempt->outcome.value;
-    bool is_delete = attempt->outcome.op == MYCO_OP_DEL;
-    myco_buf_clear(&attempt->stored);
-    if (!is_delete && core_reads_compress_value(attempt->gates, value, &attempt->stored))
-        value = myco_buf_unchecked_slice(&attempt->stored);
-    if (attempt->stored.failed) return MYCO_ENOMEM;
-    struct myco_buffered_write *write = myco_buffered_write_new(&attempt->gates->reads->blocks,
-        attempt->reader, attempt->change->key, attempt->hash, value);
-    if (!write) return MYCO_ENOMEM;
-    write->expires_ms = attempt->outcome.expires_at_ms;
-    write->is_delete = is_delete;
-    write->is_change =
-        attempt->change->kind != MYCO_CHANGE_PUT && attempt->change->kind != MYCO_CHANGE_DEL;
-    int rc = myco_write_buffer_add(attempt->buffer, attempt->ticket, write);
-    attempt->version = write->version;
-    return rc;
-}
-
-/* Queues the shard for the event loop, and returns whether the loop must be woken. If this thread
- * stalls after setting `is_queued` but before queuing, periodic maintenance applies the writes. */
-static bool queue_shard_and_should_wake(const struct direct_write_attempt *attempt)
-{
-    struct core_gate *gate = attempt->gate;
-    struct core_reads *reads = attempt->gates->reads;
-    if (__atomic_load_n(&gate->is_queued, __ATOMIC_SEQ_CST) ||
-        __atomic_exchange_n(&gate->is_queued, true, __ATOMIC_SEQ_CST))
-        return myco_write_buffer_is_half_full(attempt->buffer, attempt->ticket);
-    gate->next_queued = LOAD_RELAXED(&reads->queued_gates);
-    while (!__atomic_compare_exchange_n(
-        &reads->queued_gates, &gate->next_queued, gate, true, __ATOMIC_SEQ_CST, __ATOMIC_RELAXED))
-        continue;
-    return !__atomic_load_n(&reads->loop_polls_write_queue, __ATOMIC_SEQ_CST);
-}
-
-/* Tries the write. It copies the reply's value first, so nothing fails after the write applies. */
-static int attempt_direct_write(
-    struct direct_write_attempt *attempt, struct myco_changed *changed, struct myco_err *err)
-{
-    const struct core_outcome *outcome = &attempt->outcome;
-    int rc = MYCO_ECONFLICT;
-    while (rc == MYCO_ECONFLICT &&
-           (attempt->ticket = myco_write_buffer_next_ticket(attempt->buffer))) {
-        if (!try_compute_write_result(attempt)) break;
-        if (outcome->status) return myco_err(err, outcome->status, "%s", outcome->message);
-        if (myco_value_copy(&changed->value, outcome->reply_value, 0, outcome->expires_in_ms))
-            break;
-        rc = add_to_buffer(attempt);
-        if (rc) myco_value_release(&changed->value);
-    }
-    if (rc) return MYCO_EUNAVAILABLE;
-    changed->value.version = attempt->version;
-    changed->count = outcome->count;
-    return 0;
-}
-
-int core_write_directly(struct core_gates *gates, const struct myco_change *change,
-    struct myco_changed *changed, bool *wakes_loop, struct myco_err *err)
-{
-    struct direct_write_attempt attempt; /* Not zeroed: that would take 10% of the call's time. */
-    attempt.hash = myco_hash(change->key.data, change->key.size);
-    attempt.gate = &gates->gates[shard_of_key(gates, change->key, attempt.hash)];
-    if (!LOAD_RELAXED(&attempt.gate->buffer)) {
-        if (!LOAD_RELAXED(&attempt.gate->wants_buffer))
-            STORE_RELAXED(&attempt.gate->wants_buffer, true);
-        return MYCO_EUNAVAILABLE;
-    }
-    if (!can_write_directly(change->kind) || LOAD_ACQUIRE(&gates->async_writes_in_flight))
-        return MYCO_EUNAVAILABLE;
-    attempt.gates = gates;
-    attempt.change = change;
-    attempt.plain = attempt.stored = attempt.outcome.owned_bytes = (struct myco_buf){0};
-    attempt.reader = myco_domain_enter(gates->reads->domain);
-    attempt.buffer = LOAD_ACQUIRE(&attempt.gate->buffer);
-    int rc = attempt.buffer ? attempt_direct_write(&attempt, changed, err) : MYCO_EUNAVAILABLE;
-    if (rc == 0) *wakes_loop = queue_shard_and_should_wake(&attempt);
-    myco_domain_leave(attempt.reader);
-    myco_buf_free(&attempt.outcome.owned_bytes);
-    myco_buf_free(&attempt.plain);
-    myco_buf_free(&attempt.stored);
-    return rc;
-}
 
 /* ── Opening and closing ── */
 
@@ -210,6 +62,8 @@ static void open_write_buffer(struct core_replica *replica)
     STORE_RELAXED(&gates->value_size_max,
         (uint32_t)(options->value_max ? min_u64(options->value_max, value_max) : value_max));
     STORE_RELAXED(&gates->default_ttl_ms, options->ttl_ms);
+    /* Granting a load lease closes the buffer, so a write that begins afterwards sees this flag. */
+    STORE_RELAXED(&replica->gate->has_load_leases, replica->has_load_leases);
     core_gate_open(replica);
     if (!buffer->writes) {
         buffer->writes = myco_write_buffer_new();
@@ -293,17 +147,6 @@ static int log_buffered_write(struct core_replica *replica, const struct myco_se
     return 0;
 }
 
-static void record_write_metrics(
-    struct myco_core *core, const struct myco_buffered_write **writes, size_t count)
-{
-    size_t change_count = 0;
-    for (size_t i = 0; i < count; i++) change_count += writes[i]->is_change;
-    MYCO_METRIC_ADD(core->env->metrics, CHANGES, change_count);
-    MYCO_METRIC_ADD(core->env->metrics, PUTS, count - change_count);
-    MYCO_METRIC_ADD(core->env->metrics, WRITES_DIRECT, count);
-    core_operation_latency_add(&core->reads->write_latency, 0, count);
-}
-
 /* Applies buffered writes. Returns true if none remain. Sets *has_applied if it found any. */
 static bool apply_buffered_writes(struct core_replica *replica, bool *has_applied)
 {
@@ -326,7 +169,9 @@ static bool apply_buffered_writes(struct core_replica *replica, bool *has_applie
     size_t applied_count =
         (size_t)(myco_shard_applied_offset(replica->shard) + 1 - writes[0]->version);
     MYCO_ASSERT(applied_count <= buffer->logged_write_count);
-    record_write_metrics(replica->core, writes, applied_count);
+    size_t change_count = 0;
+    for (size_t i = 0; i < applied_count; i++) change_count += writes[i]->is_change;
+    core_reads_count_writes(replica->core->reads, applied_count - change_count, change_count);
     myco_write_buffer_consume(buffer->writes, applied_count);
     buffer->logged_write_count -= applied_count;
     return applied_count == write_count;

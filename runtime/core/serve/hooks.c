@@ -26,7 +26,7 @@ static void on_tick(struct myco_core *core)
     bool has_leader = myco_commands_leader(core->commands) != 0;
     STORE_RELAXED(&core->reads->timeout_ms, core->options.timeout_ms);
     bool was_suspended = core_reads_detect_suspend(core->reads);
-    uint64_t read_count = core_reads_tick(core->reads, has_leader);
+    core_reads_tick(core->reads, has_leader);
     if (was_suspended && !myco_lease_is_held_by_sole_voter(core->lease)) {
         MYCO_WARN(core->env->log, "consensus",
             "the machine was suspended or stalled, so this node gives up its lease", "lease_ms=%u",
@@ -34,9 +34,9 @@ static void on_tick(struct myco_core *core)
         myco_lease_invalidate(core->lease);
     }
     if (was_suspended) core_read_leases_release(core);
-    MYCO_METRIC_ADD(core->env->metrics, GETS, read_count);
-    if (read_count) core_note_activity(core);
-    core_hot_keys_add_samples(core, read_count);
+    uint64_t call_count = core_reads_count_calls(core->reads);
+    if (call_count) core_note_activity(core);
+    core_hot_keys_add_samples(core, call_count);
     core_memory_tick(core);
     core_maintain_active_replicas(core);
 }

@@ -100,15 +100,20 @@ void core_hot_keys_add_samples(struct myco_core *core, uint64_t read_count)
     }
 }
 
-void core_hot_keys_record(struct core_replica *replica, struct myco_slice key)
+void core_hot_keys_sample(
+    struct myco_core *core, uint64_t septum, uint32_t shard, struct myco_slice key)
 {
-    struct myco_core *core = replica->core;
     struct core_hot_keys *hot = get_hot_keys(core);
-    replica->operation_count++;
     hot->random_state = hot->random_state * 1664525 + 1013904223; /* An LCG: use the high bits. */
     if (hot->random_state >> 28 || key.size == 0 || key.size > KEY_SIZE_MAX) return;
     halve_counts(hot, myco_now_ms(core->env));
-    count_key_access(hot, replica->septum, replica->index, key, 1);
+    count_key_access(hot, septum, shard, key, 1);
+}
+
+void core_hot_keys_record(struct core_replica *replica, struct myco_slice key)
+{
+    replica->operation_count++;
+    core_hot_keys_sample(replica->core, replica->septum, replica->index, key);
 }
 
 static int compare_hottest_first(const void *a, const void *b)

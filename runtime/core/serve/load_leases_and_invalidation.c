@@ -102,9 +102,10 @@ void core_backing_db_delete_uncached_key(struct core_replica *replica,
     const struct myco_septum_record *septum, const struct myco_change *change,
     struct core_outcome *outcome)
 {
-    if (change->kind != MYCO_CHANGE_DEL || outcome->status != MYCO_ENOTFOUND) return;
-    if (change->if_present || !core_backing_on_uncached_delete(replica, septum, change->key))
-        return;
+    bool deletes = change->kind == MYCO_CHANGE_DEL || change->kind == MYCO_CHANGE_TAKE;
+    if (!deletes || outcome->status != MYCO_ENOTFOUND) return;
+    bool has_writer = core_backing_on_uncached_delete(replica, septum, change->key);
+    if (!has_writer || change->kind == MYCO_CHANGE_TAKE || change->if_present) return;
     outcome->must_log_write = true;
     outcome->op = MYCO_OP_DEL;
 }

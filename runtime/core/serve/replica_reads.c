@@ -6,7 +6,6 @@
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_read_gate.h"
-#include "core/serve/hot_keys.h"
 #include "core/serve/serve_internal.h"
 #include "store/shard_read_lease.h"
 
@@ -136,10 +135,7 @@ bool core_replica_try_get(const struct core_op *op, struct myco_result *result)
     uint64_t now_ns = myco_quick_clock_ns(&core->reads->clock, core->env->ops, core->env);
     if (now_ns >= myco_shard_read_lease_end_ns(replica->shard)) return false;
     if (is_present && (item.expires_ms || item.container)) return false;
-    core_hot_keys_record(replica, key);
-    struct core_septum_stats *stats = core_septum_stats(core, op->septum);
-    ++*(is_present ? &stats->hits : &stats->misses);
-    MYCO_METRIC_ADD(core->env->metrics, GETS, 1);
+    replica->operation_count++;
     if (is_present)
         *result = (struct myco_result){.message = "", .value = item.value, .version = item.version};
     else

@@ -133,6 +133,7 @@ static int log_writes(struct myco_core *core, struct core_replica *replica,
     myco_map_put(&core->serve->pending_requests, token_id, stored_token);
     struct myco_write write_with_fence_limit = *write;
     write_with_fence_limit.fence_epoch_max = core_fence_max_epoch(core, write->fence_name);
+    uint64_t last_offset = myco_shard_last_offset(replica->shard);
     int rc = group_size ? myco_shard_write_group(replica->shard, write, group_size, token_id)
                         : myco_shard_write(replica->shard, &write_with_fence_limit, token_id);
     if (rc) {
@@ -141,7 +142,10 @@ static int log_writes(struct myco_core *core, struct core_replica *replica,
         myco_free(stored_token);
         return rc;
     }
-    core_on_writes_logged(replica, septum, write, group_size ? group_size : 1);
+    if (group_size || myco_shard_last_offset(replica->shard) > last_offset)
+        core_on_writes_logged(replica, septum, write, group_size ? group_size : 1);
+    else if (replica->has_load_leases) /* Even the deletion of an absent key cancels its load. */
+        core_load_leases_cancel(replica, write, 1);
     return 0;
 }
 

@@ -327,7 +327,7 @@ bool myco_shard_can_reserve_offsets(struct myco_shard *shard, uint64_t count)
            (shard->set.offset_limit == 0 || log->last + count <= shard->set.offset_limit);
 }
 
-/* Needs no `offset_limit` check: the offset was reserved, and any newer limit is far higher. */
+/* The offset is within `offset_limit`, because myco_shard_can_reserve_offsets() has covered it. */
 int myco_shard_write_acknowledged(struct myco_shard *shard, const struct myco_write *write)
 {
     MYCO_ASSERT(shard->role == MYCO__ROLE_PRIMARY);

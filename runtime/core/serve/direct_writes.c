@@ -15,6 +15,9 @@
 #define BUFFERED_WRITES_MAX          (MYCO_BUFFER_SLOTS - 2)
 #define LARGE_WRITES_TOTAL_BYTES_MAX (64u * 1024)
 #define BUFFER_LIMIT_DIVISOR         8 /* A buffer may add 1/8 of the shard's size and entry limits. */
+/* Threads can fill the buffer twice between two checks of the reserved offsets: before the loop
+ * applies it, and again as soon as that frees its slots. */
+#define OFFSETS_BETWEEN_CHECKS (2 * MYCO_BUFFER_SLOTS)
 
 /* ── Opening and closing ── */
 
@@ -36,7 +39,7 @@ static bool may_buffer_writes(struct core_replica *replica, const struct myco_se
            !core_handover_is_proposed(replica) &&
            !core_has_write_behind_registrations(core, septum->origin_id) &&
            core_limits_can_defer_enforcement(replica) &&
-           myco_shard_can_reserve_offsets(replica->shard, MYCO_BUFFER_SLOTS);
+           myco_shard_can_reserve_offsets(replica->shard, OFFSETS_BETWEEN_CHECKS);
 }
 
 static void open_write_buffer(struct core_replica *replica)

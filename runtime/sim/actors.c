@@ -1,7 +1,9 @@
 /* Lists the simulator's actors (workloads, fault injectors and checks), in calling order. */
 #include "sim/outbox.h"
 #include "sim/scale_in.h"
+#include "sim/shortcuts.h"
 #include "sim/swarm/swarm.h"
+#include "sim/threads.h"
 #include "sim/timed/timed.h"
 #include "sim/world.h"
 
@@ -40,6 +42,8 @@ static const struct {
     {&sim_operator_actor, SIM_BIT(LEAVE) | SIM_BIT(POLICY) | SIM_BIT(TOPOLOGY)},
     {&sim_reshard_actor, SIM_BIT(RESHARD)},
     {&sim_readers_actor, SIM_BIT(REPLICA_READS)},
+    {&sim_threads_actor, NO_FEATURE_REQUIRED},
+    {&sim_shortcuts_actor, SIM_BIT(SHORTCUTS)},
     {&sim_jobs_actor, SIM_BIT(JOBS)},
     {&sim_backups_actor, SIM_BIT(BACKUP)},
     {&sim_swapdb_actor, SIM_BIT(SWAPDB)},
@@ -90,6 +94,7 @@ uint64_t sim_default_features(const struct sim_options *options)
     if (options->seed % 3 == 1 && !options->policy_count) features |= SIM_BIT(UPGRADE);
     if (options->reshard) features |= SIM_BIT(RESHARD);
     if (options->replica_reads) features |= SIM_BIT(REPLICA_READS);
+    if (options->shortcuts) features |= SIM_BIT(SHORTCUTS);
     if (options->object_mode) features |= SIM_BIT(OBJECT_LEVEL);
     if (options->has_store)
         features |= SIM_BIT(OFFLOADING) | (options->test_restore ? SIM_BIT(RESTORE) : 0);

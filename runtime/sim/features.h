@@ -20,6 +20,7 @@ enum sim_feature_kind {
     X(OBJECT_LEVEL, "level-object", WORKLOAD, 2, 1)                                                \
     X(NEAR_CACHE, "near-cache", WORKLOAD, 4, 1)                                                    \
     X(REPLICA_READS, "replica-reads", WORKLOAD, 2, 2)                                              \
+    X(SHORTCUTS, "shortcuts", WORKLOAD, 4, 1)                                                      \
     X(PUBSUB, "pubsub", WORKLOAD, 4, 1)                                                            \
     X(FENCES, "fences", WORKLOAD, 3, 1)                                                            \
     X(LOCKS, "locks", WORKLOAD, 4, 1)                                                              \

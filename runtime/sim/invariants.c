@@ -160,7 +160,9 @@ static void check_shards(struct sim_world *world)
         if (!node->core || !myco_lease_is_valid(node->core->lease)) continue;
         MYCO_MAP_EACH (struct core_replica, replica, &node->core->replicas) {
             struct core_replica *served_replica;
-            if (core_serve_acquire(node->core, replica->septum, replica->index, &served_replica))
+            /* Threads can write while the buffer is open, and acquiring the shard would close it. */
+            if (!replica->buffer.is_open &&
+                core_serve_acquire(node->core, replica->septum, replica->index, &served_replica))
                 continue;
             uint64_t other_host = myco_map_put_u64(&serving_hosts, replica->journal_stream, i + 1);
             if (other_host)
@@ -334,6 +336,8 @@ void sim_finish_run(struct sim_world *world, struct sim_outcome *outcome)
         myco_sim_event_count(world->sim), myco_sim_now_ms(world->sim)};
     memcpy(outcome->feature_overlap_masks, world->overlap_masks,
         sizeof outcome->feature_overlap_masks);
+    sim_marks_read_metrics(world);
+    outcome->marks = world->marks;
     if (!outcome->ok || world->options.trace) myco_sim_trace_print(world->sim, stderr);
     if (outcome->ok) return;
     print_nodes(world, stderr);

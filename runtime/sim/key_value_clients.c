@@ -133,6 +133,7 @@ static void on_response(const struct myco_result *result, void *data)
     client->operation = NULL;
     operation->status = result->status;
     if (result->status != MYCO_EUNKNOWN) operation->end_ns = myco_sim_now_ns(clients->world->sim);
+    if (result->status == MYCO_EUNKNOWN) sim_reach(clients->world, SIM_MARK_WRITE_UNKNOWN);
     count_result(clients, operation);
     if (operation->kind == SIM_GET && result->status == 0 && result->value.size == 8)
         memcpy(&operation->value, result->value.data, 8);

@@ -4,8 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
-#include "core/serve/direct_reads.h"
+#include "core/serve/direct_read_gate.h"
 #include "sim/world.h"
 
 #define THINK_TIME_MS 40
@@ -73,6 +74,10 @@ static bool read_directly(struct client *client, struct myco_core *core, struct 
     if (status && status != MYCO_ENOTFOUND) return false;
     struct myco_result result = {.status = status, .value = myco_bytes(value.data, value.size)};
     client->near_cache->direct_reads++;
+    enum core_direct_read_source source =
+        gates->gates[shard_of_key(gates, key, myco_hash(key.data, key.size))].kind;
+    if (source == CORE_GATE_NEAR) sim_reach(client->near_cache->world, SIM_MARK_GET_NEAR);
+    if (source == CORE_GATE_STALE_REPLICA) sim_reach(client->near_cache->world, SIM_MARK_GET_LOCAL);
     check_read(client, &result);
     myco_value_release(&value);
     return true;

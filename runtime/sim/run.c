@@ -12,7 +12,9 @@
 #include "platform/abort.h"
 #include "sandbox/module_loader.h"
 #include "sim/scale_in.h"
+#include "sim/shortcuts.h"
 #include "sim/swarm/swarm.h"
+#include "sim/threads.h"
 #include "sim/world.h"
 
 #define SEGMENT_SIZE            4096 /* Small, so that every stream fills several segments. */
@@ -137,6 +139,7 @@ static void on_trace(const char *event, uint64_t a, uint64_t b, uint64_t c, void
     sim_check_trace_event(data, event, a, b, c);
     sim_streams_trace(data, event, a, b, c);
     sim_background_on_trace(data, event, a, b);
+    sim_shortcuts_on_trace(data, event, a, b);
 }
 
 static void retry_start(void *data)
@@ -200,7 +203,10 @@ static int open_core(struct sim_node *node, struct myco_err *err)
     sim_set_node_resource_limits(node, &options);
     sim_upgrade_set_features(node, &options);
     if (node->policies) options.policy = myco_policies_engine(node->policies);
-    struct myco_core_events events = {.on_failed = on_failed, .on_trace = on_trace, .data = node};
+    struct myco_core_events events = {.on_failed = on_failed,
+        .on_trace = on_trace,
+        .stop_calls = sim_threads_stop_calls,
+        .data = node};
     return myco_core_open(&options, &node->identity, &events, &node->core, err);
 }
 
@@ -246,6 +252,7 @@ static void on_host_crash(struct myco_sim *sim, unsigned host, void *data)
         sim_crash_outsider_node(world);
         return;
     }
+    sim_marks_on_crash(node);
     if (core) sim_actors_node_down(node);
     node->core = NULL; /* Clients now ignore the ECLOSED results that freeing the core causes. */
     myco_core_free(core);

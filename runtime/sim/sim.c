@@ -18,7 +18,8 @@
 struct command {
     struct sim_options options;
     uint64_t seed_count;
-    bool no_faults, no_store, no_restore, no_lua, run_twice, failover, scale, print_pairs;
+    bool no_faults, no_store, no_restore, no_lua, run_twice, failover, scale, print_pairs,
+        print_marks;
     char *file, *topology, *policy_files, *with_list, *without_list;
     char lua_path[MYCO_LUA_PATH_MAX];
     struct sim_initial_policy policies[MYCO_POLICY_KIND_COUNT];
@@ -27,6 +28,7 @@ struct command {
 struct run_totals {
     uint64_t passed, failed;
     struct sim_feature_pairs pairs;
+    struct sim_marks marks;
 };
 
 #define COMMAND_FIELD(field) MYCO_OPTION_AT(struct command, field)
@@ -48,6 +50,8 @@ const struct myco_option myco_sim_options[] = {
         .doc = "reshard the septa repeatedly while clients use them"},
     {"replica_reads", MYCO_OPTION_BOOL, RUN_FIELD(replica_reads),
         .doc = "read a septum on all nodes every few milliseconds, while its replicas change"},
+    {"shortcuts", MYCO_OPTION_BOOL, RUN_FIELD(shortcuts),
+        .doc = "add application threads whose blocking calls bypass the event loop when they can"},
     {"all_faults", MYCO_OPTION_BOOL, RUN_FIELD(all_faults),
         .doc = "inject disk faults and all other faults: partial partitions, flapping and broken "
                "links, datagram floods, suspended machines, corrupt objects, departing nodes, "
@@ -77,6 +81,9 @@ const struct myco_option myco_sim_options[] = {
         .doc = "with --swarm, exclude this feature from every run"},
     {"pairs", MYCO_OPTION_BOOL, COMMAND_FIELD(print_pairs),
         .doc = "with --swarm, list the features, and in how many runs each pair of them met"},
+    {"marks", MYCO_OPTION_BOOL, COMMAND_FIELD(print_marks),
+        .doc = "list the situations that a campaign must reach, the features that each needs, and "
+               "how many runs reached it"},
     {"no_store", MYCO_OPTION_BOOL, COMMAND_FIELD(no_store), .doc = "run without an object store"},
     {"no_restore", MYCO_OPTION_BOOL, COMMAND_FIELD(no_restore),
         .doc = "skip the final loss of all nodes and the restore from the object store"},
@@ -145,10 +152,11 @@ static bool has_mode_besides_swarm(const struct command *command)
 {
     const struct sim_options *options = &command->options;
     return !options->inject_faults || !options->test_restore || options->disk_faults ||
-           options->reshard || options->replica_reads || options->run_latency_scenarios ||
-           options->lasting_faults || options->topology_policy || options->policy_count ||
-           options->object_mode || options->runs_store_mistakes || options->timed_mode ||
-           options->moves_mode || options->restarts_mode || command->failover || command->scale;
+           options->reshard || options->replica_reads || options->shortcuts ||
+           options->run_latency_scenarios || options->lasting_faults || options->topology_policy ||
+           options->policy_count || options->object_mode || options->runs_store_mistakes ||
+           options->timed_mode || options->moves_mode || options->restarts_mode ||
+           command->failover || command->scale;
 }
 
 static int check_options(const struct command *command, struct myco_err *err)
@@ -258,6 +266,7 @@ static void run_and_report_seed(const struct command *command, struct run_totals
         (unsigned long long)outcome.virtual_ms, elapsed_ms);
     fflush(stdout);
     sim_feature_pairs_add(&totals->pairs, &outcome);
+    sim_marks_add(&totals->marks, &outcome.marks);
     totals->passed += ok;
     totals->failed += !ok;
 }
@@ -341,6 +350,7 @@ static int run_command(struct command *command, struct myco_err *err)
     if (command->failover) return sim_measure_failover(&command->options);
     if (!command->file) run_all_seeds(command, &totals);
     if (command->print_pairs) sim_feature_pairs_print(&totals.pairs, stdout);
+    if (command->print_marks) sim_marks_print(&totals.marks, stdout);
     printf("%llu passed, %llu failed\n", (unsigned long long)totals.passed,
         (unsigned long long)totals.failed);
     return totals.failed ? 1 : 0;

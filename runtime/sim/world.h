@@ -7,6 +7,7 @@
  * - run.c has the phases of a run: formation, faults, healing, comparison, loss and restore.
  * - actors.c lists the actors. Each has its own file, and is a workload, an operator or a fault.
  * - features.h lists what a run can contain, and swarm/ runs random subsets of those features.
+ * - marks.h lists the situations that a campaign must reach.
  * - invariants.c checks consensus, elections and shards while the cluster runs.
  * - linearizability.c checks the histories that clients have recorded.
  *
@@ -22,6 +23,7 @@
 #include "platform/text.h"
 #include "sandbox/policies.h"
 #include "sim/features.h"
+#include "sim/marks.h"
 
 #define SIM_NODES_MAX           64
 #define SIM_DURABLE_SEPTUM_SPEC "kind=durable hyphae=8 replicas=1"
@@ -68,7 +70,7 @@ struct sim_options {
     bool runs_store_mistakes; /* Runs store_mistakes.c, which needs one extra host. */
     bool restarts_mode;
     bool lasting_faults; /* Adds faults that never heal (lasting/). Needs three nodes or more. */
-    bool reshard, replica_reads;
+    bool reshard, replica_reads, shortcuts;
     const char *lua_path; /* The path of the Lua policies. NULL selects the built-in rules. */
     const char *topology_policy; /* The topology policy to apply after formation, or NULL. */
     const struct sim_initial_policy *policies;
@@ -97,6 +99,8 @@ struct sim_world {
     struct sim_operator *operator_actions;
     struct sim_reshard_workload *reshard;
     struct sim_readers *readers;
+    struct sim_threads *threads;
+    struct sim_shortcuts *shortcuts;
     struct sim_scale_in *scale_in;
     struct sim_pubsub_election_workload *events;
     struct sim_fence *fence;
@@ -121,6 +125,7 @@ struct sim_world {
     uint64_t feature_last_used_ms[SIM_FEATURE_COUNT];
     uint64_t overlap_masks[SIM_FEATURE_COUNT]; /* Per feature, a mask of those it coincided with. */
     uint64_t disturbance_count;
+    struct sim_marks marks;
     struct myco_buf allocations; /* The pointers that sim_alloc() has returned. */
     struct sim_policy_effects {
         uint64_t moved_primaries, moved_leaderships;
@@ -159,6 +164,7 @@ struct sim_outcome {
     bool ok;
     uint64_t trace_hash, event_count, virtual_ms;
     uint64_t feature_overlap_masks[SIM_FEATURE_COUNT];
+    struct sim_marks marks;
 };
 
 static inline bool sim_has_feature(const struct sim_world *world, enum sim_feature feature)

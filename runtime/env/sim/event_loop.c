@@ -176,13 +176,24 @@ void myco__sim_free_payload(struct sim_event *event)
     myco_free(event->payload);
 }
 
-void myco_sim_schedule(struct myco_sim *sim, uint64_t delay_ns, void (*cb)(void *data), void *data)
+static void push_call(struct sim_event *event, void (*cb)(void *data), void *data)
 {
-    struct sim_event *event = myco__sim_event_new(sim, sim->now_ns + delay_ns, on_call_due);
     struct scheduled_call call = {cb, data};
     event->payload = myco_memdup(&call, sizeof(call));
     event->free_payload = myco__sim_free_payload;
     myco__sim_event_push(event);
+}
+
+void myco_sim_schedule(struct myco_sim *sim, uint64_t delay_ns, void (*cb)(void *data), void *data)
+{
+    push_call(myco__sim_event_new(sim, sim->now_ns + delay_ns, on_call_due), cb, data);
+}
+
+void myco_sim_post(
+    struct myco_sim *sim, unsigned host, uint64_t delay_ns, void (*cb)(void *data), void *data)
+{
+    uint64_t at_ns = sim->now_ns + delay_ns;
+    push_call(myco__sim_host_event_new(myco__sim_host(sim, host), at_ns, on_call_due), cb, data);
 }
 
 void myco_sim_options_init(struct myco_sim_options *options, uint64_t seed, unsigned host_count)

@@ -8,10 +8,9 @@
  * delivered after the link is repaired, like a TCP retransmission. */
 #include "env/sim/private.h"
 
-#define FRAME_HEADER_SIZE   16
-#define BURST_BYTES_MAX     (64 * 1024)
-#define WINDOW_BYTES        (1024 * 1024)
-#define RETRANSMIT_DELAY_NS (200 * MYCO_SIM_MS)
+#define FRAME_HEADER_SIZE 16
+#define BURST_BYTES_MAX   (64 * 1024)
+#define WINDOW_BYTES      (1024 * 1024)
 
 struct message_burst {
     struct myco_list messages;
@@ -189,7 +188,8 @@ static uint64_t random_arrival_ns(struct sim_link *link)
     const struct myco_sim_path *path = myco__sim_path(sim, link->host->index, link->remote_host);
     uint64_t at_ns =
         link->busy_until_ns + myco__sim_random_delay(sim, link->host->index, link->remote_host);
-    if (myco_sim_random_chance(&sim->net_random, path->loss_ppm)) at_ns += RETRANSMIT_DELAY_NS;
+    if (myco_sim_random_chance(&sim->net_random, path->loss_ppm))
+        at_ns += MYCO_SIM_RETRANSMIT_DELAY_NS;
     return at_ns > link->last_arrival_ns ? at_ns : link->last_arrival_ns;
 }
 
@@ -298,7 +298,8 @@ void myco__sim_flow_discard_queued(struct sim_link *link)
 void myco__sim_flow_resend_blocked(struct sim_link *link)
 {
     struct myco_sim *sim = link->host->sim;
-    uint64_t at_ns = sim->now_ns + myco_sim_random_below(&sim->net_random, RETRANSMIT_DELAY_NS);
+    uint64_t at_ns =
+        sim->now_ns + myco_sim_random_below(&sim->net_random, MYCO_SIM_RETRANSMIT_DELAY_NS);
     struct myco_list *item;
     while ((item = myco_list_pop(&link->blocked_bursts)) != NULL) {
         struct sim_event *event = MYCO_CONTAINER(item, struct sim_event, link);

@@ -415,8 +415,9 @@ static int op_send(struct myco_transport *base, uint64_t peer, enum myco_lane la
     struct myco_buf *payload)
 {
     struct sim_link *link = myco__sim_find_link(transport_of(base)->host, peer);
-    int status = link == NULL || !link->connected ? MYCO_ENOTCONN
-                                                  : myco__sim_flow_send(link, lane, type, payload);
+    int status = link == NULL || !link->connected ? MYCO_ENOTCONN : 0;
+    if (status == 0 && !myco__sim_call_send_reply(link, type, payload))
+        status = myco__sim_flow_send(link, lane, type, payload);
     myco_buf_free(payload); /* After a successful send, the buffer is already empty. */
     return status;
 }

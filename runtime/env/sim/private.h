@@ -5,10 +5,12 @@
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "env/sim/calls.h"
 #include "env/sim/sim.h"
 
 #define MYCO_SIM_EVENTS_PER_INSTANT_MAX 1000000 /* Maximum events at one virtual time. */
 #define MYCO_SIM_TRACE_TEXT_MAX         160
+#define MYCO_SIM_RETRANSMIT_DELAY_NS    (200 * MYCO_SIM_MS)
 
 /* ── Events (event_loop.c) ── */
 
@@ -202,6 +204,7 @@ struct myco_sim {
     struct myco_map directed_links;
     struct myco_sim_random net_random, test_random;
     struct sim_nemesis *nemesis;
+    struct myco_sim_call_options calls;
     /* The running hash of the trace, and a ring buffer of its most recent lines. */
     uint64_t trace_hash, trace_line_count;
     struct sim_trace_line *trace_lines;
@@ -262,6 +265,10 @@ void myco__sim_flow_start(struct sim_link *link, uint64_t first_arrival_ns);
 void myco__sim_flow_init(struct sim_link *link);
 void myco__sim_flow_discard_queued(struct sim_link *link);
 void myco__sim_flow_resend_blocked(struct sim_link *link);
+
+/* calls.c: sends a message on a call connection and returns true, if it is the reply to a call. */
+bool myco__sim_call_send_reply(
+    const struct sim_link *link, uint8_t type, const struct myco_buf *payload);
 
 /* disk.c and disk_op.c */
 void myco__sim_disk_init(

@@ -1,0 +1,66 @@
+/* The situations that a campaign must reach. A check proves nothing about a path that no run takes,
+ * so scripts/sim-campaign fails if a mark stays at zero. To add one, add a line below, and call
+ * sim_reach() where the situation occurs. */
+#pragma once
+
+#include <stdint.h>
+#include <stdio.h>
+
+/* X(symbol, name, features). A campaign that excludes one of the features need not reach it. */
+#define SIM_MARKS(X)                                                                               \
+    X(GET, "direct-get", "shortcuts")                                                              \
+    X(GET_BATCH, "direct-batch", "shortcuts")                                                      \
+    X(GET_ON_REPLICA, "direct-get-on-replica", "shortcuts")                                        \
+    X(GET_FROM_BUFFER, "direct-get-of-buffered-write", "shortcuts")                                \
+    X(GET_LOCAL, "direct-get-on-stale-replica", "near-cache")                                      \
+    X(GET_NEAR, "direct-get-from-near-cache", "near-cache")                                        \
+    X(GET_GATE_CLOSED, "get-refused-gate-closed", "shortcuts")                                     \
+    X(GET_GATE_CHANGED, "get-refused-gate-closed-between-steps", "shortcuts,crash")                \
+    X(GET_UNAPPLIED, "get-refused-write-unapplied-on-replica", "shortcuts")                        \
+    X(GET_LEASE_EXPIRED, "get-refused-lease-expired", "shortcuts,pause")                           \
+    X(GET_KEY_EXPIRING, "get-refused-key-expiring", "shortcuts")                                   \
+    X(WRITE, "buffered-write", "shortcuts")                                                        \
+    X(WRITE_REJECTED, "buffered-write-rejected-by-condition", "shortcuts")                         \
+    X(WRITE_REPEATED, "buffered-write-repeated-after-race", "shortcuts")                           \
+    X(WRITE_BEHIND_ASYNC, "write-refused-asynchronous-write-in-flight", "shortcuts")               \
+    X(WRITE_BUFFER_CLOSED, "write-refused-buffer-closed", "shortcuts,crash")                       \
+    X(WRITE_GATE_CHANGED, "write-refused-gate-closed-between-steps", "shortcuts,crash")            \
+    X(WRITE_LEASE_EXPIRED, "write-refused-lease-expired", "shortcuts,pause")                       \
+    X(WRITE_KEY_EXPIRING, "write-refused-key-expiring", "shortcuts")                               \
+    X(CALL_GET, "get-on-call-connection", "shortcuts")                                             \
+    X(CALL_WRITE, "write-on-call-connection", "shortcuts")                                         \
+    X(CALL_NO_ROUTE, "call-refused-no-route", "shortcuts")                                         \
+    X(CALL_NO_CONNECTION, "call-refused-no-connection", "shortcuts,crash")                         \
+    X(CALL_REFUSED_BY_PEER, "call-refused-by-peer", "shortcuts,crash")                             \
+    X(CALL_CONNECTION_LOST, "call-connection-lost", "shortcuts,crash")                             \
+    X(CALL_TIMED_OUT, "call-timed-out", "shortcuts,pause")                                         \
+    X(SHORTCUT_WITH_OLD_NODE, "shortcut-during-upgrade", "shortcuts,upgrade")                      \
+    X(CACHE_HANDED_OVER, "cache-has-new-primary-without-failure", "shortcuts,reshard")             \
+    X(CRASH_WITH_WRITE, "primary-crashed-with-write-in-flight", "crash")                           \
+    X(WRITE_UNKNOWN, "write-with-unknown-outcome", "partition")                                    \
+    X(LEASE_LOST, "lease-lost", "partition")                                                       \
+    X(SHARD_COPIED, "shard-copied", "crash")                                                       \
+    X(MESSAGE_RELAYED, "message-relayed", "partial-partition")                                     \
+    X(TOKEN_STALE, "fencing-token-stale", "fences,partition")
+
+enum sim_mark {
+#define X(symbol, name, features) SIM_MARK_##symbol,
+    SIM_MARKS(X)
+#undef X
+        SIM_MARK_COUNT
+};
+
+struct sim_node;
+struct sim_world;
+
+/* For each mark, whether one run has reached it, or how many runs have. */
+struct sim_marks {
+    uint64_t runs[SIM_MARK_COUNT];
+};
+
+void sim_reach(struct sim_world *world, enum sim_mark mark);
+/* Sets the marks that the nodes' metrics show. Call it at the end of a run. */
+void sim_marks_read_metrics(struct sim_world *world);
+void sim_marks_on_crash(const struct sim_node *node);
+void sim_marks_add(struct sim_marks *total, const struct sim_marks *run);
+void sim_marks_print(const struct sim_marks *marks, FILE *file);

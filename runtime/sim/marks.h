@@ -18,6 +18,7 @@
     X(GET_GATE_CHANGED, "get-refused-gate-closed-between-steps", "shortcuts,crash")                \
     X(GET_UNAPPLIED, "get-refused-write-unapplied-on-replica", "shortcuts")                        \
     X(GET_LEASE_EXPIRED, "get-refused-lease-expired", "shortcuts,pause")                           \
+    X(GET_PRIMARY_REPLACED, "get-refused-primary-replaced", "shortcuts,pause")                     \
     X(GET_KEY_EXPIRING, "get-refused-key-expiring", "shortcuts")                                   \
     X(WRITE, "buffered-write", "shortcuts")                                                        \
     X(WRITE_REJECTED, "buffered-write-rejected-by-condition", "shortcuts")                         \
@@ -26,6 +27,7 @@
     X(WRITE_BUFFER_CLOSED, "write-refused-buffer-closed", "shortcuts,crash")                       \
     X(WRITE_GATE_CHANGED, "write-refused-gate-closed-between-steps", "shortcuts,crash")            \
     X(WRITE_LEASE_EXPIRED, "write-refused-lease-expired", "shortcuts,pause")                       \
+    X(WRITE_PRIMARY_REPLACED, "write-refused-primary-replaced", "shortcuts,pause")                 \
     X(WRITE_KEY_EXPIRING, "write-refused-key-expiring", "shortcuts")                               \
     X(CALL_GET, "get-on-call-connection", "shortcuts")                                             \
     X(CALL_WRITE, "write-on-call-connection", "shortcuts")                                         \

@@ -12,6 +12,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "core/shards/replicas.h"
 #include "sim/threads.h"
 
 #define RANDOM_STREAM        2001
@@ -19,8 +20,9 @@
 #define TIMEOUT_MS           600 /* Less than it takes to detect a silent peer. */
 #define THINK_TIME_NS_MAX    (60 * MYCO_SIM_MS)
 #define RESHARD_PAUSE_NS_MAX (2000 * MYCO_SIM_MS)
-#define OPERATIONS_PER_KEYS  400 /* The threads take new keys after this many operations, */
-#define UNKNOWNS_PER_KEYS    4   /* or after this many with an unknown outcome. */
+#define OPERATIONS_PER_KEYS  400  /* The threads take new keys after this many operations, */
+#define UNKNOWNS_PER_KEYS    4    /* or after this many with an unknown outcome. */
+#define PRIMARY_PAUSE_MS     5000 /* A silent primary is replaced after about 3 s. */
 #define EXPIRING_TTL_MS      20
 #define TEXT_SIZE            24
 
@@ -60,12 +62,18 @@ struct sim_shortcuts {
     struct client clients[SIM_NODES_MAX * SIM_THREADS_PER_NODE];
     struct myco_map cache_epochs; /* Maps each shard of the cache to its last epoch. */
     uint64_t in_flight;
+    uint64_t pause_ends_ms; /* The threads run at least until the end of pause_primary(). */
     bool has_started, is_stopped, has_node_stopped;
 };
 
 static uint64_t random_below(struct sim_shortcuts *workload, uint64_t bound)
 {
     return myco_sim_random_below(&workload->random, bound);
+}
+
+static bool has_ended(const struct sim_shortcuts *workload)
+{
+    return workload->is_stopped && myco_sim_now_ms(workload->world->sim) >= workload->pause_ends_ms;
 }
 
 static void take_new_keys(struct subject *subject)
@@ -204,6 +212,8 @@ static void make_random_call(struct client *client, struct subject *subject)
     uint64_t variant = random_below(workload, 16);
     struct sim_call call = {.handle = &subject->handle,
         .count = variant == 0 ? KEYS : 1,
+        /* One thread is never stuck, so it keeps trying while its node is paused or cut off. */
+        .never_waits = client->thread % SIM_THREADS_PER_NODE == 0,
         .timeout_ms = TIMEOUT_MS,
         .on_result = on_result,
         .data = client};
@@ -214,7 +224,7 @@ static void make_random_call(struct client *client, struct subject *subject)
     } else if (variant <= 2 && subject == &workload->cache) {
         call.changes[0] = begin_on_expiring_key(client->pending, subject);
     } else {
-        if (variant == 3 && sim_node_is_usable(client->node))
+        if (variant == 3 && !call.never_waits && sim_node_is_usable(client->node))
             put_asynchronously(client, subject, key);
         call.changes[0] = begin_operation(client->pending, subject, kind, key, host);
         call.is_plain = kind != SIM_GET && kind < SIM_SWAP && random_below(workload, 4);
@@ -229,7 +239,7 @@ static void run_client(void *data)
     struct sim_shortcuts *workload = client->workload;
     const struct sim_node *node = client->node;
     struct subject *subject = random_below(workload, 3) ? &workload->cache : &workload->durable;
-    if (workload->is_stopped || workload->world->violation[0]) return;
+    if (has_ended(workload) || workload->world->violation[0]) return;
     if (sim_node_is_usable(node))
         sim_create_septum(&subject->handle.septum, node->core, subject->name, subject->spec);
     if (subject->handle.septum.id && node->core && myco_core_is_ready(node->core) &&
@@ -276,6 +286,29 @@ static void on_node_down(struct sim_node *node)
     node->world->shortcuts->has_node_stopped = true;
 }
 
+static void pause_primary(void *data)
+{
+    struct sim_shortcuts *workload = data;
+    struct sim_world *world = workload->world;
+    for (unsigned host = 0; host < world->options.nodes; host++) {
+        if (!sim_node_is_usable(&world->nodes[host])) continue;
+        MYCO_MAP_EACH (struct core_replica, replica, &world->nodes[host].core->replicas) {
+            if (!replica->buffer.is_open) continue; /* No other workload opens a buffer. */
+            myco_sim_pause(world->sim, host, PRIMARY_PAUSE_MS);
+            sim_mark_exercised(world, SIM_PAUSE);
+            workload->pause_ends_ms = myco_sim_now_ms(world->sim) + PRIMARY_PAUSE_MS;
+            return;
+        }
+    }
+}
+
+void sim_shortcuts_start_faults(struct sim_world *world, uint64_t ms)
+{
+    if (!sim_has_feature(world, SIM_SHORTCUTS) || !sim_has_feature(world, SIM_PAUSE)) return;
+    uint64_t delay_ns = random_below(world->shortcuts, ms / 2 + 1) * MYCO_SIM_MS;
+    myco_sim_schedule(world->sim, delay_ns, pause_primary, world->shortcuts);
+}
+
 static void reshard(void *data)
 {
     struct sim_shortcuts *workload = data;
@@ -305,8 +338,8 @@ static void open_workload(struct sim_world *world)
     myco_sim_random_init(&workload->random, world->options.seed, RANDOM_STREAM);
     workload->durable = (struct subject){workload, "direct", "kind=durable hyphae=2 replicas=1"};
     workload->cache = (struct subject){workload, "buffered",
-        world->options.seed % 2 ? "kind=cache hyphae=2 replicas=1"
-                                : "kind=cache hyphae=2 replicas=1 compression=zstd"};
+        world->options.seed % 2 ? "kind=cache hyphae=2 replicas=1 eviction=none"
+                                : "kind=cache hyphae=2 replicas=1 eviction=none compression=zstd"};
 }
 
 static void close_subject(struct subject *subject)
@@ -343,7 +376,7 @@ static void stop_workload(struct sim_world *world)
 
 static bool is_workload_idle(const struct sim_world *world)
 {
-    return world->shortcuts->in_flight == 0;
+    return has_ended(world->shortcuts) && world->shortcuts->in_flight == 0;
 }
 
 static void verify_subject(const struct subject *subject)

@@ -56,7 +56,9 @@ static void deschedule(struct sim_thread *thread)
 {
     struct myco_sim_random *random = &thread->threads->random;
     uint64_t choice = myco_sim_random_below(random, 256);
-    uint64_t delay_us_max = choice == 0 ? 1500000 : choice < 32 ? 3000 : 20;
+    uint64_t delay_us_max = choice == 0 && !thread->call.never_waits ? 1500000
+                            : choice < 32                            ? 3000
+                                                                     : 20;
     run_after(thread, 1 + myco_sim_random_below(random, delay_us_max * 1000));
 }
 
@@ -77,6 +79,16 @@ static void mark_shortcut(const struct sim_thread *thread, enum sim_mark mark)
     if (thread->node->is_old_version) reach(thread, SIM_MARK_SHORTCUT_WITH_OLD_NODE);
 }
 
+/* Returns whether the gate is open for a primary that the Raft leader has already replaced. */
+static bool is_primary_replaced(const struct sim_thread *thread, const struct core_gate *gate)
+{
+    const struct myco_core *leader = sim_find_leader(thread->node->world);
+    const struct myco_septum_record *septum =
+        leader ? myco_state_septum(leader->state, thread->gates->septum) : NULL;
+    return septum && gate->kind == CORE_GATE_PRIMARY &&
+           septum->shards[gate - thread->gates->gates].set.primary != thread->node->identity.id;
+}
+
 static void deliver(struct sim_thread *thread, size_t index, const struct myco_result *result)
 {
     bool is_last = true;
@@ -84,6 +96,12 @@ static void deliver(struct sim_thread *thread, size_t index, const struct myco_r
     for (size_t i = 0; i < thread->call.count; i++) is_last &= thread->has_result[i];
     if (is_last) thread->state = IDLE;
     thread->call.on_result(index, result, thread->call.data);
+}
+
+static void fail_call(struct sim_thread *thread, int status)
+{
+    for (size_t i = 0; i < thread->call.count; i++)
+        if (!thread->has_result[i]) deliver(thread, i, &(struct myco_result){status, ""});
 }
 
 /* Delivers the result of a shortcut, and releases its value. */
@@ -161,6 +179,10 @@ static void post(struct sim_thread *thread, void (*task)(void *data), void *data
 
 static void use_loop(struct sim_thread *thread)
 {
+    if (thread->call.never_waits) {
+        fail_call(thread, MYCO_EUNAVAILABLE);
+        return;
+    }
     thread->state = AWAITING_LOOP;
     post(thread, run_on_loop, thread);
 }
@@ -260,14 +282,16 @@ static void send_request(struct sim_thread *thread)
 }
 
 /* Returns the reason why `step` has sent the call to the loop. */
-static enum sim_mark call_refusal(const struct core_direct_call *direct, enum core_direct_step step)
+static enum sim_mark call_refusal(const struct sim_thread *thread, enum core_direct_step step)
 {
+    const struct core_direct_call *direct = &thread->direct;
     switch (step) {
     case CORE_DIRECT_ADMIT: return SIM_MARK_WRITE_BEHIND_ASYNC;
     case CORE_DIRECT_LOOK_UP: return SIM_MARK_WRITE_GATE_CHANGED;
     case CORE_DIRECT_VALIDATE:
-        return direct->gate->sequence == direct->write.sequence ? SIM_MARK_WRITE_LEASE_EXPIRED
-                                                                : SIM_MARK_WRITE_GATE_CHANGED;
+        if (direct->gate->sequence != direct->write.sequence) return SIM_MARK_WRITE_GATE_CHANGED;
+        return is_primary_replaced(thread, direct->gate) ? SIM_MARK_WRITE_PRIMARY_REPLACED
+                                                         : SIM_MARK_WRITE_LEASE_EXPIRED;
     case CORE_DIRECT_COMPUTE: return SIM_MARK_WRITE_KEY_EXPIRING;
     case CORE_DIRECT_ROUTE: return SIM_MARK_CALL_NO_ROUTE;
     default: return SIM_MARK_WRITE_BUFFER_CLOSED;
@@ -279,14 +303,14 @@ static void run_call_step(struct sim_thread *thread)
     struct core_direct_call *direct = &thread->direct;
     enum core_direct_step step = direct->step;
     if (step == CORE_DIRECT_SEND) {
-        send_request(thread);
+        (thread->call.never_waits ? use_loop : send_request)(thread);
     } else if (core_direct_call_step(direct, &thread->changed, NULL) ||
                direct->step == CORE_DIRECT_SEND) {
         if (step == CORE_DIRECT_ADD) reach(thread, SIM_MARK_WRITE_REPEATED);
         deschedule(thread);
     } else {
         if (direct->step == CORE_DIRECT_USE_LOOP)
-            reach(thread, call_refusal(direct, step));
+            reach(thread, call_refusal(thread, step));
         else
             mark_shortcut(thread, direct->status ? SIM_MARK_WRITE_REJECTED : SIM_MARK_WRITE);
         end_direct_call(thread);
@@ -305,13 +329,14 @@ static void begin_direct_call(struct sim_thread *thread)
 /* ── A direct read ── */
 
 /* Returns the reason why a key's read has been sent on. */
-static enum sim_mark read_refusal(const struct direct_read *read)
+static enum sim_mark read_refusal(const struct sim_thread *thread, const struct direct_read *read)
 {
     if (!read->table) return SIM_MARK_GET_GATE_CLOSED;
     if (read->gate->sequence != read->sequence) return SIM_MARK_GET_GATE_CHANGED;
-    if (read->status == MYCO_EUNAVAILABLE)
-        return read->item.expires_ms ? SIM_MARK_GET_KEY_EXPIRING : SIM_MARK_GET_UNAPPLIED;
-    return read->item.expires_ms ? SIM_MARK_GET_KEY_EXPIRING : SIM_MARK_GET_LEASE_EXPIRED;
+    if (read->status == MYCO_EUNAVAILABLE) return SIM_MARK_GET_UNAPPLIED;
+    if (read->item.expires_ms) return SIM_MARK_GET_KEY_EXPIRING;
+    return is_primary_replaced(thread, read->gate) ? SIM_MARK_GET_PRIMARY_REPLACED
+                                                   : SIM_MARK_GET_LEASE_EXPIRED;
 }
 
 static void end_read(struct sim_thread *thread)
@@ -321,7 +346,7 @@ static void end_read(struct sim_thread *thread)
         const struct direct_read *read = &thread->batch.lookups[i];
         const struct myco_write_buffer *buffer = read->gate->buffer;
         if (thread->statuses[i] == MYCO_EUNAVAILABLE) {
-            reach(thread, read_refusal(read));
+            reach(thread, read_refusal(thread, read));
             continue;
         }
         mark_shortcut(thread, count > 1 ? SIM_MARK_GET_BATCH : SIM_MARK_GET);
@@ -403,8 +428,7 @@ static void kill_thread(struct sim_thread *thread)
         core_direct_call_run_steps(&thread->direct, &thread->changed, NULL);
         if (thread->direct.status == 0) myco_value_release(&thread->changed.value);
     }
-    for (size_t i = 0; thread->state != IDLE; i++)
-        if (!thread->has_result[i]) deliver(thread, i, &(struct myco_result){MYCO_EUNKNOWN, ""});
+    if (thread->state != IDLE) fail_call(thread, MYCO_EUNKNOWN);
 }
 
 static void on_node_down(struct sim_node *node)

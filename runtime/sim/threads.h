@@ -5,7 +5,7 @@
 
 #include "sim/world.h"
 
-#define SIM_THREADS_PER_NODE 2
+#define SIM_THREADS_PER_NODE 3
 #define SIM_CALL_KEYS_MAX    3
 
 /* A septum's handle on every node. Like a host's handle, it keeps the gates that it got last. */
@@ -20,7 +20,8 @@ struct sim_call {
     /* One change, or the gets of a myco_get_many(). Their bytes must last until the results. */
     struct myco_change changes[SIM_CALL_KEYS_MAX];
     size_t count;
-    bool is_plain; /* The call is myco_put() or myco_del(). */
+    bool is_plain;    /* The call is myco_put() or myco_del(). */
+    bool never_waits; /* Like myco_try_get(), it fails with EUNAVAILABLE instead of waiting. */
     unsigned timeout_ms;
     /* Runs once for each change, with EUNKNOWN if the node dies. It must not start a call. */
     void (*on_result)(size_t index, const struct myco_result *result, void *data);

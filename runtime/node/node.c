@@ -148,6 +148,7 @@ static void *run_thread(void *data)
     MYCO_CLEANUP_PUSH(on_thread_exit, node);
     run_loop(node);
     MYCO_CLEANUP_POP();
+    __atomic_store_n(&node->has_thread_ended, true, __ATOMIC_RELEASE);
     return NULL;
 }
 

@@ -104,7 +104,8 @@ struct myco {
     uv_loop_t own_loop, *loop;
     myco_thread thread;
     bool has_own_thread;
-    bool is_standalone; /* The process runs nothing but this node */
+    bool has_thread_ended; /* Atomic; a new thread may have the ID `thread` */
+    bool is_standalone;    /* The process runs nothing but this node */
 
     struct myco_uv_env *env;
     struct myco_disk *disk;
@@ -166,7 +167,8 @@ static inline bool node_is_forked(const struct myco *node)
 
 static inline bool node_on_loop(const struct myco *node)
 {
-    return !node_is_forked(node) && myco_thread_is_current(node->thread);
+    return !node_is_forked(node) && myco_thread_is_current(node->thread) &&
+           !__atomic_load_n(&node->has_thread_ended, __ATOMIC_ACQUIRE);
 }
 
 static inline uint32_t node_value_size_max(const struct myco *node)

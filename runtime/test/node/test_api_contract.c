@@ -125,8 +125,30 @@ static bool is_node_operation(size_t i)
     return rows[i].has_status && probes[i]->uses_node && !probes[i]->loop_only;
 }
 
+static void *sync_closed_node(void *status)
+{
+    *(int *)status = myco_sync(live.node, 0, NULL);
+    return NULL;
+}
+
+/* The system may give one of the threads the ID of the node's former event-loop thread. */
+static void check_new_threads_on_closed_node(void)
+{
+    enum { THREADS = 8 };
+    myco_thread threads[THREADS];
+    int statuses[THREADS];
+    for (int i = 0; i < THREADS; i++)
+        if (myco_thread_start(&threads[i], sync_closed_node, &statuses[i]))
+            bail_out("cannot start a thread");
+    for (int i = 0; i < THREADS; i++) {
+        myco_thread_join(threads[i]);
+        is_int(statuses[i], MYCO_ECLOSED, "a new thread finds the node closed");
+    }
+}
+
 static void check_closed_node(void)
 {
+    check_new_threads_on_closed_node();
     for (size_t i = 0; i < ROW_COUNT; i++)
         if (is_node_operation(i)) expect(&rows[i], (struct variant){"a closed node"}, MYCO_ECLOSED);
 }

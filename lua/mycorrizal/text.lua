@@ -37,6 +37,16 @@ function M.duration_ms(value)
   return ms or error(message, 3)
 end
 
+local MILLISECONDS_MIN <const> = 1e11 -- The year 1973 in milliseconds, and the year 5138 in seconds.
+
+--- Converts the option `at` to milliseconds since 1970. It is in seconds, unless it is too large for that.
+---@param at number
+---@return number ms
+function M.unix_time_ms(at)
+  local ms <const> = at < MILLISECONDS_MIN and at * 1000 or at
+  return math.tointeger(ms) or math.floor(ms + 0.5)
+end
+
 -- Days since 1970 of a date of the Gregorian calendar.
 local function days_of(year, month, day)
   if month <= 2 then year = year - 1 end

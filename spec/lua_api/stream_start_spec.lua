@@ -28,6 +28,22 @@ describe("a start beyond the end of a stream", function()
     newest:close()
   end)
 
+  it("takes a time in seconds or in milliseconds, like a job", function()
+    local stream <const> = assert(node.cytoplasm:stream("units", { partitions = 1 }))
+    assert(stream:publish("a", 1))
+    local time_ms <const> = assert(stream:read())[1].time_ms
+    for _, per_unit_ms in ipairs { 1000, 1 } do
+      assert.equal(1, #assert(stream:read { at = time_ms / per_unit_ms }))
+      assert.equal(0, #assert(stream:read { at = (time_ms + 1) / per_unit_ms }))
+    end
+    assert.equal(0, #assert(stream:read { at = os.time() + 60 }))
+    local has_run = false
+    local worker <const> = assert(node.jobs:work("units", {}, function() has_run = true end))
+    assert(node.jobs:push("units", 1, { at = time_ms }))
+    helper.wait_until("the job runs", 30, function() return has_run end)
+    worker:stop()
+  end)
+
   it("skips the messages before its time", function()
     local stream <const> = assert(node.cytoplasm:stream("times", { partitions = 1 }))
     local at <const>, page = (os.time() + 3600) * 1000, nil

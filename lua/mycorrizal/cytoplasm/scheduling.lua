@@ -53,7 +53,7 @@ function M.when(fields, options)
   fields.shown, fields.epoch = fence.of(options)
   if options.delay and options.at then error("specify either delay or at, not both", 3) end
   if options.delay then fields.delay_ms = text.duration_ms(options.delay) end
-  if options.at then fields.at_ms = options.at * 1000 end
+  if options.at then fields.at_ms = text.unix_time_ms(options.at) end
   return fields
 end
 

@@ -64,13 +64,13 @@ function M.to_delivery(msg, as_bytes)
 end
 
 --- Returns the start position for the C API, from one of these options: `from` ("start", "end" or an offset), `since`
---- (a duration before now) or `at` (a time in ms).
+--- (a duration before now) or `at` (a Unix time).
 ---@param options table
 ---@return string from
 ---@return integer at
 function M.parse_start_position(options)
   local from = options.from
-  if options.at then return "time", options.at end
+  if options.at then return "time", text.unix_time_ms(options.at) end
   if options.since then return "time", os.time() * 1000 - math.tointeger(text.duration_ms(options.since)) end
   if math.type(from) == "integer" then return "offset", from end
   return from or "start", 0

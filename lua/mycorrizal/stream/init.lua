@@ -166,10 +166,10 @@ end
 
 --- Reads messages from one partition (default: 0) in order, without a consumer group. Returns a list of messages. The
 --- list's field `next` is the offset at which to continue reading. To choose where reading starts, set one of three
---- options: `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a time in milliseconds since
---- 1970). By default, reading starts at the oldest message. The option `wait` sets how long the call waits for the
---- first message. With `bytes = true`, the data is returned as raw bytes.
----@param options { partition: integer?, from: string|integer?, since: any, at: integer?, count: integer?, wait: any,
+--- options: `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a Unix time in seconds or
+--- milliseconds). By default, reading starts at the oldest message. The option `wait` sets how long the call waits for
+--- the first message. With `bytes = true`, the data is returned as raw bytes.
+---@param options { partition: integer?, from: string|integer?, since: any, at: number?, count: integer?, wait: any,
 --- bytes: boolean? }? `count` is the maximum number of messages to return. The other options are described above.
 ---@return myco.delivery[]?
 ---@return string? message
@@ -295,8 +295,8 @@ end
 --- child tasks have finished. If the handler or a child task raises an error, the message is retried later. The message
 --- is also retried if the handler returns nil and an error string. Each message is delivered at least once, to one
 --- member of each group. If you pass no handler, pull messages with consumer:fetch(). To set where a new group starts
---- reading, use the option `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a time in
---- milliseconds since 1970). `filter` is a subject pattern that selects the messages to deliver. `retries` is the
+--- reading, use the option `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a Unix time in
+--- seconds or milliseconds). `filter` is a subject pattern that selects the messages to deliver. `retries` is the
 --- maximum number of times that a message is retried. After the last retry, the message moves to the stream given in
 --- the option `dead_letters`. The option `ack` is the time within which a message must be acknowledged (default:
 --- "30s"). To get more time, call msg:extend_ack(). `backoff` is the first retry delay (default: "1s"). The delay

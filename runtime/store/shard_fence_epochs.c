@@ -7,8 +7,8 @@
  * checked against a logged but uncommitted epoch, and their results wait for that commit.
  *
  * A shard stores at most MYCO_FENCES_MAX names of elections and custom tokens, and never deletes
- * them. Locks (shard_lock_floor.h) and cursors (shard_cursor.h) count separately, and can be
- * deleted. */
+ * them. Inherited names (shard_inherited_fences.h) are additional. Locks (shard_lock_floor.h) and
+ * cursors (shard_cursor.h) count separately, and can be deleted. */
 #include "store/shard_internal.h"
 
 #include <string.h>
@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "store/key_range.h"
 #include "store/shard_cursor.h"
+#include "store/shard_inherited_fences.h"
 #include "store/shard_lock_floor.h"
 
 void myco__fences_free(struct myco__fences *fences)
@@ -131,25 +132,31 @@ static void delete_lock_fences_up_to(struct myco__fences *fences, uint64_t floor
     fences->count = kept_count;
 }
 
+static uint32_t count_names_with_prefix(const struct myco__fences *fences, struct myco_slice prefix)
+{
+    char end[MYCO_FENCE_NAME_MAX];
+    bool is_found;
+    memcpy(end, prefix.data, prefix.size);
+    end[prefix.size - 1]++;
+    uint32_t first = search_fences(fences, prefix, &is_found);
+    return search_fences(fences, myco_bytes(end, prefix.size), &is_found) - first;
+}
+
 /* Checks that one more fencing token name fits. Locks get a retryable EFULL: old names expire. */
 static int check_fence_name_limit(const struct myco_shard *shard, struct myco_slice name)
 {
     const struct myco__fences *fences = &shard->fences;
     bool has_floor = myco_shard_lock_floor(shard) != 0;
-    uint32_t cursor_count = 0, other_count = 0;
-    if (is_lock_floor(name)) return 0;
+    if (is_lock_floor(name) || myco_is_inherited_count(name)) return 0;
     if (has_floor && myco_is_lock_fence(name))
         return myco_shard_lock_count(shard) < MYCO_FENCES_MAX ? 0 : MYCO_EFULL;
-    for (uint32_t i = 0; i < fences->count; i++) {
-        struct myco_slice existing = myco_str(fences->items[i].name);
-        if (myco_is_cursor(existing))
-            cursor_count++;
-        else if (!has_floor || !myco_is_lock_fence(existing))
-            other_count++;
-    }
-    bool has_capacity =
-        myco_is_cursor(name) ? cursor_count < MYCO_CURSORS_MAX : other_count < MYCO_FENCES_MAX;
-    return has_capacity ? 0 : MYCO_ETOOBIG;
+    uint32_t cursor_count = count_names_with_prefix(fences, myco_str(MYCO_CURSOR_PREFIX));
+    if (myco_is_cursor(name)) return cursor_count < MYCO_CURSORS_MAX ? 0 : MYCO_ETOOBIG;
+    uint32_t count = fences->count - cursor_count;
+    if (has_floor) count -= count_names_with_prefix(fences, myco_str(MYCO_LOCK_FENCE_PREFIX));
+    uint64_t inherited_count =
+        myco_shard_latest_fence_epoch(shard, myco_str(MYCO_INHERITED_COUNT_NAME));
+    return count < MYCO_FENCES_MAX + inherited_count ? 0 : MYCO_ETOOBIG;
 }
 
 int myco__fence_check(struct myco_shard *shard, const struct myco_write *write, bool *raises,

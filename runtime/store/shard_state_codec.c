@@ -31,12 +31,7 @@
 
 #include "base/mem.h"
 #include "store/hash_expiry.h"
-#include "store/shard_cursor.h"
 #include "store/table_internal.h"
-
-/* The sum of the limits for election and custom tokens, locks, MYCO_LOCK_FLOOR_NAME and
- * write-behind. */
-#define FENCES_MAX (2 * MYCO_FENCES_MAX + 1 + MYCO_CURSORS_MAX)
 
 enum { FORMAT_PLAIN = 1, FORMAT_FENCED = 2, FORMAT_TYPED = 3 };
 enum { ITEM_PART = 1, ITEM_FOLLOWS = 2, ITEM_HAS_MORE = 4 };
@@ -188,8 +183,7 @@ static int read_header(struct myco__staged_load *staging, struct myco_reader *in
     }
     if (has_fences) {
         staging->expected_fence_count = myco_read_u32(&reader);
-        uint32_t total = staging->expected_fence_count;
-        if ((total == 0 && !staging->has_item_kinds) || total > FENCES_MAX) return MYCO_EPROTO;
+        if (staging->expected_fence_count == 0 && !staging->has_item_kinds) return MYCO_EPROTO;
     }
     log->base = log->commit = log->last = log->applied;
     staging->has_header = true;

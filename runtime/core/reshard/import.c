@@ -2,6 +2,8 @@
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/lock_floor.h"
 #include "core/serve/serve.h"
+#include "store/shard_inherited_fences.h"
+#include "store/shard_lock_floor.h"
 #include "store/shard_time.h"
 
 /* The keys of one request. */
@@ -51,20 +53,41 @@ static int write_barrier(struct core_replica *replica, uint64_t token_id)
     return myco_shard_write(replica->shard, &(struct myco_write){.op = MYCO_OP_NOOP}, token_id);
 }
 
+/* Raises the shard's limit of fencing token names by the number of new names among the entries. */
+static int make_room_for_fences(struct myco_shard *shard, struct myco_slice entries)
+{
+    struct myco_reader in = myco_reader(entries.data, entries.size);
+    struct myco_write count = {
+        .op = MYCO_OP_NOOP, .fence_name = myco_str(MYCO_INHERITED_COUNT_NAME)};
+    uint64_t new_count = 0;
+    while (myco_read_left(&in) && !in.failed) {
+        struct myco_write entry;
+        uint64_t bytes;
+        core_import_read_entry(&in, &entry, &bytes);
+        new_count += entry.key.size && !myco_is_lock_fence(entry.key) &&
+                     !myco_shard_latest_fence_epoch(shard, entry.key);
+    }
+    uint64_t old_count = myco_shard_latest_fence_epoch(shard, count.fence_name);
+    count.fence_epoch = (old_count ? old_count : 1) + new_count; /* The count has a name too. */
+    return new_count ? myco_shard_write(shard, &count, 0) : 0;
+}
+
 static int import_fences(struct core_replica *replica, struct myco_slice entries, uint64_t token_id)
 {
     struct myco_reader in = myco_reader(entries.data, entries.size);
-    while (myco_read_left(&in)) {
+    int rc = myco_state_feature(replica->core->state, MYCO_FEATURE_MORE_FEATURES)
+                 ? make_room_for_fences(replica->shard, entries)
+                 : 0;
+    while (rc == 0 && myco_read_left(&in)) {
         struct myco_write entry;
         uint64_t bytes;
         core_import_read_entry(&in, &entry, &bytes);
         struct myco_write fence = {
             .op = MYCO_OP_NOOP, .fence_name = entry.key, .fence_epoch = entry.version};
-        int rc = in.failed ? MYCO_EPROTO : core_lock_floor_raise(replica, fence.fence_name);
+        rc = in.failed ? MYCO_EPROTO : core_lock_floor_raise(replica, fence.fence_name);
         if (rc == 0) rc = myco_shard_write(replica->shard, &fence, 0);
-        if (rc) return rc;
     }
-    return write_barrier(replica, token_id);
+    return rc ? rc : write_barrier(replica, token_id);
 }
 
 /* Writes a request's keys. If they do not fit, cancels the resharding and returns EUNAVAILABLE. */

@@ -8,6 +8,8 @@
 #include "core/serve/serve.h"
 #include "store/container.h"
 #include "store/shard_cursor.h"
+#include "store/shard_inherited_fences.h"
+#include "store/shard_time.h"
 
 #define ACTIVE_SCANS_MAX  4    /* The most shards of a node that scan their tables at once. */
 #define BUCKETS_PER_BATCH 4096 /* The hash buckets scanned per batch of keys. */
@@ -67,7 +69,7 @@ void core_sender_fail(struct core_sender *sender, int status)
         sender->failure_reason = "a node's disk is full: free some space, or add a node";
     else if (status == MYCO_ETOOBIG)
         sender->failure_reason =
-            "a new shard would exceed the limit of 1,024 distinct fencing token names";
+            "a new shard would have more than 1,024 fencing token names: upgrade all nodes first";
     else
         sender->failure_reason = myco_strerror(status);
 }
@@ -319,6 +321,7 @@ static void send_fences_to_new_shards(struct core_sender *sender, struct core_ro
          i++) {
         uint64_t limit = core_fence_max_epoch(sender->core, fence.key);
         if (myco_is_cursor(fence.key)) continue; /* Not a token: a writer's old position. */
+        if (myco_is_inherited_count(fence.key)) continue;
         if (!fence.version || (limit && fence.version > limit)) continue;
         for (uint32_t shard = 0; shard < round->target_septum->options.shard_count; shard++)
             add_import_entry(round, shard, MYCO_OP_NOOP, &fence);

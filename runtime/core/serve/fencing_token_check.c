@@ -8,6 +8,7 @@
 #include "base/parse_units.h"
 #include "core/serve/serve_internal.h"
 #include "store/shard_cursor.h"
+#include "store/shard_inherited_fences.h"
 #include "store/shard_lock_floor.h"
 
 void core_token_free(struct core_token *token)
@@ -60,10 +61,9 @@ int core_fence_check(const struct myco_core *core, const struct myco_fence *fenc
             MYCO_FENCE_NAME_SIZE_MAX);
         return MYCO_EINVAL;
     }
-    if (myco_is_cursor(myco_str(fence->name))) {
-        snprintf(message, size,
-            "fencing token names that start with " MYCO_CURSOR_PREFIX
-            " are reserved: use another name");
+    if (myco_is_cursor(myco_str(fence->name)) || myco_is_inherited_count(myco_str(fence->name))) {
+        snprintf(message, size, "the fencing token name '%s' is reserved: use another name",
+            fence->name);
         return MYCO_EINVAL;
     }
     if (septum->options.kind != MYCO_SEPTUM_DURABLE) {

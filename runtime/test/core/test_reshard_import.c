@@ -1,5 +1,6 @@
 /* New shards that reject what a resharding sends them. */
 #include "core/reshard/reshard.h"
+#include "feature_kit.h"
 #include "scenario_kit.h"
 #include "store/container.h"
 
@@ -72,34 +73,70 @@ static void test_collection_lost_during_transfer(void)
     scenario_stop();
 }
 
-/* Each fencing token goes to every new shard, so two old shards can have too many for one. */
-static void test_too_many_fence_names(void)
+/* With the names of locks and cursors, an older release can load 3 * MYCO_FENCES_MAX + 1. */
+enum { NAMES = 3 * MYCO_FENCES_MAX + 100 };
+
+/* Writes keys, each with a fencing token of its own name. Returns how many got `status`. */
+static unsigned put_with_tokens(const char *prefix, unsigned count, uint64_t epoch, int status)
 {
-    enum { NAMES = MYCO_FENCES_MAX + 100 };
-    unsigned written = 0;
+    static struct answer answers[NAMES];
+    unsigned matching_count = 0;
+    for (unsigned i = 0; i < count; i++) {
+        struct myco_slice key = numbered(prefix, i);
+        struct myco_put_options options = {.fence = {key.data, epoch}};
+        myco_core_put(core_of(0), rows()->id, key, key, &options, on_answer, &answers[i]);
+    }
+    for (unsigned i = 0; i < count; i++) matching_count += await(&answers[i]) == status;
+    return matching_count;
+}
+
+static void reshard_to(uint32_t shards)
+{
+    start_resharding(shards);
+    run_until(has_resharding_ended, NULL, "the resharding");
+}
+
+/* Each fencing token goes to every new shard, which gets more names than clients may add to one. */
+static void test_many_fence_names(void)
+{
+    scenario_start();
+    create_septum("rows", "kind=durable hyphae=4 replicas=0");
+    is_int(put_with_tokens("k", NAMES, 2, 0), NAMES, "the old shards take all names");
+    reshard_to(2);
+    reshard_to(1);
+    is_int(rows()->options.shard_count, 1, "the septum is resharded twice");
+    struct core_replica *primary =
+        core_replica_find(core_of(primary_host(rows()->id)), rows()->id, 0);
+    core_snapshot_schedule(primary);
+    run_for(1000);
+    restart_all_nodes();
+    is_int(put_with_tokens("k", NAMES, 1, MYCO_EFENCED), NAMES, "stale tokens are still rejected");
+    is_int(put_with_tokens("new", MYCO_FENCES_MAX + 1, 1, 0), MYCO_FENCES_MAX,
+        "inherited names do not count towards the limit");
+    scenario_stop();
+}
+
+static void test_many_fence_names_before_upgrade(void)
+{
     struct answer answer = {0};
+    node_options.hidden_features = FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_MORE_FEATURES));
     scenario_start();
     uint64_t septum = create_septum("rows", "kind=durable hyphae=2 replicas=0");
-    for (unsigned i = 0; i < NAMES; i++) {
-        struct myco_slice key = numbered("k", i);
-        struct myco_put_options options = {.fence = {key.data, 1}};
-        myco_core_put(core_of(0), septum, key, key, &options, count_success, &written);
-    }
-    run_for(2000);
-    start_resharding(3);
-    run_until(has_resharding_ended, NULL, "the resharding");
+    unsigned key_count = put_with_tokens("k", MYCO_FENCES_MAX + 100, 1, 0);
+    reshard_to(3);
     is_int(rows()->options.shard_count, 2, "the resharding is cancelled");
     ok(strstr(rows()->reshard_error, "fencing token names") != NULL, "the cause is recorded: %s",
         rows()->reshard_error);
     myco_core_count_keys(core_of(0), septum, myco_str(""), 0, on_answer, &answer);
     require(&answer, "count the keys");
-    is_int(answer.count, NAMES, "the old shards still serve every key");
+    is_int(answer.count, key_count, "the old shards still serve every key");
     scenario_stop();
 }
 
 int main(void)
 {
     test_collection_lost_during_transfer();
-    test_too_many_fence_names();
+    test_many_fence_names();
+    test_many_fence_names_before_upgrade();
     return plan_done();
 }

@@ -409,6 +409,8 @@ void myco_shard_tick(struct myco_shard *shard)
 bool myco_shard_is_idle(const struct myco_shard *shard)
 {
     if (shard->flush_pending || shard->log.applied < shard->log.commit) return false;
+    if (shard->retain_until_ms && shard->log.applied_size > shard->options.tail_size_max)
+        return false;
     if (shard->role == MYCO__ROLE_PRIMARY) return shard->serving && myco__members_are_idle(shard);
     bool has_unsent =
         shard->needs_end || shard->needs_piece_ack || shard->needs_ack || shard->needs_restart;

@@ -7,6 +7,7 @@
  * A member that makes no progress for myco__shard_lag_ms() stops blocking writes. Beyond a limit of
  * kept records, it needs a new full sync. Throttling and such restarts are reported to the host. */
 #include "store/shard_internal.h"
+#include "store/shard_time.h"
 
 #define MEASURE_INTERVAL_MS               1000
 #define THROTTLED_INTERVALS_BEFORE_REPORT 3
@@ -39,10 +40,20 @@ bool myco__backpressure_blocks_writes(struct myco_shard *shard)
     return myco__snapshots_block_writes(shard);
 }
 
+void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms)
+{
+    shard->retain_until_ms = myco_now_ms(shard->env) + duration_ms;
+}
+
 void myco__pace_trim_log(struct myco_shard *shard)
 {
     struct myco__log *log = &shard->log;
-    if (log->applied_size <= shard->options.tail_size_max) return;
+    size_t tail_size = shard->options.tail_size_max;
+    if (log->applied_size <= tail_size) return;
+    if (shard->retain_until_ms && myco_now_ms(shard->env) >= shard->retain_until_ms)
+        shard->retain_until_ms = 0;
+    if (shard->retain_until_ms && tail_size < shard->options.backlog_size_max)
+        tail_size = shard->options.backlog_size_max;
     uint64_t needed_offset = myco__members_retention_offset(shard),
              retained = myco__snapshots_needed_offset(shard);
     uint64_t keep_size = shard->options.pending_size_max;
@@ -54,8 +65,8 @@ void myco__pace_trim_log(struct myco_shard *shard)
             keep_size = MYCO__SNAPSHOT_LOG_RETENTION_FACTOR * shard->options.pending_size_max;
     }
     uint64_t retained_size = retained == UINT64_MAX ? 0 : myco__log_size_after(log, retained);
-    myco__log_trim(log, needed_offset < retained ? needed_offset : retained,
-        shard->options.tail_size_max, keep_size > retained_size ? keep_size : retained_size);
+    myco__log_trim(log, needed_offset < retained ? needed_offset : retained, tail_size,
+        keep_size > retained_size ? keep_size : retained_size);
 }
 
 void myco__pace_note_progress(struct myco_shard *shard, struct myco__member *member, uint64_t bytes)

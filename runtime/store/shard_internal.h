@@ -267,6 +267,7 @@ struct myco_shard {
     struct myco_table *table;          /* Stored and loaded atomically. */
     struct myco_table *internal_table; /* The library's own entries; NULL until one exists. */
     struct myco__log log;
+    uint64_t retain_until_ms; /* See myco_shard_retain_log(). 0 once that time has passed. */
     uint64_t frozen_ms; /* The value of the shard's clock while it is frozen to pause TTL expiry. */
     unsigned clock_freeze_count;
     uint64_t frozen_epoch, frozen_offset; /* The clock is frozen until this record is applied. */

@@ -18,6 +18,7 @@
 #include "core/election/election.h"
 #include "core/member/member_internal.h"
 #include "core/schedule/schedule.h"
+#include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
 #include "store/journal.h"
@@ -315,6 +316,8 @@ static void finish_leave(struct myco_core *core)
 {
     enter_stage(core, LEAVE_CLOSE);
     myco_timer_stop(&core->member->leave.step_timer);
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
+        core_watch_send_positions(replica);
     record_handover_error(core);
     report_lost_write_behind(core);
     record_lost_files_error(core);

@@ -128,6 +128,8 @@ int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
 int core_serve_watch(struct myco_core *core, struct core_replica *replica, struct myco_slice prefix,
     struct myco_slice from, bool keys_only, uint32_t name_tag, const struct core_token *token,
     struct core_parked_watch **parked_out);
+/* Answers all waiting polls with their position. Call it just before the shard stops serving. */
+void core_watch_send_positions(struct core_replica *replica);
 void core_parked_watch_cancel(struct core_parked_watch *parked);
 /* Returns whether a watch recently needed values. If so, log whole strings instead of patches. */
 bool core_watch_wants_values(const struct core_replica *replica);

@@ -2,7 +2,10 @@
  * position, which is a record's (epoch, offset). Nothing is queued per watcher: each poll reads the
  * records that the shard retains in memory, or waits for a commit or a timeout. A position is valid
  * on every later primary whose log has that record. If the records were discarded, or lost with a
- * cache's primary, the result is ECOMPACTED with the current position, from which to continue. */
+ * cache's primary, the result is ECOMPACTED with the current position, from which to continue.
+ *
+ * A waiting poll moves past the writes to other keys. Its watcher gets that position in an empty
+ * page before a planned change of primary, and before its own position leaves the retained log. */
 #include <string.h>
 
 #include "core/client/name_binding.h"
@@ -17,12 +20,17 @@
 #define WAIT_MS_MAX            60000u
 #define VALUE_WATCHER_GRACE_MS 60000u /* How long a watcher may take to request its next page. */
 #define FAILOVER_GRACE_MS      5000u  /* How long watchers may take to find a new primary. */
+/* A poll returns after it has skipped a quarter of the log that a shard retains. */
+#define SKIPPED_BYTES_MAX     (64u * 1024)
+#define RECORD_OVERHEAD_BYTES 256
 
 struct core_parked_watch {
     struct myco_list link; /* replica->parked_watches */
     struct myco_core *core;
     struct core_token caller;
     uint64_t septum, epoch, offset, deadline_ms;
+    uint64_t notified_offset; /* The last record passed to core_watch_on_commit(). */
+    uint64_t skipped_bytes;
     uint32_t index, name_tag;
     bool has_changes, keys_only;
     struct myco_buf prefix;
@@ -114,6 +122,15 @@ static bool add_write_to_watch_page(
     return true;
 }
 
+/* Moves a poll that no write has matched to `offset`, so that it does not need the records before.
+ * In another epoch, this replica may have received writes in a snapshot, without a notification. */
+static void skip_to(
+    const struct core_replica *replica, struct core_parked_watch *parked, uint64_t offset)
+{
+    if (!parked->has_changes && parked->epoch == myco_shard_last_epoch(replica->shard))
+        parked->offset = offset;
+}
+
 /* Writes the next page and advances the position. `*count` is the number of matching events. */
 static int read_page(const struct core_replica *replica, struct core_parked_watch *parked,
     struct myco_buf *out, uint32_t *count)
@@ -142,7 +159,7 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
     if (rc || !parked->epoch)
         myco_shard_applied_position(replica->shard, &page.epoch, &page.offset);
     parked->epoch = page.epoch;
-    parked->offset = page.offset;
+    parked->offset = parked->notified_offset = page.offset;
     *count = page.event_count;
     myco_buf_u64(out, page.epoch);
     myco_buf_u64(out, page.offset);
@@ -173,7 +190,7 @@ void core_parked_watch_cancel(struct core_parked_watch *parked)
 }
 
 /* Responds to a long poll and returns true, or returns false if the poll must keep waiting. */
-static bool try_respond(struct core_parked_watch *parked, bool timed_out)
+static bool try_respond(struct core_parked_watch *parked, bool is_due)
 {
     struct core_replica *replica;
     struct myco_buf out = {0};
@@ -187,7 +204,7 @@ static bool try_respond(struct core_parked_watch *parked, bool timed_out)
     const struct myco_septum_record *current =
         myco_state_visible_septum(parked->core->state, parked->septum);
     bool was_resharded = current && current->id > parked->septum; /* Resharded: no more changes. */
-    bool must_respond = rc || event_count || is_initial || timed_out || was_resharded;
+    bool must_respond = rc || event_count || is_initial || is_due || was_resharded;
     if (must_respond) send_result(parked, rc, myco_buf_unchecked_slice(&out));
     myco_buf_free(&out);
     return must_respond;
@@ -238,9 +255,10 @@ bool core_watch_wants_values(const struct core_replica *replica)
                now_ms < replica->primary_since_ms + FAILOVER_GRACE_MS);
 }
 
-/* Responds to the waiting watch requests that have changes, and with `check_all` also to those that
- * have timed out. Local callbacks are deferred, so that they cannot change the list meanwhile. */
-static void respond_to_parked_watches(struct core_replica *replica, bool check_all)
+enum poll_selection { POLLS_WITH_CHANGES, DUE_POLLS, ALL_POLLS }; /* Each includes the previous. */
+
+/* Local callbacks are deferred, so that they cannot change the list meanwhile. */
+static void respond_to_parked_watches(struct core_replica *replica, enum poll_selection selection)
 {
     struct myco_core *core = replica->core;
     uint64_t now_ms = myco_now_ms(core->env);
@@ -249,9 +267,11 @@ static void respond_to_parked_watches(struct core_replica *replica, bool check_a
         struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
         uint64_t node = parked->caller.node; /* 0 for a local watcher. */
         bool is_disconnected = node && !core_peer_is_up(core, node);
-        if (!check_all && !parked->has_changes) continue;
-        if (is_disconnected || try_respond(parked, now_ms >= parked->deadline_ms))
-            core_parked_watch_cancel(parked);
+        if (selection == POLLS_WITH_CHANGES && !parked->has_changes) continue;
+        skip_to(replica, parked, myco_shard_applied_offset(replica->shard));
+        bool is_due = selection == ALL_POLLS || now_ms >= parked->deadline_ms ||
+                      parked->skipped_bytes >= SKIPPED_BYTES_MAX;
+        if (is_disconnected || try_respond(parked, is_due)) core_parked_watch_cancel(parked);
     }
 }
 
@@ -259,7 +279,7 @@ static void respond_to_watches(void *data)
 {
     struct myco_core *core = data;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
-        if (replica->has_watch_changes) respond_to_parked_watches(replica, false);
+        if (replica->has_watch_changes) respond_to_parked_watches(replica, POLLS_WITH_CHANGES);
 }
 
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write)
@@ -268,9 +288,14 @@ void core_watch_on_commit(struct core_replica *replica, const struct myco_write 
         replica->has_followed_other_primary = true;
     MYCO_LIST_EACH (item, &replica->parked_watches) {
         struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
-        if (parked->has_changes || !has_prefix(write->key, myco_buf_as_slice(&parked->prefix)))
-            continue;
-        parked->has_changes = replica->has_watch_changes = true;
+        if (parked->has_changes) continue;
+        /* The poll stays one record behind, as another write of this record may still match. */
+        uint64_t offset = myco_shard_applied_offset(replica->shard);
+        if (offset != parked->notified_offset) skip_to(replica, parked, parked->notified_offset);
+        parked->notified_offset = offset;
+        parked->skipped_bytes += RECORD_OVERHEAD_BYTES + write->key.size + write->value.size;
+        if (has_prefix(write->key, myco_buf_as_slice(&parked->prefix)))
+            parked->has_changes = replica->has_watch_changes = true;
     }
     if (replica->has_watch_changes)
         myco_defer(replica->core->env, &replica->core->serve->deferred_watches, respond_to_watches,
@@ -292,10 +317,14 @@ void core_watch_on_septum(struct myco_core *core, const struct myco_septum_recor
     myco_defer(core->env, &core->serve->deferred_watches, respond_to_watches, core);
 }
 
-/* Moves waiting polls past irrelevant changes, so that their positions stay in the retained log. */
 void core_watch_advance_parked(struct core_replica *replica)
 {
-    if (!myco_list_empty(&replica->parked_watches)) respond_to_parked_watches(replica, true);
+    if (!myco_list_empty(&replica->parked_watches)) respond_to_parked_watches(replica, DUE_POLLS);
+}
+
+void core_watch_send_positions(struct core_replica *replica)
+{
+    respond_to_parked_watches(replica, ALL_POLLS);
 }
 
 void core_watch_on_replica_free(struct core_replica *replica)

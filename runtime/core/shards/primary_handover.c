@@ -16,6 +16,7 @@
 #include "core/backup/backup.h"
 #include "core/member/member.h"
 #include "core/serve/direct_reads.h"
+#include "core/serve/serve.h"
 #include "core/shards/active_replicas.h"
 #include "core/shards/shards_internal.h"
 #include "store/shard_read_lease.h"
@@ -229,6 +230,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
             core_progress(core), MYCO_LOOP_HANDOVER, handover_key(replica, successor), name);
         myco_command_change_set(&body, is_disk_stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY,
             replica->septum, replica->index, set->epoch, set->version, successor, 0);
+        core_watch_send_positions(replica);
         replica->handover_version = set->version;
         core_gate_close(replica);
     }

@@ -22,8 +22,11 @@
 #include "core/subsystem.h"
 #include "store/journal.h"
 #include "store/shard_load.h"
+#include "store/shard_time.h"
 
 #define REPLICATION_DELAY_MS 4 /* The delay that lets a cache replicate writes in batches. */
+#define WATCH_RETURN_MS                                                                            \
+    1000 /* A new primary retains more of its log, until watches have found it. */
 
 /* Identifies a shard in the journal: septum (32 bits), durability level (8), shard index (24). */
 
@@ -186,6 +189,7 @@ static void on_shard_state_replaced(void *data)
 {
     core_activate(data);
     ((struct core_replica *)data)->has_unchecked_full_copy = true;
+    ((struct core_replica *)data)->has_followed_other_primary = true;
     core_expire_reset(data);
     core_partition_free(data); /* A stream partition is indexed again from the new state. */
     core_snapshot_schedule(data);
@@ -419,6 +423,9 @@ void core_replica_reconcile(
     }
     if (!replica) replica = create_replica(core, stream);
     bool was_primary = myco_shard_replica_set(replica->shard)->primary == self;
+    if (record->set.primary == self && myco_shard_last_offset(replica->shard) &&
+        record->set.epoch > myco_shard_replica_set(replica->shard)->epoch)
+        myco_shard_retain_log(replica->shard, WATCH_RETURN_MS);
     configure_replica(replica, &record->set);
     if (record->set.primary == self && !was_primary) {
         replica->primary_since_ms = myco_now_ms(core->env);

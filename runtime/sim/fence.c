@@ -1,6 +1,7 @@
 /* The simulator's fencing workload. Each node has a candidate in one election. A winner pauses for
  * any time, then uses its epoch to write, read, publish or append to a stream, even if it has lost
- * the leadership by then, like a program stopped between its check and its write. The checks:
+ * the leadership by then, like a program stopped between its check and its write. One key takes the
+ * epoch under a custom name, which only its shard can reject. The checks:
  * - The epochs of a key's accepted writes never decrease in version order.
  * - Once an operation has succeeded, no later one with a lower epoch is accepted.
  * - Message epochs never decrease, either as a running node receives them or in the stream.
@@ -10,6 +11,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/client/batch_routing.h"
 #include "core/stream/stream_internal.h"
 #include "sim/segments.h"
 #include "stream/pubsub/bus.h"
@@ -18,6 +20,7 @@
 #define PAUSE_MS_MAX  1500 /* The longest pause, which is five times the default lease. */
 #define TIMEOUT_MS    2000
 #define ELECTION_NAME "writer"
+#define CUSTOM_NAME   "custom"
 
 struct fenced_writer {
     struct sim_node *node;
@@ -39,7 +42,7 @@ struct sim_fence {
     size_t count, capacity;
     uint64_t highest_epochs[KEYS]; /* Per key, the highest epoch of a successful operation. */
     struct sim_septum septum, stream;
-    uint64_t rejected_count, in_flight;
+    uint64_t rejected_count, read_count, in_flight;
     uint64_t publish_count, fenced_publishes, received_count; /* Counts of pub/sub messages. */
     uint64_t append_count;                /* Appends so far. Each is numbered with this counter. */
     uint64_t acked_appends, append_epoch; /* Successful appends, and their highest epoch. */
@@ -181,6 +184,31 @@ static void verify_stream(struct sim_world *world)
     }
 }
 
+static void on_list_response(const struct myco_result *results, size_t count, void *data)
+{
+    on_response(count ? results : &(struct myco_result){.status = MYCO_ENOMEM}, data);
+}
+
+/* Reads a key with a get, a change, a batch or a transaction, in turn. */
+static void read_with_epoch(struct myco_core *core, struct request *request, struct myco_slice key,
+    const struct myco_fence *token)
+{
+    enum { GET, CHANGE, BATCH, TRANSACTION, FORM_COUNT };
+    uint64_t septum = request->fence->septum.id, form = request->fence->read_count++ % FORM_COUNT;
+    struct myco_read_options options = {.timeout_ms = TIMEOUT_MS, .fence = *token};
+    const struct myco_change get = {.kind = MYCO_CHANGE_GET, .key = key}, *changes[] = {&get};
+    struct myco_buf list = {0};
+    core_change_list_encode(changes, 1, &list);
+    if (form == GET)
+        myco_core_read(core, septum, key, &options, on_response, request);
+    else if (form == CHANGE)
+        myco_core_change(core, septum, &get, TIMEOUT_MS, token, on_response, request);
+    else
+        (form == BATCH ? myco_core_write_batch : myco_core_commit)(
+            core, septum, myco_buf_as_slice(&list), TIMEOUT_MS, token, on_list_response, request);
+    myco_buf_free(&list);
+}
+
 static void send_request(void *data)
 {
     struct request *request = data;
@@ -203,16 +231,14 @@ static void send_request(void *data)
         return;
     }
     snprintf(key, sizeof key, "f%u", request->key);
-    struct myco_put_options options = {
-        .timeout_ms = TIMEOUT_MS, .fence = {ELECTION_NAME, request->epoch}};
-    struct myco_read_options read_options = {.timeout_ms = TIMEOUT_MS, .fence = options.fence};
+    struct myco_put_options options = {.timeout_ms = TIMEOUT_MS,
+        .fence = {request->key ? ELECTION_NAME : CUSTOM_NAME, request->epoch}};
     request->min_epoch = fence->highest_epochs[request->key];
     if (request->is_write)
         myco_core_put(node->core, fence->septum.id, myco_str(key), myco_bytes(&request->epoch, 8),
             &options, on_response, request);
     else
-        myco_core_read(
-            node->core, fence->septum.id, myco_str(key), &read_options, on_response, request);
+        read_with_epoch(node->core, request, myco_str(key), &options.fence);
 }
 
 /* Reads the writer's epoch now, and schedules an operation that uses it after a random pause. */

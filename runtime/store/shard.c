@@ -499,6 +499,11 @@ uint64_t myco_shard_applied_offset(const struct myco_shard *shard)
     return shard->log.applied;
 }
 
+uint64_t myco_shard_applied_time_ms(const struct myco_shard *shard)
+{
+    return shard->log.applied_time_ms;
+}
+
 uint64_t myco_shard_freeze_time(struct myco_shard *shard)
 {
     shard->frozen_ms = myco_shard_log_time_ms(shard);

@@ -153,6 +153,7 @@ struct myco__log {
     uint64_t applied_cost, applied_bytes; /* Running totals of applied records: memory, encoded. */
     uint64_t base, applied, commit, last;
     uint64_t time_ms; /* The last record's time. It never decreases. */
+    uint64_t applied_time_ms;
     struct myco__epoch_range *epochs;
     size_t epoch_count, epoch_capacity;
     struct myco__durable_mark *durable_marks; /* A ring buffer with an entry per unsynced record. */

@@ -193,6 +193,7 @@ void myco__log_mark_applied(struct myco__log *log)
     struct myco__record *record = myco__log_at(log, log->applied_count);
     log->applied_count++;
     log->applied = record->offset;
+    log->applied_time_ms = record->time_ms;
     subtract_pending_size(log, record);
     record->applied_cost_before = log->applied_cost;
     log->applied_size += myco__record_memory_bytes(record);

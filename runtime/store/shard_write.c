@@ -276,7 +276,7 @@ static int check_and_append(struct myco_shard *shard, struct write_request *requ
 {
     struct myco_write *write = &request->write;
     bool has_fencing_token = write->fence_name.size > 0, raises_epoch = false;
-    struct myco__record *record;
+    struct myco__record *record = NULL;
     uint64_t version = 0;
     if (has_fencing_token) {
         int rc = myco__fence_check(shard, write, &raises_epoch, &version, &record);
@@ -288,7 +288,11 @@ static int check_and_append(struct myco_shard *shard, struct write_request *requ
         if (!raises_epoch) write->fence_name = myco_bytes(NULL, 0);
     }
     if (write->op != MYCO_OP_NOOP) {
+        struct myco__record *fence_record = record;
         int status = check_request_conditions(shard, request, &record, &version);
+        /* A rejection accepts the fencing token, so it also waits for the record of that epoch. */
+        if (fence_record && (!record || record->offset < fence_record->offset))
+            record = fence_record;
         if (status != 0 && raises_epoch)
             return reject_and_log_fence(shard, write, token, status, version);
         if (status != 0) return defer_write_result(shard, record, token, status, version);

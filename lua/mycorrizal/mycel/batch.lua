@@ -54,8 +54,8 @@ return function(methods)
   --- version. Keys that do not exist are omitted. If some reads fail, the call returns nil, the message and code of the
   --- first failure, and a table that maps each failed key to its `message` and `code`.
   ---@param keys string[] The keys to read.
-  ---@param options { timeout: number|string?, raw: boolean? }? `timeout` is the time limit, in seconds or as a string
-  --- such as "5s". With `raw = true`, values are returned as the stored bytes.
+  ---@param options { timeout: number|string?, raw: boolean?, fence: any }? `timeout` is the time limit, in seconds or
+  --- as a string such as "5s". With `raw = true`, values are returned as the stored bytes.
   ---@return table<string, any>? values the values by key
   ---@return table<string, integer>|string versions the versions by key, or the error message
   ---@return string? code

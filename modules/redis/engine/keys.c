@@ -197,8 +197,7 @@ static void reply_access_stats(struct redis_call *call)
     bool is_idletime = redis_is_word(call->arguments[1], "idletime");
     const struct myco_write *pending = redis_pending_find(&run->pending, key);
     struct redis_entry entry;
-    if (pending ? !redis_lookup(call->run, key, &entry)
-                : !redis_core.find_latest(run->host->core, run->shard.replica, key, &item))
+    if (!redis_peek(call->run, key, &entry))
         myco_resp_null(call->out, run->resp_version);
     else if (!myco_table_tracks_usage(table))
         myco_resp_error(call->out, "ERR key access times are not tracked, because this database "

@@ -101,6 +101,21 @@ static bool is_valid_key(struct myco_slice key)
     return key.size > 0 && key.size <= MYCO_KEY_SIZE_MAX;
 }
 
+/* Finds a committed value. If its expiry is uncommitted, switches the run to the latest values.
+ * Only a long run need not restart for that, because it began with no write in flight. */
+static bool find_committed(
+    struct redis_run *run, struct myco_slice key, struct myco_table_item *item)
+{
+    struct core_replica *replica = run->shard.replica;
+    bool exists = (run->skips_access_tracking ? redis_core.peek : redis_core.find)(
+        run->host->core, replica, key, item);
+    run->sees_uncommitted =
+        exists ? item->container && redis_core.expiry_is_uncommitted(replica, item, run->now_ms)
+               : redis_core.miss_is_uncommitted(replica, key);
+    if (run->sees_uncommitted && !run->long_run) run->status = REDIS_STATUS_UNCOMMITTED_EXPIRY;
+    return exists;
+}
+
 bool redis_lookup(struct redis_run *run, struct myco_slice key, struct redis_entry *entry)
 {
     struct myco_table_item item;
@@ -120,21 +135,37 @@ bool redis_lookup(struct redis_run *run, struct myco_slice key, struct redis_ent
         if (redis_is_past(run, myco_key_deadline_ms(entry->container, 0))) entry->container = NULL;
         return entry->container != NULL;
     }
-    if (run->may_write) {
+    if (!run->sees_uncommitted) exists = find_committed(run, key, &item);
+    if (run->status) return false;
+    if (run->sees_uncommitted) {
         exists = redis_core.find_latest(run->host->core, run->shard.replica, key, &item);
         track_read_key(run, key);
         if (exists && myco_table_tracks_usage(myco_shard_table(run->shard.shard)) &&
             !run->skips_access_tracking && redis_core.count_access(run->shard.replica, key))
             exists = redis_core.find_latest(run->host->core, run->shard.replica, key, &item);
-    } else if (run->skips_access_tracking) {
-        exists = redis_core.peek(run->host->core, run->shard.replica, key, &item);
-    } else {
-        exists = redis_core.find(run->host->core, run->shard.replica, key, &item);
     }
     if (!exists) return false;
     *entry = (struct redis_entry){item.value, item.container, item.version, item.expires_ms,
         run->may_write && redis_core.is_cached_row(run->shard.replica, run->septum, &item)};
     return item.container || decompress_value(run, &entry->value);
+}
+
+bool redis_peek(struct redis_run *run, struct myco_slice key, struct redis_entry *entry)
+{
+    bool saved_no_touch = run->skips_access_tracking;
+    run->skips_access_tracking = true;
+    bool exists = redis_lookup(run, key, entry);
+    run->skips_access_tracking = saved_no_touch;
+    return exists;
+}
+
+bool redis_is_item_expired(struct redis_run *run, const struct myco_table_item *item)
+{
+    struct myco_table_item latest;
+    if (!myco_item_is_expired(item, run->now_ms)) return false;
+    if (!redis_core.expiry_is_uncommitted(run->shard.replica, item, run->now_ms)) return true;
+    run->keyspace.has_unlisted_reads = true;
+    return !myco_shard_find_latest(run->shard.shard, item->key, &latest);
 }
 
 bool redis_put(

@@ -9,6 +9,9 @@ struct redis_call;
 struct redis_edit_header;
 struct redis_run;
 
+/* A read-only run has met an expiry that is not committed. It must restart on the latest values. */
+#define REDIS_STATUS_UNCOMMITTED_EXPIRY (-10003)
+
 /* A run's memory and the keys that it has read. Empty when zero-initialised. */
 struct redis_keyspace {
     struct myco_write put_template; /* Reused by redis_put(), to save zeroing a struct per call. */
@@ -34,6 +37,10 @@ struct redis_entry {
 
 /* Finds a key, including the uncommitted writes of this batch. Returns false if it is absent. */
 bool redis_lookup(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
+/* Like redis_lookup(), but does not count as an access. */
+bool redis_peek(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
+/* Returns whether an item of the table has expired, for commands that iterate over the table. */
+bool redis_is_item_expired(struct redis_run *run, const struct myco_table_item *item);
 /* Copies `entry`, the value of `source_key`, to `key`. The value may have any type. */
 bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco_slice source_key,
     const struct redis_entry *entry, uint64_t expires_ms);

@@ -25,12 +25,9 @@ static bool parse_samples_option(const struct redis_call *call, uint64_t *leaves
 static bool find_stored(struct redis_run *run, struct myco_slice key, struct myco_table_item *item)
 {
     struct redis_entry entry;
-    if (!run->may_write) return redis_core.peek(run->host->core, run->shard.replica, key, item);
-    bool saved_no_touch = run->skips_access_tracking;
-    run->skips_access_tracking = true;
-    bool exists = redis_lookup(run, key, &entry);
-    run->skips_access_tracking = saved_no_touch;
-    if (!exists) return false;
+    if (!redis_peek(run, key, &entry)) return false;
+    if (!run->sees_uncommitted)
+        return myco_table_find(myco_shard_table(run->shard.shard), key, item);
     if (!redis_pending_find(&run->pending, key))
         return myco_shard_find_latest(run->shard.shard, key, item);
     *item = (struct myco_table_item){.key = key,

@@ -1,9 +1,9 @@
 /* Executes a run (a batch of Redis commands) on the primary, in order and in one loop iteration.
  * Its writes become one log record, so each command is atomic, and the run costs one log write.
  * Commands that do not fit into the record are left for the caller to resend. A read-only run sees
- * committed data and replies at once. Other runs also see uncommitted writes, and reply once their
- * record or, if they wrote nothing, the data they read is committed (as in
- * core/serve/atomic_update_apply.c). */
+ * committed data and replies at once, unless it meets an expiry that is not committed yet. Other
+ * runs also see uncommitted writes, and reply once their record or, if they wrote nothing, the data
+ * they read is committed (as in core/serve/atomic_update_apply.c). */
 #include "redis/engine/run.h"
 
 #include "mycorrizal_redis.h"
@@ -144,7 +144,8 @@ struct redis_run_progress redis_run_execute(
                 redis_waiters_delay_reserved_expiry(run);
         }
         bool is_deferred =
-            (run->status == MYCO_EUNAVAILABLE || run->status == REDIS_OVER_WORK_BUDGET) &&
+            (run->status == MYCO_EUNAVAILABLE || run->status == REDIS_OVER_WORK_BUDGET ||
+                run->status == REDIS_STATUS_UNCOMMITTED_EXPIRY) &&
             progress.command_count &&
             !atomic; /* Commit the earlier commands, and run this one later. */
         if (is_deferred) run->status = 0;
@@ -226,6 +227,7 @@ void redis_run_begin(struct redis_run *run, struct redis_instance *instance,
         .now_ms = myco_shard_freeze_time(shard->shard),
         .database_index = (int)(flags / MYCO_REDIS_DATABASE(0) & UINT8_MAX) - 1,
         .may_write = !(flags & MYCO_REDIS_READS),
+        .sees_uncommitted = !(flags & MYCO_REDIS_READS),
         .is_atomic = flags & MYCO_REDIS_ATOMIC,
         .work_max = WORK_UNITS_PER_ITERATION,
         .report_flags = flags & REDIS_WANTS_RUN_REPORT ? REDIS_REPORT_PRESENT : 0,
@@ -305,6 +307,7 @@ int redis_serve(void *data, const struct core_shard *shard, struct myco_slice co
         myco_state_septum(instance->host.state, shard->septum);
     struct redis_run run;
     uint32_t command_count_max = NO_COMMAND_LIMIT;
+    bool has_uncommitted_expiry = false;
     if (!septum) return MYCO_ENOTFOUND;
     if (septum->options.shard_count != 1 || septum->options.stream) return MYCO_EINVAL;
     if (flags & MYCO_REDIS_FETCH)
@@ -313,6 +316,7 @@ int redis_serve(void *data, const struct core_shard *shard, struct myco_slice co
         return redis_busy_error_code(flags);
     for (;;) {
         redis_run_begin(&run, instance, shard, septum, flags);
+        run.sees_uncommitted |= has_uncommitted_expiry;
         struct redis_run_progress progress =
             redis_run_execute(&run, commands, command_count_max, run.is_atomic);
         bool is_long = run.status == REDIS_OVER_WORK_BUDGET,
@@ -322,6 +326,10 @@ int redis_serve(void *data, const struct core_shard *shard, struct myco_slice co
         if (is_long) return redis_long_run_start(instance, shard, commands, flags, token);
         if (rc == REDIS_STATUS_BEHIND_BLOCKED_CLIENTS)
             return redis_waiters_park(instance, shard, commands, flags, token);
+        if (rc == REDIS_STATUS_UNCOMMITTED_EXPIRY) {
+            has_uncommitted_expiry = true;
+            continue;
+        }
         if (!is_permanent_error(rc) || is_only_command) return rc;
         command_count_max = 1; /* Retry one command at a time, so only the bad one fails. */
     }

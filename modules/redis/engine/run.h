@@ -18,10 +18,11 @@ struct redis_run {
     struct core_shard shard;
     const struct myco_septum_record *septum;
     unsigned resp_version;
-    int database_index;            /* the client's database number, or -1 if unknown */
-    uint64_t now_ms;               /* the shard's clock, which is read once for these commands */
-    bool may_write;                /* If set, reads also see uncommitted writes. */
-    bool watch_failed;             /* A watched key has changed, which aborts the transaction. */
+    int database_index; /* the client's database number, or -1 if unknown */
+    uint64_t now_ms;    /* the shard's clock, which is read once for these commands */
+    bool may_write;
+    bool sees_uncommitted; /* Reads use the latest values, so the reply awaits their commit. */
+    bool watch_failed;     /* A watched key has changed, which aborts the transaction. */
     uint32_t silent_command_count; /* commands that produce no reply */
     int status;           /* 0, or the error (such as ENOMEM) that has ended these commands. */
     bool is_atomic;       /* The run is a transaction. */

@@ -3,7 +3,6 @@
  * cut to 40 bits, enough for 2^40 buckets, because JavaScript numbers hold only 53 bits. */
 #include "redis/engine/containers.h"
 #include "redis/engine/work_budget.h"
-#include "store/hash_expiry.h"
 
 #define CURSOR_POSITION_SHIFT   24
 #define DEFAULT_SCAN_COUNT      10 /* keys that one SCAN examines */
@@ -40,7 +39,7 @@ static bool collect_key(const struct myco_table_item *item, void *data)
 {
     struct scan_state *scan = data;
     scan->seen++;
-    if (myco_item_is_expired(item, scan->run->now_ms)) return true;
+    if (redis_is_item_expired(scan->run, item)) return true;
     struct redis_entry entry = {.container = item->container};
     if (scan->type.data && !redis_is_word(scan->type, redis_type_name(&entry))) return true;
     if (scan->pattern.data && !redis_metered_match(scan->run, scan->pattern, item->key))
@@ -149,7 +148,7 @@ void redis_do_clear(struct redis_call *call)
 }
 
 struct random_key_pick {
-    const struct redis_run *run;
+    struct redis_run *run;
     struct myco_slice key;
     size_t visited_count; /* stored keys, including those that have expired */
     uint32_t seen_count;
@@ -160,7 +159,7 @@ struct random_key_pick {
 static bool reservoir_sample_key(const struct myco_table_item *item, void *data)
 {
     struct random_key_pick *pick = data;
-    if (myco_item_is_expired(item, pick->run->now_ms)) return true;
+    if (redis_is_item_expired(pick->run, item)) return true;
     pick->rng_state = pick->rng_state * 6364136223846793005u + 1442695040888963407u;
     if ((pick->rng_state >> 33) % ++pick->seen_count == 0) pick->key = item->key;
     return true;

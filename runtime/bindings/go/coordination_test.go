@@ -19,6 +19,9 @@ func TestLock(t *testing.T) {
 
 	must(b.Fenced(must(node.Lock(ctx, "l", nil)).Token()).Put(ctx, "k", nil))
 	must(b.Get(ctx, "k"))
+	must(b.Fenced(FencingToken{"custom", 2}).Batch(ctx, OpGet("k")))
+	is(t, failure(b.Fenced(FencingToken{"custom", 1}).Batch(ctx, OpGet("k"))), ErrFenced)
+	is(t, failure(b.Fenced(FencingToken{"custom", 1}).Commit(ctx, OpGet("k"))), ErrFenced)
 	stale := old.Token()
 	is(t, failure(b.Fenced(stale).Put(ctx, "k", nil)), ErrFenced)
 	is(t, failure(b.Fenced(stale).Get(ctx, "k")), ErrFenced)

@@ -96,6 +96,7 @@ bool core_backup_delay_ack(struct core_replica *replica, uint64_t token_id, uint
     bool must_wait = septum && (septum->options.object_level || (token && token->awaits_backup));
     if (!backup) return must_wait; /* The node is closing: a reply that must wait is never sent. */
     if (!must_wait || !token || !token->on_result) return false;
+    if (token->reply && token->reply->is_read_only) return false;
     uint64_t epoch = myco_shard_replica_set(replica->shard)->epoch;
     if (is_backed_up(backup_find_shard_state(backup, replica->septum, replica->index), replica,
             epoch, offset))

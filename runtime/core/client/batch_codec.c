@@ -59,6 +59,12 @@ struct myco_change *core_transaction_decode(
     return NULL;
 }
 
+bool core_is_checked_get(const struct myco_change *change, const struct myco_fence *fence)
+{
+    return change->kind == MYCO_CHANGE_GET &&
+           (fence->name || change->if_version || change->if_absent || change->if_present);
+}
+
 void core_change_result_write(const struct myco_result *result, struct myco_buf *out)
 {
     myco_buf_u32(out, (uint32_t)result->status);

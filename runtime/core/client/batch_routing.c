@@ -125,9 +125,14 @@ static void send_request(struct batch_op *batch, struct batch_request *request,
     op->shard = shard;
     op->cancel_key = batch->data;
     op->is_write = writes;
-    for (uint32_t i = 0; i < request->item_count; i++)
+    bool has_checked_get = false;
+    for (uint32_t i = 0; i < request->item_count; i++) {
+        has_checked_get |= core_is_checked_get(changes[i], &batch->fence);
         if (!op->required_feature || changes[i]->kind >= MYCO_CHANGE_EDIT)
             op->required_feature = core_change_required_feature(changes[i]);
+    }
+    /* A primary without this feature would ignore the checks. */
+    if (has_checked_get) op->required_feature = MYCO_FEATURE_MORE_FEATURES;
     core_op_set_fence(op, &batch->fence);
     core_change_list_encode(changes, request->item_count, &op->value);
     batch->requests_in_flight++;

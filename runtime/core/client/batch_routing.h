@@ -23,3 +23,5 @@ struct myco_change *core_transaction_decode(
 void core_change_result_write(const struct myco_result *result, struct myco_buf *out);
 /* Decodes one result. `message` must hold 160 bytes. The value points into the input. */
 bool core_batch_result_decode(struct myco_reader *in, struct myco_result *result, char *message);
+/* Returns whether a change of a batch is a get with a condition or a fencing token. */
+bool core_is_checked_get(const struct myco_change *change, const struct myco_fence *fence);

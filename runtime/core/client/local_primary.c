@@ -11,6 +11,7 @@
 #include "core/schedule/schedule.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/direct_writes.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
@@ -53,12 +54,19 @@ static void on_rejected(struct core_op *op, int rc)
     core_op_finish_or_retry(op, rc, message, version);
 }
 
+static void on_get_result(const struct core_token *token, const struct myco_result *result)
+{
+    (result->status ? core_op_on_result : core_op_finish_get)(token->op, result);
+}
+
 static void read_key(struct core_op *op, struct core_replica *replica)
 {
     core_gate_open(replica);
-    struct myco_result result =
-        core_serve_get(replica, myco_buf_as_slice(&op->key), &op->decoded_value);
-    core_op_finish_get(op, &result);
+    struct myco_slice key = myco_buf_as_slice(&op->key);
+    struct myco_result result = core_serve_get(replica, key, &op->decoded_value);
+    struct core_token token = {.on_result = on_get_result, .op = op, .id_out = &op->token_id};
+    if (result.status != MYCO_ENOTFOUND || !core_retry_miss_in_log(replica, key, &token))
+        core_op_finish_get(op, &result);
 }
 
 /* Continues a read whose fencing token was checked. The replica may have been freed meanwhile. */

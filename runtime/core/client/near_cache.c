@@ -224,12 +224,12 @@ static bool read_from_replica(struct core_replica *replica, const struct myco_se
     uint64_t now_ms = core_expiry_now(replica);
     core_gate_open_for_stale_reads(core, op->septum, op->shard, myco_shard_table(replica->shard),
         CORE_GATE_STALE_REPLICA, myco_shard_clock_offset_ms(replica->shard));
-    if (!myco_table_find(myco_shard_table(replica->shard), myco_buf_as_slice(&op->key), &item) ||
-        myco_item_is_expired(&item, now_ms)) {
+    if (!myco_table_find(myco_shard_table(replica->shard), myco_buf_as_slice(&op->key), &item)) {
         result->status = MYCO_ENOTFOUND;
         result->message = myco_strerror(MYCO_ENOTFOUND);
         return true;
     }
+    if (myco_item_is_expired(&item, now_ms)) return false; /* Only the primary reports an expiry. */
     if (core_is_access_report_due(replica, &item)) return false;
     /* Send a get of a collection to the primary, which replies with the proper type error. */
     if (core_flatten_paged_string(&item, &op->decoded_value) || item.container) return false;

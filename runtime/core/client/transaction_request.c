@@ -15,10 +15,11 @@ struct transaction {
 
 /* Gives every change the status of the whole request, when there are no individual results. */
 static void fill_results(
-    struct myco_result *results, uint32_t count, int status, const char *message)
+    struct myco_result *results, uint32_t count, const struct myco_result *whole)
 {
     for (uint32_t i = 0; i < count; i++)
-        results[i] = (struct myco_result){.status = status, .message = message};
+        results[i] = (struct myco_result){
+            .status = whole->status, .message = whole->message, .version = whole->version};
 }
 
 static void read_results(const struct transaction *transaction, const struct myco_result *response,
@@ -29,8 +30,8 @@ static void read_results(const struct transaction *transaction, const struct myc
         char reason[CORE_ERROR_MESSAGE_SIZE],
             *message = messages + (size_t)i * CORE_ERROR_MESSAGE_SIZE;
         if (!core_batch_result_decode(&in, &results[i], reason)) {
-            fill_results(results, transaction->change_count, MYCO_EPROTO,
-                "the reply to a transaction is malformed");
+            fill_results(results, transaction->change_count,
+                &(struct myco_result){MYCO_EPROTO, "the reply to a transaction is malformed"});
             return;
         }
         bool is_rejected = results[i].status && results[i].status != MYCO_ENOTFOUND &&
@@ -45,15 +46,24 @@ static void read_results(const struct transaction *transaction, const struct myc
     }
 }
 
+/* Returns whether the response's status comes from its results. A primary of release 0.3.0 also
+ * sends the results of a read-only transaction that its shard has rejected. */
+static bool do_results_explain(const struct myco_result *results, uint32_t count, int status)
+{
+    for (uint32_t i = 0; i < count && status; i++)
+        if (results[i].status == status) return true;
+    return status == 0;
+}
+
 static void on_response(const struct myco_result *response, void *data)
 {
     struct transaction *transaction = data;
     struct myco_result *results = myco_alloc(transaction->change_count * sizeof *results);
     char *error_texts = myco_alloc((size_t)transaction->change_count * CORE_ERROR_MESSAGE_SIZE);
-    if (response->value.size)
-        read_results(transaction, response, results, error_texts);
-    else
-        fill_results(results, transaction->change_count, response->status, response->message);
+    if (response->value.size) read_results(transaction, response, results, error_texts);
+    if (!response->value.size ||
+        !do_results_explain(results, transaction->change_count, response->status))
+        fill_results(results, transaction->change_count, response);
     transaction->cb(results, transaction->change_count, transaction->data);
     myco_free(error_texts);
     myco_free(results);

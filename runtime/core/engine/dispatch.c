@@ -8,6 +8,7 @@
 #include "core/client/recent_failures.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/memory_pressure.h"
@@ -66,9 +67,16 @@ static void send_result(const struct core_token *token, const struct myco_result
     token->on_result(token, result);
 }
 
+/* A local read without an operation cannot wait. After an error, its caller retries with one. */
+static bool can_wait(const struct core_token *token)
+{
+    return token->op || token->node;
+}
+
 static int commit_writes(struct core_replica *replica, const struct core_engine_outcome *outcome,
     const struct core_token *token)
 {
+    if (!can_wait(token)) return MYCO_EUNAVAILABLE;
     struct core_token reply_token = *token;
     reply_token.reply = myco_alloc(sizeof *reply_token.reply);
     reply_token.reply->is_read_only = outcome->is_read_only;
@@ -94,7 +102,7 @@ static void explain_failure(
 
 static uint64_t store_token_if_awaited(struct myco_core *core, const struct core_token *token)
 {
-    return token->op || token->node ? core_token_store(core, token) : 0;
+    return can_wait(token) ? core_token_store(core, token) : 0;
 }
 
 static const struct core_token *find_request_token(struct myco_core *core, uint64_t number)
@@ -129,6 +137,8 @@ static const struct core_engine_imports imports = {.version = CORE_ENGINE_VERSIO
     .expiry_is_due = core_expire_is_due,
     .expire_replaced = core_expire_overwritten_keys,
     .expire_soon = core_expire_key_soon,
+    .expiry_is_uncommitted = core_expiry_is_uncommitted,
+    .miss_is_uncommitted = core_miss_is_uncommitted,
     .is_cached_row = core_backing_is_cached_row,
     .has_loader_expiry = core_backing_has_loader_expiry,
     .forget_uncached = core_backing_on_uncached_delete,
@@ -229,8 +239,7 @@ int core_serve_redis(struct myco_core *core, struct core_replica *replica,
     const struct core_engine_ops *engine = core_redis_engine_load(core);
     struct core_shard shard = engine_shard_of(replica);
     if (engine) return engine->serve(core->engine->instance, &shard, commands, flags, token);
-    /* A local read without an operation cannot wait, so make the caller retry with one. */
-    if (core->engine->is_stopped || (!token->op && !token->node)) return MYCO_EUNAVAILABLE;
+    if (core->engine->is_stopped || !can_wait(token)) return MYCO_EUNAVAILABLE;
     send_result(
         token, &(struct myco_result){.status = MYCO_EUNAVAILABLE, .message = core->engine->error});
     return 0;

@@ -86,8 +86,8 @@ struct core_engine_imports {
     bool (*peek)(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
         struct myco_table_item *item);
     /* Finds the latest value, which may not be committed yet. */
-    bool (*find_latest)(const struct myco_core *core, const struct core_replica *replica,
-        struct myco_slice key, struct myco_table_item *item);
+    bool (*find_latest)(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
+        struct myco_table_item *item);
     /* Records an access to a key. Returns true if that invalidated earlier lookups of the key. */
     bool (*count_access)(struct core_replica *replica, struct myco_slice key);
     /* These convert between a value and its stored form. The result may point into `scratch`. */
@@ -98,12 +98,15 @@ struct core_engine_imports {
     /* Returns whether a watch needs whole values, so a string edit must be logged in full. */
     bool (*watch_wants_values)(const struct core_replica *replica);
 
-    /* Expiry: see core/serve/maintenance.h. */
+    /* Expiry: see core/serve/maintenance.h and expiry_barrier.h. */
 
     bool (*expiry_is_due)(const struct core_replica *replica);
     int (*expire_replaced)(
         struct core_replica *replica, const struct myco_write *writes, size_t count);
     void (*expire_soon)(struct core_replica *replica, struct myco_slice key);
+    bool (*expiry_is_uncommitted)(
+        const struct core_replica *replica, const struct myco_table_item *item, uint64_t now_ms);
+    bool (*miss_is_uncommitted)(const struct core_replica *replica, struct myco_slice key);
 
     /* Read-through and write-behind: see core/serve/load_leases_and_invalidation.h. */
 

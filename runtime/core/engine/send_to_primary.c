@@ -4,7 +4,7 @@
 #include "core/client/op.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
-#include "core/serve/serve.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/shards/replicas.h"
 #include "store/table_lookup.h"
 
@@ -80,7 +80,7 @@ size_t core_redis_peek_keys(struct myco_core *core, uint64_t id, const struct my
     for (size_t i = 0; i < count; i++) {
         myco_table_prefetch_ahead(myco_shard_table(replica->shard), hashes, count, i);
         bool found = core_limits_find(core, replica, keys[i], &item);
-        if (found && item.container) return i;
+        if (found ? item.container != NULL : core_miss_is_uncommitted(replica, keys[i])) return i;
         values[i] = found ? item.value : myco_bytes(NULL, 0);
     }
     return count;

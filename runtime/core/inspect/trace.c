@@ -45,8 +45,8 @@ static void send_trace_message(struct myco_core *core, uint64_t to, uint8_t kind
     core_send(core, to, MYCO_MESSAGE_TRACE, &out);
 }
 
-static int serve_read(struct myco_core *core, const struct core_replica *replica,
-    struct myco_slice key, const struct core_token *token)
+static int serve_read(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
+    const struct core_token *token)
 {
     struct core_trace *trace = trace_new(core, replica);
     struct myco_table_item item;

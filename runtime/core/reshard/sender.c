@@ -329,6 +329,23 @@ static void send_fences_to_new_shards(struct core_sender *sender, struct core_ro
     sender->fences_checksum = checksum_fences(sender);
 }
 
+/* Returns whether the paused shard may have reported a key as expired that it has not deleted. The
+ * new shards then need its time, or their clocks could revive the key (serve/expiry_barrier.c). */
+static bool has_unsent_time(const struct core_sender *sender)
+{
+    const struct core_replica *replica = sender->replica;
+    return core_reshard_is_blocking(replica, true) && core_expire_is_due(replica) &&
+           myco_shard_applied_time_ms(replica->shard) > sender->sent_time_ms;
+}
+
+/* Sends an empty entry to every new shard, which logs it with the time of the request. */
+static void send_time_to_new_shards(struct core_sender *sender, struct core_round *round)
+{
+    for (uint32_t shard = 0; shard < round->target_septum->options.shard_count; shard++)
+        add_import_entry(round, shard, MYCO_OP_NOOP, &(struct myco_table_item){0});
+    sender->sent_time_ms = myco_shard_applied_time_ms(sender->replica->shard);
+}
+
 size_t core_sender_start_round(struct core_sender *sender, const struct myco_septum_record *target)
 {
     struct core_reshard *reshard = sender->core->reshard;
@@ -350,6 +367,8 @@ size_t core_sender_start_round(struct core_sender *sender, const struct myco_sep
     } else if (core_sender_is_nearly_done(sender) &&
                checksum_fences(sender) != sender->fences_checksum) {
         send_fences_to_new_shards(sender, &round);
+    } else if (has_unsent_time(sender)) {
+        send_time_to_new_shards(sender, &round);
     } else {
         core_collections_send(sender, &round);
         move_queued_keys_to_round(sender, &round);
@@ -379,7 +398,8 @@ bool core_sender_is_done(const struct core_sender *sender)
     return core_sender_is_nearly_done(sender) && !sender->in_flight_count &&
            !myco_table_count(sender->queued) && myco_list_empty(&sender->unsent_collections) &&
            myco_shard_applied_offset(shard) == myco_shard_last_offset(shard) &&
-           !myco_shard_is_locked(shard) && checksum_fences(sender) == sender->fences_checksum;
+           !myco_shard_is_locked(shard) && checksum_fences(sender) == sender->fences_checksum &&
+           !has_unsent_time(sender);
 }
 
 uint8_t core_sender_progress_percent(const struct core_sender *sender)

@@ -5,8 +5,9 @@
 #include "core/client/batch_routing.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_reads.h"
-#include "core/serve/serve.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/value_compression.h"
+#include "core/shards/replicas.h"
 #include "store/container.h"
 
 #define REPLY_SIZE_MAX (8u * 1024 * 1024) /* The client resends gets that do not fit. */
@@ -22,6 +23,7 @@ struct core_batch {
     struct core_token caller;
     uint32_t unfinished_count, count;
     size_t reply_size; /* The bytes of the values in the results. */
+    bool has_writes;   /* Among the changes that were served so far. */
     struct batch_result items[];
 };
 
@@ -94,19 +96,55 @@ static int serve_get(struct core_batch *batch, const struct myco_septum_record *
     return 0;
 }
 
-/* Serves one change. On success, a get's result is in `*result`, and a write's follows later. */
-static int serve_change(struct core_batch *batch, const struct myco_septum_record *septum,
+/* Returns whether a get follows a write to its key in the batch, which is not committed yet. */
+static bool follows_write(
+    const struct core_batch *batch, const struct core_replica *replica, struct myco_slice key)
+{
+    struct myco_table_item latest;
+    if (!batch->has_writes) return false;
+    myco_shard_find_latest(replica->shard, key, &latest);
+    return latest.version > myco_shard_applied_offset(replica->shard);
+}
+
+/* Counts the value that a get through the log will return. Returns false if it does not fit. */
+static bool reserve_reply_space(struct core_batch *batch, const struct myco_septum_record *septum,
+    const struct core_replica *replica, struct myco_slice key)
+{
+    struct myco_table_item item;
+    size_t size = 0;
+    if (!myco_shard_find_latest(replica->shard, key, &item)) return true;
+    if (core_is_paged_string(&item))
+        size = (size_t)myco_container_string_length(item.container);
+    else if (item.container || core_uncompressed_size(&septum->options, item.value, &size))
+        return true; /* The get will fail. */
+    if (batch->reply_size && batch->reply_size + size > REPLY_SIZE_MAX) return false;
+    batch->reply_size += size;
+    return true;
+}
+
+/* Serves one change. Returns true if its result is in `*result`, and false if that follows later.
+ * A get that the committed value cannot answer goes through the log, like a write. */
+static bool serve_change(struct core_batch *batch, const struct myco_septum_record *septum,
     uint32_t index, const struct myco_change *change, const struct myco_fence *fence,
     struct myco_buf *scratch, struct myco_result *result)
 {
     struct core_replica *replica;
-    uint32_t shard = myco_shard_for_key(septum, change->key);
-    int rc = core_serve_acquire(batch->core, septum->id, shard, &replica);
-    if (rc) return rc;
-    if (change->kind == MYCO_CHANGE_GET)
-        return serve_get(batch, septum, replica, change->key, scratch, result);
+    struct myco_slice key = change->key;
+    bool is_get = change->kind == MYCO_CHANGE_GET;
+    result->status =
+        core_serve_acquire(batch->core, septum->id, myco_shard_for_key(septum, key), &replica);
+    if (result->status) return true;
+    if (is_get && !core_is_checked_get(change, fence) && !follows_write(batch, replica, key)) {
+        result->status = serve_get(batch, septum, replica, key, scratch, result);
+        if (result->status != MYCO_ENOTFOUND || !core_miss_is_uncommitted(replica, key))
+            return true;
+    }
+    batch->has_writes |= !is_get;
     struct core_token token = {.on_result = on_change_result, .batch = batch, .batch_index = index};
-    return core_serve_decoded_change(batch->core, replica, change, fence, &token);
+    result->status = is_get && !reserve_reply_space(batch, septum, replica, key)
+                         ? MYCO_EFULL
+                         : core_serve_decoded_change(batch->core, replica, change, fence, &token);
+    return result->status != 0;
 }
 
 int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_slice bytes,
@@ -135,9 +173,9 @@ int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_sli
     struct myco_buf scratch = {0};
     for (uint32_t i = 0; i < change_count; i++) {
         struct myco_result result = {.message = ""};
-        result.status = serve_change(batch, septum, i, &changes[i], fence, &scratch, &result);
+        if (!serve_change(batch, septum, i, &changes[i], fence, &scratch, &result)) continue;
         if (result.status && !*result.message) result.message = myco_strerror(result.status);
-        if (result.status || changes[i].kind == MYCO_CHANGE_GET) set_result(batch, i, &result);
+        set_result(batch, i, &result);
     }
     myco_buf_free(&scratch);
     myco_free(changes);

@@ -48,7 +48,7 @@
  * another deadline, which the loop extends as long as the node knows a Raft leader.
  *
  * TTLs are checked against the same clock reading, plus the wall clock's offset at the last tick.
- * The loop decides within a few milliseconds of an expiry, and if an entry may be idle too long. */
+ * The loop decides from a few milliseconds before an expiry, and if an entry may be idle too long. */
 #include <string.h>
 
 #include "base/hash.h"
@@ -174,7 +174,7 @@ static inline struct clock_reading read_clock_and_deadlines(struct core_reads *r
     return clock;
 }
 
-/* Returns ENOTFOUND if the entry has expired, and EUNAVAILABLE if only the loop can tell. */
+/* Returns EUNAVAILABLE if the entry may have expired, which only the loop reports. */
 static int check_expiry(const struct core_reads *reads, const struct direct_read *lookup,
     uint64_t now_ns, struct myco_value *value)
 {
@@ -185,7 +185,6 @@ static int check_expiry(const struct core_reads *reads, const struct direct_read
     uint64_t now_ms = expiry_now_ms(reads, lookup->gate, now_ns / 1000000);
     if (idle_timeout_ms && unused_ms + IDLE_SLACK_MS >= idle_timeout_ms) return MYCO_EUNAVAILABLE;
     if (!item->expires_ms) return 0;
-    if (item->expires_ms + EXPIRY_SLACK_MS <= now_ms) return MYCO_ENOTFOUND;
     if (item->expires_ms <= now_ms + EXPIRY_SLACK_MS) return MYCO_EUNAVAILABLE;
     value->expires_in_ms = item->expires_ms - now_ms;
     return 0;

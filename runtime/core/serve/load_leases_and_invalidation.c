@@ -8,6 +8,7 @@
 
 #include "base/hash.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
@@ -211,6 +212,7 @@ static int serve_load_lease(struct core_replica *replica, const struct myco_sept
     if (core_limits_find(replica->core, replica, key, &item))
         return reply_with_value(replica, septum, &item, token);
     if (has_uncommitted_write(replica, key)) return MYCO_EFULL;
+    if (core_retry_miss_in_log(replica, key, &(struct core_token){0})) return MYCO_EFULL;
     bool has_expired = myco_table_find(myco_shard_table(replica->shard), key, &item);
     if (!has_expired || !awaits_deletion(replica, septum, &item)) {
         if (has_expired && core_backlog_is_unwritten(replica, &item))

@@ -210,15 +210,27 @@ bool core_limits_record_key_access(struct core_replica *replica, struct myco_sli
     return !item.usage_hint && reinsert_entry(table, key, &item) == 0;
 }
 
-bool core_limits_find_latest(const struct myco_core *core, const struct core_replica *replica,
+static void drop_key_if_idle(struct myco_core *core, struct core_replica *replica,
+    const struct myco_septum_options *options, struct myco_slice key)
+{
+    struct myco_table_item item, latest;
+    if (!myco_table_find(myco_shard_table(replica->shard), key, &item) ||
+        !is_idle(replica, options, &item))
+        return;
+    bool is_latest =
+        myco_shard_find_latest(replica->shard, key, &latest) && latest.version == item.version;
+    if (!is_latest || drop_entry(core, replica, &item, true)) return;
+    core_septum_stats(core, replica->septum)->expirations++;
+}
+
+/* An idle key whose deletion cannot be logged is still found, as the next primary would find it. */
+bool core_limits_find_latest(struct myco_core *core, struct core_replica *replica,
     struct myco_slice key, struct myco_table_item *item)
 {
     const struct myco_septum_options *options = options_of(core, replica);
-    struct myco_table_item applied_item;
-    if (!myco_shard_find_latest(replica->shard, key, item)) return false;
-    if (!options || !options->idle_ms) return true;
-    if (!myco_table_find(myco_shard_table(replica->shard), key, &applied_item)) return true;
-    return applied_item.version != item->version || !is_idle(replica, options, &applied_item);
+    if (options && options->idle_ms && !options->stream)
+        drop_key_if_idle(core, replica, options, key);
+    return myco_shard_find_latest(replica->shard, key, item);
 }
 
 /* One round of eviction. It spares the keys that the writes edit or copy from, because their
@@ -410,19 +422,6 @@ static int evict_for_memory(
     if (rc == MYCO_EFULL) return rc;
     MYCO_METRIC_ADD(round->core->env->metrics, MEMORY_REJECTED, 1);
     return reject_write(round->core, round->replica, MYCO_ENOMEM);
-}
-
-static void drop_key_if_idle(struct myco_core *core, struct core_replica *replica,
-    const struct myco_septum_options *options, struct myco_slice key)
-{
-    struct myco_table_item item, latest;
-    if (!myco_table_find(myco_shard_table(replica->shard), key, &item) ||
-        !is_idle(replica, options, &item))
-        return;
-    bool is_latest =
-        myco_shard_find_latest(replica->shard, key, &latest) && latest.version == item.version;
-    if (!is_latest || drop_entry(core, replica, &item, true)) return;
-    core_septum_stats(core, replica->septum)->expirations++;
 }
 
 /* Checks a write's value size, expires its key if past the idle timeout, and counts its memory. */

@@ -13,6 +13,7 @@
 #include "core/reshard/reshard.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/lock_floor.h"
@@ -142,7 +143,10 @@ static int log_writes(struct myco_core *core, struct core_replica *replica,
         myco_free(stored_token);
         return rc;
     }
-    if (group_size || myco_shard_last_offset(replica->shard) > last_offset)
+    bool is_logged = myco_shard_last_offset(replica->shard) > last_offset;
+    if (!is_logged && token->on_result)
+        core_expiry_barrier_add_for_keys(replica, token_id, write, group_size ? group_size : 1);
+    if (group_size || is_logged)
         core_on_writes_logged(replica, septum, write, group_size ? group_size : 1);
     else if (replica->has_load_leases) /* Even the deletion of an absent key cancels its load. */
         core_load_leases_cancel(replica, write, 1);
@@ -274,18 +278,28 @@ void core_serve_complete_with_reason(
 {
     struct core_token *token = myco_map_del(&core->serve->pending_requests, token_id);
     if (!token) return;
-    core_limits_release_space(core, &token->space_reservation);
-    /* These failures reveal the table's contents, so like any read they need a valid lease. Without
-     * one, the caller may retry at the next primary, since nothing was written. */
+    /* These failures reveal the table's contents, so like any read they need a valid lease and
+     * their barriers. Otherwise, the caller may retry, since nothing was written. */
     bool is_read_result = status == MYCO_ECONFLICT || status == MYCO_ENOTFOUND ||
                           status == MYCO_EFENCED || status == MYCO_EINVAL;
+    if (is_read_result && token->barriers.pending_count) {
+        token->barriers.held_status = status;
+        token->barriers.held_version = version;
+        myco_map_put(&core->serve->pending_requests, token_id, token);
+        return;
+    }
+    core_limits_release_space(core, &token->space_reservation);
     struct core_reply *reply = token->reply;
+    bool is_read_only = reply && reply->is_read_only;
     if (reply && reply->trace && !status) core_trace_move_steps_to_reply(reply);
-    if (reply && reply->is_read_only && status == MYCO_ECONFLICT)
-        status = reply->status, reason = reply->message;
-    if (is_read_result && !myco_lease_is_valid(core->lease))
+    if (is_read_result && token->barriers.error) status = token->barriers.error, reason = NULL;
+    if ((is_read_result && !myco_lease_is_valid(core->lease)) ||
+        (is_read_only && status == MYCO_EUNKNOWN))
         status = MYCO_EUNAVAILABLE, reason = NULL;
-    if (core->events.on_trace && !status && !(reply && reply->is_read_only))
+    /* The prepared reply is sent only with its own status, and not if the shard rejected it. */
+    bool sends_reply = reply && (!status || (is_read_only && status == MYCO_ECONFLICT));
+    if (sends_reply && status) status = reply->status, reason = reply->message;
+    if (core->events.on_trace && !status && !is_read_only)
         core->events.on_trace("ack", token_id, version, 0, core->events.data);
     if (!status && token->deletes_absent) status = MYCO_ENOTFOUND, version = 0;
     if (status == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
@@ -293,7 +307,7 @@ void core_serve_complete_with_reason(
     core_fence_describe_status(token->fence, status, version, message, sizeof message);
     struct myco_result result = {
         .status = status, .message = reason ? reason : message, .version = version};
-    if (reply && (!status || reply->is_read_only)) {
+    if (sends_reply) {
         result.value = myco_buf_as_slice(&reply->value);
         result.count = reply->count;
         result.expires_in_ms = reply->expires_in_ms;
@@ -305,23 +319,28 @@ void core_serve_complete_with_reason(
     core_token_free(token);
 }
 
+struct myco_result core_get_result(
+    struct myco_table_item *item, uint64_t now_ms, struct myco_buf *scratch)
+{
+    int rc = item ? core_flatten_paged_string(item, scratch) : MYCO_ENOTFOUND;
+    if (rc) return (struct myco_result){.status = rc, .message = myco_strerror(rc)};
+    if (item->container)
+        return (struct myco_result){
+            .status = MYCO_EINVAL, .message = core_wrong_type_message(item->container)};
+    return (struct myco_result){.message = "",
+        .value = item->value,
+        .version = item->version,
+        .expires_in_ms = item->expires_ms ? item->expires_ms - now_ms : 0};
+}
+
 struct myco_result core_serve_get(
     struct core_replica *replica, struct myco_slice key, struct myco_buf *scratch)
 {
     struct myco_table_item item;
     uint64_t now_ms = core_expiry_now(replica);
     MYCO_METRIC_ADD(replica->core->env->metrics, GETS, 1);
-    int rc = core_limits_find(replica->core, replica, key, &item)
-                 ? core_flatten_paged_string(&item, scratch)
-                 : MYCO_ENOTFOUND;
-    if (rc) return (struct myco_result){.status = rc, .message = myco_strerror(rc)};
-    if (item.container)
-        return (struct myco_result){
-            .status = MYCO_EINVAL, .message = core_wrong_type_message(item.container)};
-    return (struct myco_result){.message = "",
-        .value = item.value,
-        .version = item.version,
-        .expires_in_ms = item.expires_ms ? item.expires_ms - now_ms : 0};
+    bool exists = core_limits_find(replica->core, replica, key, &item);
+    return core_get_result(exists ? &item : NULL, now_ms, scratch);
 }
 
 static void respond_to_get(
@@ -329,7 +348,12 @@ static void respond_to_get(
 {
     struct myco_buf scratch = {0};
     struct myco_result result = core_serve_get(replica, key, &scratch);
-    send_result(token, &result);
+    struct core_token caller = {.on_result = send_result,
+        .core = token->core,
+        .node = token->node,
+        .request_id = token->request_id};
+    if (result.status != MYCO_ENOTFOUND || !core_retry_miss_in_log(replica, key, &caller))
+        send_result(token, &result);
     myco_buf_free(&scratch);
 }
 

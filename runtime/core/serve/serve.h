@@ -26,6 +26,14 @@ struct core_septum_stats {
     struct core_eviction_rule eviction;
 };
 
+/* The barriers for which an operation's result waits (expiry_barrier.h). */
+struct core_expiry_barriers {
+    uint32_t pending_count;
+    int error;       /* If a barrier has failed, this replaces the result. */
+    int held_status; /* The result that is waiting, or 0. */
+    uint64_t held_version;
+};
+
 /* An operation in progress on a primary, and the caller that receives its result. */
 struct core_token {
     /* Receives the result. NULL if nobody waits. The token is freed afterwards. */
@@ -38,6 +46,7 @@ struct core_token {
     struct myco_core *core;                          /* Set if the caller is remote. */
     struct core_fence *fence;                        /* Owned by the token. May be NULL. */
     struct core_space_reservation space_reservation; /* Space reserved for the write. */
+    struct core_expiry_barriers barriers;
     struct core_reply *reply; /* Owned. NULL if status and version are the whole result. */
     bool is_loaded_value;     /* The put stores a loaded value, which write-behind must skip. */
     bool awaits_backup;       /* The result waits for the object store, as at level=object. */
@@ -73,7 +82,8 @@ void core_serve_complete(struct myco_core *core, uint64_t token, int status, uin
 /* Like core_serve_complete(), with an error message for the caller. NULL selects the default. */
 void core_serve_complete_with_reason(
     struct myco_core *core, uint64_t token, int status, uint64_t version, const char *reason);
-/* Reads a key. The result's value is in its stored form, in the table or in `scratch`. */
+/* Reads a key. The result's value is in its stored form, in the table or in `scratch`. Before
+ * reporting ENOTFOUND, call core_retry_miss_in_log(). */
 struct myco_result core_serve_get(
     struct core_replica *replica, struct myco_slice key, struct myco_buf *scratch);
 /* Serves a put or delete. Returns 0 if the token will get a result, and otherwise an error. */
@@ -173,8 +183,8 @@ bool core_limits_peek(struct myco_core *core, struct core_replica *replica, stru
 /* Counts an access to the key, for eviction and idle expiry. Returns true if that rewrote the
  * entry, in which case any myco_table_item obtained for it earlier is invalid. */
 bool core_limits_record_key_access(struct core_replica *replica, struct myco_slice key);
-/* Finds the key's latest value, even uncommitted. Returns false if absent or expired as idle. */
-bool core_limits_find_latest(const struct myco_core *core, const struct core_replica *replica,
+/* Finds the key's latest value, even uncommitted. First logs the key's expiry if it is idle. */
+bool core_limits_find_latest(struct myco_core *core, struct core_replica *replica,
     struct myco_slice key, struct myco_table_item *item);
 bool core_is_evicting_cache(const struct core_replica *replica); /* It is a cache that may evict. */
 /* If a limit caused `status`, replaces `message` with an explanation. */

@@ -62,6 +62,9 @@ void core_maintain_active_replicas(struct myco_core *core);
 void core_on_writes_logged(struct core_replica *replica, const struct myco_septum_record *septum,
     const struct myco_write *writes, size_t count);
 
+/* Returns the result of a get that found `item`, or NULL. Its value may point into `scratch`. */
+struct myco_result core_get_result(
+    struct myco_table_item *item, uint64_t now_ms, struct myco_buf *scratch);
 /* Returns the number of elements in a collection, including uncommitted writes. */
 uint64_t core_latest_element_count(const struct core_replica *replica, struct myco_slice key);
 

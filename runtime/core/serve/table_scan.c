@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/key_selection.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/serve_internal.h"
@@ -21,6 +22,7 @@ struct scan_step {
     struct pass_shard {
         struct core_replica *replica;
         uint64_t now_ms; /* The shard's clock, read lazily for the first key with a TTL; else 0. */
+        bool has_uncommitted_expiry;
     } * shards;
     uint8_t *shard_modes;
 };
@@ -50,9 +52,15 @@ static bool scan_item_if_unexpired(const struct myco_table_item *item, uint32_t 
     const struct scan_step *step = data;
     struct core_scan *pass = step->scan;
     struct pass_shard *shard = &step->shards[index];
+    struct myco_table_item latest;
     if (myco_item_deadline_ms(item)) {
         if (!shard->now_ms) shard->now_ms = core_expiry_now(shard->replica);
         pass->now_ms = shard->now_ms;
+        if (myco_item_is_expired(item, pass->now_ms) &&
+            core_expiry_is_uncommitted(shard->replica, item, pass->now_ms)) {
+            shard->has_uncommitted_expiry = true;
+            if (myco_shard_find_latest(shard->replica->shard, item->key, &latest)) item = &latest;
+        }
         if (myco_item_is_expired(item, pass->now_ms)) return true;
     }
     if (pass->query.visit)
@@ -215,6 +223,9 @@ static bool advance_scan(struct core_scan *pass, size_t *budget)
                 : !pass->is_unindexed    ? scan_ordered_index(&step)
                 : query->visit           ? select_page(&step)
                                          : scan_hash_tables(&step);
+    for (const struct pass_shard *shard = step.shards; shard < step.shards + shards; shard++)
+        if (shard->has_uncommitted_expiry)
+            core_expiry_barrier_add(shard->replica, pass->token_id, shard->now_ms);
     myco_free(step.shards);
     if (done && !pass->reply->status && query->finish) query->finish(pass);
     if (!pass->reply->value.failed) return done;
@@ -259,19 +270,6 @@ static void run_scans(void *data)
     if (state->table_scan_count) myco_defer(core->env, &state->deferred_scan_step, run_scans, core);
 }
 
-static void enqueue_scan(const struct core_scan *started, const struct core_token *token)
-{
-    struct myco_core *core = started->core;
-    struct core_table_maintenance *maintenance = &core->serve->maintenance;
-    struct core_scan *pass = myco_memdup(started, sizeof *started);
-    struct core_token stored_token = *token;
-    stored_token.reply = pass->reply = myco_memdup(started->reply, sizeof *started->reply);
-    pass->token_id = core_token_store(core, &stored_token);
-    myco_list_append(&maintenance->table_scans, &pass->link);
-    maintenance->table_scan_count++;
-    myco_defer(core->env, &maintenance->deferred_scan_step, run_scans, core);
-}
-
 bool core_needs_incremental_scan(const struct core_replica *replica)
 {
     return myco_table_count(myco_shard_table(replica->shard)) > CORE_SINGLE_STEP_SCAN_KEYS;
@@ -282,28 +280,25 @@ bool core_needs_incremental_scan(const struct core_replica *replica)
 int core_table_scan_start(
     struct core_replica *replica, struct core_scan_query *query, const struct core_token *token)
 {
-    uint32_t waiting_scan_count = replica->core->serve->maintenance.table_scan_count;
+    struct myco_core *core = replica->core;
+    struct core_table_maintenance *maintenance = &core->serve->maintenance;
     if (!query->shard_indexes.size) myco_buf_u16(&query->shard_indexes, (uint16_t)replica->index);
     bool failed = query->shard_indexes.failed || myco_key_range_failed(&query->range);
-    if (failed || waiting_scan_count >= WAITING_SCANS_MAX) {
+    if (failed || maintenance->table_scan_count >= WAITING_SCANS_MAX) {
         query_free(query);
         return failed ? MYCO_ENOMEM : MYCO_EFULL;
     }
-    struct core_reply reply = {.is_read_only = true};
-    struct core_scan pass = {
-        .query = *query, .reply = &reply, .core = replica->core, .septum_id = replica->septum};
-    size_t work_budget = STEP_BUDGET;
-    if (waiting_scan_count || !advance_scan(&pass, &work_budget)) {
-        enqueue_scan(&pass, token);
-        return 0;
-    }
-    token->on_result(token, &(struct myco_result){.status = reply.status,
-                                .message = reply.message,
-                                .value = myco_buf_as_slice(&reply.value),
-                                .count = reply.count});
-    myco_buf_free(&reply.value);
-    query_free(&pass.query);
-    core_selection_free(pass.selection);
+    struct core_token stored_token = *token;
+    stored_token.reply = myco_alloc(sizeof *stored_token.reply);
+    stored_token.reply->is_read_only = true;
+    struct core_scan *pass = myco_alloc(sizeof *pass);
+    *pass = (struct core_scan){.query = *query,
+        .reply = stored_token.reply,
+        .core = core,
+        .septum_id = replica->septum,
+        .token_id = core_token_store(core, &stored_token)};
+    myco_list_append(&maintenance->table_scans, &pass->link);
+    if (maintenance->table_scan_count++ == 0) run_scans(core);
     return 0;
 }
 

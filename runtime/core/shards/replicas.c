@@ -8,6 +8,7 @@
 #include "core/inspect/trace.h"
 #include "core/member/member.h"
 #include "core/serve/direct_reads.h"
+#include "core/serve/expiry_barrier.h"
 #include "core/serve/memory_pressure.h"
 #include "core/serve/min_in_sync.h"
 #include "core/serve/replica_reads.h"
@@ -91,6 +92,11 @@ static void on_write_complete(uint64_t token, int status, uint64_t version, void
 {
     struct core_replica *replica = data;
     struct myco_core *core = replica->core;
+    core_gate_update_clock_floor(replica); /* The result may report an expiry. */
+    if (token & CORE_TOKEN_EXPIRY_BARRIER) {
+        core_expiry_barrier_on_complete(core, token, status);
+        return;
+    }
     bool needs_confirm =
         token & CORE_TOKEN_CONFIRMS_WRITE && (status == 0 || status == MYCO_ECONFLICT);
     if (needs_confirm && core_has_too_few_in_sync_replicas(replica, core_septum_of(replica))) {
@@ -588,6 +594,7 @@ void core_replicas_receive(struct myco_core *core, uint64_t from, struct myco_sl
     if (!replica || replica->loading_epoch || replica->frozen_barrier || !core->joined) return;
     core_activate(replica);
     myco_shard_receive(replica->shard, from, myco_bytes(in.at, myco_read_left(&in)));
+    core_gate_update_clock_floor(replica);
     uint64_t conflict_node = myco_shard_conflicting_node(replica->shard);
     if (conflict_node) core_compare_on_conflict(replica, conflict_node);
     if (myco_shard_is_receiving_state(replica->shard)) drop_old_data_if_no_room(core, replica);

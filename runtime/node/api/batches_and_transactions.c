@@ -48,7 +48,7 @@ static void begin_batch(struct myco *node, struct node_request *base)
 }
 
 static int check_changes(struct myco_septum *septum, const struct myco_change *changes,
-    size_t count, bool is_transaction, const struct myco_fence *fence, const char **reason)
+    size_t count, bool is_transaction, const char **reason)
 {
     size_t total_size = 0;
     *reason = "the list of changes is empty: a batch or transaction needs at least one change";
@@ -56,9 +56,6 @@ static int check_changes(struct myco_septum *septum, const struct myco_change *c
     for (size_t i = 0; i < count && count <= MYCO_BATCH_COUNT_MAX; i++) {
         int rc = core_change_check(&changes[i], node_value_size_max(septum->node), reason);
         if (rc) return rc;
-        *reason = "a read in a batch cannot have a fencing token";
-        if (!is_transaction && fence->name && changes[i].kind == MYCO_CHANGE_GET)
-            return MYCO_EINVAL;
         total_size += changes[i].key.size + changes[i].value.size;
     }
     *reason = "a transaction is limited to 1,024 changes and 8 MiB";
@@ -91,7 +88,7 @@ static int submit_batch(struct myco_septum *septum, const struct myco_change *ch
     const char *reason;
     int rc = NODE_COPY_OPTIONS(options, myco_change_options, user_options, myco_thread_err());
     if (rc) return rc;
-    rc = check_changes(septum, changes, count, is_transaction, &options.fence, &reason);
+    rc = check_changes(septum, changes, count, is_transaction, &reason);
     if (rc) return node_fail(rc, "%s", reason);
     struct batch_request *request = myco_try_alloc(sizeof *request);
     if (!request) return MYCO_ENOMEM;

@@ -72,9 +72,6 @@ static void test_batches(void)
     for (size_t i = 0; i < 9; i++) changes[i].value = bytes(8 * MIB);
     FAILS(ETOOBIG, "8 MiB", myco_commit(septum, changes, 2, NULL, NULL, &err));
     FAILS(ETOOBIG, "64 MiB", myco_change_many(septum, changes, 9, NULL, NULL, &err));
-    struct myco_change get = {MYCO_CHANGE_GET, .key = key};
-    FAILS(EINVAL, "fencing token",
-        myco_change_many(septum, &get, 1, OPTIONS(change_options, .fence = {"a", 1}), NULL, &err));
 }
 
 static void test_changes(void)

@@ -125,10 +125,12 @@ static int replay_record(struct segment_scan *walk, const struct myco__log_recor
 
 static int process_record(struct segment_scan *walk, const struct myco__log_record *record)
 {
+    bool follows_watermark = walk->ends_with_watermark;
     walk->ends_with_watermark = record->kind == MYCO__KIND_WATERMARK;
     if (record->kind == MYCO__KIND_WATERMARK) {
         walk->watermark_seq = record->sequence;
-        walk->watermark_offset = walk->valid_end;
+        /* A watermark proves that the records before it were synced, but not another watermark. */
+        if (!follows_watermark) walk->watermark_offset = walk->valid_end;
         return 0;
     }
     walk->sequence = record->sequence;

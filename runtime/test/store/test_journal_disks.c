@@ -204,7 +204,7 @@ static void sim_crash(struct myco_sim *sim, unsigned host, void *data)
     struct world *world = data;
     world->before = world->now;
     if (world->failed > 0) return;
-    myco_journal_close(world->now.journal, on_closed, &world->now);
+    if (!world->now.closed) myco_journal_close(world->now.journal, on_closed, &world->now);
     myco_sim_cancel_io(sim, host);
     if (world->now.closed != 1) world->failed++;
 }
@@ -281,6 +281,37 @@ static void test_temporary_errors(int error)
     myco_sim_free(sim);
 }
 
+/* Closing writes a second watermark after the unsynced one, and a failed sync discards both. */
+static void test_failed_close(void)
+{
+    unsigned failed = 0;
+    for (uint64_t seed = 1; seed <= 10; seed++) {
+        struct world world = {0};
+        struct myco_sim_options options;
+        myco_sim_options_init(&options, seed, 1);
+        options.on_start = sim_start;
+        options.on_crash = sim_crash;
+        options.data = &world;
+        struct myco_sim *sim = myco_sim_new(&options);
+        for (unsigned life = 0; life < 3; life++) {
+            myco_sim_start(sim, 0);
+            world.now.goal = 0;
+            myco_sim_run_for(sim, 400);
+            if (life == 0) {
+                set_error_rate(sim, MYCO_ENOMEM, 1000000);
+                myco_journal_close(world.now.journal, on_closed, &world.now);
+                myco_sim_run_for(sim, 400);
+                set_error_rate(sim, MYCO_ENOMEM, 0);
+            }
+            myco_sim_crash_kind(sim, 0, life == 0 ? MYCO_SIM_KILL : MYCO_SIM_POWER_LOSS);
+        }
+        if (world.failed > 0) note("seed %" PRIu64 ": %s", seed, world.err.message);
+        failed += world.failed + world.lost;
+        myco_sim_free(sim);
+    }
+    is_int(failed, 0, "a journal whose last sync failed survives a later power failure");
+}
+
 int main(void)
 {
     test_uv();
@@ -289,5 +320,6 @@ int main(void)
     test_temporary_errors(MYCO_ENOMEM);
     test_temporary_errors(MYCO_ENOSPC);
     test_temporary_errors(MYCO_EBUSY);
+    test_failed_close();
     return plan_done();
 }

@@ -477,7 +477,6 @@ static void start_faults(struct sim_world *world)
     sim_operator_start(world, nemesis.duration_ms);
     sim_latency_faults_start(world, nemesis.duration_ms);
     sim_disk_faults_start(world, nemesis.duration_ms);
-    sim_shortcuts_start_faults(world, nemesis.duration_ms);
     sim_limits_set_pressure(world, true);
 }
 

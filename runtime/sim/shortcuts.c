@@ -28,7 +28,8 @@
 
 struct subject {
     struct sim_shortcuts *workload;
-    const char *name, *spec;
+    const char *name;
+    char spec[96];
     struct sim_handle handle;
     struct myco_buf history;
     struct myco_map value_by_version; /* Maps the hash of (key, version) to the value. */
@@ -286,9 +287,10 @@ static void on_node_down(struct sim_node *node)
     node->world->shortcuts->has_node_stopped = true;
 }
 
-static void pause_primary(void *data)
+/* Pauses a primary of the cache until another node has taken over, while its threads still find the
+ * gates open. The random faults rarely do that: they end too soon, or also break the quorum. */
+static void pause_primary(struct sim_shortcuts *workload)
 {
-    struct sim_shortcuts *workload = data;
     struct sim_world *world = workload->world;
     for (unsigned host = 0; host < world->options.nodes; host++) {
         if (!sim_node_is_usable(&world->nodes[host])) continue;
@@ -300,13 +302,6 @@ static void pause_primary(void *data)
             return;
         }
     }
-}
-
-void sim_shortcuts_start_faults(struct sim_world *world, uint64_t ms)
-{
-    if (!sim_has_feature(world, SIM_SHORTCUTS) || !sim_has_feature(world, SIM_PAUSE)) return;
-    uint64_t delay_ns = random_below(world->shortcuts, ms / 2 + 1) * MYCO_SIM_MS;
-    myco_sim_schedule(world->sim, delay_ns, pause_primary, world->shortcuts);
 }
 
 static void reshard(void *data)
@@ -337,9 +332,13 @@ static void open_workload(struct sim_world *world)
     workload->world = world;
     myco_sim_random_init(&workload->random, world->options.seed, RANDOM_STREAM);
     workload->durable = (struct subject){workload, "direct", "kind=durable hyphae=2 replicas=1"};
-    workload->cache = (struct subject){workload, "buffered",
-        world->options.seed % 2 ? "kind=cache hyphae=2 replicas=1 eviction=none"
-                                : "kind=cache hyphae=2 replicas=1 eviction=none compression=zstd"};
+    workload->cache = (struct subject){workload, "buffered"};
+    /* These options need features that old nodes lack, so a run only has them for a reason. */
+    bool may_lack_memory = world->options.features & (SIM_BIT(MEMORY_LIMIT) | SIM_BIT(LASTING));
+    bool compresses = world->options.seed % 2 == 0 && !sim_has_feature(world, SIM_UPGRADE);
+    snprintf(workload->cache.spec, sizeof workload->cache.spec,
+        "kind=cache hyphae=2 replicas=1%s%s", may_lack_memory ? " eviction=none" : "",
+        compresses ? " compression=zstd" : "");
 }
 
 static void close_subject(struct subject *subject)
@@ -371,6 +370,8 @@ static void start_workload(struct sim_world *world)
 
 static void stop_workload(struct sim_world *world)
 {
+    if (!world->shortcuts->is_stopped && sim_has_feature(world, SIM_PAUSE))
+        pause_primary(world->shortcuts);
     world->shortcuts->is_stopped = true;
 }
 

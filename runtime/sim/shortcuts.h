@@ -5,9 +5,6 @@
 
 extern const struct sim_actor_hooks sim_shortcuts_actor;
 
-/* If the run has pauses, pauses a primary of the cache once in the next `ms`, for long enough that
- * another node takes over while the primary's threads still find its gates open. */
-void sim_shortcuts_start_faults(struct sim_world *world, uint64_t ms);
 /* Receives the core's trace events, to learn when the cache may have lost writes. */
 void sim_shortcuts_on_trace(
     struct sim_node *node, const char *event, uint64_t shard, uint64_t epoch);

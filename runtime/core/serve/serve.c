@@ -21,6 +21,7 @@
 #include "core/serve/post_commit_events.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve_internal.h"
+#include "core/serve/shard_positions.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/active_replicas.h"
@@ -238,6 +239,7 @@ static void send_result(const struct core_token *token, const struct myco_result
     myco_buf_reserve(&out, 64 + result->value.size);
     myco_buf_u64(&out, token->request_id);
     core_change_result_write(result, &out);
+    core_shard_positions_write(token, &out);
     if (token->request_id & MYCO_DIRECT_CALL_ID_BIT)
         myco_route_reply(token->core->route, token->node, MYCO_MESSAGE_RESPONSE, &out);
     else
@@ -351,7 +353,9 @@ static void respond_to_get(
     struct core_token caller = {.on_result = send_result,
         .core = token->core,
         .node = token->node,
-        .request_id = token->request_id};
+        .request_id = token->request_id,
+        .septum = token->septum,
+        .shard = token->shard};
     if (result.status != MYCO_ENOTFOUND || !core_retry_miss_in_log(replica, key, &caller))
         send_result(token, &result);
     myco_buf_free(&scratch);
@@ -462,6 +466,9 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     struct core_replica *replica;
     struct core_token token = {
         .on_result = send_result, .core = core, .node = from, .request_id = request_id};
+    token.septum = septum;
+    token.shard =
+        kind == MYCO_REQUEST_BATCH || kind == MYCO_REQUEST_RANGE_SCAN ? CORE_EVERY_SHARD : index;
     if (core_is_renamed(core, septum, core_name_tag_unpack(kind, limit, options.if_version))) {
         reject_request(&token, 0, index, MYCO_EUNAVAILABLE, &(struct myco_fence){0});
         return;

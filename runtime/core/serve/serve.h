@@ -40,6 +40,8 @@ struct core_token {
     void (*on_result)(const struct core_token *token, const struct myco_result *result);
     struct core_op *op;        /* The operation, if the caller is local. */
     uint64_t node, request_id; /* The node and request, if the caller is remote. */
+    uint64_t septum;           /* With `shard`: what a remote caller uses (shard_positions.h). */
+    uint32_t shard;
     uint64_t *id_out; /* If not NULL, receives the token's ID before the operation can complete. */
     struct core_batch *batch; /* The batch that it is part of, or NULL. */
     uint32_t batch_index;

@@ -8,7 +8,6 @@
 
 #include "base/mem.h"
 #include "core/serve/direct_reads.h"
-#include "core/serve/direct_writes.h"
 #include "sim/world.h"
 
 #define KEYS          16
@@ -123,23 +122,17 @@ static void on_written(const struct myco_result *result, void *data)
     myco_free(request);
 }
 
-/* Accesses the shard directly, as a host thread would. Returns false if it needs the event loop. */
-static bool try_direct_shard_access(
-    struct myco_core *core, struct request *request, struct myco_change change)
+/* Reads a key as a host's thread would. Returns false if the get needs the event loop. */
+static bool read_directly(struct myco_core *core, struct request *request, struct myco_slice key)
 {
     struct core_gates *gates = core_gates_of(core, request->cache->septum.id);
-    struct myco_changed changed = {0};
-    bool must_wake_loop = false, is_read = change.kind == MYCO_CHANGE_GET;
-    if (!gates) return false;
-    int status = is_read ? core_reads_get(gates, change.key, &changed.value)
-                         : core_write_directly(gates, &change, &changed, &must_wake_loop, NULL);
-    if (must_wake_loop) core_write_buffers_poll(core);
+    struct myco_value value = {0};
+    int status = gates ? core_reads_get(gates, key, &value) : MYCO_EUNAVAILABLE;
     if (status == MYCO_EUNAVAILABLE) return false;
-    struct myco_result result = {.status = status,
-        .value = myco_bytes(changed.value.data, changed.value.size),
-        .version = changed.value.version};
-    (is_read ? on_get_result : on_written)(&result, request);
-    myco_value_release(&changed.value);
+    struct myco_result result = {
+        .status = status, .value = myco_bytes(value.data, value.size), .version = value.version};
+    on_get_result(&result, request);
+    myco_value_release(&value);
     return true;
 }
 
@@ -155,22 +148,16 @@ static void send_random_request(struct cache_workload *cache, struct myco_core *
     request->checks_version = has_reserved_offsets(cache, core, key);
     cache->in_flight++;
     uint64_t op_choice = myco_sim_random_below(random, 8);
-    struct myco_change change = {.kind = MYCO_CHANGE_GET, .key = myco_str(key)};
     if (op_choice < 4) {
-        if (op_choice < 2 && try_direct_shard_access(core, request, change)) return;
+        if (op_choice < 2 && read_directly(core, request, myco_str(key))) return;
         myco_core_get(core, cache->septum.id, myco_str(key), TIMEOUT_MS, on_get_result, request);
     } else if (op_choice == 4) {
-        change.kind = MYCO_CHANGE_DEL;
-        if (try_direct_shard_access(core, request, change)) return;
         myco_core_del(core, cache->septum.id, myco_str(key), &options, on_written, request);
     } else {
         request->value_number = ++cache->write_count;
         request->prior_version = cache->newest_versions[request->key];
         fill_value(value, request->key, request->value_number);
-        if (op_choice == 5) options.ttl_ms = change.ttl_ms = 200;
-        change.kind = MYCO_CHANGE_PUT;
-        change.value = myco_bytes(value, VALUE_SIZE);
-        if (op_choice < 7 && try_direct_shard_access(core, request, change)) return;
+        if (op_choice == 5) options.ttl_ms = 200;
         myco_core_put(core, cache->septum.id, myco_str(key), myco_bytes(value, VALUE_SIZE),
             &options, on_written, request);
     }

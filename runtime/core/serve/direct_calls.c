@@ -335,16 +335,6 @@ void core_direct_call_run_steps(
     while (run_step(call, changed, err)) continue;
 }
 
-int core_write_directly(struct core_gates *gates, const struct myco_change *change,
-    struct myco_changed *changed, bool *wakes_loop, struct myco_err *err)
-{
-    struct core_direct_call call;
-    core_direct_call_init(&call, gates, change, false);
-    while (core_direct_call_step(&call, changed, err)) continue;
-    *wakes_loop = call.wakes_loop;
-    return call.status;
-}
-
 void core_direct_calls_poll(struct myco_core *core)
 {
     core_write_buffers_poll(core);

@@ -11,19 +11,8 @@
 
 #include "env/env.h"
 
-struct core_gates;
 struct core_replica;
 struct myco_core;
-
-/* ── Any thread ── */
-
-/* Like myco_change(), for a valid change without a fence. After EUNAVAILABLE, nothing has happened:
- * send the change to the loop. If *wakes_loop is set, the loop must call
- * core_write_buffers_poll(). */
-int core_write_directly(struct core_gates *gates, const struct myco_change *change,
-    struct myco_changed *changed, bool *wakes_loop, struct myco_err *err);
-
-/* ── The event loop ── */
 
 struct core_write_buffer {
     struct myco_write_buffer *writes; /* NULL if the shard has no buffer. */

@@ -1,6 +1,6 @@
 /* Tests that a buffered write never gets a version beyond its shard's reserved offsets, which the
  * next primary would assign again. A thread refills the buffer as soon as the loop frees slots. */
-#include "core/serve/direct_reads.h"
+#include "core/serve/direct_calls.h"
 #include "core/serve/direct_writes.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
@@ -16,13 +16,14 @@ static unsigned fill_buffer(struct core_gates *gates)
 {
     struct myco_change put = {.kind = MYCO_CHANGE_PUT, .key = myco_str("k")};
     struct myco_changed changed;
-    bool wakes_loop;
-    unsigned count = 0;
-    for (; core_write_directly(gates, &put, &changed, &wakes_loop, NULL) == 0; count++) {
+    struct core_direct_call call;
+    for (unsigned count = 0;; count++) {
+        core_direct_call_init(&call, gates, &put, false);
+        core_direct_call_run_steps(&call, &changed, NULL);
+        if (call.status) return count;
         highest_version = changed.value.version;
         myco_value_release(&changed.value);
     }
-    return count;
 }
 
 void __real_myco_write_buffer_consume(struct myco_write_buffer *buffer, size_t count);

@@ -41,7 +41,7 @@ component(schedule
 component(serve
   INTERFACE direct_calls.h direct_read_gate.h direct_reads.h direct_writes.h hot_keys.h atomic_update.h post_commit_events.h
             load_leases_and_invalidation.h lock_floor.h maintenance.h memory_pressure.h min_in_sync.h producer_marks.h replica_reads.h scan.h serve.h
-            expiry_barrier.h expiry_index.h table_scan.h value_compression.h write_behind_backlog.h
+            expiry_barrier.h expiry_index.h shard_positions.h table_scan.h value_compression.h write_behind_backlog.h
   USES backup client engine inspect/trace.h member outbox reshard schedule shards stream)
 component(shards
   INTERFACE active_replicas.h free_space_report.h replicas.h

@@ -21,6 +21,7 @@ static const struct {
     {&sim_scans_actor, SIM_BIT(SCANS)},
     {&sim_cache_actor, SIM_BIT(CACHE) | SIM_BIT(REPLICATED)},
     {&sim_near_cache_actor, SIM_BIT(NEAR_CACHE)},
+    {&sim_shared_keys_actor, SIM_BIT(NEAR_CACHE)},
     {&sim_deletion_actor, SIM_BIT(DELETION)},
     {&sim_scale_in_actor, NO_FEATURE_REQUIRED},
     {&sim_events_actor, SIM_BIT(PUBSUB)},

@@ -95,6 +95,7 @@ struct sim_world {
     struct sim_scans *scans;
     struct sim_cache *cache;
     struct sim_near_cache *near_cache;
+    struct sim_shared_keys *shared_keys;
     struct sim_septum_deletion_workload *septum_deletion;
     struct sim_operator *operator_actions;
     struct sim_reshard_workload *reshard;
@@ -158,7 +159,7 @@ extern const struct sim_actor_hooks sim_operator_actor, sim_buffer_actor, sim_ca
     sim_containers_actor, sim_deletion_actor, sim_disks_actor, sim_events_actor, sim_fence_actor,
     sim_latency_actor, sim_locks_actor, sim_near_cache_actor, sim_policy_actor, sim_producer_actor,
     sim_streams_actor, sim_readers_actor, sim_reshard_actor, sim_scans_actor, sim_timed_actor,
-    sim_topology_actor, sim_voters_actor;
+    sim_shared_keys_actor, sim_topology_actor, sim_voters_actor;
 
 struct sim_outcome {
     bool ok;

@@ -2,7 +2,6 @@
  * had no effect, until all have a result or the deadline passes. */
 #include "core/client/batch_routing.h"
 #include "core/client/name_binding.h"
-#include "core/client/near_cache.h"
 #include "core/client/op.h"
 #include "core/serve/atomic_update.h"
 
@@ -65,9 +64,6 @@ static void finish_item(
     *stored = *result;
     item->done = true;
     batch->unfinished_count--;
-    core_near_cache_note_version(batch->core, batch->septum, item->shard, result);
-    if (item->change.kind != MYCO_CHANGE_GET)
-        core_near_cache_invalidate(batch->core, batch->septum, item->change.key);
     if (result->message && *result->message) item->reason = myco_strdup(result->message);
     stored->message = item->reason ? item->reason : "";
     core_result_copy_value(stored, &item->value, item->change.kind != MYCO_CHANGE_GET);

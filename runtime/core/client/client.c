@@ -8,8 +8,8 @@
 #include "core/client/batch_routing.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
+#include "core/client/local_reads.h"
 #include "core/client/name_binding.h"
-#include "core/client/near_cache.h"
 #include "core/client/op.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
@@ -55,38 +55,13 @@ static void deliver_result(void *data)
     myco_free(op);
 }
 
-/* Invalidates the keys that the operation wrote, or may have written. */
-static void invalidate_near_cache(const struct core_op *op)
-{
-    struct myco_change *changes = NULL;
-    struct myco_slice outbox;
-    uint32_t change_count = 0;
-    if (op->key.failed || op->value.failed) return; /* It was never sent. */
-    if (op->kind == MYCO_REQUEST_COMMIT)
-        changes = core_transaction_decode(myco_buf_as_slice(&op->value), &change_count, &outbox);
-    for (uint32_t i = 0; changes && i < change_count; i++)
-        core_near_cache_invalidate(op->core, op->septum, changes[i].key);
-    if (op->is_keyed) core_near_cache_invalidate(op->core, op->septum, myco_buf_as_slice(&op->key));
-    myco_free(changes);
-}
-
-/* Returns whether result->version is a key's version, and not a stream or timer position. */
-static bool result_has_key_version(const struct core_op *op)
-{
-    return op->state == CORE_OP_SENT &&
-           (op->kind == MYCO_REQUEST_GET || op->kind == MYCO_REQUEST_PUT ||
-               op->kind == MYCO_REQUEST_DEL || op->kind == MYCO_REQUEST_CHANGE ||
-               op->kind == MYCO_REQUEST_COMMIT ||
-               (op->kind == MYCO_REQUEST_BACKING && op->is_write));
-}
-
 /* Returns whether writes that bypass the event loop must wait for `op`. They must neither overtake
  * an asynchronous write, nor be missed by a watch that is still starting. */
 static bool blocks_direct_writes(const struct core_op *op)
 {
     static const uint8_t no_position[16];
     if (op->kind == MYCO_REQUEST_WATCH)
-        return op->value.size >= sizeof no_position &&
+        return !op->is_internal && op->value.size >= sizeof no_position &&
                memcmp(op->value.data, no_position, sizeof no_position) == 0;
     return core_op_is_write(op) && !op->is_awaited;
 }
@@ -113,11 +88,7 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
     count_op_in_ordered_gates(op, NULL);
     core_recent_failures_record(op, result);
     core_operation_latency_record(op);
-    if (result_has_key_version(op))
-        core_near_cache_note_version(op->core, op->septum, op->shard, result);
-    if (op->near_sequence) core_near_cache_store(op, result);
-    if (!myco_list_empty(&op->core->client->near_caches) && core_op_is_write(op))
-        invalidate_near_cache(op);
+    if (op->near_sequence) core_local_reads_cache_result(op, result);
     if (op->request_id) myco_map_del(&op->core->client->sent_requests, op->request_id);
     struct core_token *token = op->token_id ? core_token_find(op->core, op->token_id) : NULL;
     /* A submitted write still completes in the shard, so drop its result callback. */
@@ -143,6 +114,7 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
 static void fail_op(struct core_op *op, int status, const char *message)
 {
     struct myco_result result = {.status = status, .message = message};
+    if (status == MYCO_EUNKNOWN) core_local_reads_on_result(op, &result, myco_bytes(NULL, 0));
     finish_op(op, &result);
 }
 
@@ -316,7 +288,7 @@ static bool try_local_read(struct core_op *op)
         core_op_finish_get(op, &result);
         return true;
     }
-    if (!core_near_cache_try_get(op, &result)) return false;
+    if (!core_local_reads_try_get(op, &result)) return false;
     count_local_read(op, &result);
     op->near_sequence = 0;
     finish_op(op, &result);
@@ -546,14 +518,16 @@ void core_ops_on_response(struct myco_core *core, uint64_t from, struct myco_sli
 {
     struct myco_result result;
     char message[CORE_ERROR_MESSAGE_SIZE];
-    uint64_t request_id = core_response_read(payload, &result, message);
+    uint64_t request_id = core_response_read(&payload, &result, message);
     struct core_op *op = request_id ? myco_map_get(&core->client->sent_requests, request_id) : NULL;
     if (!op || op->sent_to != from) return;
     if (handle_redis_busy(op, &result) || retry_if_idempotent(op, result.status)) return;
-    if (core_status_is_retryable(result.status))
+    if (core_status_is_retryable(result.status)) {
         wait_after_refusal(op, &result);
-    else
+    } else {
+        core_local_reads_on_result(op, &result, payload);
         (op->kind == MYCO_REQUEST_GET ? core_op_finish_get : finish_op)(op, &result);
+    }
     const struct core_peer *peer = myco_map_get(&core->peers, from);
     if (peer && peer->is_leaving) core_ack_leaving_peers(core);
 }

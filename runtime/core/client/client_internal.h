@@ -4,6 +4,7 @@
 #include "core/client/client.h"
 #include "core/client/operation_latency.h"
 #include "core/client/recent_failures.h"
+#include "core/serve/shard_positions.h"
 
 struct core_client_component_state {
     struct myco_list pending_ops;  /* All operations whose callback has not run yet. */
@@ -13,7 +14,7 @@ struct core_client_component_state {
     bool is_retrying; /* `retry_timer` is set to retry operations, not only to check deadlines. */
     uint64_t last_retry_check_ns;    /* when the operations were last checked */
     struct myco_list watches;        /* watch.c */
-    struct myco_list near_caches;    /* near_cache.c */
+    struct myco_list local_septa;    /* local_reads.c */
     struct myco_list loaders;        /* the registered loaders (read_through.c) */
     struct myco_list writers;        /* write_behind.c */
     struct myco_list writer_flushes; /* write_behind_flush.c */
@@ -29,6 +30,11 @@ void core_septa_close(struct myco_core *core);
 void core_ops_close(struct myco_core *core);
 void core_ops_peer_down(struct myco_core *core, uint64_t node);
 void core_watches_close(struct myco_core *core);
+/* Creates a poll for the keys that change in a shard after `from`, whose result no caller sees. */
+struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, uint32_t shard,
+    struct core_shard_position from, unsigned wait_ms, myco_result_cb cb, void *data);
+/* Sets where a poll starts, and how long it waits for changes. Epoch 0 means now. */
+void core_poll_set_position(struct core_op *op, struct core_shard_position from, unsigned wait_ms);
 /* Decodes the response to MYCO_REQUEST_WATCH, or returns NULL if it is malformed. The caller frees
  * the array, whose slices point into `response`. */
 struct myco_change_event *core_watch_decode(

@@ -2,7 +2,7 @@
 #include "core/subsystem.h"
 
 #include "core/client/client_internal.h"
-#include "core/client/near_cache.h"
+#include "core/client/local_reads.h"
 #include "core/client/read_through.h"
 #include "core/client/write_behind.h"
 #include "core/client/write_behind_flush.h"
@@ -17,7 +17,7 @@ static void open_client(struct myco_core *core)
     core->client = myco_alloc(sizeof *core->client);
     myco_list_init(&core->client->pending_ops);
     myco_list_init(&core->client->watches);
-    myco_list_init(&core->client->near_caches);
+    myco_list_init(&core->client->local_septa);
     myco_list_init(&core->client->loaders);
     myco_list_init(&core->client->writers);
     myco_list_init(&core->client->writer_flushes);
@@ -37,12 +37,12 @@ static void on_lease_changed(struct myco_core *core, bool valid)
 static bool is_idle(struct myco_core *core)
 {
     return myco_list_empty(&core->client->pending_ops) &&
-           myco_list_empty(&core->client->near_caches);
+           myco_list_empty(&core->client->local_septa);
 }
 
 static void on_septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
-    core_near_cache_drop(core, septum->id);
+    core_local_reads_drop(core, septum->id);
 }
 
 /* Closes the users of operations (writers, watches, caches) before the operations themselves. */
@@ -51,7 +51,7 @@ static void stop_client(struct myco_core *core)
     core_writers_flush_stop(core);
     core_writers_stop(core);
     core_watches_close(core);
-    core_near_caches_close(core);
+    core_local_reads_close(core);
     core_loaders_close(core);
     core_septa_close(core);
     core_ops_close(core);
@@ -70,7 +70,7 @@ static void free_client_state(struct myco_core *core)
 }
 
 const struct core_component core_client_component = {.open = open_client,
-    .on_tick = core_near_cache_tick,
+    .on_tick = core_local_reads_tick,
     .is_idle = is_idle,
     .on_peer_down = core_ops_peer_down,
     .on_lease = on_lease_changed,

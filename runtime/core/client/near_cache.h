@@ -1,17 +1,35 @@
-/* Serves gets locally for septa with read=local or read=near. near_cache.c has the details. */
+/* The near cache of one shard: a table of the primary's responses, which other threads also read.
+ * local_reads.c decides when it may be read.
+ *
+ * A watch on the shard invalidates changed keys, and a response is not cached if any change was
+ * reported while its get was in flight. The table is cleared when the watch is interrupted: the
+ * primary is replaced, unreachable or without a lease. */
 #pragma once
 
-#include "core/context.h"
+#include "core/serve/shard_positions.h"
 
-/* Tries to serve a get locally. If it returns true, `*result` is valid until the loop continues. */
-bool core_near_cache_try_get(struct core_op *op, struct myco_result *result);
-/* Records the version in a primary's response, for read-your-writes. Call before the callback. */
-void core_near_cache_note_version(
-    struct myco_core *core, uint64_t septum, uint32_t shard, const struct myco_result *result);
-void core_near_cache_store(struct core_op *op, const struct myco_result *result);
-/* Invalidates a key that this node has written. Call it before notifying the caller. */
-void core_near_cache_invalidate(struct myco_core *core, uint64_t septum, struct myco_slice key);
-void core_near_cache_tick(struct myco_core *core);
-void core_near_cache_drop(
-    struct myco_core *core, uint64_t septum); /* Call it when the septum's options change. */
-void core_near_caches_close(struct myco_core *core);
+struct core_near_cache {
+    struct myco_core *core;
+    uint64_t septum, size_max;
+    uint32_t shard;
+    void (*on_position)(struct core_near_cache *cache); /* `position` has advanced. */
+    struct core_op *watch_op;                           /* NULL if the shard is not watched. */
+    struct myco_table *table;                           /* NULL until a value is cached. */
+    uint64_t change_count; /* Incremented by each change, and each interruption of the watch. */
+    /* The changes up to here have invalidated their keys. All 0 until the watch is established. */
+    struct core_shard_position position;
+};
+
+void core_near_cache_init(struct core_near_cache *cache, struct myco_core *core,
+    const struct myco_septum_record *septum, uint32_t shard,
+    void (*on_position)(struct core_near_cache *cache));
+/* Frees the table and ends the watch, until the next get. Close the shard's gate first. */
+void core_near_cache_stop(struct core_near_cache *cache);
+/* Starts the watch if necessary, and lets core_near_cache_store() accept the get's result. */
+void core_near_cache_begin_get(struct core_near_cache *cache, struct core_op *op);
+bool core_near_cache_read(
+    struct core_near_cache *cache, const struct core_op *op, struct myco_result *result);
+void core_near_cache_store(
+    struct core_near_cache *cache, const struct core_op *op, const struct myco_result *result);
+/* Frees some expired entries, and returns the cache's size in bytes. Call it on every tick. */
+uint64_t core_near_cache_sweep(struct core_near_cache *cache);

@@ -19,6 +19,7 @@ struct core_op {
     uint32_t limit;
     bool keys_only, is_keyed;
     bool primary_only; /* GET: bypass local replicas and the near cache. */
+    bool is_internal;  /* WATCH: no caller sees its result. */
     bool is_write;     /* Marks a write, for request kinds that can either read or write. */
     enum myco_feature required_feature;     /* A feature needed besides that of `kind`, or 0. */
     struct core_batch *batch;               /* For a BATCH that is served locally. */
@@ -89,9 +90,10 @@ int core_op_timeout_reason(const struct core_op *op, char *message, size_t size)
 /* The wire format (request_codec.c). Any thread may call these functions. */
 #define CORE_ERROR_MESSAGE_SIZE 160
 void core_request_write(struct myco_buf *out, const struct core_op *op);
-/* Returns the request ID, or 0 if malformed. `result` points into `payload` and `message`. */
+/* Returns the request ID, or 0 if malformed. `result` points into `*payload` and `message`.
+ * Advances `*payload` to what follows the result (serve/shard_positions.h). */
 uint64_t core_response_read(
-    struct myco_slice payload, struct myco_result *result, char message[CORE_ERROR_MESSAGE_SIZE]);
+    struct myco_slice *payload, struct myco_result *result, char message[CORE_ERROR_MESSAGE_SIZE]);
 
 /* Returns whether the status means that the operation had no effect, and a retry may succeed. */
 bool core_status_is_retryable(int status);

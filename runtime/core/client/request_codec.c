@@ -29,9 +29,11 @@ void core_request_write(struct myco_buf *out, const struct core_op *op)
 
 /* A response is the u64 request ID, followed by a result (core_change_result_write()). */
 uint64_t core_response_read(
-    struct myco_slice payload, struct myco_result *result, char message[CORE_ERROR_MESSAGE_SIZE])
+    struct myco_slice *payload, struct myco_result *result, char message[CORE_ERROR_MESSAGE_SIZE])
 {
-    struct myco_reader in = myco_reader(payload.data, payload.size);
+    struct myco_reader in = myco_reader(payload->data, payload->size);
     uint64_t request = myco_read_u64(&in);
-    return core_batch_result_decode(&in, result, message) ? request : 0;
+    if (!core_batch_result_decode(&in, result, message)) return 0;
+    *payload = myco_bytes(in.at, myco_read_left(&in));
+    return request;
 }

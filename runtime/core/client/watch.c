@@ -37,6 +37,25 @@ struct core_watch {
 
 static void on_response(const struct myco_result *result, void *data);
 
+void core_poll_set_position(struct core_op *op, struct core_shard_position from, unsigned wait_ms)
+{
+    myco_buf_clear(&op->value);
+    myco_buf_u64(&op->value, from.epoch);
+    myco_buf_u64(&op->value, from.offset);
+    myco_buf_u32(&op->value, wait_ms);
+}
+
+struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, uint32_t shard,
+    struct core_shard_position from, unsigned wait_ms, myco_result_cb cb, void *data)
+{
+    struct core_op *op =
+        core_op_new(core, MYCO_REQUEST_WATCH, septum, wait_ms + core->options.timeout_ms, cb, data);
+    op->shard = shard;
+    op->keys_only = op->is_internal = true;
+    core_poll_set_position(op, from, wait_ms);
+    return op;
+}
+
 static void poll_shard(struct shard_watch *shard)
 {
     struct core_watch *watch = shard->watch;
@@ -46,14 +65,13 @@ static void poll_shard(struct shard_watch *shard)
     op->name_tag = watch->name_tag;
     op->keys_only = watch->keys_only;
     myco_buf_append(&op->key, &watch->prefix);
-    myco_buf_u64(&op->value, shard->epoch);
-    myco_buf_u64(&op->value, shard->offset);
     const struct myco_septum_record *current =
         myco_state_visible_septum(watch->core->state, watch->origin_id);
     op->original_septum_id = watch->origin_id;
     shard->was_resharded = current && current->id != watch->septum;
     /* The first poll does not wait, because it only fetches the position. */
-    myco_buf_u32(&op->value, shard->has_position && !shard->was_resharded ? LONG_POLL_MS : 0);
+    core_poll_set_position(op, (struct core_shard_position){shard->epoch, shard->offset},
+        shard->has_position && !shard->was_resharded ? LONG_POLL_MS : 0);
     shard->op = op;
     core_op_start(op);
 }

@@ -264,13 +264,14 @@ void core_direct_call_on_reply(struct core_direct_call *call, int rc, struct myc
     struct core_reads *reads = call->gates->reads;
     struct myco_result result;
     char message[CORE_ERROR_MESSAGE_SIZE];
-    bool has_reply = rc == 0 && core_response_read(reply, &result, message);
+    bool has_reply = rc == 0 && core_response_read(&reply, &result, message);
     if (!has_reply) result = result_without_reply(call, rc);
     if (!result.status) copy_reply(call, &result, changed);
     if (core_status_is_retryable(result.status)) {
         call->step = CORE_DIRECT_USE_LOOP;
         return;
     }
+    core_gate_note_reply(call->gate);
     if (!*result.message && result.status) result.message = myco_strerror(result.status);
     if (has_reply && call->is_write) MYCO_METRIC_ADD(reads->metrics, WRITES_DIRECT, 1);
     if (has_reply && !call->is_write) MYCO_METRIC_ADD(reads->metrics, GETS_ASKED, 1);

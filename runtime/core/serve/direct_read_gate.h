@@ -15,6 +15,10 @@
 #define IDLE_SLACK_MS         1000
 #define DIRECT_VALUE_SIZE_MAX (MYCO_WRITE_BLOCK_SIZE / 2) /* For a buffered write. */
 
+/* A call connection is used only with read=primary, but its reply can arrive after a change of that
+ * option. The loop never sees the reply, so stale reads must stop until it has caught up. */
+enum core_gate_replies { CORE_REPLIES_UNTRACKED, CORE_REPLIES_RECORDED, CORE_REPLY_UNRECORDED };
+
 /* Lets application threads access a shard directly. What a plain get needs is in one cache line. */
 struct core_gate {
     _Alignas(64) uint64_t sequence;   /* As in a seqlock. Odd while threads may access the shard. */
@@ -22,8 +26,9 @@ struct core_gate {
     const uint64_t *deadline_cycles;  /* When direct reads end. NULL if keys expire when idle. */
     struct myco_write_buffer *buffer; /* NULL unless this node is the primary of a cache shard. */
     struct myco_unapplied_keys *unapplied_keys; /* Only for CORE_GATE_REPLICA. */
-    uint64_t read_lease_ns, read_lease_cycles;
+    uint64_t until_ns, until_cycles;            /* The deadline, except for CORE_GATE_PRIMARY. */
     enum core_direct_read_source kind;
+    enum core_gate_replies replies;
 
     _Alignas(64) uint64_t time_floor_ms; /* See myco_shard_clock_offset_ms(). */
     uint64_t idle_expiry_ms;
@@ -91,9 +96,8 @@ struct core_reads {
     const struct myco_env_ops *ops;
     struct myco_metrics *metrics;
     uint64_t lease_deadline_ns;
-    uint64_t stale_read_deadline_ns; /* Stale reads are allowed until then. */
-    /* The two deadlines above in CPU cycles (myco_read_tsc()), or 0 to use the clock instead. */
-    uint64_t lease_deadline_cycles, stale_deadline_cycles;
+    uint64_t lease_deadline_cycles; /* In CPU cycles (myco_read_tsc()), or 0 to use the clock. */
+    uint64_t resumed_ns;            /* When a suspend of the machine was last detected, or 0. */
     struct myco_quick_clock clock;
     uint64_t wall_offset_ms; /* The wall clock minus the monotonic clock. */
     unsigned timeout_ms;     /* Default call timeout, adapted to the measured latency. */
@@ -149,6 +153,14 @@ void core_gate_count_call(struct core_gates *gates, const struct core_gate *gate
     struct myco_slice key, const struct myco_table_reader *reader, enum core_call_count kind);
 /* Adds writes that threads have made to a local cache to the metrics. */
 void core_reads_count_writes(struct core_reads *reads, uint64_t put_count, uint64_t change_count);
+
+/* Any thread: call it when a call connection has a result, before the caller gets that. */
+void core_gate_note_reply(struct core_gate *gate);
+void core_gate_track_replies(struct core_gate *gate, bool is_tracked);
+/* Returns whether a tracked gate has noted a reply since the last call. If so, it is closed. */
+bool core_gate_take_unrecorded_reply(struct core_gate *gate);
+/* Closes the gate if core_gate_open_for_stale_reads() has opened it. */
+void core_gate_close_for_stale_reads(struct core_gate *gate);
 
 /* Each returns NULL if no thread has used the septum directly (bypassing the event loop). */
 

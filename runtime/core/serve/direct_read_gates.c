@@ -8,9 +8,6 @@
 #include "core/shards/replicas.h"
 #include "store/shard_read_lease.h"
 
-/* Stale reads stop if the event loop stalls for this long. */
-#define STALE_READ_WINDOW_NS 1000000000
-
 struct core_reads *core_reads_new(struct myco_env *env)
 {
     struct core_reads *reads = myco_alloc_cache_aligned(sizeof *reads);
@@ -18,7 +15,7 @@ struct core_reads *core_reads_new(struct myco_env *env)
     reads->env = env;
     reads->ops = env->ops;
     reads->metrics = env->metrics;
-    core_reads_tick(reads, false);
+    core_reads_tick(reads);
     return reads;
 }
 
@@ -98,7 +95,7 @@ static void open_direct_read_gate(const struct core_reads *reads, struct core_ga
     STORE_RELEASE(&gate->time_floor_ms, time_floor_ms);
     STORE_RELEASE(&gate->idle_expiry_ms, idle_ms);
     const uint64_t *deadline =
-        kind == CORE_GATE_PRIMARY ? &reads->lease_deadline_cycles : &reads->stale_deadline_cycles;
+        kind == CORE_GATE_PRIMARY ? &reads->lease_deadline_cycles : &gate->until_cycles;
     STORE_RELEASE(&gate->deadline_cycles, idle_ms ? NULL : deadline);
     STORE_RELEASE(&gate->table, table);
     STORE_RELEASE(&gate->sequence, gate->sequence + 1);
@@ -124,37 +121,74 @@ void core_gate_open(struct core_replica *replica)
             CORE_GATE_PRIMARY, myco_shard_clock_offset_ms(replica->shard), septum->options.idle_ms);
 }
 
+/* After a gap between two deadlines, closes the gate first, so that reads begun in the gap fail. */
+static void set_deadline(const struct myco_core *core, struct core_gate *gate,
+    enum core_direct_read_source kind, uint64_t until_ns)
+{
+    const struct core_reads *reads = core->reads;
+    if (gate->kind != kind || myco_now_ns(core->env) >= gate->until_ns)
+        close_direct_read_gate(gate);
+    STORE_RELEASE(&gate->until_ns, until_ns);
+    STORE_RELEASE(
+        &gate->until_cycles, myco_quick_clock_to_tsc(&reads->clock, reads->ops, until_ns));
+}
+
 void core_gate_open_replica(struct core_replica *replica)
 {
-    struct core_reads *reads = replica->core->reads;
-    uint64_t until_ns = myco_shard_read_lease_end_ns(replica->shard);
     struct core_gate *gate = core_gate_of(replica);
     if (!gate) return;
-    /* After a gap between read leases, close first, so that reads begun in the gap fail. */
-    if (gate->kind != CORE_GATE_REPLICA || myco_now_ns(replica->core->env) >= gate->read_lease_ns)
-        close_direct_read_gate(gate);
-    STORE_RELEASE(&gate->read_lease_ns, until_ns);
-    STORE_RELEASE(
-        &gate->read_lease_cycles, myco_quick_clock_to_tsc(&reads->clock, reads->ops, until_ns));
+    set_deadline(
+        replica->core, gate, CORE_GATE_REPLICA, myco_shard_read_lease_end_ns(replica->shard));
     if (gate->sequence % 2) return;
     STORE_RELEASE(&gate->kind, CORE_GATE_REPLICA);
     STORE_RELEASE(&gate->idle_expiry_ms, 0);
-    STORE_RELEASE(&gate->deadline_cycles, &gate->read_lease_cycles);
+    STORE_RELEASE(&gate->deadline_cycles, &gate->until_cycles);
     STORE_RELEASE(&gate->unapplied_keys, myco_shard_unapplied_keys(replica->shard));
     STORE_RELEASE(&gate->table, myco_shard_table(replica->shard));
     STORE_RELEASE(&gate->sequence, gate->sequence + 1);
 }
 
 void core_gate_open_for_stale_reads(struct myco_core *core, uint64_t septum, uint32_t shard,
-    struct myco_table *table, enum core_direct_read_source kind, uint64_t time_floor_ms)
+    struct myco_table *table, enum core_direct_read_source kind, uint64_t time_floor_ms,
+    uint64_t until_ns)
 {
     struct core_gate *gate = find_gate(core, septum, shard);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     uint64_t idle_report_ms = record ? core_idle_report_interval_ms(&record->options) : 0;
+    set_deadline(core, gate, kind, until_ns);
+    STORE_RELAXED(&gate->time_floor_ms, time_floor_ms);
     /* The primary tracks idle keys, so a read of a long-unused key must reach it via the loop. */
-    if (gate)
-        open_direct_read_gate(core->reads, gate, table, kind, time_floor_ms,
-            idle_report_ms ? idle_report_ms + IDLE_SLACK_MS : 0);
+    open_direct_read_gate(core->reads, gate, table, kind, time_floor_ms,
+        idle_report_ms ? idle_report_ms + IDLE_SLACK_MS : 0);
+}
+
+void core_gate_close_for_stale_reads(struct core_gate *gate)
+{
+    if (gate->kind == CORE_GATE_STALE_REPLICA || gate->kind == CORE_GATE_NEAR)
+        close_direct_read_gate(gate);
+}
+
+/* A reply that finds the gate untracked has arrived before the first probe (client/local_reads.c). */
+void core_gate_note_reply(struct core_gate *gate)
+{
+    enum core_gate_replies replies = __atomic_load_n(&gate->replies, __ATOMIC_SEQ_CST);
+    if (replies == CORE_REPLIES_RECORDED)
+        __atomic_compare_exchange_n(&gate->replies, &replies, CORE_REPLY_UNRECORDED, false,
+            __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST);
+}
+
+void core_gate_track_replies(struct core_gate *gate, bool is_tracked)
+{
+    __atomic_store_n(&gate->replies, is_tracked ? CORE_REPLIES_RECORDED : CORE_REPLIES_UNTRACKED,
+        __ATOMIC_SEQ_CST);
+}
+
+bool core_gate_take_unrecorded_reply(struct core_gate *gate)
+{
+    if (LOAD_ACQUIRE(&gate->replies) != CORE_REPLY_UNRECORDED) return false;
+    core_gate_close_for_stale_reads(gate);
+    core_gate_track_replies(gate, true);
+    return true;
 }
 
 void core_gate_close_by_index(struct myco_core *core, uint64_t septum, uint32_t shard)
@@ -271,11 +305,6 @@ uint64_t core_reads_count_calls(struct core_reads *reads)
     return call_count;
 }
 
-bool core_reads_allow_stale(const struct core_reads *reads)
-{
-    return reads->ops->now_ns(reads->env) < reads->stale_read_deadline_ns;
-}
-
 const struct myco_quick_clock *core_reads_clock(const struct core_reads *reads)
 {
     return &reads->clock;
@@ -286,22 +315,20 @@ bool core_reads_detect_suspend(struct core_reads *reads)
 {
     if (!myco_quick_clock_was_paused(&reads->clock, reads->env)) return false;
     core_reads_set_lease(reads, 0);
-    STORE_RELEASE(&reads->stale_read_deadline_ns, 0);
-    STORE_RELEASE(&reads->stale_deadline_cycles, 0);
+    reads->resumed_ns = reads->ops->now_ns(reads->env);
+    for (struct core_gates *gates = reads->septum_gates_list; gates; gates = gates->next)
+        for (uint32_t i = 0; i < gates->shard_count; i++)
+            core_gate_close_for_stale_reads(&gates->gates[i]);
     return true;
 }
 
-void core_reads_tick(struct core_reads *reads, bool has_leader)
+void core_reads_tick(struct core_reads *reads)
 {
-    uint64_t now_ns = reads->ops->now_ns(reads->env), now_ms = now_ns / 1000000;
+    uint64_t now_ms = reads->ops->now_ns(reads->env) / 1000000;
     myco_quick_clock_tick(&reads->clock, reads->env);
     core_reads_set_lease(reads, reads->lease_deadline_ns);
-    if (has_leader) STORE_RELEASE(&reads->stale_read_deadline_ns, now_ns + STALE_READ_WINDOW_NS);
-    STORE_RELEASE(&reads->stale_deadline_cycles,
-        myco_quick_clock_to_tsc(&reads->clock, reads->ops, reads->stale_read_deadline_ns));
+    bool has_cycle_counter = reads->clock.ns_per_count && reads->ops->counter_is_tsc;
     STORE_RELAXED(&reads->wall_offset_ms, reads->ops->wall_ms(reads->env) - now_ms);
     for (struct core_gates *gates = reads->septum_gates_list; gates; gates = gates->next)
-        STORE_RELAXED(&gates->has_fast_path,
-            !gates->compress_min_bytes &&
-                (reads->lease_deadline_cycles || reads->stale_deadline_cycles));
+        STORE_RELAXED(&gates->has_fast_path, !gates->compress_min_bytes && has_cycle_counter);
 }

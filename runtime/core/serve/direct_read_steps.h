@@ -18,7 +18,7 @@ struct direct_read {
 };
 
 struct clock_reading {
-    uint64_t lease_ns, stale_deadline_ns, now_ns;
+    uint64_t lease_ns, now_ns;
 };
 
 /* Set the fields up to `step`, which starts at 0. The others need no initialisation. */

@@ -44,8 +44,8 @@
  * On a replica, the read lease replaces the node's lease, and a key with an unapplied record is not
  * served (serve/replica_reads.c).
  *
- * A gate may also serve stale data (read=local, read=near: client/near_cache.c). It then uses
- * another deadline, which the loop extends as long as the node knows a Raft leader.
+ * A gate may also serve stale data (read=local, read=near). client/local_reads.c then sets its
+ * deadline, and closes it before any caller gets a result that is newer than the table.
  *
  * TTLs are checked against the same clock reading, plus the wall clock's offset at the last tick.
  * The loop decides from a few milliseconds before an expiry, and if an entry may be idle too long. */
@@ -103,6 +103,11 @@ static inline void count_lookup(struct core_gates *gates, const struct core_gate
     count_call(gates, gate, key, thread_index, status ? CORE_COUNT_MISSES : CORE_COUNT_HITS);
 }
 
+static inline bool has_unrecorded_reply(const struct core_gate *gate)
+{
+    return LOAD_ACQUIRE(&gate->replies) == CORE_REPLY_UNRECORDED;
+}
+
 /* Step 1 of a direct read: loads the shard's seqlock counter and, if access is open, its table. */
 static inline void begin_read(
     struct core_gates *gates, struct myco_slice key, uint64_t hash, struct direct_read *lookup)
@@ -145,7 +150,7 @@ static inline int lookup_key(
     struct direct_read *lookup, struct myco_slice key, bool is_compressed, struct myco_value *value)
 {
     struct myco_table_item *item = &lookup->item;
-    if (!lookup->table) return MYCO_EUNAVAILABLE;
+    if (!lookup->table || has_unrecorded_reply(lookup->gate)) return MYCO_EUNAVAILABLE;
     struct myco_unapplied_keys *unapplied = LOAD_ACQUIRE(&lookup->gate->unapplied_keys);
     if (unapplied && myco_key_may_be_unapplied(unapplied, lookup->hash)) return MYCO_EUNAVAILABLE;
     const struct myco_write_buffer *buffer = LOAD_ACQUIRE(&lookup->gate->buffer);
@@ -168,8 +173,7 @@ static inline int lookup_key(
  * store/table_hash_index.c), then the deadlines, and then the clock. */
 static inline struct clock_reading read_clock_and_deadlines(struct core_reads *reads)
 {
-    struct clock_reading clock = {.lease_ns = LOAD_ACQUIRE(&reads->lease_deadline_ns),
-        .stale_deadline_ns = LOAD_ACQUIRE(&reads->stale_read_deadline_ns)};
+    struct clock_reading clock = {.lease_ns = LOAD_ACQUIRE(&reads->lease_deadline_ns)};
     clock.now_ns = myco_quick_clock_ns(&reads->clock, reads->ops, reads->env);
     return clock;
 }
@@ -195,10 +199,8 @@ static inline int validate_read(const struct core_reads *reads, const struct dir
     const struct clock_reading *clock, struct myco_value *value)
 {
     const struct myco_table_item *item = &lookup->item;
-    uint64_t until_ns = lookup->kind == CORE_GATE_PRIMARY ? clock->lease_ns
-                        : lookup->kind == CORE_GATE_REPLICA
-                            ? LOAD_ACQUIRE(&lookup->gate->read_lease_ns)
-                            : clock->stale_deadline_ns;
+    uint64_t until_ns =
+        lookup->kind == CORE_GATE_PRIMARY ? clock->lease_ns : LOAD_ACQUIRE(&lookup->gate->until_ns);
     bool is_valid =
         clock->now_ns < until_ns && LOAD_ACQUIRE(&lookup->gate->sequence) == lookup->sequence;
     int status = is_valid ? lookup->status : MYCO_EUNAVAILABLE;
@@ -250,7 +252,7 @@ static inline __attribute__((always_inline)) bool read_fast_path(struct core_gat
     const struct myco_write_buffer *buffer = LOAD_ACQUIRE(&gate->buffer);
     struct myco_unapplied_keys *unapplied = LOAD_ACQUIRE(&gate->unapplied_keys);
     if (sequence % 2 == 0 || !table || !deadline || !LOAD_RELAXED(&gates->has_fast_path) ||
-        myco__table_tracks_usage(table) != hinted ||
+        has_unrecorded_reply(gate) || myco__table_tracks_usage(table) != hinted ||
         (buffer && !myco_write_buffer_is_empty(buffer)) ||
         (unapplied && myco_key_may_be_unapplied(unapplied, hash)) ||
         !myco_table_lookup_fast(table, key, hash, hinted, &item) ||

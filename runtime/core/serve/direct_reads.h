@@ -66,11 +66,9 @@ void core_reads_set_lease(struct core_reads *reads, uint64_t deadline_ns);
 bool core_reads_detect_suspend(struct core_reads *reads);
 const struct myco_quick_clock *core_reads_clock(const struct core_reads *reads);
 /* Refreshes the readers' clocks, as the wall clock may jump. */
-void core_reads_tick(struct core_reads *reads, bool has_leader);
+void core_reads_tick(struct core_reads *reads);
 /* Adds the calls that threads have answered since last time to the metrics, and returns them. */
 uint64_t core_reads_count_calls(struct core_reads *reads);
-/* Returns whether reads that can be stale (read=local, read=near) may be served now. */
-bool core_reads_allow_stale(const struct core_reads *reads);
 void core_reads_sum_counters(
     const struct core_reads *reads, uint64_t septum, uint64_t *hits, uint64_t *misses);
 
@@ -87,8 +85,10 @@ enum core_direct_read_source {
     CORE_GATE_NEAR,
     CORE_GATE_REPLICA
 };
+/* Call it on every tick until the gate is closed, because `until_ns` is converted to CPU cycles. */
 void core_gate_open_for_stale_reads(struct myco_core *core, uint64_t septum, uint32_t shard,
-    struct myco_table *table, enum core_direct_read_source kind, uint64_t time_floor_ms);
+    struct myco_table *table, enum core_direct_read_source kind, uint64_t time_floor_ms,
+    uint64_t until_ns);
 /* Stops reads by other threads. Call it before the table is freed or another node can write. */
 void core_gate_close(struct core_replica *replica);
 void core_gate_close_by_index(struct myco_core *core, uint64_t septum, uint32_t shard);

@@ -1,7 +1,6 @@
 /* The callbacks through which the core notifies the request-serving code (core/subsystem.h). */
 #include "core/subsystem.h"
 
-#include "consensus/leader/command_submission.h"
 #include "consensus/leader/lease.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/hot_keys.h"
@@ -23,10 +22,9 @@ static void open_serve_component(struct myco_core *core)
 /* Updates the state of direct reads, and adds those since the last tick to the metrics. */
 static void on_tick(struct myco_core *core)
 {
-    bool has_leader = myco_commands_leader(core->commands) != 0;
     STORE_RELAXED(&core->reads->timeout_ms, core->options.timeout_ms);
     bool was_suspended = core_reads_detect_suspend(core->reads);
-    core_reads_tick(core->reads, has_leader);
+    core_reads_tick(core->reads);
     if (was_suspended && !myco_lease_is_held_by_sole_voter(core->lease)) {
         MYCO_WARN(core->env->log, "consensus",
             "the machine was suspended or stalled, so this node gives up its lease", "lease_ms=%u",

@@ -9,7 +9,9 @@
 #include <string.h>
 
 #include "core/client/name_binding.h"
+#include "core/reshard/reshard.h"
 #include "core/serve/serve_internal.h"
+#include "core/serve/shard_positions.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
 #include "store/container.h"
@@ -173,6 +175,9 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
 static void send_result(struct core_parked_watch *parked, int status, struct myco_slice value)
 {
     struct myco_result result = {.status = status, .message = "", .value = value};
+    if (!status && core_reshard_is_blocking(
+                       core_replica_find(parked->core, parked->septum, parked->index), false))
+        result.count = CORE_WATCH_SHARD_REPLACED;
     if (status) result.message = myco_strerror(status);
     if (status == MYCO_ECOMPACTED)
         result.message =

@@ -67,7 +67,6 @@ struct core_replica {
     struct core_write_buffer buffer;
     struct myco_list read_lease_link; /* Linked while a read lease is requested or held. */
     uint64_t read_lease_requested_ms;
-    uint64_t seen_version; /* The newest version in any response (client/near_cache.c). */
     /* If nonzero, this node has left the replica set, and the replica ignores messages. It is the
      * number of the Raft no-op (barrier) that must be applied before the replica may be deleted. */
     uint32_t frozen_barrier;

@@ -1,4 +1,5 @@
 # The guarantees of reads and watches, on three simulated nodes (scenario_kit.h).
 myco_test(checked_reads LAYERS core)
+myco_test(local_reads LAYERS core)
 myco_test(watch_moves LAYERS core)
 myco_test(expiry_failover LAYERS redis_engine)

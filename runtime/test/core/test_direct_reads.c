@@ -117,8 +117,8 @@ static void promotions(void)
 {
     begin("promoted");
     core_gate_close(world.copy);
-    core_gate_open_for_stale_reads(
-        core(), world.septum, 0, myco_shard_table(world.copy->shard), CORE_GATE_STALE_REPLICA, 0);
+    core_gate_open_for_stale_reads(core(), world.septum, 0, myco_shard_table(world.copy->shard),
+        CORE_GATE_STALE_REPLICA, 0, UINT64_MAX);
     core_gate_open(world.copy);
     myco_lease_invalidate(core()->lease);
     ok(read_now() != 0,

@@ -61,7 +61,7 @@ static bool by_fenced_get(unsigned host)
 static bool by_direct_get(unsigned host)
 {
     struct myco_value value = {0};
-    core_reads_tick(core_of(host)->reads, true); /* Publishes the wall clock to other threads. */
+    core_reads_tick(core_of(host)->reads); /* Publishes the wall clock to other threads. */
     int status = core_reads_get(core_gates_of(core_of(host), septum), KEY, &value);
     myco_value_release(&value);
     return status == MYCO_EUNAVAILABLE ? by_get(host) : status == MYCO_ENOTFOUND;

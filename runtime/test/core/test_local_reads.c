@@ -221,6 +221,48 @@ static void test_staleness(const char *spec, bool is_paused)
     scenario_stop();
 }
 
+static void test_resharding(const char *spec)
+{
+    struct answer answer = {0};
+    struct myco_buf body = {0};
+    struct myco_value value = {0};
+    start(spec, false);
+    await_local_gets(put_on(primary, KEY, 0));
+    struct core_gates *old_gates = core_gates_of(core_of(reader), septum);
+    myco_command_reshard_header(&body, MYCO_RESHARD_BEGIN, septum, 0);
+    myco_buf_u32(&body, 3);
+    myco_buf_slice(&body, myco_bytes(NULL, 0));
+    myco_core_submit(core_of(reader), MYCO_COMMAND_RESHARD, &body, 5000, on_answer, &answer);
+    require(&answer, "start to reshard");
+    for (unsigned i = 0; core_gates_of(core_of(reader), septum) == old_gates; i++) {
+        if (i == 10000) bail_out("the resharding does not end");
+        run_for(1);
+    }
+    uint64_t version = by_put();
+    ok(core_reads_get(old_gates, KEY, &value) == MYCO_EUNAVAILABLE && gets_version(version),
+        "%s: a get is as new as a put after resharding", spec);
+    await_local_gets(version);
+    scenario_stop();
+}
+
+/* The offsets of the next primary start far above those of the replica. */
+static void test_cache_failover(void)
+{
+    start("kind=cache shards=1 replicas=2 read=local", false);
+    await_local_gets(put_on(primary, KEY, 0));
+    unsigned failed_host = primary;
+    myco_sim_crash_kind(trio.sim, failed_host, MYCO_SIM_KILL);
+    run_for(2000);
+    const struct myco_core *core = core_of(reader);
+    bool is_promoted =
+        myco_state_septum(core->state, septum)->shards[0].set.primary == core->identity.id;
+    primary = (failed_host + (is_promoted ? 1 : 2)) % CORE_TRIO;
+    reader = (failed_host + (is_promoted ? 2 : 1)) % CORE_TRIO;
+    await_local_gets(put_on(primary, KEY, 0));
+    ok(gets_version(by_scan()), "a get is as new as a scan after a cache's failover");
+    scenario_stop();
+}
+
 static void test_expiry_on_fast_primary(void)
 {
     start("kind=cache shards=1 replicas=2 read=local", false);
@@ -266,7 +308,9 @@ int main(void)
         test_steady_reads(specs[i]);
         test_staleness(specs[i], false);
         test_staleness(specs[i], true);
+        test_resharding(specs[i]);
     }
+    test_cache_failover();
     test_expiry_on_fast_primary();
     test_call_during_change_of_mode();
     return plan_done();

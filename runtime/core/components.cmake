@@ -15,7 +15,7 @@ component(bus
   USES election member serve stream)
 component(client
   INTERFACE batch_routing.h client.h name_binding.h op.h operation_latency.h read_through.h recent_failures.h
-            write_behind.h write_behind_flush.h
+            write_attempts.h write_behind.h write_behind_flush.h
   USES backup engine inspect member outbox reshard schedule serve shards stream)
 component(election
   INTERFACE election.h users_and_roles.h
@@ -42,6 +42,7 @@ component(serve
   INTERFACE direct_calls.h direct_read_gate.h direct_reads.h direct_writes.h hot_keys.h atomic_update.h post_commit_events.h
             load_leases_and_invalidation.h lock_floor.h maintenance.h memory_pressure.h min_in_sync.h producer_marks.h replica_reads.h scan.h serve.h
             expiry_barrier.h expiry_index.h shard_positions.h table_scan.h value_compression.h write_behind_backlog.h
+            write_receipts.h
   USES backup client engine inspect/trace.h member outbox reshard schedule shards stream)
 component(shards
   INTERFACE active_replicas.h free_space_report.h replicas.h

@@ -21,6 +21,13 @@ struct core_op;             /* client/op.h */
 struct core_parked_request; /* stream/stream_internal.h */
 struct msgpack_packer;
 
+/* Identifies one attempt to write (serve/write_receipts.h). `client` is 0 if there is no ID. */
+struct core_write_id {
+    uint64_t client, sequence;
+    uint64_t floor; /* The client waits for no attempt with a lower sequence number. */
+    uint64_t order;
+};
+
 struct core_peer {
     /* Both are from the peer's handshake. */
     uint64_t generation;

@@ -322,7 +322,7 @@ static void put_record(struct myco_buf *out, uint64_t epoch, uint64_t offset, en
     struct myco_write write = {.op = op};
     if (op != MYCO_OP_NOOP) write.key = myco_bytes("key", 3);
     if (op == MYCO_OP_PUT) write.value = myco_bytes("value", 5);
-    struct myco__record *record = myco__record_new(&write, epoch, offset, 1000, offset - 1);
+    struct myco__record *record = myco__record_new(&write, NULL, epoch, offset, 1000, offset - 1);
     if (record == NULL) return;
     myco_buf_slice(out, myco_bytes(record->bytes, record->size));
     myco__record_free(record);

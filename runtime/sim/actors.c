@@ -1,4 +1,5 @@
 /* Lists the simulator's actors (workloads, fault injectors and checks), in calling order. */
+#include "sim/ordered_writes.h"
 #include "sim/outbox.h"
 #include "sim/scale_in.h"
 #include "sim/shortcuts.h"
@@ -45,6 +46,7 @@ static const struct {
     {&sim_readers_actor, SIM_BIT(REPLICA_READS)},
     {&sim_threads_actor, NO_FEATURE_REQUIRED},
     {&sim_shortcuts_actor, SIM_BIT(SHORTCUTS)},
+    {&sim_ordered_writes_actor, SIM_BIT(SHORTCUTS)},
     {&sim_jobs_actor, SIM_BIT(JOBS)},
     {&sim_backups_actor, SIM_BIT(BACKUP)},
     {&sim_swapdb_actor, SIM_BIT(SWAPDB)},

@@ -10,7 +10,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "core/client/batch_routing.h"
-#include "sim/world.h"
+#include "sim/ordered_writes.h"
 
 #define OBJECTS_PER_KIND  3
 #define OBJECT_COUNT      (4u * OBJECTS_PER_KIND)
@@ -24,6 +24,7 @@ struct client {
     unsigned host, node_starts;
     uint64_t call_number; /* The current call. Responses to earlier calls are ignored. */
     struct sim_operation *operation;
+    struct sim_deadline deadline;
 };
 
 struct client_call {
@@ -84,6 +85,7 @@ static void finish_operation(struct client *client, const struct myco_result *re
     enum object_kind kind = object_kind_of(operation->key);
     client->operation = NULL;
     operation->status = result->status;
+    sim_check_outcome_is_known(client->deadline, result);
     if (result->status == MYCO_EUNKNOWN) {
         updates->unknown_count++;
         return;
@@ -187,6 +189,7 @@ static void send_random_request(struct client *client, unsigned object)
     struct client_call *call = myco_alloc(sizeof *call);
     *call = (struct client_call){client, ++client->call_number};
     client->node_starts = node->start_count;
+    client->deadline = sim_deadline_of(node, TIMEOUT_MS);
     struct sim_operation operation = {.kind = op_kind,
         .key = object,
         .value = ++updates->next_value,

@@ -7,7 +7,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "core/serve/direct_reads.h"
-#include "sim/world.h"
+#include "sim/ordered_writes.h"
 
 #define KEYS              24
 #define CLIENTS_PER_NODE  2
@@ -17,6 +17,7 @@
 struct client {
     struct sim_clients *clients;
     unsigned host;
+    struct sim_deadline deadline;
     struct sim_operation *operation; /* The operation in flight, or NULL. */
     unsigned node_start_count;       /* Detects a restart of the node since the call began. */
     uint64_t call_number; /* Identifies the current call, so that older responses are ignored. */
@@ -82,6 +83,7 @@ static struct client_call *begin_call(
 
     client->operation = sim_history_add(clients->world, &clients->history, operation);
     client->node_start_count = clients->world->nodes[client->host].start_count;
+    client->deadline = sim_deadline_of(&clients->world->nodes[client->host], TIMEOUT_MS);
     return myco_memdup(&call, sizeof call);
 }
 
@@ -134,6 +136,7 @@ static void on_response(const struct myco_result *result, void *data)
     operation->status = result->status;
     if (result->status != MYCO_EUNKNOWN) operation->end_ns = myco_sim_now_ns(clients->world->sim);
     if (result->status == MYCO_EUNKNOWN) sim_reach(clients->world, SIM_MARK_WRITE_UNKNOWN);
+    sim_check_outcome_is_known(client->deadline, result);
     count_result(clients, operation);
     if (operation->kind == SIM_GET && result->status == 0 && result->value.size == 8)
         memcpy(&operation->value, result->value.data, 8);

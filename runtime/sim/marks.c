@@ -2,6 +2,7 @@
 #include "sim/marks.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 #include "core/client/client.h"
 #include "sim/world.h"
@@ -35,6 +36,19 @@ void sim_marks_on_crash(const struct sim_node *node)
         if (core && core_ops_has_pending_write_to(core, node->identity.id))
             sim_reach(world, SIM_MARK_CRASH_WITH_WRITE);
     }
+}
+
+void sim_marks_on_trace(const struct sim_node *node, const char *event, uint64_t a, uint64_t b)
+{
+    struct sim_world *world = node->world;
+    if (strcmp(event, "out of order") == 0) sim_reach(world, SIM_MARK_OUT_OF_ORDER);
+    if (strcmp(event, "attempt follows") == 0) sim_reach(world, SIM_MARK_SETTLED_RESHARDED);
+    if (strcmp(event, "attempt") != 0) return;
+    bool is_revoked = a, has_caller = b;
+    sim_reach(world, !has_caller  ? SIM_MARK_SETTLED_ABANDONED
+                     : is_revoked ? SIM_MARK_SETTLED_REVOKED
+                                  : SIM_MARK_SETTLED_APPLIED);
+    if (sim_has_feature(world, SIM_UPGRADE)) sim_reach(world, SIM_MARK_SETTLED_UPGRADED);
 }
 
 void sim_marks_add(struct sim_marks *total, const struct sim_marks *run)

@@ -40,6 +40,14 @@
     X(CACHE_HANDED_OVER, "cache-has-new-primary-without-failure", "shortcuts,reshard")             \
     X(CRASH_WITH_WRITE, "primary-crashed-with-write-in-flight", "crash")                           \
     X(WRITE_UNKNOWN, "write-with-unknown-outcome", "partition")                                    \
+    X(SETTLED_APPLIED, "lost-reply-recovered", "crash")                                            \
+    X(SETTLED_REVOKED, "lost-write-revoked-and-repeated", "crash")                                 \
+    X(SETTLED_ABANDONED, "write-settled-after-timeout", "partition")                               \
+    X(SETTLED_RESHARDED, "write-settled-on-new-shard", "shortcuts,reshard,partition")              \
+    X(SETTLED_UPGRADED, "write-settled-after-upgrade", "upgrade,crash")                            \
+    X(CALL_SETTLED, "call-outcome-settled", "shortcuts,crash")                                     \
+    X(READ_AFTER_UNKNOWN, "read-after-unknown-outcome", "shortcuts")                               \
+    X(OUT_OF_ORDER, "write-refused-before-its-predecessor", "shortcuts")                           \
     X(LEASE_LOST, "lease-lost", "partition")                                                       \
     X(SHARD_COPIED, "shard-copied", "crash")                                                       \
     X(MESSAGE_RELAYED, "message-relayed", "partial-partition")                                     \
@@ -64,5 +72,6 @@ void sim_reach(struct sim_world *world, enum sim_mark mark);
 /* Sets the marks that the nodes' metrics show. Call it at the end of a run. */
 void sim_marks_read_metrics(struct sim_world *world);
 void sim_marks_on_crash(const struct sim_node *node);
+void sim_marks_on_trace(const struct sim_node *node, const char *event, uint64_t a, uint64_t b);
 void sim_marks_add(struct sim_marks *total, const struct sim_marks *run);
 void sim_marks_print(const struct sim_marks *marks, FILE *file);

@@ -140,6 +140,7 @@ static void on_trace(const char *event, uint64_t a, uint64_t b, uint64_t c, void
     sim_streams_trace(data, event, a, b, c);
     sim_background_on_trace(data, event, a, b);
     sim_shortcuts_on_trace(data, event, a, b);
+    sim_marks_on_trace(data, event, a, b);
 }
 
 static void retry_start(void *data)

@@ -13,6 +13,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "core/shards/replicas.h"
+#include "sim/ordered_writes.h"
 #include "sim/threads.h"
 
 #define RANDOM_STREAM        2001
@@ -45,6 +46,7 @@ struct pending {
     struct subject *subject;
     struct sim_operation *operation;
     unsigned loss_count;
+    struct sim_deadline deadline;
     char key[TEXT_SIZE], value[TEXT_SIZE];
 };
 
@@ -109,6 +111,8 @@ static void record_result(const struct pending *pending, const struct myco_resul
     struct subject *subject = pending->subject;
     struct sim_operation *operation = pending->operation;
     subject->workload->in_flight--;
+    if (subject == &subject->workload->durable)
+        sim_check_outcome_is_known(pending->deadline, result);
     /* After a loss, the outcome stays unknown, because it may stem from either primary. */
     if (!operation || pending->loss_count != subject->loss_count) return;
     if (result->status == MYCO_EUNKNOWN) {
@@ -170,7 +174,7 @@ static struct myco_change begin_operation(struct pending *pending, struct subjec
         .host = host};
     *pending = (struct pending){subject,
         sim_history_add(subject->workload->world, &subject->history, operation),
-        subject->loss_count};
+        subject->loss_count, sim_deadline_of(&subject->workload->world->nodes[host], TIMEOUT_MS)};
     subject->workload->in_flight++;
     subject->keys.operation_count++;
     snprintf(pending->key, TEXT_SIZE, "s%u", operation.key);
@@ -331,7 +335,7 @@ static void open_workload(struct sim_world *world)
     struct sim_shortcuts *workload = world->shortcuts = sim_alloc(world, sizeof *workload);
     workload->world = world;
     myco_sim_random_init(&workload->random, world->options.seed, RANDOM_STREAM);
-    workload->durable = (struct subject){workload, "direct", "kind=durable hyphae=2 replicas=1"};
+    workload->durable = (struct subject){workload, SIM_DIRECT_SEPTUM, SIM_DIRECT_SPEC};
     workload->cache = (struct subject){workload, "buffered"};
     /* These options need features that old nodes lack, so a run only has them for a reason. */
     bool may_lack_memory = world->options.features & (SIM_BIT(MEMORY_LIMIT) | SIM_BIT(LASTING));
@@ -361,6 +365,7 @@ static void start_workload(struct sim_world *world)
     if (workload->has_started) return;
     workload->has_started = true;
     for (unsigned i = 0; i < world->options.nodes * SIM_THREADS_PER_NODE; i++) {
+        if (i % SIM_THREADS_PER_NODE >= SIM_SHORTCUT_THREADS) continue;
         workload->clients[i] =
             (struct client){workload, &world->nodes[i / SIM_THREADS_PER_NODE], i};
         schedule_next_call(&workload->clients[i]);

@@ -12,6 +12,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "core/stream/stream_internal.h"
+#include "sim/ordered_writes.h"
 #include "sim/segments.h"
 #include "stream/consumer_group.h"
 
@@ -64,6 +65,7 @@ struct publish_request {
     struct client *client;
     uint64_t message_number;
     unsigned node_start_count;
+    struct sim_deadline deadline;
 };
 
 static void open_streams_workload(struct sim_world *world)
@@ -141,6 +143,7 @@ static void on_published(const struct myco_result *result, void *data)
             streams->acked_offsets[position.partition] = position.offset;
         streams->acked_count++;
     } else {
+        sim_check_outcome_is_known(request->deadline, result);
         streams->unknown_count += result->status == MYCO_EUNKNOWN;
     }
     myco_free(request);
@@ -165,8 +168,8 @@ static void publish_message(struct sim_streams *streams, struct client *client)
     struct publish_request *request = myco_alloc(sizeof *request);
     char key[16], id[24], bytes[LARGE_DATA_SIZE] = "";
     add_message(streams);
-    *request =
-        (struct publish_request){streams, client, streams->message_count, client->node_start_count};
+    *request = (struct publish_request){streams, client, streams->message_count,
+        client->node_start_count, sim_deadline_of(client->node, TIMEOUT_MS)};
     snprintf(key, sizeof key, "k%llu", (unsigned long long)streams->message_count % KEYS);
     snprintf(id, sizeof id, "m%llu", (unsigned long long)streams->message_count);
     memcpy(bytes, &request->message_number, sizeof request->message_number);

@@ -194,23 +194,50 @@ static void poll_direct_calls(void *core)
 
 /* ── A direct call ── */
 
+static void repeat_on_loop(struct sim_thread *thread)
+{
+    thread->call.timeout_ms = core_direct_call_remaining_ms(
+        &thread->direct, thread->call.timeout_ms, host_now_ns(thread));
+    use_loop(thread);
+}
+
+static void on_settled(const struct myco_result *result, void *data)
+{
+    struct sim_thread *thread = data;
+    if (thread->state != AWAITING_LOOP) return; /* The node has died. */
+    if (result->status != MYCO_EUNKNOWN) reach(thread, SIM_MARK_CALL_SETTLED);
+    if (result->status == MYCO_EUNAVAILABLE)
+        repeat_on_loop(thread);
+    else
+        deliver(thread, 0, result);
+}
+
+static void settle_on_loop(void *data)
+{
+    struct sim_thread *thread = data;
+    core_direct_call_settle(thread->node->core, &thread->direct, thread->call.handle->septum.id,
+        core_direct_call_settle_ms(&thread->direct, host_now_ns(thread)), on_settled, thread);
+}
+
 static void end_direct_call(struct sim_thread *thread)
 {
     const struct core_direct_call *direct = &thread->direct;
     if (direct->wakes_loop) post(thread, poll_direct_calls, thread->node->core);
     if (direct->step == CORE_DIRECT_DONE) {
         deliver_value(thread, 0, direct->status, &thread->changed.value, thread->changed.count);
-        return;
+    } else if (direct->step == CORE_DIRECT_SETTLE) {
+        thread->state = AWAITING_LOOP;
+        post(thread, settle_on_loop, thread);
+    } else {
+        repeat_on_loop(thread);
     }
-    thread->call.timeout_ms =
-        core_direct_call_remaining_ms(direct, thread->call.timeout_ms, host_now_ns(thread));
-    use_loop(thread);
 }
 
 static void end_wait(struct sim_thread *thread, int rc, struct myco_slice reply)
 {
     struct core_direct_call *direct = &thread->direct;
     core_direct_call_on_reply(direct, rc, reply, host_now_ns(thread), &thread->changed, NULL);
+    if (rc) thread->tag = 0; /* The connection is closed. */
     if (rc)
         reach(
             thread, rc == MYCO_ETIMEDOUT ? SIM_MARK_CALL_TIMED_OUT : SIM_MARK_CALL_CONNECTION_LOST);
@@ -271,7 +298,7 @@ static void send_request(struct sim_thread *thread)
         end_direct_call(thread);
         return;
     }
-    thread->tag = ++thread->threads->last_tag | MYCO_DIRECT_CALL_ID_BIT;
+    if (!thread->tag) thread->tag = ++thread->threads->last_tag | MYCO_DIRECT_CALL_ID_BIT;
     core_direct_call_write_request(
         direct, thread->tag, thread->call.timeout_ms, host_now_ns(thread), &request);
     myco_sim_call_send(
@@ -429,6 +456,7 @@ static void kill_thread(struct sim_thread *thread)
         if (thread->direct.status == 0) myco_value_release(&thread->changed.value);
     }
     if (thread->state != IDLE) fail_call(thread, MYCO_EUNKNOWN);
+    thread->tag = 0;
 }
 
 static void on_node_down(struct sim_node *node)

@@ -5,7 +5,8 @@
 
 #include "sim/world.h"
 
-#define SIM_THREADS_PER_NODE 3
+#define SIM_SHORTCUT_THREADS 3 /* Per node, for shortcuts.c. The next is for ordered_writes.c. */
+#define SIM_THREADS_PER_NODE (SIM_SHORTCUT_THREADS + 1)
 #define SIM_CALL_KEYS_MAX    3
 
 /* A septum's handle on every node. Like a host's handle, it keeps the gates that it got last. */

@@ -102,6 +102,7 @@ struct sim_world {
     struct sim_readers *readers;
     struct sim_threads *threads;
     struct sim_shortcuts *shortcuts;
+    struct sim_ordered_writes *ordered_writes;
     struct sim_scale_in *scale_in;
     struct sim_pubsub_election_workload *events;
     struct sim_fence *fence;

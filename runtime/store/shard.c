@@ -175,7 +175,7 @@ static void begin_epoch(struct myco_shard *shard)
     struct myco_write noop = {.op = MYCO_OP_NOOP};
     if (shard->restore_image != NULL || shard->suspended) return;
     uint64_t offset = epoch_first_offset(shard);
-    if (myco__shard_append(shard, &noop, NULL, offset, NULL) != 0) return;
+    if (myco__shard_append(shard, &noop, offset) != 0) return;
     shard->noop_offset = offset;
     shard->is_unmatched_after_recovery = false;
 }

@@ -4,6 +4,7 @@
  *
  *     u64 epoch │ u64 offset │ u64 time_ms │ u64 commit │ u64 expires_ms │ u8 op │ slice key
  *               │ slice value │ with the flag FENCED in op: slice name │ u64 epoch of the fence
+ *               │ with the flag RECEIPTS in op: the rest is receipts (shard_receipts.c)
  *
  * A slice is a u32 size and the bytes. `commit` is the primary's commit index when it made the
  * record, so recovery may apply up to there. An edit's value is described in store/container.c. A
@@ -52,6 +53,7 @@
 #define FLAG_LOADED           0x10
 #define FLAG_HAS_VERSION      0x80 /* Only on a change within a multi-key write. */
 #define FLAG_INTERNAL         0x08 /* For the internal table; only in a multi-key write. */
+#define FLAG_RECEIPTS         0x08 /* Only on a whole record. */
 #define RECORD_OP_BYTE_OFFSET (5u * 8)
 #define CHANGE_FIXED_SIZE     (8u + 1 + 4 + 4)
 #define GROUP_SIZE_MAX        (4u + MYCO_GROUP_MAX * CHANGE_FIXED_SIZE + MYCO_VALUE_SIZE_MAX)
@@ -111,7 +113,7 @@ static struct myco__record *record_alloc(size_t size)
 size_t myco__record_memory_bytes(const struct myco__record *record)
 {
     size_t group_count = record->write.op == MYCO_OP_GROUP ? record->change_count : 0;
-    return MYCO_FIXED_SIZEOF(*record, 272) + record->size +
+    return MYCO_FIXED_SIZEOF(*record, 280) + record->size +
            group_count * (MYCO_FIXED_SIZEOF(struct myco__key_change, 48) +
                              MYCO_FIXED_SIZEOF(struct myco_write, 128));
 }
@@ -222,6 +224,12 @@ static int record_parse(struct myco__record *record)
         if (memchr(record->write.fence_name.data, 0, size) != NULL) return MYCO_EPROTO;
         op_and_flags &= (uint8_t)~FLAG_FENCED;
     }
+    if (op_and_flags & FLAG_RECEIPTS) {
+        record->receipts_size = myco_read_left(&reader);
+        if (!myco__receipts_read(NULL, myco_read_bytes(&reader, record->receipts_size), 0))
+            return MYCO_EPROTO;
+        op_and_flags &= (uint8_t)~FLAG_RECEIPTS;
+    }
     record->has_more = op_and_flags & FLAG_MORE_RECORDS;
     record->is_continuation = op_and_flags & FLAG_CONTINUATION;
     record->write.cache_only = op_and_flags & FLAG_LOADED;
@@ -240,10 +248,27 @@ static int record_parse(struct myco__record *record)
     return record->commit <= record->offset ? init_key_changes(record) : MYCO_EPROTO;
 }
 
-struct myco__record *myco__record_new(const struct myco_write *write, uint64_t epoch,
-    uint64_t offset, uint64_t time_ms, uint64_t commit)
+/* Allocates a record whose last bytes are the receipts, after `size` bytes for the rest. */
+static struct myco__record *record_alloc_with_receipts(
+    size_t size, const struct myco__encoded_receipts *receipts)
 {
-    struct myco__record *record = record_alloc(myco__record_encoded_size(write));
+    const struct myco_slice *parts = receipts->parts;
+    size_t receipts_size = parts[0].size + parts[1].size + parts[2].size;
+    struct myco__record *record = record_alloc(size + receipts_size);
+    if (record == NULL) return NULL;
+    record->receipts_size = receipts_size;
+    for (int i = 0; i < 3; size += parts[i++].size)
+        if (parts[i].size > 0) memcpy(record->bytes + size, parts[i].data, parts[i].size);
+    return record;
+}
+
+struct myco__record *myco__record_new(const struct myco_write *write,
+    const struct myco__encoded_receipts *receipts, uint64_t epoch, uint64_t offset,
+    uint64_t time_ms, uint64_t commit)
+{
+    size_t size = myco__record_encoded_size(write);
+    struct myco__record *record =
+        receipts != NULL ? record_alloc_with_receipts(size, receipts) : record_alloc(size);
     if (record == NULL) return NULL;
     uint8_t *write_pos = put_u64(record->bytes, epoch);
     write_pos = put_u64(write_pos, offset);
@@ -253,6 +278,7 @@ struct myco__record *myco__record_new(const struct myco_write *write, uint64_t e
     bool is_fenced = write->fence_name.size > 0;
     record->write.cache_only = write->cache_only && allows_loaded(write->op);
     *write_pos++ = (uint8_t)(write->op | (is_fenced ? FLAG_FENCED : 0) |
+                             (receipts != NULL ? FLAG_RECEIPTS : 0) |
                              (record->write.cache_only ? FLAG_LOADED : 0));
     write_pos = put_slice(write_pos, write->key);
     write_pos = put_slice(write_pos, write->value);
@@ -286,9 +312,8 @@ void myco__record_set_large_flags(struct myco__record *record, bool follows, boo
 int myco__record_decode(struct myco_slice bytes, struct myco__record **out)
 {
     if (bytes.size < RECORD_FIXED_SIZE) return MYCO_EPROTO;
-    size_t size_max = RECORD_FIXED_SIZE + MYCO_KEY_SIZE_MAX + MYCO_VALUE_SIZE_MAX;
     _Static_assert(GROUP_SIZE_MAX <= MYCO_KEY_SIZE_MAX + MYCO_VALUE_SIZE_MAX, "a group fits");
-    if (bytes.size > size_max + FENCE_FIXED_SIZE + MYCO_FENCE_NAME_MAX) return MYCO_EPROTO;
+    if (bytes.size > MYCO__RECORD_SIZE_MAX) return MYCO_EPROTO;
     struct myco__record *record = record_alloc(bytes.size);
     if (record == NULL) return MYCO_ENOMEM;
     memcpy(record->bytes, bytes.data, bytes.size);

@@ -9,6 +9,7 @@
  *     shard_apply.c           applying committed records to the table
  *     shard_pending.c         the latest uncommitted write of each key
  *     shard_internal_table.c  the library's own entries
+ *     shard_receipts.c        the results of recent writes, by client
  *     shard_edit.c            edits of containers
  *     shard_members.c         the primary's commit index and changes of the replica set
  *     shard_backpressure.c    backpressure for members that are catching up
@@ -25,8 +26,10 @@
 #pragma once
 
 #include "base/list.h"
+#include "base/map.h"
 #include "store/container.h"
 #include "store/shard_read_lease.h"
+#include "store/shard_receipts.h"
 #include "store/shard_streaming_snapshot.h"
 
 #define MYCO__MEMBERS_MAX          (2 * MYCO_REPLICAS_MAX)
@@ -59,6 +62,15 @@
 
 /* In a snapshot, this bit of an item's version marks shard metadata, as opposed to a user's key. */
 #define MYCO__VERSION_FLAG_SHARD_METADATA (UINT64_C(1) << 62)
+
+/* In a snapshot, the item of shard metadata with this key holds the receipts. */
+#define MYCO__RECEIPTS_KEY          "#receipts"
+#define MYCO__RESULT_SIZE_MAX       (2u * 1024 * 1024) /* The largest result in a receipt. */
+#define MYCO__RECEIPT_HEAD_SIZE_MAX 64u
+/* The largest log record: its fixed fields, a key, a value, a fencing token and a receipt. */
+#define MYCO__RECORD_SIZE_MAX                                                                      \
+    (64 + MYCO_KEY_SIZE_MAX + MYCO_VALUE_SIZE_MAX + 16 + MYCO_FENCE_NAME_MAX +                     \
+        MYCO__RECEIPT_HEAD_SIZE_MAX + MYCO__RESULT_SIZE_MAX)
 
 /* The kinds of journal records. These numbers are stored and must never change. */
 enum { MYCO__KIND_RECORD = 1, MYCO__KIND_TRUNCATE = 2, MYCO__KIND_RESET = 3 };
@@ -105,8 +117,8 @@ struct myco__record {
     uint32_t change_count, applied_changes;
     struct myco__key_change *changes, single_change; /* Several changes use an allocated array. */
     struct myco__completion *completions; /* Failed writes whose reply awaits this commit. */
-    size_t size;
-    uint8_t bytes[]; /* The encoding, as in the journal and in messages. */
+    size_t size, receipts_size;           /* The receipts are the last bytes. */
+    uint8_t bytes[];                      /* The encoding, as in the journal and in messages. */
 };
 
 static inline bool myco__is_large_write(const struct myco__record *record)
@@ -130,6 +142,19 @@ struct myco__fence {
 struct myco__fences {
     struct myco__fence *items; /* Sorted by name. */
     uint32_t count, capacity;
+};
+
+struct myco__receipts {
+    struct myco_map clients;
+    uint64_t floor;  /* A floor for all clients, above the receipts of those that were forgotten. */
+    uint64_t offset; /* No later record has receipts. */
+    size_t bytes;
+};
+
+/* The receipts of a new record, in parts, so that a result is copied only once. */
+struct myco__encoded_receipts {
+    struct myco_slice parts[3];
+    uint8_t head[MYCO__RECEIPT_HEAD_SIZE_MAX];
 };
 
 /* Pairs a journal sequence with a log offset: once the first is on disk, so is the second. */
@@ -158,7 +183,8 @@ struct myco__log {
     size_t epoch_count, epoch_capacity;
     struct myco__durable_mark *durable_marks; /* A ring buffer with an entry per unsynced record. */
     size_t mark_capacity, mark_head, mark_count;
-    uint64_t durable_offset; /* The last offset that is on disk. */
+    uint64_t durable_offset;        /* The last offset that is on disk. */
+    struct myco__receipts receipts; /* Those of all records up to `last`, even trimmed ones. */
 };
 
 enum myco__follower_replication_stage {
@@ -349,8 +375,8 @@ void myco__shard_cancel_apply(struct myco_shard *shard); /* Call before freeing 
 
 /* ── shard_large_write.c ── */
 /* Starts a validated write that spans several records. Results: see myco_shard_write_group(). */
-int myco__large_write_begin(
-    struct myco_shard *shard, const struct myco_write *writes, size_t count, uint64_t token);
+int myco__large_write_begin(struct myco_shard *shard, const struct myco_write *writes, size_t count,
+    const struct myco_receipt *receipt, uint64_t token);
 void myco__large_write_continue(struct myco_shard *shard);
 /* Fails the multi-record write that is still being appended, if there is one. */
 void myco__large_write_fail(struct myco_shard *shard, int status);
@@ -407,8 +433,10 @@ size_t myco__record_memory_bytes(const struct myco__record *record);
 bool myco__write_group_fits_record(size_t count, size_t size); /* `size` counts keys and values. */
 /* Encodes writes as the value of a GROUP record. */
 void myco__write_group_encode(const struct myco_write *writes, size_t count, struct myco_buf *out);
-struct myco__record *myco__record_new(const struct myco_write *write, uint64_t epoch,
-    uint64_t offset, uint64_t time_ms, uint64_t commit);
+/* `receipts` may be NULL. Returns NULL if memory is exhausted. */
+struct myco__record *myco__record_new(const struct myco_write *write,
+    const struct myco__encoded_receipts *receipts, uint64_t epoch, uint64_t offset,
+    uint64_t time_ms, uint64_t commit);
 /* Marks a record as part of a multi-record write: it `follows` another, and/or `more` follow. */
 void myco__record_set_large_flags(struct myco__record *record, bool follows, bool more);
 /* Validates and copies an encoded record. Fails with EPROTO or ENOMEM. */
@@ -446,6 +474,15 @@ int myco__internal_apply(struct myco_shard *shard, const struct myco_write *writ
 /* Writes the library's own entries to a snapshot, streamed if `is_feed`. Returns their count. */
 uint64_t myco__internal_encode(const struct myco_shard *shard, bool is_feed, struct myco_buf *out);
 
+/* ── shard_receipts.c ── */
+/* Encodes a receipt with this status and version. `out` refers to the receipt's result. */
+void myco__receipt_encode(const struct myco_shard *shard, const struct myco_receipt *receipt,
+    int status, uint64_t version, struct myco__encoded_receipts *out);
+/* Adds the receipts that were logged at `offset`, or with a NULL table only validates them. */
+bool myco__receipts_read(struct myco__receipts *table, struct myco_slice bytes, uint64_t offset);
+void myco__receipts_truncate(struct myco__receipts *table, uint64_t offset);
+void myco__receipts_free(struct myco__receipts *table);
+
 /* ── shard_edit.c ── */
 /* Returns true if a value has changed since its edit was computed (at writes[0].view). */
 bool myco__edits_are_stale(
@@ -464,9 +501,8 @@ int myco__edits_prepare(struct myco_shard *shard, struct myco__record *record,
 void myco__edits_free_results(struct myco__record *record);
 
 /* ── shard_write.c ── */
-/* Creates and appends a log record. `writes` lists the writes of a MYCO_OP_GROUP, or is NULL. */
-int myco__shard_append(struct myco_shard *shard, const struct myco_write *write,
-    const struct myco_write *writes, uint64_t offset, struct myco__record **record);
+/* Appends a record for which no caller waits. */
+int myco__shard_append(struct myco_shard *shard, const struct myco_write *write, uint64_t offset);
 /* Appends a record to the log and the journal. Takes ownership of it, even on failure. */
 int myco__shard_append_record(struct myco_shard *shard, struct myco__record *record);
 /* Completes a committed record's write, and any rejected writes whose replies waited for it. */

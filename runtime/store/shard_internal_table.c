@@ -50,6 +50,18 @@ static bool write_item(const struct myco_table_item *item, void *data)
     return true;
 }
 
+static void write_receipts(const struct myco_shard *shard, struct internal_item_encoder *writer)
+{
+    struct myco_buf receipts = {0};
+    myco_shard_export_receipts(shard, SIZE_MAX, &receipts);
+    struct myco_table_item item = {.key = myco_str(MYCO__RECEIPTS_KEY),
+        .value = myco_buf_unchecked_slice(&receipts),
+        .version = writer->applied};
+    if (receipts.size > 0 && writer->applied > 0) write_item(&item, writer);
+    writer->out->failed |= receipts.failed;
+    myco_buf_free(&receipts);
+}
+
 uint64_t myco__internal_encode(const struct myco_shard *shard, bool is_feed, struct myco_buf *out)
 {
     struct internal_item_encoder writer = {.out = out,
@@ -57,5 +69,6 @@ uint64_t myco__internal_encode(const struct myco_shard *shard, bool is_feed, str
         .writes_entry_kind = is_feed || myco_table_has_containers(shard->table),
         .item_kind = is_feed ? MYCO__FEED_PUT : 0};
     if (shard->internal_table != NULL) myco_table_each(shard->internal_table, write_item, &writer);
+    write_receipts(shard, &writer);
     return writer.count;
 }

@@ -36,6 +36,7 @@ struct large_write_position {
 struct myco__large_write {
     uint64_t token, time_ms;
     struct large_write_position next_position;
+    struct myco_buf receipt; /* Encoded, for the last record. */
     size_t item_count;
     struct large_write_item items[]; /* Their keys and values follow. */
 };
@@ -76,6 +77,7 @@ static void free_large_write(struct myco_shard *shard)
     shard->large_write = NULL;
     for (size_t i = large_write->next_position.item_index; i < large_write->item_count; i++)
         myco_shard_unref_container(shard, large_write->items[i].edited);
+    myco_buf_free(&large_write->receipt);
     myco_free(large_write);
 }
 
@@ -147,9 +149,11 @@ static int append_next_record(struct myco_shard *shard)
     struct myco__record *record = NULL;
     int rc = encode_next_record(large, &record_end, &body);
     struct myco_write group = {.op = MYCO_OP_GROUP, .value = myco_buf_unchecked_slice(&body)};
+    struct myco__encoded_receipts receipts = {.parts = {myco_buf_as_slice(&large->receipt)}};
+    bool has_receipt = large->receipt.size > 0 && record_end.item_index == large->item_count;
     if (rc == 0)
-        record =
-            myco__record_new(&group, shard->set.epoch, log->last + 1, large->time_ms, log->commit);
+        record = myco__record_new(&group, has_receipt ? &receipts : NULL, shard->set.epoch,
+            log->last + 1, large->time_ms, log->commit);
     myco_buf_free(&body);
     if (record == NULL) return rc != 0 ? rc : MYCO_ENOMEM;
     myco__record_set_large_flags(
@@ -165,8 +169,17 @@ static int append_next_record(struct myco_shard *shard)
     return 0;
 }
 
-int myco__large_write_begin(
-    struct myco_shard *shard, const struct myco_write *writes, size_t count, uint64_t token)
+static int copy_receipt(struct myco_shard *shard, const struct myco_receipt *receipt)
+{
+    struct myco__encoded_receipts encoded;
+    struct myco_buf *copy = &shard->large_write->receipt;
+    myco__receipt_encode(shard, receipt, 0, 0, &encoded);
+    for (int i = 0; i < 3; i++) myco_buf_bytes(copy, encoded.parts[i].data, encoded.parts[i].size);
+    return copy->failed ? MYCO_ENOMEM : 0;
+}
+
+int myco__large_write_begin(struct myco_shard *shard, const struct myco_write *writes, size_t count,
+    const struct myco_receipt *receipt, uint64_t token)
 {
     uint64_t time_ms = myco_shard_log_time_ms(shard);
     if (myco__edits_are_stale(shard, writes, count, time_ms)) return MYCO_EUNAVAILABLE;
@@ -174,7 +187,8 @@ int myco__large_write_begin(
     if (shard->large_write == NULL) return MYCO_ENOMEM;
     shard->large_write->token = token;
     shard->large_write->time_ms = time_ms;
-    int rc = append_next_record(shard);
+    int rc = receipt != NULL ? copy_receipt(shard, receipt) : 0;
+    if (rc == 0) rc = append_next_record(shard);
     if (rc != 0)
         free_large_write(shard);
     else
@@ -208,5 +222,5 @@ void myco__large_write_continue(struct myco_shard *shard)
     }
     /* A NOOP record aborts a half-logged write. If appending it fails, the next tick retries. */
     if (myco__log_is_in_multi_record_write(log))
-        (void)myco__shard_append(shard, &noop, NULL, log->last + 1, NULL);
+        (void)myco__shard_append(shard, &noop, log->last + 1);
 }

@@ -33,6 +33,7 @@ void myco__log_free(struct myco__log *log)
     myco_free(log->ring);
     myco_free(log->epochs);
     myco_free(log->durable_marks);
+    myco__receipts_free(&log->receipts);
     memset(log, 0, sizeof(*log));
 }
 
@@ -139,6 +140,10 @@ void myco__log_push(struct myco__log *log, struct myco__record *record, uint64_t
     log->last = record->offset;
     if (record->time_ms > log->time_ms) log->time_ms = record->time_ms;
     update_epoch_ranges(log, record);
+    if (record->receipts_size > 0)
+        myco__receipts_read(&log->receipts,
+            myco_bytes(record->bytes + record->size - record->receipts_size, record->receipts_size),
+            record->offset);
     if (sequence > 0) myco__log_add_durable_mark(log, sequence, record->offset);
 }
 
@@ -229,6 +234,7 @@ void myco__log_truncate(struct myco__log *log, uint64_t offset)
         if (log->durable_marks[index].offset <= offset) break;
         log->mark_count--;
     }
+    myco__receipts_truncate(&log->receipts, offset);
     if (log->last > offset) log->last = offset;
     if (log->durable_offset > offset) log->durable_offset = offset;
 }

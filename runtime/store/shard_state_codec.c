@@ -12,7 +12,7 @@
  * item starts with a u8 kind, and a container is split into items whose values are edits.
  *
  * The highest bit of an item's version marks an entry that a loader stored. The next bit marks an
- * entry of the internal table (shard_internal_table.h).
+ * entry of the internal table (shard_internal_table.h), or the item that holds all receipts.
  *
  * Format 4 is a feed (shard_streaming_snapshot.h). Its entries change the table in order. They are
  * followed by a state in one of the other formats, without items:
@@ -32,6 +32,7 @@
 #include "base/mem.h"
 #include "store/hash_expiry.h"
 #include "store/table_internal.h"
+#include "store/table_lookup.h"
 
 enum { FORMAT_PLAIN = 1, FORMAT_FENCED = 2, FORMAT_TYPED = 3 };
 enum { ITEM_PART = 1, ITEM_FOLLOWS = 2, ITEM_HAS_MORE = 4 };
@@ -255,6 +256,8 @@ static int load_metadata_item(struct myco__staged_load *staging, const struct my
     uint64_t version = item->version & ~MYCO__VERSION_FLAG_SHARD_METADATA;
     if (version == 0 || (staging->has_header && version > staging->log.applied)) return MYCO_EPROTO;
     if (version > staging->version_max) staging->version_max = version;
+    if (myco__keys_equal(item->key, myco_str(MYCO__RECEIPTS_KEY)))
+        return myco__receipts_read(&staging->log.receipts, item->value, version) ? 0 : MYCO_EPROTO;
     if (staging->internal == NULL) staging->internal = myco_table_new(staging->domain);
     return myco_table_put(staging->internal, item->key, item->value, version, 0, NULL);
 }
@@ -372,8 +375,7 @@ static int read_unapplied_record(struct myco__staged_load *staging, struct myco_
 {
     struct myco_reader reader = *input;
     struct myco_slice bytes;
-    size_t size_max = 64 + MYCO_KEY_SIZE_MAX + MYCO_VALUE_SIZE_MAX + 16 + MYCO_FENCE_NAME_MAX;
-    int rc = read_sized(&reader, size_max, &bytes);
+    int rc = read_sized(&reader, MYCO__RECORD_SIZE_MAX, &bytes);
     if (rc != 0) return rc;
     struct myco__record *record;
     rc = myco__record_decode(bytes, &record);

@@ -194,11 +194,13 @@ int myco__shard_append_record(struct myco_shard *shard, struct myco__record *rec
     return 0;
 }
 
-int myco__shard_append(struct myco_shard *shard, const struct myco_write *write,
-    const struct myco_write *writes, uint64_t offset, struct myco__record **out)
+/* Creates and appends a log record. `writes` lists the writes of a MYCO_OP_GROUP, or is NULL. */
+static int append_write(struct myco_shard *shard, const struct myco_write *write,
+    const struct myco_write *writes, const struct myco__encoded_receipts *receipts, uint64_t offset,
+    struct myco__record **out)
 {
-    struct myco__record *record = myco__record_new(
-        write, shard->set.epoch, offset, myco_shard_log_time_ms(shard), shard->log.commit);
+    struct myco__record *record = myco__record_new(write, receipts, shard->set.epoch, offset,
+        myco_shard_log_time_ms(shard), shard->log.commit);
     if (record == NULL) return MYCO_ENOMEM;
     int rc = myco__pending_reserve(shard, record->change_count) ? 0 : MYCO_ENOMEM;
     if (rc == 0 && record->has_edits)
@@ -212,24 +214,50 @@ int myco__shard_append(struct myco_shard *shard, const struct myco_write *write,
     return rc;
 }
 
-/* Logs only the newer fencing token of a write whose condition failed. Replies after the commit. */
-static int reject_and_log_fence(struct myco_shard *shard, const struct myco_write *write,
-    uint64_t token, int status, uint64_t version)
+int myco__shard_append(struct myco_shard *shard, const struct myco_write *write, uint64_t offset)
 {
-    struct myco_write fence_noop = {
-        .op = MYCO_OP_NOOP, .fence_name = write->fence_name, .fence_epoch = write->fence_epoch};
+    return append_write(shard, write, NULL, NULL, offset, NULL);
+}
+
+/* Appends a record, and completes `token` when it commits. */
+static int append_for_caller(struct myco_shard *shard, const struct myco_write *write,
+    const struct myco_write *writes, const struct myco__encoded_receipts *receipts, uint64_t token)
+{
     struct myco__record *record;
-    int rc = myco__shard_append(shard, &fence_noop, NULL, shard->log.last + 1, &record);
+    int rc = append_write(shard, write, writes, receipts, shard->log.last + 1, &record);
     if (rc != 0) return rc;
+    record->waiter_token = token;
+    record->has_waiting_caller = true;
     myco__shard_schedule_flush(shard);
-    return defer_write_result(shard, record, token, status, version);
+    return 0;
 }
 
 struct write_request {
     struct myco_write write; /* For a group, the record that combines the writes. */
     const struct myco_write *writes;
     size_t atomic_count; /* The number of writes in an atomic group, or 0 for a single write. */
+    const struct myco_receipt *receipt; /* May be NULL. */
 };
+
+/* Reports a rejection once `after` has committed. If the write has a newer fencing token, or a
+ * receipt that must be kept, logs only those, and waits for that record instead. */
+static int reject_write(struct myco_shard *shard, const struct write_request *request,
+    struct myco__record *after, uint64_t token, int status, uint64_t version)
+{
+    const struct myco_receipt *receipt = request->receipt;
+    struct myco_write noop = {.op = MYCO_OP_NOOP,
+        .fence_name = request->write.fence_name,
+        .fence_epoch = request->write.fence_epoch};
+    struct myco__encoded_receipts encoded;
+    if (noop.fence_name.size == 0 && (receipt == NULL || !receipt->keeps_rejection))
+        return defer_write_result(shard, after, token, status, version);
+    if (receipt != NULL) myco__receipt_encode(shard, receipt, status, version, &encoded);
+    int rc = append_write(
+        shard, &noop, NULL, receipt != NULL ? &encoded : NULL, shard->log.last + 1, &after);
+    if (rc != 0) return rc;
+    myco__shard_schedule_flush(shard);
+    return defer_write_result(shard, after, token, status, version);
+}
 
 /* Checks each write's conditions. Sets *after to the newest uncommitted record of their keys. */
 static int check_atomic_conditions(struct myco_shard *shard, const struct write_request *request,
@@ -280,12 +308,12 @@ static int check_and_append(struct myco_shard *shard, struct write_request *requ
     uint64_t version = 0;
     if (has_fencing_token) {
         int rc = myco__fence_check(shard, write, &raises_epoch, &version, &record);
-        if (rc == MYCO_EFENCED) return defer_write_result(shard, record, token, rc, version);
+        if (!raises_epoch) write->fence_name = myco_bytes(NULL, 0);
+        if (rc == MYCO_EFENCED) return reject_write(shard, request, record, token, rc, version);
         if (rc != 0) return rc;
         /* A fenced read whose epoch is already logged writes nothing; it awaits that commit. */
         if (write->op == MYCO_OP_NOOP && !raises_epoch)
             return defer_write_result(shard, record, token, 0, 0);
-        if (!raises_epoch) write->fence_name = myco_bytes(NULL, 0);
     }
     if (write->op != MYCO_OP_NOOP) {
         struct myco__record *fence_record = record;
@@ -293,16 +321,13 @@ static int check_and_append(struct myco_shard *shard, struct write_request *requ
         /* A rejection accepts the fencing token, so it also waits for the record of that epoch. */
         if (fence_record && (!record || record->offset < fence_record->offset))
             record = fence_record;
-        if (status != 0 && raises_epoch)
-            return reject_and_log_fence(shard, write, token, status, version);
-        if (status != 0) return defer_write_result(shard, record, token, status, version);
+        if (status != 0) return reject_write(shard, request, record, token, status, version);
     }
-    int rc = myco__shard_append(shard, write, request->writes, shard->log.last + 1, &record);
-    if (rc != 0) return rc;
-    record->waiter_token = token;
-    record->has_waiting_caller = true;
-    myco__shard_schedule_flush(shard);
-    return 0;
+    const struct myco_receipt *receipt = request->receipt;
+    struct myco__encoded_receipts encoded;
+    if (receipt != NULL) myco__receipt_encode(shard, receipt, receipt->status, 0, &encoded);
+    return append_for_caller(
+        shard, write, request->writes, receipt != NULL ? &encoded : NULL, token);
 }
 
 static int check_writable(struct myco_shard *shard)
@@ -315,12 +340,28 @@ static int check_writable(struct myco_shard *shard)
     return myco__backpressure_blocks_writes(shard) ? MYCO_EFULL : 0;
 }
 
-int myco_shard_write(struct myco_shard *shard, const struct myco_write *write, uint64_t token)
+static int write_single(struct myco_shard *shard, const struct myco_write *write,
+    const struct myco_receipt *receipt, uint64_t token)
 {
-    struct write_request request = {.write = *write};
+    struct write_request request = {.write = *write, .receipt = receipt};
     int rc = write->op == MYCO_OP_GROUP ? MYCO_EINVAL : check_writable(shard);
     if (rc == 0) rc = validate_write(write);
     return rc != 0 ? rc : check_and_append(shard, &request, token);
+}
+
+int myco_shard_write(struct myco_shard *shard, const struct myco_write *write, uint64_t token)
+{
+    return write_single(shard, write, NULL, token);
+}
+
+int myco_shard_import_receipts(struct myco_shard *shard, struct myco_slice bytes, uint64_t token)
+{
+    static const struct myco_write noop = {.op = MYCO_OP_NOOP};
+    struct myco__encoded_receipts receipts = {.parts = {bytes}};
+    if (bytes.size > MYCO_VALUE_SIZE_MAX || !myco__receipts_read(NULL, bytes, 0))
+        return MYCO_EPROTO;
+    int rc = check_writable(shard);
+    return rc != 0 ? rc : append_for_caller(shard, &noop, NULL, &receipts, token);
 }
 
 bool myco_shard_can_reserve_offsets(struct myco_shard *shard, uint64_t count)
@@ -335,7 +376,7 @@ bool myco_shard_can_reserve_offsets(struct myco_shard *shard, uint64_t count)
 int myco_shard_write_acknowledged(struct myco_shard *shard, const struct myco_write *write)
 {
     MYCO_ASSERT(shard->role == MYCO__ROLE_PRIMARY);
-    return myco__shard_append(shard, write, NULL, shard->log.last + 1, NULL);
+    return myco__shard_append(shard, write, shard->log.last + 1);
 }
 
 static bool is_same_entry(const struct myco_write *a, const struct myco_write *b)
@@ -413,8 +454,8 @@ static int validate_large_write(const struct myco_write *writes, size_t count)
     return 0;
 }
 
-static int write_large(
-    struct myco_shard *shard, const struct myco_write *writes, size_t count, uint64_t token)
+static int write_large(struct myco_shard *shard, const struct myco_write *writes, size_t count,
+    const struct myco_receipt *receipt, uint64_t token)
 {
     struct write_request request = {.writes = writes, .atomic_count = count};
     struct myco__record *awaited_record = NULL;
@@ -423,20 +464,20 @@ static int write_large(
     if (rc != 0) return rc;
     int status = check_request_conditions(shard, &request, &awaited_record, &version);
     return status != 0 ? defer_write_result(shard, awaited_record, token, status, version)
-                       : myco__large_write_begin(shard, writes, count, token);
+                       : myco__large_write_begin(shard, writes, count, receipt, token);
 }
 
-int myco_shard_write_group(
-    struct myco_shard *shard, const struct myco_write *writes, size_t count, uint64_t token)
+static int write_group(struct myco_shard *shard, const struct myco_write *writes, size_t count,
+    const struct myco_receipt *receipt, uint64_t token)
 {
     struct myco_buf body = {0};
     int rc = check_writable(shard);
     if (rc == 0 && needs_large_write(writes, count))
-        return write_large(shard, writes, count, token);
+        return write_large(shard, writes, count, receipt, token);
     if (rc == 0) rc = validate_write_group(writes, count);
     if (rc != 0) return rc;
     if (!writes[0].is_barrier) myco__write_group_encode(writes, count, &body);
-    struct write_request request = {.writes = writes, .atomic_count = count};
+    struct write_request request = {.writes = writes, .atomic_count = count, .receipt = receipt};
     request.write = (struct myco_write){.op = MYCO_OP_GROUP,
         .value = myco_buf_unchecked_slice(&body),
         .fence_name = writes[0].fence_name,
@@ -445,4 +486,22 @@ int myco_shard_write_group(
     rc = body.failed ? MYCO_ENOMEM : check_and_append(shard, &request, token);
     myco_buf_free(&body);
     return rc;
+}
+
+int myco_shard_write_group(
+    struct myco_shard *shard, const struct myco_write *writes, size_t count, uint64_t token)
+{
+    return write_group(shard, writes, count, NULL, token);
+}
+
+int myco_shard_write_with_receipt(struct myco_shard *shard, const struct myco_write *writes,
+    size_t group_size, const struct myco_receipt *receipt, uint64_t token)
+{
+    struct myco_receipt found;
+    if (receipt != NULL && receipt->status == 0 &&
+        myco_shard_find_receipt(shard, receipt->client, receipt->sequence, &found) !=
+            MYCO_ENOTFOUND)
+        return MYCO_EUNAVAILABLE;
+    return group_size > 0 ? write_group(shard, writes, group_size, receipt, token)
+                          : write_single(shard, writes, receipt, token);
 }

@@ -133,7 +133,10 @@
     X(WIDE_SUBJECTS, 19, 1, "wide_subjects",                                                       \
         "Lets a stream store hundreds of subjects, and lets NATS clients publish on subjects "     \
         "that contain wildcards")                                                                  \
-    X(MORE_FEATURES, 63, 1, "more_features", "Lets the cluster use more than 64 features")
+    X(MORE_FEATURES, 63, 1, "more_features", "Lets the cluster use more than 64 features")         \
+    X(RECEIPTS, 64, 1, "receipts",                                                                 \
+        "Lets writes return their real result after a failover, and keeps the writes to a key "    \
+        "in order when they are retried")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

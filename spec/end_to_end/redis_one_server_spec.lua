@@ -155,7 +155,7 @@ describe("three nodes with the redis module", function()
     end
   end)
 
-  -- The connection of a write with an unknown outcome is closed, and another master is announced.
+  -- A write in flight gets its reply from the next primary, and another master is announced.
   local function lose_primary()
     local writer <const>, watcher <const> = connect(others[1]), connect(others[2])
     local workers <const> = block({ others[1], others[1], others[1] }, "later")
@@ -167,7 +167,7 @@ describe("three nodes with the redis module", function()
     writer:send(resp.command { "echo", "sent" } .. resp.command { "incr", "n" })
     assert.equal('"sent"', writer:read())
     cluster:stop(primary, "sigkill")
-    assert.has_error(function() writer:read() end, "the server hung up")
+    assert.equal(":1", writer:read())
 
     local old, new
     repeat -- The master may also have moved when the database was created.

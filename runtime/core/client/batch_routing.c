@@ -1,8 +1,12 @@
 /* The client side of a batch. Sends one request per primary, and resends the changes that certainly
- * had no effect, until all have a result or the deadline passes. */
+ * had no effect, until all have a result or the deadline passes. Each change has its own place in
+ * the order of its key's writes, and is settled by itself if its outcome is unknown. */
 #include "core/client/batch_routing.h"
+#include "base/hash.h"
 #include "core/client/name_binding.h"
 #include "core/client/op.h"
+#include "core/client/write_attempts.h"
+#include "core/client/write_order.h"
 #include "core/serve/atomic_update.h"
 
 #define BATCH_REQUEST_BYTES_MAX (2u * 1024 * 1024) /* A larger change is sent alone. */
@@ -12,6 +16,7 @@ struct batch_item {
     struct myco_change change; /* Points into batch.bytes. */
     struct myco_buf value;
     char *reason;
+    struct core_write_turn turn;
     uint32_t shard;
     bool done, sent;
 };
@@ -24,7 +29,7 @@ struct batch_op {
     struct myco_fence fence; /* Owns its name. */
     myco_results_cb cb;
     void *data;
-    uint32_t count, unfinished_count, requests_in_flight;
+    uint32_t count, unfinished_count, settling_count;
     struct myco_buf bytes;
     struct myco_result *results; /* Each points into the `value` and `reason` of its item. */
     struct batch_item items[];
@@ -33,6 +38,7 @@ struct batch_op {
 /* One request of a batch: the indexes of its items, in the order that the caller gave them. */
 struct batch_request {
     struct batch_op *batch;
+    struct core_op *op;
     uint32_t item_count;
     uint32_t item_indexes[];
 };
@@ -64,6 +70,7 @@ static void finish_item(
     *stored = *result;
     item->done = true;
     batch->unfinished_count--;
+    core_turn_end(batch->core, &item->turn);
     if (result->message && *result->message) item->reason = myco_strdup(result->message);
     stored->message = item->reason ? item->reason : "";
     core_result_copy_value(stored, &item->value, item->change.kind != MYCO_CHANGE_GET);
@@ -81,6 +88,66 @@ static void fail_item(
     finish_item(batch, item, &result);
 }
 
+static void continue_batch(struct batch_op *batch)
+{
+    if (batch->unfinished_count == 0)
+        finish_batch(batch);
+    else
+        send_unsent(batch, true);
+}
+
+static void on_item_settled(const struct myco_result *result, void *data)
+{
+    struct batch_request *request = data;
+    struct batch_op *batch = request->batch;
+    struct batch_item *item = &batch->items[request->item_indexes[0]];
+    myco_free(request);
+    item->sent = false;
+    if (result->status == MYCO_EUNKNOWN)
+        fail_item(batch, item, result);
+    else if (!core_status_is_retryable(result->status))
+        finish_item(batch, item, result);
+    if (--batch->settling_count == 0) continue_batch(batch);
+}
+
+/* The settlement inherits the deadline of the request `op`, and its place among the attempts. */
+static void settle_item(struct batch_op *batch, struct batch_item *item, struct core_op *op)
+{
+    const struct myco_septum_record *septum = myco_state_septum(batch->core->state, op->septum);
+    struct myco_slice key = item->change.key;
+    struct core_unknown_attempt attempt = {op->write_id, op->original_septum_id, op->septum,
+        septum ? myco_shard_for_key(septum, key) : 0, myco_hash(key.data, key.size)};
+    attempt.id.sequence = item->turn.sequence;
+    struct batch_request *request = myco_alloc(sizeof *request + sizeof(uint32_t));
+    request->batch = batch;
+    request->item_indexes[0] = (uint32_t)(item - batch->items);
+    struct core_op *settlement =
+        core_settlement_new(batch->core, &attempt, on_item_settled, request);
+    settlement->deadline_ns = op->deadline_ns;
+    settlement->has_default_timeout = op->has_default_timeout;
+    settlement->is_cancelled = op->is_cancelled;
+    settlement->cancel_key = op->cancel_key;
+    myco_list_append(&op->attempt_link, &settlement->attempt_link);
+    item->sent = true;
+    batch->settling_count++;
+    core_op_start(settlement);
+}
+
+/* Handles a change's result in the request `op`. An unfinished change is sent again later. */
+static void on_item_result(struct batch_op *batch, struct batch_item *item, struct core_op *op,
+    const struct myco_result *result)
+{
+    bool is_unknown = result->status == MYCO_EUNKNOWN;
+    if (is_unknown && op->write_id.client && item->turn.is_queued)
+        settle_item(batch, item, op);
+    else if (is_unknown && (!op->write_id.client || myco_now_ns(op->core->env) >= op->deadline_ns))
+        fail_item(batch, item, result);
+    else if (core_status_is_retryable(result->status))
+        core_sequences_on_refusal(batch->core->reads, result);
+    else if (!is_unknown)
+        finish_item(batch, item, result);
+}
+
 static void on_response(const struct myco_result *response, void *data)
 {
     struct batch_request *request = data;
@@ -91,23 +158,23 @@ static void on_response(const struct myco_result *response, void *data)
         struct myco_result result;
         char message[160];
         item->sent = false;
-        if (response->status == MYCO_ECOMPACTED) continue; /* Resharded, so resend it. */
-        if (response->status) {
-            fail_item(batch, item, response);
-        } else if (!core_batch_result_decode(&in, &result, message)) {
+        item->turn.op = NULL;
+        if (response->status == MYCO_EUNKNOWN) {
+            on_item_result(batch, item, request->op, response);
+        } else if (response->status) {
+            /* After a resharding, the change is sent again. */
+            if (response->status != MYCO_ECOMPACTED) fail_item(batch, item, response);
+        } else if (core_batch_result_decode(&in, &result, message)) {
+            on_item_result(batch, item, request->op, &result);
+        } else {
             struct myco_result malformed = {
                 MYCO_EPROTO, "the primary's reply to a batch is malformed"};
             finish_item(batch, item, &malformed);
-        } else if (!core_status_is_retryable(result.status)) {
-            finish_item(batch, item, &result);
         }
+        if (!item->done) core_turn_stall(&item->turn);
     }
     myco_free(request);
-    batch->requests_in_flight--;
-    if (batch->unfinished_count == 0)
-        finish_batch(batch);
-    else
-        send_unsent(batch, true);
+    continue_batch(batch);
 }
 
 static void send_request(struct batch_op *batch, struct batch_request *request,
@@ -121,6 +188,13 @@ static void send_request(struct batch_op *batch, struct batch_request *request,
     op->shard = shard;
     op->cancel_key = batch->data;
     op->is_write = writes;
+    request->op = op;
+    for (uint32_t i = request->item_count; writes && i-- > 0;) {
+        struct core_write_turn *turn = &batch->items[request->item_indexes[i]].turn;
+        turn->op = op;
+        turn->next_of_op = op->turns;
+        op->turns = turn;
+    }
     bool has_checked_get = false;
     for (uint32_t i = 0; i < request->item_count; i++) {
         has_checked_get |= core_is_checked_get(changes[i], &batch->fence);
@@ -131,8 +205,7 @@ static void send_request(struct batch_op *batch, struct batch_request *request,
     if (has_checked_get) op->required_feature = MYCO_FEATURE_MORE_FEATURES;
     core_op_set_fence(op, &batch->fence);
     core_change_list_encode(changes, request->item_count, &op->value);
-    batch->requests_in_flight++;
-    if (!is_retry) core_op_start(op); /* A retry is started later, by the retry timer. */
+    (is_retry ? core_op_start_later : core_op_start)(op);
 }
 
 /* Sends one request with all unsent items from `first` on that share that item's primary. */
@@ -152,7 +225,7 @@ static void send_to_primary_of(struct batch_op *batch, const struct myco_septum_
         size_t item_size = item->change.key.size + item->change.value.size;
         if (request->item_count && request_size + item_size > BATCH_REQUEST_BYTES_MAX) break;
         request_size += item_size;
-        has_writes = has_writes || item->change.kind != MYCO_CHANGE_GET;
+        has_writes = has_writes || item->change.kind != MYCO_CHANGE_GET || item->turn.is_queued;
         item->sent = true;
         changes[request->item_count] = &item->change;
         request->item_indexes[request->item_count++] = i;
@@ -205,6 +278,33 @@ static struct batch_op *batch_new(struct myco_slice bytes)
     return batch;
 }
 
+static uint64_t turn_key_of(const struct batch_item *item, uint64_t origin)
+{
+    return core_turn_key(origin, myco_hash(item->change.key.data, item->change.key.size));
+}
+
+/* Queues the turns of the batch's writes, and of its reads of keys that it also writes. */
+static void take_turns(struct batch_op *batch)
+{
+    const struct myco_septum_record *septum = myco_state_septum(batch->core->state, batch->septum);
+    uint64_t origin = septum ? septum->origin_id : batch->septum;
+    struct batch_item *end = batch->items + batch->count;
+    struct myco_map written_keys = {0};
+    uint32_t write_count = 0;
+    for (struct batch_item *item = batch->items; item < end; item++)
+        write_count += !core_change_only_reads(&item->change);
+    if (write_count == 0) return;
+    for (struct batch_item *item = batch->items; item < end; item++) {
+        item->turn.key = turn_key_of(item, origin);
+        if (write_count < batch->count && !core_change_only_reads(&item->change))
+            myco_map_put(&written_keys, item->turn.key, item);
+    }
+    for (struct batch_item *item = batch->items; item < end; item++)
+        if (write_count == batch->count || myco_map_get(&written_keys, item->turn.key))
+            core_turn_enqueue(batch->core, &item->turn);
+    myco_map_free(&written_keys);
+}
+
 void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_slice bytes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data)
 {
@@ -222,5 +322,6 @@ void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_
     if (fence && fence->name) batch->fence.name = myco_strdup(fence->name);
     batch->cb = cb;
     batch->data = data;
+    take_turns(batch);
     send_unsent(batch, false);
 }

@@ -1,6 +1,5 @@
 /* Routes this node's operations to their shard's primary. One that certainly had no effect is
- * retried until its deadline. If its primary disconnects, a sent write fails with EUNKNOWN, unless
- * it can be repeated. */
+ * retried until its deadline. A write with an unknown outcome is settled first (write_attempts.h). */
 #include <stdio.h>
 #include <string.h>
 
@@ -11,6 +10,8 @@
 #include "core/client/local_reads.h"
 #include "core/client/name_binding.h"
 #include "core/client/op.h"
+#include "core/client/write_attempts.h"
+#include "core/client/write_order.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
 #include "core/failure.h"
@@ -25,6 +26,7 @@
 #include "core/serve/replica_reads.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
+#include "core/serve/write_receipts.h"
 #include "core/stream/append_order.h"
 #include "core/stream/stream.h"
 
@@ -42,11 +44,21 @@ void core_result_copy_value(struct myco_result *result, struct myco_buf *copy, b
     if (copy->failed && has_taken_effect) result->status = MYCO_EUNKNOWN;
 }
 
+static void count_op_in_ordered_gates(struct core_op *op, struct core_gates *gates)
+{
+    if (op->counted_in_gates) core_gates_adjust_ordered_count(op->counted_in_gates, -1);
+    op->counted_in_gates = gates;
+    if (gates) core_gates_adjust_ordered_count(gates, 1);
+}
+
 static void deliver_result(void *data)
 {
     struct core_op *op = data;
     myco_list_remove(&op->link);
     op->cb(&op->result, op->data);
+    count_op_in_ordered_gates(op, NULL);
+    core_attempt_end(op);
+    myco_buf_free(&op->orders);
     myco_buf_free(&op->key);
     myco_buf_free(&op->value);
     myco_buf_free(&op->result_value);
@@ -66,13 +78,6 @@ static bool blocks_direct_writes(const struct core_op *op)
     return core_op_is_write(op) && !op->is_awaited;
 }
 
-static void count_op_in_ordered_gates(struct core_op *op, struct core_gates *gates)
-{
-    if (op->counted_in_gates) core_gates_adjust_ordered_count(op->counted_in_gates, -1);
-    op->counted_in_gates = gates;
-    if (gates) core_gates_adjust_ordered_count(gates, 1);
-}
-
 void core_count_ordered_ops(struct myco_core *core, uint64_t origin, struct core_gates *gates)
 {
     MYCO_LIST_EACH (item, &core->client->pending_ops) {
@@ -82,10 +87,25 @@ void core_count_ordered_ops(struct myco_core *core, uint64_t origin, struct core
     }
 }
 
-static void finish_op(struct core_op *op, const struct myco_result *result)
+/* Lets later writes go ahead. The callback of a batch's request or of a settlement may continue
+ * the write, so such an operation keeps its place until the callback has run. */
+static void end_write(struct core_op *op, int status)
 {
     if (op->order.number) core_append_order_remove(op);
+    if (op->marks)
+        core_abandoned_attempt_on_settled(op);
+    else if (status == MYCO_EUNKNOWN && op->write_id.client && op->kind != MYCO_REQUEST_BATCH)
+        core_attempt_abandon(op);
+    core_order_remove(op);
+    if (op->kind == MYCO_REQUEST_BATCH || op->kind == MYCO_REQUEST_SETTLE) return;
+    core_attempt_end(op);
     count_op_in_ordered_gates(op, NULL);
+}
+
+static void finish_op(struct core_op *op, const struct myco_result *result)
+{
+    end_write(op, result->status);
+    myco_defer_cancel(&op->deferred_attempt);
     core_recent_failures_record(op, result);
     core_operation_latency_record(op);
     if (op->near_sequence) core_local_reads_cache_result(op, result);
@@ -133,6 +153,8 @@ void core_op_requeue(struct core_op *op)
     if (op->request_id) myco_map_del(&op->core->client->sent_requests, op->request_id);
     op->request_id = op->token_id = op->sent_to = 0;
     op->state = CORE_OP_WAITING;
+    core_order_stall(op);
+    if (!op->is_settling) core_attempt_end(op);
 }
 
 bool core_status_is_retryable(int status)
@@ -141,19 +163,14 @@ bool core_status_is_retryable(int status)
            status == MYCO_ENOTCONN;
 }
 
-/* Returns whether `op` acknowledges, seeks or deletes in a stream. Repeating it does no harm, and
- * only the primary knows whether it needs `min_in_sync` replicas. */
-static bool is_stream_maintenance(const struct core_op *op)
+/* Goes on after a write's attempt with an unknown outcome, or returns false if the write must fail.
+ * A batch settles each of its changes separately (batch_routing.c). */
+static bool recover_from_unknown_outcome(struct core_op *op)
 {
-    bool is_append = op->is_keyed || op->is_idempotent;
-    return op->kind == MYCO_REQUEST_STREAM && op->is_write && !is_append;
-}
-
-/* Retries a write with an unknown outcome if the primary can detect duplicates by its ID. */
-static bool retry_if_idempotent(struct core_op *op, int status)
-{
-    if (!op->is_idempotent || status != MYCO_EUNKNOWN) return false;
+    op->is_settling = op->write_id.client && op->kind != MYCO_REQUEST_BATCH;
+    if (!op->is_settling && !op->is_idempotent) return false;
     op->maybe_applied = true;
+    op->is_busy = false;
     core_op_requeue(op);
     return true;
 }
@@ -180,25 +197,46 @@ static bool handle_redis_busy(struct core_op *op, const struct myco_result *resu
     return true;
 }
 
-/* Requeues a rejected operation, and keeps the reason to report if it times out. */
-static void wait_after_refusal(struct core_op *op, const struct myco_result *result)
+/* Keeps the reason for another attempt, to report it if the operation times out. */
+static void keep_reason(struct core_op *op, const struct myco_result *result)
 {
     bool is_generic =
         !result->message || strcmp(result->message, myco_strerror(result->status)) == 0;
     snprintf(op->message, sizeof op->message, "%s", is_generic ? "" : result->message);
-    if (is_stream_maintenance(op) && result->count)
-        op->maybe_applied = true; /* See stream/requests.c. */
+}
+
+static void wait_after_refusal(struct core_op *op, const struct myco_result *result)
+{
+    bool has_named_predecessor = op->write_id.order > CORE_ORDER_KEEPS_REJECTION;
+    if (!op->is_settling) keep_reason(op, result);
+    core_sequences_on_refusal(op->core->reads, result);
     core_op_requeue(op);
+    if (has_named_predecessor && !op->is_settling && !core_order_has_predecessor(op))
+        core_op_attempt_soon(op);
+}
+
+/* Returns true if the operation goes on after this result of an attempt. May change `*result`. */
+static bool continues_after(struct core_op *op, struct myco_result *result)
+{
+    if (handle_redis_busy(op, result)) return true;
+    /* This refusal comes after a change of a consumer group, which may yet commit. */
+    bool has_changed_group = op->kind == MYCO_REQUEST_STREAM && op->is_write &&
+                             result->status == MYCO_EUNAVAILABLE && result->count;
+    if (has_changed_group) *result = (struct myco_result){MYCO_EUNKNOWN, ""};
+    if (result->status == MYCO_EUNKNOWN) {
+        keep_reason(op, result);
+        return recover_from_unknown_outcome(op);
+    }
+    if (!core_status_is_retryable(result->status))
+        return op->is_settling && core_attempt_on_settled(op, result);
+    wait_after_refusal(op, result);
+    return true;
 }
 
 void core_op_on_result(struct core_op *op, const struct myco_result *result)
 {
-    if (handle_redis_busy(op, result) || retry_if_idempotent(op, result->status)) return;
-    if (core_status_is_retryable(result->status)) {
-        wait_after_refusal(op, result);
-        return;
-    }
     struct myco_result result_with_message = *result;
+    if (continues_after(op, &result_with_message)) return;
     if (!result_with_message.message || !*result_with_message.message)
         result_with_message.message =
             result_with_message.status ? myco_strerror(result_with_message.status) : "";
@@ -258,10 +296,11 @@ static void send_to_primary(struct core_op *op, uint64_t primary)
     struct myco_core *core = op->core;
     struct myco_buf out = {0};
     op->request_id = ++core->client->next_request_id;
+    core_attempt_begin(op);
     core_request_write(&out, op);
     if (core->transport->ops->send(
             core->transport, primary, MYCO_LANE_DATA, MYCO_MESSAGE_REQUEST, &out)) {
-        op->request_id = 0;
+        core_op_requeue(op);
         return;
     }
     op->state = CORE_OP_SENT;
@@ -335,10 +374,39 @@ static bool follow_resharding(struct core_op *op)
     return true;
 }
 
+/* Sends a settlement, which skips the checks of a new attempt. After a resharding, the first shard
+ * has the receipts, and no attempt on an old shard can still take effect. */
+static void attempt_settlement(struct core_op *op)
+{
+    struct myco_core *core = op->core;
+    const struct myco_septum_record *septum =
+        op->original_septum_id ? myco_state_visible_septum(core->state, op->original_septum_id)
+                               : myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
+    if (!septum || (op->marks && septum->id != op->septum)) {
+        fail_op(op, MYCO_ECLOSED, "the septum was deleted: open it again");
+        return;
+    }
+    if (septum->id != op->septum) {
+        op->septum = septum->id;
+        op->shard = 0;
+        if (core->events.on_trace)
+            core->events.on_trace("attempt follows", 0, 0, 0, core->events.data);
+    }
+    uint64_t primary = septum->shards[op->shard].set.primary;
+    if (primary == core->identity.id)
+        core_op_serve_locally(op);
+    else if (core_peer_accepts_requests(core, primary))
+        send_to_primary(op, primary);
+}
+
 static void attempt_op(struct core_op *op)
 {
     struct myco_core *core = op->core;
     if (!core->joined) return; /* Its copy of the replicated state may be incomplete. */
+    if (op->is_settling) {
+        attempt_settlement(op);
+        return;
+    }
     if (op->kind == MYCO_REQUEST_TIMED && !core_timed_route_request(op)) return;
     if (op->original_septum_id && !follow_resharding(op)) return;
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
@@ -380,11 +448,13 @@ static void attempt_op(struct core_op *op)
     const struct myco_shard_record *shard_record = &septum->shards[op->shard];
     uint64_t primary = shard_record->set.primary;
     if (!primary || shard_record->from_store) return;
-    if (core_op_is_write(op) && !is_stream_maintenance(op) &&
+    /* Only the primary knows which requests to a stream need `min_in_sync` replicas. */
+    if (core_op_is_write(op) && op->kind != MYCO_REQUEST_STREAM &&
         shard_record->set.in_sync_count < septum->options.min_in_sync)
         return;
     if (!myco_list_empty(&core->client->registrations) && core_registrations_must_delay(op)) return;
     if (op->order.number && !core_append_order_prepare_send(op)) return;
+    if (core_order_must_wait(op) || core_op_meets_unsettled_write(op)) return;
     if (primary == core->identity.id) {
         core_op_serve_locally(op);
         return;
@@ -394,6 +464,19 @@ static void attempt_op(struct core_op *op)
     if (is_get || op->is_awaited)
         core_gate_set_direct_route(core, septum, op->shard, primary, !is_get);
     if (!is_get || !try_local_read(op)) send_to_primary(op, primary);
+}
+
+static void on_attempt_due(void *data)
+{
+    struct core_op *op = data;
+    if (op->state == CORE_OP_WAITING && myco_now_ns(op->core->env) < op->deadline_ns)
+        attempt_op(op);
+}
+
+void core_op_attempt_soon(struct core_op *op)
+{
+    if (op->state == CORE_OP_WAITING && !op->result.message)
+        myco_defer(op->core->env, &op->deferred_attempt, on_attempt_due, op);
 }
 
 static bool extend_deadline_for_object_store(struct core_op *op)
@@ -412,6 +495,11 @@ static bool extend_deadline_for_object_store(struct core_op *op)
 static void on_deadline(struct core_op *op)
 {
     char message[160];
+    if (op->marks && !op->core->failed) { /* It never gives up, but its request may be lost. */
+        op->deadline_ns = core_deadline_ns(op->core, myco_now_ns(op->core->env), 0);
+        if (op->state == CORE_OP_SENT) core_op_requeue(op);
+        return;
+    }
     if (extend_deadline_for_object_store(op)) return;
     if (op->is_busy && op->deadline_ns && op->state == CORE_OP_WAITING) {
         fail_op(
@@ -487,9 +575,9 @@ void core_ops_peer_down(struct myco_core *core, uint64_t node)
     MYCO_LIST_EACH (item, &core->client->pending_ops) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         if (op->state != CORE_OP_SENT || op->sent_to != node) continue;
-        if (retry_if_idempotent(op, MYCO_EUNKNOWN)) continue;
-        op->maybe_applied |= is_stream_maintenance(op);
-        if (core_op_is_write(op) && !is_stream_maintenance(op))
+        if (!op->is_settling) op->message[0] = 0;
+        if (recover_from_unknown_outcome(op)) continue;
+        if (core_op_is_write(op))
             fail_op(op, MYCO_EUNKNOWN,
                 "the connection to the primary was lost; the write may have been applied");
         else
@@ -503,6 +591,7 @@ void core_ops_close(struct myco_core *core)
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         myco_defer_cancel(&op->deferred);
         op->hold_count = 0;
+        core_attempt_end(op); /* Nothing is settled any more. */
         bool was_sent = op->state != CORE_OP_WAITING || op->maybe_applied;
         if (op->result.message)
             deliver_result(op);
@@ -521,10 +610,7 @@ void core_ops_on_response(struct myco_core *core, uint64_t from, struct myco_sli
     uint64_t request_id = core_response_read(&payload, &result, message);
     struct core_op *op = request_id ? myco_map_get(&core->client->sent_requests, request_id) : NULL;
     if (!op || op->sent_to != from) return;
-    if (handle_redis_busy(op, &result) || retry_if_idempotent(op, result.status)) return;
-    if (core_status_is_retryable(result.status)) {
-        wait_after_refusal(op, &result);
-    } else {
+    if (!continues_after(op, &result)) {
         core_local_reads_on_result(op, &result, payload);
         (op->kind == MYCO_REQUEST_GET ? core_op_finish_get : finish_op)(op, &result);
     }
@@ -549,20 +635,29 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request kind, uint
     op->started_ns = myco_now_ns(core->env);
     op->deadline_ns = core_deadline_ns(core, op->started_ns, timeout_ms);
     myco_list_append(&core->client->pending_ops, &op->link);
+    myco_list_init(&op->attempt_link);
     core_note_activity(core);
     start_fast_retry_timer(core);
     return op;
 }
 
-void core_op_start(struct core_op *op)
+void core_op_start_later(struct core_op *op)
 {
     if (op->core->reads->septum_gates_list && blocks_direct_writes(op)) {
         const struct myco_septum_record *current =
             myco_state_visible_septum(op->core->state, op->original_septum_id);
         count_op_in_ordered_gates(op, current ? core_gates_find(op->core, current->id) : NULL);
     }
+}
+
+void core_op_start(struct core_op *op)
+{
+    core_op_start_later(op);
+    core_order_add(op);
     op->hold_count++;
-    if (op->core->client->sent_requests.count >= OPS_IN_FLIGHT_MAX)
+    if (op->is_settling)
+        (myco_now_ns(op->core->env) < op->deadline_ns ? attempt_op : on_deadline)(op);
+    else if (op->core->client->sent_requests.count >= OPS_IN_FLIGHT_MAX)
         fail_op(op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
     else if (op->key.failed || op->value.failed)
         fail_op(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
@@ -584,76 +679,4 @@ void core_op_set_fence(struct core_op *op, const struct myco_fence *fence)
 {
     op->options.fence = *fence;
     if (fence->name) op->options.fence.name = myco_strdup(fence->name);
-}
-
-static void start_keyed_op(struct core_op *op, struct myco_slice key)
-{
-    op->is_keyed = true;
-    myco_buf_bytes(&op->key, key.data, key.size);
-    core_op_start(op);
-}
-
-void myco_core_get(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    start_keyed_op(core_op_new(core, MYCO_REQUEST_GET, septum, timeout_ms, cb, data), key);
-}
-
-void myco_core_read(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    const struct myco_read_options *options, myco_result_cb cb, void *data)
-{
-    struct core_op *op = core_op_new(core, MYCO_REQUEST_GET, septum, options->timeout_ms, cb, data);
-    core_op_set_fence(op, &options->fence);
-    op->version_min = options->version_min;
-    start_keyed_op(op, key);
-}
-
-bool myco_core_is_septum_compressed(const struct myco_core *core, uint64_t septum)
-{
-    const struct myco_septum_record *record = myco_state_visible_septum(core->state, septum);
-    return record && record->options.is_compressed;
-}
-
-void myco_core_write(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    struct myco_slice value, unsigned flags, const struct myco_put_options *options,
-    myco_result_cb cb, void *data)
-{
-    enum myco_request kind = flags & MYCO_WRITE_DELETES ? MYCO_REQUEST_DEL : MYCO_REQUEST_PUT;
-    struct core_op *op =
-        core_op_new(core, kind, septum, options ? options->timeout_ms : 0, cb, data);
-    op->is_encoded = flags & MYCO_WRITE_STORED;
-    op->is_awaited = flags & MYCO_WRITE_AWAITED;
-    if (options) op->options = *options, core_op_set_fence(op, &options->fence);
-    myco_buf_bytes(&op->value, value.data, value.size);
-    start_keyed_op(op, key);
-}
-
-void myco_core_put(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    struct myco_slice value, const struct myco_put_options *options, myco_result_cb cb, void *data)
-{
-    myco_core_write(core, septum, key, value, 0, options, cb, data);
-}
-
-void myco_core_del(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    const struct myco_put_options *options, myco_result_cb cb, void *data)
-{
-    myco_core_write(core, septum, key, myco_bytes(NULL, 0), MYCO_WRITE_DELETES, options, cb, data);
-}
-
-void myco_core_change(struct myco_core *core, uint64_t septum, const struct myco_change *change,
-    unsigned timeout_ms, const struct myco_fence *fence, myco_result_cb cb, void *data)
-{
-    myco_core_change_with_options(core, septum, change, 0, timeout_ms, fence, cb, data);
-}
-
-void myco_core_change_with_options(struct myco_core *core, uint64_t septum,
-    const struct myco_change *change, unsigned flags, unsigned timeout_ms,
-    const struct myco_fence *fence, myco_result_cb cb, void *data)
-{
-    struct core_op *op = core_op_new(core, MYCO_REQUEST_CHANGE, septum, timeout_ms, cb, data);
-    op->is_awaited = flags & MYCO_WRITE_AWAITED;
-    if (fence) core_op_set_fence(op, fence);
-    op->required_feature = core_change_required_feature(change);
-    core_change_write(change, &op->value);
-    start_keyed_op(op, change->key);
 }

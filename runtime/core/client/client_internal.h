@@ -10,6 +10,11 @@ struct core_client_component_state {
     struct myco_list pending_ops;  /* All operations whose callback has not run yet. */
     struct myco_map sent_requests; /* request ID → struct core_op that was sent to a peer */
     uint64_t next_request_id;
+    uint64_t id;                    /* Identifies this run of the node in the IDs of its writes. */
+    struct myco_list open_attempts; /* Operations with an unfinished attempt, by sequence number. */
+    struct myco_map last_turns;     /* The newest struct core_write_turn for each key. */
+    struct myco_map unsettled;      /* See write_attempts.c. */
+    uint64_t settling_floor; /* A write with at least this floor settles all unsettled ones. */
     struct myco_timer retry_timer;
     bool is_retrying; /* `retry_timer` is set to retry operations, not only to check deadlines. */
     uint64_t last_retry_check_ns;    /* when the operations were last checked */

@@ -1,9 +1,11 @@
 /* The callbacks through which the core notifies its client component (core/subsystem.h). */
 #include "core/subsystem.h"
 
+#include "base/hash.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
 #include "core/client/read_through.h"
+#include "core/client/write_attempts.h"
 #include "core/client/write_behind.h"
 #include "core/client/write_behind_flush.h"
 
@@ -16,6 +18,7 @@ static void open_client(struct myco_core *core)
 {
     core->client = myco_alloc(sizeof *core->client);
     myco_list_init(&core->client->pending_ops);
+    myco_list_init(&core->client->open_attempts);
     myco_list_init(&core->client->watches);
     myco_list_init(&core->client->local_septa);
     myco_list_init(&core->client->loaders);
@@ -26,6 +29,13 @@ static void open_client(struct myco_core *core)
     myco_timer_init(&core->client->retry_timer, core->env, on_retry_timer, core);
     /* A response can arrive after a restart, so request IDs must not repeat across generations. */
     core->client->next_request_id = core->identity.generation << 40;
+    core->client->id = myco_hash_mix(core->identity.id, core->identity.generation) | 1;
+}
+
+static void on_tick(struct myco_core *core)
+{
+    core_attempts_tick(core);
+    core_local_reads_tick(core);
 }
 
 static void on_lease_changed(struct myco_core *core, bool valid)
@@ -66,11 +76,13 @@ static void close_client(struct myco_core *core)
 static void free_client_state(struct myco_core *core)
 {
     myco_map_free(&core->client->logged_option_mismatches);
+    myco_map_free(&core->client->last_turns);
+    myco_map_free(&core->client->unsettled);
     myco_free(core->client);
 }
 
 const struct core_component core_client_component = {.open = open_client,
-    .on_tick = core_local_reads_tick,
+    .on_tick = on_tick,
     .is_idle = is_idle,
     .on_peer_down = core_ops_peer_down,
     .on_lease = on_lease_changed,

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "core/client/op.h"
+#include "core/client/write_attempts.h"
 #include "core/engine/commands.h"
 #include "core/inspect/trace.h"
 #include "core/outbox/outbox.h"
@@ -15,6 +16,7 @@
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
+#include "core/serve/write_receipts.h"
 #include "core/stream/stream.h"
 
 static void on_op_result(const struct core_token *token, const struct myco_result *result)
@@ -86,12 +88,11 @@ static void on_fence_checked(const struct core_token *token, const struct myco_r
 }
 
 /* Returns 0 if the operation gets a result, now or later. `replica` is NULL for a batch. */
-static int dispatch_op(struct core_op *op, struct core_replica *replica)
+static int dispatch_op(struct core_op *op, struct core_replica *replica, struct core_token token)
 {
     struct myco_core *core = op->core;
     struct myco_slice key = myco_buf_as_slice(&op->key), value = myco_buf_as_slice(&op->value);
     const struct myco_fence *fence = &op->options.fence;
-    struct core_token token = {.on_result = on_op_result, .op = op, .id_out = &op->token_id};
     switch ((int)op->kind) {
     case MYCO_REQUEST_GET:
         token.on_result = on_fence_checked;
@@ -106,7 +107,9 @@ static int dispatch_op(struct core_op *op, struct core_replica *replica)
     case MYCO_REQUEST_TIMED: return core_serve_timed_request(core, replica, value, fence, &token);
     case MYCO_REQUEST_BATCH:
         token.id_out = NULL;
-        return core_serve_batch(core, op->septum, value, fence, &token, &op->batch);
+        if (op->orders.failed) return MYCO_ENOMEM;
+        return core_serve_batch(
+            core, op->septum, value, myco_buf_as_slice(&op->orders), fence, &token, &op->batch);
     case MYCO_REQUEST_WATCH:
         token = (struct core_token){.on_result = on_long_poll_result, .op = op};
         return core_serve_watch(
@@ -128,6 +131,19 @@ static int dispatch_op(struct core_op *op, struct core_replica *replica)
     }
 }
 
+static int admit_and_dispatch(struct core_op *op, struct core_replica *replica)
+{
+    core_attempt_begin(op);
+    struct core_token token = {
+        .on_result = on_op_result, .op = op, .id_out = &op->token_id, .write_id = op->write_id};
+    if (op->is_settling) return core_serve_settlement(replica, !op->marks, &token);
+    if (!replica) return dispatch_op(op, NULL, token);
+    if (!core_receipts_admit(replica, &token)) return 0;
+    int rc = dispatch_op(op, replica, token);
+    if (rc) core_receipts_on_rejection(replica, &token, rc);
+    return rc;
+}
+
 /* Returns whether such a request can finish inside dispatch_op(), so must defer its callback. */
 static bool can_complete_inline(enum myco_request kind)
 {
@@ -147,7 +163,7 @@ void core_op_serve_locally(struct core_op *op)
     op->state = CORE_OP_LOCAL;
     if (op->is_awaited) core_write_buffer_open_if_wanted(replica);
     if (is_callback_deferred) op->hold_count++;
-    int rc = dispatch_op(op, replica);
+    int rc = admit_and_dispatch(op, replica);
     if (is_callback_deferred) op->hold_count--;
     if (rc) on_rejected(op, rc);
 }

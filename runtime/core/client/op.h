@@ -5,6 +5,17 @@
 
 enum core_op_state { CORE_OP_WAITING, CORE_OP_SENT, CORE_OP_LOCAL };
 
+/* A write's place among this node's unfinished writes to one key (write_order.h). */
+struct core_write_turn {
+    struct core_write_turn *previous, *next;
+    struct core_write_turn *next_of_op; /* The operation's turn for its next key. */
+    struct core_op *op;                 /* NULL while no request contains a batch's change. */
+    uint64_t key;
+    uint64_t sequence; /* Of the write's last attempt, or 0 if that had no ID. */
+    bool is_queued;
+    bool is_in_flight; /* The attempt is sent, and neither it nor a predecessor has stalled. */
+};
+
 struct core_op {
     struct myco_list link; /* In core->client->pending_ops. */
     struct myco_core *core;
@@ -29,8 +40,18 @@ struct core_op {
     struct core_gates
         /* The gates in which this write is counted, so that direct writes cannot overtake it. */
         *counted_in_gates;
-    bool is_idempotent; /* A write that may be resent after an unknown outcome. */
+    bool is_idempotent; /* After an unknown outcome, it may be repeated even without a receipt. */
     bool maybe_applied; /* An earlier attempt had an unknown outcome. */
+    bool is_repeatable; /* Another attempt can change neither data nor result, so it has no ID. */
+    bool is_unordered;  /* It neither waits for other writes to its key, nor delays them. */
+    bool is_settling;   /* Its requests settle the attempt `write_id` (write_attempts.h). */
+    struct core_write_id write_id;
+    struct myco_list attempt_link; /* In core->client->open_attempts. */
+    struct core_write_turn *turns, turn;
+    struct myco_buf orders; /* BATCH: the order of each change (serve/write_receipts.h). */
+    uint64_t *marks;        /* Only in the settlement of a write whose caller no longer waits. */
+    uint32_t mark_count;
+    struct myco_deferred deferred_attempt;
     uint64_t started_ns, deadline_ns, request_id, token_id, sent_to;
     myco_result_cb cb;
     void *data;
@@ -57,11 +78,14 @@ struct core_op {
     struct myco_buf decoded_value; /* GET: the decompressed value. */
 };
 
-/* Creates an operation. Fill it in and start it, or the retry timer starts it 10 ms later.
+/* Creates an operation. Fill it in, and then start it.
  * `septum` is an ID or a reference (name_binding.h). */
 struct core_op *core_op_new(struct myco_core *core, enum myco_request kind, uint64_t septum,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_op_start(struct core_op *op);
+void core_op_start_later(struct core_op *op); /* The retry timer makes its first attempt. */
+/* Lets a waiting operation make its next attempt without waiting for the retry timer. */
+void core_op_attempt_soon(struct core_op *op);
 /* Sets the operation's fencing token to a copy of `fence`. Call it before core_op_start(). */
 void core_op_set_fence(struct core_op *op, const struct myco_fence *fence);
 /* Fails an operation that has not been started. */

@@ -122,7 +122,7 @@ void core_recent_failures_record(const struct core_op *op, const struct myco_res
     struct core_recent_failures *failures = &op->core->client->failures;
     if (!failures->entry_count && !is_cluster_fault(result->status)) return;
     /* Ignore cancelled operations (no deadline), and watches, which their owners restart. */
-    if (!op->deadline_ns || op->kind == MYCO_REQUEST_WATCH) return;
+    if (!op->deadline_ns || op->is_cancelled || op->kind == MYCO_REQUEST_WATCH) return;
     bool is_write = core_op_is_write(op);
     struct core_recent_shard_failure *entry = find_entry(failures, op->septum, op->shard, is_write);
     if (entry && !is_lack_of_space(entry->status)) remove_entry(failures, entry);

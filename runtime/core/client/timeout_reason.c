@@ -44,6 +44,8 @@ static int explain_no_response(const struct core_op *op, char *message, size_t s
         return set_message(
             message, size, MYCO_ETIMEDOUT, "timed out waiting for the primary to reply");
     int disk_error = op->state == CORE_OP_LOCAL ? core_disk_space(op->core)->journal_error : 0;
+    if (op->is_settling && *op->message) /* The primary's reason for the unknown outcome. */
+        return set_message(message, size, MYCO_EUNKNOWN, op->message);
     if (!disk_error)
         return set_message(message, size, MYCO_EUNKNOWN,
             "the primary did not reply in time; the write may have been applied");

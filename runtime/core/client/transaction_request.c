@@ -5,6 +5,7 @@
 #include "consensus/raft/log.h"
 #include "core/client/batch_routing.h"
 #include "core/client/op.h"
+#include "core/client/write_order.h"
 #include "core/serve/atomic_update.h"
 
 struct transaction {
@@ -111,6 +112,11 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     }
     myco_buf_bytes(&op->key, changes[0].key.data, changes[0].key.size);
     op->is_keyed = true;
+    op->is_repeatable = !outbox.size;
+    for (uint32_t i = 0; i < transaction->change_count; i++)
+        op->is_repeatable &= core_change_only_reads(&changes[i]);
+    op->is_idempotent = op->is_repeatable;
+    core_order_add_transaction(op, changes, transaction->change_count);
     myco_free(changes);
     if (reason)
         core_op_reject(op, MYCO_EINVAL, reason);

@@ -2,6 +2,7 @@
  * primary, read-only commands are served immediately, without creating an operation. */
 #include "base/hash.h"
 #include "core/client/op.h"
+#include "core/client/write_attempts.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
 #include "core/serve/expiry_barrier.h"
@@ -30,6 +31,7 @@ static bool try_read_locally(struct myco_core *core, uint64_t id, struct myco_sl
     struct local_read_callback local = {
         .token = {.on_result = on_read_result, .core = core}, .cb = cb, .data = data};
     return septum && septum->shards[0].set.primary == core->identity.id &&
+           !core_has_unsettled_write(core, id, 0) &&
            core_serve_acquire(core, id, 0, &replica) == 0 &&
            core_serve_redis(core, replica, commands, flags, &local.token) == 0;
 }
@@ -73,7 +75,7 @@ size_t core_redis_peek_keys(struct myco_core *core, uint64_t id, const struct my
     struct myco_table_item item;
     if (!septum || septum->options.shard_count != 1 || septum->options.stream ||
         septum->options.is_compressed || septum->shards[0].set.primary != core->identity.id ||
-        core_serve_acquire(core, id, 0, &replica))
+        core_has_unsettled_write(core, id, 0) || core_serve_acquire(core, id, 0, &replica))
         return 0;
     if (count > MYCO_TABLE_PREFETCH_MAX) count = MYCO_TABLE_PREFETCH_MAX;
     for (size_t i = 0; i < count; i++) hashes[i] = myco_hash(keys[i].data, keys[i].size);

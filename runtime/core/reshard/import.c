@@ -1,9 +1,10 @@
-/* Resharding: writes an old shard's keys, versions and fencing tokens to a new shard. */
+/* Resharding: writes an old shard's keys, versions, fencing tokens and receipts to a new shard. */
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/lock_floor.h"
 #include "core/serve/serve.h"
 #include "store/shard_inherited_fences.h"
 #include "store/shard_lock_floor.h"
+#include "store/shard_receipts.h"
 #include "store/shard_time.h"
 
 /* The keys of one request. */
@@ -85,7 +86,9 @@ static int import_fences(struct core_replica *replica, struct myco_slice entries
         struct myco_write fence = {
             .op = MYCO_OP_NOOP, .fence_name = entry.key, .fence_epoch = entry.version};
         rc = in.failed ? MYCO_EPROTO : core_lock_floor_raise(replica, fence.fence_name);
-        if (rc == 0) rc = myco_shard_write(replica->shard, &fence, 0);
+        if (rc == 0)
+            rc = entry.value.size ? myco_shard_import_receipts(replica->shard, entry.value, 0)
+                                  : myco_shard_write(replica->shard, &fence, 0);
     }
     return rc ? rc : write_barrier(replica, token_id);
 }

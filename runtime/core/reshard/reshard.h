@@ -13,7 +13,7 @@
 /* The request that imports keys into a new shard. Key: u32 old shard, u64 batch number, u64 log
  * time. Value: entries of (u8 op, u64 version, u64 expires_ms, slice key, slice value). A NOOP
  * entry is a fencing token, with its name as the key and its epoch as the version. A request has
- * either fencing tokens or keys, never both. */
+ * either fencing tokens or keys, never both. A NOOP with a value has the old shard's receipts. */
 #define MYCO_REQUEST_IMPORT ((enum myco_request)107)
 
 /* Starts or cancels a resharding. If `shards` is 0, the shard count stays the same. The result's

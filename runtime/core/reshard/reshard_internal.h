@@ -44,6 +44,7 @@ struct core_sender {
     bool is_walk_done;
     uint64_t round, fences_checksum;
     uint64_t sent_time_ms;      /* Every new shard has a record with at least this time. */
+    uint64_t receipts_offset;   /* myco_shard_receipts_offset() when the receipts were sent. */
     uint32_t in_flight_count;   /* The current batch's requests in flight. */
     const char *failure_reason; /* Why to cancel the resharding (a static string), or NULL. */
     bool has_lost_round;        /* An import request was abandoned, so this copy cannot complete. */

@@ -9,6 +9,7 @@
 #include "store/container.h"
 #include "store/shard_cursor.h"
 #include "store/shard_inherited_fences.h"
+#include "store/shard_receipts.h"
 #include "store/shard_time.h"
 
 #define ACTIVE_SCANS_MAX  4    /* The most shards of a node that scan their tables at once. */
@@ -346,6 +347,36 @@ static void send_time_to_new_shards(struct core_sender *sender, struct core_roun
     sender->sent_time_ms = myco_shard_applied_time_ms(sender->replica->shard);
 }
 
+static bool has_unsent_receipts(const struct core_sender *sender)
+{
+    return myco_shard_receipts_offset(sender->replica->shard) != sender->receipts_offset;
+}
+
+/* Returns whether writes are paused, and the last one has been applied. */
+static bool is_log_final(const struct core_sender *sender)
+{
+    const struct myco_shard *shard = sender->replica->shard;
+    return core_reshard_is_blocking(sender->replica, true) &&
+           myco_shard_applied_offset(shard) == myco_shard_last_offset(shard);
+}
+
+/* Receipts have no keys, so those of all old shards go to the first new shard. That is where a
+ * client settles a write that it has sent to any earlier layout. */
+static void send_receipts_to_first_shard(struct core_sender *sender, struct core_round *round)
+{
+    const struct myco_shard *shard = sender->replica->shard;
+    uint32_t old_shard_count = core_septum_of(sender->replica)->options.shard_count;
+    struct myco_buf receipts = {0};
+    myco_shard_export_receipts(shard, CORE_IMPORT_BATCH_SIZE_MAX / old_shard_count, &receipts);
+    if (receipts.failed)
+        core_sender_fail(sender, MYCO_ENOMEM);
+    else
+        add_import_entry(round, 0, MYCO_OP_NOOP,
+            &(struct myco_table_item){.value = myco_buf_as_slice(&receipts)});
+    sender->receipts_offset = myco_shard_receipts_offset(shard);
+    myco_buf_free(&receipts);
+}
+
 size_t core_sender_start_round(struct core_sender *sender, const struct myco_septum_record *target)
 {
     struct core_reshard *reshard = sender->core->reshard;
@@ -367,6 +398,8 @@ size_t core_sender_start_round(struct core_sender *sender, const struct myco_sep
     } else if (core_sender_is_nearly_done(sender) &&
                checksum_fences(sender) != sender->fences_checksum) {
         send_fences_to_new_shards(sender, &round);
+    } else if (has_unsent_receipts(sender) && is_log_final(sender)) {
+        send_receipts_to_first_shard(sender, &round);
     } else if (has_unsent_time(sender)) {
         send_time_to_new_shards(sender, &round);
     } else {
@@ -399,7 +432,7 @@ bool core_sender_is_done(const struct core_sender *sender)
            !myco_table_count(sender->queued) && myco_list_empty(&sender->unsent_collections) &&
            myco_shard_applied_offset(shard) == myco_shard_last_offset(shard) &&
            !myco_shard_is_locked(shard) && checksum_fences(sender) == sender->fences_checksum &&
-           !has_unsent_time(sender);
+           !has_unsent_time(sender) && !has_unsent_receipts(sender);
 }
 
 uint8_t core_sender_progress_percent(const struct core_sender *sender)

@@ -12,6 +12,7 @@
 #include "core/serve/atomic_update.h"
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
+#include "core/serve/write_receipts.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "stream/pubsub/bus.h"
@@ -360,6 +361,7 @@ int core_serve_timed_request(struct myco_core *core, struct core_replica *replic
     if (outcome.err.code || (request.verb == MYCO_TIMED_TAKE && !exists)) {
         struct myco_result rejection = {.status = outcome.status,
             .message = outcome.err.code ? outcome.err.message : "no job is ready in the queue"};
+        core_receipts_on_rejection(replica, token, outcome.status);
         token->on_result(token, &rejection);
         return 0;
     }

@@ -33,7 +33,8 @@ struct core_outcome {
     enum myco_op op;
     struct myco_slice value; /* Points into the change, the item or `owned_bytes`. */
     uint64_t expires_at_ms;
-    bool skips_write_behind; /* Write-behind skips the write. */
+    bool skips_write_behind;       /* Write-behind skips the write. */
+    struct myco_container *edited; /* The result of an EDIT on the primary, or NULL if empty. */
     struct myco_buf owned_bytes;
     int status;          /* 0, or the reason why nothing is written. */
     const char *message; /* Static, or `message_buffer`. "" on success. */
@@ -81,6 +82,12 @@ int core_change_compress(const struct myco_septum_record *septum, struct core_la
 void core_change_run_with_processor(struct myco_core *core, const struct myco_septum_record *septum,
     const struct myco_change *change, const struct core_change_input *input,
     struct core_outcome *outcome);
+
+static inline bool core_change_only_reads(const struct myco_change *change)
+{
+    return change->kind == MYCO_CHANGE_GET || change->kind == MYCO_CHANGE_CHECK ||
+           change->kind == MYCO_CHANGE_ELEMENTS;
+}
 
 /* Returns the cluster feature that the change needs in addition to `operations`, or 0. */
 enum myco_feature core_change_required_feature(const struct myco_change *change);

@@ -33,32 +33,64 @@ static struct core_reply *reply_from_outcome(const struct core_outcome *outcome)
     return reply;
 }
 
-uint64_t core_latest_element_count(const struct core_replica *replica, struct myco_slice key)
+int core_outcome_apply_edits(struct core_replica *replica, const struct core_change_input *input,
+    struct core_outcome *outcome)
 {
-    struct myco_table_item item;
-    bool is_collection = myco_shard_find_latest(replica->shard, key, &item) && item.container;
-    return is_collection && !core_is_paged_string(&item) ? item.container->element_count : 0;
+    if (!outcome->must_log_write || outcome->op != MYCO_OP_EDIT) return 0;
+    bool starts_empty = !input->item || myco_edits_replace_value(outcome->value);
+    int rc = myco_shard_edit_container(replica->shard, starts_empty ? NULL : input->item->container,
+        outcome->value, &outcome->edited);
+    bool is_collection = !rc && outcome->edited && outcome->edited->type != MYCO_TYPE_STRING;
+    outcome->count = is_collection ? outcome->edited->element_count : 0;
+    return rc;
+}
+
+void core_outcome_free(struct core_replica *replica, struct core_outcome *outcome)
+{
+    if (outcome->edited) myco_shard_unref_container(replica->shard, outcome->edited);
+    myco_buf_free(&outcome->owned_bytes);
+}
+
+struct myco_write core_outcome_write(struct myco_slice key, const struct core_outcome *outcome)
+{
+    return (struct myco_write){.op = outcome->must_log_write ? outcome->op : MYCO_OP_DEL,
+        .key = key,
+        .value = outcome->value,
+        .expires_ms = outcome->expires_at_ms,
+        .cache_only = outcome->skips_write_behind,
+        .is_barrier = !outcome->must_log_write,
+        .edited = outcome->edited,
+        .has_edited_container = outcome->must_log_write && outcome->op == MYCO_OP_EDIT};
+}
+
+int core_outcome_writes_set_view(struct core_replica *replica, struct myco_write *writes,
+    size_t count, struct myco_read_view *view)
+{
+    bool has_edits = false;
+    for (size_t i = 0; i < count; i++) has_edits |= writes[i].has_edited_container;
+    if (!has_edits) return 0;
+    int rc = core_expire_is_due(replica) ? core_expire_overwritten_keys(replica, writes, count) : 0;
+    *view = (struct myco_read_view){
+        .offset = myco_shard_last_offset(replica->shard), .now_ms = core_expiry_now(replica)};
+    writes->view = view;
+    return rc;
 }
 
 int core_log_outcome(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
     const struct core_outcome *outcome, const struct myco_fence *fence,
     const struct core_token *token)
 {
-    struct myco_write write = {.op = outcome->must_log_write ? outcome->op : MYCO_OP_DEL,
-        .key = key,
-        .value = outcome->value,
-        .expires_ms = outcome->expires_at_ms,
-        .cache_only = outcome->skips_write_behind,
-        .is_barrier = !outcome->must_log_write,
-        .fence_name = myco_str(fence->name),
-        .fence_epoch = fence->epoch};
+    struct myco_read_view view;
+    struct myco_write write = core_outcome_write(key, outcome);
+    int rc = core_outcome_writes_set_view(replica, &write, 1, &view);
+    if (rc) return rc;
+    write.fence_name = myco_str(fence->name);
+    write.fence_epoch = fence->epoch;
     struct core_token reply_token = *token;
     reply_token.reply = reply_from_outcome(outcome);
     reply_token.fence = core_fence_new(replica, fence);
-    int rc = reply_token.reply->value.failed ? MYCO_ENOMEM
-                                             : core_log_write(core, replica, &write, &reply_token);
-    if (rc == 0 && write.op == MYCO_OP_EDIT)
-        reply_token.reply->count = core_latest_element_count(replica, key);
+    rc = reply_token.reply->value.failed ? MYCO_ENOMEM
+                                         : core_log_write(core, replica, &write, &reply_token);
     if (rc == 0) return 0;
     core_reply_free(reply_token.reply);
     myco_free(reply_token.fence);
@@ -128,11 +160,12 @@ int core_serve_decoded_change(struct myco_core *core, struct core_replica *repli
     if (rc == 0) core_change_run_with_processor(core, septum, change, &input, &outcome);
     if (rc == 0) core_backing_db_delete_uncached_key(replica, septum, change, &outcome);
     if (rc == 0) rc = core_change_compress(septum, &latest, &outcome, &scratch);
+    if (rc == 0) rc = core_outcome_apply_edits(replica, &input, &outcome);
     if (rc == 0) rc = core_log_outcome(core, replica, change->key, &outcome, fence, token);
     if (rc == 0 && input.item && !outcome.must_log_write && !outcome.status)
         core_limits_record_key_access(replica, change->key);
     myco_shard_unfreeze_clock(replica->shard);
-    myco_buf_free(&outcome.owned_bytes);
+    core_outcome_free(replica, &outcome);
     myco_buf_free(&latest.scratch);
     myco_buf_free(&scratch);
     return rc;

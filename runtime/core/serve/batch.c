@@ -7,6 +7,7 @@
 #include "core/serve/direct_reads.h"
 #include "core/serve/expiry_barrier.h"
 #include "core/serve/value_compression.h"
+#include "core/serve/write_receipts.h"
 #include "core/shards/replicas.h"
 #include "store/container.h"
 
@@ -123,10 +124,10 @@ static bool reserve_reply_space(struct core_batch *batch, const struct myco_sept
 }
 
 /* Serves one change. Returns true if its result is in `*result`, and false if that follows later.
- * A get that the committed value cannot answer goes through the log, like a write. */
+ * A get that has an order, or that the committed value cannot answer, goes through the log. */
 static bool serve_change(struct core_batch *batch, const struct myco_septum_record *septum,
-    uint32_t index, const struct myco_change *change, const struct myco_fence *fence,
-    struct myco_buf *scratch, struct myco_result *result)
+    uint32_t index, uint64_t order, const struct myco_change *change,
+    const struct myco_fence *fence, struct myco_buf *scratch, struct myco_result *result)
 {
     struct core_replica *replica;
     struct myco_slice key = change->key;
@@ -134,21 +135,27 @@ static bool serve_change(struct core_batch *batch, const struct myco_septum_reco
     result->status =
         core_serve_acquire(batch->core, septum->id, myco_shard_for_key(septum, key), &replica);
     if (result->status) return true;
-    if (is_get && !core_is_checked_get(change, fence) && !follows_write(batch, replica, key)) {
+    if (is_get && !order && !core_is_checked_get(change, fence) &&
+        !follows_write(batch, replica, key)) {
         result->status = serve_get(batch, septum, replica, key, scratch, result);
         if (result->status != MYCO_ENOTFOUND || !core_miss_is_uncommitted(replica, key))
             return true;
     }
     batch->has_writes |= !is_get;
     struct core_token token = {.on_result = on_change_result, .batch = batch, .batch_index = index};
+    token.write_id = batch->caller.write_id;
+    token.write_id.sequence += index;
+    token.write_id.order = order;
+    if (!core_receipts_admit(replica, &token)) return false;
     result->status = is_get && !reserve_reply_space(batch, septum, replica, key)
                          ? MYCO_EFULL
                          : core_serve_decoded_change(batch->core, replica, change, fence, &token);
+    core_receipts_on_rejection(replica, &token, result->status);
     return result->status != 0;
 }
 
 int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_slice bytes,
-    const struct myco_fence *fence, const struct core_token *caller_token,
+    struct myco_slice orders, const struct myco_fence *fence, const struct core_token *caller_token,
     struct core_batch **batch_out)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, septum_id);
@@ -171,9 +178,11 @@ int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_sli
     batch->unfinished_count = change_count + 1;
     if (batch_out) *batch_out = batch;
     struct myco_buf scratch = {0};
+    struct myco_reader order_reader = myco_reader(orders.data, orders.size);
     for (uint32_t i = 0; i < change_count; i++) {
         struct myco_result result = {.message = ""};
-        if (!serve_change(batch, septum, i, &changes[i], fence, &scratch, &result)) continue;
+        uint64_t order = orders.size ? myco_varint_read(&order_reader) : 0;
+        if (!serve_change(batch, septum, i, order, &changes[i], fence, &scratch, &result)) continue;
         if (result.status && !*result.message) result.message = myco_strerror(result.status);
         set_result(batch, i, &result);
     }

@@ -7,6 +7,7 @@
 #include "base/zstd_value.h"
 #include "core/client/op.h"
 #include "core/client/recent_failures.h"
+#include "core/client/write_attempts.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/direct_writes.h"
 #include "store/table_lookup.h"
@@ -221,6 +222,10 @@ void core_direct_call_write_request(struct core_direct_call *call, uint64_t tag,
         core_change_write(change, &value);
         op.value = value;
     }
+    /* A connection has one write at a time, so it is a client of its own, whose floor is that. */
+    uint64_t sequence = call->is_write ? core_sequences_take(gates->reads, 1) : 0;
+    if (sequence) op.write_id = (struct core_write_id){tag, sequence, sequence};
+    call->write_id = op.write_id;
     core_request_write(out, &op);
     out->failed |= value.failed;
     myco_buf_free(&value);
@@ -266,8 +271,16 @@ void core_direct_call_on_reply(struct core_direct_call *call, int rc, struct myc
     char message[CORE_ERROR_MESSAGE_SIZE];
     bool has_reply = rc == 0 && core_response_read(&reply, &result, message);
     if (!has_reply) result = result_without_reply(call, rc);
+    if (result.status == MYCO_EUNKNOWN && call->write_id.client) {
+        call->is_cancelled = rc == MYCO_ECANCELED;
+        if (!call->is_cancelled)
+            core_operation_latency_add(&reads->write_latency, now_ns - call->started_ns, 1);
+        call->step = CORE_DIRECT_SETTLE;
+        return;
+    }
     if (!result.status) copy_reply(call, &result, changed);
     if (core_status_is_retryable(result.status)) {
+        core_sequences_on_refusal(reads, &result);
         call->step = CORE_DIRECT_USE_LOOP;
         return;
     }
@@ -334,6 +347,19 @@ void core_direct_call_run_steps(
     struct core_direct_call *call, struct myco_changed *changed, struct myco_err *err)
 {
     while (run_step(call, changed, err)) continue;
+}
+
+void core_direct_call_settle(struct myco_core *core, const struct core_direct_call *call,
+    uint64_t origin, unsigned remaining_ms, myco_result_cb cb, void *data)
+{
+    struct core_unknown_attempt attempt = {call->write_id, origin, call->gates->septum,
+        (uint32_t)(call->gate - call->gates->gates), call->hash};
+    struct core_op *op = core_settlement_new(core, &attempt, cb, data);
+    op->deadline_ns = op->started_ns + remaining_ms * UINT64_C(1000000);
+    op->has_default_timeout = false;
+    op->is_cancelled = call->is_cancelled;
+    op->is_awaited = true;
+    core_op_start(op);
 }
 
 void core_direct_calls_poll(struct myco_core *core)

@@ -3,7 +3,8 @@
  * sends to a remote primary on its own connection (net/calls.h).
  *
  *     ADMIT ─┬─▶ TAKE_TICKET ─▶ LOOK_UP ─▶ VALIDATE ─▶ COMPUTE ─▶ ADD ─▶ DONE
- *            └─▶ ROUTE ─▶ SEND ──────────────────────────────────────────▶ DONE
+ *            └─▶ ROUTE ─▶ SEND ─┬────────────────────────────────────────▶ DONE
+ *                               └─▶ SETTLE ──────────────────────────────▶ DONE
  *
  * Any step can instead go to USE_LOOP, which means that the call has had no effect. ADD returns to
  * TAKE_TICKET if another write came first. The loop may run for any time between two steps, and in
@@ -14,6 +15,7 @@
  * shard's gate open (direct_reads.c). */
 #pragma once
 
+#include "core/context.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_reads.h"
 
@@ -27,6 +29,7 @@ enum core_direct_step {
     CORE_DIRECT_ROUTE,       /* Finds the remote primary. */
     /* The remaining states are not steps: it is the caller's turn. */
     CORE_DIRECT_SEND,
+    CORE_DIRECT_SETTLE, /* The outcome of a write is unknown, so the loop must find it out. */
     CORE_DIRECT_DONE,
     CORE_DIRECT_USE_LOOP,
 };
@@ -53,6 +56,8 @@ struct core_direct_call {
     uint64_t hash;
     uint64_t peer;                    /* SEND: the node that gets the request. */
     uint64_t started_ns, deadline_ns; /* 0 until the request is written. */
+    struct core_write_id write_id;    /* Set with the request. */
+    bool is_cancelled;                /* Set with SETTLE. */
     struct core_direct_write write;
 };
 
@@ -69,10 +74,11 @@ void core_direct_call_run_steps(
     struct core_direct_call *call, struct myco_changed *changed, struct myco_err *err);
 
 /* SEND: appends the request, whose ID is `tag`, and starts the timeout (0: the default). If the
- * peer does not get the whole request, the caller uses the loop. */
+ * peer does not get the whole request, the caller uses the loop. The tag is random, and identifies
+ * the connection, which must not be used again unless it has received the reply. */
 void core_direct_call_write_request(struct core_direct_call *call, uint64_t tag,
     unsigned timeout_ms, uint64_t now_ns, struct myco_buf *out);
-/* SEND: ends the wait, with DONE or USE_LOOP. `rc` is 0 if `reply` has arrived, and otherwise
+/* SEND: ends the wait, with DONE, SETTLE or USE_LOOP. `rc` is 0 if `reply` has arrived, and otherwise
  * ETIMEDOUT, ECANCELED or ENOTCONN. */
 void core_direct_call_on_reply(struct core_direct_call *call, int rc, struct myco_slice reply,
     uint64_t now_ns, struct myco_changed *changed, struct myco_err *err);
@@ -80,7 +86,19 @@ void core_direct_call_on_reply(struct core_direct_call *call, int rc, struct myc
 unsigned core_direct_call_remaining_ms(
     const struct core_direct_call *call, unsigned timeout_ms, uint64_t now_ns);
 
+/* SETTLE: returns how long the loop may take. */
+static inline unsigned core_direct_call_settle_ms(
+    const struct core_direct_call *call, uint64_t now_ns)
+{
+    bool has_ended = call->is_cancelled || now_ns >= call->deadline_ns;
+    return has_ended ? 0 : core_direct_call_remaining_ms(call, 0, now_ns);
+}
+
 /* ── The event loop ── */
 
+/* SETTLE: calls `cb` later with the write's result, or with EUNAVAILABLE if it has had no effect.
+ * `origin` is the septum's ID before any resharding. `remaining_ms` is 0 after the deadline. */
+void core_direct_call_settle(struct myco_core *core, const struct core_direct_call *call,
+    uint64_t origin, unsigned remaining_ms, myco_result_cb cb, void *data);
 /* Takes over what direct calls have left for the loop: buffered writes and failures. */
 void core_direct_calls_poll(struct myco_core *core);

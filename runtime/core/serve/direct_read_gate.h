@@ -106,7 +106,9 @@ struct core_reads {
     struct key_sample_slot sample_slots[CORE_KEY_SAMPLE_SLOTS];
     _Alignas(64) struct core_gate *queued_gates; /* Lock-free stack: shards with writes. */
     bool loop_polls_write_queue; /* The loop polls `queued_gates`, so writers need not wake it. */
-    struct myco_write_blocks blocks;
+    /* For the IDs of writes (client/write_attempts.h). 0 until the cluster feature is active. */
+    _Alignas(64) uint64_t next_sequence;
+    _Alignas(64) struct myco_write_blocks blocks;
     struct core_operation_latency read_latency, write_latency; /* For direct calls. */
     uint64_t counts_at_last_tick[CORE_COUNT_KINDS];
     bool has_failures; /* A slot below may be full. */

@@ -1,5 +1,6 @@
 /* Controls which shards other threads may read directly, and until when. */
 #include "core/client/client.h"
+#include "core/client/write_attempts.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/direct_writes.h"
 #include "core/serve/replica_reads.h"
@@ -113,10 +114,16 @@ struct core_gate *core_gate_of(struct core_replica *replica)
     return replica->gate;
 }
 
+static bool may_open_gate(struct core_replica *replica)
+{
+    return core_gate_of(replica) &&
+           !core_has_unsettled_write(replica->core, replica->septum, replica->index);
+}
+
 void core_gate_open(struct core_replica *replica)
 {
     const struct myco_septum_record *septum = core_septum_of(replica);
-    if (core_gate_of(replica) && septum)
+    if (septum && may_open_gate(replica))
         open_direct_read_gate(replica->core->reads, replica->gate, myco_shard_table(replica->shard),
             CORE_GATE_PRIMARY, myco_shard_clock_offset_ms(replica->shard), septum->options.idle_ms);
 }
@@ -135,8 +142,8 @@ static void set_deadline(const struct myco_core *core, struct core_gate *gate,
 
 void core_gate_open_replica(struct core_replica *replica)
 {
-    struct core_gate *gate = core_gate_of(replica);
-    if (!gate) return;
+    if (!may_open_gate(replica)) return;
+    struct core_gate *gate = replica->gate;
     set_deadline(
         replica->core, gate, CORE_GATE_REPLICA, myco_shard_read_lease_end_ns(replica->shard));
     if (gate->sequence % 2) return;
@@ -155,6 +162,7 @@ void core_gate_open_for_stale_reads(struct myco_core *core, uint64_t septum, uin
     struct core_gate *gate = find_gate(core, septum, shard);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     uint64_t idle_report_ms = record ? core_idle_report_interval_ms(&record->options) : 0;
+    if (core_has_unsettled_write(core, septum, shard)) return;
     set_deadline(core, gate, kind, until_ns);
     STORE_RELAXED(&gate->time_floor_ms, time_floor_ms);
     /* The primary tracks idle keys, so a read of a long-unused key must reach it via the loop. */
@@ -219,7 +227,9 @@ void core_gate_set_direct_route(struct myco_core *core, const struct myco_septum
     if (!gate || septum->options.read_mode != MYCO_READ_PRIMARY ||
         (is_write && septum->options.object_level))
         return;
-    if (!myco_state_feature(core->state, MYCO_FEATURE_DIRECT_ACCESS)) return;
+    if (!myco_state_feature(core->state, MYCO_FEATURE_DIRECT_ACCESS) ||
+        core_has_unsettled_write(core, septum->id, shard))
+        return;
     STORE_RELEASE(is_write ? &gate->write_primary : &gate->read_primary, primary);
 }
 

@@ -7,6 +7,7 @@
 #include "core/backup/backup.h"
 #include "core/client/batch_routing.h"
 #include "core/client/name_binding.h"
+#include "core/client/op.h"
 #include "core/engine/commands.h"
 #include "core/inspect/trace.h"
 #include "core/outbox/outbox.h"
@@ -24,6 +25,7 @@
 #include "core/serve/shard_positions.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
+#include "core/serve/write_receipts.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/stream.h"
 #include "route/route.h"
@@ -112,10 +114,12 @@ static int log_writes(struct myco_core *core, struct core_replica *replica,
     char reason[160];
     MYCO_ASSERT(!replica->buffer.writes || core_write_buffer_is_closed(replica));
     if (core_reshard_is_blocking(replica, true)) return MYCO_EUNAVAILABLE;
-    bool needs_confirm = token->on_result && write->op != MYCO_OP_NOOP;
+    bool is_noop = write->op == MYCO_OP_NOOP;
+    bool needs_confirm =
+        token->on_result && (!is_noop || (token->reply && token->reply->settled.is_original));
     if (needs_confirm && core_has_too_few_in_sync_replicas(replica, septum))
         return MYCO_EUNAVAILABLE;
-    bool is_client_write = septum && needs_confirm && !write->is_barrier;
+    bool is_client_write = septum && needs_confirm && !write->is_barrier && !is_noop;
     int rejection =
         is_client_write ? core_backup_check_writable(core, septum, reason, sizeof reason) : 0;
     if (!rejection && write->fence_name.size)
@@ -136,8 +140,10 @@ static int log_writes(struct myco_core *core, struct core_replica *replica,
     struct myco_write write_with_fence_limit = *write;
     write_with_fence_limit.fence_epoch_max = core_fence_max_epoch(core, write->fence_name);
     uint64_t last_offset = myco_shard_last_offset(replica->shard);
-    int rc = group_size ? myco_shard_write_group(replica->shard, write, group_size, token_id)
-                        : myco_shard_write(replica->shard, &write_with_fence_limit, token_id);
+    struct core_receipt receipt_space;
+    const struct myco_receipt *receipt = core_receipt_build(token, write, &receipt_space);
+    int rc = myco_shard_write_with_receipt(replica->shard,
+        group_size ? write : &write_with_fence_limit, group_size, receipt, token_id);
     if (rc) {
         core_limits_release_space(core, &reservation);
         myco_map_del(&core->serve->pending_requests, token_id);
@@ -145,6 +151,7 @@ static int log_writes(struct myco_core *core, struct core_replica *replica,
         return rc;
     }
     bool is_logged = myco_shard_last_offset(replica->shard) > last_offset;
+    stored_token->has_receipt = is_logged && receipt;
     if (!is_logged && token->on_result)
         core_expiry_barrier_add_for_keys(replica, token_id, write, group_size ? group_size : 1);
     if (group_size || is_logged)
@@ -280,6 +287,9 @@ void core_serve_complete_with_reason(
 {
     struct core_token *token = myco_map_del(&core->serve->pending_requests, token_id);
     if (!token) return;
+    struct core_reply *reply = token->reply;
+    bool is_settlement = reply && (reply->settled.is_original || reply->settled.status);
+    if (is_settlement && !status) status = reply->settled.status, version = reply->settled.version;
     /* These failures reveal the table's contents, so like any read they need a valid lease and
      * their barriers. Otherwise, the caller may retry, since nothing was written. */
     bool is_read_result = status == MYCO_ECONFLICT || status == MYCO_ENOTFOUND ||
@@ -291,17 +301,17 @@ void core_serve_complete_with_reason(
         return;
     }
     core_limits_release_space(core, &token->space_reservation);
-    struct core_reply *reply = token->reply;
     bool is_read_only = reply && reply->is_read_only;
     if (reply && reply->trace && !status) core_trace_move_steps_to_reply(reply);
     if (is_read_result && token->barriers.error) status = token->barriers.error, reason = NULL;
     if ((is_read_result && !myco_lease_is_valid(core->lease)) ||
         (is_read_only && status == MYCO_EUNKNOWN))
         status = MYCO_EUNAVAILABLE, reason = NULL;
+    if (token->has_receipt && core_status_is_retryable(status)) status = MYCO_EUNKNOWN;
     /* The prepared reply is sent only with its own status, and not if the shard rejected it. */
     bool sends_reply = reply && (!status || (is_read_only && status == MYCO_ECONFLICT));
     if (sends_reply && status) status = reply->status, reason = reply->message;
-    if (core->events.on_trace && !status && !is_read_only)
+    if (core->events.on_trace && !status && !is_read_only && !is_settlement)
         core->events.on_trace("ack", token_id, version, 0, core->events.data);
     if (!status && token->deletes_absent) status = MYCO_ENOTFOUND, version = 0;
     if (status == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
@@ -413,6 +423,7 @@ static int dispatch_request(struct core_token *token, enum myco_request kind, ui
     case MYCO_REQUEST_BACKING:
         return core_serve_backing_db_op(replica, limit, key, value, options, token);
     case MYCO_REQUEST_OUTBOX: return core_serve_outbox_request(replica, value, token);
+    case MYCO_REQUEST_SETTLE: return core_serve_settlement(replica, limit, token);
     case MYCO_REQUEST_TRACE: return core_serve_trace(core, replica, key, keys_only, token);
     case MYCO_REQUEST_REDIS:
         /* The nodes disagree on the septum's name if only one has applied a SWAPDB. Retry later. */
@@ -447,7 +458,12 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     options.ttl_ms = myco_read_u64(&in);
     options.if_absent = myco_read_u8(&in);
     uint32_t limit = myco_read_u32(&in);
-    bool keys_only = myco_read_u8(&in);
+    unsigned flags = myco_read_u8(&in);
+    bool keys_only = flags & ~(unsigned)CORE_REQUEST_HAS_ID;
+    struct core_write_id write_id = {0};
+    struct myco_slice orders = {0};
+    if (flags & CORE_REQUEST_HAS_ID) write_id = core_write_id_read(&in);
+    if (write_id.client && kind == MYCO_REQUEST_BATCH) orders = myco_read_slice(&in);
     char fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
     if (myco_read_left(&in)) { /* An optional fence, which older nodes never send. */
         myco_read_str(&in, fence, sizeof fence);
@@ -458,7 +474,8 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
                          kind == MYCO_REQUEST_TIMED || kind == MYCO_REQUEST_STREAM ||
                          kind == MYCO_REQUEST_TRACE || kind == MYCO_REQUEST_REDIS ||
                          kind == MYCO_REQUEST_IMPORT || kind == MYCO_REQUEST_BACKING ||
-                         kind == MYCO_REQUEST_RANGE_SCAN || kind == MYCO_REQUEST_OUTBOX;
+                         kind == MYCO_REQUEST_RANGE_SCAN || kind == MYCO_REQUEST_OUTBOX ||
+                         kind == MYCO_REQUEST_SETTLE;
     if (!myco_read_done(&in) || !is_known_kind) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
@@ -469,19 +486,22 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     token.septum = septum;
     token.shard =
         kind == MYCO_REQUEST_BATCH || kind == MYCO_REQUEST_RANGE_SCAN ? CORE_EVERY_SHARD : index;
+    token.write_id = write_id;
     if (core_is_renamed(core, septum, core_name_tag_unpack(kind, limit, options.if_version))) {
         reject_request(&token, 0, index, MYCO_EUNAVAILABLE, &(struct myco_fence){0});
         return;
     }
     if (kind == MYCO_REQUEST_BATCH) {
-        int failed = core_serve_batch(core, septum, value, &options.fence, &token, NULL);
+        int failed = core_serve_batch(core, septum, value, orders, &options.fence, &token, NULL);
         if (failed) reject_request(&token, 0, 0, failed, &options.fence);
         return;
     }
     int rc = core_serve_acquire_for_request(core, kind, septum, index, &replica);
-    if (rc == 0)
+    if (rc == 0 && (kind == MYCO_REQUEST_SETTLE || core_receipts_admit(replica, &token))) {
         rc =
             dispatch_request(&token, kind, septum, replica, key, value, &options, limit, keys_only);
+        if (rc) core_receipts_on_rejection(replica, &token, rc);
+    }
     if (rc == 0) return;
     bool is_write =
         kind == MYCO_REQUEST_PUT || kind == MYCO_REQUEST_DEL || kind == MYCO_REQUEST_CHANGE ||

@@ -49,10 +49,20 @@ struct core_token {
     struct core_fence *fence;                        /* Owned by the token. May be NULL. */
     struct core_space_reservation space_reservation; /* Space reserved for the write. */
     struct core_expiry_barriers barriers;
+    struct core_write_id write_id;
     struct core_reply *reply; /* Owned. NULL if status and version are the whole result. */
     bool is_loaded_value;     /* The put stores a loaded value, which write-behind must skip. */
     bool awaits_backup;       /* The result waits for the object store, as at level=object. */
     bool deletes_absent; /* A delete of an uncached key: it is logged, but returns ENOTFOUND. */
+    bool has_receipt;    /* Its receipt is logged, so the client must not simply repeat it. */
+};
+
+/* The outcome of the attempt that a request settles (write_receipts.h). It replaces the status and
+ * version of the request's own record. */
+struct core_settled {
+    bool is_original; /* The attempt reached the log, and this is what the shard reported. */
+    int status;
+    uint64_t version;
 };
 
 /* An operation's result, except for its version. It is computed when the write is logged. */
@@ -66,7 +76,8 @@ struct core_reply {
     uint64_t count, expires_in_ms;
     bool has_offset; /* For a stream: reply with `offset` instead of a version. */
     uint64_t offset;
-    struct core_trace *trace; /* Owned. NULL unless the operation is traced. */
+    struct core_settled settled; /* All zero, except in the reply to a settlement. */
+    struct core_trace *trace;    /* Owned. NULL unless the operation is traced. */
 };
 
 struct core_outcome;
@@ -124,9 +135,10 @@ void core_reply_free(struct core_reply *reply);
 /* batch.c */
 /* Serves changes encoded by core_change_list_encode(), and responds when all have finished. The
  * optional `*batch_out` receives the batch, which is already freed if it finished during this
- * call. */
+ * call. If the token has a write ID, `orders` has the order of each change (write_receipts.h). */
 int core_serve_batch(struct myco_core *core, uint64_t septum, struct myco_slice changes,
-    const struct myco_fence *fence, const struct core_token *token, struct core_batch **batch_out);
+    struct myco_slice orders, const struct myco_fence *fence, const struct core_token *token,
+    struct core_batch **batch_out);
 void core_batch_discard_response(struct core_batch *batch); /* Discards the batch's response. */
 
 /* Implemented in transaction.c. */

@@ -1,6 +1,7 @@
 /* The private state and functions of the serve component. */
 #pragma once
 
+#include "core/serve/atomic_update.h"
 #include "core/serve/direct_writes.h"
 #include "core/serve/memory_pressure.h"
 #include "core/serve/replica_reads.h"
@@ -65,8 +66,15 @@ void core_on_writes_logged(struct core_replica *replica, const struct myco_septu
 /* Returns the result of a get that found `item`, or NULL. Its value may point into `scratch`. */
 struct myco_result core_get_result(
     struct myco_table_item *item, uint64_t now_ms, struct myco_buf *scratch);
-/* Returns the number of elements in a collection, including uncommitted writes. */
-uint64_t core_latest_element_count(const struct core_replica *replica, struct myco_slice key);
+/* If the outcome edits a collection, computes the new one, so that the reply has its size before
+ * the write is logged. Call core_outcome_free() afterwards. Can fail with ENOMEM. */
+int core_outcome_apply_edits(struct core_replica *replica, const struct core_change_input *input,
+    struct core_outcome *outcome);
+void core_outcome_free(struct core_replica *replica, struct core_outcome *outcome);
+struct myco_write core_outcome_write(struct myco_slice key, const struct core_outcome *outcome);
+/* Call it just before the writes are logged, so that the shard need not apply their edits again. */
+int core_outcome_writes_set_view(struct core_replica *replica, struct myco_write *writes,
+    size_t count, struct myco_read_view *view);
 
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write);
 /* After a rename, ends the polls that are bound to the old name. */

@@ -9,6 +9,7 @@
 #include "core/serve/atomic_update.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/serve_internal.h"
+#include "core/serve/write_receipts.h"
 #include "store/shard_time.h"
 
 #define REPLY_SIZE_MAX (8u * 1024 * 1024) /* Limits the total size of the values returned. */
@@ -30,11 +31,11 @@ struct transaction {
     bool is_aborted;
 };
 
-static void transaction_free(struct transaction *transaction)
+static void transaction_free(struct core_replica *replica, struct transaction *transaction)
 {
     for (uint32_t i = 0; transaction->steps && i < transaction->count; i++) {
         myco_buf_free(&transaction->steps[i].latest_entry.scratch);
-        myco_buf_free(&transaction->steps[i].outcome.owned_bytes);
+        core_outcome_free(replica, &transaction->steps[i].outcome);
         myco_buf_free(&transaction->steps[i].scratch);
     }
     myco_free(transaction->changes);
@@ -73,6 +74,7 @@ static int compute_changes(struct myco_core *core, struct core_replica *replica,
         decide_whether_to_abort(change, step);
         core_backing_db_delete_uncached_key(replica, septum, change, &step->outcome);
         rc = core_change_compress(septum, &step->latest_entry, &step->outcome, &step->scratch);
+        if (!rc) rc = core_outcome_apply_edits(replica, &input, &step->outcome);
         if (rc) return rc;
         transaction->is_aborted |= step->causes_abort;
         reply_size += step->outcome.reply_value.size;
@@ -88,17 +90,12 @@ static void add_step_write(struct transaction *transaction, uint32_t index, bool
     if (is_read_only)
         *write = (struct myco_write){.op = MYCO_OP_DEL, .key = key, .is_barrier = true};
     else
-        *write = (struct myco_write){.op = outcome->op,
-            .key = key,
-            .value = outcome->value,
-            .expires_ms = outcome->expires_at_ms,
-            .cache_only = outcome->skips_write_behind};
+        *write = core_outcome_write(key, outcome);
 }
 
 /* Encodes each change's result. A written key's version is left 0: the commit supplies it. */
 static void write_results(const struct transaction *transaction, struct core_reply *reply)
 {
-    myco_buf_clear(&reply->value);
     for (uint32_t i = 0; i < transaction->count; i++) {
         const struct transaction_step *step = &transaction->steps[i];
         const struct core_outcome *outcome = &step->outcome;
@@ -113,20 +110,6 @@ static void write_results(const struct transaction *transaction, struct core_rep
         if (step->causes_abort && !reply->status) reply->status = outcome->status;
         core_change_result_write(&result, &reply->value);
     }
-}
-
-/* Fills in the sizes of edited collections, which are known only once the edits are logged. */
-static void fill_in_collection_sizes(
-    const struct core_replica *replica, struct transaction *transaction, struct core_reply *reply)
-{
-    bool has_edits = false;
-    for (uint32_t i = 0; i < transaction->count && !transaction->is_aborted; i++) {
-        struct core_outcome *outcome = &transaction->steps[i].outcome;
-        if (!outcome->must_log_write || outcome->op != MYCO_OP_EDIT) continue;
-        outcome->count = core_latest_element_count(replica, transaction->changes[i].key);
-        has_edits = true;
-    }
-    if (has_edits) write_results(transaction, reply);
 }
 
 static int log_transaction(struct myco_core *core, struct core_replica *replica,
@@ -146,15 +129,18 @@ static int log_transaction(struct myco_core *core, struct core_replica *replica,
     transaction->writes[0].fence_epoch = fence->epoch;
     transaction->writes[0].fence_epoch_max =
         core_fence_max_epoch(replica->core, transaction->writes[0].fence_name);
+    struct myco_read_view view;
+    int rc =
+        core_outcome_writes_set_view(replica, transaction->writes, transaction->write_count, &view);
+    if (rc) return rc;
     struct core_token reply_token = *token;
     reply_token.reply = myco_alloc(sizeof *reply_token.reply);
     reply_token.reply->is_read_only = is_read_only;
     write_results(transaction, reply_token.reply);
     reply_token.fence = core_fence_new(replica, fence);
-    int rc = reply_token.reply->value.failed ? MYCO_ENOMEM
-                                             : core_log_group(core, replica, transaction->writes,
-                                                   transaction->write_count, &reply_token);
-    if (rc == 0) fill_in_collection_sizes(replica, transaction, reply_token.reply);
+    rc = reply_token.reply->value.failed ? MYCO_ENOMEM
+                                         : core_log_group(core, replica, transaction->writes,
+                                               transaction->write_count, &reply_token);
     if (rc == 0) return 0;
     core_reply_free(reply_token.reply);
     myco_free(reply_token.fence);
@@ -191,6 +177,7 @@ int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
     if (rc == 0) touch_read_keys(replica, &transaction);
     myco_shard_unfreeze_clock(replica->shard);
     MYCO_METRIC_ADD(core->env->metrics, COMMITS, 1);
-    transaction_free(&transaction);
+    transaction_free(replica, &transaction);
+    core_receipts_on_rejection(replica, token, err.code);
     return err.code ? core_outbox_reject(token, &err) : rc;
 }

@@ -13,7 +13,9 @@ void core_append_order_enqueue(struct core_op *op)
 {
     struct core_streams *streams = op->core->streams;
     const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
-    if (!septum || !myco_state_feature(op->core->state, MYCO_FEATURE_SUBJECT_INDEX)) return;
+    if (!septum || !myco_state_feature(op->core->state, MYCO_FEATURE_SUBJECT_INDEX) ||
+        myco_state_feature(op->core->state, MYCO_FEATURE_RECEIPTS))
+        return;
     op->shard = myco_shard_for_key(septum, myco_buf_as_slice(&op->key));
     op->order.number = ++streams->last_append_number;
     op->order.previous = myco_map_get(&streams->last_append_by_partition, partition_map_key(op));

@@ -2,7 +2,10 @@
  * (the log is full, or the primary changed) would be overtaken by the next one. Each append carries
  * its own number and that of the previous unfinished append, and the primary delays it until that
  * predecessor has succeeded or failed. The oldest unfinished append has no predecessor, so a new
- * primary needs no state, and a failed append does not block the others. */
+ * primary needs no state, and a failed append does not block the others.
+ *
+ * This is the protocol of release 0.3.0. Once the cluster feature `receipts` is active, all writes
+ * use core/client/write_order.h instead. */
 #pragma once
 
 #include "core/context.h"

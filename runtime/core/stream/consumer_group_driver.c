@@ -190,17 +190,24 @@ int core_group_delete(struct core_group *group, const struct core_token *token)
     return 0;
 }
 
-void core_group_seek(struct core_group *group, uint64_t offset)
+int core_group_seek(struct core_group *group, uint64_t offset, const struct core_write_id *id)
 {
     struct core_partition *partition = group->partition;
     uint64_t ack_floor = (offset > partition->first ? offset : partition->first) - 1;
     if (ack_floor > partition->last) ack_floor = partition->last;
+    if (id->client) {
+        if (partition->release.acknowledged.count) return MYCO_EFULL; /* See core_group_save(). */
+        int rc = core_group_store_save_seek(
+            partition->replica, group->name, &group->stored_size, group->state, ack_floor, id);
+        if (rc) return rc;
+    }
     core_waiter_cancel_wait(&partition->wakeups, &group->waiter);
     myco_group_seek(group->state, ack_floor);
     group->was_moved = true;
     if (ack_floor < group->ack_floor) group->ack_floor = ack_floor;
     if (ack_floor < group->pending_ack_floor) group->pending_ack_floor = ack_floor;
     core_release_queue_unneeded(partition, partition->first, ack_floor);
+    return 0;
 }
 
 void core_group_on_removed(struct core_group *group, uint64_t first, uint64_t last, bool is_dropped)

@@ -97,9 +97,9 @@ static int replace_full_group_state(struct core_replica *replica, const char *na
 }
 
 static int save_base(struct core_replica *replica, const char *name,
-    struct core_group_stored_size *store, struct myco_slice value)
+    struct core_group_stored_size *store, struct myco_slice value, struct core_write_id id)
 {
-    struct core_token no_client = {0};
+    struct core_token no_client = {.write_id = id};
     int rc = replace_full_group_state(replica, name, store, MYCO_OP_PUT, value, &no_client);
     if (rc == 0) *store = (struct core_group_stored_size){.base_size = value.size};
     return rc;
@@ -140,8 +140,26 @@ int core_group_store_save(struct core_replica *replica, const char *name,
     if (!is_delta) myco_group_write(group, &value);
     int rc = MYCO_ENOMEM;
     if (!value.failed)
-        rc = (is_delta ? save_delta : save_base)(replica, name, store, myco_buf_as_slice(&value));
+        rc = is_delta ? save_delta(replica, name, store, myco_buf_as_slice(&value))
+                      : save_base(replica, name, store, myco_buf_as_slice(&value),
+                            (struct core_write_id){0});
     if (rc == 0) myco_group_mark_state_saved(group);
+    myco_buf_free(&value);
+    return rc;
+}
+
+int core_group_store_save_seek(struct core_replica *replica, const char *name,
+    struct core_group_stored_size *store, const struct myco_group *group, uint64_t ack_floor,
+    const struct core_write_id *id)
+{
+    struct myco_buf value = {0};
+    struct myco_group *moved = myco_group_new(ack_floor);
+    myco_group_set_options(moved, myco_group_options(group));
+    myco_group_seek(moved, ack_floor);
+    myco_group_write(moved, &value);
+    int rc = value.failed ? MYCO_ENOMEM
+                          : save_base(replica, name, store, myco_buf_as_slice(&value), *id);
+    myco_group_free(moved);
     myco_buf_free(&value);
     return rc;
 }

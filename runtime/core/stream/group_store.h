@@ -11,6 +11,7 @@
 #include "mycorrizal.h"
 
 struct core_token;
+struct core_write_id;
 struct myco_group;
 
 #define CORE_GROUP_KEY_PREFIX 'g'
@@ -34,5 +35,9 @@ int core_group_store_save(struct core_replica *replica, const char *name,
     struct core_group_stored_size *store, struct myco_group *group);
 int core_group_store_delete(struct core_replica *replica, const char *name,
     const struct core_group_stored_size *store, const struct core_token *token);
+/* Saves the state that `group` will have after a seek, in one record with the seek's receipt. */
+int core_group_store_save_seek(struct core_replica *replica, const char *name,
+    struct core_group_stored_size *store, const struct myco_group *group, uint64_t ack_floor,
+    const struct core_write_id *id);
 /* Returns the group's name from a table key of its state. The name's length is not checked. */
 struct myco_slice core_group_name_from_key(struct myco_slice key);

@@ -344,7 +344,9 @@ static int serve_seek(struct core_partition *partition, struct myco_reader *in,
     if (!myco_read_done(in)) return MYCO_EPROTO;
     int rc = core_group_open(partition, name, NULL, 0, &request.group);
     if (rc) return rc;
-    core_group_seek(request.group, offset);
+    if (partition->parked_count >= PARKED_REQUESTS_MAX) return MYCO_EFULL;
+    rc = core_group_seek(request.group, offset, &token->write_id);
+    if (rc) return rc;
     request.awaited_change = myco_group_change_count(request.group->state);
     return park_request(partition, token, &request, 0, parked);
 }

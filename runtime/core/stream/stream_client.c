@@ -1,6 +1,5 @@
 /* The client side of appends, reads and trims. Each request is an operation (client/client.c) that
- * goes to its partition's primary. It is retried if it certainly had no effect. If its primary
- * disconnects, every request but an append without a message ID is sent again. */
+ * goes to its partition's primary. */
 #include "core/bus/subject_limits.h"
 #include "core/client/op.h"
 #include "core/stream/append_order.h"
@@ -24,6 +23,10 @@ struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uin
     struct core_op *op = core_op_new(core, MYCO_REQUEST_STREAM, septum, timeout_ms, cb, data);
     op->shard = partition;
     op->is_write = request->size && changes_partition((enum core_stream_verb)request->data[0]);
+    op->is_repeatable = op->is_write && (request->data[0] == CORE_VERB_ACK ||
+                                            request->data[0] == CORE_VERB_ACK_UP_TO);
+    /* A trim takes effect in steps, so one that has no receipt may still have had an effect. */
+    op->is_idempotent = op->is_repeatable || (op->is_write && request->data[0] == CORE_VERB_TRIM);
     if (request->size && request->data[0] >= CORE_VERB_TRIM)
         op->required_feature = MYCO_FEATURE_READERS;
     if (request->size && request->data[0] >= CORE_VERB_APPEND_SEQUENCED)

@@ -293,7 +293,8 @@ int core_group_open(struct core_partition *partition, const char *name,
 struct core_group *core_group_find(const struct core_partition *partition, const char *name);
 /* Logs the group's deletion and frees it. `token` gets its result once the deletion is committed. */
 int core_group_delete(struct core_group *group, const struct core_token *token);
-void core_group_seek(struct core_group *group, uint64_t offset);
+/* Moves the group. If it fails, as a write to the log can, the group is unchanged. */
+int core_group_seek(struct core_group *group, uint64_t offset, const struct core_write_id *id);
 /* Schedules saving the group's changes and serving its waiting requests. */
 void core_group_schedule_save_and_delivery(struct core_group *group);
 /* Tells the group that these messages are removed. `is_dropped` means that limits caused this. */

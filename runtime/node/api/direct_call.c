@@ -8,10 +8,24 @@
 
 #define WAIT_STEP_NS 10000000 /* Wait per step in myco_change_begin() and myco_change_wait() */
 
+#define SETTLE_POLL_MS 1
+
+/* The loop's search for the outcome of a write. It has a reference to the node. */
+struct settlement {
+    struct node_request request;
+    struct core_direct_call call;
+    uint64_t origin;
+    struct node_waiter waiter;
+    struct myco_value value;
+    struct myco_err err;
+};
+
 /* A call and its connection. While it has one, the node does not finish closing. */
 struct myco_pending {
     struct myco *node;
+    uint64_t origin; /* The septum's ID in its handle. */
     struct myco_call_conn *conn;
+    struct settlement *settlement; /* Replaces the connection in the step SETTLE. */
     struct core_direct_call call;
 };
 
@@ -25,11 +39,13 @@ static struct core_gates *get_direct_gates(const struct myco_septum *septum, boo
 }
 
 /* Runs the steps that need no connection. Returns true if the call must be sent to a peer. */
-static bool run_local_steps(struct myco_pending *pending, struct myco *node,
+static bool run_local_steps(struct myco_pending *pending, const struct myco_septum *septum,
     struct core_gates *gates, const struct myco_change *change, bool is_plain,
     struct myco_changed *changed, struct myco_err *err)
 {
-    pending->node = node;
+    struct myco *node = pending->node = septum->node;
+    pending->origin = septum->id;
+    pending->settlement = NULL;
     pending->conn = NULL;
     core_direct_call_init(&pending->call, gates, change, is_plain);
     core_direct_call_run_steps(&pending->call, changed, err);
@@ -60,6 +76,62 @@ static bool send_call(struct myco_pending *pending, unsigned timeout_ms)
     return false;
 }
 
+static void begin_settlement(struct myco *node, struct node_request *request)
+{
+    struct settlement *settlement = MYCO_CONTAINER(request, struct settlement, request);
+    core_direct_call_settle(node->core, &settlement->call, settlement->origin,
+        core_direct_call_settle_ms(&settlement->call, uv_hrtime()), request->cb, request->data);
+}
+
+static void post_settlement(struct myco_pending *pending)
+{
+    struct settlement *settlement = pending->settlement = myco_alloc(sizeof *settlement);
+    struct node_waiter *waiter = &settlement->waiter;
+    myco_ref(pending->node);
+    settlement->request = (struct node_request){.begin = begin_settlement,
+        .cb = node_waiter_wake,
+        .data = waiter,
+        .is_on_caller_stack = true};
+    settlement->call = pending->call;
+    settlement->origin = pending->origin;
+    node_waiter_init(waiter, pending->node, &settlement->err, &settlement->value);
+    waiter->is_write = true;
+    if (node_request(pending->node, &settlement->request))
+        node_waiter_wake(&(struct myco_result){MYCO_ECLOSED, "the node is closing"}, waiter);
+}
+
+static bool wakes_before(struct node_waiter *waiter, uint64_t until_ns)
+{
+    while (uv_sem_trywait(&waiter->done)) {
+        if (uv_hrtime() >= until_ns) return false;
+        uv_sleep(SETTLE_POLL_MS);
+    }
+    return true;
+}
+
+/* Like await_call(). Even a cancelled call waits for the loop, which first stops the shortcuts. */
+static bool await_settlement(struct myco_pending *pending, uint64_t until_ns, bool cancels,
+    struct myco_changed *changed, struct myco_err *err)
+{
+    struct settlement *settlement = pending->settlement;
+    struct node_waiter *waiter = &settlement->waiter;
+    /* If the cancellation fails, the settlement ends at its deadline, or with the node. */
+    if (cancels) (void)myco_cancel(pending->node, waiter);
+    if (cancels || until_ns == UINT64_MAX)
+        uv_sem_wait(&waiter->done);
+    else if (!wakes_before(waiter, until_ns))
+        return false;
+    int status = waiter->result.status == MYCO_ECLOSED ? MYCO_EUNKNOWN : waiter->result.status;
+    pending->call.status = status;
+    pending->call.step = status == MYCO_EUNAVAILABLE ? CORE_DIRECT_USE_LOOP : CORE_DIRECT_DONE;
+    if (status) myco_err(err, status, "%s", settlement->err.message);
+    if (!status) changed->value = settlement->value, changed->count = waiter->result.count;
+    node_waiter_free(waiter);
+    myco_free(settlement);
+    myco_unref(pending->node);
+    return true;
+}
+
 /* Waits for the reply or the call's timeout. If neither comes by `until_ns`, returns false, or with
  * `cancels` ends the call. */
 static bool await_call(struct myco_pending *pending, uint64_t until_ns, bool cancels,
@@ -68,17 +140,19 @@ static bool await_call(struct myco_pending *pending, uint64_t until_ns, bool can
     struct myco *node = pending->node;
     struct core_direct_call *call = &pending->call;
     struct myco_slice reply = {0};
-    if (until_ns > call->deadline_ns) until_ns = call->deadline_ns;
-    int rc =
-        myco_call_receive(pending->conn, until_ns, call->started_ns + node_spin_ns(node), &reply);
+    if (pending->settlement) return await_settlement(pending, until_ns, cancels, changed, err);
+    int rc = myco_call_receive(pending->conn,
+        until_ns < call->deadline_ns ? until_ns : call->deadline_ns,
+        call->started_ns + node_spin_ns(node), &reply);
     bool is_early = rc == MYCO_ETIMEDOUT && until_ns < call->deadline_ns;
     if (is_early && !cancels) return false;
     uint64_t now_ns = uv_hrtime();
     core_direct_call_on_reply(call, is_early ? MYCO_ECANCELED : rc, reply, now_ns, changed, err);
     if (rc == 0) node_record_blocking_call_duration(node, now_ns - call->started_ns);
     if (call->wakes_loop) node_wake(node);
+    if (call->step == CORE_DIRECT_SETTLE) post_settlement(pending);
     end_call(pending);
-    return true;
+    return !pending->settlement || await_settlement(pending, until_ns, cancels, changed, err);
 }
 
 static void call_remotely(struct myco_pending *pending, unsigned *timeout_ms,
@@ -96,7 +170,7 @@ int node_call_directly(struct myco_septum *septum, const struct myco_change *cha
     struct myco_pending pending;
     struct core_gates *gates = get_direct_gates(septum, change->kind != MYCO_CHANGE_GET);
     if (!gates) return MYCO_EUNAVAILABLE;
-    if (run_local_steps(&pending, septum->node, gates, change, is_plain, changed, err))
+    if (run_local_steps(&pending, septum, gates, change, is_plain, changed, err))
         call_remotely(&pending, timeout_ms, changed, err);
     return pending.call.status;
 }
@@ -125,7 +199,7 @@ int myco_change_begin(struct myco_septum *septum, const struct myco_change *chan
     }
     struct myco_pending begun;
     bool is_plain_put = change->kind == MYCO_CHANGE_PUT && !change->if_present && !change->keep_ttl;
-    if (!run_local_steps(&begun, septum->node, gates, change, is_plain_put, changed, err))
+    if (!run_local_steps(&begun, septum, gates, change, is_plain_put, changed, err))
         return begun.call.status;
     MYCO_DEFER_CANCEL();
     if (!send_call(&begun, timeout_ms) ||

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "core/schedule/schedule.h"
+#include "sim/ordered_writes.h"
 #include "sim/timed/timed.h"
 
 #define PUSH_INTERVAL_MS     1000
@@ -35,6 +36,7 @@ struct job_attempt {
     unsigned host, node_starts;
     struct tracked_job *job;
     uint64_t fence, requested_ns;
+    struct sim_deadline deadline; /* Of its current request. */
 };
 
 static struct sim_node *worker_node(const struct job_attempt *attempt)
@@ -53,6 +55,7 @@ static void on_job_completed(const struct myco_result *result, void *data)
 {
     struct job_attempt *attempt = data;
     struct tracked_job *job = attempt->job;
+    sim_check_outcome_is_known(attempt->deadline, result);
     if (result->status == 0) {
         if (job->done) sim_fail(attempt->jobs->world, "job %u was done twice", job->number);
         job->done = true;
@@ -83,6 +86,7 @@ static void complete_job(void *data)
         .id = id,
         .fence = attempt->fence,
         .timeout_ms = 5000};
+    attempt->deadline = sim_deadline_of(node, request.timeout_ms);
     myco_core_schedule(node->core, &request, on_job_completed, attempt);
 }
 
@@ -93,6 +97,7 @@ static void on_job_taken(const struct myco_result *result, void *data)
     struct myco_job job;
     char id[16] = "";
     unsigned job_number = 0;
+    sim_check_outcome_is_known(attempt->deadline, result);
     if (result->status || !myco_job_decode(result->value, &job)) {
         free_attempt(attempt);
         return;
@@ -139,6 +144,7 @@ static void poll_for_jobs(void *data)
             .verb = MYCO_SCHEDULE_TAKE,
             .queue = SIM_JOBS_QUEUE,
             .timeout_ms = 5000};
+        attempt->deadline = sim_deadline_of(node, request.timeout_ms);
         myco_core_schedule(node->core, &request, on_job_taken, attempt);
     }
     myco_sim_schedule(world->sim, JOB_POLL_INTERVAL_MS * MYCO_SIM_MS, poll_for_jobs, jobs);

@@ -1,6 +1,7 @@
 # The data path under faults, on three simulated nodes (data_kit.h).
 foreach(test damaged_messages interrupted_operations group_lifecycle stream_limits segment_repair
-             loader_stages write_behind_faults key_requests messaging outbox_limits)
+             loader_stages write_behind_faults key_requests messaging outbox_limits
+             write_failover write_receipts)
   myco_test(${test} LAYERS core)
 endforeach()
 # The linker cannot redirect calls in a build with link-time optimisation.

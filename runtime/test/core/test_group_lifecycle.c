@@ -170,12 +170,10 @@ static void test_unknown_outcomes(void)
     static const struct {
         const char *name;
         enum core_stream_verb verb;
-        int resent_status; /* Callers take ENOTFOUND for a completed deletion. */
-    } requests[] = {{"a group's deletion", CORE_VERB_LEAVE, MYCO_ENOTFOUND},
-        {"a message's deletion", CORE_VERB_DROP, MYCO_ENOTFOUND},
-        {"a mark's deletion", CORE_VERB_DELETE_MARK, MYCO_ENOTFOUND}, {"a trim", CORE_VERB_TRIM, 0},
-        {"a purge", CORE_VERB_PURGE, 0}, {"a seek", CORE_VERB_SEEK, 0},
-        {"an acknowledgement", CORE_VERB_ACK, 0}, {"an offset's commit", CORE_VERB_ACK_UP_TO, 0}};
+    } requests[] = {{"a group's deletion", CORE_VERB_LEAVE},
+        {"a message's deletion", CORE_VERB_DROP}, {"a mark's deletion", CORE_VERB_DELETE_MARK},
+        {"a trim", CORE_VERB_TRIM}, {"a purge", CORE_VERB_PURGE}, {"a seek", CORE_VERB_SEEK},
+        {"an acknowledgement", CORE_VERB_ACK}, {"an offset's commit", CORE_VERB_ACK_UP_TO}};
     struct answer answer = {0};
     scenario_start();
     for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
@@ -190,7 +188,7 @@ static void test_unknown_outcomes(void)
         start_request(remote_host(stream), requests[i].verb, 0, &answer);
         run_for(100);
         myco_sim_break_connection(trio.sim, remote_host(stream), primary_host(stream));
-        is_int(await(&answer), requests[i].resent_status, "%s is resent", requests[i].name);
+        is_int(await(&answer), 0, "%s succeeds although its reply is lost", requests[i].name);
         delete_septum("target");
     }
 

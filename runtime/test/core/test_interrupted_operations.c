@@ -56,8 +56,7 @@ static const struct interruption {
     {"the deletion of the septa", delete_fixtures, {MYCO_ECLOSED}},
     {"the end of all nodes", kill_all_nodes, {MYCO_ECLOSED}},
     {"a partition", isolate_all_nodes, {MYCO_ETIMEDOUT, MYCO_EUNAVAILABLE}},
-    /* A repeated deletion does not find its group. */
-    {"broken connections", break_connections, {MYCO_ENOTFOUND}},
+    {"broken connections", break_connections},
     {"hung disks", hang_disks, {MYCO_ETIMEDOUT, MYCO_EUNAVAILABLE}},
 };
 

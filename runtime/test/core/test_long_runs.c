@@ -54,7 +54,7 @@ static void start_transaction(struct myco_core *core, struct answer *answer)
     struct myco_buf commands = {0};
     for (unsigned i = 0; i < COMMANDS; i++) myco_buf_bytes(&commands, INCR, sizeof INCR - 1);
     myco_core_run_redis(
-        core, septum, myco_buf_as_slice(&commands), MYCO_REDIS_ATOMIC, 5000, on_answer, answer);
+        core, septum, myco_buf_as_slice(&commands), MYCO_REDIS_ATOMIC, 20000, on_answer, answer);
     myco_buf_free(&commands);
 }
 
@@ -135,9 +135,9 @@ int main(void)
     start_transaction(other, &lost);
     ok(myco_sim_run_until(trio.sim, is_locked, primary, 5000), "also through another node");
     myco_sim_crash_kind(trio.sim, (unsigned)host, MYCO_SIM_POWER_LOSS);
-    myco_sim_run_for(trio.sim, 10000);
-    is_int(lost.status, MYCO_EUNKNOWN, "its caller learns that the primary crashed");
-    is_int(increment(other), COMMANDS + 2, "and none of it was applied");
+    myco_sim_run_until(trio.sim, is_answered, &lost, 20000);
+    ok(lost.calls == 1 && !lost.status, "it succeeds although the primary crashed during the run");
+    is_int(increment(other), 2 * COMMANDS + 2, "and was applied once");
     myco_sim_free(trio.sim);
     return plan_done();
 }

@@ -20,53 +20,99 @@ static uint64_t id_at(const struct myco_core *node, const char *name)
     return myco_state_septum_named(node->state, name)->id;
 }
 
-static void put(struct myco_core *node, struct backup_reply *reply)
-{
-    myco_core_put(node, id_at(node, "s"), myco_str("k"), myco_str("v"),
-        &(struct myco_put_options){.timeout_ms = 20000}, backup_kit_on_reply, reply);
-}
-
-static void test_keys(void)
-{
-    struct backup_reply written = {0}, counted = {0}, read = {0}, again = {0};
-    backup_kit_start(3);
-    backup_kit_septum("s", ONE_SHARD STRICT);
-    struct myco_core *node = lose_replica("s");
-    put(node, &written);
-    start_commit(node, "s", put_of("t"), &(struct myco_outbox_item){.queue = "q"}, 1, NULL);
-    if (kit_engine)
-        myco_core_run_redis(node, id_at(node, "s"), myco_str("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n"), 0,
-            20000, backup_kit_on_reply, &counted);
-    is_int(backup_kit_wait(&written), MYCO_EUNKNOWN, "a put in flight is not acknowledged");
-    ok(strstr(written.message, "min_in_sync"), "the error names the cause: %s", written.message);
-    is_int(backup_kit_wait(&last), MYCO_EUNKNOWN, "nor is a transaction");
-    if (kit_engine) is_int(backup_kit_wait(&counted), MYCO_EUNKNOWN, "nor is a Redis command");
-    myco_core_get(node, id_at(node, "s"), myco_str("k"), 100, backup_kit_on_reply, &read);
-    is_int(backup_kit_wait(&read), 0, "reads do not wait for a replica");
-    myco_sim_repair_all_links(kit.sim);
-    put(node, &again);
-    is_int(backup_kit_wait(&again), 0, "writes succeed once a replica is in sync again");
-    backup_kit_stop();
-}
-
-struct append_reply {
+struct write_reply {
     struct backup_reply reply;
     const struct core_replica *copy;
     unsigned copies; /* At the moment of the answer. */
 };
 
-static void on_appended(const struct myco_result *result, void *data)
+static void on_written(const struct myco_result *result, void *data)
 {
-    struct append_reply *append = data;
-    backup_kit_on_reply(result, &append->reply);
-    append->copies = myco_shard_replica_set(append->copy->shard)->in_sync_count;
+    struct write_reply *write = data;
+    backup_kit_on_reply(result, &write->reply);
+    write->copies = myco_shard_replica_set(write->copy->shard)->in_sync_count;
+}
+
+static void on_committed(const struct myco_result *results, size_t count, void *data)
+{
+    (void)count;
+    on_written(results, data);
+}
+
+static void start_transaction(struct myco_core *node, struct write_reply *write)
+{
+    struct myco_change change = put_of("t");
+    struct myco_buf bytes = {0};
+    core_change_list_encode(&(const struct myco_change *){&change}, 1, &bytes);
+    core_outbox_list_write(&(struct myco_outbox_item){.queue = "q"}, 1, false, &bytes, NULL);
+    myco_core_commit(
+        node, id_at(node, "s"), myco_buf_as_slice(&bytes), 20000, NULL, on_committed, write);
+    myco_buf_free(&bytes);
+}
+
+static void check_two_copies(struct write_reply *write, const char *name)
+{
+    is_int(backup_kit_wait(&write->reply), 0, "%s in flight succeeds", name);
+    is_int(write->copies, 2, "but only when it has two copies");
+}
+
+/* The puts time out one after another, until the third node has replaced the lost replica. */
+static void test_keys(void)
+{
+    enum { PUTS = 400, TIMEOUT_STEP_MS = 25 };
+    static struct write_reply puts[PUTS];
+    unsigned single_count = 0, explained_count = 0;
+    backup_kit_start(3);
+    backup_kit_septum("s", ONE_SHARD STRICT);
+    struct myco_core *node = lose_replica("s");
+    uint64_t id = id_at(node, "s");
+    struct write_reply committed = {.copy = core_replica_find(node, id, 0)}, counted = committed;
+    start_transaction(node, &committed);
+    if (kit_engine)
+        myco_core_run_redis(
+            node, id, myco_str("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n"), 0, 20000, on_written, &counted);
+    for (unsigned i = 0; i < PUTS; i++) {
+        struct myco_put_options options = {.timeout_ms = (i + 1) * TIMEOUT_STEP_MS};
+        puts[i].copy = committed.copy;
+        myco_core_put(
+            node, id, myco_bytes(&i, sizeof i), myco_str("v"), &options, on_written, &puts[i]);
+    }
+    check_two_copies(&puts[PUTS - 1], "a put");
+    check_two_copies(&committed, "a transaction");
+    if (kit_engine) check_two_copies(&counted, "a Redis command");
+    for (unsigned i = 0; i < PUTS; i++) {
+        single_count += puts[i].reply.status != MYCO_EUNKNOWN && puts[i].copies < 2;
+        explained_count += strstr(puts[i].reply.message, "min_in_sync") != NULL;
+    }
+    is_int(single_count, 0, "a put that times out with one copy has an unknown outcome");
+    ok(explained_count, "and the error names the cause");
+    backup_kit_stop();
+}
+
+static bool has_one_copy(void *data)
+{
+    const struct core_replica *copy = data;
+    return myco_shard_replica_set(copy->shard)->in_sync_count == 1;
+}
+
+static void test_reads(void)
+{
+    struct backup_reply read = {0};
+    backup_kit_start(3);
+    backup_kit_septum("s", ONE_SHARD STRICT);
+    struct myco_core *node = lose_replica("s");
+    const struct core_replica *copy = core_replica_find(node, id_at(node, "s"), 0);
+    ok(myco_sim_run_until(kit.sim, has_one_copy, (void *)copy, 20000), "the replica is dropped");
+    myco_core_get(node, id_at(node, "s"), myco_str("k"), 100, backup_kit_on_reply, &read);
+    is_int(backup_kit_wait(&read), MYCO_ENOTFOUND, "reads do not wait for a replica");
+    backup_kit_stop();
 }
 
 /* An append with an ID is sent again after EUNKNOWN, and the second one is a duplicate from the
  * start. */
 static void test_duplicates(void)
 {
-    struct append_reply appends[2] = {0};
+    struct write_reply appends[2] = {0};
     const struct core_append message = {
         .subject = myco_str("a"), .id = myco_str("id"), .data = myco_str("1"), .timeout_ms = 20000};
     backup_kit_start(3);
@@ -74,7 +120,7 @@ static void test_duplicates(void)
     struct myco_core *node = lose_replica("a");
     for (int i = 0; i < 2; i++) {
         appends[i].copy = core_replica_find(node, id_at(node, "a"), 0);
-        core_stream_append(node, id_at(node, "a"), &message, on_appended, &appends[i]);
+        core_stream_append(node, id_at(node, "a"), &message, on_written, &appends[i]);
     }
     myco_sim_run_for(kit.sim, 5000);
     myco_sim_repair_all_links(kit.sim);
@@ -89,6 +135,7 @@ static void test_duplicates(void)
 int main(void)
 {
     test_keys();
+    test_reads();
     test_duplicates();
     return plan_done();
 }

@@ -262,7 +262,7 @@ static void test_all_limits(void)
 
 static int decode(const struct myco_write *write, size_t cut)
 {
-    struct myco__record *record = myco__record_new(write, 3, 9, 1, 8), *read = NULL;
+    struct myco__record *record = myco__record_new(write, NULL, 3, 9, 1, 8), *read = NULL;
     int rc = myco__record_decode(myco_bytes(record->bytes, record->size - cut), &read);
     if (rc == 0 && write->fence_name.size && read->write.fence_epoch != write->fence_epoch) rc = 1;
     myco__record_free(record);

@@ -182,7 +182,7 @@ static void test_malformed(void)
     struct myco_buf body = {0};
     myco__write_group_encode(writes, 2, &body);
     struct myco_write group = {.op = MYCO_OP_GROUP, .value = myco_buf_as_slice(&body)};
-    struct myco__record *record = myco__record_new(&group, 1, 1, 1, 0), *read;
+    struct myco__record *record = myco__record_new(&group, NULL, 1, 1, 1, 0), *read;
     unsigned wrong = 0, taken = 0;
     for (size_t i = 0; i < record->size; i++) {
         for (int bit = 0; bit < 8; bit++) {

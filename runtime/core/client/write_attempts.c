@@ -1,0 +1,263 @@
+/* See write_attempts.h. */
+#include "core/client/write_attempts.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "core/client/batch_routing.h"
+#include "core/client/client_internal.h"
+#include "core/client/write_order.h"
+#include "core/outbox/outbox.h"
+#include "core/reshard/reshard.h"
+#include "core/serve/direct_read_gate.h"
+#include "core/serve/load_leases_and_invalidation.h"
+#include "core/serve/scan.h"
+#include "core/serve/write_receipts.h"
+
+#define SEQUENCE_SKIP_MAX (UINT64_C(1) << 60) /* No clock or peer may use up the numbers. */
+
+/* ── IDs ── */
+
+/* Imports and the outbox have their own protocols, and a trace writes nothing. */
+bool core_op_needs_receipt(const struct core_op *op)
+{
+    return core_op_is_write(op) && !op->is_repeatable && op->kind != MYCO_REQUEST_IMPORT &&
+           op->kind != MYCO_REQUEST_OUTBOX && op->kind != MYCO_REQUEST_TRACE;
+}
+
+static void skip_sequences(struct core_reads *reads, uint64_t next)
+{
+    uint64_t current = LOAD_RELAXED(&reads->next_sequence);
+    while (current < next && next < SEQUENCE_SKIP_MAX &&
+           !__atomic_compare_exchange_n(
+               &reads->next_sequence, &current, next, true, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+        continue;
+}
+
+void core_attempts_tick(struct myco_core *core)
+{
+    if (!myco_state_feature(core->state, MYCO_FEATURE_RECEIPTS)) return;
+    skip_sequences(core->reads, 1);
+    skip_sequences(core->reads, core->env->ops->wall_ms(core->env) * MYCO_SEQUENCES_PER_MS);
+}
+
+uint64_t core_sequences_take(struct core_reads *reads, uint32_t count)
+{
+    if (!LOAD_RELAXED(&reads->next_sequence)) return 0;
+    return __atomic_fetch_add(&reads->next_sequence, count, __ATOMIC_RELAXED);
+}
+
+void core_sequences_on_refusal(struct core_reads *reads, const struct myco_result *refusal)
+{
+    if (refusal->status == MYCO_EFULL && LOAD_RELAXED(&reads->next_sequence))
+        skip_sequences(reads, refusal->version);
+}
+
+static uint32_t sequence_count(const struct core_op *op)
+{
+    struct myco_reader changes = myco_reader(op->value.data, op->value.size);
+    return op->kind == MYCO_REQUEST_BATCH ? myco_read_u32(&changes) : 1;
+}
+
+/* Returns the sequence number of the oldest unfinished attempt, or else the next one. */
+static uint64_t current_floor(const struct myco_core *core)
+{
+    const struct myco_list *open_attempts = &core->client->open_attempts;
+    if (myco_list_empty(open_attempts)) return LOAD_RELAXED(&core->reads->next_sequence);
+    return MYCO_CONTAINER(open_attempts->next, struct core_op, attempt_link)->write_id.sequence;
+}
+
+void core_attempt_begin(struct core_op *op)
+{
+    struct myco_core *core = op->core;
+    if (op->is_settling || !core_op_needs_receipt(op)) return;
+    if (!LOAD_RELAXED(&core->reads->next_sequence)) core_attempts_tick(core);
+    op->write_id.sequence = core_sequences_take(core->reads, sequence_count(op));
+    if (op->write_id.sequence) {
+        myco_list_append(&core->client->open_attempts, &op->attempt_link);
+        op->write_id.client = core->client->id;
+        op->write_id.floor = current_floor(core);
+    }
+    core_order_begin_attempt(op);
+}
+
+void core_attempt_end(struct core_op *op)
+{
+    myco_list_remove(&op->attempt_link);
+    op->write_id = (struct core_write_id){0};
+    op->is_settling = false;
+}
+
+struct core_op *core_settlement_new(struct myco_core *core,
+    const struct core_unknown_attempt *attempt, myco_result_cb cb, void *data)
+{
+    struct core_op *op = core_op_new(core, MYCO_REQUEST_SETTLE, attempt->septum, 0, cb, data);
+    op->original_septum_id = attempt->origin;
+    op->shard = attempt->shard;
+    op->write_id = attempt->id;
+    op->write_id.order = 0;
+    op->is_write = op->is_settling = op->maybe_applied = true;
+    op->turn.key = core_turn_key(attempt->origin, attempt->key_hash);
+    op->turns = &op->turn;
+    return op;
+}
+
+bool core_attempt_on_settled(struct core_op *op, struct myco_result *result)
+{
+    struct myco_core *core = op->core;
+    bool is_revoked = result->status == CORE_SETTLED_REVOKED;
+    if (core->events.on_trace)
+        core->events.on_trace("attempt", is_revoked, !op->marks, 0, core->events.data);
+    core_attempt_end(op);
+    if (op->marks) {
+        *result = (struct myco_result){.message = ""};
+    } else if (result->status == CORE_SETTLED_FORGOTTEN) {
+        *result = (struct myco_result){MYCO_EUNKNOWN,
+            "the primary's reply was lost, and the shard has not kept the result; the write may "
+            "have been applied"};
+    } else if (is_revoked && op->kind == MYCO_REQUEST_SETTLE) {
+        *result = (struct myco_result){MYCO_EUNAVAILABLE, "the write has had no effect"};
+        op->is_cancelled = true; /* Its caller repeats the write, so this is no failure. */
+    } else if (is_revoked) {
+        op->maybe_applied = op->is_idempotent;
+        op->message[0] = 0;
+        core_op_requeue(op);
+        core_op_attempt_soon(op);
+        return true;
+    }
+    return false;
+}
+
+/* ── Unsettled writes ──
+ *
+ * Each is counted in client->unsettled under several marks, which its settlement keeps.
+ * Marks use the septum's current ID, because no write to an old shard can still take effect. */
+
+static uint64_t key_mark(uint64_t septum, uint64_t turn_key)
+{
+    return myco_hash_mix(septum, turn_key);
+}
+
+/* The mark for any write to the shard, or for one whose keys the client does not know. */
+static uint64_t shard_mark(uint64_t septum, uint32_t shard, bool has_unknown_keys)
+{
+    return myco_hash_mix(septum, 2 * (uint64_t)shard + has_unknown_keys);
+}
+
+static void count_marks(const struct core_op *settlement, int delta)
+{
+    struct myco_map *unsettled = &settlement->core->client->unsettled;
+    for (size_t i = 0; i < settlement->mark_count; i++) {
+        uint64_t mark = settlement->marks[i];
+        uint64_t count = myco_map_get_u64(unsettled, mark) + (uint64_t)delta;
+        if (count)
+            myco_map_put_u64(unsettled, mark, count);
+        else
+            myco_map_del_u64(unsettled, mark);
+    }
+}
+
+static void set_marks(struct core_op *settlement, const struct core_op *op)
+{
+    const struct core_write_turn *turns = op->kind == MYCO_REQUEST_STREAM ? NULL : op->turns;
+    size_t capacity = 2;
+    for (const struct core_write_turn *turn = turns; turn; turn = turn->next_of_op) capacity++;
+    uint64_t *mark = settlement->marks = myco_alloc(capacity * sizeof *mark);
+    *mark++ = shard_mark(op->septum, op->shard, false);
+    if (!turns) *mark++ = shard_mark(op->septum, op->shard, true);
+    for (const struct core_write_turn *turn = turns; turn; turn = turn->next_of_op)
+        *mark++ = key_mark(op->septum, turn->key);
+    settlement->mark_count = (uint32_t)(mark - settlement->marks);
+}
+
+/* The loop's floor does not apply to the writes of call connections. */
+static void raise_settling_floor(
+    struct core_client_component_state *client, const struct core_write_id *id)
+{
+    uint64_t floor = id->client == client->id ? id->sequence + 1 : UINT64_MAX;
+    if (!client->unsettled.count || floor > client->settling_floor) client->settling_floor = floor;
+}
+
+void core_attempt_abandon(struct core_op *op)
+{
+    raise_settling_floor(op->core->client, &op->write_id);
+    struct core_unknown_attempt attempt = {
+        op->write_id, op->original_septum_id, op->septum, op->shard};
+    struct core_op *settlement = core_settlement_new(op->core, &attempt, core_ignore_result, NULL);
+    settlement->cancel_key = settlement;
+    settlement->is_write = false;
+    set_marks(settlement, op);
+    count_marks(settlement, 1);
+    core_gate_close_by_index(op->core, op->septum, op->shard);
+    core_gate_clear_direct_route(op->core, op->septum, op->shard);
+    core_op_attempt_soon(settlement);
+}
+
+void core_abandoned_attempt_on_settled(const struct core_op *settlement)
+{
+    count_marks(settlement, -1);
+    myco_free(settlement->marks);
+}
+
+static bool has_mark(const struct myco_core *core, uint64_t mark)
+{
+    return myco_map_get_u64(&core->client->unsettled, mark) != 0;
+}
+
+bool core_has_unsettled_write(const struct myco_core *core, uint64_t septum, uint32_t shard)
+{
+    return core->client->unsettled.count && has_mark(core, shard_mark(septum, shard, false));
+}
+
+static bool is_key_unsettled(const struct core_op *op, struct myco_slice key)
+{
+    uint64_t turn_key = core_turn_key(op->original_septum_id, myco_hash(key.data, key.size));
+    return has_mark(op->core, key_mark(op->septum, turn_key));
+}
+
+static bool is_any_shard_unsettled(const struct core_op *op)
+{
+    const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
+    for (uint32_t shard = 0; shard < septum->options.shard_count; shard++)
+        if (core_has_unsettled_write(op->core, op->septum, shard)) return true;
+    return false;
+}
+
+/* Checks the keys of a batch or transaction. Without memory for that, the operation waits. */
+static bool is_any_key_unsettled(const struct core_op *op)
+{
+    struct myco_slice bytes = myco_buf_as_slice(&op->value), outbox;
+    struct myco_change *changes = NULL;
+    uint32_t count;
+    bool is_unsettled = false;
+    if (!is_any_shard_unsettled(op)) return false;
+    if (op->kind == MYCO_REQUEST_COMMIT)
+        changes = core_transaction_decode(bytes, &count, &outbox);
+    else if (core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &count))
+        return true;
+    for (uint32_t i = 0; changes && i < count && !is_unsettled; i++)
+        is_unsettled = is_key_unsettled(op, changes[i].key);
+    myco_free(changes);
+    return is_unsettled;
+}
+
+/* A put without conditions always logs its floor, which revokes the attempts below it. */
+static bool settles_earlier_writes(const struct core_op *op)
+{
+    return op->kind == MYCO_REQUEST_PUT && !op->options.if_version && !op->options.if_absent &&
+           !op->options.fence.name && current_floor(op->core) >= op->core->client->settling_floor;
+}
+
+bool core_op_meets_unsettled_write(const struct core_op *op)
+{
+    enum myco_request kind = op->kind;
+    if (!op->core->client->unsettled.count || settles_earlier_writes(op)) return false;
+    if (kind == MYCO_REQUEST_WATCH || kind == MYCO_REQUEST_IMPORT || kind == MYCO_REQUEST_OUTBOX ||
+        (kind == MYCO_REQUEST_BACKING && !op->is_keyed))
+        return false;
+    if (has_mark(op->core, shard_mark(op->septum, op->shard, true))) return true;
+    if (kind == MYCO_REQUEST_BATCH || kind == MYCO_REQUEST_COMMIT) return is_any_key_unsettled(op);
+    if (kind == MYCO_REQUEST_RANGE_SCAN) return is_any_shard_unsettled(op);
+    if (op->is_keyed) return is_key_unsettled(op, myco_buf_as_slice(&op->key));
+    return core_has_unsettled_write(op->core, op->septum, op->shard);
+}

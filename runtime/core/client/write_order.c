@@ -1,0 +1,147 @@
+/* See write_order.h. */
+#include "core/client/write_order.h"
+
+#include "base/hash.h"
+#include "core/client/client_internal.h"
+#include "core/client/write_attempts.h"
+#include "core/engine/commands.h"
+#include "core/serve/load_leases_and_invalidation.h"
+#include "core/serve/write_receipts.h"
+#include "store/container.h"
+
+#define CORE_EACH_TURN(turn, op)                                                                   \
+    for (struct core_write_turn *turn = (op)->turns; turn; turn = turn->next_of_op)
+
+uint64_t core_turn_key(uint64_t origin, uint64_t hash)
+{
+    return myco_hash_mix(origin, hash);
+}
+
+void core_turn_enqueue(struct myco_core *core, struct core_write_turn *turn)
+{
+    turn->previous = myco_map_put(&core->client->last_turns, turn->key, turn);
+    if (turn->previous) turn->previous->next = turn;
+    turn->is_queued = true;
+}
+
+/* The successors in flight will be refused too, so no new write may follow them. */
+void core_turn_stall(struct core_write_turn *turn)
+{
+    for (; turn && turn->is_in_flight; turn = turn->next) turn->is_in_flight = false;
+}
+
+void core_turn_end(struct myco_core *core, struct core_write_turn *turn)
+{
+    struct core_write_turn *previous = turn->previous, *next = turn->next;
+    if (!turn->is_queued) return;
+    turn->is_queued = false;
+    if (previous) previous->next = next;
+    if (next)
+        next->previous = previous;
+    else if (previous)
+        myco_map_put(&core->client->last_turns, turn->key, previous);
+    else
+        myco_map_del(&core->client->last_turns, turn->key);
+    if (next && next->op) core_op_attempt_soon(next->op);
+}
+
+static uint64_t key_of(const struct core_op *op)
+{
+    struct myco_slice key = myco_buf_unchecked_slice(&op->key);
+    const struct myco_septum_record *stream =
+        op->kind == MYCO_REQUEST_STREAM ? myco_state_septum(op->core->state, op->septum) : NULL;
+    return core_turn_key(op->original_septum_id,
+        stream ? myco_shard_for_key(stream, key) : myco_hash(key.data, key.size));
+}
+
+void core_order_add(struct core_op *op)
+{
+    if (op->turns || !op->is_keyed || !core_op_needs_receipt(op)) return;
+    op->turns = &op->turn;
+    op->turn.op = op;
+    op->turn.key = key_of(op);
+    /* An invalidation can wait long for write-behind, and a loaded value has a condition. */
+    if (op->is_unordered || op->kind == MYCO_REQUEST_BACKING) return;
+    /* No write of the same thread can follow one that the thread waits for. */
+    if (!op->is_awaited || myco_map_get(&op->core->client->last_turns, op->turn.key))
+        core_turn_enqueue(op->core, &op->turn);
+}
+
+void core_order_add_transaction(
+    struct core_op *op, const struct myco_change *changes, uint32_t count)
+{
+    if (!core_op_needs_receipt(op)) return;
+    op->turns = myco_alloc(count * sizeof *op->turns);
+    for (uint32_t i = 0; i < count; i++) {
+        struct core_write_turn *turn = &op->turns[i];
+        struct myco_slice key = changes[i].key;
+        turn->op = op;
+        turn->next_of_op = i + 1 < count ? turn + 1 : NULL;
+        turn->key = core_turn_key(op->original_septum_id, myco_hash(key.data, key.size));
+        const struct core_write_turn *last = myco_map_get(&op->core->client->last_turns, turn->key);
+        if (!last || last->op != op) core_turn_enqueue(op->core, turn);
+    }
+}
+
+/* An attempt can name only one predecessor, so a transaction waits until it has no other. */
+bool core_order_must_wait(const struct core_op *op)
+{
+    const struct core_write_turn *named = NULL;
+    if (op->kind == MYCO_REQUEST_BATCH) return false;
+    CORE_EACH_TURN (turn, op) {
+        const struct core_write_turn *previous = turn->previous;
+        if (!previous) continue;
+        if (!previous->is_in_flight || (named && named->sequence != previous->sequence))
+            return true;
+        named = previous;
+    }
+    return false;
+}
+
+bool core_order_has_predecessor(const struct core_op *op)
+{
+    CORE_EACH_TURN (turn, op)
+        if (turn->previous) return true;
+    return false;
+}
+
+/* Returns the turn's order. Behind a predecessor that is not in flight, it names the sequence
+ * number 0, which never has a receipt. */
+static uint64_t begin_turn(struct core_write_turn *turn, uint64_t sequence)
+{
+    const struct core_write_turn *previous = turn->previous;
+    turn->sequence = sequence;
+    turn->is_in_flight = !previous || previous->is_in_flight;
+    if (!previous) return turn->next ? CORE_ORDER_KEEPS_REJECTION : 0;
+    uint64_t distance = sequence - (previous->is_in_flight ? previous->sequence : 0);
+    return distance << 1 | CORE_ORDER_KEEPS_REJECTION;
+}
+
+void core_order_begin_attempt(struct core_op *op)
+{
+    uint64_t sequence = op->write_id.sequence;
+    myco_buf_clear(&op->orders);
+    CORE_EACH_TURN (turn, op) {
+        uint64_t order = begin_turn(turn, sequence);
+        if (!op->write_id.client) continue;
+        if (op->kind != MYCO_REQUEST_BATCH) {
+            op->write_id.order |= order; /* All turns with a predecessor have the same one. */
+            continue;
+        }
+        myco_varint_write(&op->orders, order);
+        sequence++;
+    }
+}
+
+void core_order_stall(struct core_op *op)
+{
+    CORE_EACH_TURN (turn, op) core_turn_stall(turn);
+}
+
+void core_order_remove(struct core_op *op)
+{
+    if (op->kind == MYCO_REQUEST_BATCH) return;
+    CORE_EACH_TURN (turn, op) core_turn_end(op->core, turn);
+    if (op->turns != &op->turn) myco_free(op->turns);
+    op->turns = NULL;
+}

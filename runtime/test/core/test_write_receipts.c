@@ -1,0 +1,373 @@
+/* A write whose reply is lost returns its original result, a write that times out is settled by the
+ * next operation on its key, and a node's writes to a key keep their order. */
+#include "core/client/batch_routing.h"
+#include "core/client/client_internal.h"
+#include "core/client/op.h"
+#include "core/reshard/reshard.h"
+#include "core/schedule/schedule.h"
+#include "core/serve/direct_read_gate.h"
+#include "data_kit.h"
+#include "store/shard_receipts.h"
+
+#define DURABLE    "kind=durable hyphae=1 replicas=1"
+#define PATIENT_MS 50000
+#define KEY        myco_str("k")
+
+/* The client has no replica of the septum. */
+static uint64_t septum;
+static unsigned client, primary;
+
+static void start_cluster(void)
+{
+    node_options.lease_ms = 2000; /* Leases outlast the short cuts. */
+    node_options.disables_idle_mode = true;
+    scenario_start();
+}
+
+static void use_septum(uint64_t id)
+{
+    septum = id;
+    client = remote_host(id);
+    primary = primary_host(id);
+}
+
+static void start_change(
+    unsigned host, struct myco_change change, unsigned timeout_ms, struct answer *answer)
+{
+    if (!change.key.size) change.key = KEY;
+    myco_core_change(core_of(host), septum, &change, timeout_ms, NULL, on_answer, answer);
+}
+
+static void start_increment(unsigned host, unsigned timeout_ms, struct answer *answer)
+{
+    start_change(
+        host, (struct myco_change){.kind = MYCO_CHANGE_INCR, .delta = 1}, timeout_ms, answer);
+}
+
+static uint64_t increment(unsigned host)
+{
+    struct answer answer = {0};
+    start_increment(host, 0, &answer);
+    require(&answer, "increment a key");
+    return answer.count;
+}
+
+/* Lets the primary execute the client's requests, while their replies stay on the way. */
+static void hold_replies(void)
+{
+    myco_sim_cut_link(trio.sim, primary, client);
+    run_for(100);
+}
+
+static void lose_replies(void)
+{
+    myco_sim_break_connection(trio.sim, primary, client);
+    myco_sim_repair_all_links(trio.sim);
+}
+
+/* ── Lost replies ── */
+
+static void test_original_result(const char *name, const char *spec)
+{
+    struct answer answer = {0};
+    use_septum(open_septum(name, spec, NULL));
+    start_increment(client, 0, &answer);
+    hold_replies();
+    uint64_t version = get(primary, septum, KEY).version;
+    increment(primary);
+    lose_replies();
+    ok(await(&answer) == 0 && answer.count == 1 && answer.version == version,
+        "%s: an increment returns its own sum and version", name);
+    is_int(increment(client), 3, "and counts once");
+}
+
+static bool is_resharded(void *data)
+{
+    const struct myco_septum_record *record =
+        myco_state_visible_septum(core_of(primary)->state, septum);
+    (void)data;
+    return record->id != septum && !record->reshard;
+}
+
+static void reshard(void)
+{
+    struct answer answer = {0};
+    run_for(5000);
+    core_reshard_start(core_of(primary), "resharded", 3, false, 0, on_answer, &answer);
+    require(&answer, "start a resharding");
+    run_until(is_resharded, NULL, "the new shards");
+}
+
+static void snapshot_and_restart(void)
+{
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (host != client) core_snapshot_schedule(core_replica_find(core_of(host), septum, 0));
+    run_for(1000);
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (host != client) myco_sim_crash_kind(trio.sim, host, MYCO_SIM_KILL);
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (host != client) myco_sim_start(trio.sim, host);
+}
+
+static void test_receipt_survives(const char *name, void (*event)(void))
+{
+    struct answer applied = {0}, lost = {0};
+    use_septum(open_septum(name, DURABLE, NULL));
+    start_increment(client, PATIENT_MS, &applied);
+    hold_replies();
+    myco_sim_isolate(trio.sim, client);
+    start_increment(client, PATIENT_MS, &lost);
+    event();
+    myco_sim_repair_all_links(trio.sim);
+    ok(await(&applied) == 0 && applied.count == 1, "%s: the lost reply is recovered", name);
+    ok(await(&lost) == 0 && lost.count == 2, "and the lost request is repeated");
+    scenario_settle();
+}
+
+static void test_stream_requests(void)
+{
+    struct answer answer = {0};
+    use_septum(open_septum("events", "replicas=1", "events.>"));
+    append(septum, "events.a", myco_str("old"));
+    struct myco_stream_query query = {.filter = "events.a"};
+    core_stream_query(core_of(client), septum, CORE_VERB_PURGE, &query, on_answer, &answer);
+    hold_replies();
+    struct answer other = {0};
+    struct core_append message = {.subject = myco_str("events.a"), .data = myco_str("new")};
+    core_stream_append(core_of(primary), septum, &message, on_answer, &other);
+    require(&other, "append a message");
+    lose_replies();
+    ok(await(&answer) == 0 && partition_of(septum)->live.count == 1,
+        "a purge spares a message that was appended after it");
+
+    struct myco_position end = {.offset = 2};
+    core_stream_ack_up_to(core_of(primary), septum, "g", &end, 0, on_answer, &other);
+    require(&other, "create a group");
+    run_for(20000); /* The nodes use their direct link again. */
+    struct myco_buf seek = core_group_request(CORE_VERB_SEEK, "g");
+    myco_buf_u64(&seek, 2);
+    core_stream_request(core_of(client), septum, 0, &seek, 0, on_answer, &answer);
+    hold_replies();
+    is_int(core_groups_min_ack_floor(partition_of(septum)), 1, "a seek moves its group");
+    core_stream_ack_up_to(core_of(primary), septum, "g", &end, 0, on_answer, &other);
+    require(&other, "acknowledge a message");
+    lose_replies();
+    ok(await(&answer) == 0 && core_groups_min_ack_floor(partition_of(septum)) == 2,
+        "and does not undo a later acknowledgement");
+}
+
+static void test_taken_job(void)
+{
+    struct answer answer = {0};
+    struct myco_schedule request = {
+        .size = sizeof request, .verb = MYCO_SCHEDULE_PUSH, .queue = "q"};
+    myco_core_schedule(core_of(0), &request, on_answer, &answer);
+    require(&answer, "push a job");
+    scenario_settle();
+    const struct myco_septum_record *timed =
+        myco_state_septum_named(core_of(0)->state, CORE_TIMED_SEPTUM);
+    uint64_t owner = timed->shards[myco_shard_for_key(timed, myco_str("q"))].set.primary;
+    for (primary = 0; core_of(primary)->identity.id != owner;) primary++;
+    client = (primary + 1) % CORE_TRIO;
+    request.verb = MYCO_SCHEDULE_TAKE;
+    myco_core_schedule(core_of(client), &request, on_answer, &answer);
+    hold_replies();
+    lose_replies();
+    ok(await(&answer) == 0 && answer.value_size > 0, "a worker gets the job that it has taken");
+}
+
+/* ── Limits ── */
+
+static void test_dropped_receipts(void)
+{
+    enum { SWAP_COUNT = 30 }; /* Their results need more than a shard keeps. */
+    struct answer answers[SWAP_COUNT] = {0};
+    struct myco_change swap = {.kind = MYCO_CHANGE_SWAP, .value = zeros(256 * 1024)};
+    use_septum(open_septum("large", DURABLE, NULL));
+    uint64_t version = put(septum, KEY, swap.value);
+    myco_sim_cut_link(trio.sim, primary, client);
+    for (unsigned i = 0; i < SWAP_COUNT; i++) start_change(client, swap, PATIENT_MS, &answers[i]);
+    run_for(600);
+    is_int(get(primary, septum, KEY).version, version + SWAP_COUNT, "30 swaps are applied");
+    lose_replies();
+    is_int(await(&answers[0]), MYCO_EUNKNOWN, "the oldest result has been dropped");
+    struct answer *newest = &answers[SWAP_COUNT - 1];
+    ok(await(newest) == 0 && newest->value_size == swap.value.size, "the newest one is recovered");
+    run_for(1000);
+    is_int(get(primary, septum, KEY).version, version + SWAP_COUNT, "no swap is repeated");
+}
+
+static int write_as(uint64_t client_id, uint64_t sequence)
+{
+    struct myco_receipt receipt = {client_id, sequence, sequence};
+    struct myco_write write = {.op = MYCO_OP_PUT, .key = myco_str("other")};
+    return myco_shard_write_with_receipt(primary_of(septum)->shard, &write, 0, &receipt, 0);
+}
+
+/* The other clients' clocks are far ahead, so forgetting them raises the floor above this node. */
+static void test_forgotten_clients(void)
+{
+    const uint64_t future = UINT64_C(1) << 58, day = UINT64_C(86400000) * MYCO_SEQUENCES_PER_MS;
+    struct myco_receipt receipt;
+    use_septum(open_septum("crowded", DURABLE, NULL));
+    for (uint64_t id = 1; id <= 100; id++)
+        if (write_as(id, future)) bail_out("cannot write");
+    is_int(write_as(1, future), MYCO_EUNAVAILABLE, "a shard refuses a sequence number twice");
+    is_int(write_as(101, future + day), 0, "a new client writes a day later");
+    is_int(myco_shard_find_receipt(primary_of(septum)->shard, 1, future, &receipt), MYCO_ECOMPACTED,
+        "the shard has forgotten the idle clients");
+    is_int(write_as(1, future), MYCO_EUNAVAILABLE, "but still refuses their old writes");
+    is_int(increment(client), 1, "a node whose numbers are too low can write");
+}
+
+/* ── Timeouts ── */
+
+static void test_late_request(const char *name, const char *spec)
+{
+    struct answer answer = {0};
+    struct myco_buf request = {0};
+    use_septum(open_septum(name, spec, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    start_increment(client, 50, &answer);
+    core_request_write(
+        &request, MYCO_CONTAINER(core_of(client)->client->pending_ops.prev, struct core_op, link));
+    is_int(await(&answer), MYCO_EUNKNOWN, "%s: a delayed write times out", name);
+    lose_replies();
+    is_int(get(client, septum, KEY).status, MYCO_ENOTFOUND, "a read shows no effect");
+    core_serve_request(core_of(primary), core_of(client)->identity.id, myco_buf_as_slice(&request));
+    is_int(increment(client), 1, "and the write has none when it arrives");
+    myco_buf_free(&request);
+}
+
+/* The settlement never reaches the primary before the late request does. */
+static void test_put_revokes_late_request(void)
+{
+    struct answer answer = {0};
+    struct myco_buf requests[2] = {0};
+    use_septum(open_septum("overwritten", DURABLE, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    for (unsigned i = 0; i < 2; i++) {
+        myco_core_put(core_of(client), septum, KEY, zeros(1 + i),
+            &(struct myco_put_options){.timeout_ms = 50}, on_answer, &answer);
+        core_request_write(&requests[i],
+            MYCO_CONTAINER(core_of(client)->client->pending_ops.prev, struct core_op, link));
+        is_int(await(&answer), MYCO_EUNKNOWN, "put %u is sent, and times out", i + 1);
+    }
+    for (unsigned i = 2; i-- > 0; myco_buf_free(&requests[i]))
+        core_serve_request(
+            core_of(primary), core_of(client)->identity.id, myco_buf_as_slice(&requests[i]));
+    run_for(100);
+    is_int(get(primary, septum, KEY).value_size, 2, "the first cannot overwrite the second");
+}
+
+static void on_first_result(const struct myco_result *results, size_t count, void *answer)
+{
+    on_answer(count ? results : &(struct myco_result){MYCO_ENOMEM}, answer);
+}
+
+static void start_batch(unsigned host, const struct myco_change *first,
+    const struct myco_change *second, unsigned timeout_ms, struct answer *answer)
+{
+    struct myco_buf list = {0};
+    core_change_list_encode((const struct myco_change *[]){first, second}, second ? 2 : 1, &list);
+    myco_core_write_batch(
+        core_of(host), septum, myco_buf_as_slice(&list), timeout_ms, NULL, on_first_result, answer);
+    myco_buf_free(&list);
+}
+
+/* The write is in the primary's log, and waits for a replica. */
+static void test_read_after_timeout(const char *name, bool is_batch)
+{
+    struct answer answer = {0}, single = {0}, batch = {0}, count = {0};
+    struct myco_change write = {.kind = MYCO_CHANGE_INCR, .key = KEY};
+    use_septum(open_septum(name, DURABLE, NULL));
+    struct core_gate *gate = core_gates_of(core_of(primary), septum)->gates;
+    get(primary, septum, KEY);
+    myco_sim_pause(trio.sim, CORE_TRIO * (CORE_TRIO - 1) / 2 - client - primary, 250);
+    if (is_batch)
+        start_batch(primary, &write, NULL, 50, &answer);
+    else
+        start_change(primary, write, 50, &answer);
+    is_int(await(&answer), MYCO_EUNKNOWN, "%s: an uncommitted write times out", name);
+    ok(get(primary, septum, myco_str("other")).status == MYCO_ENOTFOUND && !gate->table,
+        "other keys are read, but not directly");
+    myco_core_get(core_of(primary), septum, KEY, 0, on_answer, &single);
+    start_batch(
+        primary, &(struct myco_change){.kind = MYCO_CHANGE_GET, .key = KEY}, NULL, 0, &batch);
+    myco_core_count_keys(core_of(primary), septum, myco_str(""), 0, on_answer, &count);
+    ok(await(&single) == 0 && await(&batch) == 0 && await(&count) == 0 && count.count == 1,
+        "a get, a batch and a count all find the write");
+    ok(gate->table != NULL, "and direct reads resume");
+}
+
+/* ── Order ── */
+
+static void test_order_under_backpressure(const char *name, bool is_local)
+{
+    enum { PUT_COUNT = 100 }; /* The primary accepts only 16 MiB of uncommitted writes. */
+    static struct answer answers[PUT_COUNT + 1];
+    use_septum(open_septum(name, DURABLE, NULL));
+    unsigned host = is_local ? primary : client, wrong_count = 0;
+    myco_sim_pause(trio.sim, CORE_TRIO * (CORE_TRIO - 1) / 2 - client - primary, 250);
+    for (unsigned i = 0; i <= PUT_COUNT; i++) {
+        if (i == PUT_COUNT) run_until(is_answered, &answers[0], "the first put");
+        struct myco_change change = {
+            .kind = MYCO_CHANGE_PUT, .value = zeros(i < PUT_COUNT ? 256 * 1024 : 1)};
+        start_change(host, change, PATIENT_MS, &answers[i]);
+    }
+    for (unsigned i = 0; i <= PUT_COUNT; i++)
+        wrong_count += await(&answers[i]) || (i && answers[i].version <= answers[i - 1].version);
+    is_int(wrong_count, 0, "%s: refused puts are not overtaken", name);
+}
+
+static void test_rejection_is_not_repeated(void)
+{
+    struct answer answer = {0};
+    struct myco_change del = {.kind = MYCO_CHANGE_DEL, .key = KEY};
+    struct myco_change put = {.kind = MYCO_CHANGE_PUT, .key = KEY};
+    use_septum(open_septum("rejections", DURABLE, NULL));
+    start_batch(client, &del, &put, 0, &answer);
+    hold_replies();
+    lose_replies();
+    is_int(await(&answer), MYCO_ENOTFOUND, "a rejected deletion keeps its result");
+    is_int(get(client, septum, KEY).status, 0, "and does not delete what its successor has put");
+}
+
+static void test_without_feature(void)
+{
+    struct answer answer = {0};
+    myco_features_add(&node_options.hidden_features, MYCO_FEATURE_RECEIPTS);
+    start_cluster();
+    use_septum(open_septum("old", DURABLE, NULL));
+    start_increment(client, 0, &answer);
+    hold_replies();
+    lose_replies();
+    is_int(await(&answer), MYCO_EUNKNOWN, "without the feature, the outcome stays unknown");
+    is_int(increment(client), 2, "the write is not repeated");
+    is_int(myco_shard_receipts_offset(primary_of(septum)->shard), 0, "and no receipt is logged");
+    scenario_stop();
+}
+
+/* A link that breaks twice is avoided for a while, so each group of tests has a new cluster. */
+#define IN_NEW_CLUSTER(tests) (start_cluster(), tests, scenario_stop())
+
+int main(void)
+{
+    IN_NEW_CLUSTER((test_original_result("durable", DURABLE), test_forgotten_clients()));
+    IN_NEW_CLUSTER(test_original_result("cache", "kind=cache hyphae=1 replicas=1"));
+    IN_NEW_CLUSTER(test_receipt_survives("restarted", snapshot_and_restart));
+    IN_NEW_CLUSTER(test_receipt_survives("resharded", reshard));
+    IN_NEW_CLUSTER(test_stream_requests());
+    IN_NEW_CLUSTER(test_taken_job());
+    IN_NEW_CLUSTER(test_dropped_receipts());
+    IN_NEW_CLUSTER(test_late_request("durable", DURABLE));
+    IN_NEW_CLUSTER(test_late_request("cache", "kind=cache hyphae=1 replicas=1"));
+    IN_NEW_CLUSTER(test_put_revokes_late_request());
+    IN_NEW_CLUSTER(
+        (test_read_after_timeout("single", false), test_read_after_timeout("batch", true)));
+    IN_NEW_CLUSTER((test_order_under_backpressure("local", true),
+        test_order_under_backpressure("remote", false)));
+    IN_NEW_CLUSTER(test_rejection_is_not_repeated());
+    test_without_feature();
+    return plan_done();
+}

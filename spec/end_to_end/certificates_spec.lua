@@ -30,12 +30,12 @@ describe("certificates", function()
     writer:progress()
   end
 
-  -- When connections are replaced, a write that is in flight on one of them has an unknown outcome.
+  -- No write fails, even if it is in flight when its connection is replaced.
   local function finish_writer()
     writer:progress()
     writer:stop()
     writer:verify()
-    for _, message in ipairs(writer.errors) do assert.matches("EUNKNOWN", message) end
+    assert.same({}, writer.errors)
   end
 
   local function doctor() return (cluster:pulse("a", "doctor").out:gsub("%s+", " ")) end

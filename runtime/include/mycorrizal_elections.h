@@ -33,9 +33,9 @@ struct myco_election_state {
 typedef void (*myco_election_cb)(const struct myco_election_state *state, void *data);
 
 /* Makes this node a candidate in the election `name`, until myco_resign() is called or the node
- * closes. It does not wait for the outcome. Only one campaign leads at a time, even on one node.
- * `cb` always runs when this campaign gains or loses the leadership, and may also run at other
- * times. It reports a loss no later than when the node's lease expires. `cb` may be NULL.
+ * closes. The function does not wait for the outcome. `cb` always runs when the node gains or loses
+ * the leadership, and may also run at other times. If the node loses the leadership, `cb` reports
+ * the loss no later than the moment at which the node's lease expires. `cb` may be NULL.
  *
  * Fails with MYCO_EINVAL unless `name` has 1 to 63 printable characters without spaces. May be
  * called from any thread. */

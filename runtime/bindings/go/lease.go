@@ -143,7 +143,8 @@ type CampaignOptions struct {
 // Campaign waits until this node is elected, for as long as the context allows. When the lease ends,
 // call Campaign again to remain a candidate.
 //
-// Only one campaign holds the lease at a time, even among those of one node.
+// An election chooses a node, so all campaigns of one node win together. To exclude other goroutines
+// of the same node too, use [Node.Lock].
 func (n *Node) Campaign(ctx context.Context, election string, o *CampaignOptions) (*Lease, error) {
 	o = orZero(o)
 	var candidacy *C.struct_myco_election

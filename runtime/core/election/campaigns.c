@@ -1,5 +1,4 @@
-/* Submits this node's candidacies in elections, and notifies their owners of the results. The
- * cluster elects a node, which gives each epoch that it wins to only one of its campaigns. */
+/* Submits this node's candidacies in elections, and notifies their owners of the results. */
 #include <string.h>
 
 #include "base/hash.h"
@@ -21,7 +20,6 @@ struct myco_campaign {
     void *data;
     bool has_notified, held; /* `held`, `epoch` and `leader_id` are as last reported. */
     uint64_t epoch, leader_id;
-    uint64_t won_epoch; /* The last epoch in which it led. */
     struct myco_deferred deferred;
 };
 
@@ -80,17 +78,13 @@ bool core_leadership_is_held(struct myco_core *core, const char *name, uint64_t 
 static void start_withdrawal(
     struct myco_core *core, uint8_t kind, const char *name, uint64_t epoch);
 static void start_cooldown(struct myco_campaign *campaign);
-static const struct myco_campaign *find_winner(
-    const struct myco_core *core, const char *name, uint64_t epoch);
 
 static void notify_campaign(struct myco_campaign *campaign)
 {
     struct myco_core *core = campaign->core;
     const struct myco_election_record *election = myco_state_election(core->state, campaign->name);
     uint64_t epoch = election ? election->epoch : 0, leader = election ? election->holder : 0;
-    bool is_held = core_leadership_is_held(core, campaign->name, &epoch) &&
-                   find_winner(core, campaign->name, epoch) == campaign;
-    if (is_held) campaign->won_epoch = epoch;
+    bool is_held = core_leadership_is_held(core, campaign->name, &epoch);
     if (campaign->has_notified && is_held == campaign->held && epoch == campaign->epoch &&
         leader == campaign->leader_id)
         return;
@@ -146,17 +140,6 @@ static struct myco_campaign *find_best_campaign(const struct myco_core *core, co
         if (!best || entry->priority > best->priority) best = entry;
     }
     return best;
-}
-
-/* Returns the campaign that gets an epoch which this node has won, or NULL. */
-static const struct myco_campaign *find_winner(
-    const struct myco_core *core, const char *name, uint64_t epoch)
-{
-    for (const struct myco_campaign *entry = first_in_bucket(core, name); entry;
-         entry = entry->next_in_bucket)
-        if ((entry->held || entry->won_epoch == epoch) && strcmp(entry->name, name) == 0)
-            return entry;
-    return find_best_campaign(core, name);
 }
 
 static bool has_active_campaign(const struct myco_core *core, const char *name)
@@ -284,33 +267,6 @@ static void update_candidacy(const struct myco_campaign *changed, const struct m
         submit_candidacy(core, changed->name);
 }
 
-/* Gives up a leadership, for example for a transfer. This node has already reported that it no
- * longer leads, so the next leader need not wait for the lease to expire. */
-static void release_leadership(struct myco_core *core, const struct myco_election_record *election)
-{
-    if (!is_withdrawing_candidacy(core, election->name))
-        start_withdrawal(core, MYCO_COMMAND_RELEASE, election->name, election->epoch);
-}
-
-static void on_deferred_notify(void *data)
-{
-    notify_campaign(data);
-}
-
-/* Lets the node's other campaigns take over from one that has become inactive. If that one has won
- * the current epoch, they need a new election, so that its fencing token becomes stale. */
-static void hand_over_to_other_campaigns(const struct myco_campaign *inactive)
-{
-    struct myco_core *core = inactive->core;
-    const struct myco_election_record *election = myco_state_election(core->state, inactive->name);
-    struct myco_campaign *best = find_best_campaign(core, inactive->name);
-    if (!best || !election || !is_own_leadership(core, election)) return;
-    if (election->epoch == inactive->won_epoch)
-        release_leadership(core, election);
-    else
-        myco_defer(core->env, &best->deferred, on_deferred_notify, best);
-}
-
 static void on_campaign_cooldown_end(void *data)
 {
     struct myco_campaign *campaign = data;
@@ -326,7 +282,6 @@ static void start_cooldown(struct myco_campaign *campaign)
     campaign->in_cooldown = true;
     myco_timer_start(&campaign->cooldown_timer, campaign->cooldown_ms, 0);
     update_candidacy(campaign, find_best_campaign(core, campaign->name));
-    hand_over_to_other_campaigns(campaign);
 }
 
 /* Resubmits the commands that were rejected because too many were in flight. */
@@ -337,6 +292,14 @@ void core_campaigns_tick(struct myco_core *core)
         if (!withdrawal->is_sent) submit_withdrawal(withdrawal);
     }
     if (core->election->unsent_campaigns) submit_unsent_candidacies(core);
+}
+
+/* Gives up a leadership, for example for a transfer. This node has already reported that it no
+ * longer leads, so the next leader need not wait for the lease to expire. */
+static void release_leadership(struct myco_core *core, const struct myco_election_record *election)
+{
+    if (!is_withdrawing_candidacy(core, election->name))
+        start_withdrawal(core, MYCO_COMMAND_RELEASE, election->name, election->epoch);
 }
 
 /* Returns whether this node won the election after it withdrew, so no campaign wants the result. */
@@ -389,6 +352,11 @@ bool core_is_campaigning(const struct myco_core *core)
     return !myco_list_empty(&core->election->campaigns);
 }
 
+static void on_deferred_notify(void *data)
+{
+    notify_campaign(data);
+}
+
 struct myco_campaign *myco_core_campaign(
     struct myco_core *core, const char *name, myco_election_cb cb, void *data)
 {
@@ -428,7 +396,6 @@ void myco_core_resign(struct myco_campaign *campaign)
     myco_timer_stop(&campaign->cooldown_timer);
     if (!campaign->in_cooldown || campaign->needs_submit)
         update_candidacy(campaign, find_best_campaign(core, campaign->name));
-    hand_over_to_other_campaigns(campaign);
     myco_free(campaign);
 }
 

@@ -22,18 +22,9 @@ static unsigned random_below(unsigned bound)
     return (unsigned)myco_sim_random_below(myco_sim_random(cluster.sim), bound);
 }
 
-static unsigned shared_epochs; /* Epochs that were granted to more than one campaign. */
-
-static void on_election(const struct myco_election_state *state, void *data)
+static void on_election(const struct myco_election_state *state, void *slot)
 {
-    static uint64_t last_epoch;
-    static unsigned last_order;
-    struct slot *slot = data;
-    slot->leads = state->held;
-    if (!state->held) return;
-    shared_epochs += state->epoch == last_epoch && slot->order != last_order;
-    last_epoch = state->epoch;
-    last_order = slot->order;
+    ((struct slot *)slot)->leads = state->held;
 }
 
 static void toggle_campaign(unsigned host, struct slot *slot)
@@ -121,11 +112,13 @@ static void test_random_steps(void)
         run_for(3 * COOLDOWN_MS);
         unsigned candidates = 0, leaders = 0, waiters = 0, holders = 0;
         for (unsigned host = 0; host < NODES; host++) {
+            bool leads = false;
             for (const struct slot *slot = slots[host]; slot < slots[host] + SLOTS; slot++) {
-                leaders += slot->leads;
+                leads |= slot->leads;
                 waiters += slot->lock != NULL;
                 holders += slot->lock && myco_core_lock_is_held(slot->lock);
             }
+            leaders += leads;
             candidates += best_slot(host) != NULL;
             wrong_candidacies += !has_expected_candidacy(host);
         }
@@ -134,8 +127,7 @@ static void test_random_steps(void)
         if (round % 50 == 0) check_status_documents();
     }
     is_int(wrong_candidacies, 0, "each node is a candidate with the options of its best campaign");
-    is_int(wrong_leaders, 0, "one campaign leads whenever there is a candidate");
-    is_int(shared_epochs, 0, "each epoch belongs to one campaign");
+    is_int(wrong_leaders, 0, "one node leads whenever there is a candidate");
     is_int(wrong_holders, 0, "the semaphore grants both permits, and no more");
     cluster_stop();
 }

@@ -118,6 +118,16 @@ return {
       spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua]],
   },
   {
+    name = "consistency", minutes = 8, about = "The guarantees, checked with real processes, crashes and partitions",
+    covers = "runtime/ spec/consistency/ scripts/consistency",
+    commands = { { "scripts/consistency planned crashes network mixed", tap = true } },
+  },
+  {
+    name = "failover", minutes = 5, about = "Increments on three embedded nodes through 100 kills of a primary",
+    covers = "runtime/ spec/consistency/ scripts/consistency",
+    commands = { { "scripts/consistency failover", tap = true } },
+  },
+  {
     name = "pulse", minutes = 4, about = "The command-line client, and the faults that pulse doctor must find",
     covers = "pulse/ lua/mycorrizal/command/ lua/mycorrizal/admin/",
     tests = [[

@@ -71,13 +71,11 @@ static void write_changes(const struct myco_change_event *events, uint64_t epoch
 
 static void try_changes(struct myco_slice bytes, struct myco_buf *again)
 {
-    uint64_t epoch, offset;
-    uint32_t count;
-    struct myco_change_event *events = core_watch_decode(bytes, &epoch, &offset, &count);
-    if (!events) return;
-    write_changes(events, epoch, offset, count, again);
+    struct core_watch_reply reply;
+    if (core_watch_decode(bytes, &reply)) return;
+    write_changes(reply.events, reply.position.epoch, reply.position.offset, reply.count, again);
     check_same(bytes, again);
-    myco_free(events);
+    myco_free(reply.events);
 }
 
 static void try_job(struct myco_slice bytes, struct myco_buf *again)

@@ -48,7 +48,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
     uint32_t count;
     results(list);
     struct myco_change *changes;
-    if (core_changes_read(list, 64, &changes, &count)) return 0;
+    if (core_changes_read(list, 64, &changes, &count, NULL)) return 0;
     const struct myco_change *pointers[64];
     struct myco_buf again = {0};
     for (uint32_t i = 0; i < count; i++) {

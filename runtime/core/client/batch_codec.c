@@ -15,48 +15,27 @@ void core_change_list_encode(
     }
 }
 
-/* Returns the number of changes in a list, or 0 if that number is invalid. */
-static uint32_t read_count(struct myco_reader *in, uint32_t count_max)
+int core_changes_read(struct myco_slice bytes, uint32_t count_max, struct myco_change **changes,
+    uint32_t *count, struct myco_slice *outbox)
 {
-    uint32_t count = myco_read_u32(in);
-    return count <= count_max && count <= myco_read_left(in) / CHANGE_SIZE_MIN ? count : 0;
-}
-
-static void read_changes(struct myco_reader *in, struct myco_change *changes, uint32_t count)
-{
-    for (uint32_t i = 0; i < count && !in->failed; i++) {
-        struct myco_slice key = myco_read_slice(in);
-        if (!core_change_read(in, &changes[i]) || key.size == 0) in->failed = true;
-        changes[i].key = key;
+    struct myco_reader in = myco_reader(bytes.data, bytes.size);
+    *count = myco_read_u32(&in);
+    if (*count == 0 || *count > count_max || *count > myco_read_left(&in) / CHANGE_SIZE_MIN)
+        return MYCO_EPROTO;
+    struct myco_change *list = myco_try_alloc(*count * sizeof *list);
+    if (!list) return MYCO_ENOMEM;
+    for (uint32_t i = 0; i < *count && !in.failed; i++) {
+        struct myco_slice key = myco_read_slice(&in);
+        if (!core_change_read(&in, &list[i]) || key.size == 0) in.failed = true;
+        list[i].key = key;
     }
-}
-
-int core_changes_read(
-    struct myco_slice bytes, uint32_t count_max, struct myco_change **changes, uint32_t *count)
-{
-    struct myco_reader in = myco_reader(bytes.data, bytes.size);
-    *count = read_count(&in, count_max);
-    if (*count == 0) return MYCO_EPROTO;
-    *changes = myco_try_alloc(*count * sizeof **changes);
-    if (!*changes) return MYCO_ENOMEM;
-    read_changes(&in, *changes, *count);
-    if (myco_read_done(&in)) return 0;
-    myco_free(*changes);
-    return MYCO_EPROTO;
-}
-
-struct myco_change *core_transaction_decode(
-    struct myco_slice bytes, uint32_t *count, struct myco_slice *outbox)
-{
-    struct myco_reader in = myco_reader(bytes.data, bytes.size);
-    *count = read_count(&in, MYCO_GROUP_MAX);
-    if (*count == 0) return NULL;
-    struct myco_change *changes = myco_alloc(*count * sizeof *changes);
-    read_changes(&in, changes, *count);
-    *outbox = myco_read_bytes(&in, myco_read_left(&in));
-    if (myco_read_done(&in)) return changes;
-    myco_free(changes);
-    return NULL;
+    if (outbox) *outbox = myco_read_bytes(&in, myco_read_left(&in));
+    if (!myco_read_done(&in)) {
+        myco_free(list);
+        return MYCO_EPROTO;
+    }
+    *changes = list;
+    return 0;
 }
 
 bool core_is_checked_get(const struct myco_change *change, const struct myco_fence *fence)

@@ -258,7 +258,7 @@ static struct batch_op *batch_new(struct myco_slice bytes)
     uint32_t count;
     myco_buf_bytes(&copy, bytes.data, bytes.size);
     if (copy.failed ||
-        core_changes_read(myco_buf_as_slice(&copy), MYCO_BATCH_COUNT_MAX, &changes, &count)) {
+        core_changes_read(myco_buf_as_slice(&copy), MYCO_BATCH_COUNT_MAX, &changes, &count, NULL)) {
         myco_buf_free(&copy);
         return NULL;
     }

@@ -10,13 +10,11 @@
 void core_change_list_encode(
     const struct myco_change *const *changes, uint32_t count, struct myco_buf *out);
 /* Decodes changes, which point into `bytes`. The caller frees the array. Fails with MYCO_ENOMEM, or
- * with MYCO_EPROTO if the list is malformed, empty or longer than `count_max`. */
-int core_changes_read(
-    struct myco_slice bytes, uint32_t count_max, struct myco_change **changes, uint32_t *count);
-/* Decodes a transaction's changes, or returns NULL if they are malformed. `*outbox` gets its
- * messages and jobs (core/outbox/item.h). */
-struct myco_change *core_transaction_decode(
-    struct myco_slice bytes, uint32_t *count, struct myco_slice *outbox);
+ * with MYCO_EPROTO if the list is malformed, empty or longer than `count_max`. `outbox` gets the
+ * messages and jobs that follow a transaction's changes (core/outbox/item.h), and is NULL for a
+ * batch. */
+int core_changes_read(struct myco_slice bytes, uint32_t count_max, struct myco_change **changes,
+    uint32_t *count, struct myco_slice *outbox);
 
 /* Encodes the result of one change: u32 status, u64 version, u64 expires_in_ms, u64 count, str
  * message, slice value. */

@@ -40,7 +40,12 @@ struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, 
     struct core_shard_position from, unsigned wait_ms, myco_result_cb cb, void *data);
 /* Sets where a poll starts, and how long it waits for changes. Epoch 0 means now. */
 void core_poll_set_position(struct core_op *op, struct core_shard_position from, unsigned wait_ms);
-/* Decodes the response to MYCO_REQUEST_WATCH, or returns NULL if it is malformed. The caller frees
- * the array, whose slices point into `response`. */
-struct myco_change_event *core_watch_decode(
-    struct myco_slice response, uint64_t *epoch, uint64_t *offset, uint32_t *count);
+/* The response to MYCO_REQUEST_WATCH. */
+struct core_watch_reply {
+    struct core_shard_position position; /* Where the next poll starts. */
+    struct myco_change_event *events;    /* Their slices point into the response. */
+    uint32_t count;
+};
+/* The caller frees `events`. Fails with MYCO_EPROTO or MYCO_ENOMEM, and then leaves `reply` as it
+ * is. */
+int core_watch_decode(struct myco_slice response, struct core_watch_reply *reply);

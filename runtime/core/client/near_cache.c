@@ -126,18 +126,16 @@ static void send_watch_request(struct core_near_cache *cache)
 static void on_watch_response(const struct myco_result *result, void *data)
 {
     struct core_near_cache *cache = data;
-    struct core_shard_position position;
-    uint32_t event_count = 0;
-    struct myco_change_event *events = NULL;
+    struct core_watch_reply reply;
+    bool has_reply = (result->status == 0 || result->status == MYCO_ECOMPACTED) &&
+                     core_watch_decode(result->value, &reply) == 0;
     cache->watch_op = NULL;
-    if (result->status == 0 || result->status == MYCO_ECOMPACTED)
-        events = core_watch_decode(result->value, &position.epoch, &position.offset, &event_count);
-    if (!events || result->status) invalidate_all(cache);
-    if (!events) return;
-    for (uint32_t i = 0; i < event_count; i++)
-        invalidate_key(cache, events[i].key, events[i].version);
-    myco_free(events);
-    cache->position = position;
+    if (!has_reply || result->status) invalidate_all(cache);
+    if (!has_reply) return;
+    for (uint32_t i = 0; i < reply.count; i++)
+        invalidate_key(cache, reply.events[i].key, reply.events[i].version);
+    myco_free(reply.events);
+    cache->position = reply.position;
     send_watch_request(cache);
     cache->on_position(cache);
 }

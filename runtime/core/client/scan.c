@@ -112,10 +112,11 @@ static void deliver_page(struct scan_state *scan)
 {
     struct myco_buf cursor = {0};
     if (!scan->status) write_cursor(scan, &cursor);
-    if (cursor.failed) set_error(scan, MYCO_ENOMEM, NULL);
     size_t item_count = scan->status ? 0 : scan->count;
-    struct myco_scan_item *items =
-        myco_alloc(item_count * (sizeof *items + sizeof(uint64_t) + 1) + 1);
+    struct myco_scan_item no_item,
+        *memory = myco_try_array(item_count + 1, sizeof *memory + sizeof(uint64_t) + 1);
+    if (cursor.failed || !memory) set_error(scan, MYCO_ENOMEM, NULL), item_count = 0;
+    struct myco_scan_item *items = memory ? memory : &no_item;
     uint64_t *expires_in_ms = (uint64_t *)&items[item_count];
     uint8_t *value_types = (uint8_t *)&expires_in_ms[item_count];
     for (size_t i = 0; i < item_count; i++) {
@@ -126,7 +127,7 @@ static void deliver_page(struct scan_state *scan)
     struct myco_page page = {scan->status, scan->message, items, item_count,
         myco_buf_unchecked_slice(&cursor), expires_in_ms, value_types};
     scan->on_page(&page, scan->data);
-    myco_free(items);
+    myco_free(memory);
     myco_buf_free(&cursor);
 }
 
@@ -166,8 +167,13 @@ static void read_page(struct scan_request *request, struct myco_slice page)
         set_error(scan, MYCO_EPROTO, MALFORMED_MESSAGE);
     if (scan->status) return;
     struct myco_slice last_key = {NULL, 0};
-    if (item_count)
-        scan->items = myco_realloc(scan->items, (scan->count + item_count) * sizeof *scan->items);
+    struct scan_entry *items =
+        myco_try_realloc(scan->items, (scan->count + item_count + 1) * sizeof *items);
+    if (!items) {
+        set_error(scan, MYCO_ENOMEM, NULL);
+        return;
+    }
+    scan->items = items;
     for (; item_count > 0; item_count--, scan->count++) {
         struct scan_entry *item = &scan->items[scan->count];
         item->item.key = last_key = myco_read_slice(&in);
@@ -197,11 +203,13 @@ static int compare_keys_descending(const void *a, const void *b)
     return compare_keys(b, a);
 }
 
-/* A stable counting sort, so each shard's keys stay in the sorted order in which they arrived. */
-static void sort_by_shard(struct scan_state *scan)
+/* A stable counting sort, so each shard's keys stay in the sorted order in which they arrived.
+ * Returns false if memory is exhausted. */
+static bool sort_by_shard(struct scan_state *scan)
 {
+    struct scan_entry *sorted = myco_try_alloc(scan->count * sizeof *sorted);
+    if (!sorted) return false;
     uint32_t *shard_starts = myco_alloc((scan->shard_count + 1) * sizeof *shard_starts);
-    struct scan_entry *sorted = myco_realloc(NULL, scan->count * sizeof *sorted);
     for (size_t i = 0; i < scan->count; i++) shard_starts[scan->items[i].shard + 1]++;
     for (uint32_t i = 1; i < scan->shard_count; i++) shard_starts[i] += shard_starts[i - 1];
     for (size_t i = 0; i < scan->count; i++)
@@ -209,6 +217,7 @@ static void sort_by_shard(struct scan_state *scan)
     myco_free(scan->items);
     myco_free(shard_starts);
     scan->items = sorted;
+    return true;
 }
 
 /* Sorts the items of all nodes, and keeps those that form the page. */
@@ -217,9 +226,11 @@ static void merge_pages(struct scan_state *scan)
     size_t kept_count = 0, bytes = 0;
     scan->shard = scan->shard_count;
     if (!scan->count) return;
-    if (scan->mode == PROBE)
-        sort_by_shard(scan);
-    else if (scan->requests->next)
+    if (scan->mode == PROBE && !sort_by_shard(scan)) {
+        set_error(scan, MYCO_ENOMEM, NULL);
+        return;
+    }
+    if (scan->mode != PROBE && scan->requests->next)
         qsort(scan->items, scan->count, sizeof *scan->items,
             scan->reverse ? compare_keys_descending : compare_keys);
     for (; kept_count < scan->count && kept_count < scan->item_limit && bytes < SCAN_BYTES_MAX;

@@ -12,6 +12,9 @@ struct transaction {
     uint32_t change_count;
     myco_results_cb cb;
     void *data;
+    /* One for each change. They are allocated first, so that a commit always has its results. */
+    char (*messages)[CORE_ERROR_MESSAGE_SIZE];
+    struct myco_result results[];
 };
 
 /* Gives every change the status of the whole request, when there are no individual results. */
@@ -23,13 +26,12 @@ static void fill_results(
             .status = whole->status, .message = whole->message, .version = whole->version};
 }
 
-static void read_results(const struct transaction *transaction, const struct myco_result *response,
-    struct myco_result *results, char *messages)
+static void read_results(struct transaction *transaction, const struct myco_result *response)
 {
+    struct myco_result *results = transaction->results;
     struct myco_reader in = myco_reader(response->value.data, response->value.size);
     for (uint32_t i = 0; i < transaction->change_count; i++) {
-        char reason[CORE_ERROR_MESSAGE_SIZE],
-            *message = messages + (size_t)i * CORE_ERROR_MESSAGE_SIZE;
+        char reason[CORE_ERROR_MESSAGE_SIZE], *message = transaction->messages[i];
         if (!core_batch_result_decode(&in, &results[i], reason)) {
             fill_results(results, transaction->change_count,
                 &(struct myco_result){MYCO_EPROTO, "the reply to a transaction is malformed"});
@@ -59,16 +61,22 @@ static bool do_results_explain(const struct myco_result *results, uint32_t count
 static void on_response(const struct myco_result *response, void *data)
 {
     struct transaction *transaction = data;
-    struct myco_result *results = myco_alloc(transaction->change_count * sizeof *results);
-    char *error_texts = myco_alloc((size_t)transaction->change_count * CORE_ERROR_MESSAGE_SIZE);
-    if (response->value.size) read_results(transaction, response, results, error_texts);
+    struct myco_result *results = transaction->results;
+    if (response->value.size) read_results(transaction, response);
     if (!response->value.size ||
         !do_results_explain(results, transaction->change_count, response->status))
         fill_results(results, transaction->change_count, response);
     transaction->cb(results, transaction->change_count, transaction->data);
-    myco_free(error_texts);
-    myco_free(results);
     myco_free(transaction);
+}
+
+static struct transaction *transaction_new(uint32_t count, myco_results_cb cb, void *data)
+{
+    struct transaction *transaction = myco_try_alloc(
+        sizeof *transaction + count * (sizeof *transaction->results + CORE_ERROR_MESSAGE_SIZE));
+    if (transaction)
+        *transaction = (struct transaction){count, cb, data, (void *)&transaction->results[count]};
+    return transaction;
 }
 
 /* Returns NULL if all keys are in one shard, and otherwise an error message. */
@@ -90,19 +98,23 @@ static const char *check_single_shard(const struct myco_core *core, uint64_t sep
 void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice bytes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data)
 {
-    struct transaction *transaction = myco_alloc(sizeof *transaction);
     struct myco_slice outbox;
-    struct myco_change *changes =
-        core_transaction_decode(bytes, &transaction->change_count, &outbox);
-    MYCO_ASSERT(changes);
-    transaction->cb = cb;
-    transaction->data = data;
+    struct myco_change *changes = NULL;
+    uint32_t count;
+    int rc = core_changes_read(bytes, MYCO_GROUP_MAX, &changes, &count, &outbox);
+    MYCO_ASSERT(rc != MYCO_EPROTO);
+    struct transaction *transaction = rc ? NULL : transaction_new(count, cb, data);
+    if (!transaction) {
+        myco_free(changes);
+        cb(NULL, 0, data);
+        return;
+    }
     struct core_op *op =
         core_op_new(core, MYCO_REQUEST_COMMIT, septum, timeout_ms, on_response, transaction);
-    const char *reason = check_single_shard(core, op->septum, changes, transaction->change_count);
+    const char *reason = check_single_shard(core, op->septum, changes, count);
     op->cancel_key = data;
     if (fence) core_op_set_fence(op, fence);
-    for (uint32_t i = 0; i < transaction->change_count; i++)
+    for (uint32_t i = 0; i < count; i++)
         if (!op->required_feature || changes[i].kind >= MYCO_CHANGE_EDIT)
             op->required_feature = core_change_required_feature(&changes[i]);
     myco_buf_bytes(&op->value, bytes.data, bytes.size);
@@ -113,13 +125,14 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     myco_buf_bytes(&op->key, changes[0].key.data, changes[0].key.size);
     op->is_keyed = true;
     op->is_repeatable = !outbox.size;
-    for (uint32_t i = 0; i < transaction->change_count; i++)
-        op->is_repeatable &= core_change_only_reads(&changes[i]);
+    for (uint32_t i = 0; i < count; i++) op->is_repeatable &= core_change_only_reads(&changes[i]);
     op->is_idempotent = op->is_repeatable;
-    core_order_add_transaction(op, changes, transaction->change_count);
+    bool has_turns = core_order_add_transaction(op, changes, count);
     myco_free(changes);
     if (reason)
         core_op_reject(op, MYCO_EINVAL, reason);
+    else if (!has_turns)
+        core_op_reject(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
     else
         core_op_start(op);
 }

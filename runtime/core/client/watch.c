@@ -152,16 +152,16 @@ static bool report_ready_if_positioned(struct core_watch *watch)
     return deliver_page(watch, &page);
 }
 
-struct myco_change_event *core_watch_decode(
-    struct myco_slice response, uint64_t *epoch, uint64_t *offset, uint32_t *count)
+int core_watch_decode(struct myco_slice response, struct core_watch_reply *reply)
 {
     struct myco_reader in = myco_reader(response.data, response.size);
-    *epoch = myco_read_u64(&in);
-    *offset = myco_read_u64(&in);
-    *count = myco_read_u32(&in);
-    if (in.failed || *count > myco_read_left(&in) / EVENT_SIZE_MIN) return NULL;
-    struct myco_change_event *events = myco_alloc((*count + 1) * sizeof *events);
-    for (uint32_t i = 0; i < *count; i++) {
+    struct core_shard_position position = {.epoch = myco_read_u64(&in)};
+    position.offset = myco_read_u64(&in);
+    uint32_t count = myco_read_u32(&in);
+    if (in.failed || count > myco_read_left(&in) / EVENT_SIZE_MIN) return MYCO_EPROTO;
+    struct myco_change_event *events = myco_try_array(count + 1, sizeof *events);
+    if (!events) return MYCO_ENOMEM;
+    for (uint32_t i = 0; i < count; i++) {
         events[i].kind = (enum myco_watch_kind)myco_read_u8(&in);
         events[i].version = myco_read_u64(&in);
         events[i].time_ms = myco_read_u64(&in);
@@ -169,9 +169,12 @@ struct myco_change_event *core_watch_decode(
         events[i].value = myco_read_slice(&in);
         if (events[i].kind < MYCO_WATCH_PUT || events[i].kind > MYCO_WATCH_EDIT) in.failed = true;
     }
-    if (myco_read_done(&in)) return events;
-    myco_free(events);
-    return NULL;
+    if (!myco_read_done(&in)) {
+        myco_free(events);
+        return MYCO_EPROTO;
+    }
+    *reply = (struct core_watch_reply){position, events, count};
+    return 0;
 }
 
 /* Decodes and delivers a shard's response (see serve/watch.c). Returns false if the watch ended. */
@@ -179,22 +182,22 @@ static bool deliver_shard_page(struct shard_watch *shard)
 {
     struct core_watch *watch = shard->watch;
     struct myco_watch_page page = {.status = shard->status, .message = "", .ready = watch->ready};
-    uint64_t epoch, offset;
-    uint32_t event_count;
-    struct myco_change_event *events =
-        core_watch_decode(myco_buf_as_slice(&shard->page), &epoch, &offset, &event_count);
-    if (!events) {
-        end_watch(watch, MYCO_EPROTO, "the reply to a watch is malformed");
+    struct core_watch_reply reply;
+    int rc = core_watch_decode(myco_buf_as_slice(&shard->page), &reply);
+    if (rc) {
+        end_watch(
+            watch, rc, rc == MYCO_EPROTO ? "the reply to a watch is malformed" : myco_strerror(rc));
         return false;
     }
-    page.events = events;
-    page.count = event_count;
-    shard->is_drained = shard->was_resharded && !shard->status && !event_count;
-    shard->epoch = epoch, shard->offset = offset, shard->has_position = true;
+    page.events = reply.events;
+    page.count = reply.count;
+    shard->is_drained = shard->was_resharded && !shard->status && !reply.count;
+    shard->epoch = reply.position.epoch, shard->offset = reply.position.offset;
+    shard->has_position = true;
     if (shard->status == MYCO_ECOMPACTED)
         page.message = "the watch missed changes that are no longer retained";
-    bool is_alive = page.status || event_count ? deliver_page(watch, &page) : true;
-    myco_free(events);
+    bool is_alive = page.status || reply.count ? deliver_page(watch, &page) : true;
+    myco_free(reply.events);
     return is_alive && report_ready_if_positioned(watch);
 }
 

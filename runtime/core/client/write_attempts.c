@@ -227,15 +227,12 @@ static bool is_any_shard_unsettled(const struct core_op *op)
 static bool is_any_key_unsettled(const struct core_op *op)
 {
     struct myco_slice bytes = myco_buf_as_slice(&op->value), outbox;
-    struct myco_change *changes = NULL;
+    struct myco_change *changes;
     uint32_t count;
     bool is_unsettled = false;
     if (!is_any_shard_unsettled(op)) return false;
-    if (op->kind == MYCO_REQUEST_COMMIT)
-        changes = core_transaction_decode(bytes, &count, &outbox);
-    else if (core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &count))
-        return true;
-    for (uint32_t i = 0; changes && i < count && !is_unsettled; i++)
+    if (core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &count, &outbox)) return true;
+    for (uint32_t i = 0; i < count && !is_unsettled; i++)
         is_unsettled = is_key_unsettled(op, changes[i].key);
     myco_free(changes);
     return is_unsettled;

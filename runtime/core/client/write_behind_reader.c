@@ -70,26 +70,26 @@ static void on_page(const struct myco_result *result, void *data)
 {
     struct shard_reader *shard = data;
     struct core_backlog_reader *reader = shard->reader;
-    struct myco_change_event *events = NULL;
-    uint32_t event_count = 0;
+    struct core_watch_reply reply;
+    int rc = result->status ? result->status : core_watch_decode(result->value, &reply);
     shard->op = NULL;
-    if (!result->status)
-        events = core_watch_decode(result->value, &shard->epoch, &shard->offset, &event_count);
-    else if (result->status != MYCO_EUNAVAILABLE && result->status != MYCO_ETIMEDOUT)
+    if (rc && rc != MYCO_EUNAVAILABLE && rc != MYCO_ETIMEDOUT)
         MYCO_WARN(reader->core->env->log, "mycel",
             "write-behind cannot read a shard and will retry", "shard=%u reason=\"%s\"",
-            (unsigned)(shard - reader->shards), result->message);
-    if (!events || result->count != CORE_BACKLOG_EMPTY) shard->needs_read = true;
-    if (events) {
-        for (uint32_t i = 0; i < event_count; i++)
-            reader->events.on_change(&events[i], reader->events.data);
-        shard->has_page = event_count > 0;
+            (unsigned)(shard - reader->shards),
+            result->status ? result->message : myco_strerror(rc));
+    if (rc || result->count != CORE_BACKLOG_EMPTY) shard->needs_read = true;
+    if (!rc) {
+        shard->epoch = reply.position.epoch, shard->offset = reply.position.offset;
+        for (uint32_t i = 0; i < reply.count; i++)
+            reader->events.on_change(&reply.events[i], reader->events.data);
+        shard->has_page = reply.count > 0;
         shard->is_last_page = result->count == CORE_BACKLOG_EMPTY;
-        if (shard->is_last_page && !event_count) shard->written_until_ms = shard->read_started_ms;
-        reader->received_count += event_count;
+        if (shard->is_last_page && !reply.count) shard->written_until_ms = shard->read_started_ms;
+        reader->received_count += reply.count;
         reader->has_more |= result->count == CORE_BACKLOG_MORE;
         reader->has_deferred |= result->count == CORE_BACKLOG_LATER;
-        myco_free(events);
+        myco_free(reply.events);
     }
     if (--reader->ops_in_flight) return;
     if (reader->received_count) {

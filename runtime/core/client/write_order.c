@@ -67,11 +67,12 @@ void core_order_add(struct core_op *op)
         core_turn_enqueue(op->core, &op->turn);
 }
 
-void core_order_add_transaction(
+bool core_order_add_transaction(
     struct core_op *op, const struct myco_change *changes, uint32_t count)
 {
-    if (!core_op_needs_receipt(op)) return;
-    op->turns = myco_alloc(count * sizeof *op->turns);
+    if (!core_op_needs_receipt(op)) return true;
+    op->turns = myco_try_array(count, sizeof *op->turns);
+    if (!op->turns) return false;
     for (uint32_t i = 0; i < count; i++) {
         struct core_write_turn *turn = &op->turns[i];
         struct myco_slice key = changes[i].key;
@@ -81,6 +82,7 @@ void core_order_add_transaction(
         const struct core_write_turn *last = myco_map_get(&op->core->client->last_turns, turn->key);
         if (!last || last->op != op) core_turn_enqueue(op->core, turn);
     }
+    return true;
 }
 
 /* An attempt can name only one predecessor, so a transaction waits until it has no other. */

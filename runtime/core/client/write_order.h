@@ -19,7 +19,8 @@ void core_turn_end(struct myco_core *core, struct core_write_turn *turn); /* May
 
 /* Gives a new operation its turn, if it needs one and has none. */
 void core_order_add(struct core_op *op);
-void core_order_add_transaction(
+/* Gives a transaction a turn for each key. Returns false if memory is exhausted. */
+bool core_order_add_transaction(
     struct core_op *op, const struct myco_change *changes, uint32_t count);
 /* Returns whether the operation cannot be sent yet. The primary decides that for a batch. */
 bool core_order_must_wait(const struct core_op *op);

@@ -136,12 +136,12 @@ static int store_messages(struct delivery *delivery)
         .producer_name = delivery->producer_name,
         .new_mark = dedup_mark_after(delivery, previous_sequence),
         .is_outbox = true,
-        .messages = myco_alloc(delivery->item_count * sizeof *append.messages),
+        .messages = myco_try_array(delivery->item_count, sizeof *append.messages),
         .reply = &reply};
     myco_buf_u64(&reply, previous_sequence);
     if (rc == 0)
-        rc = reply.failed ? MYCO_ENOMEM
-                          : select_messages(delivery, partition, previous_sequence, &append);
+        rc = !append.messages ? MYCO_ENOMEM
+                              : select_messages(delivery, partition, previous_sequence, &append);
     if (rc == 0) rc = core_append_check_limits_and_log(partition, &append, &delivery->token);
     myco_free(append.messages);
     myco_buf_free(&reply);
@@ -205,8 +205,13 @@ static int store_records(struct delivery *delivery, struct myco_err *err)
     struct core_producer_mark floor_mark = core_producer_mark_for(delivery->producer_name, true),
                               mark = queue_producer_mark(delivery);
     struct timed_records records = {
-        .items = myco_alloc(delivery->item_count * sizeof *records.items)};
-    struct myco_write *writes = myco_alloc((delivery->item_count + 2) * sizeof *writes);
+        .items = myco_try_array(delivery->item_count, sizeof *records.items)};
+    struct myco_write *writes = myco_try_array(delivery->item_count + 2, sizeof *writes);
+    if (!records.items || !writes) {
+        myco_free(records.items);
+        myco_free(writes);
+        return MYCO_ENOMEM;
+    }
     uint64_t previous_mark, floor_before = core_mark_latest(replica, &floor_mark);
     int rc = read_last_producer_sequence(delivery, &mark, &previous_mark);
     if (previous_mark < floor_before) previous_mark = floor_before;
@@ -271,7 +276,8 @@ int core_serve_outbox_request(
         return MYCO_EPROTO;
     /* Reject a deleted septum's items: the records that detect its duplicates may be gone. */
     if (myco_state_septum_is_deleted(replica->core->state, sender_septum)) return MYCO_ECLOSED;
-    delivery.items = myco_alloc(delivery.item_count * sizeof *delivery.items);
+    delivery.items = myco_try_array(delivery.item_count, sizeof *delivery.items);
+    if (!delivery.items) return MYCO_ENOMEM;
     int rc = read_items(&in, &delivery) ? store_delivery(&delivery, &err) : MYCO_EPROTO;
     myco_free(delivery.items);
     return err.code ? core_outbox_reject(token, &err) : rc;

@@ -181,7 +181,8 @@ int core_outbox_stage_items(struct core_replica *replica, struct myco_slice list
         return MYCO_ENOMEM;
     }
     staged->outbox = core_outbox_of(replica);
-    staged->entries = myco_alloc(item_count * sizeof *staged->entries);
+    staged->entries = myco_try_array(item_count, sizeof *staged->entries);
+    if (!staged->entries) return MYCO_ENOMEM;
     int rc = 0;
     while (rc == 0 && staged->entry_count < item_count) rc = stage_item(staged, &in, err);
     /* If this node's Raft log is behind the client's, it may not know a new or altered stream. */

@@ -162,7 +162,7 @@ int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_sli
     uint32_t change_count;
     if (!septum) return MYCO_EUNAVAILABLE; /* This node does not know the new septum yet. */
     struct myco_change *changes;
-    int rc = core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &change_count);
+    int rc = core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &change_count, NULL);
     if (rc) return rc;
     size_t size = sizeof(struct core_batch) + change_count * sizeof(struct batch_result);
     struct core_batch *batch = myco_try_alloc(size);

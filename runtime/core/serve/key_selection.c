@@ -33,9 +33,9 @@ static void drop_last_key(struct core_selection *selection)
 struct core_selection *core_selection_new(size_t count_max, bool reverse)
 {
     struct core_selection *selection =
-        myco_alloc(sizeof *selection + 2 * count_max * sizeof(struct core_selected_key *));
-    selection->count_max = count_max;
-    selection->is_reverse = reverse;
+        myco_try_alloc(sizeof *selection + 2 * count_max * sizeof(struct core_selected_key *));
+    if (selection)
+        *selection = (struct core_selection){.count_max = count_max, .is_reverse = reverse};
     return selection;
 }
 

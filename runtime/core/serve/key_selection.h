@@ -17,7 +17,8 @@ struct core_selection {
     struct core_selected_key *keys[];
 };
 
-/* Creates a selection of the first `count_max` keys, or fewer (at least one) if they are long. */
+/* Creates a selection of the first `count_max` keys, or fewer (at least one) if they are long.
+ * Returns NULL if memory is exhausted. */
 struct core_selection *core_selection_new(size_t count_max, bool reverse);
 void core_selection_free(struct core_selection *selection);
 void core_selection_add(struct core_selection *selection, struct myco_slice key, uint32_t shard);

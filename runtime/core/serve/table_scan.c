@@ -115,6 +115,7 @@ static bool select_page(struct scan_step *step)
     if (query->skips_index_wait) return scan->is_stopped = true;
     if (!scan->selection)
         scan->selection = core_selection_new(query->limit + EXTRA_SELECTED_KEYS, query->is_reverse);
+    if (!scan->selection) return fail_scan(scan, MYCO_ENOMEM, NULL);
     if (!scan_hash_tables(step)) return false;
     struct core_selection *selection = scan->selection;
     struct myco_slice key = {NULL, 0};

@@ -115,8 +115,9 @@ static void write_results(const struct transaction *transaction, struct core_rep
 static int log_transaction(struct myco_core *core, struct core_replica *replica,
     struct transaction *transaction, const struct myco_fence *fence, const struct core_token *token)
 {
-    transaction->writes = myco_alloc(
-        (transaction->count + transaction->outbox.entry_count) * sizeof *transaction->writes);
+    transaction->writes = myco_try_array(
+        transaction->count + transaction->outbox.entry_count, sizeof *transaction->writes);
+    if (!transaction->writes) return MYCO_ENOMEM;
     for (uint32_t i = 0; i < transaction->count && !transaction->is_aborted; i++)
         if (transaction->steps[i].outcome.must_log_write) add_step_write(transaction, i, false);
     for (uint32_t i = 0; i < transaction->outbox.entry_count; i++)
@@ -165,11 +166,12 @@ int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
     struct transaction transaction = {0};
     struct myco_slice outbox;
     struct myco_err err = {0};
-    transaction.changes = core_transaction_decode(bytes, &transaction.count, &outbox);
-    if (!transaction.changes) return MYCO_EPROTO;
-    transaction.steps = myco_alloc(transaction.count * sizeof *transaction.steps);
+    int rc =
+        core_changes_read(bytes, MYCO_GROUP_MAX, &transaction.changes, &transaction.count, &outbox);
+    if (rc) return rc;
+    transaction.steps = myco_try_array(transaction.count, sizeof *transaction.steps);
     myco_shard_freeze_time(replica->shard);
-    int rc = compute_changes(core, replica, septum, &transaction);
+    rc = transaction.steps ? compute_changes(core, replica, septum, &transaction) : MYCO_ENOMEM;
     if (rc == 0 && outbox.size && !transaction.is_aborted)
         rc = core_outbox_stage_items(replica, outbox, &transaction.outbox, &err);
     if (rc == 0) rc = log_transaction(core, replica, &transaction, fence, token);

@@ -27,7 +27,7 @@ bool core_append_fields_fit(
            message->headers.size <= MYCO_ENTRY_HEADERS_SIZE_MAX;
 }
 
-static bool read_single_append(
+static int read_single_append(
     struct myco_reader *in, struct myco_slice key, struct append_request *request)
 {
     request->message_count = 1;
@@ -39,11 +39,11 @@ static bool read_single_append(
     request->id = myco_read_slice(in);
     request->single.headers = myco_read_slice(in);
     request->single.data = myco_read_bytes(in, myco_read_left(in));
-    return !in->failed && core_append_fields_fit(request, &request->single);
+    return !in->failed && core_append_fields_fit(request, &request->single) ? 0 : MYCO_EPROTO;
 }
 
 /* Decodes APPEND_MANY. The caller frees request->messages, even after a failure. */
-static bool read_multi_append(
+static int read_multi_append(
     struct myco_reader *in, struct myco_slice key, struct append_request *request)
 {
     request->publisher = myco_read_u64(in);
@@ -51,8 +51,9 @@ static bool read_multi_append(
     request->id = myco_read_slice(in);
     request->message_count = myco_read_u32(in);
     if (in->failed || !request->message_count || request->message_count > MYCO_GROUP_MAX)
-        return false;
-    request->messages = myco_alloc(request->message_count * sizeof *request->messages);
+        return MYCO_EPROTO;
+    request->messages = myco_try_array(request->message_count, sizeof *request->messages);
+    if (!request->messages) return MYCO_ENOMEM;
     bool is_valid = true;
     for (uint32_t i = 0; i < request->message_count; i++) {
         struct append_message *message = &request->messages[i];
@@ -62,7 +63,7 @@ static bool read_multi_append(
         message->data = myco_read_slice(in);
         is_valid = is_valid && !in->failed && core_append_fields_fit(request, message);
     }
-    return is_valid && myco_read_done(in);
+    return is_valid && myco_read_done(in) ? 0 : MYCO_EPROTO;
 }
 
 /* Reads the fields of CORE_VERB_APPEND_OPTIONS, and the verb of the append that follows them. */
@@ -189,7 +190,8 @@ static int log_append(struct core_partition *partition, struct core_token *token
     uint64_t now_ms = core_expiry_now(partition->replica);
     size_t writes_size = (message_count + request->deadline_count + EXTRA_WRITES) * sizeof *writes;
     struct append_buffers *buffers =
-        message_count > 1 ? myco_alloc(sizeof *buffers + writes_size) : NULL;
+        message_count > 1 ? myco_try_alloc(sizeof *buffers + writes_size) : NULL;
+    if (message_count > 1 && !buffers) return MYCO_ENOMEM;
     struct myco_buf encoded_entries = {0}, head = {0};
     struct core_deadline_write_buffer deadline_buffer;
     if (buffers) writes = buffers->writes, keys = buffers->keys;
@@ -507,12 +509,12 @@ int core_partition_append(struct core_partition *partition, struct myco_slice ke
     struct append_request request = {.message_count = 0};
     if (verb == CORE_VERB_APPEND_OPTIONS && !read_append_options(in, &request, &verb))
         return MYCO_EPROTO;
-    bool is_valid = verb == CORE_VERB_APPEND        ? read_single_append(in, key, &request)
-                    : verb == CORE_VERB_APPEND_MANY ? read_multi_append(in, key, &request)
-                                                    : core_append_read_sequenced(in, &request);
+    int rc = verb == CORE_VERB_APPEND        ? read_single_append(in, key, &request)
+             : verb == CORE_VERB_APPEND_MANY ? read_multi_append(in, key, &request)
+                                             : core_append_read_sequenced(in, &request);
     struct append_message *messages = request.messages;
-    int rc = !is_valid ? MYCO_EPROTO
-             : verb == CORE_VERB_APPEND_SEQUENCED
+    if (!rc)
+        rc = verb == CORE_VERB_APPEND_SEQUENCED
                  ? core_append_with_sequence(partition, &request, token)
                  : check_and_append(partition, &request, fence, token);
     if (messages != &request.single) myco_free(messages);

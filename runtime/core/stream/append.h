@@ -56,7 +56,7 @@ int core_append_defer_reply(struct core_partition *partition, struct core_token 
     const char *message);
 
 /* Implemented in append_sequenced.c. */
-bool core_append_read_sequenced(struct myco_reader *in, struct append_request *request);
+int core_append_read_sequenced(struct myco_reader *in, struct append_request *request);
 int core_append_with_sequence(
     struct core_partition *partition, struct append_request *request, struct core_token *token);
 

@@ -59,23 +59,24 @@ static bool read_item(
            !myco_filter_check(item->if_subject, NULL);
 }
 
-static bool read_batch(struct myco_reader *in, struct myco_slice key, struct batch *batch)
+static int read_batch(struct myco_reader *in, struct myco_slice key, struct batch *batch)
 {
     struct append_request *append = &batch->append;
     append->publisher = myco_read_u64(in);
     append->if_next = myco_read_u64(in);
     uint32_t message_count = myco_read_u32(in);
-    if (!message_count || message_count > MYCO_GROUP_MAX) return false;
+    if (!message_count || message_count > MYCO_GROUP_MAX) return MYCO_EPROTO;
+    append->messages = myco_try_array(message_count, sizeof *append->messages);
+    batch->items = myco_try_array(message_count, sizeof *batch->items);
+    if (!append->messages || !batch->items) return MYCO_ENOMEM;
     append->message_count = message_count;
-    append->messages = myco_alloc(message_count * sizeof *append->messages);
-    batch->items = myco_alloc(message_count * sizeof *batch->items);
     for (uint32_t i = 0; i < message_count; i++) {
         struct append_message *message = &append->messages[i];
         message->key = key;
         if (!read_item(in, message, &batch->items[i]) || !core_append_fields_fit(append, message))
-            return false;
+            return MYCO_EPROTO;
     }
-    return myco_read_done(in);
+    return myco_read_done(in) ? 0 : MYCO_EPROTO;
 }
 
 static int reject_batch(struct batch *batch, int status, uint64_t cause_offset, const char *reason)
@@ -179,7 +180,7 @@ static int compute_counter_totals(struct batch *batch)
     return rc;
 }
 
-static void plan_removals(struct batch *batch)
+static int plan_removals(struct batch *batch)
 {
     struct append_request *append = &batch->append;
     for (uint32_t i = 0; i < append->message_count; i++) {
@@ -189,26 +190,28 @@ static void plan_removals(struct batch *batch)
         if (!item->ttl_ms) continue;
         if (!append->deadline_writes)
             append->deadline_writes =
-                myco_alloc(append->message_count * sizeof *append->deadline_writes);
+                myco_try_array(append->message_count, sizeof *append->deadline_writes);
+        if (!append->deadline_writes) return MYCO_ENOMEM;
         append->deadline_writes[append->deadline_count++] =
             core_make_deadline_write(batch->partition, batch->partition->next + i, item->ttl_ms,
                 item->rollup_mode && !append->messages[i].data.size, &item->deadline);
     }
+    return 0;
 }
 
 int core_partition_append_batch(struct core_partition *partition, struct myco_slice key,
     struct myco_reader *in, struct core_token *token)
 {
     struct batch batch = {.partition = partition, .append.is_batch = true};
-    int rc = read_batch(in, key, &batch) ? check_duplicate_message_ids(&batch) : MYCO_EPROTO;
+    int rc = read_batch(in, key, &batch);
+    if (!rc) rc = check_duplicate_message_ids(&batch);
     if (!rc) rc = check_conditions(&batch);
     if (!rc) rc = compute_counter_totals(&batch);
-    if (!rc) {
-        plan_removals(&batch);
+    if (!rc) rc = plan_removals(&batch);
+    if (!rc)
         rc = core_append_check_limits_and_log(partition, &batch.append, token);
-    } else if (batch.reject_reason) {
+    else if (batch.reject_reason)
         rc = core_append_reject(partition, token, batch.offending_offset, rc, batch.reject_reason);
-    }
     for (uint32_t i = 0; i < batch.append.message_count; i++)
         myco_buf_free(&batch.items[i].counter_total);
     myco_buf_free(&batch.counter_totals);

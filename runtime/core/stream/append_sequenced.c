@@ -6,7 +6,7 @@
 #include "core/stream/segments.h"
 
 /* Decodes APPEND_SEQUENCED, whose numbers must increase. The caller frees request->messages. */
-bool core_append_read_sequenced(struct myco_reader *in, struct append_request *request)
+int core_append_read_sequenced(struct myco_reader *in, struct append_request *request)
 {
     request->publisher = myco_read_u64(in);
     request->producer_name = myco_read_slice(in);
@@ -14,9 +14,10 @@ bool core_append_read_sequenced(struct myco_reader *in, struct append_request *r
     request->new_mark = myco_read_u64(in);
     uint32_t message_count = myco_read_u32(in);
     if (in->failed || message_count > CORE_SEQUENCED_MESSAGES_MAX || !request->producer_name.size)
-        return false;
-    if (request->producer_name.size > MYCO_ENTRY_TEXT_MAX) return false;
-    request->messages = myco_alloc((message_count + 1) * sizeof *request->messages);
+        return MYCO_EPROTO;
+    if (request->producer_name.size > MYCO_ENTRY_TEXT_MAX) return MYCO_EPROTO;
+    request->messages = myco_try_array(message_count + 1, sizeof *request->messages);
+    if (!request->messages) return MYCO_ENOMEM;
     for (uint64_t last = request->previous_mark; request->message_count < message_count;
          last = request->messages[request->message_count++].sequence) {
         struct append_message *message = &request->messages[request->message_count];
@@ -26,10 +27,10 @@ bool core_append_read_sequenced(struct myco_reader *in, struct append_request *r
         message->headers = myco_read_slice(in);
         message->data = myco_read_slice(in);
         if (in->failed || !core_append_fields_fit(request, message) || message->sequence <= last)
-            return false;
-        if (message->sequence > request->new_mark) return false;
+            return MYCO_EPROTO;
+        if (message->sequence > request->new_mark) return MYCO_EPROTO;
     }
-    return myco_read_done(in);
+    return myco_read_done(in) ? 0 : MYCO_EPROTO;
 }
 
 /* Appends only the messages whose sequence numbers exceed the last one stored for the producer. */

@@ -47,12 +47,12 @@ static void finish_fetch(struct core_consumer *consumer, int status, const char 
     struct core_pull_fetch *pull = &consumer->pull;
     struct myco_buf pages = {0};
     myco_stream_page_cb cb = pull->cb;
-    struct myco_stream_record *items = myco_alloc((pull->wanted_count + 1) * sizeof *items);
+    struct myco_stream_record *items = myco_try_array(pull->wanted_count + 1, sizeof *items);
     struct myco_stream_page page = {.status = status, .message = message, .items = items};
     myco_buf_move(&pages, &pull->fetched_pages);
     pull->cb = NULL;
     myco_timer_stop(&pull->timer);
-    if (pages.failed) { /* The group delivers the messages again after their timeout. */
+    if (pages.failed || !items) { /* The group delivers the messages again after their timeout. */
         page.status = MYCO_ENOMEM;
         page.message = "out of memory for the fetched messages";
     } else {

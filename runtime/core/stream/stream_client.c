@@ -186,7 +186,8 @@ static void on_read(const struct myco_result *result, void *data)
     struct myco_stream_page page = {.status = result->status, .message = result->message};
     size_t capacity = result->value.size / RECORD_SIZE_MIN + 1;
     if (capacity > CORE_FETCH_COUNT_MAX) capacity = CORE_FETCH_COUNT_MAX;
-    struct myco_stream_record *items = myco_alloc(capacity * sizeof *items);
+    struct myco_stream_record *items = myco_try_array(capacity, sizeof *items);
+    if (!items) page.status = MYCO_ENOMEM, page.message = "out of memory for the messages read";
     if (!page.status) page.next = myco_read_u64(&in);
     bool is_valid = !in.failed;
     while (!page.status && is_valid && myco_read_left(&in)) {

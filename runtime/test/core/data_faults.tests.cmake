@@ -7,5 +7,6 @@ endforeach()
 # The linker cannot redirect calls in a build with link-time optimisation.
 if(CMAKE_BUILD_TYPE STREQUAL "Debug" AND LINUX)
   myco_test(operation_memory LAYERS core
-    LIBS -Wl,--wrap=myco_alloc,--wrap=myco_try_alloc,--wrap=myco_try_realloc)
+    LIBS -Wl,--wrap=myco_alloc,--wrap=myco_realloc,--wrap=myco_free
+      -Wl,--wrap=myco_try_alloc,--wrap=myco_try_realloc)
 endif()

@@ -189,6 +189,9 @@ describe("three nodes with the redis module", function()
     subscriber:ask("subscribe", "news")
     cluster:stop(others[2], "sigkill")
     helper.wait_until("PING to fail", 60, function() return client:ask("ping"):find "^%-LOADING this node cannot" end)
+    local probe <const> = 'print(require("mycorrizal.health_probes").why_not_ready(node))'
+    local reason <const> = cluster:pulse(others[1], "-e", probe).out
+    assert.truthy(reason:find "has no leader" or reason:find "cannot serve", reason)
     assert.matches('^%*%["slave"', client:ask "role")
     assert.matches("loading:1.*role:slave", client:ask "info")
     assert.matches("^%-LOADING", client:ask("sentinel", "get-master-addr-by-name", "shop"))

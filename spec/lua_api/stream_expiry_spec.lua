@@ -62,6 +62,15 @@ describe("a stream", function()
     assert.equal(1 + 3000 + 2700, stream:info()[1].last)
   end)
 
+  it("deletes a permanent message to stay within its limits", function()
+    for name, options in pairs { counted = { messages = 3 }, sized = { size = "1MiB" } } do
+      local stream <const> = assert(node.cytoplasm:stream(name, options))
+      assert(stream:publish("permanent", 1, { ttl = "never" }))
+      for _ = 1, 40 do assert(stream:publish("filler", ("x"):rep(50000))) end
+      helper.wait_until("the deletion", 60, function() return stream:info()[1].first > 1 end)
+    end
+  end)
+
   it("never exceeds its limit of messages", function()
     local stream <const>, counts <const> = assert(node.cytoplasm:stream("ring", { messages = 3, per_subject = 2 })), {}
     for _, subject in ipairs { "a", "b", "c" } do assert(stream:publish(subject, 0)) end

@@ -76,6 +76,8 @@ static void test_spec(void)
     is_int(right, 4, "and is shown as one would write it");
     is_int(myco_septum_options_parse(&options, "kind=durable eviction=lfu", &err), MYCO_EINVAL,
         "a durable septum does not evict: %s", err.message);
+    is_int(myco_septum_options_parse(&options, "kind=durable level=memory", &err), MYCO_EINVAL,
+        "a durable septum cannot have level=memory: %s", err.message);
     is_int(myco_septum_options_parse(&options, "seize=1", &err), MYCO_EINVAL,
         "what is unknown is named: %s", err.message);
     ok(strstr(err.message, "seize"), "it is");

@@ -1,9 +1,10 @@
 # The data path under faults, on three simulated nodes (data_kit.h).
 foreach(test damaged_messages interrupted_operations group_lifecycle stream_limits segment_repair
              loader_stages write_behind_faults key_requests messaging outbox_limits
-             write_failover write_receipts)
+             write_failover)
   myco_test(${test} LAYERS core)
 endforeach()
+myco_test(write_receipts LAYERS core ${redis_engine_if_built})
 # The linker cannot redirect calls in a build with link-time optimisation.
 if(CMAKE_BUILD_TYPE STREQUAL "Debug" AND LINUX)
   myco_test(operation_memory LAYERS core

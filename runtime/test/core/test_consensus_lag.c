@@ -1,5 +1,6 @@
-/* Elections and locks on a node that is far ahead of the Raft log, or far behind it. */
+/* Elections, locks and deleted septa on a node that is far ahead of the Raft log, or behind it. */
 #include "consensus/leader/command_submission.h"
+#include "core/client/client.h"
 #include "scenario_kit.h"
 
 #define CAMPAIGNS (MYCO_COMMANDS_PENDING_MAX + 400)
@@ -35,14 +36,53 @@ static struct myco_core_lock *request(
         false, SCENARIO_TIMEOUT_MS, on_lock, answer);
 }
 
-int main(void)
+static unsigned leader_host(void)
+{
+    unsigned leader = 0;
+    while (!myco_raft_log_is_leader(core_of(leader)->log)) leader++;
+    return leader;
+}
+
+static void delete_at(unsigned host, const char *name)
+{
+    struct answer answer = {0};
+    core_septum_delete(core_of(host), name, false, 0, on_answer, &answer);
+    require(&answer, "delete a septum");
+}
+
+static void test_deleted_septa(void)
+{
+    struct answer synced = {0};
+    unsigned stale_count = 0;
+    scenario_start();
+    unsigned leader = leader_host(), follower = leader + 1;
+    for (unsigned i = 0; i < 5; i++) {
+        uint64_t septum = create_septum("brief", "shards=1");
+        delete_at(leader, "brief");
+        run_for(10);
+        stale_count += myco_state_septum(core_of(follower)->state, septum) != NULL;
+    }
+    is_int(stale_count, 0, "a follower learns of a deletion within 10 ms");
+
+    uint64_t septum = create_septum("missed", "shards=1");
+    myco_sim_isolate(trio.sim, follower % CORE_TRIO);
+    delete_at(leader, "missed");
+    myco_core_catch_up(core_of(follower), SCENARIO_TIMEOUT_MS, on_answer, &synced);
+    run_for(1000);
+    ok(!synced.calls && myco_state_septum(core_of(follower)->state, septum),
+        "a sync waits while its node is cut off and out of date");
+    myco_sim_repair_all_links(trio.sim);
+    ok(await(&synced) == 0 && !myco_state_septum(core_of(follower)->state, septum),
+        "after the sync, the node knows of the deletion");
+    scenario_stop();
+}
+
+static void test_locks_and_campaigns(void)
 {
     struct answer lock = {0}, barrier = {0}, other_party = {0};
     node_options.lease_ms = 30000; /* The isolated node keeps its lease. */
     scenario_start();
-    unsigned leader = 0;
-    while (!myco_raft_log_is_leader(core_of(leader)->log)) leader++;
-    unsigned lagging = (leader + 1) % CORE_TRIO;
+    unsigned leader = leader_host(), lagging = (leader + 1) % CORE_TRIO;
     struct myco_core_lock *held = request(lagging, MYCO_LOCK_LOCK, &lock);
     require(&lock, "acquire the lock");
     request(lagging, MYCO_LOCK_BARRIER, &barrier);
@@ -62,5 +102,11 @@ int main(void)
     run_for(3000);
     ok(myco_core_lock_is_held(held) && !lock.calls, "a lock that the snapshot lists stays held");
     scenario_stop();
+}
+
+int main(void)
+{
+    test_locks_and_campaigns();
+    test_deleted_septa();
     return plan_done();
 }

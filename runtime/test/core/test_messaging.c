@@ -42,6 +42,45 @@ static void start_publish(struct publish *publish, struct myco_msg msg)
     myco_core_publish_or_enqueue(core_of(0), &publish->pending);
 }
 
+static void count_message(const struct myco_msg *msg, void *count)
+{
+    (void)msg;
+    ++*(unsigned *)count;
+}
+
+static bool is_unserved(int status)
+{
+    return status == MYCO_ETIMEDOUT || status == MYCO_EUNAVAILABLE;
+}
+
+static void test_minority(void)
+{
+    struct myco_msg msg = {.subject = myco_str("news")};
+    struct answer answer = {0};
+    unsigned near_count = 0, far_count = 0;
+    scenario_start();
+    uint64_t septum = open_septum("s", "kind=durable shards=1", NULL);
+    unsigned host = primary_host(septum);
+    subscribe(host, "news", (struct myco_sub_options){0}, count_message, &near_count);
+    subscribe(host + 1, "news", (struct myco_sub_options){0}, count_message, &far_count);
+    myco_sim_isolate(trio.sim, host);
+    run_for(30000);
+    myco_core_put(core_of(host), septum, myco_str("k"), zeros(1), NULL, on_answer, &answer);
+    ok(is_unserved(await(&answer)), "a primary in the minority stops writing");
+    ok(is_unserved(get(host, septum, myco_str("k")).status), "and reading");
+    is_int(get(host + 1, septum, myco_str("k")).status, MYCO_ENOTFOUND, "the majority takes over");
+    is_int(myco_core_publish(core_of(host), &msg, NULL, NULL), 0, "a publish needs no quorum");
+    run_for(100);
+    is_int(near_count, 1, "and reaches the subscriber on its side");
+    myco_sim_repair_all_links(trio.sim);
+    run_for(30000);
+    is_int(far_count, 0, "the other side does not receive it later");
+    myco_core_publish(core_of(host), &msg, NULL, NULL);
+    run_for(100);
+    is_int(far_count, 1, "but receives the next message");
+    scenario_stop();
+}
+
 static void test_backpressure(void)
 {
     static struct publish publish;
@@ -304,6 +343,7 @@ static void test_missing_engine(void)
 
 int main(void)
 {
+    test_minority();
     test_backpressure();
     test_missing_features();
     test_requests();

@@ -3,12 +3,12 @@
 
 #define STRICT " replicas=1 min_in_sync=2"
 
-/* Isolates the replica of the first shard, and returns the primary. */
-static struct myco_core *lose_replica(const char *name)
+/* Isolates the replica of a shard, and returns the primary. */
+static struct myco_core *lose_replica(const char *name, uint32_t shard)
 {
     settle();
-    unsigned host = primary_host(name, 0), replica = 0;
-    const struct myco_replica_set *set = &septum(name)->shards[0].set;
+    unsigned host = primary_host(name, shard), replica = 0;
+    const struct myco_replica_set *set = &septum(name)->shards[shard].set;
     while (replica == host || !myco_set_has_in_sync(set, kit.nodes[replica].identity.id, 0))
         replica++;
     myco_sim_isolate(kit.sim, replica);
@@ -64,7 +64,7 @@ static void test_keys(void)
     unsigned single_count = 0, explained_count = 0;
     backup_kit_start(3);
     backup_kit_septum("s", ONE_SHARD STRICT);
-    struct myco_core *node = lose_replica("s");
+    struct myco_core *node = lose_replica("s", 0);
     uint64_t id = id_at(node, "s");
     struct write_reply committed = {.copy = core_replica_find(node, id, 0)}, counted = committed;
     start_transaction(node, &committed);
@@ -100,7 +100,7 @@ static void test_reads(void)
     struct backup_reply read = {0};
     backup_kit_start(3);
     backup_kit_septum("s", ONE_SHARD STRICT);
-    struct myco_core *node = lose_replica("s");
+    struct myco_core *node = lose_replica("s", 0);
     const struct core_replica *copy = core_replica_find(node, id_at(node, "s"), 0);
     ok(myco_sim_run_until(kit.sim, has_one_copy, (void *)copy, 20000), "the replica is dropped");
     myco_core_get(node, id_at(node, "s"), myco_str("k"), 100, backup_kit_on_reply, &read);
@@ -117,7 +117,7 @@ static void test_duplicates(void)
         .subject = myco_str("a"), .id = myco_str("id"), .data = myco_str("1"), .timeout_ms = 20000};
     backup_kit_start(3);
     open_stream("a", "hyphae=1" STRICT);
-    struct myco_core *node = lose_replica("a");
+    struct myco_core *node = lose_replica("a", 0);
     for (int i = 0; i < 2; i++) {
         appends[i].copy = core_replica_find(node, id_at(node, "a"), 0);
         core_stream_append(node, id_at(node, "a"), &message, on_written, &appends[i]);
@@ -132,8 +132,26 @@ static void test_duplicates(void)
     backup_kit_stop();
 }
 
+static void test_jobs(void)
+{
+    struct myco_schedule job = {.size = sizeof job, .verb = MYCO_SCHEDULE_PUSH, .queue = "q"};
+    backup_kit_start(3);
+    myco_core_schedule(core(), &job, backup_kit_on_reply, next_reply());
+    must_succeed();
+    alter(CORE_TIMED_SEPTUM, "min_in_sync=2");
+    uint32_t shard = myco_shard_for_key(septum(CORE_TIMED_SEPTUM), myco_str("q"));
+    struct myco_core *node = lose_replica(CORE_TIMED_SEPTUM, shard);
+    struct write_reply pushed = {
+        .copy = core_replica_find(node, id_at(node, CORE_TIMED_SEPTUM), shard)};
+    job.timeout_ms = 20000;
+    myco_core_schedule(node, &job, on_written, &pushed);
+    check_two_copies(&pushed, "a job");
+    backup_kit_stop();
+}
+
 int main(void)
 {
+    test_jobs();
     test_keys();
     test_reads();
     test_duplicates();

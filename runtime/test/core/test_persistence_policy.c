@@ -1,6 +1,8 @@
 /* An upload is overdue only by the policy's own schedule, and a rollback deletes no restore
- * point. */
+ * point. Without a policy, a write is uploaded in time for its septum's level. */
 #include "backup_kit.h"
+#include "core/backup/backup.h"
+#include "core/shards/replicas.h"
 #include "sandbox/policies.h"
 
 static struct myco_policies *policies;
@@ -98,8 +100,29 @@ static void test_rollback(const char *restored)
     stop();
 }
 
+static void test_upload_delay(const char *spec, unsigned delay_ms)
+{
+    unsigned late_count = 0;
+    backup_kit_start(1);
+    uint64_t septum = backup_kit_septum("s", spec);
+    struct myco_core *core = kit.nodes[0].core;
+    for (unsigned i = 0; i < 5; i++) {
+        struct backup_reply reply = {0};
+        myco_core_put(
+            core, septum, myco_str("k"), myco_str("v"), NULL, backup_kit_on_reply, &reply);
+        if (backup_kit_wait(&reply)) bail_out("put: %s", reply.message);
+        myco_sim_run_for(kit.sim, delay_ms);
+        late_count +=
+            core_backup_backed_up_offset(core_replica_find(core, septum, 0)) < reply.version;
+    }
+    is_int(late_count, 0, "%s: the backup has a write %u ms after its success", spec, delay_ms);
+    backup_kit_stop();
+}
+
 int main(void)
 {
+    test_upload_delay("kind=durable shards=1 replicas=0", 6000);
+    test_upload_delay("kind=durable shards=1 replicas=0 level=object", 0);
     test_overdue("every_ms = 600000, retain_ms = 60000");
     test_overdue("cron = '*/10 * * * *', retain_ms = 60000");
     test_overdue("writes = 60, retain_ms = 60000");

@@ -43,6 +43,27 @@ static void test_temporary_errors(void)
     myco_sim_free(world.trio.sim);
 }
 
+/* Until its file is synced, the table has the only copy of a segment's messages on its node. */
+static void test_unwritten_files(void)
+{
+    unsigned unwritten_count = 0, evicted_count = 0;
+    start(1, false, "replicas=0");
+    set_temporary_errors(300000);
+    append(400, 1000);
+    struct core_partition *partition = served();
+    for (unsigned ms = 0; ms < 12000; ms++, pass(1)) {
+        for (uint64_t offset = 1; offset <= 400; offset += 20) {
+            const struct core_segment *segment = core_segment_at(partition, offset);
+            if (!segment || core_segment_has_file(segment)) continue;
+            unwritten_count++;
+            evicted_count += !segment->is_still_in_table;
+        }
+    }
+    ok(unwritten_count > 0 && evicted_count == 0,
+        "a segment stays in the table until it has a file");
+    myco_sim_free(world.trio.sim);
+}
+
 static void test_foreign_files(void)
 {
     char long_path[200] = "streams/";
@@ -194,6 +215,7 @@ static void test_readers(void)
 int main(void)
 {
     test_temporary_errors();
+    test_unwritten_files();
     test_foreign_files();
     test_corrupt_uploads();
     test_damaged_fetches();

@@ -156,12 +156,30 @@ static void test_stream_requests(void)
         "and does not undo a later acknowledgement");
 }
 
-static void test_taken_job(void)
+static void test_redis_command(void)
 {
     struct answer answer = {0};
+    use_septum(open_septum("redis", DURABLE, NULL));
+    myco_core_run_redis(core_of(client), septum, myco_str("*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n"), 0, 0,
+        on_answer, &answer);
+    hold_replies();
+    is_int(increment(primary), 2, "a Redis command is executed");
+    lose_replies();
+    ok(await(&answer) == 0 && increment(client) == 3, "and succeeds once without its reply");
+}
+
+static void start_push(unsigned host, struct myco_slice data, struct answer *answer)
+{
     struct myco_schedule request = {
-        .size = sizeof request, .verb = MYCO_SCHEDULE_PUSH, .queue = "q"};
-    myco_core_schedule(core_of(0), &request, on_answer, &answer);
+        .size = sizeof request, .verb = MYCO_SCHEDULE_PUSH, .queue = "q", .data = data};
+    myco_core_schedule(core_of(host), &request, on_answer, answer);
+}
+
+/* Creates the queue "q" with one job. */
+static void use_queue(void)
+{
+    struct answer answer = {0};
+    start_push(0, zeros(1), &answer);
     require(&answer, "push a job");
     scenario_settle();
     const struct myco_septum_record *timed =
@@ -169,8 +187,29 @@ static void test_taken_job(void)
     uint64_t owner = timed->shards[myco_shard_for_key(timed, myco_str("q"))].set.primary;
     for (primary = 0; core_of(primary)->identity.id != owner;) primary++;
     client = (primary + 1) % CORE_TRIO;
-    request.verb = MYCO_SCHEDULE_TAKE;
-    myco_core_schedule(core_of(client), &request, on_answer, &answer);
+}
+
+static void test_pushed_job(void)
+{
+    struct answer answer = {0};
+    struct myco_schedule take = {.size = sizeof take, .verb = MYCO_SCHEDULE_TAKE, .queue = "q"};
+    unsigned job_count = 0;
+    use_queue();
+    start_push(client, zeros(1), &answer);
+    hold_replies();
+    lose_replies();
+    is_int(await(&answer), 0, "a job is pushed although the reply is lost");
+    for (; !answer.status; job_count += await(&answer) == 0)
+        myco_core_schedule(core_of(primary), &take, on_answer, &answer);
+    is_int(job_count, 2, "and is stored once");
+}
+
+static void test_taken_job(void)
+{
+    struct answer answer = {0};
+    struct myco_schedule take = {.size = sizeof take, .verb = MYCO_SCHEDULE_TAKE, .queue = "q"};
+    use_queue();
+    myco_core_schedule(core_of(client), &take, on_answer, &answer);
     hold_replies();
     lose_replies();
     ok(await(&answer) == 0 && answer.value_size > 0, "a worker gets the job that it has taken");
@@ -302,22 +341,45 @@ static void test_read_after_timeout(const char *name, bool is_batch)
 
 /* ── Order ── */
 
-static void test_order_under_backpressure(const char *name, bool is_local)
+static void start_put(unsigned host, struct myco_slice value, struct answer *answer)
 {
-    enum { PUT_COUNT = 100 }; /* The primary accepts only 16 MiB of uncommitted writes. */
-    static struct answer answers[PUT_COUNT + 1];
-    use_septum(open_septum(name, DURABLE, NULL));
-    unsigned host = is_local ? primary : client, wrong_count = 0;
-    myco_sim_pause(trio.sim, CORE_TRIO * (CORE_TRIO - 1) / 2 - client - primary, 250);
-    for (unsigned i = 0; i <= PUT_COUNT; i++) {
-        if (i == PUT_COUNT) run_until(is_answered, &answers[0], "the first put");
-        struct myco_change change = {
-            .kind = MYCO_CHANGE_PUT, .value = zeros(i < PUT_COUNT ? 256 * 1024 : 1)};
-        start_change(host, change, PATIENT_MS, &answers[i]);
+    start_change(
+        host, (struct myco_change){.kind = MYCO_CHANGE_PUT, .value = value}, PATIENT_MS, answer);
+}
+
+static void start_append(unsigned host, struct myco_slice data, struct answer *answer)
+{
+    struct core_append message = {.subject = myco_str("events.a"), .data = data};
+    core_stream_append(core_of(host), septum, &message, on_answer, answer);
+}
+
+static void check_order_under_backpressure(const char *what, unsigned host,
+    void (*start)(unsigned host, struct myco_slice value, struct answer *answer))
+{
+    enum { WRITE_COUNT = 100 }; /* The primary accepts only 16 MiB of uncommitted writes. */
+    static struct answer answers[WRITE_COUNT + 1];
+    unsigned wrong_count = 0;
+    for (unsigned other = 0; other < CORE_TRIO; other++)
+        if (other != primary && other != host) myco_sim_pause(trio.sim, other, 250);
+    for (unsigned i = 0; i <= WRITE_COUNT; i++) {
+        if (i == WRITE_COUNT) run_until(is_answered, &answers[0], "the first write");
+        start(host, zeros(i < WRITE_COUNT ? 256 * 1024 : 1), &answers[i]);
     }
-    for (unsigned i = 0; i <= PUT_COUNT; i++)
+    for (unsigned i = 0; i <= WRITE_COUNT; i++)
         wrong_count += await(&answers[i]) || (i && answers[i].version <= answers[i - 1].version);
-    is_int(wrong_count, 0, "%s: refused puts are not overtaken", name);
+    is_int(wrong_count, 0, "refused %s are not overtaken", what);
+}
+
+static void test_order(void)
+{
+    use_septum(open_septum("local", DURABLE, NULL));
+    check_order_under_backpressure("local puts", primary, start_put);
+    use_septum(open_septum("remote", DURABLE, NULL));
+    check_order_under_backpressure("remote puts", client, start_put);
+    use_septum(open_septum("events", "replicas=1", "events.>"));
+    check_order_under_backpressure("appends", client, start_append);
+    use_queue();
+    check_order_under_backpressure("jobs", primary, start_push);
 }
 
 static void test_rejection_is_not_repeated(void)
@@ -358,6 +420,8 @@ int main(void)
     IN_NEW_CLUSTER(test_receipt_survives("restarted", snapshot_and_restart));
     IN_NEW_CLUSTER(test_receipt_survives("resharded", reshard));
     IN_NEW_CLUSTER(test_stream_requests());
+    if (kit_engine) IN_NEW_CLUSTER(test_redis_command());
+    IN_NEW_CLUSTER(test_pushed_job());
     IN_NEW_CLUSTER(test_taken_job());
     IN_NEW_CLUSTER(test_dropped_receipts());
     IN_NEW_CLUSTER(test_late_request("durable", DURABLE));
@@ -365,8 +429,7 @@ int main(void)
     IN_NEW_CLUSTER(test_put_revokes_late_request());
     IN_NEW_CLUSTER(
         (test_read_after_timeout("single", false), test_read_after_timeout("batch", true)));
-    IN_NEW_CLUSTER((test_order_under_backpressure("local", true),
-        test_order_under_backpressure("remote", false)));
+    IN_NEW_CLUSTER(test_order());
     IN_NEW_CLUSTER(test_rejection_is_not_repeated());
     test_without_feature();
     return plan_done();

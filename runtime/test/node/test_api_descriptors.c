@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "api_kit.h"
+#include "base/descriptors.h"
 
 enum { OPENED, REFUSED, WRONG };
 
@@ -66,5 +67,10 @@ int main(void)
     while ((outcome = in_child(with_free_descriptors, count)) == REFUSED && count < 64) count++;
     ok(count > 8, "with fewer than %d free descriptors, the error names the cause", count);
     is_int(outcome, OPENED, "with more, the node opens");
+
+    if (setrlimit(RLIMIT_NOFILE, &(struct rlimit){128, 128})) bail_out("cannot set the limit");
+    ok(myco_connection_pool_may_keep_fd(63, 7), "a pool of call connections may grow");
+    ok(!myco_connection_pool_may_keep_fd(63, 8), "but not beyond 1/16 of the limit");
+    ok(!myco_connection_pool_may_keep_fd(64, 7), "nor once half of the limit is in use");
     return plan_done();
 }

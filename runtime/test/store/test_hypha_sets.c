@@ -20,11 +20,13 @@ static void test_shrink(void)
     struct world *world = three(MYCO_LEVEL_DISK);
     world_isolate(world, 2);
     uint64_t token = world_put(world, 0, 1);
-    world_run(world, 1000);
+    world_run(world, 1400);
     is_int(world_op(world, token)->outcome, OUTCOME_NONE, "a member is away: the write waits");
     is_int(world->nodes[0].proposals[MYCO_PROPOSE_SHRINK], 0, "nothing is proposed yet");
     world->no_refusals = true;
-    world_run(world, 3000);
+    world_run(world, 300);
+    is_int(world->nodes[0].proposals[MYCO_PROPOSE_SHRINK], 1, "its removal is proposed at 1.5 s");
+    world_run(world, 2300);
     is_int(
         world->nodes[0].proposals[MYCO_PROPOSE_SHRINK], 1, "after its time it is proposed, once");
     is_int(world->nodes[0].proposed_node, 3, "that member");

@@ -24,14 +24,14 @@ local function read_list()
       list[#list + 1] = mutant
     elseif line:find "^  sim " then
       mutant.sim = line:sub(7)
-    elseif line:find "^  " then
+    elseif line:find "^  [^#]" then
       for test in line:gmatch "%S+" do table.insert(mutant.tests, test) end
     elseif line:find "^- " then
       mutant.old = line:sub(3)
     elseif line:find "^%+ " then
       mutant.new = line:sub(3)
     else
-      assert(line == "" or line:find "^#", ("%s: what is this? %s"):format(LIST, line))
+      assert(line == "" or line:find "^ *#", ("%s: what is this? %s"):format(LIST, line))
     end
   end
   return list

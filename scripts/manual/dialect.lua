@@ -1,10 +1,12 @@
 -- Converts GitHub's Markdown, in which the pages are written, to the dialect that MkDocs reads. MkDocs needs a blank
 -- line before a list or table, indents the content of a list item by four spaces, and does not unescape a pipe in a
--- table's code span.
+-- table's code span. The markers of promises are removed, because only spec/docs/promises_spec.lua needs them.
 
 local source <const> = require "scripts.manual.source"
 
 local M <const> = {}
+
+local function remove_marker(line) return (line:gsub("(%S)<!%-%-%S+%-%->([ |]*)$", "%1%2")) end
 
 local function convert_links(line, follow)
   local spans <const> = {}
@@ -36,7 +38,7 @@ function M.convert(text, follow)
     local starts_block <const> = starts_list or kind ~= previous and kind ~= "blank"
     if not in_code and previous ~= "blank" and starts_block then lines[#lines + 1] = "" end
     line = ("    "):rep(line == "" and 0 or #columns) .. line:sub(math.min(indent, columns[#columns] or 0) + 1)
-    lines[#lines + 1] = (in_code or is_fence) and line or convert_links(line, follow)
+    lines[#lines + 1] = (in_code or is_fence) and line or convert_links(remove_marker(line), follow)
     columns[#columns + 1] = marker and #marker or nil
     in_code, previous = in_code ~= is_fence, kind
   end

@@ -85,4 +85,9 @@ describe("the tools of the manual", function()
     assert.equal("Text:\n\n- [a](X)\n\n    - `[b](y)`\n\n| `a|b` |\n\n```text\n- [c](z)\n```\n",
       dialect.convert(page, string.upper))
   end)
+
+  it("remove the markers of promises", function()
+    assert.equal("A.\n\n| B. |\n",
+      dialect.convert("A.<!--no-promise:link-->\n\n| B.<!--check:c/b#b--> |\n", string.upper))
+  end)
 end)

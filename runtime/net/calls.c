@@ -73,6 +73,11 @@ struct myco_call_conn *myco_call_conn_acquire(struct myco_call_pool *calls, uint
     return NULL;
 }
 
+void myco_call_retire(struct myco_call_conn *conn)
+{
+    STORE_RELEASE(&conn->is_ended, true);
+}
+
 void myco_call_release(struct myco_call_conn *conn)
 {
     if (conn->request.capacity > RECEIVE_BUF_SIZE || conn->request.failed)

@@ -29,5 +29,7 @@ bool myco_call_send(struct myco_call_conn *conn, uint64_t until_ns);
  * ETIMEDOUT it can be called again. ENOTCONN means that no reply will arrive. */
 int myco_call_receive(struct myco_call_conn *conn, uint64_t until_ns, uint64_t spin_until_ns,
     struct myco_slice *reply);
+/* Prevents further calls on the connection. The caller must still release it. */
+void myco_call_retire(struct myco_call_conn *conn);
 /* Returns the connection to the pool, which closes it unless the reply has been received. */
 void myco_call_release(struct myco_call_conn *conn);

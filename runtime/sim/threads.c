@@ -237,7 +237,7 @@ static void end_wait(struct sim_thread *thread, int rc, struct myco_slice reply)
 {
     struct core_direct_call *direct = &thread->direct;
     core_direct_call_on_reply(direct, rc, reply, host_now_ns(thread), &thread->changed, NULL);
-    if (rc) thread->tag = 0; /* The connection is closed. */
+    if (rc || direct->step == CORE_DIRECT_SETTLE) thread->tag = 0; /* The connection is closed. */
     if (rc)
         reach(
             thread, rc == MYCO_ETIMEDOUT ? SIM_MARK_CALL_TIMED_OUT : SIM_MARK_CALL_CONNECTION_LOST);

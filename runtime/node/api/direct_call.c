@@ -87,6 +87,8 @@ static void post_settlement(struct myco_pending *pending)
 {
     struct settlement *settlement = pending->settlement = myco_alloc(sizeof *settlement);
     struct node_waiter *waiter = &settlement->waiter;
+    /* The next write on the connection would let the shard drop this one's receipt. */
+    myco_call_retire(pending->conn);
     myco_ref(pending->node);
     settlement->request = (struct node_request){.begin = begin_settlement,
         .cb = node_waiter_wake,

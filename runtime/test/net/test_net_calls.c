@@ -84,6 +84,23 @@ static void *call_in_vain(void *data)
     return NULL;
 }
 
+static void *call_after_retiring(void *data)
+{
+    struct caller *caller = data;
+    struct myco_slice reply;
+    uint64_t tags[2];
+    for (int i = 0; i < 2; i++) {
+        struct myco_call_conn *conn = request(1, 0);
+        caller->status |= myco_call_receive(conn, in_ms(10000), 0, &reply);
+        myco_call_begin_request(conn, &tags[i]);
+        myco_call_retire(conn);
+        myco_call_release(conn);
+    }
+    caller->right = tags[0] != tags[1];
+    __atomic_store_n(&caller->is_done, true, __ATOMIC_RELEASE);
+    return NULL;
+}
+
 static void on_tick(uv_timer_t *timer)
 {
     (void)timer;
@@ -105,7 +122,7 @@ static void open_node(struct kit_node *node, uint64_t id, const char *name, bool
 static void test_calls(bool has_tls)
 {
     struct myco_metrics metrics = {0};
-    struct caller callers[THREADS] = {0}, waiter = {0};
+    struct caller callers[THREADS] = {0}, waiter = {0}, retirer = {0};
     uv_timer_t ticker; /* A node's loop is woken by the call that found no connection. */
     uv_loop_init(&loop);
     uv_timer_init(&loop, &ticker);
@@ -127,6 +144,11 @@ static void test_calls(bool has_tls)
         is_int(callers[i].right, CALLS, "and gets its own replies, also after it has given up");
     }
     is_int(a.up + a.down + a.failed + b.down + b.failed, 1, "the main connection is undisturbed");
+
+    retirer.thread = kit_thread(call_after_retiring, &retirer);
+    kit_until(&loop, __atomic_load_n(&retirer.is_done, __ATOMIC_ACQUIRE), "a thread calls twice");
+    myco_thread_join(retirer.thread);
+    ok(!retirer.status && retirer.right, "and does not get the connection that it has retired");
 
     waiter.thread = kit_thread(call_in_vain, &waiter);
     kit_until(&loop, __atomic_load_n(&waiter.number, __ATOMIC_ACQUIRE), "a call is not answered");

@@ -56,13 +56,21 @@ static bool is_single_write(
                redis_core.find_latest(run->host->core, run->shard.replica, writes->key, &item));
 }
 
+/* Without a record, and so without a receipt, a lost reply would make the run publish again. */
+static bool needs_receipt_for_messages(const struct redis_run *run)
+{
+    return run->may_write && run->commit_effects.size &&
+           myco_state_feature(run->host->state, MYCO_FEATURE_RECEIPTS);
+}
+
 int redis_commit(struct redis_run *run, size_t done_size, const struct core_token *token)
 {
     static const struct myco_write barrier = {.op = MYCO_OP_NOOP};
     bool is_read_only = !run->pending.write_count;
     const struct myco_write *writes = is_read_only ? run->keyspace.reads : run->pending.writes;
     uint32_t write_count = is_read_only ? run->keyspace.read_count : run->pending.write_count;
-    if (is_read_only && run->keyspace.has_unlisted_reads) writes = &barrier, write_count = 1;
+    if (is_read_only && (run->keyspace.has_unlisted_reads || needs_receipt_for_messages(run)))
+        writes = &barrier, write_count = 1;
     if (!write_count) {
         redis_core.apply_effects(run->host->core, myco_buf_as_slice(&run->commit_effects));
         redis_reply_now(run, done_size, token);

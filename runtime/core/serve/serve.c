@@ -288,6 +288,9 @@ void core_serve_complete_with_reason(
     struct core_token *token = myco_map_del(&core->serve->pending_requests, token_id);
     if (!token) return;
     struct core_reply *reply = token->reply;
+    /* With a reason, EUNKNOWN means that the write is applied, but not yet durable enough. Its
+     * messages are due now, because the settlement that confirms it will not have them. */
+    bool is_unconfirmed = status == MYCO_EUNKNOWN && reason;
     bool is_settlement = reply && (reply->settled.is_original || reply->settled.status);
     if (is_settlement && !status) status = reply->settled.status, version = reply->settled.version;
     /* These failures reveal the table's contents, so like any read they need a valid lease and
@@ -325,7 +328,7 @@ void core_serve_complete_with_reason(
         result.expires_in_ms = reply->expires_in_ms;
     }
     if (reply && reply->has_offset && status != MYCO_EFENCED) result.version = reply->offset;
-    if (reply && !status)
+    if (reply && (!status || is_unconfirmed))
         core_apply_keyspace_effects(core, myco_buf_as_slice(&reply->post_commit_events));
     if (token->on_result) token->on_result(token, &result);
     core_token_free(token);

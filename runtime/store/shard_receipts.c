@@ -182,7 +182,30 @@ static void add_entry(struct myco__receipts *table, struct client *client, struc
     client->entries[index] = entry;
     client->bytes += ENTRY_BYTES + entry.size;
     table->bytes += ENTRY_BYTES + entry.size;
-    while (table->bytes > TABLE_BYTES_MAX) shrink_largest_client(table);
+}
+
+/* Moves the entries of `from` to `client` in one pass. Without memory, both forget them instead. */
+static void merge_entries(struct myco__receipts *table, struct client *client, struct client *from)
+{
+    uint32_t capacity = client->end - client->first + from->end - from->first, count = 0;
+    struct entry *merged = myco_try_alloc(capacity * sizeof *merged);
+    raise_floor(table, client, merged != NULL ? from->floor : next_sequence(from));
+    raise_floor(table, from, client->floor);
+    if (merged == NULL) return;
+    while (client->first < client->end || from->first < from->end) {
+        bool is_own = from->first == from->end ||
+                      (client->first < client->end && client->entries[client->first].sequence <=
+                                                          from->entries[from->first].sequence);
+        struct client *source = is_own ? client : from;
+        struct entry *entry = &source->entries[source->first++];
+        if (count > 0 && merged[count - 1].sequence == entry->sequence)
+            free_entry(table, source, entry);
+        else
+            merged[count++] = *entry;
+    }
+    myco_free(client->entries);
+    *client = (struct client){
+        client->id, client->floor, merged, 0, count, capacity, client->bytes + from->bytes};
 }
 
 void myco__receipts_truncate(struct myco__receipts *table, uint64_t offset)
@@ -304,6 +327,8 @@ static void read_client(struct myco__receipts *table, struct myco_reader *in, ui
     struct client *client = table != NULL && id != 0 ? find_or_add_client(table, id, floor) : NULL;
     if (client != NULL) raise_floor(table, client, floor);
     if (table != NULL && id == 0 && floor > table->floor) table->floor = floor;
+    /* The receipts of several old shards are interleaved, so inserting each would be quadratic. */
+    struct client added = {.floor = floor}, *target = count > 1 ? &added : client;
     for (; count > 0 && !in->failed; count--) {
         uint64_t distance = myco_varint_read(in);
         struct entry entry = {.sequence = floor + distance, .offset = offset};
@@ -313,8 +338,12 @@ static void read_client(struct myco__receipts *table, struct myco_reader *in, ui
         if (distance > MYCO__OFFSET_MAX || size > MYCO__RESULT_SIZE_MAX) in->failed = true;
         struct myco_slice result = myco_read_bytes(in, (size_t)size);
         if (entry.status == 0 && entry.version == 0) entry.version = offset;
-        if (client != NULL && !in->failed) add_entry(table, client, entry, result);
+        if (client != NULL && !in->failed) add_entry(table, target, entry, result);
     }
+    if (client == NULL) return;
+    if (target == &added) merge_entries(table, client, &added);
+    myco_free(added.entries);
+    while (table->bytes > TABLE_BYTES_MAX) shrink_largest_client(table);
 }
 
 bool myco__receipts_read(struct myco__receipts *table, struct myco_slice bytes, uint64_t offset)

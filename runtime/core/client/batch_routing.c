@@ -25,7 +25,7 @@ struct batch_op {
     struct myco_core *core;
     uint64_t origin_id, septum, deadline_ns; /* Resharding changes `septum`, but not `origin_id`. */
     uint32_t name_tag;
-    bool has_default_timeout;
+    bool has_default_timeout, is_cancelled;
     struct myco_fence fence; /* Owns its name. */
     myco_results_cb cb;
     void *data;
@@ -96,12 +96,22 @@ static void continue_batch(struct batch_op *batch)
         send_unsent(batch, true);
 }
 
+/* A cancellation reaches only operations, but also applies to the changes that are not in one. */
+static void free_request(struct batch_request *request)
+{
+    if (!request->op->deadline_ns) {
+        request->batch->deadline_ns = 0;
+        request->batch->is_cancelled = request->op->is_cancelled;
+    }
+    myco_free(request);
+}
+
 static void on_item_settled(const struct myco_result *result, void *data)
 {
     struct batch_request *request = data;
     struct batch_op *batch = request->batch;
     struct batch_item *item = &batch->items[request->item_indexes[0]];
-    myco_free(request);
+    free_request(request);
     item->sent = false;
     if (result->status == MYCO_EUNKNOWN)
         fail_item(batch, item, result);
@@ -121,7 +131,7 @@ static void settle_item(struct batch_op *batch, struct batch_item *item, struct 
     struct batch_request *request = myco_alloc(sizeof *request + sizeof(uint32_t));
     request->batch = batch;
     request->item_indexes[0] = (uint32_t)(item - batch->items);
-    struct core_op *settlement =
+    struct core_op *settlement = request->op =
         core_settlement_new(batch->core, &attempt, on_item_settled, request);
     settlement->deadline_ns = op->deadline_ns;
     settlement->has_default_timeout = op->has_default_timeout;
@@ -173,7 +183,7 @@ static void on_response(const struct myco_result *response, void *data)
         }
         if (!item->done) core_turn_stall(&item->turn);
     }
-    myco_free(request);
+    free_request(request);
     continue_batch(batch);
 }
 
@@ -184,6 +194,7 @@ static void send_request(struct batch_op *batch, struct batch_request *request,
         core_op_new(batch->core, MYCO_REQUEST_BATCH, batch->septum, 0, on_response, request);
     op->deadline_ns = batch->deadline_ns;
     op->has_default_timeout = batch->has_default_timeout;
+    op->is_cancelled = batch->is_cancelled;
     op->name_tag = batch->name_tag;
     op->shard = shard;
     op->cancel_key = batch->data;

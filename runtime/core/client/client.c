@@ -585,10 +585,11 @@ void core_ops_peer_down(struct myco_core *core, uint64_t node)
     }
 }
 
+/* Also ends the operations that a callback creates, such as the next request of a batch. */
 void core_ops_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    while (!myco_list_empty(&core->client->pending_ops)) {
+        struct core_op *op = MYCO_CONTAINER(core->client->pending_ops.next, struct core_op, link);
         myco_defer_cancel(&op->deferred);
         op->hold_count = 0;
         core_attempt_end(op); /* Nothing is settled any more. */

@@ -107,7 +107,6 @@ static int dispatch_op(struct core_op *op, struct core_replica *replica, struct 
     case MYCO_REQUEST_TIMED: return core_serve_timed_request(core, replica, value, fence, &token);
     case MYCO_REQUEST_BATCH:
         token.id_out = NULL;
-        if (op->orders.failed) return MYCO_ENOMEM;
         return core_serve_batch(
             core, op->septum, value, myco_buf_as_slice(&op->orders), fence, &token, &op->batch);
     case MYCO_REQUEST_WATCH:
@@ -137,8 +136,9 @@ static int admit_and_dispatch(struct core_op *op, struct core_replica *replica)
     struct core_token token = {
         .on_result = on_op_result, .op = op, .id_out = &op->token_id, .write_id = op->write_id};
     if (op->is_settling) return core_serve_settlement(replica, !op->marks, &token);
+    if (op->orders.failed) return MYCO_ENOMEM;
     if (!replica) return dispatch_op(op, NULL, token);
-    if (!core_receipts_admit(replica, &token)) return 0;
+    if (!core_receipts_admit(replica, &token, myco_buf_as_slice(&op->orders))) return 0;
     int rc = dispatch_op(op, replica, token);
     if (rc) core_receipts_on_rejection(replica, &token, rc);
     return rc;

@@ -48,7 +48,7 @@ struct core_op {
     struct core_write_id write_id;
     struct myco_list attempt_link; /* In core->client->open_attempts. */
     struct core_write_turn *turns, turn;
-    struct myco_buf orders; /* BATCH: the order of each change (serve/write_receipts.h). */
+    struct myco_buf orders; /* Only for BATCH and COMMIT (serve/write_receipts.h). */
     uint64_t *marks;        /* Only in the settlement of a write whose caller no longer waits. */
     uint32_t mark_count;
     struct myco_deferred deferred_attempt;

@@ -24,7 +24,7 @@ static void write_request(struct myco_buf *out, const struct core_op *op)
     myco_buf_u32(out, limit);
     myco_buf_u8(out, op->keys_only | (op->write_id.client ? CORE_REQUEST_HAS_ID : 0));
     if (op->write_id.client) core_write_id_write(&op->write_id, out);
-    if (op->write_id.client && op->kind == MYCO_REQUEST_BATCH) myco_buf_nest(out, &op->orders);
+    if (op->write_id.client && core_request_has_orders(op->kind)) myco_buf_nest(out, &op->orders);
     if (op->options.fence.name) {
         myco_buf_str(out, op->options.fence.name);
         myco_buf_u64(out, op->options.fence.epoch);

@@ -85,18 +85,11 @@ bool core_order_add_transaction(
     return true;
 }
 
-/* An attempt can name only one predecessor, so a transaction waits until it has no other. */
 bool core_order_must_wait(const struct core_op *op)
 {
-    const struct core_write_turn *named = NULL;
     if (op->kind == MYCO_REQUEST_BATCH) return false;
-    CORE_EACH_TURN (turn, op) {
-        const struct core_write_turn *previous = turn->previous;
-        if (!previous) continue;
-        if (!previous->is_in_flight || (named && named->sequence != previous->sequence))
-            return true;
-        named = previous;
-    }
+    CORE_EACH_TURN (turn, op)
+        if (turn->previous && !turn->previous->is_in_flight) return true;
     return false;
 }
 
@@ -126,12 +119,14 @@ void core_order_begin_attempt(struct core_op *op)
     CORE_EACH_TURN (turn, op) {
         uint64_t order = begin_turn(turn, sequence);
         if (!op->write_id.client) continue;
-        if (op->kind != MYCO_REQUEST_BATCH) {
-            op->write_id.order |= order; /* All turns with a predecessor have the same one. */
-            continue;
+        if (op->kind == MYCO_REQUEST_BATCH) {
+            myco_varint_write(&op->orders, order);
+            sequence++;
+        } else if (op->write_id.order <= CORE_ORDER_KEEPS_REJECTION) {
+            op->write_id.order |= order;
+        } else if (turn->previous) {
+            myco_varint_write(&op->orders, order); /* A further predecessor of a transaction. */
         }
-        myco_varint_write(&op->orders, order);
-        sequence++;
     }
 }
 

@@ -146,7 +146,7 @@ static bool serve_change(struct core_batch *batch, const struct myco_septum_reco
     token.write_id = batch->caller.write_id;
     token.write_id.sequence += index;
     token.write_id.order = order;
-    if (!core_receipts_admit(replica, &token)) return false;
+    if (!core_receipts_admit(replica, &token, myco_bytes(NULL, 0))) return false;
     result->status = is_get && !reserve_reply_space(batch, septum, replica, key)
                          ? MYCO_EFULL
                          : core_serve_decoded_change(batch->core, replica, change, fence, &token);

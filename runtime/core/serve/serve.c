@@ -466,7 +466,7 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
     struct core_write_id write_id = {0};
     struct myco_slice orders = {0};
     if (flags & CORE_REQUEST_HAS_ID) write_id = core_write_id_read(&in);
-    if (write_id.client && kind == MYCO_REQUEST_BATCH) orders = myco_read_slice(&in);
+    if (write_id.client && core_request_has_orders(kind)) orders = myco_read_slice(&in);
     char fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
     if (myco_read_left(&in)) { /* An optional fence, which older nodes never send. */
         myco_read_str(&in, fence, sizeof fence);
@@ -500,7 +500,7 @@ void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice
         return;
     }
     int rc = core_serve_acquire_for_request(core, kind, septum, index, &replica);
-    if (rc == 0 && (kind == MYCO_REQUEST_SETTLE || core_receipts_admit(replica, &token))) {
+    if (rc == 0 && (kind == MYCO_REQUEST_SETTLE || core_receipts_admit(replica, &token, orders))) {
         rc =
             dispatch_request(&token, kind, septum, replica, key, value, &options, limit, keys_only);
         if (rc) core_receipts_on_rejection(replica, &token, rc);

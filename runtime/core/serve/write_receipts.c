@@ -38,22 +38,26 @@ struct core_write_id core_write_id_read(struct myco_reader *in)
     return id;
 }
 
-static bool has_logged_write(const struct myco_shard *shard, uint64_t client, uint64_t sequence)
+static bool has_logged_predecessors(const struct myco_shard *shard, const struct core_write_id *id,
+    struct myco_slice further_orders)
 {
+    struct myco_reader in = myco_reader(further_orders.data, further_orders.size);
     struct myco_receipt receipt;
-    return !myco_shard_find_receipt(shard, client, sequence, &receipt) &&
-           receipt.status != CORE_SETTLED_REVOKED;
+    for (uint64_t distance = id->order >> 1; distance; distance = myco_varint_read(&in) >> 1)
+        if (myco_shard_find_receipt(shard, id->client, id->sequence - distance, &receipt) ||
+            receipt.status == CORE_SETTLED_REVOKED)
+            return false;
+    return true;
 }
 
-bool core_receipts_admit(struct core_replica *replica, const struct core_token *token)
+bool core_receipts_admit(
+    struct core_replica *replica, const struct core_token *token, struct myco_slice further_orders)
 {
     const struct core_write_id *id = &token->write_id;
-    uint64_t distance = id->order >> 1;
     struct myco_receipt receipt;
     if (!id->client) return true;
     int rc = myco_shard_find_receipt(replica->shard, id->client, id->sequence, &receipt);
-    if (rc == MYCO_ENOTFOUND &&
-        (!distance || has_logged_write(replica->shard, id->client, id->sequence - distance)))
+    if (rc == MYCO_ENOTFOUND && has_logged_predecessors(replica->shard, id, further_orders))
         return true;
     const struct myco_core_events *events = &replica->core->events;
     if (events->on_trace && rc == MYCO_ENOTFOUND)

@@ -29,14 +29,21 @@
 #define CORE_ORDER_KEEPS_REJECTION 1
 
 /* Any thread: the encoding is u64 client, u64 sequence, and as varints sequence - floor and order.
- * In a batch, the changes have consecutive sequence numbers, and a slice with their orders
- * follows. */
+ * In a batch, the changes have consecutive sequence numbers. */
 void core_write_id_write(const struct core_write_id *id, struct myco_buf *out);
 struct core_write_id core_write_id_read(struct myco_reader *in);
 
-/* Checks a write's ID and order. Returns false if it has refused the write through `token`. If the
+/* Returns whether a slice of further orders follows the request's ID. A batch has one for each
+ * change, and a transaction one for each predecessor after the first. */
+static inline bool core_request_has_orders(enum myco_request kind)
+{
+    return kind == MYCO_REQUEST_BATCH || kind == MYCO_REQUEST_COMMIT;
+}
+
+/* Checks a write's ID and orders. Returns false if it has refused the write through `token`. If the
  * sequence number is too low, the refusal's version is the lowest that the shard accepts. */
-bool core_receipts_admit(struct core_replica *replica, const struct core_token *token);
+bool core_receipts_admit(
+    struct core_replica *replica, const struct core_token *token, struct myco_slice further_orders);
 /* Call it if a write fails before it reaches the log, so that its successor need not wait. */
 void core_receipts_on_rejection(
     struct core_replica *replica, const struct core_token *token, int status);

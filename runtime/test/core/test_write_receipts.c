@@ -1,12 +1,16 @@
 /* A write whose reply is lost returns its original result, a write that times out is settled by the
  * next operation on its key, and a node's writes to a key keep their order. */
+#include <time.h>
+
 #include "core/client/batch_routing.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/direct_read_gate.h"
+#include "core/serve/write_receipts.h"
 #include "data_kit.h"
+#include "store/btree.h"
 #include "store/shard_receipts.h"
 
 #define DURABLE    "kind=durable hyphae=1 replicas=1"
@@ -63,6 +67,11 @@ static void lose_replies(void)
 {
     myco_sim_break_connection(trio.sim, primary, client);
     myco_sim_repair_all_links(trio.sim);
+}
+
+static struct core_op *newest_op(void)
+{
+    return MYCO_CONTAINER(core_of(client)->client->pending_ops.prev, struct core_op, link);
 }
 
 /* ── Lost replies ── */
@@ -259,6 +268,47 @@ static void test_forgotten_clients(void)
     is_int(increment(client), 1, "a node whose numbers are too low can write");
 }
 
+/* Imports every second receipt of one client, and returns the CPU time that this takes. */
+static clock_t import_alternate_receipts(unsigned first, unsigned count)
+{
+    struct myco_buf bytes = {0};
+    myco_buf_u64(&bytes, 1); /* The client */
+    myco_buf_u64(&bytes, 1); /* Its floor */
+    myco_varint_write(&bytes, count);
+    for (unsigned sequence = first; count-- > 0; sequence += 2) {
+        myco_varint_write(&bytes, sequence - 1);
+        myco_buf_u8(&bytes, 0);
+        myco_varint_write(&bytes, sequence); /* The version */
+        myco_varint_write(&bytes, 0);
+    }
+    clock_t started = clock();
+    if (myco_shard_import_receipts(primary_of(septum)->shard, myco_buf_as_slice(&bytes), 0))
+        bail_out("cannot import receipts");
+    myco_buf_free(&bytes);
+    return clock() - started;
+}
+
+/* After a large batch, the receipts of two old shards are interleaved. */
+static void test_merged_receipts(void)
+{
+    enum { SHARD_RECEIPTS = 40000 };
+    struct myco_receipt receipt;
+    unsigned missing_count = 0;
+    use_septum(open_septum("merged", DURABLE, NULL));
+    clock_t first = import_alternate_receipts(1, SHARD_RECEIPTS);
+    clock_t second = import_alternate_receipts(2, SHARD_RECEIPTS);
+    ok(second < 10 * first + CLOCKS_PER_SEC / 10,
+        "merging receipts takes linear time (%ld ms, then %ld ms)",
+        (long)(first * 1000 / CLOCKS_PER_SEC), (long)(second * 1000 / CLOCKS_PER_SEC));
+    import_alternate_receipts(1, SHARD_RECEIPTS); /* Duplicates would exceed the shard's limit. */
+    import_alternate_receipts(2, SHARD_RECEIPTS);
+    for (unsigned sequence = 1; sequence <= 2 * SHARD_RECEIPTS; sequence++)
+        missing_count +=
+            myco_shard_find_receipt(primary_of(septum)->shard, 1, sequence, &receipt) ||
+            receipt.version != sequence;
+    is_int(missing_count, 0, "and keeps each of them once");
+}
+
 /* ── Timeouts ── */
 
 static void test_late_request(const char *name, const char *spec)
@@ -268,8 +318,7 @@ static void test_late_request(const char *name, const char *spec)
     use_septum(open_septum(name, spec, NULL));
     myco_sim_cut_link(trio.sim, client, primary);
     start_increment(client, 50, &answer);
-    core_request_write(
-        &request, MYCO_CONTAINER(core_of(client)->client->pending_ops.prev, struct core_op, link));
+    core_request_write(&request, newest_op());
     is_int(await(&answer), MYCO_EUNKNOWN, "%s: a delayed write times out", name);
     lose_replies();
     is_int(get(client, septum, KEY).status, MYCO_ENOTFOUND, "a read shows no effect");
@@ -288,8 +337,7 @@ static void test_put_revokes_late_request(void)
     for (unsigned i = 0; i < 2; i++) {
         myco_core_put(core_of(client), septum, KEY, zeros(1 + i),
             &(struct myco_put_options){.timeout_ms = 50}, on_answer, &answer);
-        core_request_write(&requests[i],
-            MYCO_CONTAINER(core_of(client)->client->pending_ops.prev, struct core_op, link));
+        core_request_write(&requests[i], newest_op());
         is_int(await(&answer), MYCO_EUNKNOWN, "put %u is sent, and times out", i + 1);
     }
     for (unsigned i = 2; i-- > 0; myco_buf_free(&requests[i]))
@@ -339,7 +387,84 @@ static void test_read_after_timeout(const char *name, bool is_batch)
     ok(gate->table != NULL, "and direct reads resume");
 }
 
+/* The batch ends while its first change is revoked, and its second is still being settled. */
+static void test_batch_ends_while_settling(bool closes_node)
+{
+    struct answer answer = {0};
+    struct myco_change first = {.kind = MYCO_CHANGE_INCR, .key = KEY};
+    struct myco_change second = {.kind = MYCO_CHANGE_INCR, .key = myco_str("other")};
+    use_septum(open_septum("interrupted", DURABLE, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    start_batch(client, &first, &second, PATIENT_MS, &answer);
+    core_ops_peer_down(core_of(client), core_of(primary)->identity.id);
+    core_op_finish_or_retry(
+        MYCO_CONTAINER(newest_op()->link.prev, struct core_op, link), CORE_SETTLED_REVOKED, "", 0);
+    if (closes_node)
+        myco_sim_crash_kind(trio.sim, client, MYCO_SIM_KILL);
+    else
+        myco_core_cancel(core_of(client), &answer);
+    run_for(50);
+    ok(answer.calls == 1 && answer.status == (closes_node ? MYCO_ECLOSED : MYCO_ECANCELED),
+        "%s ends a batch that is being settled", closes_node ? "closing" : "cancelling");
+    if (!closes_node && !answer.calls) await(&answer);
+}
+
 /* ── Order ── */
+
+static void start_transfer(struct myco_slice from, struct myco_slice to, struct answer *answer)
+{
+    struct myco_change debit = {.kind = MYCO_CHANGE_INCR, .key = from, .delta = -1};
+    struct myco_change credit = {.kind = MYCO_CHANGE_INCR, .key = to, .delta = 1};
+    struct myco_buf list = {0};
+    core_change_list_encode((const struct myco_change *[]){&debit, &credit}, 2, &list);
+    myco_core_commit(
+        core_of(client), septum, myco_buf_as_slice(&list), 500, NULL, on_first_result, answer);
+    myco_buf_free(&list);
+}
+
+/* Each transaction follows two others. A round trip for each would take longer than the timeout. */
+static void test_pipelined_transactions(bool is_local)
+{
+    enum { TRANSFER_COUNT = 1000 };
+    static struct answer answers[TRANSFER_COUNT];
+    static const char accounts[] = "abc";
+    unsigned wrong_count = 0;
+    use_septum(open_septum(is_local ? "local" : "remote", DURABLE, NULL));
+    if (is_local) client = primary;
+    for (unsigned i = 0; i < TRANSFER_COUNT; i++)
+        start_transfer(
+            myco_bytes(&accounts[i % 3], 1), myco_bytes(&accounts[(i + 1) % 3], 1), &answers[i]);
+    for (unsigned i = 0; i < TRANSFER_COUNT; i++)
+        wrong_count += await(&answers[i]) || (i && answers[i].version <= answers[i - 1].version);
+    is_int(wrong_count, 0, "overlapping transactions are pipelined, and keep their order");
+}
+
+/* The primary gets the transaction, and only one of the two writes that precede it. */
+static void test_transaction_follows_all_keys(unsigned lost_index)
+{
+    struct answer answers[3] = {0};
+    struct myco_slice keys[] = {myco_str("a"), myco_str("b")};
+    use_septum(open_septum("followed", DURABLE, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    for (unsigned i = 0; i < 3; i++) {
+        struct myco_buf request = {0};
+        if (i < 2)
+            start_change(client, (struct myco_change){.kind = MYCO_CHANGE_INCR, .key = keys[i]}, 0,
+                &answers[i]);
+        else
+            start_transfer(keys[0], keys[1], &answers[i]);
+        core_request_write(&request, newest_op());
+        if (i != lost_index)
+            core_serve_request(
+                core_of(primary), core_of(client)->identity.id, myco_buf_as_slice(&request));
+        myco_buf_free(&request);
+    }
+    run_for(100);
+    is_int(get(primary, septum, keys[lost_index]).status, MYCO_ENOTFOUND,
+        "a transaction does not overtake the write to its key %u", lost_index + 1);
+    lose_replies();
+    for (unsigned i = 0; i < 3; i++) await(&answers[i]);
+}
 
 static void start_put(unsigned host, struct myco_slice value, struct answer *answer)
 {
@@ -431,6 +556,12 @@ int main(void)
         (test_read_after_timeout("single", false), test_read_after_timeout("batch", true)));
     IN_NEW_CLUSTER(test_order());
     IN_NEW_CLUSTER(test_rejection_is_not_repeated());
+    IN_NEW_CLUSTER(test_merged_receipts());
+    IN_NEW_CLUSTER(test_batch_ends_while_settling(false));
+    IN_NEW_CLUSTER(test_batch_ends_while_settling(true));
+    IN_NEW_CLUSTER((test_pipelined_transactions(true), test_pipelined_transactions(false)));
+    IN_NEW_CLUSTER(test_transaction_follows_all_keys(0));
+    IN_NEW_CLUSTER(test_transaction_follows_all_keys(1));
     test_without_feature();
     return plan_done();
 }

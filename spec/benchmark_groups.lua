@@ -1,7 +1,17 @@
--- The long groups that run a short form of each benchmark. They are the end of the list in groups.lua.
+-- The long groups that run the programs of scripts/bench. They are the end of the list in groups.lua.
 
 ---@type suite.group[]
 return {
+  {
+    name = "cost", minutes = 4, about = "Instructions per call, record and Redis command, and memory under load",
+    covers = "runtime/ modules/redis/ modules/workflow/record scripts/bench/",
+    tests = "cost:* spec/end_to_end/steady_spec.lua",
+  },
+  {
+    name = "sizes", minutes = 6, about = "The cost of every public operation on a small node and on a large one",
+    covers = "runtime/ lua/ modules/ pulse/ scripts/bench/cost docs/limits.md",
+    commands = { { "scripts/bench/cost", tap = true } },
+  },
   {
     name = "benchmarks", minutes = 8, about = "A short form of each benchmark of the core; no speed is judged",
     covers = "scripts/bench/ scripts/soak",

@@ -84,11 +84,6 @@ return {
     commands = { { "scripts/coverage --check" } },
   },
   {
-    name = "cost", minutes = 4, about = "Instructions per call, record and Redis command, and memory under load",
-    covers = "runtime/ modules/redis/ modules/workflow/record scripts/bench/",
-    tests = "cost:* spec/end_to_end/steady_spec.lua",
-  },
-  {
     name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
     covers = "runtime/ modules/workflow/record lua/mycorrizal/policy/",
     tests = [[
@@ -398,11 +393,6 @@ return {
       { "scripts/mutants --named --again base/addr.c" },
       { "scripts/released --trial" },
     },
-  },
-  {
-    name = "sizes", minutes = 6, about = "The cost of every public operation on a small node and on a large one",
-    covers = "runtime/ lua/ modules/ pulse/ scripts/bench/cost docs/limits.md",
-    commands = { { "scripts/bench/cost", tap = true } },
   },
   table.unpack(dofile(DIRECTORY .. "benchmark_groups.lua")),
 }

@@ -31,6 +31,7 @@ static void join(struct world *world, uint64_t node, uint64_t generation)
     snprintf(member.name, sizeof member.name, "n%u", (unsigned)node);
     myco_command_join(&body, &member, true);
     myco_command_join_add_start_id(&body, generation, 0);
+    myco_features_write_extension(&body, member.features);
     apply(world, MYCO_COMMAND_JOIN, node, generation, &body);
 }
 

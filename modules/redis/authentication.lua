@@ -79,9 +79,8 @@ function Authentication:login(id, name, secret)
   end
   local user <const>, _, code = self.node.access:login(credential,
     "redis " .. (client and client.address or "client"), not name)
-  if code == "EUNAVAILABLE" or code == "EFULL" then
-    return nil, "LOADING users and permissions are not available yet: retry later"
-  end
+  if code == "EUNAVAILABLE" then return nil, "LOADING users and permissions are not available yet: retry later" end
+  if code == "EFULL" then return nil, "LOADING too many logins are in progress: retry later" end
   if not user then return nil, WRONG_PASSWORD_ERROR end
   self:sync_permissions() -- the cached permissions may predate this user's creation
   local user_since <const> = self.node.access:since(user)

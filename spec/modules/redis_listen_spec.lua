@@ -173,5 +173,14 @@ describe("channels of the redis module", function()
       assert.equal("+OK", bob:ask(table.unpack(resp.words(line))))
     end
     assert.equal('>["invalidate" *["visible"]]', ada:read())
+
+    -- A pool logs in on more connections at once than the node queues password checks for.
+    local pool <const> = {}
+    for i = 1, 40 do pool[i] = resp.connect(address) end
+    for i, client in ipairs(pool) do client:send(resp.command { "auth", "bob", i % 10 == 0 and "wrong" or secret }) end
+    for i, client in ipairs(pool) do
+      assert.matches(i % 10 == 0 and "^%-WRONGPASS" or "^%+OK", client:read())
+      client:close()
+    end
   end)
 end)

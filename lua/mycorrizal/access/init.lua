@@ -9,6 +9,7 @@
 -- No wildcard matches the system's own state: see access/system_state.lua.
 
 local core <const> = require "mycorrizal.core"
+local credential_checks <const> = require "mycorrizal.access.credential_checks"
 local last_administrator <const> = require "mycorrizal.access.last_administrator"
 local msgpack <const> = require "mycorrizal.msgpack"
 local permissions <const> = require "mycorrizal.access.permissions"
@@ -207,7 +208,7 @@ end
 
 local function verify(self, credential)
   local since <const> = self:since(credential:match "^[^:]*")
-  local name, signed_s, code = task.await(core.login, self.node.handle, credential)
+  local name, signed_s, code = task.await(credential_checks.start, self.node, credential, since)
   if not name then return nil, signed_s, code end
   -- The user may have changed before this task resumed, and callers bind the session to the current `since`.
   if self:since(name) ~= since and not signed_s then return nil, STALE, "EDENIED" end

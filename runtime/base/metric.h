@@ -140,6 +140,8 @@
         "replicas on this node that hold a read lease, and therefore answer gets")                 \
     X(NEAR_BYTES, "mycorrizal_near_bytes", GAUGE,                                                  \
         "bytes in this node's near cache, which holds values recently read from other nodes")      \
+    X(WATCH_RESYNCS, "mycorrizal_watch_resyncs_total", COUNTER,                                    \
+        "times that a watch on this node missed changes, and reported a resync")                   \
     X(COMPRESSION_IN, "mycorrizal_compression_in_bytes_total", COUNTER,                            \
         "uncompressed bytes that this node wrote, as primary, to septa (buckets) with "            \
         "compression")                                                                             \

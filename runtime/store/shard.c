@@ -44,6 +44,8 @@ struct myco_shard *myco_shard_new(
     myco_timer_init(&shard->flush_timer, shard->env, on_timer, shard);
     myco_list_init(&shard->images);
     myco_list_init(&shard->feeds);
+    myco_list_init(&shard->holds);
+    shard->held_offset = UINT64_MAX;
     shard->table = myco_table_new(options->domain);
     return shard;
 }
@@ -81,6 +83,7 @@ void myco_shard_free(struct myco_shard *shard)
     myco__snapshots_cancel(shard);
     myco__snapshot_feeds_cancel(shard);
     myco__shard_cancel_apply(shard);
+    myco__holds_free(shard);
     myco__log_free(&shard->log);
     myco__fences_free(&shard->fences);
     myco_table_free(shard->table);
@@ -409,8 +412,6 @@ void myco_shard_tick(struct myco_shard *shard)
 bool myco_shard_is_idle(const struct myco_shard *shard)
 {
     if (shard->flush_pending || shard->log.applied < shard->log.commit) return false;
-    if (shard->retain_until_ms && shard->log.applied_size > shard->options.tail_size_max)
-        return false;
     if (shard->role == MYCO__ROLE_PRIMARY) return shard->serving && myco__members_are_idle(shard);
     bool has_unsent =
         shard->needs_end || shard->needs_piece_ack || shard->needs_ack || shard->needs_restart;

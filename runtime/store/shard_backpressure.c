@@ -7,7 +7,6 @@
  * A member that makes no progress for myco__shard_lag_ms() stops blocking writes. Beyond a limit of
  * kept records, it needs a new full sync. Throttling and such restarts are reported to the host. */
 #include "store/shard_internal.h"
-#include "store/shard_time.h"
 
 #define MEASURE_INTERVAL_MS               1000
 #define THROTTLED_INTERVALS_BEFORE_REPORT 3
@@ -40,22 +39,14 @@ bool myco__backpressure_blocks_writes(struct myco_shard *shard)
     return myco__snapshots_block_writes(shard);
 }
 
-void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms)
-{
-    shard->retain_until_ms = myco_now_ms(shard->env) + duration_ms;
-}
-
 void myco__pace_trim_log(struct myco_shard *shard)
 {
     struct myco__log *log = &shard->log;
     size_t tail_size = shard->options.tail_size_max;
     if (log->applied_size <= tail_size) return;
-    if (shard->retain_until_ms && myco_now_ms(shard->env) >= shard->retain_until_ms)
-        shard->retain_until_ms = 0;
-    if (shard->retain_until_ms && tail_size < shard->options.backlog_size_max)
-        tail_size = shard->options.backlog_size_max;
     uint64_t needed_offset = myco__members_retention_offset(shard),
              retained = myco__snapshots_needed_offset(shard);
+    if (shard->held_offset < retained) retained = shard->held_offset;
     uint64_t keep_size = shard->options.pending_size_max;
     for (size_t i = 0; i < shard->member_count; i++) {
         const struct myco__member *member = shard->members[i];

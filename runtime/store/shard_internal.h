@@ -20,6 +20,7 @@
  *     shard_snapshot.c        images: point-in-time snapshots
  *     shard_streaming_snapshot.c            feeds: snapshots that are interleaved with writes
  *     shard_log_read.c         reading committed records, for watches
+ *     shard_log_holds.c       retaining committed records, for watches
  *     shard_full_sync.c       sending the whole state to a member
  *     shard_compare.c         suspending a primary while the replicas are compared
  *     shard_recover.c         loading from the journal or the object store */
@@ -294,7 +295,10 @@ struct myco_shard {
     struct myco_table *table;          /* Stored and loaded atomically. */
     struct myco_table *internal_table; /* The library's own entries; NULL until one exists. */
     struct myco__log log;
-    uint64_t retain_until_ms; /* See myco_shard_retain_log(). 0 once that time has passed. */
+    struct myco_list holds; /* See shard_log_holds.h. */
+    uint32_t hold_count;
+    uint64_t hold_floor;  /* Holds below this offset exceeded the memory limit, and are ignored. */
+    uint64_t held_offset; /* Holds retain the records after this offset. UINT64_MAX if none. */
     uint64_t frozen_ms; /* The value of the shard's clock while it is frozen to pause TTL expiry. */
     unsigned clock_freeze_count;
     uint64_t frozen_epoch, frozen_offset; /* The clock is frozen until this record is applied. */
@@ -534,6 +538,9 @@ void myco__pace_note_progress(
     struct myco_shard *shard, struct myco__member *member, uint64_t bytes);
 void myco__member_pace_tick(struct myco_shard *shard, struct myco__member *member, uint64_t now_ms);
 void myco__pace_note_full_sync(struct myco_shard *shard, struct myco__member *member);
+
+/* ── shard_log_holds.c ── */
+void myco__holds_free(struct myco_shard *shard);
 
 /* ── shard_primary.c ── */
 void myco__member_restart_session(struct myco_shard *shard, struct myco__member *member);

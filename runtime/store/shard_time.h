@@ -15,8 +15,6 @@ void myco_shard_freeze_until_applied(struct myco_shard *shard);
 /* On a serving primary, returns the time of the last applied record. The clock of every later
  * primary is at least this far. */
 uint64_t myco_shard_applied_time_ms(const struct myco_shard *shard);
-/* For `duration_ms`, retains up to options.backlog_size_max of committed records. */
-void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms);
 
 /* Finds the latest value of a key, if it has expired and its deletion is not logged yet. */
 bool myco_shard_find_expired(

@@ -205,9 +205,8 @@ return {
     assert.same({ "6" }, (watch("--from", token, "--count", "1")))
     assert.matches("invalid token", pulse("watch", "watched", "--from", "xyz").err)
 
-    local large = helper.write(folder .. "/large", ("x"):rep(100000))
-    for _ = 1, 8 do done("put", "watched", "large", "--file", large) end
-    local ran = pulse("watch", "watched", "--from", token, "--count", "1", "--timeout", "10")
+    local lost = token:sub(1, -17) .. ("f"):rep(16) -- The token ends with an offset, and the log lacks this one.
+    local ran = pulse("watch", "watched", "--from", lost, "--count", "1", "--timeout", "10")
     assert.matches("^resync\tthe watch missed changes that are no longer retained\n", ran.out)
   end)
 

@@ -88,7 +88,7 @@ To get a resume token for the current position without waiting for changes, use 
       json = { false, 'Print one JSON object per change, with "kind", "key", "value", "version" and "time_ms".' },
       from = {
         "TOKEN",
-        "Resume watching from a token that --tokens printed. Each shard retains about 256 KiB of recent changes. If "
+        "Resume watching from a token that --tokens printed. Each shard retains at least 256 KiB of changes. If "
           .. "the token refers to changes that are no longer retained, the command prints `resync` to show that "
           .. "changes were missed.",
       },

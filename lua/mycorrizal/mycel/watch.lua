@@ -143,7 +143,7 @@ return function(methods)
 
   --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs in
   --- a task, so it can call functions that wait, such as for I/O. The watch receives every change that is made after
-  --- this call returns. If the handler is slow, the cluster buffers about 256 KiB of changes per shard. If the handler
+  --- this call returns. If the handler is slow, each node retains up to 128 MiB of changes for 10 s. If the handler
   --- falls further behind than that, it receives a "resync" event with the code ECOMPACTED, which means that it has
   --- missed changes. To resume an earlier watch, pass the result of its watch:token() as the option `from`. If the
   --- septum has only one shard, you can also resume after a given version, by passing that version as `after`. With

@@ -144,8 +144,9 @@ func TestSlowWatchReportsLoss(t *testing.T) {
 	ctx, node := start(t)
 	b := must(node.Bucket(ctx, "b", "kind=cache hyphae=1"))
 	watch := must(b.Watch(ctx, ""))
-	for range 200 {
-		must(b.Put(ctx, "k", make([]byte, 100_000)))
+	value := make([]byte, 1<<20)
+	for range 200 { // A node retains 128 MiB for its watches.
+		must(b.Put(ctx, "k", value))
 	}
 	var err error
 	for err == nil {

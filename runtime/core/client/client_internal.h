@@ -40,6 +40,9 @@ struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, 
     struct core_shard_position from, unsigned wait_ms, myco_result_cb cb, void *data);
 /* Sets where a poll starts, and how long it waits for changes. Epoch 0 means now. */
 void core_poll_set_position(struct core_op *op, struct core_shard_position from, unsigned wait_ms);
+/* Returns whether some shard had more changes than its last page. Another page then follows. */
+bool core_watch_is_behind(const struct core_watch *watch);
+
 /* The response to MYCO_REQUEST_WATCH. */
 struct core_watch_reply {
     struct core_shard_position position; /* Where the next poll starts. */

@@ -3,6 +3,7 @@
 #include "core/client/client_internal.h"
 #include "core/client/name_binding.h"
 #include "core/client/op.h"
+#include "core/serve/shard_positions.h"
 
 #define LONG_POLL_MS   10000 /* The primary replies after this time, even without changes. */
 #define TOKEN_VERSION  1
@@ -16,6 +17,7 @@ struct shard_watch {
     bool has_page;      /* The watch is paused, and `page` is held until it resumes. */
     bool was_resharded; /* A resharding had replaced the shard before this poll. */
     bool is_drained;    /* All changes of the shard that resharding replaced have been read. */
+    bool is_behind;     /* The last page did not have room for all changes. */
     int status;
     struct myco_buf page;
 };
@@ -63,7 +65,7 @@ static void poll_shard(struct shard_watch *shard)
         LONG_POLL_MS + watch->core->options.timeout_ms, on_response, shard);
     op->shard = (uint32_t)(shard - watch->shards);
     op->name_tag = watch->name_tag;
-    op->keys_only = watch->keys_only;
+    op->keys_only = watch->keys_only && shard->epoch; /* Else it would be taken for a probe. */
     myco_buf_append(&op->key, &watch->prefix);
     const struct myco_septum_record *current =
         myco_state_visible_septum(watch->core->state, watch->origin_id);
@@ -194,8 +196,10 @@ static bool deliver_shard_page(struct shard_watch *shard)
     shard->is_drained = shard->was_resharded && !shard->status && !reply.count;
     shard->epoch = reply.position.epoch, shard->offset = reply.position.offset;
     shard->has_position = true;
-    if (shard->status == MYCO_ECOMPACTED)
+    if (shard->status == MYCO_ECOMPACTED) {
         page.message = "the watch missed changes that are no longer retained";
+        MYCO_METRIC_ADD(watch->core->env->metrics, WATCH_RESYNCS, 1);
+    }
     bool is_alive = page.status || reply.count ? deliver_page(watch, &page) : true;
     myco_free(reply.events);
     return is_alive && report_ready_if_positioned(watch);
@@ -251,6 +255,7 @@ static void on_response(const struct myco_result *result, void *data)
         follow_resharding(watch, true); /* The old shards were deleted before we read them all. */
     } else if (status == 0 || status == MYCO_ECOMPACTED) {
         shard->status = status;
+        shard->is_behind = result->count & CORE_WATCH_PAGE_FULL;
         shard->has_page = true;
         if (!watch->paused) deliver_and_poll(shard);
     } else if (status == MYCO_EUNAVAILABLE || status == MYCO_ETIMEDOUT || status == MYCO_EFULL) {
@@ -328,6 +333,13 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
 void core_watch_set_keys_only(struct core_watch *watch)
 {
     watch->keys_only = true;
+}
+
+bool core_watch_is_behind(const struct core_watch *watch)
+{
+    for (uint32_t i = 0; i < watch->shard_count; i++)
+        if (watch->shards[i].is_behind) return true;
+    return false;
 }
 
 void myco_core_watch_resume(struct core_watch *watch)

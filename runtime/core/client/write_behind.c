@@ -396,7 +396,7 @@ static void read_backlogs(struct writer_leadership *term)
 }
 
 /* After an upgrade, reads from the log the changes made before shards tracked what write-behind has
- * yet to write. One page per shard is enough, because a shard retains no more of its log. */
+ * yet to write. */
 static bool on_pre_upgrade_log_page(const struct myco_watch_page *page, void *data)
 {
     struct writer_leadership *leadership = data;
@@ -405,7 +405,8 @@ static bool on_pre_upgrade_log_page(const struct myco_watch_page *page, void *da
     for (size_t i = 0; i < page->count; i++)
         if (!core_registration_covers_change(leadership->writer->registration, &page->events[i]))
             add_change(&leadership->queue, &page->events[i]);
-    if (!page->ready && !leadership->watch_failed) return true;
+    bool has_more = !page->ready || core_watch_is_behind(leadership->watch);
+    if (has_more && !leadership->watch_failed) return true;
     leadership->stage = COLLECTING;
     myco_timer_start(&leadership->timer, 0, 0);
     return false;

@@ -35,6 +35,7 @@ static void on_tick(struct myco_core *core)
     uint64_t call_count = core_reads_count_calls(core->reads);
     if (call_count) core_note_activity(core);
     core_hot_keys_add_samples(core, call_count);
+    core_watch_trim_logs(core);
     core_memory_tick(core);
     core_maintain_active_replicas(core);
 }

@@ -11,6 +11,7 @@
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/stream.h"
+#include "store/shard_log_holds.h"
 
 #define VISIT_TICKS              5 /* Each active replica is maintained once per this many ticks. */
 #define ACTIVE_AFTER_LAST_USE_MS 2000 /* An unused replica is still maintained for this long. */
@@ -45,7 +46,7 @@ void core_maintenance_on_replica_free(struct core_replica *replica)
 
 bool core_needs_full_maintenance(const struct core_replica *replica)
 {
-    return replica->partition || !myco_list_empty(&replica->parked_watches) ||
+    return replica->partition || myco_shard_has_holds(replica->shard) ||
            myco_table_tracks_usage(myco_shard_table(replica->shard)) ||
            core_expire_delay_ms(replica) <= ACTIVE_AFTER_LAST_USE_MS;
 }
@@ -67,7 +68,7 @@ static bool needs_handover_or_backup(struct core_replica *replica)
 static bool is_replica_busy(struct core_replica *replica)
 {
     return replica->loading_epoch || replica->frozen_barrier || replica->handover_version ||
-           !myco_list_empty(&replica->parked_watches) || !myco_shard_is_idle(replica->shard) ||
+           myco_shard_has_holds(replica->shard) || !myco_shard_is_idle(replica->shard) ||
            myco_shard_is_sealed(replica->shard) || myco_shard_is_locked(replica->shard) ||
            core_backlog_may_exist(replica) || core_outbox_has_entries(replica) ||
            needs_handover_or_backup(replica);

@@ -154,6 +154,8 @@ int core_serve_watch(struct myco_core *core, struct core_replica *replica, struc
     struct core_parked_watch **parked_out);
 /* Answers all waiting polls with their position. Call it just before the shard stops serving. */
 void core_watch_send_positions(struct core_replica *replica);
+/* Returns whether a sealed shard waits for a watch to read records that its successor may lack. */
+bool core_watch_delays_handover(const struct core_replica *replica);
 void core_parked_watch_cancel(struct core_parked_watch *parked);
 /* Returns whether a watch recently needed values. If so, log whole strings instead of patches. */
 bool core_watch_wants_values(const struct core_replica *replica);

@@ -46,6 +46,7 @@ struct core_serve_component_state {
     struct core_load_leases *load_leases;
     struct myco_deferred deferred_watches;
     uint32_t parked_watch_count;
+    uint64_t newly_held_bytes; /* Written to shards with holds since core_watch_trim_logs(). */
     struct core_memory_pressure_state memory;
     struct core_table_maintenance maintenance;
     struct core_write_buffers buffers;
@@ -79,6 +80,8 @@ int core_outcome_writes_set_view(struct core_replica *replica, struct myco_write
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write);
 /* After a rename, ends the polls that are bound to the old name. */
 void core_watch_on_septum(struct myco_core *core, const struct myco_septum_record *septum);
+/* Frees the log records that no watch needs, or that exceed the node's limit for watches. */
+void core_watch_trim_logs(struct myco_core *core);
 void core_watch_advance_parked(struct core_replica *replica);
 void core_watch_on_replica_free(struct core_replica *replica);
 

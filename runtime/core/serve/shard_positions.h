@@ -8,9 +8,10 @@
 
 #include "core/context.h"
 
-/* The `count` in a watch's result if resharding may have replaced the shard, so that its position
+/* A bit of the `count` in a watch's result if resharding may have replaced the shard, so that its position
  * proves nothing about the septum. */
 #define CORE_WATCH_SHARD_REPLACED 1
+#define CORE_WATCH_PAGE_FULL      2 /* Another bit: more changes were ready than fit in the page. */
 #define CORE_EVERY_SHARD          UINT32_MAX /* For a request that can use several shards. */
 
 /* The last applied record of a shard. Positions are ordered by epoch first, because the offsets of

@@ -4,8 +4,11 @@
  * on every later primary whose log has that record. If the records were discarded, or lost with a
  * cache's primary, the result is ECOMPACTED with the current position, from which to continue.
  *
+ * Each poll holds the log from its position until the watcher's next poll (store/shard_log_holds.h).
+ * If the node's holds exceed their limit, the slowest watcher of the largest log loses its records.
+ *
  * A waiting poll moves past the writes to other keys. Its watcher gets that position in an empty
- * page before a planned change of primary, and before its own position leaves the retained log. */
+ * page before a planned change of primary, and before its own position leaves the replicas' logs. */
 #include <string.h>
 
 #include "core/client/name_binding.h"
@@ -14,7 +17,9 @@
 #include "core/serve/shard_positions.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
+#include "core/shards/active_replicas.h"
 #include "store/container.h"
+#include "store/shard_log_holds.h"
 
 #define PARKED_WATCHES_MAX     65536u
 #define PAGE_SIZE_MAX          (256u * 1024)
@@ -22,19 +27,30 @@
 #define WAIT_MS_MAX            60000u
 #define VALUE_WATCHER_GRACE_MS 60000u /* How long a watcher may take to request its next page. */
 #define FAILOVER_GRACE_MS      5000u  /* How long watchers may take to find a new primary. */
-/* A poll returns after it has skipped a quarter of the log that a shard retains. */
+/* A poll returns after it has skipped a quarter of the log that every replica retains. */
 #define SKIPPED_BYTES_MAX     (64u * 1024)
 #define RECORD_OVERHEAD_BYTES 256
+
+#define HOLD_MS 10000u /* How long the log is held for a watcher's next poll. */
+#define HELD_BYTES_MAX                                                                             \
+    (UINT64_C(128) << 20)        /* For all shards of a node. It fits the largest batch. */
+#define HELD_MEMORY_DIVISOR   16 /* Holds use at most this fraction of the node's memory limit. */
+#define BYTES_BETWEEN_TRIMS   (256u * 1024)
+#define HANDOVER_DELAY_MS_MAX 1000u
+#define HANDOVER_POLL_MS_MAX                                                                       \
+    250u /* A handover does not wait for a watcher that polls less often. */
 
 struct core_parked_watch {
     struct myco_list link; /* replica->parked_watches */
     struct myco_core *core;
     struct core_token caller;
+    struct myco_shard *shard;
+    struct myco_log_hold *hold; /* NULL for a probe, and after the response. */
     uint64_t septum, epoch, offset, deadline_ms;
     uint64_t notified_offset; /* The last record passed to core_watch_on_commit(). */
     uint64_t skipped_bytes;
     uint32_t index, name_tag;
-    bool has_changes, keys_only;
+    bool has_changes, keys_only, is_page_full;
     struct myco_buf prefix;
 };
 
@@ -48,9 +64,10 @@ struct watch_page {
     struct myco_buf scratch;
     struct myco_slice prefix;
     uint64_t epoch, offset;
+    uint64_t event_epoch, event_offset; /* The record of the last event. */
     uint32_t event_count;
     int status;
-    bool keys_only;
+    bool keys_only, is_full;
 };
 
 static bool has_prefix(struct myco_slice key, struct myco_slice prefix)
@@ -86,11 +103,11 @@ static bool add_write_to_watch_page(
     uint64_t epoch, uint64_t offset, uint64_t time_ms, const struct myco_write *write, void *data)
 {
     struct watch_page *page = data;
-    if (page->status) return false;
+    if (page->status || page->is_full) return false;
     bool removes_tombstone = write->op == MYCO_OP_DEL && core_is_tombstone(write->expires_ms);
     bool is_wanted = write->op != MYCO_OP_NOOP && !write->is_internal && !removes_tombstone &&
                      has_prefix(write->key, page->prefix);
-    bool is_same_record = offset == page->offset; /* One record's writes stay in one page. */
+    bool is_same_record = offset == page->event_offset; /* One record's writes stay in one page. */
     struct myco_slice value = {NULL, 0};
     size_t value_size = 0;
     bool needs_value = is_wanted && write->op == MYCO_OP_PUT &&
@@ -102,9 +119,14 @@ static bool add_write_to_watch_page(
     if (is_patched) page->status = find_patched_item(page, write->key, offset, &item);
     if (page->status) return false;
     if (is_patched) value_size = (size_t)myco_container_string_length(item.container);
-    if (is_wanted && page->event_count && !is_same_record &&
-        (page->event_count == PAGE_EVENTS_MAX || page->out->size + value_size > PAGE_SIZE_MAX))
+    page->is_full =
+        is_wanted && page->event_count && !is_same_record &&
+        (page->event_count >= PAGE_EVENTS_MAX || page->out->size + value_size > PAGE_SIZE_MAX);
+    if (page->is_full) { /* The position may already be this record's, after another key's write. */
+        page->epoch = page->event_epoch;
+        page->offset = page->event_offset;
         return false;
+    }
     if (needs_value)
         page->status = core_decompress_value(page->options, write->value, &page->scratch, &value);
     if (is_patched) {
@@ -115,6 +137,8 @@ static bool add_write_to_watch_page(
     page->epoch = epoch;
     page->offset = offset;
     if (!is_wanted) return true;
+    page->event_epoch = epoch;
+    page->event_offset = offset;
     myco_buf_u8(page->out, (uint8_t)event_kind_of(write));
     myco_buf_u64(page->out, offset);
     myco_buf_u64(page->out, time_ms);
@@ -130,7 +154,7 @@ static void skip_to(
     const struct core_replica *replica, struct core_parked_watch *parked, uint64_t offset)
 {
     if (!parked->has_changes && parked->epoch == myco_shard_last_epoch(replica->shard))
-        parked->offset = offset;
+        parked->offset = parked->hold->next_offset = offset;
 }
 
 /* Writes the next page and advances the position. `*count` is the number of matching events. */
@@ -162,6 +186,8 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
         myco_shard_applied_position(replica->shard, &page.epoch, &page.offset);
     parked->epoch = page.epoch;
     parked->offset = parked->notified_offset = page.offset;
+    parked->is_page_full = page.is_full;
+    if (parked->hold) parked->hold->next_offset = page.offset;
     *count = page.event_count;
     myco_buf_u64(out, page.epoch);
     myco_buf_u64(out, page.offset);
@@ -178,6 +204,7 @@ static void send_result(struct core_parked_watch *parked, int status, struct myc
     if (!status && core_reshard_is_blocking(
                        core_replica_find(parked->core, parked->septum, parked->index), false))
         result.count = CORE_WATCH_SHARD_REPLACED;
+    if (!status && parked->is_page_full) result.count |= CORE_WATCH_PAGE_FULL;
     if (status) result.message = myco_strerror(status);
     if (status == MYCO_ECOMPACTED)
         result.message =
@@ -186,8 +213,15 @@ static void send_result(struct core_parked_watch *parked, int status, struct myc
     parked->caller.on_result(&parked->caller, &result);
 }
 
+static void await_next_poll(struct core_parked_watch *parked)
+{
+    if (parked->hold) myco_shard_await_reader(parked->shard, parked->hold, HOLD_MS);
+    parked->hold = NULL;
+}
+
 void core_parked_watch_cancel(struct core_parked_watch *parked)
 {
+    if (parked->hold) myco_shard_release_hold(parked->shard, parked->hold);
     myco_list_remove(&parked->link);
     parked->core->serve->parked_watch_count--;
     myco_buf_free(&parked->prefix);
@@ -210,7 +244,10 @@ static bool try_respond(struct core_parked_watch *parked, bool is_due)
         myco_state_visible_septum(parked->core->state, parked->septum);
     bool was_resharded = current && current->id > parked->septum; /* Resharded: no more changes. */
     bool must_respond = rc || event_count || is_initial || is_due || was_resharded;
-    if (must_respond) send_result(parked, rc, myco_buf_unchecked_slice(&out));
+    if (must_respond) {
+        await_next_poll(parked);
+        send_result(parked, rc, myco_buf_unchecked_slice(&out));
+    }
     myco_buf_free(&out);
     return must_respond;
 }
@@ -223,6 +260,7 @@ int core_serve_watch(struct myco_core *core, struct core_replica *replica, struc
     struct core_parked_watch *parked = myco_alloc(sizeof *parked);
     parked->core = core;
     parked->caller = *caller_token;
+    parked->shard = replica->shard;
     parked->keys_only = keys_only;
     parked->name_tag = name_tag;
     parked->septum = replica->septum;
@@ -240,6 +278,10 @@ int core_serve_watch(struct myco_core *core, struct core_replica *replica, struc
     if (rc == 0 && !keys_only &&
         parked->deadline_ms + VALUE_WATCHER_GRACE_MS > replica->values_watched_until_ms)
         replica->values_watched_until_ms = parked->deadline_ms + VALUE_WATCHER_GRACE_MS;
+    bool is_probe = keys_only && !parked->epoch && !wait_ms; /* No poll follows (local_reads.c). */
+    if (rc == 0 && !is_probe)
+        parked->hold = myco_shard_hold_log(replica->shard, parked->caller.node,
+            parked->epoch ? parked->offset : myco_shard_applied_offset(replica->shard));
     if (rc == 0 && !try_respond(parked, wait_ms == 0)) {
         myco_list_append(&replica->parked_watches, &parked->link);
         core->serve->parked_watch_count++;
@@ -276,21 +318,57 @@ static void respond_to_parked_watches(struct core_replica *replica, enum poll_se
         skip_to(replica, parked, myco_shard_applied_offset(replica->shard));
         bool is_due = selection == ALL_POLLS || now_ms >= parked->deadline_ms ||
                       parked->skipped_bytes >= SKIPPED_BYTES_MAX;
+        if (is_disconnected) await_next_poll(parked);
         if (is_disconnected || try_respond(parked, is_due)) core_parked_watch_cancel(parked);
     }
+}
+
+static void respond_to_all_changes(struct myco_core *core)
+{
+    CORE_EACH_ACTIVE (replica, core)
+        if (replica->has_watch_changes) respond_to_parked_watches(replica, POLLS_WITH_CHANGES);
+}
+
+/* Returns the bytes that holds retain on this node, and finds the shard with the most. */
+static uint64_t update_holds(struct myco_core *core, struct myco_shard **largest)
+{
+    uint64_t total_bytes = 0, largest_bytes = 0;
+    CORE_EACH_ACTIVE (replica, core) {
+        if (!myco_shard_has_holds(replica->shard)) continue;
+        uint64_t bytes = myco_shard_update_holds(replica->shard);
+        total_bytes += bytes;
+        if (bytes > largest_bytes) largest_bytes = bytes, *largest = replica->shard;
+    }
+    return total_bytes;
+}
+
+void core_watch_trim_logs(struct myco_core *core)
+{
+    uint64_t memory_max = core->options.memory_max ? core->options.memory_max : UINT64_MAX;
+    uint64_t bytes_max = min_u64(HELD_BYTES_MAX, memory_max / HELD_MEMORY_DIVISOR);
+    struct myco_shard *largest = NULL;
+    respond_to_all_changes(core); /* A waiting poll gets a change even if it exceeds the limit. */
+    core->serve->newly_held_bytes = 0;
+    while (update_holds(core, &largest) > bytes_max) myco_shard_abandon_slowest_reader(largest);
 }
 
 static void respond_to_watches(void *data)
 {
     struct myco_core *core = data;
-    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
-        if (replica->has_watch_changes) respond_to_parked_watches(replica, POLLS_WITH_CHANGES);
+    if (core->serve->newly_held_bytes >= BYTES_BETWEEN_TRIMS)
+        core_watch_trim_logs(core);
+    else
+        respond_to_all_changes(core);
 }
 
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write)
 {
     if (myco_shard_replica_set(replica->shard)->primary != replica->core->identity.id)
         replica->has_followed_other_primary = true;
+    if (!myco_shard_has_holds(replica->shard)) return;
+    struct core_serve_component_state *serve = replica->core->serve;
+    size_t record_size = RECORD_OVERHEAD_BYTES + write->key.size + write->value.size;
+    serve->newly_held_bytes += record_size;
     MYCO_LIST_EACH (item, &replica->parked_watches) {
         struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
         if (parked->has_changes) continue;
@@ -298,13 +376,12 @@ void core_watch_on_commit(struct core_replica *replica, const struct myco_write 
         uint64_t offset = myco_shard_applied_offset(replica->shard);
         if (offset != parked->notified_offset) skip_to(replica, parked, parked->notified_offset);
         parked->notified_offset = offset;
-        parked->skipped_bytes += RECORD_OVERHEAD_BYTES + write->key.size + write->value.size;
+        parked->skipped_bytes += record_size;
         if (has_prefix(write->key, myco_buf_as_slice(&parked->prefix)))
             parked->has_changes = replica->has_watch_changes = true;
     }
-    if (replica->has_watch_changes)
-        myco_defer(replica->core->env, &replica->core->serve->deferred_watches, respond_to_watches,
-            replica->core);
+    if (replica->has_watch_changes || serve->newly_held_bytes >= BYTES_BETWEEN_TRIMS)
+        myco_defer(replica->core->env, &serve->deferred_watches, respond_to_watches, replica->core);
 }
 
 void core_watch_on_septum(struct myco_core *core, const struct myco_septum_record *septum)
@@ -330,6 +407,12 @@ void core_watch_advance_parked(struct core_replica *replica)
 void core_watch_send_positions(struct core_replica *replica)
 {
     respond_to_parked_watches(replica, ALL_POLLS);
+}
+
+bool core_watch_delays_handover(const struct core_replica *replica)
+{
+    return myco_now_ms(replica->core->env) - replica->sealed_ms < HANDOVER_DELAY_MS_MAX &&
+           myco_shard_has_reader_behind(replica->shard, HANDOVER_POLL_MS_MAX);
 }
 
 void core_watch_on_replica_free(struct core_replica *replica)

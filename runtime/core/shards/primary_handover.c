@@ -217,8 +217,10 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
         myco_progress_record_wait(core_progress(core), MYCO_LOOP_HANDOVER,
             myco_hash_mix(replica->journal_stream, set->epoch), name, 1);
         bool is_flushed = core_write_buffer_close(replica);
-        if (!myco_shard_is_sealed(replica->shard))
+        if (!myco_shard_is_sealed(replica->shard)) {
             myco_shard_stop_writes_for_handover(replica->shard);
+            replica->sealed_ms = myco_now_ms(core->env);
+        }
         if (!myco_shard_revoke_read_leases(replica->shard) || !is_flushed) continue;
         bool is_disk_stuck = (core->shards->space.journal_error || core_disk_is_hung(core)) &&
                              core_replica_uses_journal(replica);
@@ -226,6 +228,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
             !(is_disk_stuck || myco_shard_is_sealed_and_drained(replica->shard)))
             continue;
         if (!is_disk_stuck && core_backup_has_pending_acks(replica)) continue;
+        if (core_watch_delays_handover(replica)) continue;
         myco_progress_record_action(
             core_progress(core), MYCO_LOOP_HANDOVER, handover_key(replica, successor), name);
         myco_command_change_set(&body, is_disk_stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY,

@@ -23,11 +23,10 @@
 #include "core/subsystem.h"
 #include "store/journal.h"
 #include "store/shard_load.h"
-#include "store/shard_time.h"
+#include "store/shard_log_holds.h"
 
-#define REPLICATION_DELAY_MS 4 /* The delay that lets a cache replicate writes in batches. */
-#define WATCH_RETURN_MS                                                                            \
-    1000 /* A new primary retains more of its log, until watches have found it. */
+#define REPLICATION_DELAY_MS 4    /* The delay that lets a cache replicate writes in batches. */
+#define WATCH_RETURN_MS      1000 /* A new primary retains its log until watches have found it. */
 
 /* Identifies a shard in the journal: septum (32 bits), durability level (8), shard index (24). */
 

@@ -55,6 +55,7 @@ struct core_replica {
     uint32_t random_state;
     uint64_t shrink_version;   /* The replica set's version when a removal was last proposed. */
     uint64_t handover_version; /* The replica set's version for a pending primary handover, or 0. */
+    uint64_t sealed_ms;        /* When it last stopped writes for a handover. */
     struct core_outbox *outbox; /* On a primary whose outbox is not empty (core/outbox/). */
     /* When jobs and schedules are due. Only on a `_timed` primary. */
     struct core_due_index *due_index;

@@ -2,4 +2,5 @@
 myco_test(checked_reads LAYERS core)
 myco_test(local_reads LAYERS core)
 myco_test(watch_moves LAYERS core)
+myco_test(watch_retention LAYERS core)
 myco_test(expiry_failover LAYERS redis_engine)

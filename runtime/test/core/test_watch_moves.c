@@ -1,4 +1,4 @@
-/* A watch that keeps up misses no change when its shard's primary moves, although the shard retains
+/* A watch that keeps up misses no change when its shard's primary moves, although its replicas retain
  * only a fraction of a second of the writes to other keys. */
 #include "scenario_kit.h"
 
@@ -10,6 +10,7 @@ static unsigned client_host;
 static struct watcher {
     struct core_watch *watch;
     unsigned event_count, error_count;
+    bool is_paused;
 } quiet, busy;
 
 static unsigned written_count;
@@ -19,7 +20,7 @@ static bool on_page(const struct myco_watch_page *page, void *data)
     struct watcher *watcher = data;
     watcher->event_count += (unsigned)page->count;
     watcher->error_count += page->status != 0;
-    return true;
+    return !watcher->is_paused;
 }
 
 static void start_watch(struct watcher *watcher, const char *prefix)
@@ -103,6 +104,24 @@ static void test_planned_move(const char *title, const char *spec, void (*move)(
     scenario_stop();
 }
 
+/* The watch is paused during the move, so the new primary does not know of it. */
+static void test_late_return(void)
+{
+    unsigned primary = start_watched_septum("kind=durable shards=1 replicas=2");
+    uint64_t old_primary_id = primary_id();
+    quiet.is_paused = true;
+    write_key("config", 1);
+    run_for(100);
+    drain(primary);
+    for (unsigned i = 0; primary_id() == old_primary_id; i++, run_for(10))
+        if (i == 1000) bail_out("the primary does not move");
+    write_for(500);
+    quiet = (struct watcher){quiet.watch};
+    myco_core_watch_resume(quiet.watch);
+    check_quiet_watch("late return");
+    scenario_stop();
+}
+
 static void test_crash(void)
 {
     unsigned primary = start_watched_septum("kind=durable shards=1 replicas=2");
@@ -121,6 +140,7 @@ int main(void)
         test_planned_move("drain", specs[i], drain);
         test_planned_move("graceful stop", specs[i], stop_gracefully);
     }
+    test_late_return();
     test_crash();
     return plan_done();
 }

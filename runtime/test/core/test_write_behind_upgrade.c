@@ -92,6 +92,7 @@ static void test_resync(bool upgrades)
     core_writer_free(open_writer());
     put(septum, myco_str("other"), zeros(1));
     for (unsigned row = 0; row < KEYS; row++) write_row(row, VALUE_SIZE);
+    run_for(11000); /* The shard stops retaining its log for the closed writer. */
     if (upgrades) {
         node_options.hidden_features = FEATURES_OF(0);
         restart_all_nodes();

@@ -3,7 +3,9 @@
  * anything; tokens that lead to the wrong place, or silently over what is not kept any more. */
 #include "api_kit.h"
 
-#define KEYS 8
+#define KEYS        8
+#define LARGE_SIZE  (1024 * 1024)
+#define LARGE_COUNT 140 /* A node retains 128 MiB for its watches. */
 
 static struct myco_err err;
 
@@ -127,14 +129,31 @@ static void test_watch(struct myco *node, struct myco *other)
     is_int(myco_watch(kit_septum(node, "else", "kind=cache"), myco_str(""),
                myco_bytes(token.data, token.size), on_page, &again, &none, &err),
         MYCO_EINVAL, "%s", err.message);
-    /* more than the hyphae keep: a token is too old, and says so */
-    char *large = calloc(1, 100000);
-    for (int i = 0; i < 40; i++) {
-        char key[16];
-        snprintf(key, sizeof key, "large%d", i);
-        myco_put(septum, myco_str(key), myco_bytes(large, 100000), NULL, NULL, &err);
-    }
-    struct seen old = {0};
+    myco_value_release(&token);
+}
+
+/* A watcher that takes nothing: what is held is bounded, and it is told what it missed. */
+static void test_slow(struct myco *node, struct myco *other)
+{
+    struct myco_septum *septum = kit_septum(node, "slow", "kind=cache replicas=0 hyphae=1");
+    struct myco_septum *there = kit_septum(other, "slow", NULL);
+    struct seen seen = {.full = true}, old = {0};
+    struct myco_watch *made = watch(there, myco_bytes(NULL, 0), &seen);
+    struct myco_slice large = myco_bytes(calloc(1, LARGE_SIZE), LARGE_SIZE);
+    struct myco_value token;
+    ok(kit_poll(is_ready, &seen, KIT_WAIT_MS), "a slow watcher");
+    if (myco_watch_token(made, &token, &err)) bail_out("%s", err.message);
+    for (int i = 0; i < LARGE_COUNT; i++)
+        if (myco_put(septum, myco_str("w:large"), large, NULL, NULL, &err))
+            bail_out("%s", err.message);
+    myco_mutex_lock(&seen.mutex);
+    ok(seen.puts <= 3, "gets no more than it takes: %d", seen.puts);
+    seen.full = false;
+    myco_mutex_unlock(&seen.mutex);
+    myco_watch_resume(made);
+    ok(kit_poll(is_compacted, &seen, KIT_WAIT_MS), "and is told that it missed some");
+    myco_unwatch(made, NULL, NULL);
+
     made = watch(there, myco_bytes(token.data, token.size), &old);
     ok(kit_poll(is_compacted, &old, KIT_WAIT_MS), "an old token: compacted");
     ok(kit_poll(is_ready, &old, KIT_WAIT_MS), "and it goes on");
@@ -143,27 +162,7 @@ static void test_watch(struct myco *node, struct myco *other)
     ok(kit_poll(has_seen, &old, KIT_WAIT_MS), "with what is new");
     myco_unwatch(made, NULL, NULL);
     myco_value_release(&token);
-    free(large);
-}
-
-/* A watcher that takes nothing: what is held is bounded, and it is told what it missed. */
-static void test_slow(struct myco *node, struct myco *other)
-{
-    struct myco_septum *septum = kit_septum(node, "slow", "kind=durable replicas=0 hyphae=1");
-    struct seen seen = {.full = true};
-    struct myco_watch *made = watch(kit_septum(other, "slow", NULL), myco_bytes(NULL, 0), &seen);
-    char *large = calloc(1, 100000);
-    ok(kit_poll(is_ready, &seen, KIT_WAIT_MS), "a slow watcher");
-    for (int i = 0; i < 20; i++)
-        myco_put(septum, myco_str("w:large"), myco_bytes(large, 100000), NULL, NULL, &err);
-    myco_mutex_lock(&seen.mutex);
-    ok(seen.puts <= 3, "gets no more than it takes: %d", seen.puts);
-    seen.full = false;
-    myco_mutex_unlock(&seen.mutex);
-    myco_watch_resume(made);
-    ok(kit_poll(is_compacted, &seen, KIT_WAIT_MS), "and is told that it missed some");
-    myco_unwatch(made, NULL, NULL);
-    free(large);
+    free((void *)(uintptr_t)large.data);
 }
 
 /* A node with primaries goes; what is watched moves to others. */

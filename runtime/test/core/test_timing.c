@@ -171,6 +171,16 @@ static void test_fast_failover(void)
     myco_sim_free(trio.sim);
 }
 
+static void test_killed_primary(void)
+{
+    start(4, 0, 0);
+    myco_sim_run_for(trio.sim, 2000);
+    await_whole();
+    unsigned ms = fail_over(core_trio_primary(&trio, septum), MYCO_SIM_KILL);
+    ok(ms <= 500, "a primary is killed: writes after %u ms", ms);
+    myco_sim_free(trio.sim);
+}
+
 static void hang(int host, uint64_t ms)
 {
     myco_sim_disk_hang(myco_sim_disk(trio.sim, (unsigned)host), ms);
@@ -272,6 +282,7 @@ int main(void)
     test_sudden_latency(500, 0);
     test_sudden_latency(500, 300);
     test_fast_failover();
+    test_killed_primary();
     test_hung_disk(false);
     test_hung_disk(true);
     test_all_disks_hang();

@@ -32,7 +32,7 @@
 
 #define RETRY_INTERVAL_MS      10    /* The interval between attempts. */
 #define BUSY_DATABASE_WAIT_MS  10000 /* A Redis command's minimum wait for a busy database. */
-#define OPS_IN_FLIGHT_MAX      65536
+#define OPS_MAX                65536 /* The most operations in flight, and the most waiting ones. */
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
 
@@ -155,12 +155,6 @@ void core_op_requeue(struct core_op *op)
     op->state = CORE_OP_WAITING;
     core_order_stall(op);
     if (!op->is_settling) core_attempt_end(op);
-}
-
-bool core_status_is_retryable(int status)
-{
-    return status == MYCO_EUNAVAILABLE || status == MYCO_ENOTLEADER || status == MYCO_EFULL ||
-           status == MYCO_ENOTCONN;
 }
 
 /* Goes on after a write's attempt with an unknown outcome, or returns false if the write must fail.
@@ -454,7 +448,8 @@ static void attempt_op(struct core_op *op)
         return;
     if (!myco_list_empty(&core->client->registrations) && core_registrations_must_delay(op)) return;
     if (op->order.number && !core_append_order_prepare_send(op)) return;
-    if (core_order_must_wait(op) || core_op_meets_unsettled_write(op)) return;
+    op->waits_for_write = core_order_must_wait(op) || core_op_meets_unsettled_write(op);
+    if (op->waits_for_write) return;
     if (primary == core->identity.id) {
         core_op_serve_locally(op);
         return;
@@ -545,16 +540,34 @@ static void extend_after_process_pause(struct core_op *op, uint64_t started_ns, 
     extend_deadline(op, PROCESS_PAUSE_GRACE_MS);
 }
 
+/* A write with an unknown outcome must go on, and a watch would repeat its poll at once. */
+static bool is_limited(const struct core_op *op)
+{
+    return !op->maybe_applied && op->kind != MYCO_REQUEST_WATCH;
+}
+
+static void fail_at_limit(struct core_op *op)
+{
+    fail_op(op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
+}
+
+/* Also limits the waiting operations. That is done here, not at their start, so that a shard that
+ * is down never causes a new operation on a healthy shard to fail. */
 void core_ops_retry(struct myco_core *core)
 {
     uint64_t now_ns = myco_now_ns(core->env), last_ns = core->client->last_retry_check_ns;
+    size_t waiting_count = 0;
     core->client->last_retry_check_ns = now_ns;
     MYCO_LIST_EACH (item, &core->client->pending_ops) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         if (op->deferred.cb && op->result.message) continue; /* It already has its result. */
         if (now_ns - last_ns > PAUSE_THRESHOLD_NS) extend_after_process_pause(op, last_ns, now_ns);
+        /* An operation that a callback has just started is not counted, so that this loop ends. */
+        bool is_counted = op->state == CORE_OP_WAITING && is_limited(op) && op->started_ns < now_ns;
         if (now_ns >= op->deadline_ns)
             on_deadline(op);
+        else if (is_counted && ++waiting_count > OPS_MAX)
+            fail_at_limit(op);
         else if (op->state == CORE_OP_WAITING)
             attempt_op(op);
     }
@@ -658,8 +671,8 @@ void core_op_start(struct core_op *op)
     op->hold_count++;
     if (op->is_settling)
         (myco_now_ns(op->core->env) < op->deadline_ns ? attempt_op : on_deadline)(op);
-    else if (op->core->client->sent_requests.count >= OPS_IN_FLIGHT_MAX)
-        fail_op(op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
+    else if (op->core->client->sent_requests.count >= OPS_MAX && is_limited(op))
+        fail_at_limit(op);
     else if (op->key.failed || op->value.failed)
         fail_op(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
     else if (op->core->leaving && !core_leave_is_pending(op->core))

@@ -40,11 +40,12 @@ struct core_op {
     struct core_gates
         /* The gates in which this write is counted, so that direct writes cannot overtake it. */
         *counted_in_gates;
-    bool is_idempotent; /* After an unknown outcome, it may be repeated even without a receipt. */
-    bool maybe_applied; /* An earlier attempt had an unknown outcome. */
-    bool is_repeatable; /* Another attempt can change neither data nor result, so it has no ID. */
-    bool is_unordered;  /* It neither waits for other writes to its key, nor delays them. */
-    bool is_settling;   /* Its requests settle the attempt `write_id` (write_attempts.h). */
+    bool is_idempotent;   /* After an unknown outcome, it may be repeated even without a receipt. */
+    bool maybe_applied;   /* An earlier attempt had an unknown outcome. */
+    bool is_repeatable;   /* Another attempt can change neither data nor result, so it has no ID. */
+    bool is_unordered;    /* It neither waits for other writes to its key, nor delays them. */
+    bool is_settling;     /* Its requests settle the attempt `write_id` (write_attempts.h). */
+    bool waits_for_write; /* An earlier write of this node has prevented its last attempt. */
     struct core_write_id write_id;
     struct myco_list attempt_link; /* In core->client->open_attempts. */
     struct core_write_turn *turns, turn;

@@ -58,3 +58,9 @@ uint64_t core_response_read(
     *payload = myco_bytes(in.at, myco_read_left(&in));
     return request;
 }
+
+bool core_status_is_retryable(int status)
+{
+    return status == MYCO_EUNAVAILABLE || status == MYCO_ENOTLEADER || status == MYCO_EFULL ||
+           status == MYCO_ENOTCONN;
+}

@@ -59,14 +59,15 @@ static int explain_unavailable(
     const struct core_op *op, const struct myco_septum_record *septum, char *message, size_t size)
 {
     const struct myco_replica_set *set = septum ? &septum->shards[op->shard].set : NULL;
+    bool is_primary = set && set->primary == op->core->identity.id;
     const char *reason = !set || !set->primary ? "no primary"
                          : myco_shard_is_incomplete(&septum->shards[op->shard])
                              ? "the shard's replicas lack acknowledged writes; run pulse doctor"
-                         : set->primary == op->core->identity.id
-                             ? "this node is the shard's primary, but is not ready yet"
-                         : !core_peer_is_up(op->core, set->primary)
+                         : !is_primary && !core_peer_is_up(op->core, set->primary)
                              ? "the shard's primary is unreachable"
-                             : "the shard's primary is not ready yet";
+                         : op->waits_for_write ? "an earlier write from this node has not finished"
+                         : is_primary ? "this node is the shard's primary, but is not ready yet"
+                                      : "the shard's primary is not ready yet";
     snprintf(message, size, "shard %u of %s: %s (in-sync replicas: %u)", op->shard,
         septum ? septum->name : "?", reason, set ? set->in_sync_count : 0u);
     return MYCO_EUNAVAILABLE;

@@ -16,6 +16,7 @@
 #define DURABLE    "kind=durable hyphae=1 replicas=1"
 #define PATIENT_MS 50000
 #define KEY        myco_str("k")
+#define OPS_MAX    65536 /* The limit for operations in flight, and that for waiting ones. */
 
 /* The client has no replica of the septum. */
 static uint64_t septum;
@@ -520,6 +521,81 @@ static void test_rejection_is_not_repeated(void)
     is_int(get(client, septum, KEY).status, 0, "and does not delete what its successor has put");
 }
 
+static char last_message[CORE_ERROR_MESSAGE_SIZE];
+
+static void keep_message(const struct myco_result *result, void *answer)
+{
+    snprintf(last_message, sizeof last_message, "%s", result->message);
+    on_answer(result, answer);
+}
+
+static void test_timeout_behind_write(bool is_unsettled)
+{
+    struct answer first = {0}, second = {0};
+    use_septum(open_septum("blocked", DURABLE, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    start_increment(client, is_unsettled ? 50 : 150, &first);
+    if (is_unsettled)
+        await(&first);
+    else
+        core_ops_peer_down(core_of(client), core_of(primary)->identity.id);
+    myco_core_change(core_of(client), septum,
+        &(struct myco_change){.kind = MYCO_CHANGE_DEL, .key = KEY}, 100, NULL, keep_message,
+        &second);
+    ok(await(&second) == MYCO_EUNAVAILABLE && strstr(last_message, "an earlier write"),
+        "a timeout names the write that caused it: %s", last_message);
+    if (!is_unsettled) await(&first);
+}
+
+static void count_full_queue(const struct myco_result *result, void *count)
+{
+    *(unsigned *)count += result->status == MYCO_EFULL;
+}
+
+static void start_many_puts(unsigned count, unsigned *rejected_count)
+{
+    for (unsigned i = 0; i < count; i++)
+        myco_core_put(core_of(client), septum, KEY, zeros(1), &(struct myco_put_options){0},
+            count_full_queue, rejected_count);
+}
+
+static void test_waiting_writes_are_bounded(void)
+{
+    static unsigned rejected_count;
+    struct answer first = {0};
+    use_septum(open_septum("queued", DURABLE, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    start_increment(client, 0, &first);
+    core_ops_peer_down(core_of(client), core_of(primary)->identity.id);
+    start_many_puts(OPS_MAX + 100, &rejected_count);
+    run_for(30);
+    is_int(rejected_count, 100, "writes that wait for their turn are bounded");
+    is_int(first.calls, 0, "and the write that is being settled goes on");
+    myco_sim_crash_kind(trio.sim, client, MYCO_SIM_KILL);
+}
+
+static bool on_watch_page(const struct myco_watch_page *page, void *answer)
+{
+    on_answer(&(struct myco_result){page->status, page->message}, answer);
+    return true;
+}
+
+/* A watch repeats a rejected poll at once, so rejecting it for the limit would keep the loop busy. */
+static void test_watch_at_limit(void)
+{
+    static unsigned rejected_count;
+    struct answer ready = {0};
+    use_septum(open_septum("busy", DURABLE, NULL));
+    myco_sim_cut_link(trio.sim, client, primary);
+    start_many_puts(OPS_MAX + 1, &rejected_count);
+    struct core_watch *watch =
+        myco_core_watch(core_of(client), septum, KEY, myco_str(""), on_watch_page, &ready, NULL);
+    ok(!newest_op()->result.status, "a watch can poll while the most operations are in flight");
+    myco_core_unwatch(watch);
+    run_for(1);
+    is_int(rejected_count, 1, "but a further put is rejected");
+}
+
 static void test_without_feature(void)
 {
     struct answer answer = {0};
@@ -562,6 +638,10 @@ int main(void)
     IN_NEW_CLUSTER((test_pipelined_transactions(true), test_pipelined_transactions(false)));
     IN_NEW_CLUSTER(test_transaction_follows_all_keys(0));
     IN_NEW_CLUSTER(test_transaction_follows_all_keys(1));
+    IN_NEW_CLUSTER(test_timeout_behind_write(false));
+    IN_NEW_CLUSTER(test_timeout_behind_write(true));
+    IN_NEW_CLUSTER(test_waiting_writes_are_bounded());
+    IN_NEW_CLUSTER(test_watch_at_limit());
     test_without_feature();
     return plan_done();
 }

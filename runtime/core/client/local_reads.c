@@ -126,7 +126,9 @@ static void open_gate(struct local_shard *shard, struct core_replica *replica, u
     if (replica && record_of(shard)->options.idle_ms) core_activate(replica);
     core_gate_open_for_stale_reads(shard->core, shard->septum->id, shard->index, table,
         replica ? CORE_GATE_STALE_REPLICA : CORE_GATE_NEAR,
-        replica ? myco_shard_clock_offset_ms(replica->shard) : 0, until_ns);
+        replica ? myco_shard_clock_offset_ms(replica->shard)
+                : (uint64_t)shard->cache.clock_offset_ms,
+        until_ns);
 }
 
 /* Returns whether the source may answer gets, and opens or closes the gate accordingly. */
@@ -192,7 +194,8 @@ static void probe_if_due(struct local_shard *shard)
 /* ── Results ── */
 
 /* `version` is that of the value that a get returned, and 0 for any other result. */
-static void record_result(struct local_shard *shard, uint64_t version, struct myco_slice positions)
+static void record_result(struct local_shard *shard, const struct core_op *op, uint64_t version,
+    struct myco_slice positions)
 {
     struct core_shard_position position;
     uint64_t time_ms;
@@ -204,6 +207,7 @@ static void record_result(struct local_shard *shard, uint64_t version, struct my
         raise_seen(shard, position);
         /* A cache reports an expiry before it has logged it. */
         if (replica) myco_shard_advance_time(replica->shard, time_ms);
+        core_near_cache_follow_clock(&shard->cache, op, time_ms);
     } else if (version && record) {
         position = (struct core_shard_position){record->shards[shard->index].set.epoch, version};
         raise_seen(shard, position);
@@ -226,7 +230,7 @@ static void record_batch(const struct local_septum *septum, const struct core_op
         char message[CORE_ERROR_MESSAGE_SIZE];
         bool is_get = core_change_read(&changes, &change) && change.kind == MYCO_CHANGE_GET;
         bool has_value = core_batch_result_decode(&results, &result, message) && !result.status;
-        record_result(septum->shards[myco_shard_for_key(record, key)],
+        record_result(septum->shards[myco_shard_for_key(record, key)], op,
             is_get && has_value ? result.version : 0, positions);
     }
 }
@@ -241,13 +245,13 @@ void core_local_reads_on_result(
         return;
     }
     bool has_value = op->kind == MYCO_REQUEST_GET && !result->status;
-    record_result(septum->shards[op->shard], has_value ? result->version : 0, positions);
+    record_result(septum->shards[op->shard], op, has_value ? result->version : 0, positions);
     if (op->kind != MYCO_REQUEST_RANGE_SCAN) return;
     struct myco_reader request = myco_reader(op->value.data, op->value.size);
     myco_read_u8(&request); /* The shards follow the flags and the upper bound (serve/scan.h). */
     myco_read_slice(&request);
     while (myco_read_left(&request))
-        record_result(septum->shards[myco_read_u16(&request)], 0, positions);
+        record_result(septum->shards[myco_read_u16(&request)], op, 0, positions);
 }
 
 void core_local_reads_cache_result(const struct core_op *op, const struct myco_result *result)

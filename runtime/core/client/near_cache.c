@@ -80,18 +80,35 @@ static bool evict_to_fit(struct core_near_cache *cache, size_t cost)
     return true;
 }
 
+static uint64_t expiry_clock_ms(const struct core_near_cache *cache)
+{
+    return myco_now_ms(cache->core->env) + (uint64_t)cache->clock_offset_ms;
+}
+
+/* The primary read its clock between the start of the operation and now. */
+void core_near_cache_follow_clock(
+    struct core_near_cache *cache, const struct core_op *op, uint64_t time_ms)
+{
+    int64_t offset_min_ms = (int64_t)(time_ms - myco_now_ms(cache->core->env));
+    int64_t offset_max_ms = (int64_t)(time_ms - op->started_ns / 1000000);
+    if (cache->clock_offset_ms < offset_min_ms) cache->clock_offset_ms = offset_min_ms;
+    if (cache->clock_offset_ms > offset_max_ms) cache->clock_offset_ms = offset_max_ms;
+}
+
 /* Counts the TTL from the start of the get, and 2 % short for the drift of two clocks, so that the
  * entry expires no later than on the primary. */
-static uint64_t local_expiry_ms(const struct core_op *op, uint64_t expires_in_ms)
+static uint64_t local_expiry_ms(
+    const struct core_near_cache *cache, const struct core_op *op, uint64_t expires_in_ms)
 {
-    return expires_in_ms ? op->started_ns / 1000000 + expires_in_ms - expires_in_ms / 50 : 0;
+    uint64_t started_ms = op->started_ns / 1000000 + (uint64_t)cache->clock_offset_ms;
+    return expires_in_ms ? started_ms + expires_in_ms - expires_in_ms / 50 : 0;
 }
 
 void core_near_cache_store(
     struct core_near_cache *cache, const struct core_op *op, const struct myco_result *result)
 {
     struct myco_slice key = myco_buf_as_slice(&op->key);
-    uint64_t expires_ms = local_expiry_ms(op, result->expires_in_ms);
+    uint64_t expires_ms = local_expiry_ms(cache, op, result->expires_in_ms);
     if (result->status || !cache->position.epoch || cache->change_count + 1 != op->near_sequence ||
         !cache->watch_op || cache->watch_op->sent_to != op->sent_to)
         return;
@@ -150,7 +167,7 @@ bool core_near_cache_read(
     struct core_near_cache *cache, const struct core_op *op, struct myco_result *result)
 {
     struct myco_table_item item;
-    uint64_t now_ms = myco_now_ms(cache->core->env);
+    uint64_t now_ms = expiry_clock_ms(cache);
     if (!cache->table || !myco_table_find(cache->table, myco_buf_as_slice(&op->key), &item))
         return false;
     if (item.version < op->version_min || (item.expires_ms && item.expires_ms <= now_ms))
@@ -178,6 +195,7 @@ uint64_t core_near_cache_sweep(struct core_near_cache *cache)
     uint64_t now_ms = myco_now_ms(cache->core->env);
     if (!cache->table) return 0;
     myco_table_track_usage(cache->table, true, (uint32_t)(now_ms / 1000));
-    myco_table_sweep(cache->table, now_ms, EXPIRY_BUCKETS_PER_TICK, delete_expired, cache->table);
+    myco_table_sweep(cache->table, expiry_clock_ms(cache), EXPIRY_BUCKETS_PER_TICK, delete_expired,
+        cache->table);
     return myco_table_bytes(cache->table);
 }

@@ -18,6 +18,8 @@ struct core_near_cache {
     uint64_t change_count; /* Incremented by each change, and each interruption of the watch. */
     /* The changes up to here have invalidated their keys. All 0 until the watch is established. */
     struct core_shard_position position;
+    /* The primary's time minus this node's monotonic time. Entries expire by the primary's time. */
+    int64_t clock_offset_ms;
 };
 
 void core_near_cache_init(struct core_near_cache *cache, struct myco_core *core,
@@ -31,5 +33,8 @@ bool core_near_cache_read(
     struct core_near_cache *cache, const struct core_op *op, struct myco_result *result);
 void core_near_cache_store(
     struct core_near_cache *cache, const struct core_op *op, const struct myco_result *result);
+/* Call it with the primary's time in each response, which may have reported a key as expired. */
+void core_near_cache_follow_clock(
+    struct core_near_cache *cache, const struct core_op *op, uint64_t time_ms);
 /* Frees some expired entries, and returns the cache's size in bytes. Call it on every tick. */
 uint64_t core_near_cache_sweep(struct core_near_cache *cache);

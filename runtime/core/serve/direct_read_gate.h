@@ -134,8 +134,9 @@ static inline uint64_t expiry_now_ms(
     const struct core_reads *reads, const struct core_gate *gate, uint64_t now_ms)
 {
     uint64_t wall_ms = now_ms + LOAD_RELAXED(&reads->wall_offset_ms);
-    uint64_t time_floor_ms = LOAD_RELAXED(&gate->time_floor_ms) + myco_shard_slow_clock_ms(now_ms);
-    if (LOAD_RELAXED(&gate->kind) == CORE_GATE_NEAR) return now_ms;
+    uint64_t offset_ms = LOAD_RELAXED(&gate->time_floor_ms);
+    if (LOAD_RELAXED(&gate->kind) == CORE_GATE_NEAR) return now_ms + offset_ms; /* near_cache.h */
+    uint64_t time_floor_ms = offset_ms + myco_shard_slow_clock_ms(now_ms);
     return wall_ms > time_floor_ms ? wall_ms : time_floor_ms;
 }
 

@@ -260,7 +260,7 @@ void core_gates_adjust_ordered_count(struct core_gates *gates, int delta)
 
 void core_gate_update_clock_floor(struct core_replica *replica)
 {
-    if (replica->gate)
+    if (replica->gate && replica->gate->kind != CORE_GATE_NEAR)
         STORE_RELAXED(&replica->gate->time_floor_ms, myco_shard_clock_offset_ms(replica->shard));
 }
 

@@ -263,12 +263,19 @@ static void test_cache_failover(void)
     scenario_stop();
 }
 
-static void test_expiry_on_fast_primary(void)
+/* The sweep is too far behind to delete the key, so only the primary's time reveals the expiry. */
+static void test_expiry_on_fast_primary(const char *spec)
 {
-    start("kind=cache shards=1 replicas=2 read=local", false);
+    start(spec, false);
     await_local_gets(put_on(primary, KEY, 30000));
+    struct core_replica *replica = core_replica_find(core_of(primary), septum, 0);
+    replica->expiry.batch_offset = UINT64_MAX;
+    replica->expiry.batch_deletions_left = 0;
     myco_sim_jump_wall_clock(trio.sim, primary, 60000);
-    ok(gets_version(get_in_list(false, 0)), "a key that the primary reported as expired is gone");
+    get_in_list(false, 0);
+    run_for(1500); /* A near cache's watch has then passed a barrier. */
+    ok(gets_version(0), "%s: a key that the primary reported as expired is gone", spec);
+    await_local_gets(put_on(primary, KEY, 30000));
     scenario_stop();
 }
 
@@ -309,9 +316,10 @@ int main(void)
         test_staleness(specs[i], false);
         test_staleness(specs[i], true);
         test_resharding(specs[i]);
+        test_expiry_on_fast_primary(specs[i]);
     }
     test_cache_failover();
-    test_expiry_on_fast_primary();
+    test_expiry_on_fast_primary("kind=durable shards=1 replicas=0 read=near");
     test_call_during_change_of_mode();
     return plan_done();
 }

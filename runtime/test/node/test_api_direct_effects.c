@@ -241,6 +241,7 @@ struct measurement {
     struct subject subject;
     struct counts before, growth;
     const struct counts *expected;
+    uint64_t direct_before;
 };
 
 /* Measures the growth of the counts. Returns whether it is the expected one. */
@@ -294,6 +295,13 @@ static bool has_all_events(void *data)
     return run->subject.event_count >= run->growth.events;
 }
 
+/* The loop counts the direct writes that were rejected only at its next tick. */
+static bool has_enough_direct_writes(void *data)
+{
+    const struct measurement *run = data;
+    return direct_writes(run->subject.node) - run->direct_before > CALLS / 4;
+}
+
 static uint64_t hash_of_values(struct myco_septum *septum)
 {
     uint64_t hash = 0;
@@ -326,6 +334,15 @@ static const struct scenario {
     {"a full remote septum", "kind=durable level=replicated entries=10", false, true},
 };
 
+/* A write on the loop closes a cache's buffer, and wakes its caller before it reopens the buffer.
+ * If the caller then preempts the loop, its next write uses the loop too, and so on. */
+static void await_loop(struct myco *node)
+{
+    struct kit_document document;
+    kit_inspect(node, "operation_latency", &document);
+    kit_document_free(&document);
+}
+
 /* Returns the number of writes that a watch must report. */
 static unsigned run_workload(const struct scenario *scenario, struct subject *subject, enum path by)
 {
@@ -336,6 +353,7 @@ static unsigned run_workload(const struct scenario *scenario, struct subject *su
         struct call call = write_variant(variant, key_of((unsigned)kit_random(&seed) % KEYS, key));
         if (i % 3 == 0) call = (struct call){{.kind = MYCO_CHANGE_GET, .key = call.change.key}};
         if (scenario->only_adds_keys) call = write_variant(0, key_of(100000 + i, key));
+        if (by == DIRECT && i % 3 == 0) await_loop(subject->node);
         write_count += call_by[by](subject->caller, &call, 0) == 0 &&
                        call.change.kind != MYCO_CHANGE_GET && call.change.kind != MYCO_CHANGE_CHECK;
     }
@@ -353,12 +371,12 @@ static void measure_workload(const struct scenario *scenario, struct measurement
     for (unsigned i = 0; i < 3; i++) hash_of_values(subject->observer); /* Fills a near cache. */
     if (scenario->has_direct_writes) open_shortcut(subject);
     for (unsigned n = 0; n < KIT_NODES; n++) add_node_counts(nodes[n], subject->name, &run->before);
-    uint64_t direct_before = direct_writes(subject->node);
+    run->direct_before = direct_writes(subject->node);
     unsigned write_count = run_workload(scenario, subject, by);
     run->growth.events = scenario->only_adds_keys ? 0 : write_count;
     if (!kit_wait(has_all_events, run, KIT_WAIT_MS)) bail_out("a watch misses writes");
     if (by == DIRECT && scenario->has_direct_writes)
-        ok(direct_writes(subject->node) - direct_before > CALLS / 20, "%s: writes take a shortcut",
+        ok(kit_poll(has_enough_direct_writes, run, KIT_WAIT_MS), "%s: writes take a shortcut",
             scenario->title);
 }
 

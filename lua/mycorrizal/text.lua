@@ -41,9 +41,10 @@ local MILLISECONDS_MIN <const> = 1e11 -- The year 1973 in milliseconds, and the 
 
 --- Converts the option `at` to milliseconds since 1970. It is in seconds, unless it is too large for that.
 ---@param at number
+---@param milliseconds_min number? the smallest value that is in milliseconds
 ---@return number ms
-function M.unix_time_ms(at)
-  local ms <const> = at < MILLISECONDS_MIN and at * 1000 or at
+function M.unix_time_ms(at, milliseconds_min)
+  local ms <const> = at < (milliseconds_min or MILLISECONDS_MIN) and at * 1000 or at
   return math.tointeger(ms) or math.floor(ms + 0.5)
 end
 

@@ -167,7 +167,9 @@ end
 ---@param time string an RFC 3339 timestamp
 ---@return integer?
 function Stream:offset_at(time)
-  local page <const> = must(self.stream:read { at = math.max(text.read_time(time) or 0, 0), count = 1, bytes = true })
+  local time_ms <const> = math.max(text.read_time(time) or 0, 0)
+  local at <const> = text.unix_time_ms(time_ms) == time_ms and time_ms or time_ms / 1000 -- A small `at` is in seconds.
+  local page <const> = must(self.stream:read { at = at, count = 1, bytes = true })
   return page[1] and page[1].offset
 end
 

@@ -44,6 +44,12 @@ describe("a start beyond the end of a stream", function()
     worker:stop()
   end)
 
+  it("does not take a job's time in the year 9999 for milliseconds", function()
+    local id <const>, message <const> = node.jobs:push("far", 1, { at = 253402300799 })
+    assert.is_nil(id)
+    assert.matches("more than ten years", message)
+  end)
+
   it("skips the messages before its time", function()
     local stream <const> = assert(node.cytoplasm:stream("times", { partitions = 1 }))
     local at <const>, page = (os.time() + 3600) * 1000, nil

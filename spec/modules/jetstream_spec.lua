@@ -225,6 +225,22 @@ describe("JetStream", function()
 end)
 
 describe("a batched direct get", function()
+  it("starts at a time of any year", function()
+    local folder <const> = helper.new_folder()
+    local node <const>, address = plain.start(folder, "")
+    finally(function()
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    local client <close> = Client.connect(address)
+    assert.is_nil(client:api("STREAM.CREATE.s", { subjects = { "s.*" }, allow_direct = true }).error)
+    assert.is_nil(client:publish("s.a", "x").error)
+    for year, has_message in pairs { [1971] = true, [2001] = true, [9999] = false } do
+      local found <const> = client:get_direct("s", { start_time = year .. "-01-01T00:00:00Z", batch = 1 })
+      assert.equal(has_message, found[1].data == "x", year)
+    end
+  end)
+
   it("ends before it exceeds the option unread, and can be continued", function()
     local folder <const> = helper.new_folder()
     local node <const>, address = plain.start(folder, 'payload = "4KiB", unread = "8KiB"')

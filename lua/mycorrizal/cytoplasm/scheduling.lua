@@ -11,6 +11,9 @@ local value <const> = require "mycorrizal.util.value"
 
 local M <const> = {}
 
+-- The year 2001 in milliseconds. A time in seconds, such as the year 9999, must fail instead of being due at once.
+local DUE_MILLISECONDS_MIN <const> = 1e12
+
 local check_cron <const> = known("cron", { "data", "missed", "fence" }, { "timeout" }, {})
 
 local LIST_MAX <const> = 1000 -- items of one answer
@@ -53,7 +56,7 @@ function M.when(fields, options)
   fields.shown, fields.epoch = fence.of(options)
   if options.delay and options.at then error("specify either delay or at, not both", 3) end
   if options.delay then fields.delay_ms = text.duration_ms(options.delay) end
-  if options.at then fields.at_ms = text.unix_time_ms(options.at) end
+  if options.at then fields.at_ms = text.unix_time_ms(options.at, DUE_MILLISECONDS_MIN) end
   return fields
 end
 

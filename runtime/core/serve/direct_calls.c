@@ -320,19 +320,25 @@ void core_direct_call_init(struct core_direct_call *call, struct core_gates *gat
     call->write.reader = NULL;
 }
 
-static inline __attribute__((always_inline)) bool run_step(
-    struct core_direct_call *call, struct myco_changed *changed, struct myco_err *err)
+static enum core_direct_step take_step(enum core_direct_step step, struct core_direct_call *call,
+    struct myco_changed *changed, struct myco_err *err)
 {
-    switch (call->step) {
-    case CORE_DIRECT_ADMIT: call->step = admit(call); break;
-    case CORE_DIRECT_TAKE_TICKET: call->step = take_ticket(call); break;
-    case CORE_DIRECT_LOOK_UP: call->step = look_up(call); break;
-    case CORE_DIRECT_VALIDATE: call->step = validate(call); break;
-    case CORE_DIRECT_COMPUTE: call->step = compute(call, err); break;
-    case CORE_DIRECT_ADD: call->step = add(call, changed, err); break;
-    default: MYCO_ASSERT(call->step == CORE_DIRECT_ROUTE); call->step = route(call);
+    switch (step) {
+    case CORE_DIRECT_ADMIT: return admit(call);
+    case CORE_DIRECT_TAKE_TICKET: return take_ticket(call);
+    case CORE_DIRECT_LOOK_UP: return look_up(call);
+    case CORE_DIRECT_VALIDATE: return validate(call);
+    case CORE_DIRECT_COMPUTE: return compute(call, err);
+    case CORE_DIRECT_ADD: return add(call, changed, err);
+    default: MYCO_ASSERT(step == CORE_DIRECT_ROUTE); return route(call);
     }
-    if (call->step < CORE_DIRECT_SEND) return true;
+}
+
+/* Returns false if no step remains. */
+static bool advance_to(struct core_direct_call *call, enum core_direct_step step)
+{
+    call->step = step;
+    if (step < CORE_DIRECT_SEND) return true;
     if (call->write.reader) end_buffered_write(&call->write);
     return false;
 }
@@ -340,13 +346,19 @@ static inline __attribute__((always_inline)) bool run_step(
 bool core_direct_call_step(
     struct core_direct_call *call, struct myco_changed *changed, struct myco_err *err)
 {
-    return run_step(call, changed, err);
+    return advance_to(call, take_step(call->step, call, changed, err));
 }
 
-void core_direct_call_run_steps(
+/* With all steps inlined and in order, each jumps straight to the next. */
+__attribute__((flatten)) void core_direct_call_run_steps(
     struct core_direct_call *call, struct myco_changed *changed, struct myco_err *err)
 {
-    while (run_step(call, changed, err)) continue;
+    enum core_direct_step next = call->step;
+    do {
+#pragma GCC unroll 8
+        for (enum core_direct_step step = CORE_DIRECT_ADMIT; step < CORE_DIRECT_SEND; step++)
+            if (next == step) next = take_step(step, call, changed, err);
+    } while (advance_to(call, next));
 }
 
 void core_direct_call_settle(struct myco_core *core, const struct core_direct_call *call,

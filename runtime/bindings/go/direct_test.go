@@ -145,6 +145,23 @@ func TestRemoteCallsObeyTheirContext(t *testing.T) {
 	}
 }
 
+func TestBatchResultsMatchTheirContext(t *testing.T) {
+	ctx, b, primary := startRemote(t)
+	must(b.Put(ctx, "k", nil))
+	primary.pause(t)
+	defer primary.resume()
+	eventually(t, "the results of a cancelled batch", func() bool {
+		callCtx, cancel := context.WithCancel(ctx)
+		time.AfterFunc(20*time.Millisecond, cancel)
+		results, err := b.Batch(callCtx, OpIncrement("a", 1), OpIncrement("b", 1))
+		is(t, err, context.Canceled)
+		for _, r := range results {
+			is(t, r.Err, context.Canceled)
+		}
+		return results != nil // A slow node makes the whole call fail.
+	})
+}
+
 func TestRemoteCallsHoldFewThreads(t *testing.T) {
 	const count = 3000
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))

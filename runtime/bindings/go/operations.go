@@ -194,7 +194,7 @@ func (b *Bucket) applyAll(ctx context.Context, ops []Op, atomic bool, outbox ...
 	results := make([]Result, len(ops))
 	for i, op := range ops {
 		status, r := e.status(), e.result()
-		r.Key, r.Err = op.key, status
+		r.Key, r.Err = op.key, withContext(ctx, status)
 		results[i] = r
 		mayBeMissing := op.kind == C.MYCO_CHANGE_GET || op.kind == C.MYCO_CHANGE_DEL
 		if severity(status) > severity(err) && !(mayBeMissing && errors.Is(status, ErrNotFound)) {

@@ -47,6 +47,7 @@ func (n *Node) DeleteBucket(ctx context.Context, name string) error {
 
 // Fenced returns a view of a durable bucket whose gets, writes and transactions fail with
 // [ErrFenced] once the token is stale, and with [ErrInvalid] if it is the zero value.
+// Counts, scans and watches do not check the token.
 func (b *Bucket) Fenced(token FencingToken) *Bucket { return &Bucket{b.node, b.c, &token} }
 
 // Get reads a key. It fails with [ErrNotFound] if the key does not exist.

@@ -13,6 +13,7 @@ struct core_op *core_backing_op_new(struct myco_core *core, enum core_backing_db
     op->options.if_version = id;
     op->is_keyed = action <= CORE_BACKING_INVALIDATE;
     op->is_write = action == CORE_BACKING_FILL || action == CORE_BACKING_INVALIDATE;
+    op->is_unordered = action == CORE_BACKING_FILL; /* Any write cancels the lease of a load. */
     return op;
 }
 

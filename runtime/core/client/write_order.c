@@ -7,6 +7,7 @@
 #include "core/engine/commands.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/write_receipts.h"
+#include "core/stream/stream.h"
 #include "store/container.h"
 
 #define CORE_EACH_TURN(turn, op)                                                                   \
@@ -50,18 +51,19 @@ static uint64_t key_of(const struct core_op *op)
     struct myco_slice key = myco_buf_unchecked_slice(&op->key);
     const struct myco_septum_record *stream =
         op->kind == MYCO_REQUEST_STREAM ? myco_state_septum(op->core->state, op->septum) : NULL;
+    if (!op->is_keyed) return core_turn_key(op->original_septum_id, op->shard);
     return core_turn_key(op->original_septum_id,
         stream ? myco_shard_for_key(stream, key) : myco_hash(key.data, key.size));
 }
 
 void core_order_add(struct core_op *op)
 {
-    if (op->turns || !op->is_keyed || !core_op_needs_receipt(op)) return;
+    bool has_queue = op->is_keyed || op->kind == MYCO_REQUEST_STREAM;
+    if (op->turns || !has_queue || !core_op_needs_receipt(op)) return;
     op->turns = &op->turn;
     op->turn.op = op;
     op->turn.key = key_of(op);
-    /* An invalidation can wait long for write-behind, and a loaded value has a condition. */
-    if (op->is_unordered || op->kind == MYCO_REQUEST_BACKING) return;
+    if (op->is_unordered) return;
     /* No write of the same thread can follow one that the thread waits for. */
     if (!op->is_awaited || myco_map_get(&op->core->client->last_turns, op->turn.key))
         core_turn_enqueue(op->core, &op->turn);
@@ -85,9 +87,18 @@ bool core_order_add_transaction(
     return true;
 }
 
+/* Returns whether the primary evaluates the request on committed data only. Such a request waits
+ * until its predecessor has finished, and never counts as in flight, so its successor waits too. */
+static bool runs_alone(const struct core_op *op)
+{
+    if (op->kind != MYCO_REQUEST_STREAM) return op->kind == MYCO_REQUEST_BACKING;
+    return !op->is_keyed && op->value.size && op->value.data[0] != CORE_VERB_APPEND_SEQUENCED;
+}
+
 bool core_order_must_wait(const struct core_op *op)
 {
     if (op->kind == MYCO_REQUEST_BATCH) return false;
+    if (runs_alone(op)) return core_order_has_predecessor(op);
     CORE_EACH_TURN (turn, op)
         if (turn->previous && !turn->previous->is_in_flight) return true;
     return false;
@@ -115,6 +126,7 @@ static uint64_t begin_turn(struct core_write_turn *turn, uint64_t sequence)
 void core_order_begin_attempt(struct core_op *op)
 {
     uint64_t sequence = op->write_id.sequence;
+    if (runs_alone(op)) return;
     myco_buf_clear(&op->orders);
     CORE_EACH_TURN (turn, op) {
         uint64_t order = begin_turn(turn, sequence);

@@ -4,7 +4,7 @@
  * The unfinished writes to a key form a queue of turns. A write is sent only while its predecessor
  * is in flight, and names that attempt. If the primary has refused the predecessor, or never got
  * it, it refuses the write too (serve/write_receipts.h). Writes to other keys are not delayed.
- * Appends to a stream queue by partition, and jobs by queue. */
+ * Writes to a stream queue by partition, and jobs by queue. */
 #pragma once
 
 #include "core/client/op.h"

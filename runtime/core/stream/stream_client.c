@@ -25,6 +25,8 @@ struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uin
     op->is_write = request->size && changes_partition((enum core_stream_verb)request->data[0]);
     op->is_repeatable = op->is_write && (request->data[0] == CORE_VERB_ACK ||
                                             request->data[0] == CORE_VERB_ACK_UP_TO);
+    /* A closing consumer neither waits for the node's appends, nor delays them. */
+    op->is_unordered = op->is_write && request->data[0] == CORE_VERB_LEAVE;
     /* A trim takes effect in steps, so one that has no receipt may still have had an effect. */
     op->is_idempotent = op->is_repeatable || (op->is_write && request->data[0] == CORE_VERB_TRIM);
     if (request->size && request->data[0] >= CORE_VERB_TRIM)

@@ -1,0 +1,167 @@
+/* Each kind of call that changes a key, stream or queue keeps its place among a node's writes. A call
+ * runs between two writes, and most calls succeed only if they see the first write. */
+#include "write_kit.h"
+
+typedef void start_call(struct answer *answer);
+
+static void put_key(struct answer *answer)
+{
+    myco_core_put(core_of(client), septum, KEY, myco_str("1"), NULL, on_answer, answer);
+}
+
+static void delete_key(struct answer *answer)
+{
+    myco_core_del(core_of(client), septum, KEY, NULL, on_answer, answer);
+}
+
+static void invalidate_key(struct answer *answer)
+{
+    core_invalidate_cached_key(core_of(client), septum, KEY, 0, on_answer, answer);
+}
+
+/* All atomic updates, including those of collections, use the same kind of request. */
+static void expire_key(struct answer *answer)
+{
+    start_change(client, (struct myco_change){.kind = MYCO_CHANGE_EXPIRE, .ttl_ms = 1}, 0, answer);
+}
+
+static void delete_in_batch(struct answer *answer)
+{
+    start_batch(
+        client, &(struct myco_change){.kind = MYCO_CHANGE_DEL, .key = KEY}, NULL, 0, answer);
+}
+
+static void transfer_from_key(struct answer *answer)
+{
+    start_transfer(KEY, myco_str("other"), answer);
+}
+
+static void append_message(struct answer *answer)
+{
+    start_append(client, zeros(1), answer);
+}
+
+static void publish_sequenced(struct answer *answer)
+{
+    static uint64_t mark;
+    struct core_sequenced_batch batch = {.producer_name = myco_str("p"), .new_mark = ++mark};
+    core_stream_publish_sequenced(core_of(client), septum, &batch, on_answer, answer);
+}
+
+static void delete_producer(struct answer *answer)
+{
+    core_stream_request_all(
+        core_of(client), septum, CORE_VERB_DELETE_MARK, "p", 0, on_answer, answer);
+}
+
+static void delete_next_message(struct answer *answer)
+{
+    struct myco_position next = {.offset = partition_of(septum)->last + 1};
+    core_stream_delete_message(core_of(client), septum, &next, 0, on_answer, answer);
+}
+
+static void trim_stream(struct answer *answer)
+{
+    struct myco_position end = {.offset = UINT64_MAX};
+    core_stream_trim(core_of(client), septum, &end, 0, on_answer, answer);
+}
+
+static void purge_stream(struct answer *answer)
+{
+    struct myco_stream_query query = {.filter = "events.a"};
+    core_stream_query(core_of(client), septum, CORE_VERB_PURGE, &query, on_answer, answer);
+}
+
+static void seek_group(struct answer *answer)
+{
+    struct myco_buf seek = core_group_request(CORE_VERB_SEEK, "g");
+    myco_buf_u64(&seek, partition_of(septum)->last + 2);
+    core_stream_request(core_of(client), septum, 0, &seek, 0, on_answer, answer);
+}
+
+static void push_job(struct answer *answer)
+{
+    struct myco_schedule push = {
+        .size = sizeof push, .verb = MYCO_SCHEDULE_PUSH, .queue = "q", .id = "j"};
+    myco_core_schedule(core_of(client), &push, on_answer, answer);
+}
+
+static void cancel_job(struct answer *answer)
+{
+    struct myco_schedule cancel = {
+        .size = sizeof cancel, .verb = MYCO_SCHEDULE_CANCEL, .queue = "q", .id = "j"};
+    myco_core_schedule(core_of(client), &cancel, on_answer, answer);
+}
+
+enum { CALL_COUNT = 3 };
+
+struct ordered_calls {
+    struct answer answers[CALL_COUNT];
+    bool was_overtaken;
+};
+
+static bool are_all_answered(void *data)
+{
+    struct ordered_calls *calls = data;
+    bool are_answered = true;
+    for (unsigned i = 0; i < CALL_COUNT; i++) {
+        calls->was_overtaken |= calls->answers[i].calls && !are_answered;
+        are_answered &= calls->answers[i].calls > 0;
+    }
+    return are_answered;
+}
+
+/* Delays each of the calls in turn, as a refusal would. */
+static void check_call_order(const char *name, start_call *write, start_call *call)
+{
+    unsigned wrong_count = 0;
+    for (unsigned delayed = 0; delayed < CALL_COUNT; delayed++) {
+        struct ordered_calls calls = {0};
+        for (unsigned i = 0; i < CALL_COUNT; i++) {
+            core_of(client)->joined = i != delayed; /* If false, only the retry timer sends it. */
+            (i == 1 ? call : write)(&calls.answers[i]);
+        }
+        core_of(client)->joined = true;
+        run_until(are_all_answered, &calls, "the calls");
+        wrong_count += calls.was_overtaken;
+        for (unsigned i = 0; i < CALL_COUNT; i++) wrong_count += calls.answers[i].status != 0;
+    }
+    is_int(wrong_count, 0, "%s keeps its place among the writes", name);
+}
+
+static void test_order_of_calls(bool is_local)
+{
+    struct answer answer = {0};
+    use_septum(open_septum("keys", DURABLE, NULL));
+    if (is_local) client = primary;
+    check_call_order("a deletion", put_key, delete_key);
+    check_call_order("an invalidation", put_key, invalidate_key);
+    check_call_order("an atomic update", put_key, expire_key);
+    check_call_order("a batch", put_key, delete_in_batch);
+    check_call_order("a transaction", put_key, transfer_from_key);
+
+    use_septum(open_septum("events", "replicas=1", "events.>"));
+    if (is_local) client = primary;
+    core_stream_ack_up_to(
+        core_of(client), septum, "g", &(struct myco_position){0}, 0, on_answer, &answer);
+    require(&answer, "create a group");
+    check_call_order("a sequenced publish", append_message, publish_sequenced);
+    check_call_order("a producer's deletion", publish_sequenced, delete_producer);
+    check_call_order("a message's deletion", append_message, delete_next_message);
+    check_call_order("a seek", append_message, seek_group);
+    check_call_order("a trim", append_message, trim_stream);
+    is_int(partition_of(septum)->live.count, 1, "and removes exactly the earlier messages");
+    check_call_order("a purge", append_message, purge_stream);
+    is_int(partition_of(septum)->live.count, 1, "and removes exactly the earlier messages");
+
+    use_queue();
+    if (is_local) client = primary;
+    check_call_order("a job's cancellation", push_job, cancel_job);
+}
+
+int main(void)
+{
+    IN_NEW_CLUSTER(test_order_of_calls(false));
+    IN_NEW_CLUSTER(test_order_of_calls(true));
+    return plan_done();
+}

@@ -178,6 +178,8 @@ static void test_killed_primary(void)
     await_whole();
     unsigned ms = fail_over(core_trio_primary(&trio, septum), MYCO_SIM_KILL);
     ok(ms <= 500, "a primary is killed: writes after %u ms", ms);
+    ms = fail_over(core_trio_primary(&trio, septum), MYCO_SIM_POWER_LOSS);
+    ok(ms <= 2000, "a primary loses power: writes after %u ms", ms);
     myco_sim_free(trio.sim);
 }
 

@@ -256,6 +256,7 @@ static void on_trimmed(const struct myco_result *result, void *data)
     uint64_t now_ms = myco_now_ms(state->core->env);
     bool has_more = !result->status && result->value.size && *(const char *)result->value.data;
     if (has_more && now_ms < state->deadline_ms) {
+        if (result->count) state->to.offset = result->count; /* Spares the later appends. */
         send_trim(state, (unsigned)(state->deadline_ms - now_ms));
         return;
     }

@@ -32,10 +32,10 @@ static uint64_t next_offset(const struct core_partition *partition, uint64_t off
     return next && next < limit ? next : limit;
 }
 
-/* Drops all messages below `to`, and replies to `token` when the last record commits. `has_more`
- * tells the client to repeat its request. */
+/* Drops all messages below `to`, and replies to `token` when the last record commits. If `goal`
+ * is further, the reply tells the client to repeat its request, with the offset in `count`. */
 static int drop_messages_below(
-    struct core_partition *partition, uint64_t to, struct core_token *token, bool has_more)
+    struct core_partition *partition, uint64_t to, struct core_token *token, uint64_t goal)
 {
     uint64_t first_unsealed = partition->storage.pending_sealed + 1;
     int rc = core_removed_ids_save(partition, &partition->live, first_unsealed, to - 1);
@@ -50,7 +50,9 @@ static int drop_messages_below(
         core_writes_put_number(&writes, CORE_FIRST_OFFSET_KEY,
             offset > partition->evicted_first ? offset : partition->evicted_first);
         struct core_token *reply_token = offset == to ? token : &no_client;
-        myco_buf_u8(&core_partition_new_reply(partition, reply_token, offset)->value, has_more);
+        struct core_reply *reply = core_partition_new_reply(partition, reply_token, offset);
+        myco_buf_u8(&reply->value, to < goal);
+        if (to < goal) reply->count = goal;
         rc = core_writes_append_to_log(&writes, partition, reply_token);
         if (rc) break;
         partition->pending_first = offset;
@@ -122,7 +124,7 @@ int core_partition_trim(struct core_partition *partition, uint64_t to, struct co
     if (partition->pending_first > partition->first) return MYCO_EFULL;
     to = retention_stop_offset(partition);
     if (to > new_first) to = new_first;
-    return drop_messages_below(partition, to, token, to < new_first);
+    return drop_messages_below(partition, to, token, new_first);
 }
 
 struct messages_to_drop {
@@ -202,7 +204,7 @@ static void trim_oldest(struct core_partition *partition, const struct myco_sept
         exceeds_limits ? oldest_offset_within_limits(partition, options, limit_offset) : new_first;
     if (new_first > limit_offset) new_first = limit_offset;
     if (new_first < first_retained) new_first = first_retained;
-    int rc = drop_messages_below(partition, new_first, &no_client, false);
+    int rc = drop_messages_below(partition, new_first, &no_client, new_first);
     partition->retention.is_behind =
         (new_first <= partition->last && new_first >= limit_offset) || rc;
     if (!rc) partition->retention.next = partition->next;

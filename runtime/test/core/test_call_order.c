@@ -2,6 +2,8 @@
  * runs between two writes, and most calls succeed only if they see the first write. */
 #include "write_kit.h"
 
+#define MORE_THAN_ONE_STEP 17000 /* Messages, for a trim or purge. */
+
 typedef void start_call(struct answer *answer);
 
 static void put_key(struct answer *answer)
@@ -68,7 +70,7 @@ static void trim_stream(struct answer *answer)
 
 static void purge_stream(struct answer *answer)
 {
-    struct myco_stream_query query = {.filter = "events.a"};
+    struct myco_stream_query query = {.filter = ">"};
     core_stream_query(core_of(client), septum, CORE_VERB_PURGE, &query, on_answer, answer);
 }
 
@@ -159,9 +161,26 @@ static void test_order_of_calls(bool is_local)
     check_call_order("a job's cancellation", push_job, cancel_job);
 }
 
+/* The steps after the first queue behind later appends. */
+static void test_removal_in_steps(const char *name, start_call *remove_all)
+{
+    struct answer removal = {0}, later = {0};
+    use_septum(open_stream("large", "replicas=0"));
+    append_many(septum, MORE_THAN_ONE_STEP, 1);
+    remove_all(&removal);
+    core_stream_append(core_of(client), septum, &(struct core_append){.subject = myco_str("s.0")},
+        on_answer, &later);
+    require(&later, "append a message");
+    is_int(removal.calls, 0, "%s takes several steps", name);
+    require(&removal, "remove the messages");
+    is_int(partition_of(septum)->live.count, 1, "and removes exactly the earlier messages");
+}
+
 int main(void)
 {
     IN_NEW_CLUSTER(test_order_of_calls(false));
     IN_NEW_CLUSTER(test_order_of_calls(true));
+    IN_NEW_CLUSTER(test_removal_in_steps("a large trim", trim_stream));
+    IN_NEW_CLUSTER(test_removal_in_steps("a large purge", purge_stream));
     return plan_done();
 }

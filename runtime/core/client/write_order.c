@@ -126,7 +126,11 @@ static uint64_t begin_turn(struct core_write_turn *turn, uint64_t sequence)
 void core_order_begin_attempt(struct core_op *op)
 {
     uint64_t sequence = op->write_id.sequence;
-    if (runs_alone(op)) return;
+    if (runs_alone(op)) {
+        /* Only other threads' writes can follow it, and write-behind may be waiting for those. */
+        if (op->is_awaited) core_turn_end(op->core, &op->turn);
+        return;
+    }
     myco_buf_clear(&op->orders);
     CORE_EACH_TURN (turn, op) {
         uint64_t order = begin_turn(turn, sequence);

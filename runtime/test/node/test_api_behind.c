@@ -196,6 +196,38 @@ static void test_missed(struct myco_septum *septum)
     myco_write_behind_close(behind, NULL, NULL);
 }
 
+struct invalidation {
+    struct myco_septum *septum;
+    int status;
+};
+
+static void *put_and_invalidate(void *data)
+{
+    struct invalidation *call = data;
+    call->status = myco_put_async(call->septum, myco_str("u:1"), myco_str("new"), NULL, NULL, NULL);
+    if (!call->status) call->status = myco_invalidate(call->septum, myco_str("u:1"), NULL);
+    return NULL;
+}
+
+/* The invalidation waits for the batch, so the writer's own puts must not wait for it. */
+static void test_put_during_invalidation(struct myco_septum *septum)
+{
+    struct mirror mirror = {.holds = true};
+    struct invalidation call = {septum};
+    struct myco_write_behind_writer *behind = open_behind(septum, "mirror", &mirror);
+    put(septum, "u:1", "old");
+    ok(kit_wait(has_held, &mirror, KIT_WAIT_MS), "the writer has a batch");
+    myco_thread thread = kit_thread(put_and_invalidate, &call);
+    for (unsigned i = 0; i < 20; i++, kit_sleep_ms(5)) put(septum, "u:1", "saved");
+    kit_lock();
+    mirror.holds = false;
+    kit_unlock();
+    myco_batch_complete(mirror.held, 0, NULL);
+    myco_thread_join(thread);
+    is_int(call.status, 0, "a blocking invalidation does not delay the writes of other threads");
+    myco_write_behind_close(behind, NULL, NULL);
+}
+
 static unsigned count_knowing(struct mirror mirrors[], const char *key)
 {
     unsigned count = 0;
@@ -285,6 +317,7 @@ int main(void)
     test_changes(nodes[0], septum);
     test_going_on(septum);
     test_missed(septum);
+    test_put_during_invalidation(septum);
     unsigned left = test_nodes(nodes);
     for (unsigned i = 0; i < KIT_NODES; i++)
         if (i != left) myco_close(nodes[i]);

@@ -31,6 +31,7 @@ struct sim_thread {
     struct core_direct_call direct;
     struct myco_changed changed;
     uint64_t tag, session;
+    bool has_lost_reply; /* See loses_reply(). */
 };
 
 struct sim_threads {
@@ -248,13 +249,40 @@ static void end_wait(struct sim_thread *thread, int rc, struct myco_slice reply)
     end_direct_call(thread);
 }
 
+/* Returns whether a resharding is going to replace the shard that the thread has called. */
+static bool is_switch_pending(const struct sim_thread *thread)
+{
+    const struct myco_septum_record *septum =
+        myco_state_septum(thread->node->core->state, thread->gates->septum);
+    return septum && septum->reshard && septum->reshard->phase != MYCO_RESHARD_RETIRE;
+}
+
+/* Before a resharding switches, some call connections lose the reply to a write, and only break
+ * after the switch. A new shard must then settle the write. The random faults rarely cause that. */
+static bool loses_reply(const struct sim_thread *thread)
+{
+    const struct sim_world *world = thread->node->world;
+    return world->options.inject_faults && sim_has_feature(world, SIM_RESHARD) &&
+           thread->direct.is_write && is_switch_pending(thread) &&
+           myco_sim_random_below(&thread->threads->random, 3) == 0;
+}
+
+static void receive_reply(struct sim_thread *thread, struct myco_slice reply)
+{
+    thread->has_lost_reply = loses_reply(thread);
+    if (thread->has_lost_reply)
+        myco_sim_note(thread->node->world->sim, thread->node->host, "a call loses its reply");
+    else
+        end_wait(thread, 0, reply);
+}
+
 static void on_reply(struct myco_slice reply, void *data)
 {
     struct sim_threads *threads = data;
     struct myco_reader reader = myco_reader(reply.data, reply.size);
     uint64_t tag = myco_read_u64(&reader);
     for (struct sim_thread *thread = threads->all; thread < threads->all + threads->count; thread++)
-        if (thread->state == AWAITING_REPLY && thread->tag == tag) end_wait(thread, 0, reply);
+        if (thread->state == AWAITING_REPLY && thread->tag == tag) receive_reply(thread, reply);
 }
 
 static uint64_t current_session(const struct sim_thread *thread)
@@ -264,7 +292,8 @@ static uint64_t current_session(const struct sim_thread *thread)
 
 static void check_connection(struct sim_thread *thread)
 {
-    if (current_session(thread) != thread->session)
+    if (current_session(thread) != thread->session ||
+        (thread->has_lost_reply && !is_switch_pending(thread)))
         end_wait(thread, MYCO_ENOTCONN, myco_bytes(NULL, 0));
     else if (host_now_ns(thread) >= thread->direct.deadline_ns)
         end_wait(thread, MYCO_ETIMEDOUT, myco_bytes(NULL, 0));
@@ -305,6 +334,7 @@ static void send_request(struct sim_thread *thread)
         thread->node->world->sim, thread->node->host, direct->peer, myco_buf_as_slice(&request));
     myco_buf_free(&request);
     thread->state = AWAITING_REPLY;
+    thread->has_lost_reply = false;
     run_after(thread, CONNECTION_POLL_NS);
 }
 

@@ -3,7 +3,6 @@
 
 #include "core/client/client.h"
 #include "core/client/op.h"
-#include "core/client/read_through.h"
 
 struct core_op *core_backing_op_new(struct myco_core *core, enum core_backing_db_action action,
     uint64_t septum, uint64_t id, unsigned timeout_ms, myco_result_cb cb, void *data)
@@ -18,25 +17,11 @@ struct core_op *core_backing_op_new(struct myco_core *core, enum core_backing_db
     return op;
 }
 
-static struct core_op *new_invalidation(struct myco_core *core, uint64_t septum,
-    struct myco_slice key, unsigned timeout_ms, myco_result_cb cb, void *data)
+void core_invalidate_cached_key(struct myco_core *core, uint64_t septum, struct myco_slice key,
+    unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct core_op *op =
         core_backing_op_new(core, CORE_BACKING_INVALIDATE, septum, 0, timeout_ms, cb, data);
     myco_buf_bytes(&op->key, key.data, key.size);
-    return op;
-}
-
-void core_invalidate_cached_key(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    core_op_start(new_invalidation(core, septum, key, timeout_ms, cb, data));
-}
-
-void core_invalidate_awaited(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    struct core_op *op = new_invalidation(core, septum, key, timeout_ms, cb, data);
-    op->is_awaited = true;
     core_op_start(op);
 }

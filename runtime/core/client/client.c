@@ -204,6 +204,7 @@ static void wait_after_refusal(struct core_op *op, const struct myco_result *res
     bool has_named_predecessor = op->write_id.order > CORE_ORDER_KEEPS_REJECTION;
     if (!op->is_settling) keep_reason(op, result);
     core_sequences_on_refusal(op->core->reads, result);
+    core_order_on_refusal(op, result);
     core_op_requeue(op);
     if (has_named_predecessor && !op->is_settling && !core_order_has_predecessor(op))
         core_op_attempt_soon(op);

@@ -14,6 +14,7 @@ struct core_write_turn {
     uint64_t sequence; /* Of the write's last attempt, or 0 if that had no ID. */
     bool is_queued;
     bool is_in_flight; /* The attempt is sent, and neither it nor a predecessor has stalled. */
+    bool lacks_room;   /* The primary has refused its last attempt with EFULL. */
 };
 
 struct core_op {

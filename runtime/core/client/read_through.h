@@ -20,8 +20,3 @@ void core_loader_free(struct core_loader *loader); /* Waiting gets fail with ECL
 /* Takes ownership of `load`. If `status` is 0, copies `value` and stores it. */
 void core_load_complete(struct myco_load *load, int status, const char *message,
     struct myco_slice value, uint64_t ttl_ms);
-
-/* Like core_invalidate_cached_key(), for a thread that waits for the result. Later writes, which are
- * from other threads, do not wait with it for write-behind. */
-void core_invalidate_awaited(struct myco_core *core, uint64_t septum, struct myco_slice key,
-    unsigned timeout_ms, myco_result_cb cb, void *data);

@@ -95,10 +95,21 @@ static bool runs_alone(const struct core_op *op)
     return !op->is_keyed && op->value.size && op->value.data[0] != CORE_VERB_APPEND_SEQUENCED;
 }
 
+/* A trim or purge passes appends that wait for room, because only it may be able to make room. */
+static bool makes_room_for_predecessors(const struct core_op *op)
+{
+    const struct core_write_turn *first = &op->turn;
+    if (op->kind != MYCO_REQUEST_STREAM ||
+        (op->value.data[0] != CORE_VERB_TRIM && op->value.data[0] != CORE_VERB_PURGE))
+        return false;
+    while (first->previous) first = first->previous;
+    return first->lacks_room && !runs_alone(first->op);
+}
+
 bool core_order_must_wait(const struct core_op *op)
 {
     if (op->kind == MYCO_REQUEST_BATCH) return false;
-    if (runs_alone(op)) return core_order_has_predecessor(op);
+    if (runs_alone(op)) return core_order_has_predecessor(op) && !makes_room_for_predecessors(op);
     CORE_EACH_TURN (turn, op)
         if (turn->previous && !turn->previous->is_in_flight) return true;
     return false;
@@ -126,11 +137,7 @@ static uint64_t begin_turn(struct core_write_turn *turn, uint64_t sequence)
 void core_order_begin_attempt(struct core_op *op)
 {
     uint64_t sequence = op->write_id.sequence;
-    if (runs_alone(op)) {
-        /* Only other threads' writes can follow it, and write-behind may be waiting for those. */
-        if (op->is_awaited) core_turn_end(op->core, &op->turn);
-        return;
-    }
+    if (runs_alone(op)) return;
     myco_buf_clear(&op->orders);
     CORE_EACH_TURN (turn, op) {
         uint64_t order = begin_turn(turn, sequence);
@@ -149,6 +156,19 @@ void core_order_begin_attempt(struct core_op *op)
 void core_order_stall(struct core_op *op)
 {
     CORE_EACH_TURN (turn, op) core_turn_stall(turn);
+}
+
+void core_order_on_refusal(struct core_op *op, const struct myco_result *refusal)
+{
+    op->turn.lacks_room = refusal->status == MYCO_EFULL;
+    /* An invalidation that knows which version it waits for cannot remove a later write. It gives
+     * up its turn, because write-behind may itself be waiting for such a write. */
+    bool waits_for_write_behind = op->kind == MYCO_REQUEST_BACKING &&
+                                  op->limit == CORE_BACKING_INVALIDATE && op->turn.lacks_room &&
+                                  refusal->count;
+    if (!waits_for_write_behind || op->value.size) return;
+    myco_buf_u64(&op->value, refusal->count);
+    core_turn_end(op->core, &op->turn);
 }
 
 void core_order_remove(struct core_op *op)

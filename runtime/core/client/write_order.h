@@ -28,4 +28,5 @@ bool core_order_has_predecessor(const struct core_op *op);
 /* Marks the turns as in flight, and sets the order in op->write_id, or in op->orders. */
 void core_order_begin_attempt(struct core_op *op);
 void core_order_stall(struct core_op *op);
+void core_order_on_refusal(struct core_op *op, const struct myco_result *refusal);
 void core_order_remove(struct core_op *op); /* The turns of a batch stay with its changes. */

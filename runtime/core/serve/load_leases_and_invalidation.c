@@ -238,14 +238,22 @@ static int store_loaded_value(struct core_replica *replica, const struct myco_se
     return rc == MYCO_EFULL ? MYCO_ECONFLICT : rc;
 }
 
-static int serve_invalidate(
-    struct core_replica *replica, struct myco_slice key, const struct core_token *token)
+static int serve_invalidate(struct core_replica *replica, struct myco_slice key,
+    struct myco_slice request, const struct core_token *token)
 {
+    struct myco_reader in = myco_reader(request.data, request.size);
+    uint64_t awaited_version = request.size ? myco_read_u64(&in) : UINT64_MAX;
     struct myco_table_item item;
     struct myco_write write = {.op = MYCO_OP_DEL, .key = key, .cache_only = true};
+    if (!myco_read_done(&in)) return MYCO_EPROTO;
     if (has_uncommitted_write(replica, key)) return MYCO_EFULL;
     bool exists = myco_table_find(myco_shard_table(replica->shard), key, &item);
-    if (exists && core_backlog_is_unwritten(replica, &item)) return MYCO_EFULL;
+    bool is_replaced = exists && item.version > awaited_version;
+    if (is_replaced || (exists && core_backlog_is_unwritten(replica, &item))) {
+        struct myco_result unwritten = {.status = MYCO_EFULL, .message = "", .count = item.version};
+        token->on_result(token, is_replaced ? &(struct myco_result){.message = ""} : &unwritten);
+        return 0;
+    }
     cancel_load_lease(replica, key);
     return core_log_write(replica->core, replica, &write, token);
 }
@@ -264,7 +272,7 @@ int core_serve_backing_db_op(struct core_replica *replica, uint32_t action, stru
         cancel_load_lease(replica, key);
         token->on_result(token, &(struct myco_result){.message = ""});
         return 0;
-    case CORE_BACKING_INVALIDATE: return serve_invalidate(replica, key, token);
+    case CORE_BACKING_INVALIDATE: return serve_invalidate(replica, key, value, token);
     case CORE_BACKING_OPEN: return core_backlog_open(replica, id, token);
     case CORE_BACKING_READ: return core_backlog_read(replica, id, value, token);
     case CORE_BACKING_ACKNOWLEDGE: return core_backlog_acknowledge(replica, id, value, token);

@@ -18,7 +18,9 @@ enum core_backing_db_action {
     CORE_BACKING_FILL,
     /* Ends a lease to load a key, storing nothing. ECONFLICT: a write cancelled the lease. */
     CORE_BACKING_RELEASE,
-    /* Drops the cached copy of a key. Fails with ENOTFOUND if there is none. */
+    /* Drops the cached copy of a key. Fails with ENOTFOUND if there is none. While write-behind has
+     * not stored it, fails with EFULL and its version in `count`. A retry may pass that version as
+     * a u64, and then succeeds without an effect if a later write has replaced the copy. */
     CORE_BACKING_INVALIDATE,
     /* Succeeds once the primary knows the write-behind writer. `version` is its log position. */
     CORE_BACKING_OPEN,

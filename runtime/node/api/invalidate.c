@@ -1,6 +1,5 @@
 /* The public functions that invalidate a cached key and remove a write-behind writer. */
 #include "core/client/client.h"
-#include "core/client/read_through.h"
 #include "node/api/blocking.h"
 
 struct named_request {
@@ -24,8 +23,8 @@ static int submit_septum_request_with_name(
 static void begin_invalidate(struct myco *node, struct node_request *base)
 {
     const struct named_request *call = MYCO_CONTAINER(base, struct named_request, base);
-    (base->post.is_unordered ? core_invalidate_awaited : core_invalidate_cached_key)(node->core,
-        call->septum->reference, myco_bytes(call->name, call->name_size), 0, base->cb, base->data);
+    core_invalidate_cached_key(node->core, call->septum->reference,
+        myco_bytes(call->name, call->name_size), 0, base->cb, base->data);
 }
 
 int myco_invalidate_async(

@@ -1,5 +1,6 @@
 /* Each kind of call that changes a key, stream or queue keeps its place among a node's writes. A call
  * runs between two writes, and most calls succeed only if they see the first write. */
+#include "core/client/cache_request_builders.h"
 #include "write_kit.h"
 
 #define MORE_THAN_ONE_STEP 17000 /* Messages, for a trim or purge. */
@@ -176,8 +177,56 @@ static void test_removal_in_steps(const char *name, start_call *remove_all)
     is_int(partition_of(septum)->live.count, 1, "and removes exactly the earlier messages");
 }
 
+static bool is_registered(void *registration)
+{
+    return core_registration_is_complete(registration);
+}
+
+/* The writer never stores a change, so only a later write can end the invalidation. */
+static void test_write_after_waiting_invalidation(bool is_local)
+{
+    struct answer first = {0}, invalidation = {0}, second = {0};
+    use_septum(open_septum("rows", DURABLE, NULL));
+    if (is_local) client = primary;
+    struct core_registration *writer =
+        core_registration_new(core_of(0), septum, "db", myco_str(""));
+    run_until(is_registered, writer, "a write-behind writer");
+    put_key(&first);
+    invalidate_key(&invalidation);
+    run_for(200);
+    is_int(invalidation.calls, 0, "an invalidation waits for write-behind");
+    put_key(&second);
+    run_for(200);
+    ok(second.calls && !second.status, "a later write does not wait with it");
+    is_int(await(&invalidation), 0, "the invalidation succeeds, as the old copy is gone");
+    is_int(get(client, septum, KEY).version, second.version, "and it spares the later write");
+    core_registration_free(writer);
+}
+
+/* While no object store takes segments, only a removal can make room within `memory`. */
+static void test_removal_frees_memory(const char *name, start_call *remove_all)
+{
+    struct answer removal = {0}, blocked = {0};
+    use_septum(open_stream("small", "replicas=0"));
+    struct myco_septum_record *record = (void *)myco_state_septum(core_of(primary)->state, septum);
+    record->options.memory_max = 64 * 1024; /* The option itself would require a store. */
+    do {
+        blocked = (struct answer){0};
+        start_append(client, zeros(20000), &blocked);
+        run_for(200);
+    } while (blocked.calls && partition_of(septum)->last < 100);
+    is_int(blocked.calls, 0, "an append waits for memory");
+    remove_all(&removal);
+    is_int(await(&removal), 0, "%s does not wait for that append", name);
+    is_int(await(&blocked), 0, "and makes room for it");
+}
+
 int main(void)
 {
+    IN_NEW_CLUSTER(test_write_after_waiting_invalidation(false));
+    IN_NEW_CLUSTER(test_write_after_waiting_invalidation(true));
+    IN_NEW_CLUSTER(test_removal_frees_memory("a trim", trim_stream));
+    IN_NEW_CLUSTER(test_removal_frees_memory("a purge", purge_stream));
     IN_NEW_CLUSTER(test_order_of_calls(false));
     IN_NEW_CLUSTER(test_order_of_calls(true));
     IN_NEW_CLUSTER(test_removal_in_steps("a large trim", trim_stream));

@@ -179,7 +179,9 @@ void core_check_invariants(struct myco_core *core)
     myco_controller_check_invariants(core->controller);
     myco_bus_check_invariants(core->bus);
     MYCO_ASSERT(core->shards->barriers_passed <= core->shards->barriers_sent);
-    MYCO_ASSERT(core->streams->storage.files.writes_in_flight <= CORE_CONCURRENT_FILE_WRITES_MAX);
+    /* The one file that is being fetched is written at once, even if others have used the limit. */
+    MYCO_ASSERT(
+        core->streams->storage.files.writes_in_flight <= CORE_CONCURRENT_FILE_WRITES_MAX + 1);
     if (myco_invariants_sample(core->replicas.count)) check_replicas(core);
     if (core->backup) check_backup_invariants(core->backup);
 }

@@ -216,9 +216,12 @@ bool myco__loss_check_allows_trim(struct myco_journal *journal, uint64_t sequenc
     struct myco__journal_loss_check *audit = &journal->loss_check;
     char path[MYCO__JOURNAL_PATH_MAX];
     struct myco_buf bytes = {0};
-    if (!audit->uses_inventory || (audit->has_inventory && sequence <= audit->trimmed_seq))
-        return true;
+    if (audit->has_inventory && sequence <= audit->trimmed_seq) return true;
     audit->trim_target = sequence > audit->trimmed_seq ? sequence : audit->trimmed_seq;
+    if (!audit->uses_inventory) {
+        audit->trimmed_seq = audit->trim_target; /* The first inventory must include this trim. */
+        return true;
+    }
     myco_buf_u64(&bytes, audit->trim_target);
     MYCO_MAP_EACH (struct myco__journal_stream, stream, &journal->streams) {
         if (stream->covered_sequence == 0) continue;

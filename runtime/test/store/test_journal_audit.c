@@ -56,12 +56,10 @@ static void close_journal(struct fake *disk, struct myco_journal *journal)
 }
 
 /* Appends the positions from `first` to `last`, and then takes a snapshot if asked to. */
-static void write_records(struct fake *disk, uint64_t first, uint64_t last, bool snapshot)
+static void append_records(
+    struct fake *disk, struct myco_journal *journal, uint64_t first, uint64_t last, bool snapshot)
 {
-    struct myco_journal *journal;
     uint64_t sequence;
-    if (open_journal(disk, first > 1, &journal)) bail_out("the journal does not open");
-    myco_journal_enable_file_inventory(journal);
     for (uint64_t position = first; position <= last; position++) {
         if (myco_journal_append(journal, 1, position, 1, myco_str("record"), &sequence))
             bail_out("a record is rejected");
@@ -69,6 +67,14 @@ static void write_records(struct fake *disk, uint64_t first, uint64_t last, bool
     }
     if (snapshot) myco_journal_write_snapshot(journal, 1, last, myco_str("state"), NULL, NULL);
     fake_run(disk, FAKE_ALL);
+}
+
+static void write_records(struct fake *disk, uint64_t first, uint64_t last, bool snapshot)
+{
+    struct myco_journal *journal;
+    if (open_journal(disk, first > 1, &journal)) bail_out("the journal does not open");
+    myco_journal_enable_file_inventory(journal);
+    append_records(disk, journal, first, last, snapshot);
     close_journal(disk, journal);
 }
 
@@ -136,9 +142,25 @@ static void test_lost_snapshots(void)
     fake_free(&disk);
 }
 
+static void test_inventory_enabled_late(void)
+{
+    struct fake disk;
+    struct myco_journal *journal;
+    fake_init(&disk);
+    if (open_journal(&disk, false, &journal)) bail_out("the journal does not open");
+    append_records(&disk, journal, 1, 60, true);
+    ok(!fake_find(&disk, SEGMENT), "segments are deleted before there is an inventory");
+    myco_journal_enable_file_inventory(journal);
+    fake_run(&disk, FAKE_ALL);
+    close_journal(&disk, journal);
+    is_int(verdict(&disk, false), COMPLETE, "the first inventory accounts for those segments");
+    fake_free(&disk);
+}
+
 int main(void)
 {
     test_lost_records();
     test_lost_snapshots();
+    test_inventory_enabled_late();
     return plan_done();
 }

@@ -156,6 +156,7 @@ int main(void)
     node_options.timeout_ms = TIMEOUT_MS;
     node_options.disables_idle_mode = true;
     start_with_fixtures();
+    alter("events", "dedupe=1h");            /* Every run commits a message with the same ID. */
     free_registration();                     /* Its node will be killed. */
     for (unsigned run = 0; run < 3; run++) { /* The first runs create keys and groups. */
         uint64_t last_offset = start_writes(0);

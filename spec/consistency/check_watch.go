@@ -17,8 +17,10 @@ func checkWatches(v *verdict, events history) {
 		if !isKnown {
 			v.fail("the final values are missing", septum)
 		}
+		// Planned changes cause no gap, unless the watch was closed while they happened.
+		mayMiss := v.lossySepta["cache"] || v.clocksChanged || len(ofWatcher.ofOp("resume")) > 0
 		for _, gap := range ofWatcher.ofOp("missed") {
-			v.permit(septum+" reported a gap", gap)
+			v.failUnless(mayMiss, septum+" reported a gap", gap)
 		}
 		for i := range watchedKeyCount {
 			key := watchedKey(i)

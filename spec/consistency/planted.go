@@ -26,6 +26,7 @@ var plantedErrors = []plantedError{
 	{"outbox", "duplicate", storeMessageTwice},
 	{"outbox", "never ran", loseJob},
 	{"watch", "silent gap", loseChange},
+	{"watch", "reported a gap", reportGap},
 	{"lock", "stale token", acceptStaleToken},
 	{"counter", "wrong sum", addToValue("burst", 1e6)},
 	{"ttl", "came back", reviveExpiredKey},
@@ -134,6 +135,12 @@ func storeMessageTwice(h history) history { return append(h, clone(middle(h.ofOp
 func loseJob(h history) history {
 	lost := middle(h.ofOp("job"))
 	return slices.DeleteFunc(h, func(e *event) bool { return e.Op == "job" && e.Value == lost.Value })
+}
+
+// reportGap replaces a change with a gap. The cache's watchers are never resumed.
+func reportGap(h history) history {
+	middle(h.where(func(e *event) bool { return e.Septum == "cache" && e.Op == "change" })).Op = "missed"
+	return h
 }
 
 // loseChange hides a change from all watchers. One of them saw it between its two neighbours.

@@ -22,7 +22,7 @@ return {
       docs/data.md docs/policies.md docs/testing.md]],
   },
   {
-    name = "tidy", minutes = 9, about = "The C sources under clang-tidy",
+    name = "tidy", minutes = 5, about = "The C sources under clang-tidy",
     covers = "runtime/ modules/",
     tests = "check:tidy",
   },
@@ -118,7 +118,7 @@ return {
     commands = { { "scripts/consistency planned crashes network mixed", tap = true } },
   },
   {
-    name = "failover", minutes = 5, about = "Increments on three embedded nodes through 100 kills of a primary",
+    name = "failover", minutes = 4, about = "Increments on three embedded nodes through 100 kills of a primary",
     covers = "runtime/ spec/consistency/ scripts/consistency",
     commands = { { "scripts/consistency failover", tap = true } },
   },

@@ -113,8 +113,8 @@ static void deliver_page(struct scan_state *scan)
     struct myco_buf cursor = {0};
     if (!scan->status) write_cursor(scan, &cursor);
     size_t item_count = scan->status ? 0 : scan->count;
-    struct myco_scan_item no_item,
-        *memory = myco_try_array(item_count + 1, sizeof *memory + sizeof(uint64_t) + 1);
+    struct myco_scan_item no_item = {0}, *memory = myco_try_array(
+                                             item_count + 1, sizeof *memory + sizeof(uint64_t) + 1);
     if (cursor.failed || !memory) set_error(scan, MYCO_ENOMEM, NULL), item_count = 0;
     struct myco_scan_item *items = memory ? memory : &no_item;
     uint64_t *expires_in_ms = (uint64_t *)&items[item_count];

@@ -251,7 +251,8 @@ static int serve_invalidate(struct core_replica *replica, struct myco_slice key,
     bool is_replaced = exists && item.version > awaited_version;
     if (is_replaced || (exists && core_backlog_is_unwritten(replica, &item))) {
         struct myco_result unwritten = {.status = MYCO_EFULL, .message = "", .count = item.version};
-        token->on_result(token, is_replaced ? &(struct myco_result){.message = ""} : &unwritten);
+        struct myco_result replaced = {.message = ""};
+        token->on_result(token, is_replaced ? &replaced : &unwritten);
         return 0;
     }
     cancel_load_lease(replica, key);

@@ -136,7 +136,9 @@
     X(MORE_FEATURES, 63, 1, "more_features", "Lets the cluster use more than 64 features")         \
     X(RECEIPTS, 64, 1, "receipts",                                                                 \
         "Lets writes return their real result after a failover, and keeps the writes to a key "    \
-        "in order when they are retried")
+        "in order when they are retried")                                                          \
+    X(INTACT_COPIES, 65, 1, "intact_copies",                                                       \
+        "Lets nodes keep and repair the last copies of stream segments, and erase messages")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -1,6 +1,7 @@
 /* The stream component's handlers for the core's events (core/subsystem.h). */
 #include "core/subsystem.h"
 
+#include "core/stream/scrub.h"
 #include "core/stream/segments.h"
 #include "core/stream/subject_index_build.h"
 
@@ -11,6 +12,7 @@ static void open_component(struct myco_core *core)
     myco_list_init(&core->streams->storage.io_requests);
     myco_list_init(&core->streams->storage.cache.extents);
     myco_list_init(&core->streams->storage.files.pending_deletions);
+    core_scrub_open(core);
 }
 
 static void on_replica_removed(struct core_replica *replica)
@@ -35,10 +37,12 @@ static void close_component(struct myco_core *core)
 static void free_component(struct myco_core *core)
 {
     myco_map_free(&core->streams->last_append_by_partition);
+    core_scrub_free(core);
     myco_free(core->streams);
 }
 
 const struct core_component core_stream_component = {.open = open_component,
+    .on_tick = core_scrub_tick,
     .on_peer_down = core_segment_fetch_on_peer_down,
     .on_septum = core_bindings_on_septum,
     .on_commit = core_partition_on_commit,

@@ -2,8 +2,7 @@
  * ("staged") until its file is written. This code writes the file, evicts those copies, and deletes
  * files that are no longer needed.
  * A periodic check of the directory finds missing or truncated files, which segment_fetch.c
- * replaces, and files that belong to no segment. Some checks also verify one file's checksum,
- * because a replica would otherwise never read its files. */
+ * replaces, and files that belong to no segment. scrub.c verifies the files' contents. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -19,7 +18,6 @@
 #define FILE_RETRY_DELAY_MS        1000
 #define FILE_CHECK_PERIOD_MS       10000
 #define CHECK_MS_PER_FILE          5 /* Each file lengthens FILE_CHECK_PERIOD_MS by this much. */
-#define FILE_CHECKS_PER_CHECKSUM   6 /* Every Nth periodic check also verifies one file's checksum. */
 #define EVICTED_BYTES_PER_SNAPSHOT ((uint64_t)16 << 20) /* Evicted bytes that trigger a snapshot. */
 
 /* A file that is deleted once the shard's journal is durable up to `offset`. */
@@ -409,24 +407,6 @@ static void check_segment_file(struct core_segment *segment)
     }
 }
 
-static void on_verify_read(int status, struct myco_buf *bytes, void *data)
-{
-    struct core_segment *segment = ((struct core_segment_io *)data)->segment;
-    core_segment_io_free(data);
-    if (segment && !status && !core_segment_is_intact(&segment->record, myco_buf_as_slice(bytes)))
-        status = MYCO_ECORRUPT;
-    if (segment && status && status != MYCO_ECANCELED)
-        core_segment_files_on_read_error(segment, status);
-}
-
-static void verify_file(struct myco_core *core, const char *path)
-{
-    struct segment_file_owner owner;
-    if (!find_owner(core, path, &owner) || !owner.segment) return;
-    core->options.disk->ops->get(core->options.disk, path, 0, owner.segment->record.file_size,
-        on_verify_read, core_segment_io_new(core, owner.segment, sizeof(struct core_segment_io)));
-}
-
 static void on_directory_listed(
     int status, const struct myco_disk_entry *entries, size_t count, void *data)
 {
@@ -449,8 +429,6 @@ static void on_directory_listed(
                 check_segment_file(segment);
     if (!count) return;
     schedule_segment_directory_check(core, FILE_CHECK_PERIOD_MS + CHECK_MS_PER_FILE * count);
-    if (files->check_count % FILE_CHECKS_PER_CHECKSUM == 0)
-        verify_file(core, entries[files->check_count / FILE_CHECKS_PER_CHECKSUM % count].path);
 }
 
 /* Deletes a segment file or starts a check of all. Never both, so listed files cannot vanish. */

@@ -85,4 +85,5 @@ struct core_node_stream_storage {
         uint64_t next_us;    /* When the rate limit allows the next fetch. */
         unsigned peer_reads; /* Files that are being read for peers. */
     } fetcher;
+    struct core_scrub *scrub; /* See scrub.c. */
 };

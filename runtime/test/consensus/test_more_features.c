@@ -132,7 +132,7 @@ static void test_activation(void)
 
     is_int(check(state, join(3, WITH_63)), MYCO_EVERSION, "a JOIN without 64 is not logged");
     is_int(apply(state, join(3, WITH_63)), MYCO_EVERSION, "or applied");
-    ok(strstr(result.message, "(it lacks receipts"), "the error names it: %s", result.message);
+    ok(strstr(result.message, "(it lacks receipts)"), "the error names it: %s", result.message);
     is_int(apply(state, join(3, RELEASE_0_3)), MYCO_EVERSION, "release 0.3.0 cannot join");
     is_int(apply(state, join_without_extension(3, WITH_64)), MYCO_EVERSION,
         "a missing extension counts as empty");

@@ -111,23 +111,28 @@ static void write_cursor(const struct scan_state *scan, struct myco_buf *out)
 static void deliver_page(struct scan_state *scan)
 {
     struct myco_buf cursor = {0};
-    if (!scan->status) write_cursor(scan, &cursor);
-    size_t item_count = scan->status ? 0 : scan->count;
-    struct myco_scan_item no_item = {0}, *memory = myco_try_array(
-                                             item_count + 1, sizeof *memory + sizeof(uint64_t) + 1);
-    if (cursor.failed || !memory) set_error(scan, MYCO_ENOMEM, NULL), item_count = 0;
-    struct myco_scan_item *items = memory ? memory : &no_item;
-    uint64_t *expires_in_ms = (uint64_t *)&items[item_count];
-    uint8_t *value_types = (uint8_t *)&expires_in_ms[item_count];
-    for (size_t i = 0; i < item_count; i++) {
-        items[i] = scan->items[i].item;
-        expires_in_ms[i] = scan->items[i].expires_in_ms;
-        value_types[i] = scan->items[i].type;
+    struct myco_page page = {0};
+    struct myco_scan_item *items = NULL;
+    if (!scan->status) {
+        write_cursor(scan, &cursor);
+        items = myco_try_array(scan->count + 1, sizeof *items + sizeof(uint64_t) + 1);
+        if (cursor.failed || !items) set_error(scan, MYCO_ENOMEM, NULL);
     }
-    struct myco_page page = {scan->status, scan->message, items, item_count,
-        myco_buf_unchecked_slice(&cursor), expires_in_ms, value_types};
+    if (items && !scan->status) {
+        uint64_t *expires_in_ms = (uint64_t *)&items[scan->count];
+        uint8_t *value_types = (uint8_t *)&expires_in_ms[scan->count];
+        for (size_t i = 0; i < scan->count; i++) {
+            items[i] = scan->items[i].item;
+            expires_in_ms[i] = scan->items[i].expires_in_ms;
+            value_types[i] = scan->items[i].type;
+        }
+        page = (struct myco_page){0, NULL, items, scan->count, myco_buf_unchecked_slice(&cursor),
+            expires_in_ms, value_types};
+    }
+    page.status = scan->status;
+    page.message = scan->message;
     scan->on_page(&page, scan->data);
-    myco_free(memory);
+    myco_free(items);
     myco_buf_free(&cursor);
 }
 

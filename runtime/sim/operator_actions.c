@@ -76,19 +76,12 @@ static void on_node_left_cluster(void *data)
     myco_sim_schedule(node->world->sim, 0, restart_after_leave, restart);
 }
 
-/* Returns whether any node runs an older release. No node may leave then: the cluster could
- * activate features while an old node is away, and that node would halt on its return. */
-static bool has_old_node(const struct sim_world *world)
-{
-    for (unsigned i = 0; i < world->options.nodes; i++)
-        if (world->nodes[i].is_old_version) return true;
-    return false;
-}
-
+/* A node of an older release does not leave: the cluster could activate features while it is away,
+ * and it would halt on its return. */
 void sim_leave_and_restart(struct sim_node *node)
 {
     struct sim_world *world = node->world;
-    if (world->options.nodes < 2 || has_old_node(world)) return;
+    if (world->options.nodes < 2 || node->is_old_version) return;
     world->operator_actions->leaves_started++;
     node->is_leaving = true;
     sim_mark_exercised(world, SIM_LEAVE);

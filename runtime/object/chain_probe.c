@@ -28,8 +28,8 @@ static void check_conditional_put_result(struct chain_task *task)
             "be used: two clusters could overwrite each other's data");
     } else if (task->status == MYCO_ENOTSUP) {
         myco__chain_fail(task, MYCO_ENOTSUP,
-            "the object store does not support conditional writes (If-None-Match: * on PUT), so it "
-            "cannot be used: %.100s",
+            "the object store does not support conditional writes (put-if-absent), so it cannot be "
+            "used: %.140s",
             task->message);
     } else {
         myco__chain_finish(task, task->status, task->message, NULL);

@@ -17,7 +17,7 @@ struct file_request {
     struct myco_list link;
     struct file_store *store;
     struct myco_deferred deferred; /* Reports an invalid key without accessing the disk. */
-    bool has_invalid_key, is_put;
+    bool has_invalid_key, is_put, is_exclusive;
     myco_object_cb cb;
     myco_object_get_cb get_cb;
     myco_object_list_cb list_cb;
@@ -64,6 +64,10 @@ static void invoke_callback(struct file_request *request, int status, struct myc
     struct file_request request_copy = *request;
     struct myco_buf empty_buf = {0};
     const char *message = status_message(status);
+    if (status == MYCO_ENOTSUP && request->is_exclusive)
+        message =
+            "its file system lacks hard links. Use one that has them, such as NFS, or an s3:// "
+            "store";
     if (status == MYCO_EMFILE) status = MYCO_EUNAVAILABLE; /* See myco_descriptors_check_free(). */
     request->cb = NULL;
     request->get_cb = NULL;
@@ -140,11 +144,12 @@ static struct file_request *new_request(struct myco_object_store *base, const ch
 }
 
 static struct file_request *new_put_request(
-    struct myco_object_store *base, const char *key, myco_object_cb cb, void *data)
+    struct myco_object_store *base, const char *key, int flags, myco_object_cb cb, void *data)
 {
     struct file_request *request = new_request(base, key, data);
     request->cb = cb;
     request->is_put = true;
+    request->is_exclusive = flags & MYCO_OBJECT_IF_ABSENT;
     return request;
 }
 
@@ -156,7 +161,7 @@ static int to_disk_flags(int flags)
 static void file_put(struct myco_object_store *base, const char *key, struct myco_slice bytes,
     int flags, myco_object_cb cb, void *data)
 {
-    struct file_request *request = new_put_request(base, key, cb, data);
+    struct file_request *request = new_put_request(base, key, flags, cb, data);
     struct myco_disk *disk = as_file_store(base)->disk;
     if (request->has_invalid_key) return;
     disk->ops->put(disk, key, bytes, to_disk_flags(flags), on_done, request);
@@ -165,7 +170,7 @@ static void file_put(struct myco_object_store *base, const char *key, struct myc
 static void file_put_buf(struct myco_object_store *base, const char *key, struct myco_buf *bytes,
     int flags, myco_object_cb cb, void *data)
 {
-    struct file_request *request = new_put_request(base, key, cb, data);
+    struct file_request *request = new_put_request(base, key, flags, cb, data);
     if (request->has_invalid_key)
         myco_buf_free(bytes);
     else

@@ -163,11 +163,13 @@ int myco_os_check_access(const char *path, int flags)
         access(path, (flags & MYCO_OS_READ ? R_OK : 0) | (flags & MYCO_OS_WRITE ? W_OK : 0)));
 }
 
-/* An exclusive rename uses link(2), which fails if the name exists. */
+/* An exclusive rename uses link(2), which fails if the name exists. A file system without hard
+ * links may report EPERM. RENAME_NOREPLACE is no substitute: a network file system may enforce it
+ * only among the processes of one machine. */
 int myco__os_rename_at(int from_fd, const char *from, int to_fd, const char *to, int flags)
 {
     if (!(flags & MYCO_OS_EXCLUSIVE)) return myco__os_result(renameat(from_fd, from, to_fd, to));
-    if (linkat(from_fd, from, to_fd, to, 0) < 0) return -errno;
+    if (linkat(from_fd, from, to_fd, to, 0) < 0) return errno == EPERM ? -ENOTSUP : -errno;
     unlinkat(from_fd, from, 0);
     return 0;
 }

@@ -173,7 +173,7 @@ static void on_incarnation_claim_written(struct chain_task *task)
     if (task->status == 0) {
         struct myco_manifest result = {.incarnation = task->manifest.incarnation};
         myco__chain_finish(task, 0, "", &result);
-    } else if (task->status != MYCO_EEXISTS) {
+    } else if (task->status != MYCO_EEXISTS || task->manifest.sealed_by) {
         myco__chain_finish(task, task->status, task->message, NULL);
     } else if (++task->retry_count > MYCO_CHAIN_RETRIES_MAX) {
         myco__chain_fail(task, MYCO_EUNAVAILABLE,
@@ -258,6 +258,16 @@ void myco_chain_claim_incarnation(
     struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
     task->manifest.cluster = cluster;
     myco__chain_require_put_if_absent(task, list_cluster_markers);
+}
+
+void myco_chain_claim_as_founder(struct myco_chain *chain, uint64_t cluster, uint64_t previous,
+    uint64_t founder, myco_chain_cb cb, void *data)
+{
+    struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
+    task->manifest.cluster = cluster;
+    task->manifest.incarnation = previous;
+    task->manifest.sealed_by = founder;
+    myco__chain_require_put_if_absent(task, claim_next_incarnation);
 }
 
 static void on_claims_restored(struct chain_task *task)

@@ -37,7 +37,9 @@ struct myco_manifest_object {
 };
 struct myco_manifest {
     bool is_seal; /* Marks the end of an epoch; only epoch, sequence, nonce, sealed_by apply. */
-    uint64_t sealed_by; /* For an end marker: the epoch of the writer that stored it. */
+    /* For an end marker: the epoch of the writer that stored it. For `cluster/<n>`: the node that
+     * is forming a cluster with this claim, or 0. */
+    uint64_t sealed_by;
     uint64_t cluster, incarnation, epoch, sequence, nonce;
     uint64_t written_at_ms;
     char *previous_key;          /* The key of the preceding manifest, or "". */

@@ -16,8 +16,7 @@
 #pragma once
 
 #include "core/context.h"
-
-struct myco_manifest;
+#include "object/chain.h"
 
 int core_store_proof_load(
     struct myco_core *core, struct myco_err *err); /* Reads the file `store`. */
@@ -57,6 +56,13 @@ bool core_store_is_rollback_checked(const struct myco_core *core);
 /* Returns whether a new cluster may take over the object store yet; call it repeatedly. Stops the
  * node with an error if another cluster is still using the store. */
 bool core_store_has_no_live_owner(struct myco_core *core);
+/* Claims the store for a new cluster. Fails with EEXISTS if it was claimed since
+ * core_store_has_no_live_owner() examined it. */
+void core_store_claim_if_unchanged(
+    struct myco_core *core, struct myco_chain *chain, myco_chain_cb cb, void *data);
+bool core_store_is_taken_over(const struct myco_core *core); /* By a later cluster or a restore. */
+/* Returns whether this node has the cluster's store, but knows of no writer of its manifests. */
+bool core_store_awaits_first_writer(const struct myco_core *core);
 /* Returns whether the previous cluster's marker object in the store names a manifest newer than
  * `manifest`. Call it after core_store_has_no_live_owner(). */
 bool core_store_had_newer_manifest(

@@ -64,9 +64,11 @@ struct store_heartbeat {
 
 struct store_takeover_wait {
     bool is_polling, waiting;
+    bool is_rival_forming; /* Another new cluster has claimed the store, but has no marker yet. */
+    uint64_t claimed_incarnation; /* The highest claim at the last poll. */
     struct myco_cluster_marker marker;
     struct myco_chain_position position; /* The manifest that `marker` names. */
-    uint64_t signature; /* A hash of the marker object and newest manifest, to detect changes. */
+    uint64_t signature; /* A hash of the newest claim, marker and manifest, to detect changes. */
     /* When polling began, and when the store's ownership marker or manifests last changed. */
     uint64_t first_seen_ms, last_change_ms;
     uint64_t began_ms, last_began_ms, next_poll_ms, valid_until_ms;

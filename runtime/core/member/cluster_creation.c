@@ -156,6 +156,10 @@ static void on_incarnation_claimed(
 {
     struct core_bootstrap *bootstrap = data;
     struct myco_buf body = {0};
+    if (status == MYCO_EEXISTS) { /* The next attempt finds out who was faster. */
+        end_bootstrap(bootstrap, true);
+        return;
+    }
     if (status) {
         on_backup_chain_taken_over(status, message, NULL, bootstrap);
         return;
@@ -184,8 +188,8 @@ static void on_owner_read(int status, const char *message, struct myco_manifest 
         bootstrap->core->member->bootstrap_problem[0] = 0;
         end_bootstrap(bootstrap, true);
     } else {
-        myco_chain_claim_incarnation(bootstrap->chain, bootstrap->core->identity.cluster_name_hash,
-            on_incarnation_claimed, bootstrap);
+        core_store_claim_if_unchanged(
+            bootstrap->core, bootstrap->chain, on_incarnation_claimed, bootstrap);
     }
 }
 

@@ -90,6 +90,9 @@ static void find_unready_reason(struct myco_core *core, char *reason, size_t siz
         /* Only a new cluster waits for its expected members. Any that joined and left count too. */
         snprintf(reason, size, "%u of %u expected members have joined", members,
             core->options.expected_nodes);
+    } else if (core->member->is_founder && core_store_awaits_first_writer(core)) {
+        if (!core_store_describe_problem(core, reason, size))
+            snprintf(reason, size, "the new cluster has not begun its backup in the object store");
     } else if (!was_included_in_placement(core)) {
         snprintf(reason, size, "the leader has not assigned shards to this node yet");
     } else if (!core_compare_blocks_readiness(core, reason, size) &&
@@ -132,6 +135,10 @@ int core_check_formed(struct myco_core *core, struct myco_err *err)
 void core_update_readiness(struct myco_core *core)
 {
     char reason[400];
+    if (!core->ready && core->member->is_founder && core_store_is_taken_over(core))
+        core_fail_node_permanently(core, MYCO_EBUSY,
+            "cannot form a new cluster: another cluster has taken the object store meanwhile. "
+            "Delete this node's data directory, then start it with --join or another --store");
     if (core->ready || core->failed) return;
     find_unready_reason(core, reason, sizeof reason);
     bool is_worth_logging = core->joined || core_voters_missing(core, reason, sizeof reason) ||

@@ -225,6 +225,10 @@ local function claim(context)
     return true
   end)
   if uploaded then uploaded, why, failure = node.mycel:backup_now() end
+  if failure == "ECORRUPT" then -- The verification lists all missing objects.
+    ok, message, code = verify_claimed(context)
+    if not ok then return nil, message, code end
+  end
   if not uploaded then
     return nil, ("this cluster now owns the object store, but the backup in it is incomplete: %s. See pulse doctor, "
       .. "then run pulse backup now")

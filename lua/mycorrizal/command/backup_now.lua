@@ -23,11 +23,11 @@ end
 return {
   {
     name = "backup now", summary = "Uploads all acknowledged writes, and waits until the object store has them.",
-    doc = "With --full, all data is uploaded again, and objects that were encrypted with an older key are "
-      .. "re-encrypted. After that, you can remove the older encryption keys.",
+    doc = "With --full, all shards are uploaded again, the whole restore point is read and repaired, and objects that "
+      .. "were encrypted with an older key are re-encrypted. After that, you can remove the older encryption keys.",
     args = {}, limit = 0, run = backup_now,
     flags = {
-      full = { false, "Upload all data again, and re-encrypt older objects to complete a key "
+      full = { false, "Upload all shards again, verify the result, and re-encrypt older objects to complete a key "
         .. "rotation." }, json = { false, "Print JSON." },
     },
   },

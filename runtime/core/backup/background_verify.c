@@ -2,7 +2,8 @@
  * the store, and looks for the needed objects: the leader for manifests and data objects, each
  * primary for its stream segments. It then reads the object checked longest ago, and any whose
  * modification time changed. A damaged manifest is replaced by a full one, and a damaged data
- * object by new uploads (reupload.c). A segment has no other copy, so it is only reported.
+ * object by new uploads (reupload.c). A segment is uploaded again if a node has its file, and is
+ * otherwise reported as lost.
  *
  * Passes average one request every 10 seconds, or, if that is more, one per WRITES_PER_REQUEST
  * manifests and dropped segments. The leader's listings also drive garbage collection, so at a
@@ -58,7 +59,6 @@ static struct backup_needed_object *add_needed_object(
         myco_text_copy(object->key, sizeof object->key, key);
         object->last_read_ms = myco_now_ms(backup->core->env) + 1;
     }
-    if (verification->depth == BACKUP_VERIFY_ALL) object->last_read_ms = 0;
     object->size = size;
     object->needed_pass = verification->passes_begun;
     return object;
@@ -66,7 +66,17 @@ static struct backup_needed_object *add_needed_object(
 
 static void add_manifest_object(const char *key, uint64_t size, void *data)
 {
-    add_needed_object(data, key, size);
+    struct backup_needed_object *object = add_needed_object(data, key, size);
+    if (verification_of(data)->depth & BACKUP_VERIFY_DATA) object->last_read_ms = 0;
+}
+
+static bool must_read_segment(
+    const struct backup_verification *verify, const struct backup_needed_object *object)
+{
+    return (verify->depth & BACKUP_VERIFY_SEGMENTS) ||
+           (verify->depth & BACKUP_VERIFY_SAMPLE && object->bad_reads) ||
+           (verify->depth & BACKUP_VERIFY_UNCHECKED_SEGMENTS &&
+               object->checked_pass < verify->segments.first_pass);
 }
 
 static void add_needed_segment(
@@ -80,6 +90,7 @@ static void add_needed_segment(
     object->first_offset = segment->first;
     object->last_offset = segment->last;
     object->crc = segment->crc;
+    if (must_read_segment(verification_of(backup), object)) object->last_read_ms = 0;
     verification_of(backup)->has_segments = true;
 }
 
@@ -119,10 +130,9 @@ static void report_corruption(
 {
     struct backup_maintenance_state *maintenance = backup->maintenance;
     struct myco_core *core = backup->core;
-    if (!start_repair(backup, object)) return;
-    bool is_new = !object->corruption_reason;
-    object->corruption_reason = corruption;
-    if (!is_new) return;
+    bool was_known = object->corruption_reason;
+    object->corruption_reason = start_repair(backup, object) ? corruption : NULL;
+    if (was_known || !object->corruption_reason) return;
     core_note_activity(core);
     MYCO_METRIC_ADD(core->env->metrics, BACKUP_DAMAGE_FOUND, 1);
     if (!object->septum) {
@@ -329,6 +339,7 @@ static void read_next_object(struct core_backup *backup)
     myco_free(verify->current_read.ranges);
     verify->current_read = (struct backup_object_read){.object = next};
     if (!next) {
+        backup_segment_check_on_pass_complete(verify);
         end_verification_pass(backup);
         return;
     }
@@ -507,10 +518,10 @@ void backup_verify_tick(struct core_backup *backup)
         list_stream_segment_objects(backup);
 }
 
-uint64_t backup_request_verification(struct core_backup *backup, enum backup_verify_depth depth)
+uint64_t backup_request_verification(struct core_backup *backup, unsigned depth)
 {
     struct backup_verification *verify = verification_of(backup);
-    if (depth > verify->next_depth) verify->next_depth = depth;
+    verify->next_depth |= depth;
     core_note_activity(backup->core);
     return verify->passes_begun + 1;
 }
@@ -519,5 +530,6 @@ void backup_verify_close(struct core_backup *backup)
 {
     struct backup_verification *verification = verification_of(backup);
     myco_map_free_with_values(&verification->needed_objects);
+    myco_map_free_with_values(&verification->segments.end_offsets);
     myco_free(verification->current_read.ranges);
 }

@@ -6,6 +6,7 @@
  * - background_verify.c: Lists and reads the store, and starts garbage collection.
  * - key_rotation_reencrypt.c: Rewrites objects with the current encryption key.
  * - on_demand.c: Implements `pulse backup now`.
+ * - segment_check.c: Checks a primary's stream segments for that command.
  * - status.c: Produces the inspection topic "backup" and the metrics. */
 #pragma once
 
@@ -22,7 +23,15 @@ enum backup_rewrite_reason {
     BACKUP_REASON_COUNT
 };
 
-enum backup_verify_depth { BACKUP_VERIFY_BACKGROUND, BACKUP_VERIFY_SAMPLE, BACKUP_VERIFY_ALL };
+/* Flags that select what a verification pass reads. A background pass has none. */
+enum {
+    BACKUP_VERIFY_BACKGROUND = 0,
+    BACKUP_VERIFY_SAMPLE = 1,
+    BACKUP_VERIFY_DATA = 2, /* All needed manifests and data objects. */
+    BACKUP_VERIFY_SEGMENTS = 4,
+    BACKUP_VERIFY_UNCHECKED_SEGMENTS = 8, /* Those that segment_check.c still waits for. */
+    BACKUP_VERIFY_ALL = BACKUP_VERIFY_SAMPLE | BACKUP_VERIFY_DATA | BACKUP_VERIFY_SEGMENTS
+};
 
 struct backup_needed_object {
     char key[96];
@@ -36,6 +45,16 @@ struct backup_needed_object {
     /* For a stream segment only: its stream, offset range, partition and checksum. */
     uint64_t septum, first_offset, last_offset;
     uint32_t partition, crc;
+    uint64_t checked_pass; /* The last pass that found the segment intact or beyond repair. */
+};
+
+/* The check of this node's stream segments for one backup job. */
+struct backup_segment_check {
+    uint64_t serial, first_pass; /* The job, and the first verification pass after its request. */
+    unsigned depth;              /* What a pass must read to count. */
+    unsigned damaged_passes;     /* The passes after which segments were uploaded again. */
+    /* backup_shard_key() → uint64_t: segments from this offset on are newer than the job. */
+    struct myco_map end_offsets;
 };
 
 struct backup_verification {
@@ -47,7 +66,8 @@ struct backup_verification {
     /* When to next check this cluster's ownership claim in the store. */
     uint64_t ownership_check_due_ms;
     /* Depths of the current and next verification. Raising `next_depth` starts the next early. */
-    enum backup_verify_depth depth, next_depth;
+    unsigned depth, next_depth;
+    struct backup_segment_check segments;
     uint64_t due_ms, ended_ms, next_read_ms;
     uint64_t due_writes; /* The next pass is also due when count_writes() reaches this value. */
     unsigned pages, manifest_pages, read_count, warning_count;
@@ -81,7 +101,7 @@ struct backup_reencryption_state {
 struct backup_on_demand_job {
     enum { JOB_NONE, JOB_UPLOAD, JOB_COMMIT, JOB_VERIFY, JOB_REENCRYPT } stage;
     uint64_t requester, request_id, serial;
-    bool is_full, is_marked;
+    bool is_full, is_marked, checks_segments;
     unsigned attempt_count;
     /* backup_shard_key() → uint64_t: the log offset that the shard's backup must reach. */
     struct myco_map target_offsets;
@@ -90,6 +110,7 @@ struct backup_on_demand_job {
      * the number of corrupt objects that were known before the awaited verification. */
     uint64_t awaited_commits, awaited_pass, corrupt_before;
     char failure_text[256];
+    struct myco_err segment_problem; /* Fails the job after it has backed up everything else. */
 };
 
 struct backup_maintenance_state {
@@ -162,8 +183,20 @@ void backup_rewrite_state_decode(struct core_backup *backup, struct myco_reader 
 /* Implemented in background_verify.c. */
 void backup_verify_tick(struct core_backup *backup);
 /* Requests a check of the backup. It is done once `passes_ended` reaches the returned number. */
-uint64_t backup_request_verification(struct core_backup *backup, enum backup_verify_depth depth);
+uint64_t backup_request_verification(struct core_backup *backup, unsigned depth);
 void backup_verify_close(struct core_backup *backup);
+
+/* segment_check.c */
+struct backup_segment_report {
+    bool is_busy; /* Segments are being read or uploaded. */
+    struct myco_err problem;
+};
+/* Starts the check for a job, unless it has begun. It either reads the objects, or lists them. */
+void backup_segment_check_begin(struct core_backup *backup, uint64_t serial, bool reads_objects);
+/* Advances the check of a serving primary. Returns true if it has ended, with or without problem. */
+bool backup_segment_check_is_done(
+    struct core_backup *backup, struct core_replica *replica, struct backup_segment_report *report);
+void backup_segment_check_on_pass_complete(struct backup_verification *verify);
 
 /* Starts re-encrypting the backup. maintenance->reencrypt has the progress and the outcome. */
 void backup_reencrypt_start(struct core_backup *backup);

@@ -3,8 +3,9 @@
  * The requesting node repeats its request until the leader of `mycel` reports the outcome, so a new
  * leader starts the job again. The leader runs one job at a time, in these stages:
  *
- *   UPLOAD     Primaries report their committed offsets and upload. This ends when the manifest has
- *              those offsets and lists no corrupt object, or no earlier object in a full backup.
+ *   UPLOAD     Primaries check their stream segments (segment_check.c), report their committed
+ *              offsets and upload. This ends when the manifest has those offsets and lists no
+ *              corrupt object, or no earlier object in a full backup.
  *   COMMIT     One more manifest is written. In a full backup it is a checkpoint.
  *   VERIFY     A pass of background_verify.c runs. After corruption, the job returns to UPLOAD.
  *   REENCRYPT  In a full backup, the remaining objects get the current key.
@@ -12,12 +13,14 @@
  * Messages:
  *   START      u64 request, u8 full
  *   OUTCOME    u64 request, u8 done, u32 -status, str message, slice document
- *   FLUSH      u64 serial
- *   OFFSETS    u64 serial, u8 busy, str failure, any number of (u64 septum, u32 shard, u64 offset)
+ *   FLUSH      u64 serial. The feature "intact_copies" adds u8 full, to request the segment check.
+ *   OFFSETS    u64 serial, u8 busy, str failure, any number of (u64 septum, u32 shard, u64 offset).
+ *              After such a request, the check's u32 -status and str message follow `failure`.
  *   VERIFY     Makes the recipient read and verify all objects. */
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/hash.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/same_store_proof.h"
@@ -56,19 +59,31 @@ static bool is_store_failing(const struct core_backup *backup)
            backup_now_ms(backup) - backup->failing_since_ms >= STORE_FAILURE_TIMEOUT_MS;
 }
 
-static void answer_flush_request(struct core_backup *backup, uint64_t leader, uint64_t serial)
+static void answer_flush_request(
+    struct core_backup *backup, uint64_t leader, struct myco_reader *in)
 {
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_OFFSETS, serial);
-    bool is_busy = backup->batch_upload.object_key_counter || backup->batch.in_progress ||
-                   backup_has_multipart_uploads(backup);
-    myco_buf_u8(&out, is_busy && !backup->failing_since_ms);
-    myco_buf_str(&out, is_store_failing(backup) ? backup->last_error : "");
+    uint64_t serial = myco_read_u64(in);
+    bool checks_segments = myco_read_left(in);
+    struct myco_buf out = backup_begin_message(BACKUP_MSG_OFFSETS, serial), offsets = {0};
+    struct backup_segment_report segments = {0};
+    if (checks_segments) backup_segment_check_begin(backup, serial, myco_read_u8(in));
     MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas) {
         if (replica->loading_epoch || !myco_shard_is_serving(replica->shard)) continue;
-        myco_buf_u64(&out, replica->septum);
-        myco_buf_u32(&out, replica->index);
-        myco_buf_u64(&out, myco_shard_applied_offset(replica->shard));
+        if (checks_segments && !backup_segment_check_is_done(backup, replica, &segments)) continue;
+        myco_buf_u64(&offsets, replica->septum);
+        myco_buf_u32(&offsets, replica->index);
+        myco_buf_u64(&offsets, myco_shard_applied_offset(replica->shard));
     }
+    bool is_busy = backup->batch_upload.object_key_counter || backup->batch.in_progress ||
+                   backup_has_multipart_uploads(backup) || segments.is_busy;
+    myco_buf_u8(&out, is_busy && !backup->failing_since_ms);
+    myco_buf_str(&out, is_store_failing(backup) ? backup->last_error : "");
+    if (checks_segments) {
+        myco_buf_u32(&out, (uint32_t)-segments.problem.code);
+        myco_buf_str(&out, segments.problem.message);
+    }
+    myco_buf_append(&out, &offsets);
+    myco_buf_free(&offsets);
     backup_upload_now(backup, 0);
     backup_send(backup, leader, &out);
 }
@@ -103,7 +118,7 @@ static void finish_backup_job(struct core_backup *backup, const struct myco_resu
 MYCO_PRINTF(3, 4)
 static void fail_job(struct core_backup *backup, int status, const char *format, ...)
 {
-    char message[250];
+    char message[256];
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(message, sizeof message, format, arguments);
@@ -119,6 +134,11 @@ static void complete_job(struct core_backup *backup)
     msgpack_packer pack;
     uint64_t bytes = 0;
     bool is_full = maintenance->job.is_full;
+    const struct myco_err *problem = &maintenance->job.segment_problem;
+    if (problem->code) {
+        fail_job(backup, problem->code, "%s", problem->message);
+        return;
+    }
     for (uint32_t i = 0; i < manifest->object_count; i++) bytes += manifest->objects[i].size;
     myco_pack_init(&pack, &document);
     msgpack_pack_map(&pack, 7);
@@ -147,7 +167,8 @@ static void start_backup_job(struct core_backup *backup, uint64_t node, struct m
     maintenance->job = (struct backup_on_demand_job){.stage = JOB_UPLOAD,
         .requester = node,
         .request_id = request_id,
-        .serial = ++maintenance->serial,
+        .serial = myco_hash_mix(backup->epoch, ++maintenance->serial), /* Unique among leaders. */
+        .checks_segments = myco_state_feature(backup->core->state, MYCO_FEATURE_INTACT_COPIES),
         .is_full = is_full_backup,
         .began_ms = backup_now_ms(backup),
         .progress_ms = backup_now_ms(backup)};
@@ -164,6 +185,11 @@ static void receive_offsets(struct core_backup *backup, uint64_t node, struct my
     if (myco_read_u64(in) != job->serial || job->stage != JOB_UPLOAD) return;
     if (myco_read_u8(in)) job->progress_ms = backup_now_ms(backup);
     myco_read_str(in, failure, sizeof failure);
+    if (job->checks_segments) {
+        struct myco_err problem = {.code = -(int)(myco_read_u32(in) & 0xffff)};
+        myco_read_str(in, problem.message, sizeof problem.message);
+        if (problem.code && problem.message[0]) job->segment_problem = problem;
+    }
     while (myco_read_left(in) && !in->failed) {
         uint64_t septum = myco_read_u64(in), key = backup_shard_key(septum, myco_read_u32(in));
         uint64_t offset = myco_read_u64(in);
@@ -240,6 +266,7 @@ static void run_upload_stage(struct core_backup *backup)
             septum);
     } else if (backup_now_ms(backup) - job->flush_sent_ms >= FLUSH_RESEND_MS) {
         struct myco_buf out = backup_begin_message(BACKUP_MSG_FLUSH, job->serial);
+        if (job->checks_segments) myco_buf_u8(&out, job->is_full);
         job->flush_sent_ms = backup_now_ms(backup);
         backup_broadcast(backup, &out);
     }
@@ -252,7 +279,8 @@ static void await_manifest_commit(struct core_backup *backup)
         backup->manifest_dirty |= !backup->writing_manifest;
         return;
     }
-    maintenance->job.awaited_pass = backup_request_verification(backup, BACKUP_VERIFY_SAMPLE);
+    maintenance->job.awaited_pass = backup_request_verification(
+        backup, BACKUP_VERIFY_SAMPLE | (maintenance->job.is_full ? BACKUP_VERIFY_DATA : 0));
     maintenance->job.corrupt_before = maintenance->corrupt_count;
     enter_job_stage(backup, JOB_VERIFY);
 }
@@ -421,7 +449,7 @@ void backup_on_demand_receive(
     else if (kind == BACKUP_MSG_OUTCOME)
         receive_on_demand_result(backup, in);
     else if (kind == BACKUP_MSG_FLUSH)
-        answer_flush_request(backup, from, myco_read_u64(in));
+        answer_flush_request(backup, from, in);
     else if (kind == BACKUP_MSG_OFFSETS)
         receive_offsets(backup, from, in);
     else if (kind == BACKUP_MSG_VERIFY)

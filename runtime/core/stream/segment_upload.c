@@ -280,6 +280,11 @@ bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store)
 static bool schedule_reupload(struct core_segment *segment)
 {
     if (!core_segment_is(segment, CORE_LOCAL) || core_segment_is(segment, CORE_LOST)) return false;
+    struct myco_env *env = segment->partition->replica->core->env;
+    MYCO_METRIC_ADD(env->metrics, BACKUP_DAMAGE_FOUND, 1);
+    MYCO_WARN(env->log, "cytoplasm",
+        "a stream's segment is missing or corrupted in the object store; uploading it again",
+        "object=%s", segment->record.name);
     segment->upload_check = UINT64_MAX; /* Ignore listings: they may show the corrupt object. */
     core_segment_set_flag(segment, CORE_NOT_UPLOADED, true);
     core_activate(segment->partition->replica);
@@ -305,4 +310,30 @@ void core_stream_each_uploaded_segment(const struct core_replica *replica,
         const struct core_segment *segment = run.value;
         if (!core_segment_is(segment, CORE_NOT_UPLOADED)) visit(replica, &segment->record);
     }
+}
+
+static enum core_upload_state upload_state(const struct core_segment *segment)
+{
+    if (!core_segment_is(segment, CORE_NOT_UPLOADED)) return CORE_UPLOAD_DONE;
+    if (core_segment_is(segment, CORE_LOST)) return CORE_UPLOAD_IMPOSSIBLE;
+    return segment->is_uploading ? CORE_UPLOAD_RUNNING : CORE_UPLOAD_WAITING;
+}
+
+bool core_stream_each_needed_segment(struct core_replica *replica, uint64_t *end,
+    void (*visit)(const struct myco_segment *segment, enum core_upload_state state, void *data),
+    void *data)
+{
+    if (!core_is_stream(replica)) return true;
+    struct core_partition *partition = core_partition_get(replica);
+    if (!partition) return false;
+    if (!*end) *end = partition->storage.sealed_offset + 1;
+    if (*end == 1) return true; /* Do not wake a partition that had no segments. */
+    core_partition_init_primary(partition);
+    core_activate(replica);
+    MYCO_OFFSET_RUNS_EACH (run, &partition->storage.segments, 1) {
+        const struct core_segment *segment = run.value;
+        if (run.first >= *end) break;
+        if (segment->live_count) visit(&segment->record, upload_state(segment), data);
+    }
+    return true;
 }

@@ -226,6 +226,18 @@ void core_groups_record_dead_letter_moves(struct core_replica *replica);
 /* Visits the segments that the object store should have, if this node is the primary. */
 void core_stream_each_uploaded_segment(const struct core_replica *replica,
     void (*visit)(const struct core_replica *replica, const struct myco_segment *segment));
+enum core_upload_state {
+    CORE_UPLOAD_WAITING,
+    CORE_UPLOAD_RUNNING,
+    CORE_UPLOAD_DONE,
+    CORE_UPLOAD_IMPOSSIBLE /* Neither a node nor the object store has the segment. */
+};
+/* On a serving primary, visits the segments with live messages that begin before offset `*end`. If
+ * that is 0, first sets it to include the present segments. Returns false if the partition is still
+ * loading. A shard that is not part of a stream has no segments. */
+bool core_stream_each_needed_segment(struct core_replica *replica, uint64_t *end,
+    void (*visit)(const struct myco_segment *segment, enum core_upload_state state, void *data),
+    void *data);
 /* Reports that the backup object `key` (a segment ending at offset `last`) is missing or corrupt,
  * and uploads it again if possible. Returns true if it is still needed but no node has a copy. */
 bool core_stream_on_corrupt_object(

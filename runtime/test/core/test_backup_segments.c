@@ -1,0 +1,164 @@
+/* A backup on demand whose stream segments are damaged in the object store. It must repair them, or
+ * fail. */
+#include "stream_backup_kit.h"
+
+#define MESSAGES 30
+#define LOCAL    "hyphae=1 replicas=1"
+#define OFFLOADS "hyphae=1 replicas=1 memory=128KiB"
+
+static struct reply reply;
+static char object[MYCO_SEGMENT_NAME_SIZE];
+
+static struct myco_disk *bucket(void)
+{
+    return myco_sim_shared_disk(cluster.sim, 0);
+}
+
+/* Fills and backs up the stream, and selects the object of its second segment. */
+static void begin(const char *spec)
+{
+    start_with_stream(3, spec);
+    append_messages(MESSAGES);
+    run_for(1000);
+    myco_core_backup(core_of(0), MYCO_BACKUP_FULL, 0, on_reply, &reply);
+    require(&reply, "take a full backup");
+    snprintf(object, sizeof object, "%s", core_segment_at(primary_partition(), 5)->record.name);
+}
+
+static void flip_object_bit(void)
+{
+    if (!myco_sim_disk_flip_bit(bucket(), object, 20000, 1)) bail_out("%s is missing", object);
+}
+
+static void delete_object(void)
+{
+    bucket()->ops->remove(bucket(), object);
+}
+
+static void corrupt_file(unsigned host)
+{
+    char path[CORE_SEGMENT_PATH_SIZE];
+    core_segment_path(object, path);
+    myco_sim_disk_flip_bit(myco_sim_disk(cluster.sim, host), path, 20000, 2);
+}
+
+static void corrupt_object_and_primary(void)
+{
+    flip_object_bit();
+    corrupt_file(primary_host());
+}
+
+static void corrupt_all_files(void)
+{
+    for (unsigned host = 0; host < cluster.count; host++) corrupt_file(host);
+}
+
+static void expect_backup(unsigned flags, int status, const char *part, const char *what)
+{
+    myco_core_backup(core_of(1), flags, 0, on_reply, &reply);
+    expect(&reply, status, part, what);
+}
+
+static void test_repair(void (*damage)(void), unsigned flags, const char *what)
+{
+    begin(LOCAL);
+    damage();
+    expect_backup(flags, 0, "", what);
+    is_int(restore_stream(), MESSAGES, "and a restore has every message");
+    cluster_stop();
+}
+
+static void test_corrupt_object(void)
+{
+    test_repair(flip_object_bit, MYCO_BACKUP_FULL, "a full backup replaces a corrupt segment");
+}
+
+static void test_verification(void)
+{
+    begin(LOCAL);
+    flip_object_bit();
+    expect_backup(MYCO_BACKUP_VERIFY, 0, "", "a verification runs");
+    run_for(3000);
+    is_int(metric_of(primary_host(), MYCO_METRIC_BACKUP_DAMAGE_FOUND), 1, "it counts the damage");
+    is_int(restore_stream(), MESSAGES, "and repairs it");
+    cluster_stop();
+}
+
+static void test_only_copy(void)
+{
+    begin(OFFLOADS);
+    flip_object_bit();
+    expect_backup(MYCO_BACKUP_FULL, MYCO_ECORRUPT, "messages 4 to 6",
+        "a full backup fails if the only copy of a segment is corrupt");
+    expect_backup(0, MYCO_ECORRUPT, object, "so does a later backup");
+    flip_object_bit();
+    expect_backup(0, 0, "", "until the object is put back");
+    delete_object();
+    expect_backup(0, MYCO_ECORRUPT, "missing", "a backup fails if the only copy is missing");
+    core_stream_trim(core_of(0), stream, &(struct myco_position){.offset = 7}, 0, on_reply, &reply);
+    require(&reply, "trim the stream");
+    expect_backup(MYCO_BACKUP_FULL, 0, "", "until the lost messages are trimmed");
+    cluster_stop();
+}
+
+static void test_no_intact_copy(void)
+{
+    begin(LOCAL);
+    delete_object();
+    corrupt_all_files();
+    expect_backup(MYCO_BACKUP_FULL, MYCO_ECORRUPT, object, "a backup fails if no copy is intact");
+    cluster_stop();
+}
+
+static char failing_kind;
+static int failing_status;
+
+static int fail_segment_requests(unsigned host, char kind, const char *key)
+{
+    (void)host;
+    return kind == failing_kind && key[0] == 't' ? failing_status : 0;
+}
+
+static void test_store_fault(char kind, int status, int expected, const char *part)
+{
+    begin(LOCAL);
+    flip_object_bit();
+    failing_kind = kind;
+    failing_status = status;
+    cluster.store_fault = fail_segment_requests;
+    expect_backup(MYCO_BACKUP_FULL, expected, part, "a full backup reports the store's fault");
+    cluster.store_fault = NULL;
+    run_for(2000);
+    expect_backup(MYCO_BACKUP_FULL, 0, "", "and succeeds once that has ended");
+    cluster_stop();
+}
+
+static void test_failover(void)
+{
+    begin(LOCAL);
+    unsigned host = primary_host();
+    flip_object_bit();
+    myco_core_backup(core_of((host + 1) % 3), MYCO_BACKUP_FULL, 0, on_reply, &reply);
+    run_for(60);
+    kill_node(host);
+    expect(&reply, 0, "", "a new primary repairs the segment");
+    is_int(restore_stream(), MESSAGES, "and a restore has every message");
+    cluster_stop();
+}
+
+int main(void)
+{
+    run_with_each_log(test_corrupt_object);
+    test_repair(delete_object, MYCO_BACKUP_FULL, "a full backup replaces a missing segment");
+    test_repair(delete_object, 0, "so does an ordinary backup");
+    test_repair(corrupt_object_and_primary, MYCO_BACKUP_FULL, "a replica's file repairs both");
+    test_repair(corrupt_all_files, MYCO_BACKUP_FULL, "corrupt files do not replace the object");
+    test_verification();
+    test_only_copy();
+    test_no_intact_copy();
+    test_store_fault('g', MYCO_EIO, MYCO_EIO, "cannot be checked");
+    test_store_fault('g', MYCO_ECORRUPT, MYCO_ECORRUPT, "keep getting damaged");
+    test_store_fault('p', MYCO_EIO, MYCO_EIO, "cannot write");
+    test_failover();
+    return plan_done();
+}

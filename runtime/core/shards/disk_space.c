@@ -6,7 +6,8 @@
  * Any other temporary error of the journal counts as a full disk, but writes then wait.
  *
  * Streams reject messages well before the disk is full (options.disk_reserve_bytes). That leaves
- * room for writes that free data, such as acknowledgements, positions and snapshots.
+ * room for writes that free data, such as acknowledgements, positions and snapshots. From the first
+ * rejected message, the disk counts as full until the reserve is free again.
  *
  * The disk stops counting as full after ten seconds with free space. That delay doubles whenever it
  * soon fills again, because space that comes and goes would otherwise fail writes each time. */
@@ -39,7 +40,8 @@ static void check_free_space(struct myco_core *core, uint64_t now_ms)
     uint64_t free_bytes = myco_disk_free_space(core->options.disk);
     space->checked_ms = now_ms;
     space->is_below_reserve = free_bytes < core->options.disk_reserve_bytes;
-    if (space->journal_error || free_bytes < FREE_BYTES_MIN) {
+    bool rejects_messages = space->is_below_reserve && space->out_of_space_since_ms;
+    if (space->journal_error || free_bytes < FREE_BYTES_MIN || rejects_messages) {
         if (!space->is_full) mark_disk_full(core, now_ms);
         space->full_until_ms = now_ms + space->recovery_ms;
         return;
@@ -54,8 +56,8 @@ void core_disk_space_on_full(struct myco_core *core)
 {
     struct core_disk_space *space = &core->shards->space;
     uint64_t now_ms = myco_now_ms(core->env);
-    check_free_space(core, now_ms);
     if (!space->out_of_space_since_ms) space->out_of_space_since_ms = now_ms;
+    check_free_space(core, now_ms);
 }
 
 void core_disk_space_tick(struct myco_core *core)

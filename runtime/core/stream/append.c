@@ -400,8 +400,7 @@ static int check_capacity(const struct core_partition *partition,
     if (core_disk_below_reserve(core)) {
         /* The journal will not see this rejected write, so report the full disk here. That moves
          * the primary role to another node. */
-        if (core_disk_space(core)->is_full && !core_disk_space(core)->out_of_space_since_ms)
-            core_disk_space_on_full(core);
+        if (!core_disk_space(core)->out_of_space_since_ms) core_disk_space_on_full(core);
         return MYCO_ENOSPC;
     }
     int rc = myco_septum_rejects_when_full(options) ? check_limits(partition, request, options) : 0;

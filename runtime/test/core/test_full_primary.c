@@ -14,18 +14,22 @@ static int append(void)
     return backup_kit_wait(&reply);
 }
 
+static const struct myco_replica_set *set_of(uint64_t septum)
+{
+    return &myco_state_septum(kit.nodes[0].core->state, septum)->shards[0].set;
+}
+
 static unsigned primary_host(void)
 {
-    uint64_t primary = myco_state_septum(kit.nodes[0].core->state, stream)->shards[0].set.primary;
+    uint64_t primary = set_of(stream)->primary;
     unsigned host = 0;
     while (kit.nodes[host].core->identity.id != primary) host++;
     return host;
 }
 
-int main(void)
+static void start_stream(void)
 {
     struct backup_reply reply = {0};
-    struct myco_sim_options options;
     kit.disk_reserve = 64 * MIB;
     backup_kit_start(3);
     myco_core_stream_open(kit.nodes[0].core, "events", "", 5000, backup_kit_on_reply, &reply);
@@ -33,17 +37,57 @@ int main(void)
     stream = reply.version;
     myco_sim_run_for(kit.sim, 5000);
     is_int(append(), 0, "a stream accepts a message");
+}
 
-    unsigned full = primary_host();
-    struct myco_disk *disk = myco_sim_disk(kit.sim, full);
+static void set_free_space(unsigned host, uint64_t bytes)
+{
+    struct myco_sim_options options;
+    struct myco_disk *disk = myco_sim_disk(kit.sim, host);
     myco_sim_options_init(&options, 1, kit.count);
-    options.disk.size_max = myco_sim_disk_used_bytes(disk) + 8 * MIB;
+    options.disk.size_max = myco_sim_disk_used_bytes(disk) + bytes;
     myco_sim_disk_options(disk, &options.disk);
+}
+
+static void test_handover(uint64_t free_bytes)
+{
+    start_stream();
+    unsigned full = primary_host();
+    set_free_space(full, free_bytes);
     myco_sim_run_for(kit.sim, 1000);
-    is_int(append(), MYCO_ENOSPC, "it rejects one when the disk of its primary is full");
-    myco_sim_run_for(kit.sim, 5000);
-    is_int(append(), 0, "five seconds later, it accepts messages again");
-    ok(primary_host() != full, "on another primary");
+    is_int(append(), MYCO_ENOSPC, "it rejects one when its primary is below the reserve");
+    myco_sim_run_for(kit.sim, 3500);
+    is_int(append(), 0, "3.5 seconds later, it accepts messages again");
+    myco_sim_run_for(kit.sim, 60000);
+    ok(primary_host() != full, "on another primary, which keeps the role");
     backup_kit_stop();
+}
+
+static void test_all_below_reserve(void)
+{
+    struct backup_reply reply = {0};
+    start_stream();
+    for (unsigned host = 0; host < kit.count; host++) set_free_space(host, 50 * MIB);
+    myco_sim_run_for(kit.sim, 1000);
+    uint64_t epoch = set_of(stream)->epoch;
+    unsigned rejected_count = 0;
+    for (unsigned second = 0; second < 60; second++, myco_sim_run_for(kit.sim, 1000))
+        rejected_count += append() == MYCO_ENOSPC;
+    is_int(rejected_count, 60, "if all nodes are below the reserve, appends fail with ENOSPC");
+    ok(set_of(stream)->epoch <= epoch + 2, "and the primary role does not circulate");
+    myco_core_stream_open(kit.nodes[0].core, "more", "", 5000, backup_kit_on_reply, &reply);
+    int status = backup_kit_wait(&reply);
+    myco_sim_run_for(kit.sim, 3000);
+    ok(!status && set_of(reply.version)->primary, "a new septum still gets a primary");
+    for (unsigned host = 0; host < kit.count; host++) set_free_space(host, 500 * MIB);
+    myco_sim_run_for(kit.sim, 1000);
+    is_int(append(), 0, "appends resume when there is space");
+    backup_kit_stop();
+}
+
+int main(void)
+{
+    test_handover(8 * MIB);
+    test_handover(50 * MIB);
+    test_all_below_reserve();
     return plan_done();
 }

@@ -7,6 +7,7 @@
 #include "core/backup/same_store_proof.h"
 #include "core/member/adaptive_latency.h"
 #include "core/member/member_internal.h"
+#include "core/serve/maintenance.h"
 #include "core/shards/replicas.h"
 
 #define STALLED_AFTER_MS 3000 /* A leader of this version resends missing entries sooner. */
@@ -96,7 +97,8 @@ static void find_unready_reason(struct myco_core *core, char *reason, size_t siz
     } else if (!was_included_in_placement(core)) {
         snprintf(reason, size, "the leader has not assigned shards to this node yet");
     } else if (!core_compare_blocks_readiness(core, reason, size) &&
-               !core_disk_or_lease_prevents_serving(core, reason, size)) {
+               !core_disk_or_lease_prevents_serving(core, reason, size) &&
+               !core_indexing_blocks_readiness(core, reason, size)) {
         for (uint32_t i = 0; !*reason && i < core->state->septum_count; i++) {
             const struct myco_septum_record *septum = core->state->septa[i];
             if (core_septum_is_fully_replicated(core, septum, &missing) ||

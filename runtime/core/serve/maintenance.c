@@ -2,10 +2,12 @@
  * deactivates a replica that has had none for a while (shards/active_replicas.h). */
 #include "core/serve/maintenance.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "core/backup/backup.h"
 #include "core/outbox/outbox.h"
+#include "core/schedule/schedule.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/table_scan.h"
 #include "core/serve/write_behind_backlog.h"
@@ -17,6 +19,26 @@
 #define ACTIVE_AFTER_LAST_USE_MS 2000 /* An unused replica is still maintained for this long. */
 #define CLOCK_JUMP_MS            1000
 #define BACKLOG_INDEX_WORK_MAX   8192 /* Work budget per tick for all write-behind indexes. */
+
+static bool is_indexed(struct core_replica *replica, const struct myco_septum_record *septum)
+{
+    if (septum->options.stream) return core_partition_get(replica) != NULL;
+    return strcmp(septum->name, CORE_TIMED_SEPTUM) != 0 || core_timed_items_are_loaded(replica);
+}
+
+bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t size)
+{
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *septum = core_septum_of(replica);
+        if (!septum || replica->loading_epoch || !myco_shard_is_serving(replica->shard) ||
+            is_indexed(replica, septum))
+            continue;
+        snprintf(
+            reason, size, "shard %u of %s is still being indexed", replica->index, septum->name);
+        return true;
+    }
+    return false;
+}
 
 void core_maintenance_open(struct myco_core *core)
 {

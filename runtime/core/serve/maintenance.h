@@ -24,6 +24,9 @@ void core_maintenance_stop(struct myco_core *core);
 void core_maintenance_on_replica_free(struct core_replica *replica);
 /* Returns whether the replica needs its periodic maintenance (such as expiry) at the full rate. */
 bool core_needs_full_maintenance(const struct core_replica *replica);
+/* Returns whether a stream or job shard that this node serves still rejects requests, because its
+ * table is being indexed. If so, writes which. */
+bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t size);
 
 /* ttl_expiry.c */
 void core_expire_tick(struct core_replica *replica);

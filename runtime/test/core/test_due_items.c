@@ -1,8 +1,12 @@
 /* Delayed messages, schedules and jobs at their limits: when many are due together, when there is no
  * room for them, and when they change while they are being delivered. */
 #include "control_kit.h"
+#include "core/member/member.h"
 #include "core/schedule/schedule.h"
+#include "core/schedule/schedule_internal.h"
+#include "core/serve/table_scan.h"
 #include "core/shards/replicas.h"
+#include "core/stream/stream_internal.h"
 #include "stream/pubsub/bus.h"
 
 static struct reply reply;
@@ -177,11 +181,44 @@ static void test_cancelled_while_appended(void)
     cluster_stop();
 }
 
+/* Repeats the node's first readiness check while an index is missing, as it is after a restart. */
+static void check_unready_until_indexed(const char *name)
+{
+    char reason[400];
+    core_of(0)->ready = false;
+    core_update_readiness(core_of(0));
+    core_not_ready_reason(core_of(0), reason, sizeof reason);
+    ok(!core_of(0)->ready && strstr(reason, name), "a node is not ready while it indexes %s", name);
+    await_ready();
+}
+
+static void test_readiness(void)
+{
+    unsigned failures = 0;
+    cluster_start(1, 1, NO_STORE);
+    myco_core_stream_open(core_of(0), "events", "", 0, on_reply, &reply);
+    failures += await(&reply) != 0;
+    uint64_t stream = myco_state_septum_named(core_of(0)->state, "events")->id;
+    for (unsigned i = 0; i <= CORE_SINGLE_STEP_SCAN_KEYS; i++) {
+        struct core_append message = {.subject = myco_str("e")};
+        core_stream_append(core_of(0), stream, &message, core_ignore_result, NULL);
+        failures += schedule((struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .queue = "q"}) != 0;
+    }
+    is_int(failures, 0, "a queue and a stream are too large to index in one step");
+    MYCO_MAP_EACH (struct core_replica, replica, &core_of(0)->replicas)
+        core_timed_drop_index(replica);
+    check_unready_until_indexed(CORE_TIMED_SEPTUM);
+    core_partition_free(core_replica_find(core_of(0), stream, 0));
+    check_unready_until_indexed("events");
+    cluster_stop();
+}
+
 int main(void)
 {
     test_many_due();
     run_with_each_log(test_no_room);
     run_with_each_log(test_jobs);
     test_cancelled_while_appended();
+    test_readiness();
     return plan_done();
 }

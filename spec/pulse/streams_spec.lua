@@ -26,6 +26,14 @@ describe("pulse on streams", function()
     return json.decode(pulse(table.unpack(words)))
   end
 
+  it("sets the subjects of a new stream", function()
+    pulse("stream", "create", "bound", "--subjects", "bound.>,also.bound")
+    for _, subject in ipairs { "bound.1", "also.bound", "not.bound" } do pulse("pub", subject, "x") end
+    assert.equal("bound.1\tx\nalso.bound\tx\n", pulse("replay", "bound"))
+    assert.not_equal(0, helper.pulse(node, { "stream", "create", "overlapping", "--subjects", "bound.1" }).status)
+    pulse("stream", "delete", "bound", "--yes")
+  end)
+
   it("makes them, publishes, shows and replays", function()
     pulse("stream", "create", "orders", "--retain", "7d", "--partitions", "1")
     assert.equal("1\n", pulse("stream", "publish", "orders", "orders.7", "seven", "--id", "a"))

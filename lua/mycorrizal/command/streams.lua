@@ -190,6 +190,10 @@ end
 -- ── Dead letters ──
 
 local FLAGS <const> = {
+  subjects = {
+    "PATTERNS", "Comma-separated subjects whose messages the stream stores, such as 'orders.>'. They replace those of "
+      .. "an existing stream. (default: none)",
+  },
   retain = {
     "TIME", "How long to retain messages, such as 7d. (default: until the size limit is reached)", duration = true,
   },
@@ -214,6 +218,13 @@ local FLAGS <const> = {
 local function create(context, args, flags)
   local options = {}
   for name in pairs(FLAGS) do options[name] = flags[name] end
+  options.subjects = flags.subjects and {}
+  for subject in tostring(flags.subjects or ""):gmatch "[^,%s]+" do
+    -- Every reader of the stream will see the messages on this subject.
+    local is_allowed <const>, denial <const>, denied_code <const> = context.may("cytoplasm", "read", subject)
+    if not is_allowed then return nil, denial, denied_code end
+    table.insert(options.subjects, subject)
+  end
   local stream, message, code = context.node.cytoplasm:stream(args.name, options)
   if not stream then return nil, message, code end
   return { value = { name = args.name }, text = "" }

@@ -38,7 +38,8 @@ local WORKFLOWS <const> = {
 local VALUES <const> = {
   septum = SEPTA, stream = STREAMS, queue = { "ZONE-jobs" }, workflow = { "ZONE" }, key = KEYS, keys = KEYS,
   subject = { "ZONE.live", "ZONE.log", "ZONE.>", "$KV.ZONE.string", "OTHER.live" }, prefix = { "", "s" },
-  to = { "OTHER.live", "OTHER.log" }, as = { "OTHER" }, id = { "ZONE", "OTHER" }, unique = { "OTHER" },
+  to = { "OTHER.live", "OTHER.log" }, subjects = { "OTHER.live" },
+  as = { "OTHER" }, id = { "ZONE", "OTHER" }, unique = { "OTHER" },
   group = { "group" }, reader = { "group" }, member = { "api-1" }, node = { "api-1" }, kind = { "processor" },
   line = { "0 0 29 2 *" }, path = WORKFLOWS, file = { "policy.lua\nreturn { kind = 'processor', process = {} }" },
   change = { "get string", "take string", "incr counter 0", "swap string 1", "check string 1", "append string 1" },

@@ -168,6 +168,8 @@
         "bytes of stream segment files on this node")                                              \
     X(STREAM_FILES_MISSING, "mycorrizal_stream_files_missing", GAUGE,                              \
         "stream segment files that this node lacks and is trying to fetch")                        \
+    X(STREAM_FILES_STRANDED, "mycorrizal_stream_files_stranded", GAUGE,                            \
+        "missing stream segment files that only an unreachable node may still have")               \
     X(STREAM_FILES_LOST, "mycorrizal_stream_files_lost", GAUGE,                                    \
         "stream segment files that neither this node, its peers nor the object store has")         \
     X(STREAM_COMPACTIONS, "mycorrizal_stream_compactions_total", COUNTER,                          \

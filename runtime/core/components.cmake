@@ -5,7 +5,7 @@
 #
 # `core` is the top-level directory, whose interface every component may include.
 component(core
-  INTERFACE context.h core.h failure.h policy_call.h subsystem.h
+  INTERFACE context.h core.h deletion_rule.h failure.h policy_call.h subsystem.h
   USES backup bus client election inspect member serve shards stream)
 component(backup
   INTERFACE backup.h manifest_source.h same_store_proof.h

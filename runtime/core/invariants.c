@@ -26,7 +26,7 @@ static void check_segment(
     MYCO_ASSERT(core_segment_is(segment, CORE_EMPTY) == !segment->live_count);
     MYCO_ASSERT(core_segment_is(segment, CORE_LOCAL) == !record->is_offloaded);
     MYCO_ASSERT_IF(record->is_offloaded, segment->flag_bits >> CORE_LOCAL == 0);
-    MYCO_ASSERT_IF(core_segment_is(segment, CORE_LOST), core_segment_is(segment, CORE_MISSING));
+    MYCO_ASSERT_IF(core_segment_is_unavailable(segment), core_segment_is(segment, CORE_MISSING));
 }
 
 static void check_segments(const struct core_partition *partition)

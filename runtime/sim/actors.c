@@ -2,6 +2,7 @@
 #include "sim/ordered_writes.h"
 #include "sim/outbox.h"
 #include "sim/scale_in.h"
+#include "sim/segment_copies.h"
 #include "sim/shortcuts.h"
 #include "sim/swarm/swarm.h"
 #include "sim/threads.h"
@@ -39,6 +40,7 @@ static const struct {
     {&sim_policy_actor, NO_FEATURE_REQUIRED},
     {&sim_voters_actor, NO_FEATURE_REQUIRED},
     {&sim_disks_actor, SIM_BIT(DISK_FAULTS) | SIM_BIT(STORE_BITS)},
+    {&sim_segment_copies_actor, NO_FEATURE_REQUIRED},
     {&sim_latency_actor, NO_FEATURE_REQUIRED},
     {&sim_lasting_actor, SIM_BIT(LASTING)},
     {&sim_operator_actor, SIM_BIT(LEAVE) | SIM_BIT(POLICY) | SIM_BIT(TOPOLOGY)},

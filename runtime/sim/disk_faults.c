@@ -307,10 +307,13 @@ static void inject_random_fault(void *data)
     enum fault_kind fault = (enum fault_kind)myco_sim_random_below(&disks->random, FAULT_COUNT);
     unsigned host = (unsigned)myco_sim_random_below(&disks->random, world->options.nodes);
     if (disks->are_faults_stopped || myco_sim_now_ns(world->sim) >= disks->faults_end_ns) return;
-    /* No bit rot at level=replicated: during another node's restart, it can hit the last copy. */
-    bool is_fault_allowed = (fault != BIT_ROT || (world->options.nodes > 2 &&
-                                                     !sim_has_feature(world, SIM_REPLICATED))) &&
-                            (fault != STORE_ERRORS || world->options.has_store);
+    /* Bit rot can cost a whole disk. That disk may have the last copy of a damaged segment, or at
+     * level=replicated, of writes that another node has lost in a restart. */
+    bool may_have_last_copy =
+        world->options.features & (SIM_BIT(REPLICATED) | SIM_BIT(SEGMENT_DAMAGE));
+    bool is_fault_allowed =
+        (fault != BIT_ROT || (world->options.nodes > 2 && !may_have_last_copy)) &&
+        (fault != STORE_ERRORS || world->options.has_store);
     if (is_fault_allowed) inject_fault(disks, fault, &world->nodes[host]);
     /* Nodes on one machine run short together, and then also meet the errors in elections. */
     if (fault == TEMPORARY_ERRORS && myco_sim_random_below(&disks->random, 2))

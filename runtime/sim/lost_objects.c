@@ -1,7 +1,6 @@
 /* Deletes, truncates or corrupts backup objects while the cluster still has all its data. The
  * cluster must repair the newest manifest and its objects in a bounded time. The run later destroys
- * all nodes, to prove the backup complete. Stream segments are spared, as the object store has
- * their only copy. */
+ * all nodes, to prove the backup complete. Stream segments are left to segment_damage.c. */
 #include <string.h>
 
 #include "base/mem.h"

@@ -51,7 +51,15 @@
     X(LEASE_LOST, "lease-lost", "partition")                                                       \
     X(SHARD_COPIED, "shard-copied", "crash")                                                       \
     X(MESSAGE_RELAYED, "message-relayed", "partial-partition")                                     \
-    X(TOKEN_STALE, "fencing-token-stale", "fences,partition")
+    X(TOKEN_STALE, "fencing-token-stale", "fences,partition")                                      \
+    X(LAST_COPY_STOPPED, "last-intact-segment-on-stopped-node", "segment-damage,crash")            \
+    X(HOLDER_RETURNED, "last-intact-segment-returned-outside-replica-set", "segment-damage")       \
+    X(SEGMENT_MERGED, "segment-merged-from-damaged-copies", "segment-damage")                      \
+    X(MOVED_AFTER_DAMAGE, "damaged-segment-moved", "segment-damage,drain")                         \
+    X(OFFLOADED_AFTER_DAMAGE, "segment-offloaded-after-object-damage",                             \
+        "segment-damage,offloading")                                                               \
+    X(OFFLOADED_REPAIRED, "offloaded-object-uploaded-again", "segment-damage,offloading")          \
+    X(RESTORED_AND_DAMAGED, "segment-damaged-after-restore", "segment-damage,restore")
 
 enum sim_mark {
 #define X(symbol, name, features) SIM_MARK_##symbol,

@@ -12,6 +12,7 @@
 #include "platform/abort.h"
 #include "sandbox/module_loader.h"
 #include "sim/scale_in.h"
+#include "sim/segment_copies.h"
 #include "sim/shortcuts.h"
 #include "sim/swarm/swarm.h"
 #include "sim/threads.h"
@@ -267,6 +268,7 @@ static void run_periodic_checks(void *data)
 {
     struct sim_world *world = data;
     sim_check_invariants(world);
+    sim_segment_copies_check(world);
     sim_upgrade_check(world);
     myco_sim_schedule(world->sim,
         world->options.is_swarm ? SWARM_CHECK_INTERVAL_NS : CHECK_INTERVAL_NS, run_periodic_checks,
@@ -478,6 +480,7 @@ static void start_faults(struct sim_world *world)
     sim_operator_start(world, nemesis.duration_ms);
     sim_latency_faults_start(world, nemesis.duration_ms);
     sim_disk_faults_start(world, nemesis.duration_ms);
+    sim_segment_damage_start(world, nemesis.duration_ms);
     sim_limits_set_pressure(world, true);
 }
 
@@ -583,7 +586,9 @@ static void lose_all_and_restore(struct sim_world *world)
         world, sim_clients_poll_reads, "a hypha does not come back from the object store");
     if (world->violation[0]) return;
     sim_actors_start(world);
+    sim_segment_damage_start(world, sim_scaled_ms(world, 2000));
     sim_run_for(world, sim_scaled_ms(world, 2000));
+    sim_segment_damage_await_repair(world);
     quiesce_and_verify(world);
 }
 
@@ -610,7 +615,9 @@ static void run_phases(struct sim_world *world)
     sim_upgrade_finish(world);
     sim_await_recovery(world, sim_is_upgraded, "features do not become active after the upgrade");
     sim_scale_in_finish(world);
+    sim_segment_damage_await_repair(world);
     if (sim_has_feature(world, SIM_LASTING)) sim_run_lasting_faults_phase(world);
+    sim_segment_damage_with_absent_holder(world);
     quiesce_and_verify(world);
     sim_upgrade_try_downgrade(world);
     lose_voter(world);

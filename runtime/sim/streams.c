@@ -88,8 +88,8 @@ static void free_streams_workload(struct sim_world *world)
 static size_t message_data_size(const struct sim_streams *streams)
 {
     const struct sim_world *world = streams->world;
-    return world->options.is_swarm && sim_has_feature(world, SIM_OFFLOADING) ? LARGE_DATA_SIZE
-                                                                             : PAYLOAD_SIZE;
+    bool needs_segments = world->options.features & (SIM_BIT(OFFLOADING) | SIM_BIT(SEGMENT_DAMAGE));
+    return world->options.is_swarm && needs_segments ? LARGE_DATA_SIZE : PAYLOAD_SIZE;
 }
 
 static uint64_t position_key(uint32_t partition, uint64_t offset)

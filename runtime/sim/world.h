@@ -9,6 +9,7 @@
  * - features.h lists what a run can contain, and swarm/ runs random subsets of those features.
  * - marks.h lists the situations that a campaign must reach.
  * - invariants.c checks consensus, elections and shards while the cluster runs.
+ * - segment_copies.c checks that no node deletes the last intact copy of a stream's segment.
  * - linearizability.c checks the histories that clients have recorded.
  *
  * The modes with their own run are in failover.c, object_durability.c, restarts.c,
@@ -114,6 +115,7 @@ struct sim_world {
     struct sim_producer_workload *producer;
     struct sim_outbox *outbox;
     struct sim_disks *disks;
+    struct sim_segment_copies *segment_copies;
     struct sim_store_mistakes *stores;
     struct sim_latency *latency;
     struct sim_progress_checker *lasting;

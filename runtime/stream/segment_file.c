@@ -176,6 +176,22 @@ size_t myco_segment_intact_size(const char *name, uint32_t position, struct myco
     return pos;
 }
 
+void myco_segment_merge(
+    const char *name, const struct myco_buf *copies, size_t count, struct myco_buf *file)
+{
+    size_t position;
+    do {
+        position = file->size;
+        for (size_t i = 0; i < count; i++) {
+            if (copies[i].size <= file->size) continue;
+            struct myco_slice rest =
+                myco_bytes(copies[i].data + file->size, copies[i].size - file->size);
+            myco_buf_bytes(
+                file, rest.data, myco_segment_intact_size(name, (uint32_t)file->size, rest));
+        }
+    } while (file->size > position);
+}
+
 /* Finds the last block whose first offset or time (selected by `column`) is below `limit`. */
 static bool find_block(
     struct myco_slice directory, size_t column, uint64_t limit, struct myco_segment_block *block)

@@ -37,6 +37,11 @@ bool myco_segment_add_legacy(struct myco_segment_builder *builder, struct myco_s
 /* Returns how many leading `bytes`, read from file offset `position`, pass their checksums. */
 size_t myco_segment_intact_size(const char *name, uint32_t position, struct myco_slice bytes);
 
+/* Extends `file`, which is empty or ends with an intact frame, with the frames that follow, for as
+ * long as one of the damaged `copies` has the next frame intact. */
+void myco_segment_merge(
+    const char *name, const struct myco_buf *copies, size_t count, struct myco_buf *file);
+
 struct myco_segment_block {
     uint64_t first, last; /* The range of offsets that it covers. */
     uint32_t position, size;

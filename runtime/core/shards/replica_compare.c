@@ -268,13 +268,18 @@ static bool has_rejoined_with_new_id(struct myco_core *core, const struct myco_m
     return false;
 }
 
+bool core_node_may_hold_data(struct myco_core *core, uint64_t node)
+{
+    const struct myco_member_record *member = myco_state_member(core->state, node);
+    if (!member || myco_state_is_removed(core->state, node)) return false;
+    return core_peer_is_up(core, node) || !has_rejoined_with_new_id(core, member);
+}
+
 bool core_compare_awaits_node(const struct core_comparison *comparison, uint64_t node)
 {
     struct myco_core *core = comparison->replica->core;
-    const struct myco_member_record *member = myco_state_member(core->state, node);
-    if (node == core->identity.id || report_of(comparison, node)) return false;
-    if (!member || myco_state_is_removed(core->state, node)) return false;
-    return core_peer_is_up(core, node) || !has_rejoined_with_new_id(core, member);
+    return node != core->identity.id && !report_of(comparison, node) &&
+           core_node_may_hold_data(core, node);
 }
 
 static bool has_longer_log(const struct core_replica_report *a, const struct core_replica_report *b)

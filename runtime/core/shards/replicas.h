@@ -126,6 +126,8 @@ void core_accept_loss_receive(struct myco_core *core, uint64_t from, struct myco
 #define CORE_REPLICA_COMPARE_WAIT_MS 10000
 /* Adds this process's random start ID and the newest epoch on disk to the node's JOIN command. */
 void core_compare_add_join_fields(struct myco_core *core, struct myco_buf *join);
+/* Returns whether the node is a member that is running, or that may return with its data. */
+bool core_node_may_hold_data(struct myco_core *core, uint64_t node);
 /* Writes a note to disk that the journal may have lost acknowledged writes. */
 void core_mark_journal_incomplete(struct myco_core *core);
 void core_compare_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);

@@ -11,8 +11,14 @@ static void open_component(struct myco_core *core)
     myco_list_init(&core->streams->consumers);
     myco_list_init(&core->streams->storage.io_requests);
     myco_list_init(&core->streams->storage.cache.extents);
-    myco_list_init(&core->streams->storage.files.pending_deletions);
+    core_segment_deletion_open(core);
     core_scrub_open(core);
+}
+
+static void on_peer_down(struct myco_core *core, uint64_t peer)
+{
+    core_segment_fetch_on_peer_down(core, peer);
+    core_segment_deletion_on_peer_down(core, peer);
 }
 
 static void on_replica_removed(struct core_replica *replica)
@@ -43,7 +49,8 @@ static void free_component(struct myco_core *core)
 
 const struct core_component core_stream_component = {.open = open_component,
     .on_tick = core_scrub_tick,
-    .on_peer_down = core_segment_fetch_on_peer_down,
+    .on_peer_up = core_segment_fetch_on_peer_up,
+    .on_peer_down = on_peer_down,
     .on_septum = core_bindings_on_septum,
     .on_commit = core_partition_on_commit,
     .on_replica_free = on_replica_removed,

@@ -17,6 +17,7 @@
 #define UNSEALED_BYTES_MAX      ((uint64_t)32 << 20) /* Node total for partitions above that. */
 #define ACTIVATE_INTERVAL_MS    10000
 #define UNWRITTEN_SEGMENTS_MAX  4    /* The most segments of a partition that wait for the disk. */
+#define OFFLOAD_CANDIDATES_MAX  8    /* The most segments of a partition that are verified ahead. */
 #define SEGMENT_DROP_WRITES_MAX 4096 /* Writes per log record, unless one segment needs more. */
 
 static uint64_t local_bytes_limit(const struct myco_septum_options *options)
@@ -169,16 +170,31 @@ static void seal_segment(struct core_partition *partition, uint64_t bytes)
     myco_offsets_free(&message_offsets);
 }
 
-/* Returns the oldest local segment if it is uploaded and local data exceeds its limit, or NULL. */
+/* Returns by how many bytes the data on the nodes exceeds its limit, or 0. */
+static uint64_t bytes_to_offload(
+    const struct core_partition *partition, const struct myco_septum_options *options)
+{
+    uint64_t bytes = partition->storage.unsealed_bytes + partition->storage.local_bytes,
+             limit = local_bytes_limit(options);
+    return bytes > limit ? bytes - limit : 0;
+}
+
+/* Verifies the objects of the oldest local segments, as far as they have to be offloaded. Returns
+ * the first segment whose object has just been found intact, or NULL. */
 static const struct core_segment *next_to_offload(
     const struct core_partition *partition, const struct myco_septum_options *options)
 {
-    const struct core_segment_storage *storage = &partition->storage;
-    if (storage->unsealed_bytes + storage->local_bytes <= local_bytes_limit(options)) return NULL;
-    CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_LOCAL)
-        if (!core_segment_is(segment, CORE_LOST))
-            return core_segment_is(segment, CORE_NOT_UPLOADED) ? NULL : segment;
-    return NULL;
+    const struct core_segment *verified = NULL;
+    uint64_t excess_bytes = bytes_to_offload(partition, options), bytes = 0;
+    unsigned count = 0;
+    CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_LOCAL) {
+        if (core_segment_is_unavailable(segment)) continue;
+        if (bytes >= excess_bytes || count++ == OFFLOAD_CANDIDATES_MAX) break;
+        bytes += segment->live_bytes;
+        if (core_segment_is(segment, CORE_NOT_UPLOADED)) continue;
+        if (core_segment_verify_object(segment) && !verified) verified = segment;
+    }
+    return verified;
 }
 
 static void offload_segment(struct core_partition *partition, const struct core_segment *segment)
@@ -240,7 +256,9 @@ bool core_sealing_has_work(
         core_segments_count(partition, CORE_UNMEASURED))
         return true;
     return core_segments_enabled(partition->replica->core) &&
-           (bytes_to_seal(partition, options) || next_to_offload(partition, options) ||
+           (bytes_to_seal(partition, options) ||
+               (bytes_to_offload(partition, options) &&
+                   core_segments_count(partition, CORE_LOCAL)) ||
                core_compaction_has_work(partition));
 }
 

@@ -1,18 +1,25 @@
 /* Fetches the segment files that this node lacks, one at a time. A new replica, a restored cluster
- * and a node with corrupt files all get their files in this way.
+ * and a node with corrupt files all get their files in this way. So does the object store, if it has
+ * lost an offloaded segment of which some node still has a file.
  *
- * An attempt tries the local file, each other replica, and then the object store. The record's
- * checksum identifies the right bytes, so any source will do. If every source lacks the file
- * several times in a row, the segment is lost. The attempts continue, but they no longer keep the
- * replica out of the in-sync set.
+ * An attempt tries the local file, each other replica, the object store, and then every other
+ * member, because a former replica keeps its files (segment_deletion.c). The record's checksum
+ * identifies the right bytes, so any source will do, and so will the intact frames of several.
+ *
+ * If several attempts in a row fail, the segment is *stranded* while a member that may have it is
+ * unreachable, and otherwise *lost*. The attempts continue, but they no longer keep the replica out
+ * of the in-sync set.
  *
  *     request   u8 1 │ u64 request ID │ str name of the segment
  *     reply     u8 2 │ u64 request ID │ u32 status │ the file */
+#include <stdio.h>
+
 #include "core/backup/backup.h"
 #include "core/backup/same_store_proof.h"
 #include "core/stream/segments.h"
 #include "env/transport.h"
 #include "object/object.h"
+#include "stream/segment_file.h"
 
 #define FILE_SIZE_MAX             (MYCO_MESSAGE_SIZE_MAX - 64)
 #define CONCURRENT_PEER_READS_MAX 4 /* Files that a node reads for its peers at a time. */
@@ -23,40 +30,58 @@
 #define FAILURES_UNTIL_LOST       3
 #define LOST_SEGMENT_RETRY_MS     30000
 #define SEGMENTS_PER_STEP_MAX     64 /* The most segments examined per event-loop step. */
-
-enum { MSG_REQUEST = 1, MSG_REPLY };
+#define NEW_PEER_RETRIES_MS       5000 /* For this long after a peer connects, retries are not slow. */
+#define DAMAGED_COPIES_MAX        8
 
 struct core_segment_fetch {
     struct core_segment_io io;
-    uint64_t peers[2 * MYCO_REPLICAS_MAX]; /* The peers that have not been tried yet. */
-    unsigned untried_peer_count;
+    uint64_t peers[2 * MYCO_REPLICAS_MAX]; /* The other replicas. They are tried from the end. */
+    unsigned peer_count, untried_peer_count;
+    uint64_t last_member;   /* The other members are tried in the order of their IDs. */
+    uint64_t absent_member; /* One of them that did not reply, or 0. */
     /* The request in flight. `peer` is 0 if there is none. */
     uint64_t peer, request_id, deadline_ms;
     bool has_read_file, has_tried_store;
-    bool had_unreachable_source; /* A source may have the file, but was unreachable. */
+    bool had_unreachable_source; /* A replica or the store may have it, but was unreachable. */
+    bool is_for_object;
+    struct myco_buf damaged_copies[DAMAGED_COPIES_MAX], merged;
+    unsigned damaged_count;
 };
 
 static void end_fetch(struct core_segment_fetch *fetch)
 {
     struct myco_core *core = fetch->io.core;
+    for (unsigned i = 0; i < fetch->damaged_count; i++) myco_buf_free(&fetch->damaged_copies[i]);
+    myco_buf_free(&fetch->merged);
     core_segment_io_free(&fetch->io);
     if (!core) return;
     core->streams->storage.fetcher.current = NULL;
     core_storage_wake(core);
 }
 
-static void report_loss(const struct core_segment *segment)
+/* Marks the segment as stranded if `absent_member` may have its file, and otherwise as lost. */
+static void mark_unavailable(struct core_segment *segment, uint64_t absent_member)
 {
     const struct core_replica *replica = segment->partition->replica;
     const struct myco_septum_record *stream = core_septum_of(replica);
-    char path[CORE_SEGMENT_PATH_SIZE];
+    char path[CORE_SEGMENT_PATH_SIZE], details[256];
+    if (core_segment_is(segment, absent_member ? CORE_STRANDED : CORE_LOST)) return;
+    core_segment_set_flag(segment, CORE_STRANDED, absent_member);
+    core_segment_set_flag(segment, CORE_LOST, !absent_member);
     core_segment_path(segment->record.name, path);
-    MYCO_ERROR(replica->core->env->log, "cytoplasm",
-        "messages of a stream are lost: no replica or backup has their segment file. Put the file "
-        "back, or purge these offsets",
-        "stream=%s partition=%u first=%llu last=%llu file=%s", stream ? stream->name : "?",
-        replica->index, (unsigned long long)segment->record.first,
+    snprintf(details, sizeof details, "stream=%s partition=%u first=%llu last=%llu file=%s",
+        stream ? stream->name : "?", replica->index, (unsigned long long)segment->record.first,
         (unsigned long long)segment->record.last, path);
+    if (absent_member)
+        MYCO_WARN(replica->core->env->log, "cytoplasm",
+            "messages of a stream are unavailable: only an unreachable node may have their segment "
+            "file. Start that node, or remove it if it is gone",
+            "%s node=%s", details, core_member_name_or(replica->core, absent_member, "?"));
+    else
+        MYCO_ERROR(replica->core->env->log, "cytoplasm",
+            "messages of a stream are lost: no node or backup has their segment file. Put the file "
+            "back, or purge these offsets",
+            "%s", details);
 }
 
 static void record_failed_fetch(struct core_segment_fetch *fetch)
@@ -64,10 +89,9 @@ static void record_failed_fetch(struct core_segment_fetch *fetch)
     struct core_segment *segment = fetch->io.segment;
     if (segment->failed_fetches < FAILURES_UNTIL_LOST)
         segment->failed_fetches = fetch->had_unreachable_source ? 1 : segment->failed_fetches + 1;
-    if (segment->failed_fetches == FAILURES_UNTIL_LOST && !core_segment_is(segment, CORE_LOST)) {
-        core_segment_set_flag(segment, CORE_LOST, true);
-        report_loss(segment);
-    }
+    if (segment->failed_fetches == FAILURES_UNTIL_LOST && !fetch->had_unreachable_source &&
+        !core_segment_is(segment, CORE_LOST))
+        mark_unavailable(segment, fetch->absent_member);
     segment->last_failed_fetch_ms = myco_now_ms(fetch->io.core->env);
     core_partition_resume_background_work(segment->partition);
 }
@@ -80,13 +104,31 @@ static void request_from_peer(struct core_segment_fetch *fetch, uint64_t peer)
     fetch->peer = peer;
     fetch->request_id = ++core->streams->storage.fetcher.last_request_id;
     fetch->deadline_ms = myco_now_ms(core->env) + TIMEOUT_MS + record->file_size / BYTES_PER_MS_MIN;
-    myco_buf_u8(&out, MSG_REQUEST);
+    myco_buf_u8(&out, CORE_SEGMENT_FETCH_REQUEST);
     myco_buf_u64(&out, fetch->request_id);
     myco_buf_str(&out, record->name);
     core_send(core, peer, MYCO_MESSAGE_SEGMENT, &out);
 }
 
 static void on_object_read(int status, const char *message, struct myco_buf *bytes, void *data);
+
+/* Advances `last_member` to the next member outside the replica set. False if there is none. */
+static bool select_next_member(struct core_segment_fetch *fetch)
+{
+    struct myco_core *core = fetch->io.core;
+    uint64_t next = 0;
+    MYCO_MAP_EACH (const struct myco_member_record, member, &core->state->members) {
+        bool is_tried = member->id <= fetch->last_member || member->id == core->identity.id;
+        for (unsigned i = 0; i < fetch->peer_count; i++) is_tried |= member->id == fetch->peers[i];
+        if (is_tried || (next && next < member->id)) continue;
+        if (core_peer_supports(core, member->id, MYCO_FEATURE_LARGE_DATA))
+            next = member->id;
+        else if (!fetch->absent_member && core_node_may_hold_data(core, member->id))
+            fetch->absent_member = member->id;
+    }
+    if (next) fetch->last_member = next;
+    return next;
+}
 
 static void try_next_source(struct core_segment_fetch *fetch)
 {
@@ -106,7 +148,11 @@ static void try_next_source(struct core_segment_fetch *fetch)
         store->ops->get(store, fetch->io.segment->record.name, 0, 0, on_object_read, fetch);
         return;
     }
-    record_failed_fetch(fetch);
+    if (select_next_member(fetch)) {
+        request_from_peer(fetch, fetch->last_member);
+        return;
+    }
+    if (!fetch->is_for_object) record_failed_fetch(fetch);
     end_fetch(fetch);
 }
 
@@ -130,25 +176,65 @@ static void store_fetched_file(struct core_segment *segment, struct myco_buf *fi
     core_segment_file_write(segment, file);
 }
 
+/* After a failure, the next attempt to delete a file of the segment starts the repair again. */
+static void on_object_repaired(int status, const char *message, void *data)
+{
+    struct core_segment_fetch *fetch = data;
+    struct core_segment *segment = status == MYCO_ECANCELED ? NULL : fetch->io.segment;
+    if (segment && status) {
+        MYCO_WARN(fetch->io.core->env->log, "cytoplasm",
+            "cannot upload a stream's segment again; keeping its file to retry",
+            "object=%s error=\"%s\"", segment->record.name, message);
+    } else if (segment) {
+        core_segment_evict_failed_reads(segment);
+        core_partition_resume_background_work(segment->partition);
+    }
+    end_fetch(fetch);
+}
+
+/* Returns the intact file: `copy` itself, or its merger with earlier copies. Otherwise NULL. */
+static struct myco_buf *add_copy(struct core_segment_fetch *fetch, struct myco_buf *copy)
+{
+    const struct myco_segment *record = &fetch->io.segment->record;
+    if (core_segment_is_intact(record, myco_buf_as_slice(copy))) return copy;
+    if (fetch->damaged_count == DAMAGED_COPIES_MAX) return NULL;
+    myco_buf_move(&fetch->damaged_copies[fetch->damaged_count++], copy);
+    myco_segment_merge(record->name, fetch->damaged_copies, fetch->damaged_count, &fetch->merged);
+    fetch->had_unreachable_source |= fetch->merged.failed;
+    return !fetch->merged.failed &&
+                   core_segment_is_intact(record, myco_buf_as_slice(&fetch->merged))
+               ? &fetch->merged
+               : NULL;
+}
+
 static void on_fetch_attempt_done(
-    struct core_segment_fetch *fetch, int status, struct myco_buf *file)
+    struct core_segment_fetch *fetch, int status, struct myco_buf *copy)
 {
     struct core_segment *segment = fetch->io.segment;
     bool is_local_file_result = !fetch->has_read_file;
     fetch->has_read_file = true;
     fetch->peer = 0;
-    if (!segment || status == MYCO_ECANCELED || !core_segment_is(segment, CORE_MISSING)) {
+    if (!segment || status == MYCO_ECANCELED ||
+        (!fetch->is_for_object && !core_segment_is(segment, CORE_MISSING))) {
         end_fetch(fetch);
-    } else if (!status && core_segment_is_intact(&segment->record, myco_buf_as_slice(file))) {
-        if (is_local_file_result)
+        return;
+    }
+    struct myco_buf *file = status ? NULL : add_copy(fetch, copy);
+    if (!file) {
+        bool is_unanswered =
+            !is_local_file_result && status && status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT;
+        if (is_unanswered && fetch->last_member) fetch->absent_member = fetch->last_member;
+        if (is_unanswered && !fetch->last_member) fetch->had_unreachable_source = true;
+        try_next_source(fetch);
+    } else if (fetch->is_for_object) {
+        myco_object_put_buf(core_backup_store(fetch->io.core), segment->record.name, file, 0,
+            on_object_repaired, fetch);
+    } else {
+        if (is_local_file_result && file == copy)
             core_segment_file_mark_present(segment);
         else
             store_fetched_file(segment, file);
         end_fetch(fetch);
-    } else {
-        if (!is_local_file_result && status && status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT)
-            fetch->had_unreachable_source = true;
-        try_next_source(fetch);
     }
 }
 
@@ -178,6 +264,8 @@ static void begin_fetch(struct core_segment *segment)
     for (uint8_t i = 0; i < set->in_sync_count; i++)
         if (set->in_sync[i].node != core->identity.id)
             fetch->peers[fetch->untried_peer_count++] = set->in_sync[i].node;
+    fetch->peer_count = fetch->untried_peer_count;
+    fetch->is_for_object = segment->record.is_offloaded;
     core_segment_path(segment->record.name, path);
     core->options.disk->ops->get(
         core->options.disk, path, 0, segment->record.file_size + 1, on_file_read, fetch);
@@ -185,12 +273,15 @@ static void begin_fetch(struct core_segment *segment)
 
 static bool is_fetch_due(const struct core_segment *segment, bool is_wanted)
 {
-    bool retries_slowly = core_segment_is(segment, CORE_LOST) && !is_wanted;
+    const struct myco_core *core = segment->partition->replica->core;
+    bool retries_slowly = core_segment_is_unavailable(segment) && !is_wanted &&
+                          segment->last_failed_fetch_ms >
+                              core->streams->storage.fetcher.peer_up_ms + NEW_PEER_RETRIES_MS;
     return core_segment_is(segment, CORE_MISSING) && !segment->is_writing &&
            (!segment->failed_fetches ||
                segment->last_failed_fetch_ms +
                        (retries_slowly ? LOST_SEGMENT_RETRY_MS : FETCH_RETRY_DELAY_MS) <=
-                   myco_now_ms(segment->partition->replica->core->env));
+                   myco_now_ms(core->env));
 }
 
 /* Fetches missing segment files: one that a reader awaits first, others at the `balance` rate. */
@@ -199,15 +290,20 @@ void core_segment_fetch_run(struct core_partition *partition)
     struct myco_core *core = partition->replica->core;
     struct core_segment_storage *storage = &partition->storage;
     const struct core_node_stream_storage *node = &core->streams->storage;
-    if (node->fetcher.current || !core_segments_count(partition, CORE_MISSING)) return;
-    if (partition->replica->frozen_barrier ||
+    if (node->fetcher.current || partition->replica->frozen_barrier) return;
+    struct core_segment *segment = core_segment_next_flagged(partition, CORE_OBJECT_DAMAGED, 1);
+    if (segment) {
+        core_segment_set_flag(segment, CORE_OBJECT_DAMAGED, false);
+        begin_fetch(segment);
+        return;
+    }
+    if (!core_segments_count(partition, CORE_MISSING) ||
         node->files.writes_in_flight > CORE_CONCURRENT_FILE_WRITES_MAX)
         return;
-    struct core_segment *segment =
-        core_segment_at(partition, storage->awaited_segment_first_offset);
+    segment = core_segment_at(partition, storage->awaited_segment_first_offset);
     if (segment && is_fetch_due(segment, true)) {
         begin_fetch(segment);
-        if (core_segment_is(segment, CORE_LOST)) storage->awaited_segment_first_offset = 0;
+        if (core_segment_is_unavailable(segment)) storage->awaited_segment_first_offset = 0;
         return;
     }
     if (node->fetcher.next_us / 1000 > myco_now_ms(core->env) || core_disk_below_reserve(core) ||
@@ -221,6 +317,12 @@ void core_segment_fetch_run(struct core_partition *partition)
             return;
         }
     }
+}
+
+void core_segment_fetch_on_peer_up(struct myco_core *core, uint64_t peer, uint64_t generation)
+{
+    (void)peer, (void)generation;
+    core->streams->storage.fetcher.peer_up_ms = myco_now_ms(core->env);
 }
 
 void core_segment_fetch_on_peer_down(struct myco_core *core, uint64_t peer)
@@ -252,7 +354,7 @@ static void send_reply(struct myco_core *core, uint64_t peer, uint64_t request_i
     const struct myco_buf *file)
 {
     struct myco_buf out = {0};
-    myco_buf_u8(&out, MSG_REPLY);
+    myco_buf_u8(&out, CORE_SEGMENT_FETCH_REPLY);
     myco_buf_u64(&out, request_id);
     myco_buf_u32(&out, (uint32_t)(status == MYCO_EIO ? MYCO_ECORRUPT : status));
     if (!status) myco_buf_append(&out, file);
@@ -300,8 +402,10 @@ void core_segment_fetch_receive(struct myco_core *core, uint64_t peer, struct my
     uint8_t kind = myco_read_u8(&in);
     uint64_t request_id = myco_read_u64(&in);
     if (core->streams->is_stopped) return;
-    if (kind == MSG_REQUEST) serve_request(core, peer, request_id, &in);
-    if (kind != MSG_REPLY || !fetch || fetch->peer != peer || fetch->request_id != request_id)
+    core_segment_deletion_receive(core, peer, kind, request_id, &in);
+    if (kind == CORE_SEGMENT_FETCH_REQUEST) serve_request(core, peer, request_id, &in);
+    if (kind != CORE_SEGMENT_FETCH_REPLY || !fetch || fetch->peer != peer ||
+        fetch->request_id != request_id)
         return;
     int status = (int)myco_read_u32(&in);
     myco_buf_bytes(&file, in.at, myco_read_left(&in));

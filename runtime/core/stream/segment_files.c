@@ -1,8 +1,7 @@
 /* Manages this node's stream segment files. A segment's messages stay in the shard's table
- * ("staged") until its file is written. This code writes the file, evicts those copies, and deletes
- * files that are no longer needed.
+ * ("staged") until its file is written. This code writes the file, and evicts those copies.
  * A periodic check of the directory finds missing or truncated files, which segment_fetch.c
- * replaces, and files that belong to no segment. scrub.c verifies the files' contents. */
+ * replaces, and unused files, which it passes to segment_deletion.c. scrub.c verifies the files' contents. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -20,13 +19,6 @@
 #define CHECK_MS_PER_FILE          5 /* Each file lengthens FILE_CHECK_PERIOD_MS by this much. */
 #define EVICTED_BYTES_PER_SNAPSHOT ((uint64_t)16 << 20) /* Evicted bytes that trigger a snapshot. */
 
-/* A file that is deleted once the shard's journal is durable up to `offset`. */
-struct file_pending_deletion {
-    struct myco_list link;
-    uint64_t offset;
-    char path[CORE_SEGMENT_PATH_SIZE];
-};
-
 /* The segment t/SEPTUM/PARTITION/NAME is stored in the file streams/SEPTUM-PARTITION-NAME. */
 
 void core_segment_path(const char *name, char path[CORE_SEGMENT_PATH_SIZE])
@@ -38,19 +30,12 @@ void core_segment_path(const char *name, char path[CORE_SEGMENT_PATH_SIZE])
     for (char *cursor = path + strlen(SEGMENT_DIR); (cursor = strchr(cursor, '/'));) *cursor = '-';
 }
 
-struct segment_file_owner {
-    uint64_t septum;
-    uint32_t partition;
-    struct core_replica *replica; /* The partition's local replica, or NULL. */
-    struct core_segment *segment; /* The local segment that has this file, or NULL. */
-};
-
-/* Finds the replica and segment that own a file. Returns false if it is not a segment's path. */
-static bool find_owner(struct myco_core *core, const char *path, struct segment_file_owner *owner)
+bool core_segment_file_find_owner(
+    struct myco_core *core, const char *path, struct core_segment_file_owner *owner)
 {
     char expected_path[CORE_SEGMENT_PATH_SIZE];
     uint64_t first_offset;
-    *owner = (struct segment_file_owner){0};
+    *owner = (struct core_segment_file_owner){0};
     if (strlen(path) >= sizeof expected_path ||
         sscanf(path, SEGMENT_DIR "%16" SCNx64 "-%9" SCNu32 "-%*16[0-9a-f]-%*20[0-9]-%15" SCNu64,
             &owner->septum, &owner->partition, &first_offset) != 3)
@@ -58,15 +43,13 @@ static bool find_owner(struct myco_core *core, const char *path, struct segment_
     owner->replica = core_replica_find(core, owner->septum, owner->partition);
     if (!owner->replica || !owner->replica->partition) return true;
     struct core_segment *segment = core_segment_at(owner->replica->partition, first_offset);
-    if (!segment || !core_segment_is(segment, CORE_LOCAL)) return true;
+    if (!segment) return true;
     core_segment_path(segment->record.name, expected_path);
     if (strcmp(path, expected_path) == 0) owner->segment = segment;
     return true;
 }
 
-/* Returns whether the shard's data is current enough to tell which segment files should exist.
- * After a restart, the data lags behind the files until the replica learns what is committed. */
-static bool is_segment_table_current(const struct core_replica *replica)
+bool core_segment_table_is_current(const struct core_replica *replica)
 {
     return replica->partition && !replica->partition->rebuild &&
            (myco_shard_is_serving(replica->shard) || myco_shard_is_caught_up(replica->shard));
@@ -82,6 +65,7 @@ static void clear_file_problem_flags(struct core_segment *segment)
     core_segment_set_flag(segment, CORE_UNCHECKED, false);
     core_segment_set_flag(segment, CORE_UNWRITTEN, false);
     core_segment_set_flag(segment, CORE_MISSING, false);
+    core_segment_set_flag(segment, CORE_STRANDED, false);
     core_segment_set_flag(segment, CORE_LOST, false);
 }
 
@@ -147,7 +131,8 @@ bool core_stream_lacks_files(void *data)
         myco_set_is_joining(myco_shard_replica_set(replica->shard), replica->core->identity.id);
     if (partition)
         replica->lacks_segment_files = core_segments_count(partition, CORE_MISSING) >
-                                           core_segments_count(partition, CORE_LOST) ||
+                                           core_segments_count(partition, CORE_STRANDED) +
+                                               core_segments_count(partition, CORE_LOST) ||
                                        (is_new && core_segments_count(partition, CORE_UNCHECKED));
     else
         replica->lacks_segment_files = is_new && core_is_stream(replica) &&
@@ -289,7 +274,7 @@ void core_segment_files_run_pending(struct core_partition *partition)
     struct myco_core *core = replica->core;
     if (!core_segments_count(partition, CORE_UNCHECKED))
         replica->has_unchecked_full_copy = false;
-    else if (is_segment_table_current(replica) && !core->streams->storage.files.is_busy)
+    else if (core_segment_table_is_current(replica) && !core->streams->storage.files.is_busy)
         core_segment_files_check_soon(core);
     CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_UNWRITTEN) {
         if (!core_segment_files_can_write(core)) break;
@@ -303,28 +288,18 @@ void core_segment_files_run_pending(struct core_partition *partition)
 bool core_segment_files_have_work(const struct core_partition *partition)
 {
     return partition->storage.staged.count || core_segments_count(partition, CORE_UNCHECKED) ||
-           core_segments_count(partition, CORE_MISSING) || partition->replica->lacks_segment_files;
-}
-
-static void queue_file_deletion(
-    struct myco_core *core, const struct core_replica *replica, const char *path)
-{
-    struct file_pending_deletion *file = myco_alloc(sizeof *file);
-    file->offset = replica ? myco_shard_applied_offset(replica->shard) : 0;
-    myco_text_copy(file->path, sizeof file->path, path);
-    myco_list_append(&core->streams->storage.files.pending_deletions, &file->link);
+           core_segments_count(partition, CORE_MISSING) ||
+           core_segments_count(partition, CORE_OBJECT_DAMAGED) ||
+           partition->replica->lacks_segment_files;
 }
 
 void core_files_release_segment(struct core_segment *segment)
 {
-    struct core_replica *replica = segment->partition->replica;
-    char path[CORE_SEGMENT_PATH_SIZE];
     if (!core_segment_is(segment, CORE_LOCAL)) return;
     clear_file_problem_flags(segment);
     core_segment_set_flag(segment, CORE_LOCAL, false);
     core_segment_set_flag(segment, CORE_NOT_UPLOADED, false);
-    core_segment_path(segment->record.name, path);
-    if (!replica->core->streams->is_stopped) queue_file_deletion(replica->core, replica, path);
+    core_segment_deletion_add(segment);
 }
 
 /* Ends a file deletion or listing. Returns the core, or NULL after a failure or a shutdown. */
@@ -351,40 +326,14 @@ static void on_file_deleted(int status, void *data)
     end_file_operation(status, data, "delete");
 }
 
-/* Deletes the next unused file, but only once the journal is synced, or recovery might need it. */
-static void delete_next_file(struct myco_core *core)
+bool core_segment_file_try_delete(struct myco_core *core, const char *path)
 {
     struct core_segment_files *files = &core->streams->storage.files;
-    struct segment_file_owner owner;
-    MYCO_LIST_EACH (item, &files->pending_deletions) {
-        struct file_pending_deletion *file =
-            MYCO_CONTAINER(item, struct file_pending_deletion, link);
-        bool is_unused = find_owner(core, file->path, &owner) && !owner.segment;
-        if (is_unused && owner.replica && is_segment_table_current(owner.replica) &&
-            myco_shard_durable_offset(owner.replica->shard) < file->offset)
-            return;
-        /* Delete only if the shard's table is current. Otherwise a later check finds it. */
-        files->is_busy = is_unused && (!owner.replica || is_segment_table_current(owner.replica));
-        if (files->is_busy)
-            core->options.disk->ops->del(core->options.disk, file->path, on_file_deleted,
-                core_segment_io_new(core, NULL, sizeof(struct core_segment_io)));
-        myco_list_remove(item);
-        myco_free(file);
-        if (files->is_busy) return;
-    }
-}
-
-/* Returns whether a file that no segment uses can go. Keep it if the replica may be recreated. */
-static bool is_orphan(struct myco_core *core, const struct segment_file_owner *owner)
-{
-    if (owner->replica) return is_segment_table_current(owner->replica);
-    const struct myco_septum_record *septum = myco_state_septum(core->state, owner->septum);
-    if (!septum || owner->partition >= septum->options.shard_count)
-        return myco_state_septum_is_deleted(core->state, owner->septum);
-    const struct myco_replica_set *set = &septum->shards[owner->partition].set;
-    for (uint8_t i = 0; i < set->in_sync_count; i++)
-        if (set->in_sync[i].node == core->identity.id) return false;
-    return core->joined && !myco_set_is_joining(set, core->identity.id);
+    if (files->is_busy) return false;
+    files->is_busy = true;
+    core->options.disk->ops->del(core->options.disk, path, on_file_deleted,
+        core_segment_io_new(core, NULL, sizeof(struct core_segment_io)));
+    return true;
 }
 
 /* Checks a segment against the directory listing. At its first check after startup, the file is
@@ -413,18 +362,15 @@ static void on_directory_listed(
     struct myco_core *core = end_file_operation(status, data, "list");
     if (!core) return;
     struct core_segment_files *files = &core->streams->storage.files;
-    /* Queue unused files for deletion only if that queue is empty, so none is queued twice. */
-    bool can_queue_deletions = myco_list_empty(&files->pending_deletions);
-    struct segment_file_owner owner;
+    struct core_segment_file_owner owner;
     for (size_t i = 0; i < count; i++) {
-        if (!find_owner(core, entries[i].path, &owner)) continue;
+        if (!core_segment_file_find_owner(core, entries[i].path, &owner)) continue;
         if (owner.segment && owner.segment->record.file_size == entries[i].size)
             owner.segment->last_seen_listing = files->check_count;
-        else if (!owner.segment && can_queue_deletions && is_orphan(core, &owner))
-            queue_file_deletion(core, owner.replica, entries[i].path);
+        core_segment_deletion_on_listed(core, &owner, entries[i].path);
     }
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
-        if (is_segment_table_current(replica))
+        if (core_segment_table_is_current(replica))
             CORE_EACH_FLAGGED_SEGMENT (segment, replica->partition, CORE_LOCAL)
                 check_segment_file(segment);
     if (!count) return;
@@ -438,7 +384,7 @@ void core_segment_files_maintain(struct myco_core *core)
     uint64_t now_ms = myco_now_ms(core->env);
     if (files->is_busy || now_ms < files->pause_until_ms) return;
     if (now_ms < files->check_at_ms) {
-        delete_next_file(core);
+        core_segment_deletion_run(core);
         return;
     }
     files->is_busy = true;
@@ -446,11 +392,4 @@ void core_segment_files_maintain(struct myco_core *core)
     files->check_count++;
     core->options.disk->ops->list(core->options.disk, SEGMENT_DIR, on_directory_listed,
         core_segment_io_new(core, NULL, sizeof(struct core_segment_io)));
-}
-
-void core_segment_files_stop(struct myco_core *core)
-{
-    struct myco_list *item;
-    while ((item = myco_list_pop(&core->streams->storage.files.pending_deletions)))
-        myco_free(MYCO_CONTAINER(item, struct file_pending_deletion, link));
 }

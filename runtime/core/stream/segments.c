@@ -287,11 +287,11 @@ static void update_segment(struct core_segment *segment, const struct myco_segme
 {
     if (record->is_legacy_format) drop_absent_offsets(segment->partition, record, members);
     if (!record->is_offloaded || segment->record.is_offloaded) return;
-    core_files_release_segment(segment);
     core_segment_evict_failed_reads(segment);
     update_partition_byte_totals(segment, -1);
     segment->record.is_offloaded = true;
     update_partition_byte_totals(segment, 1);
+    core_files_release_segment(segment);
 }
 
 static void add_segment(struct core_partition *partition, const struct myco_segment *record,
@@ -403,6 +403,8 @@ void core_stream_storage_tick(struct myco_core *core)
     MYCO_METRIC_SET(core->env->metrics, STREAM_FILE_BYTES, streams->storage.file_bytes);
     MYCO_METRIC_SET(core->env->metrics, STREAM_FILES_MISSING,
         streams->storage.marked[CORE_MISSING] - streams->storage.marked[CORE_LOST]);
+    MYCO_METRIC_SET(
+        core->env->metrics, STREAM_FILES_STRANDED, streams->storage.marked[CORE_STRANDED]);
     MYCO_METRIC_SET(core->env->metrics, STREAM_FILES_LOST, streams->storage.marked[CORE_LOST]);
 }
 
@@ -410,7 +412,7 @@ void core_stream_storage_stop(struct myco_core *core)
 {
     struct myco_list *item;
     core_segment_fetch_stop(core);
-    core_segment_files_stop(core);
+    core_segment_deletion_stop(core);
     myco_defer_cancel(&core->streams->storage.deferred_run);
     while ((item = myco_list_pop(&core->streams->storage.io_requests))) {
         struct core_segment_io *io = MYCO_CONTAINER(item, struct core_segment_io, link);

@@ -17,8 +17,9 @@
  *     seal_and_offload.c  the primary creates, offloads and drops segments
  *     compaction.c        the primary rewrites segments that have lost most of their messages
  *     segment_cache.c     reads from files and objects
- *     segment_files.c     writes, checks and deletes this node's files
- *     segment_fetch.c     fetches missing files from other replicas or the object store
+ *     segment_files.c     writes this node's files, and checks that they exist
+ *     segment_deletion.c  deletes files that are not needed, or whose other copy it has verified
+ *     segment_fetch.c     repairs files and objects from the other copies
  *     segment_upload.c    the primary uploads segments, and reports unused objects */
 #pragma once
 
@@ -43,12 +44,14 @@ struct core_segment {
     struct myco_offsets sizes; /* myco_message_bytes() of each live message, once measured. */
     bool is_measured;
     bool is_still_in_table; /* The shard's table still has copies of all this segment's messages. */
-    bool is_writing, is_uploading;
+    bool is_writing, is_uploading, is_verifying_object;
     uint8_t failed_fetches;
     uint64_t last_failed_fetch_ms; /* When the last failed download of the segment ended. */
     /* The serial number of the last directory listing that had its file. */
     uint64_t last_seen_listing;
     uint64_t upload_check; /* Store listings up to this number are too old to include it. */
+    /* Until when its object counts as just verified, and when to retry after a failure, or 0. */
+    uint64_t object_verified_until_ms, object_retry_ms;
     /* The remaining fields belong to segment_cache.c. */
     struct myco_offsets extents; /* File positions (counted from 1) → struct cached_extent. */
     uint32_t read_end;           /* Where the last read ended, to detect sequential reads. */
@@ -60,6 +63,14 @@ struct core_segment_io {
     struct myco_list link;
     struct myco_core *core;       /* NULL once the core has stopped. */
     struct core_segment *segment; /* NULL once the segment has been freed. */
+};
+
+/* The first byte of a MYCO_MESSAGE_SEGMENT. */
+enum {
+    CORE_SEGMENT_FETCH_REQUEST = 1,
+    CORE_SEGMENT_FETCH_REPLY,
+    CORE_SEGMENT_DELETE_REQUEST,
+    CORE_SEGMENT_DELETE_REPLY
 };
 
 /* ── segments.c ── */
@@ -82,6 +93,12 @@ static inline bool core_segment_has_file(const struct core_segment *segment)
 {
     return core_segment_is(segment, CORE_LOCAL) && !core_segment_is(segment, CORE_UNCHECKED) &&
            !core_segment_is(segment, CORE_UNWRITTEN) && !core_segment_is(segment, CORE_MISSING);
+}
+
+/* Returns whether repeated attempts have found no intact copy of its missing file. */
+static inline bool core_segment_is_unavailable(const struct core_segment *segment)
+{
+    return core_segment_is(segment, CORE_STRANDED) || core_segment_is(segment, CORE_LOST);
 }
 
 static inline uint64_t core_segments_count(
@@ -178,6 +195,19 @@ void core_segment_cache_tick(struct myco_core *core);
 
 /* ── segment_files.c ── */
 
+struct core_segment_file_owner {
+    uint64_t septum;
+    uint32_t partition;
+    struct core_replica *replica; /* The partition's local replica, or NULL. */
+    struct core_segment *segment; /* That replica's segment, which may be offloaded, or NULL. */
+};
+
+/* Finds the replica and segment that a file belongs to. False if it is not a segment's path. */
+bool core_segment_file_find_owner(
+    struct myco_core *core, const char *path, struct core_segment_file_owner *owner);
+/* Returns whether the shard's data is current enough to tell which segment files should exist.
+ * After a restart, the data lags behind the files until the replica learns what is committed. */
+bool core_segment_table_is_current(const struct core_replica *replica);
 void core_segment_path(const char *name, char path[CORE_SEGMENT_PATH_SIZE]);
 bool core_segment_is_intact(const struct myco_segment *record, struct myco_slice file);
 bool core_segment_files_can_write(const struct myco_core *core);
@@ -186,19 +216,37 @@ void core_segment_file_write(struct core_segment *segment, struct myco_buf *file
 /* Reports a failed read of the file. If the error indicates corruption, the file is replaced. */
 void core_segment_files_on_read_error(struct core_segment *segment, int status);
 void core_segment_file_mark_present(struct core_segment *segment);
-/* Deletes the segment's file once the journal has synced the record that made it unnecessary. */
+/* Gives up the file of a segment that is being deleted, or has been offloaded. */
 void core_files_release_segment(struct core_segment *segment);
 void core_segment_files_run_pending(struct core_partition *partition);
 bool core_segment_files_have_work(const struct core_partition *partition);
 /* Deletes files that are no longer needed, and checks the segment directory if that is due. */
 void core_segment_files_maintain(struct myco_core *core);
 void core_segment_files_check_soon(struct myco_core *core);
-void core_segment_files_stop(struct myco_core *core);
+/* Starts to delete a file, unless the directory is busy. Only segment_deletion.c may call it. */
+bool core_segment_file_try_delete(struct myco_core *core, const char *path);
+
+/* ── segment_deletion.c ── */
+
+/* Returns whether the segment's object has just been read and found intact. If not, starts to read
+ * it, and then calls core_sealing_schedule(). A lost or damaged object is uploaded again. */
+bool core_segment_verify_object(struct core_segment *segment);
+void core_segment_deletion_add(const struct core_segment *segment); /* Queues its file. */
+/* Queues a file from a listing of the directory, unless this node may use it. */
+void core_segment_deletion_on_listed(
+    struct myco_core *core, const struct core_segment_file_owner *owner, const char *path);
+void core_segment_deletion_run(struct myco_core *core);
+void core_segment_deletion_receive(struct myco_core *core, uint64_t peer, uint8_t kind,
+    uint64_t request_id, struct myco_reader *in);
+void core_segment_deletion_on_peer_down(struct myco_core *core, uint64_t peer);
+void core_segment_deletion_open(struct myco_core *core);
+void core_segment_deletion_stop(struct myco_core *core);
 
 /* ── segment_fetch.c ── */
 
 void core_segment_fetch_run(struct core_partition *partition);
 void core_segment_fetch_tick(struct myco_core *core);
+void core_segment_fetch_on_peer_up(struct myco_core *core, uint64_t peer, uint64_t generation);
 void core_segment_fetch_on_peer_down(struct myco_core *core, uint64_t peer);
 void core_segment_fetch_stop(struct myco_core *core);
 

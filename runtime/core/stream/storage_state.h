@@ -6,15 +6,17 @@
 
 /* Flags for a segment's state and pending work. Each is indexed, to find its segments quickly. */
 enum core_segment_flag {
-    CORE_EMPTY,      /* The segment has no live message. */
-    CORE_UNMEASURED, /* The sizes of its live messages have to be read. */
-    CORE_SPARSE,     /* Less than half of the segment's bytes belong to live messages. */
-    CORE_LOCAL,      /* The nodes store the segment as a file. Each flag below implies this one. */
+    CORE_EMPTY,          /* The segment has no live message. */
+    CORE_UNMEASURED,     /* The sizes of its live messages have to be read. */
+    CORE_SPARSE,         /* Less than half of the segment's bytes belong to live messages. */
+    CORE_OBJECT_DAMAGED, /* It is offloaded, but its object has to be uploaded again. */
+    CORE_LOCAL, /* The nodes store the segment as a file. Each flag below implies this one. */
     CORE_NOT_UPLOADED, /* As far as the primary knows, the object store lacks the segment. */
     CORE_UNCHECKED,    /* Found when the partition was loaded. Its file is not verified yet. */
     CORE_UNWRITTEN,    /* Its file is yet to be written, from the messages still in the table. */
     CORE_MISSING,      /* The segment's file must be fetched from a peer or the object store. */
-    CORE_LOST,         /* Its file is missing, and neither a peer nor the object store has it. */
+    CORE_STRANDED,     /* Its file is missing, and only an unreachable node may still have it. */
+    CORE_LOST,         /* Its file is missing, and neither a member nor the object store has it. */
     CORE_MARK_COUNT
 };
 
@@ -55,6 +57,8 @@ struct core_segment_storage {
     } uploads;
 };
 
+#define CORE_DELETION_QUEUE_COUNT 2
+
 struct core_node_stream_storage {
     struct myco_deferred deferred_run;
     struct myco_list io_requests; /* struct core_segment_io */
@@ -72,17 +76,25 @@ struct core_node_stream_storage {
         bool has_waiting_reads;      /* A read was not started because too many were in flight. */
     } cache;
     struct core_segment_files {
-        struct myco_list pending_deletions;
         unsigned writes_in_flight;
         bool is_busy; /* A deletion or a check is in flight. */
         uint64_t check_count, check_at_ms;
         /* When to resume after a failed write, and after a failed listing or deletion. */
         uint64_t retry_at_ms, pause_until_ms;
     } files;
+    struct core_segment_deletion {
+        struct core_deletion_queue {
+            struct myco_list files;
+            uint64_t listing; /* The directory listing that may add files. */
+        } queues[CORE_DELETION_QUEUE_COUNT];
+        uint64_t last_request_id;
+        unsigned verifications; /* How many are in flight. */
+    } deletion;
     struct core_segment_fetcher {
         struct core_segment_fetch *current;
         uint64_t last_request_id;
         uint64_t next_us;    /* When the rate limit allows the next fetch. */
+        uint64_t peer_up_ms; /* When a peer last connected. */
         unsigned peer_reads; /* Files that are being read for peers. */
     } fetcher;
     struct core_scrub *scrub; /* See scrub.c. */

@@ -223,7 +223,7 @@ static int op_remove(struct myco_disk *base, const char *path)
     if (!myco__dir_is_valid_path(path)) return MYCO_EINVAL;
     if (!disk->host->is_running) return MYCO_EIO;
     int error = draw_error(disk);
-    if (myco__sim_takes_effect(disk->volume, error)) myco__sim_inode_unlink(disk->volume, path);
+    if (myco__sim_takes_effect(disk->volume, error)) myco__sim_delete_file(disk, path);
     return error;
 }
 

@@ -78,3 +78,47 @@ void myco_sim_disk_truncate(struct myco_disk *disk, const char *path, uint64_t s
     int status = myco__sim_inode_truncate(volume, myco__sim_inode_find(volume, path), size);
     MYCO_ASSERT(status == 0);
 }
+
+bool myco_sim_disk_peek(struct myco_disk *disk, const char *path, struct myco_slice *bytes)
+{
+    const struct sim_inode *file = myco__sim_inode_find(volume_of(disk), path);
+    *bytes = file ? myco_bytes(file->data, file->size) : myco_str("");
+    return file != NULL;
+}
+
+void myco_sim_disk_replace(struct myco_disk *disk, const char *path, const struct myco_slice *bytes)
+{
+    struct sim_volume *volume = volume_of(disk);
+    if (!bytes) {
+        myco__sim_inode_unlink(volume, path);
+        return;
+    }
+    const struct sim_inode *old = myco__sim_inode_find(volume, path);
+    uint64_t modified_ms = old ? old->modified_ms : 0, size_max = volume->options.size_max;
+    struct sim_inode *file = myco__sim_inode_create(volume, path);
+    file->modified_ms = modified_ms;
+    volume->options.size_max = 0;
+    int status = myco__sim_inode_write(volume, file, 0, *bytes, true);
+    MYCO_ASSERT(status == 0);
+    volume->options.size_max = size_max;
+}
+
+void myco_sim_observe_files(struct myco_sim *sim, myco_sim_file_cb cb, void *data)
+{
+    sim->on_file_access = cb;
+    sim->file_access_data = data;
+}
+
+void myco__sim_report_access(struct sim_disk *disk, enum myco_sim_file_access access,
+    const char *path, struct myco_slice bytes)
+{
+    const struct myco_sim *sim = disk->host->sim;
+    struct myco_sim_file_event event = {access, disk->host->index, disk->is_shared, path, bytes};
+    if (sim->on_file_access) sim->on_file_access(&event, sim->file_access_data);
+}
+
+void myco__sim_delete_file(struct sim_disk *disk, const char *path)
+{
+    myco__sim_report_access(disk, MYCO_SIM_FILE_DELETE, path, myco_str(""));
+    myco__sim_inode_unlink(disk->volume, path);
+}

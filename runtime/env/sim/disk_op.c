@@ -47,6 +47,7 @@ int myco__sim_put_file(struct sim_disk *disk, const char *path, struct myco_slic
     if (existing != NULL && (flags & MYCO_DISK_EXCLUSIVE)) return MYCO_EEXISTS;
     uint64_t size_max = volume->options.size_max;
     if (size_max > 0 && volume->used_bytes + bytes.size > size_max) return MYCO_ENOSPC;
+    myco__sim_report_access(disk, MYCO_SIM_FILE_PUT, path, bytes);
     struct sim_inode *inode = myco__sim_inode_create(volume, path);
     inode->modified_ms = myco__sim_disk_clock_ms(disk);
     return myco__sim_inode_write(volume, inode, 0, bytes, true);
@@ -77,6 +78,7 @@ static int apply_get(struct sim_op *op)
     if (read_size > 0) myco_buf_bytes(&op->result, inode->data + op->offset, read_size);
     if (op->result.failed) return MYCO_ENOMEM;
     myco__sim_maybe_flip_bit(op->volume, op->result.data, op->result.size);
+    myco__sim_report_access(op->disk, MYCO_SIM_FILE_GET, op->path, myco_buf_as_slice(&op->result));
     return 0;
 }
 
@@ -90,7 +92,7 @@ static int apply_op(struct sim_op *op)
     case SIM_OP_LIST:
         op->entries = myco__sim_list_files(op->volume, op->path, &op->entry_count);
         return 0;
-    default: myco__sim_inode_unlink(op->volume, op->path); return 0;
+    default: myco__sim_delete_file(op->disk, op->path); return 0;
     }
 }
 

@@ -6,6 +6,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "env/sim/calls.h"
+#include "env/sim/disk_damage.h"
 #include "env/sim/sim.h"
 
 #define MYCO_SIM_EVENTS_PER_INSTANT_MAX 1000000 /* Maximum events at one virtual time. */
@@ -201,6 +202,8 @@ struct myco_sim {
     unsigned host_count;
     unsigned current_host; /* the host whose code is running, or MYCO_SIM_NO_HOST */
     struct sim_volume shared_volume;
+    myco_sim_file_cb on_file_access;
+    void *file_access_data;
     struct myco_map directed_links;
     struct myco_sim_random net_random, test_random;
     struct sim_nemesis *nemesis;
@@ -276,6 +279,11 @@ void myco__sim_disk_init(
 void myco__sim_disk_crash(struct sim_disk *disk, enum myco_sim_crash_kind mode);
 bool myco__sim_disk_cancel_one(struct sim_disk *disk); /* false if none was pending */
 void myco__sim_disk_close(struct sim_disk *disk);
+
+/* disk_damage.c */
+void myco__sim_report_access(struct sim_disk *disk, enum myco_sim_file_access access,
+    const char *path, struct myco_slice bytes);
+void myco__sim_delete_file(struct sim_disk *disk, const char *path); /* Reports it too. */
 
 /* volume.c */
 /* The contents of one file. Open handles keep it alive after its path is deleted or replaced. */

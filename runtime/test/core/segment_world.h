@@ -31,6 +31,8 @@ static struct world {
     unsigned primary_host;
 } world;
 
+static struct myco_features also_masked; /* Like `features_masked`, for features above 63. */
+
 static inline uint64_t random_below(uint64_t limit)
 {
     return myco_sim_random_below(myco_sim_random(world.trio.sim), limit);
@@ -49,7 +51,8 @@ static inline void on_start(struct myco_sim *sim, unsigned host, void *data)
         .expected_nodes = CORE_TRIO,
         .timeout_ms = TIMEOUT_MS,
         .segment_size = SEGMENT,
-        .hidden_features = {{world.features_masked}}};
+        .hidden_features = also_masked};
+    options.hidden_features.words[0] |= world.features_masked;
     if (world.has_store)
         options.store =
             myco_object_file_store_new(myco_sim_env(sim, host), myco_sim_shared_disk(sim, host));

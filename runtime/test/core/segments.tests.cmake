@@ -2,4 +2,5 @@
 if(TARGET myco_node)
   myco_test(segments LAYERS node)
   myco_test(segment_faults LAYERS node)
+  myco_test(last_copy LAYERS node)
 endif()

@@ -1,0 +1,349 @@
+/* Deletes the segment files that this node does not use, according to core/deletion_rule.h.
+ *
+ *     the file's segment                         the file is deleted after
+ *     has left this node's table                 the journal has synced that change
+ *     belongs to a deleted stream                nothing else
+ *     is offloaded                               this node has verified the object
+ *     belongs to a partition that has moved away the primary has verified its file or the object,
+ *                                                or has confirmed that the segment is gone
+ *
+ * A verification reads the whole copy. If that is damaged, its repair starts, with the kept file as
+ * one of the sources (segment_fetch.c). So this is also how a returning node offers its files. A
+ * later check of the directory finds each kept file, and queues it again.
+ *
+ *     request   u8 3 │ u64 request ID │ u64 epoch of the replica set │ str path of the file
+ *     reply     u8 4 │ u64 request ID │ u8 whether the file may be deleted */
+#include "base/parse_units.h"
+#include "core/backup/backup.h"
+#include "core/backup/same_store_proof.h"
+#include "core/deletion_rule.h"
+#include "core/shards/active_replicas.h"
+#include "core/stream/segments.h"
+#include "object/object.h"
+
+#define QUEUE_WINDOW          4 /* The files of a queue that are handled concurrently. */
+#define OFFLOAD_READS_MAX     4 /* Offloading starts no verification beyond this many, per node. */
+#define VERIFICATIONS_MAX     16
+#define REPLY_TIMEOUT_MS      30000
+#define OBJECT_RETRY_DELAY_MS 1000
+
+struct pending_deletion {
+    struct myco_list link;
+    uint64_t offset;               /* The shard's journal must be durable up to this offset. */
+    uint64_t verifier, request_id; /* `request_id` is 0 until a verification is requested. */
+    uint64_t deadline_ms;          /* When the request or its permission expires. */
+    bool is_permitted;
+    char path[CORE_SEGMENT_PATH_SIZE];
+};
+
+struct verification {
+    struct core_segment_io io;
+    uint64_t requester, request_id; /* `requester` is 0 for a verification before offloading. */
+    bool reads_object;
+};
+
+static struct core_segment_deletion *deletion_of(const struct myco_core *core)
+{
+    return &core->streams->storage.deletion;
+}
+
+/* ── Verifying a copy ── */
+
+/* A `request_id` of 0 stands for all requests to that node. */
+static void on_reply(
+    struct myco_core *core, uint64_t verifier, uint64_t request_id, bool may_delete)
+{
+    uint64_t expires_ms = may_delete ? myco_now_ms(core->env) + CORE_JUST_VERIFIED_MS : 0;
+    for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++) {
+        unsigned position = 0;
+        MYCO_LIST_EACH (item, &deletion_of(core)->queues[i].files) {
+            struct pending_deletion *file = MYCO_CONTAINER(item, struct pending_deletion, link);
+            if (position++ == QUEUE_WINDOW) break;
+            if (file->verifier != verifier || (request_id && file->request_id != request_id))
+                continue;
+            file->is_permitted = may_delete;
+            if (expires_ms < file->deadline_ms) file->deadline_ms = expires_ms;
+            core_storage_wake(core);
+        }
+    }
+}
+
+static void reply(struct myco_core *core, uint64_t requester, uint64_t request_id, bool may_delete)
+{
+    struct myco_buf out = {0};
+    if (requester == core->identity.id) {
+        on_reply(core, requester, request_id, may_delete);
+        return;
+    }
+    myco_buf_u8(&out, CORE_SEGMENT_DELETE_REPLY);
+    myco_buf_u64(&out, request_id);
+    myco_buf_u8(&out, may_delete);
+    core_send(core, requester, MYCO_MESSAGE_SEGMENT, &out);
+}
+
+static void record_object_status(struct core_segment *segment, int status, const char *message)
+{
+    struct core_replica *replica = segment->partition->replica;
+    struct myco_env *env = replica->core->env;
+    bool is_damaged = status == MYCO_ENOTFOUND || status == MYCO_ECORRUPT;
+    if (status) MYCO_METRIC_ADD(env->metrics, STORE_ERRORS, 1);
+    if (status && !segment->object_retry_ms)
+        MYCO_WARN(env->log, "cytoplasm",
+            is_damaged
+                ? "the object store has lost or corrupted a stream's segment; uploading it again"
+                : "cannot verify a stream's segment in the object store; keeping its file",
+            "object=%s error=\"%s\"", segment->record.name,
+            message && *message ? message : myco_strerror(status));
+    segment->is_verifying_object = false;
+    segment->object_verified_until_ms = status ? 0 : myco_now_ms(env) + CORE_JUST_VERIFIED_MS;
+    segment->object_retry_ms = status ? myco_now_ms(env) + OBJECT_RETRY_DELAY_MS : 0;
+    if (is_damaged && segment->record.is_offloaded) {
+        core_segment_set_flag(segment, CORE_OBJECT_DAMAGED, true);
+        core_activate(replica);
+    } else if (is_damaged) {
+        core_stream_on_corrupt_object(replica, segment->record.last, segment->record.name);
+    }
+    core_sealing_schedule(segment->partition);
+}
+
+static void on_copy_read(int status, const char *message, struct myco_buf *bytes, void *data)
+{
+    struct verification verification = *(struct verification *)data;
+    struct myco_core *core = status == MYCO_ECANCELED ? NULL : verification.io.core;
+    struct core_segment *segment = verification.io.segment;
+    core_segment_io_free(data);
+    if (!core) return;
+    deletion_of(core)->verifications--;
+    if (segment && !status && !core_segment_is_intact(&segment->record, myco_buf_as_slice(bytes)))
+        status = MYCO_ECORRUPT;
+    if (segment && verification.reads_object)
+        record_object_status(segment, status, message);
+    else if (segment && status)
+        core_segment_files_on_read_error(segment, status);
+    if (verification.requester)
+        reply(core, verification.requester, verification.request_id, segment && !status);
+}
+
+static void on_file_read(int status, struct myco_buf *bytes, void *data)
+{
+    on_copy_read(status, NULL, bytes, data);
+}
+
+static void verify_copy(
+    struct core_segment *segment, bool reads_object, uint64_t requester, uint64_t request_id)
+{
+    struct myco_core *core = segment->partition->replica->core;
+    struct myco_object_store *store = core_backup_store(core);
+    struct verification *verification = core_segment_io_new(core, segment, sizeof *verification);
+    char path[CORE_SEGMENT_PATH_SIZE];
+    verification->requester = requester;
+    verification->request_id = request_id;
+    verification->reads_object = reads_object;
+    deletion_of(core)->verifications++;
+    if (reads_object) {
+        segment->is_verifying_object = true;
+        store->ops->get(store, segment->record.name, 0, 0, on_copy_read, verification);
+        return;
+    }
+    core_segment_path(segment->record.name, path);
+    core->options.disk->ops->get(
+        core->options.disk, path, 0, segment->record.file_size + 1, on_file_read, verification);
+}
+
+bool core_segment_verify_object(struct core_segment *segment)
+{
+    struct myco_core *core = segment->partition->replica->core;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (now_ms < segment->object_verified_until_ms) return true;
+    if (!segment->is_verifying_object && segment->object_retry_ms <= now_ms &&
+        deletion_of(core)->verifications < OFFLOAD_READS_MAX && core_store_is_usable(core))
+        verify_copy(segment, true, 0, 0);
+    return false;
+}
+
+/* Replies whether the requester may delete its file, after verifying the copy that remains. */
+static void verify_for(struct core_segment *segment, uint64_t requester, uint64_t request_id)
+{
+    struct myco_core *core = segment->partition->replica->core;
+    bool is_offloaded = segment->record.is_offloaded;
+    bool can_read = is_offloaded ? core_store_is_usable(core) : core_segment_has_file(segment);
+    if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
+        verify_copy(segment, is_offloaded, requester, request_id);
+    else
+        reply(core, requester, request_id, false);
+}
+
+/* A primary that serves in the requester's epoch, or a later one, knows all of its segments. */
+static void serve_request(
+    struct myco_core *core, uint64_t peer, uint64_t request_id, struct myco_reader *in)
+{
+    struct core_segment_file_owner owner;
+    char path[CORE_SEGMENT_PATH_SIZE];
+    uint64_t epoch = myco_read_u64(in);
+    myco_read_str(in, path, sizeof path);
+    if (!myco_read_done(in)) return;
+    bool is_primary = core_segment_file_find_owner(core, path, &owner) && owner.replica &&
+                      core_segment_table_is_current(owner.replica) &&
+                      myco_shard_is_serving(owner.replica->shard) &&
+                      myco_shard_replica_set(owner.replica->shard)->epoch >= epoch;
+    if (is_primary && owner.segment)
+        verify_for(owner.segment, peer, request_id);
+    else
+        reply(core, peer, request_id, is_primary);
+}
+
+void core_segment_deletion_receive(struct myco_core *core, uint64_t peer, uint8_t kind,
+    uint64_t request_id, struct myco_reader *in)
+{
+    if (kind == CORE_SEGMENT_DELETE_REQUEST) serve_request(core, peer, request_id, in);
+    if (kind == CORE_SEGMENT_DELETE_REPLY && request_id)
+        on_reply(core, peer, request_id, myco_read_u8(in) == 1);
+}
+
+void core_segment_deletion_on_peer_down(struct myco_core *core, uint64_t peer)
+{
+    on_reply(core, peer, 0, false);
+}
+
+/* ── Deciding ── */
+
+/* Returns the partition's replica set, or NULL if the replicated state does not have it. */
+static const struct myco_replica_set *replica_set_of(
+    const struct myco_core *core, const struct core_segment_file_owner *owner)
+{
+    const struct myco_septum_record *septum = myco_state_septum(core->state, owner->septum);
+    return septum && owner->partition < septum->options.shard_count
+               ? &septum->shards[owner->partition].set
+               : NULL;
+}
+
+/* The first two are also the indexes of the queues. */
+enum file_use {
+    FILE_OBSOLETE,    /* Its contents are no longer needed. */
+    FILE_SURPLUS,     /* This node does not use it, but it may be the last intact copy. */
+    FILE_MAYBE_IN_USE /* A segment has it, or a replica that is not loaded yet may have it. */
+};
+
+static enum file_use classify(struct myco_core *core, const struct core_segment_file_owner *owner)
+{
+    if (owner->replica) {
+        if (!core_segment_table_is_current(owner->replica)) return FILE_MAYBE_IN_USE;
+        if (!owner->segment) return FILE_OBSOLETE;
+        return owner->segment->record.is_offloaded ? FILE_SURPLUS : FILE_MAYBE_IN_USE;
+    }
+    if (myco_state_septum_is_deleted(core->state, owner->septum)) return FILE_OBSOLETE;
+    const struct myco_replica_set *set = replica_set_of(core, owner);
+    bool has_moved = set && core->joined && !myco_set_has_in_sync(set, core->identity.id, 0) &&
+                     !myco_set_is_joining(set, core->identity.id);
+    return has_moved ? FILE_SURPLUS : FILE_MAYBE_IN_USE;
+}
+
+/* A primary of an older release cannot verify its copy, so the file stays until it is upgraded. */
+static void request_verification(struct myco_core *core, struct pending_deletion *file,
+    const struct core_segment_file_owner *owner)
+{
+    struct myco_buf out = {0};
+    file->request_id = ++deletion_of(core)->last_request_id;
+    if (owner->segment) {
+        file->verifier = core->identity.id;
+        file->deadline_ms = UINT64_MAX;
+        verify_for(owner->segment, file->verifier, file->request_id);
+        return;
+    }
+    const struct myco_replica_set *set = replica_set_of(core, owner);
+    if (!core_peer_supports(core, set->primary, MYCO_FEATURE_INTACT_COPIES)) return;
+    file->verifier = set->primary;
+    file->deadline_ms = myco_now_ms(core->env) + REPLY_TIMEOUT_MS;
+    myco_buf_u8(&out, CORE_SEGMENT_DELETE_REQUEST);
+    myco_buf_u64(&out, file->request_id);
+    myco_buf_u64(&out, set->epoch);
+    myco_buf_str(&out, file->path);
+    core_send(core, file->verifier, MYCO_MESSAGE_SEGMENT, &out);
+}
+
+enum verdict { KEEP, WAIT, DELETE_NOW };
+
+static enum verdict apply_deletion_rule(struct myco_core *core, struct pending_deletion *file)
+{
+    struct core_segment_file_owner owner;
+    if (!core_segment_file_find_owner(core, file->path, &owner)) return KEEP;
+    enum file_use use = classify(core, &owner);
+    if (use == FILE_MAYBE_IN_USE) return KEEP;
+    if (owner.replica && myco_shard_durable_offset(owner.replica->shard) < file->offset)
+        return WAIT;
+    if (use == FILE_OBSOLETE) return DELETE_NOW;
+    if (owner.segment && myco_now_ms(core->env) < owner.segment->object_verified_until_ms)
+        return DELETE_NOW;
+    if (!file->request_id) request_verification(core, file, &owner);
+    if (file->deadline_ms <= myco_now_ms(core->env)) return KEEP;
+    return file->is_permitted ? DELETE_NOW : WAIT;
+}
+
+static void run_queue(struct myco_core *core, struct core_deletion_queue *queue)
+{
+    unsigned waiting_count = 0;
+    MYCO_LIST_EACH (item, &queue->files) {
+        struct pending_deletion *file = MYCO_CONTAINER(item, struct pending_deletion, link);
+        enum verdict verdict = apply_deletion_rule(core, file);
+        if (verdict == KEEP ||
+            (verdict == DELETE_NOW && core_segment_file_try_delete(core, file->path))) {
+            myco_list_remove(item);
+            myco_free(file);
+        } else if (++waiting_count == QUEUE_WINDOW) {
+            return;
+        }
+    }
+}
+
+void core_segment_deletion_run(struct myco_core *core)
+{
+    for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++)
+        run_queue(core, &deletion_of(core)->queues[i]);
+}
+
+/* ── Queueing ── Obsolete files have their own queue, so that they never wait for a verification. */
+
+static void enqueue(
+    struct core_deletion_queue *queue, const struct core_replica *replica, const char *path)
+{
+    struct pending_deletion *file = myco_alloc(sizeof *file);
+    file->offset = replica ? myco_shard_applied_offset(replica->shard) : 0;
+    myco_text_copy(file->path, sizeof file->path, path);
+    myco_list_append(&queue->files, &file->link);
+}
+
+void core_segment_deletion_add(const struct core_segment *segment)
+{
+    const struct core_replica *replica = segment->partition->replica;
+    enum file_use use = segment->record.is_offloaded ? FILE_SURPLUS : FILE_OBSOLETE;
+    char path[CORE_SEGMENT_PATH_SIZE];
+    core_segment_path(segment->record.name, path);
+    if (!replica->core->streams->is_stopped)
+        enqueue(&deletion_of(replica->core)->queues[use], replica, path);
+}
+
+void core_segment_deletion_on_listed(
+    struct myco_core *core, const struct core_segment_file_owner *owner, const char *path)
+{
+    enum file_use use = classify(core, owner);
+    uint64_t listing = core->streams->storage.files.check_count;
+    if (use == FILE_MAYBE_IN_USE) return;
+    /* A listing adds files only to a queue that it has found empty, so none is queued twice. */
+    struct core_deletion_queue *queue = &deletion_of(core)->queues[use];
+    if (myco_list_empty(&queue->files)) queue->listing = listing;
+    if (queue->listing == listing) enqueue(queue, owner->replica, path);
+}
+
+void core_segment_deletion_open(struct myco_core *core)
+{
+    for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++)
+        myco_list_init(&deletion_of(core)->queues[i].files);
+}
+
+void core_segment_deletion_stop(struct myco_core *core)
+{
+    struct myco_list *item;
+    for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++)
+        while ((item = myco_list_pop(&deletion_of(core)->queues[i].files)))
+            myco_free(MYCO_CONTAINER(item, struct pending_deletion, link));
+}

@@ -1,0 +1,226 @@
+/* No node deletes the last intact copy of a segment, and damaged copies repair each other. */
+#include "segment_world.h"
+
+#define STORE        CORE_TRIO /* Stands for the object store where a host is expected. */
+#define FIRST_BLOCK  100
+#define SECOND_BLOCK 20000
+
+/* The stream's first segment, which the tests damage. */
+static struct myco_segment first;
+static char first_path[CORE_SEGMENT_PATH_SIZE];
+static unsigned primary, replica, third;
+
+static void fill(unsigned count)
+{
+    append(count, 1000);
+    pass(3000);
+    first = core_segment_at(served(), 1)->record;
+    core_segment_path(first.name, first_path);
+    primary = world.primary_host;
+    replica = (primary + 1) % CORE_TRIO;
+    if (!files_of(replica).count) replica = (primary + 2) % CORE_TRIO;
+    third = CORE_TRIO - primary - replica;
+}
+
+static struct myco_core *core_of(unsigned host)
+{
+    return world.trio.nodes[host].core;
+}
+
+static void corrupt(unsigned place, uint64_t position)
+{
+    if (!myco_sim_disk_flip_bit(place == STORE ? store_disk() : disk_of(place),
+            place == STORE ? first.name : first_path, position, 3))
+        bail_out("there is no copy to corrupt");
+}
+
+static bool is_intact(unsigned place)
+{
+    struct myco_slice bytes;
+    return myco_sim_disk_peek(place == STORE ? store_disk() : disk_of(place),
+               place == STORE ? first.name : first_path, &bytes) &&
+           core_segment_is_intact(&first, bytes);
+}
+
+static uint64_t metric(unsigned host, enum myco_metric which)
+{
+    return core_of(host)->env->metrics->values[which];
+}
+
+/* Moves the stream away from `replica`, which stops with the only intact copy. */
+static void stop_only_holder(void)
+{
+    char id[17];
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)core_of(replica)->identity.id);
+    myco_core_drain(core_of(primary), id, false, 0, on_result, NULL);
+    await(1);
+    crash(replica);
+    corrupt(primary, SECOND_BLOCK);
+    myco_sim_disk_replace(disk_of(third), first_path, NULL);
+    pass(30000);
+}
+
+static void test_returning_holder(void)
+{
+    start(1, false, "replicas=1");
+    fill(200);
+    stop_only_holder();
+    const struct myco_replica_set *set = myco_shard_replica_set(world.primary->shard);
+    ok(myco_set_has_in_sync(set, core_of(third)->identity.id, 0),
+        "a new replica joins while only a stopped node has a segment");
+    ok(metric(third, MYCO_METRIC_STREAM_FILES_STRANDED) == 1 &&
+            metric(third, MYCO_METRIC_STREAM_FILES_LOST) == 0,
+        "that segment is stranded, not lost");
+
+    restart_after(0);
+    pass(35000);
+    ok(is_intact(primary) && is_intact(third), "the returning node's file repairs both replicas");
+    is_int(files_of(replica).count, 0, "it deletes its files afterwards");
+    ok(reads_as_model(1, ""), "every message can be read");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_removed_holder(void)
+{
+    char id[17];
+    start(2, false, "replicas=1");
+    fill(200);
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)core_of(replica)->identity.id);
+    stop_only_holder();
+    myco_core_remove_member(core_of(primary), id, false, 0, on_result, NULL);
+    await(1);
+    pass(35000);
+    ok(metric(third, MYCO_METRIC_STREAM_FILES_STRANDED) == 0 &&
+            metric(third, MYCO_METRIC_STREAM_FILES_LOST) == 1,
+        "a stranded segment is lost once its holder is removed");
+    myco_sim_free(world.trio.sim);
+}
+
+/* The replicas cannot replace the damaged file, so only a trim frees the other node's disk. */
+static void test_kept_until_trimmed(void)
+{
+    start(3, false, "replicas=1");
+    fill(200);
+    stop_only_holder();
+    corrupt(replica, SECOND_BLOCK);
+    restart_after(0);
+    pass(35000);
+    is_int(files_of(replica).count, 1, "a damaged file is kept while no copy is intact");
+    trim(100);
+    pass(15000);
+    is_int(files_of(replica).count, 0, "it is deleted once its messages are trimmed");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_old_primary(void)
+{
+    myco_features_add(&also_masked, MYCO_FEATURE_INTACT_COPIES);
+    start(4, false, "replicas=2");
+    fill(200);
+    uint64_t file_count = files_of(primary).count;
+    alter("replicas=0");
+    pass(30000);
+    is_int(files_of(0).count + files_of(1).count + files_of(2).count, 3 * file_count,
+        "former replicas keep their files while the primary cannot verify its own");
+    also_masked = (struct myco_features){0};
+    crash_all();
+    restart_after(1000);
+    pass(25000);
+    is_int(files_of(0).count + files_of(1).count + files_of(2).count, file_count,
+        "they delete them after the upgrade");
+    myco_sim_free(world.trio.sim);
+}
+
+static bool is_repaired_by_reading(void)
+{
+    bool is_readable = reads_as_model(1, "");
+    pass(1000); /* Readers do not wait for the file to be written. */
+    return is_readable && is_intact(primary);
+}
+
+static void test_merging(void)
+{
+    start(5, true, "replicas=1");
+    fill(200);
+    corrupt(primary, FIRST_BLOCK);
+    corrupt(replica, SECOND_BLOCK);
+    myco_sim_disk_replace(store_disk(), first.name, NULL);
+    ok(is_repaired_by_reading(),
+        "two files that are damaged in different blocks repair each other");
+    myco_sim_free(world.trio.sim);
+
+    start(6, true, "replicas=0");
+    fill(200);
+    corrupt(primary, 0); /* The size of the first frame. */
+    corrupt(primary, first.directory_position);
+    corrupt(STORE, SECOND_BLOCK);
+    ok(is_repaired_by_reading(), "so do a file and its object");
+    myco_sim_free(world.trio.sim);
+}
+
+static bool is_first_offloaded(void)
+{
+    return core_segment_at(served(), 1)->record.is_offloaded;
+}
+
+static void test_offloading(bool loses_object)
+{
+    start(7, true, "replicas=1 memory=256KiB");
+    fill(100);
+    if (loses_object)
+        myco_sim_disk_replace(store_disk(), first.name, NULL);
+    else
+        corrupt(STORE, SECOND_BLOCK);
+    bool was_offloaded_while_damaged = false;
+    while (!is_first_offloaded()) {
+        append(1, 1000);
+        was_offloaded_while_damaged |= is_first_offloaded() && !is_intact(STORE);
+    }
+    pass(3000);
+    ok(!was_offloaded_while_damaged && is_intact(STORE),
+        "a %s object is uploaded again before it is offloaded", loses_object ? "lost" : "damaged");
+    ok(!is_intact(primary) && !is_intact(replica) && reads_as_model(1, ""),
+        "its files are deleted afterwards");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_offloaded_while_stopped(void)
+{
+    start(8, true, "replicas=2 memory=256KiB");
+    fill(100);
+    crash(replica);
+    for (uint64_t end = world.last + 300; world.last < end;) {
+        world.sizes[++world.last] = 1000;
+        struct core_append request = {
+            .subject = myco_str(subject_of(world.last)), .data = payload_of(world.last, 1000)};
+        core_stream_append(core_of(primary), world.stream, &request, on_result, NULL);
+        await(1);
+    }
+    pass(5000);
+    ok(!is_intact(primary) && !is_intact(third), "offloading does not wait for a stopped node");
+    corrupt(STORE, FIRST_BLOCK);
+    corrupt(replica, SECOND_BLOCK);
+    myco_sim_cut_shared_disk(world.trio.sim, replica, true);
+    myco_sim_start(world.trio.sim, replica);
+    pass(25000);
+    ok(strcmp(files_of(replica).first, first_path) == 0,
+        "a returning replica keeps an offloaded file while it cannot read the store");
+    myco_sim_cut_shared_disk(world.trio.sim, replica, false);
+    pass(40000);
+    ok(is_intact(STORE) && reads_as_model(1, ""), "its file repairs the object");
+    ok(strcmp(files_of(replica).first, first_path) != 0, "and is deleted afterwards");
+    myco_sim_free(world.trio.sim);
+}
+
+int main(void)
+{
+    test_returning_holder();
+    test_removed_holder();
+    test_kept_until_trimmed();
+    test_old_primary();
+    test_merging();
+    test_offloading(true);
+    test_offloading(false);
+    test_offloaded_while_stopped();
+    return plan_done();
+}

@@ -248,6 +248,10 @@ void myco_controller_on_applied(
     is_own_proposal |= head->kind == MYCO_COMMAND_LEAVE; /* Proposed on behalf of a dead member. */
     myco__controller_invalidate_summary(controller, head->kind);
     if (head->kind == MYCO_COMMAND_JOIN) myco__controller_on_join(controller, head);
+    /* A deletion moves the later septa forward, and a placement pass must not skip one of them. */
+    if (head->kind == MYCO_COMMAND_SEPTUM_DELETE && controller->septa_placed &&
+        controller->septa_placed < controller->options.state->septum_count)
+        controller->septa_placed--;
     if (is_own_proposal && head->kind == MYCO_COMMAND_LEASE) controller->lease_proposed_ms = 0;
     if (is_own_proposal && controller->pending_proposals) controller->pending_proposals--;
     if (myco_raft_log_can_grant_leases(controller->options.log)) myco_controller_wake(controller);

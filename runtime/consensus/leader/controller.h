@@ -117,7 +117,6 @@ struct myco_shard_summary {
     uint32_t unplaced_shards;            /* Shards without assigned nodes or a primary. */
     uint32_t replicas_on_draining_nodes; /* Replicas still assigned to draining nodes. */
     bool has_surplus_replica;            /* Some replica is on a node it is not assigned to. */
-    uint64_t options_hash;               /* Changes when a septum is altered. */
     struct myco_map primary_nodes; /* One struct myco_replica_holder per node that is a primary. */
 };
 /* The measured size and load of shards and members (shard_load.c). */

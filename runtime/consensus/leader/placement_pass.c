@@ -1,5 +1,6 @@
-/* Decides when shards are placed. A change of the members, septa or policy starts a pass over all
- * septa, which may take many controller iterations. placement.c places each septum. */
+/* Decides when shards are placed. A change of the members, the policy or a septum's replica options
+ * starts a pass over all septa, which may take many controller iterations. placement.c places each
+ * septum. */
 #include "base/hash.h"
 #include "base/mem.h"
 #include "consensus/leader/controller.h"
@@ -13,7 +14,7 @@ static uint64_t placement_input_hash(const struct myco_controller *controller)
     const struct myco_policy_version *policy =
         myco_state_policy(controller->options.state, MYCO_POLICY_PLACEMENT);
     uint64_t hash = myco_hash_mix(controller->members_hash, policy ? policy->version : 0);
-    return myco_hash_mix(hash, controller->summary.options_hash);
+    return myco_hash_mix(hash, controller->options.state->placement_change_count);
 }
 
 static uint32_t count_unplaced_shards(const struct myco_septum_record *septum)

@@ -54,9 +54,6 @@ void myco__controller_rebuild_shard_summary(struct myco_controller *controller)
     controller->full_shard_scan_count++;
     for (uint32_t septum_index = 0; septum_index < state->septum_count; septum_index++) {
         const struct myco_septum_record *septum = state->septa[septum_index];
-        if (septum->options_version)
-            summary->options_hash = myco_hash_mix(
-                myco_hash_mix(summary->options_hash, septum_index), septum->options_version);
         for (uint32_t shard_index = 0; shard_index < septum->options.shard_count; shard_index++)
             count_shard(summary, &septum->shards[shard_index]);
     }

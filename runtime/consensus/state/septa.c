@@ -252,6 +252,9 @@ int myco__apply_septum_alter(struct myco__apply_context *apply)
             "copy the data");
     const char *option_error = unsupported_option_error(apply->state, &options);
     if (option_error) return myco__reject(apply, MYCO_EVERSION, option_error);
+    apply->state->placement_change_count +=
+        options.replica_count != septum->options.replica_count ||
+        options.spread_label_index != septum->options.spread_label_index;
     septum->options = options;
     apply->result->value = ++septum->options_version;
     struct myco_septum_record *hidden =

@@ -256,6 +256,8 @@ struct myco_state {
     struct myco_locks locks;
     struct myco_septum_record **septa; /* Sorted by ID. */
     uint32_t septum_count;
+    /* Counts the changes of a septum's options that placement depends on. Not replicated. */
+    uint64_t placement_change_count;
     struct myco_policy_record policies[MYCO_POLICY_KIND_COUNT];
     struct myco_store_ownership_record store;
     struct myco_keyring_record keyring;

@@ -309,8 +309,30 @@ static void test_background(void)
     myco_buf_free(&background.answer);
 }
 
+static unsigned evaluations_after_alter(const char *options)
+{
+    evaluations = 0;
+    myco_core_septum_alter(first(), "a", MYCO_CORE_ANY_VERSION, options, 5000, ignore, NULL);
+    myco_sim_run_for(trio.sim, 2000);
+    return evaluations;
+}
+
+static void test_alter(void)
+{
+    start_cluster();
+    create("a", "kind=cache hyphae=1 replicas=0");
+    create("b", "kind=cache hyphae=1 replicas=0");
+    is_int(evaluations_after_alter("ttl=1h"), 0, "a new TTL does not run the placement policy");
+    is_int(find("a")->options.ttl_ms, 3600000, "the TTL was changed");
+    ok(evaluations_after_alter("spread=zone") > 0, "a new spread label runs the policy");
+    evaluations_after_alter("replicas=2");
+    is_int(find("a")->shards[0].target_count, 3, "further replicas are placed");
+    stop_cluster();
+}
+
 int main(void)
 {
+    test_alter();
     test_residency("empty lists", ONLY_N2("", ""), 0);
     test_residency("fail_closed", ONLY_N2("fail_closed = true,", "error('n2 is down')"), 12);
     test_load();

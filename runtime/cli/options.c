@@ -161,6 +161,10 @@ const struct myco_option myco_run_options[] = {
     {"disk_reserve", MYCO_OPTION_SIZE, NODE_FIELD(disk_reserve), .default_text = "64MiB", .min = 1,
         .doc = "free space to keep on the disk of the data directory; when less is free, streams "
                "reject new messages"},
+    {"shutdown_upload", MYCO_OPTION_DURATION, NODE_FIELD(shutdown_upload_ms), .min = 1,
+        .doc = "maximum time for which a stopping node uploads to the object store. If the backup "
+               "then lacks writes that no running node holds, the exit status is 1",
+        .implied_default = "50s"},
     {"memory", MYCO_OPTION_SIZE, NODE_FIELD(memory_max), .min = 1 << 20,
         .doc = "memory limit of the process. Close to the limit, caches evict entries and other "
                "writes fail (default: 90 % of the cgroup limit or of the machine's memory)"},

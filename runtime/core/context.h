@@ -32,7 +32,8 @@ struct core_peer {
     /* Both are from the peer's handshake. */
     uint64_t generation;
     struct myco_features features;
-    bool is_leaving; /* It gets no new requests (member/shutdown_request_drain.c). */
+    bool is_flushing; /* It has begun its shutdown by uploading to the object store. */
+    bool is_leaving;  /* It gets no new requests (member/shutdown_request_drain.c). */
     /* Set during a graceful shutdown. If the peer is leaving, it has replied to all our requests.
      * If this node is leaving, the peer will send no more requests. */
     bool has_no_requests_left;

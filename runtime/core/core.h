@@ -59,6 +59,7 @@ struct myco_core_options {
     bool (*measure_memory)(uint64_t limit, struct myco_memory_usage *usage);
     void (*trim_memory)(void);
     uint32_t script_ms, script_size_max; /* See struct myco_options. */
+    uint64_t shutdown_upload_ms;         /* Likewise. */
 };
 
 struct myco_core_events {
@@ -120,7 +121,8 @@ struct myco_features myco_core_features(
  * Gives up after `timeout_ms` without progress. */
 void myco_core_leave(
     struct myco_core *core, unsigned timeout_ms, void (*on_left)(void *data), void *data);
-/* Valid after `on_left`. The code is 0, or EUNAVAILABLE if durable data was not handed over. */
+/* Valid after `on_left`. The code is 0, or EUNAVAILABLE if durable data was neither handed over
+ * nor, when the whole cluster stops, uploaded. */
 const struct myco_err *myco_core_leave_result(const struct myco_core *core);
 /* Frees the core immediately, and fails pending operations with ECLOSED. Unless myco_core_leave()
  * was called first, the peers see a crash. */

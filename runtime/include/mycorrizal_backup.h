@@ -125,8 +125,8 @@ MYCO_API int myco_restore_septum_async(struct myco *node, const char *manifest, 
 MYCO_API int myco_restore_septum(struct myco *node, const char *manifest, const char *septum,
     const char *name, unsigned flags, unsigned timeout_ms, struct myco_err *err);
 
-/* Mode of myco_backup_async(): upload all data again, and encrypt all objects with the current key.
- */
+/* Mode of myco_backup_async(): upload all shards again, read the whole new backup to verify it, and
+ * encrypt all objects with the current key. Intact stream segments are not uploaded again. */
 #define MYCO_BACKUP_FULL 1u
 
 /* Mode of myco_backup_async(): do not start a backup, but check the existing backup now. The node
@@ -153,7 +153,8 @@ MYCO_API int myco_restore_septum(struct myco *node, const char *manifest, const 
  * progress.
  *
  * Fails with MYCO_ENOTSUP if the node has no object store, MYCO_EIO if the store fails, and
- * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_EVERSION if any cluster member runs
+ * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_ECORRUPT if the backup is damaged and
+ * cannot be repaired, as when the store has lost the only copy of a stream's old messages. Fails with MYCO_EVERSION if any cluster member runs
  * a version that is too old to support this operation. May be called from any thread. The callback
  * runs once on the event-loop thread, unless the call itself returns an error. */
 MYCO_API int myco_backup_async(

@@ -170,6 +170,7 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
         .trim_memory = myco_memory_trim,
         .allows_long_subjects = node->options.long_subjects,
         .disables_idle_mode = node->options.no_nap,
+        .shutdown_upload_ms = node->options.shutdown_upload_ms,
         .script_ms = node->options.script_ms,
         .script_size_max = node->options.script_size_max,
         .requires_auth = node->tls != NULL,

@@ -99,6 +99,7 @@ int node_store_open(struct node_store *store, uv_loop_t *loop, struct myco_env *
 {
     const char *directory = file_url_directory(url);
     int rc;
+    *store = (struct node_store){0};
     if (directory != NULL) {
         rc = myco_uv_disk_open(loop, directory, &store->disk, err);
         if (rc == 0) myco_uv_disk_fail_if_root_replaced(store->disk);
@@ -115,7 +116,10 @@ int node_store_open(struct node_store *store, uv_loop_t *loop, struct myco_env *
 void node_store_close(struct node_store *store, void (*closed)(void *data), void *data)
 {
     struct node_store previous = *store;
-    memset(store, 0, sizeof(*store));
+    store->object = NULL;
+    store->disk = NULL;
+    store->handle = NULL;
+    __atomic_store_n(&store->is_closing, true, __ATOMIC_RELAXED);
     if (previous.object != NULL) previous.object->ops->close(previous.object);
     if (previous.disk != NULL)
         myco_uv_disk_close(previous.disk, closed, data);

@@ -18,6 +18,7 @@ struct node_store {
     const struct myco_store_module *module;
     void *handle;         /* Owned by the module */
     uint64_t config_hash; /* See node_store_config_hash() */
+    bool is_closing;      /* Atomic; node_store_close() was called */
 };
 struct myco_store_keys;
 /* Returns a nonzero hash that changes with the URL and the keys. `keys` is NULL if unencrypted. */

@@ -13,6 +13,7 @@ struct myco_stall_meter;
 struct node_watchdog {
     struct myco *node;
     struct myco_stall_meter *stall_meter;
+    struct myco_stall_meter *store_stall_meter; /* NULL unless the object store is a directory */
     void (*on_hung)(void);
     myco_thread thread;
     bool is_running;

@@ -161,6 +161,20 @@ describe("a node that gets SIGTERM", function()
     assert.equal(1, (task.deadline(60, function() return process:wait_end() end)))
     assert.matches("cannot finish the shutdown: the disk has completed nothing for 10 s", cluster:log "c")
   end)
+
+  it("reports the missing upload and exits with status 1 if its object store hangs", function()
+    local cluster = require("spec.support.cluster").new({ "a" }, { expect = 1 })
+    finally(function() cluster:close() end)
+    cluster:start({ "a" }, {
+      program = program_with_faulty_disk(cluster), environment = { "SLOW_SYNC_MATCH=/bucket" },
+      args = { "--store", ("file:%s/bucket"):format(cluster.folder), "--shutdown-upload", "1s" },
+    })
+    pulse(cluster, "a", "septum", "create", "orders", "--shards", "1")
+    helper.write(delay_file(cluster), tostring(HANG_MS))
+    pulse(cluster, "a", "put", "orders", "key", "value")
+    assert.equal(1, cluster:stop "a")
+    assert.matches("could not upload the last writes of 1 shards .*cannot finish the shutdown.* store=", cluster:log "a")
+  end)
 end)
 
 describe("pulse policy apply", function()

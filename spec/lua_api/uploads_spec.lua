@@ -57,3 +57,22 @@ describe("a persistence policy with rules", function()
     helper.wait_until("the one with enough writes", 20, function() return stored() == 2 end)
   end)
 end)
+
+describe("closing a node", function()
+  it("fails at the time limit if the object store lacks writes, and uploads them after a restart", function()
+    local folder = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local options = { store = "file:" .. folder .. "/store", shutdown_upload = "200ms", log_level = "off" }
+    local node = helper.open_node(folder, options)
+    local orders = assert(node.mycel:septum("orders", { kind = "durable", shards = 1 }))
+    assert(os.rename(folder .. "/store", folder .. "/away"))
+    assert(orders:put("key", "value"))
+    local closed, message, code = node:close()
+    assert.same({ nil, "EUNAVAILABLE" }, { closed, code })
+    assert.matches("could not upload the last writes of 1 shards %(including some of orders%)", message)
+
+    assert(os.rename(folder .. "/away", folder .. "/store"))
+    options.shutdown_upload = nil
+    assert(helper.open_node(folder, options):close())
+  end)
+end)

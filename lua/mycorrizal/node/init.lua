@@ -137,9 +137,9 @@ end
 
 --- Shuts the node down gracefully: hands over its work, flushes its data and frees its resources. If the node is
 --- declared as `local node <close>`, Lua closes it automatically. Fails with EUNAVAILABLE if other nodes could not take
---- over the node's data. After EUNAVAILABLE, keep the node's data directory, because it holds the only copy of some
---- data, and open the node again. The call also fails if closing the node discards cached changes that a write-behind
---- handler has not yet written to the database.
+--- over the node's data, or if the object store lacks writes that no running node holds. After EUNAVAILABLE, keep the
+--- node's data directory, because it holds the only copy of some data, and open the node again. The call also fails if
+--- closing the node discards cached changes that a write-behind handler has not yet written to the database.
 ---@return true?
 ---@return string? message
 ---@return string? code

@@ -31,6 +31,8 @@ local M <const> = {}
 --- or primary. The option applies only when a new cluster is created.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
+---@field shutdown_upload number|string? Maximum time for which a closing node uploads to the object store.
+--- (default: "50s")
 ---@field memory integer|string? Memory limit of the process. When memory use nears this limit, caches evict entries,
 --- and writes to anything other than a cache fail.
 ---@field script_time number|string? CPU time limit for one Redis script. (default: "5s")
@@ -114,7 +116,7 @@ local PLAIN <const> = {
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
   insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
-  no_nap = true, memory = true,
+  no_nap = true, memory = true, shutdown_upload = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
@@ -147,6 +149,7 @@ function M.for_open(given)
   out.value_size_max = given.value_size_max and text.size_bytes(given.value_size_max)
   out.disk_reserve = given.disk_reserve and text.size_bytes(given.disk_reserve)
   out.memory_max = given.memory and text.size_bytes(given.memory)
+  out.shutdown_upload_ms = milliseconds(given.shutdown_upload)
   out.script_ms = milliseconds(given.script_time)
   out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
   out.no_lua = given.no_lua and 1 or nil

@@ -36,6 +36,9 @@ type Options struct {
 	Store        string // Object store for backups: "file:DIR" or "s3://…".
 	StoreKeyFile string // Keys that encrypt the backups, or "env:NAME".
 
+	// ShutdownUpload limits how long [Node.Close] uploads to the object store. The default is 50 s.
+	ShutdownUpload time.Duration
+
 	Timeout   time.Duration // For calls without a deadline. The default is 5 s.
 	Lease     time.Duration // Minimum lease duration of a new cluster. The default is 300 ms.
 	MaxMemory uint64        // Memory limit of the whole process in bytes, including the Go heap.
@@ -123,6 +126,8 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		lease_ms:   a.wait(o.Lease),
 		memory_max: C.uint64_t(o.MaxMemory),
 		config:     a.optional(o.Config),
+
+		shutdown_upload_ms: C.uint64_t(a.wait(o.ShutdownUpload)),
 	}
 	if o.InsecureNetwork {
 		options.insecure_network = 1
@@ -148,8 +153,8 @@ func (n *Node) WaitReady(ctx context.Context) error {
 // the node. Later calls on the node fail with [ErrClosed].
 //
 // Close returns [ErrUnavailable] if no other node could take over some data. The data directory then
-// holds the only copy. The error is the same if changes to a cache are lost before a [Writer] has written
-// them. Closing a node again returns the same result.
+// holds the only copy. The error is the same if the object store lacks writes that no running node holds,
+// or if changes to a cache are lost before a [Writer] has written them. Closing a node again returns the same result.
 func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) shutDown() error {

@@ -115,6 +115,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->value_size_max = get_unsigned_option(L, "value_size_max", 0);
     options->disk_reserve = size_option(L, "disk_reserve");
     options->memory_max = size_option(L, "memory_max");
+    options->shutdown_upload_ms = size_option(L, "shutdown_upload_ms");
     options->script_ms = get_unsigned_option(L, "script_ms", 0);
     options->script_size_max = get_unsigned_option(L, "script_size_max", 0);
     options->events_max = get_unsigned_option(L, "events_max", 0);

@@ -39,6 +39,14 @@ uint64_t core_backup_backed_up_offset(const struct core_replica *replica);
  * would fail. Returns false while the object store is not working. */
 bool core_backup_has_pending_acks(const struct core_replica *replica);
 
+/* Uploads all writes of this node's primaries for a shutdown. Calls `done`, possibly at once, when
+ * the backup has them, the uploads have stalled, or the deadline has passed. `is_last` means that no
+ * other node will upload them later, so the node tolerates a longer stall. */
+void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
+    void (*done)(void *data), void *data);
+/* Returns whether the backup lacks records that the replica had when the latest flush began. */
+bool core_backup_lacks_writes(const struct core_replica *replica);
+
 /* Makes the septum's upload due immediately. A `septum` of 0 selects all septa. */
 void backup_upload_now(struct core_backup *backup, uint64_t septum);
 

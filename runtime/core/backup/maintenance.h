@@ -113,6 +113,14 @@ struct backup_on_demand_job {
     struct myco_err segment_problem; /* Fails the job after it has backed up everything else. */
 };
 
+/* The uploads of a shutdown (shutdown_upload.c). */
+struct backup_flush {
+    bool is_last;
+    uint64_t progress_ms, deadline_ms; /* The last successful upload, and the time limit. */
+    void (*done)(void *data);
+    void *data;
+};
+
 struct backup_maintenance_state {
     /* The state that only the manifest writer uses. */
     struct myco_map uploaders; /* Node → struct uploader (manifest_rounds.c). */
@@ -139,6 +147,7 @@ struct backup_maintenance_state {
     struct backup_reencryption_state reencrypt;
     /* Every node uses the remaining fields, not only the one that writes the manifests. */
     struct backup_verification verify;
+    struct backup_flush flush;
     struct myco_list requests; /* struct backup_request (on_demand.c). */
     unsigned request_count;
     uint64_t serial;

@@ -40,8 +40,9 @@ void core_store_refresh_owner_marker(struct myco_core *core);
 /* Returns whether the manifest predates `pulse backup claim`, and so must not be continued. */
 bool core_store_is_manifest_stale(
     const struct myco_core *core, const struct myco_manifest *manifest);
-/* Uploads pending backup data. The cluster's last node also records that the cluster stopped. */
-void core_store_flush_backup(struct myco_core *core, void (*done)(void *data), void *data);
+/* Runs the last flush (backup.h). The cluster's only member then records that the cluster stopped. */
+void core_store_flush_backup(
+    struct myco_core *core, uint64_t deadline_ms, void (*done)(void *data), void *data);
 
 /* These return whether a restarted primary may serve, and whether the elected backup leader may
  * start writing manifests. Call them repeatedly until they do. Both stop the node with an error if

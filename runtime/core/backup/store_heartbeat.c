@@ -125,12 +125,13 @@ static void on_uploads_flushed(void *data)
     if (!store->heartbeat.writing) write_marker(store);
 }
 
-void core_store_flush_backup(struct myco_core *core, void (*done)(void *data), void *data)
+void core_store_flush_backup(
+    struct myco_core *core, uint64_t deadline_ms, void (*done)(void *data), void *data)
 {
     struct core_store *store = core->store_check;
     store->heartbeat.flush_cb = done;
     store->heartbeat.flush_data = data;
-    core_backup_flush(core, on_uploads_flushed, store);
+    core_backup_begin_flush(core, true, deadline_ms, on_uploads_flushed, store);
 }
 
 void store_heartbeat_open(struct core_store *store)

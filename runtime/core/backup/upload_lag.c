@@ -25,6 +25,7 @@ void backup_record_success(struct core_backup *backup)
     struct myco_core *core = backup->core;
     uint64_t since_ms = backup->failing_since_ms;
     backup->failing_since_ms = 0;
+    backup->maintenance->flush.progress_ms = myco_now_ms(core->env);
     if (!backup->outage_reported) return;
     uint64_t outage_seconds = (myco_now_ms(core->env) - since_ms) / 1000;
     backup->outage_reported = false;

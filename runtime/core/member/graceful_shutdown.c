@@ -1,7 +1,8 @@
 /* Graceful shutdown, in these stages:
  *
- *   FLUSH           Requeue running jobs and finish the backup, then announce the shutdown.
- *   WAIT            Remain a normal member while some shard has no other reachable in-sync member.
+ *   FLUSH           Requeue running jobs and upload to the backup, then announce the shutdown.
+ *   WAIT            Remain a normal member while some shard has no other reachable in-sync member,
+ *                   or while other stopping nodes upload.
  *   DEPART          Commit LEAVE: the node drops out of its replica sets, and gets nothing new.
  *   HAND_OVER       Pass on the vote and each primary role. A last replica is copied first.
  *   DRAIN_REQUESTS  Let the peers finish their requests.
@@ -10,10 +11,13 @@
  * After LEAVE, a node never joins a replica set or becomes a primary. So it only loses shards, even
  * if many nodes leave together. It is done when it is in no replica set.
  *
- * If all nodes are stopping, each keeps its data and reports success. Otherwise, a node whose
+ * If all nodes are stopping, each uploads its last writes and keeps its data. It reports success if
+ * the backup has those writes, or if there is no object store. Otherwise, a node whose
  * handover stops making progress gives up and reports a failure. It then stays in its replica sets,
  * and serves those shards again after a restart. */
+#include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
+#include "core/backup/backup.h"
 #include "core/backup/same_store_proof.h"
 #include "core/election/election.h"
 #include "core/member/member_internal.h"
@@ -28,6 +32,8 @@
 #define LEAVE_TIMEOUT_MS    1500
 #define DRAIN_TIMEOUT_MS    1000 /* The wait for peers to confirm that no request is pending. */
 #define RAFT_LEADER_WAIT_MS 1000 /* The wait for a Raft leader, if no data depends on this node. */
+/* The default time limit for uploads. The packaged service is killed after 60 s. */
+#define UPLOAD_LIMIT_MS 50000
 
 static void enter_stage(struct myco_core *core, enum core_leave_stage stage)
 {
@@ -312,6 +318,44 @@ static void report_lost_write_behind(struct myco_core *core)
     }
 }
 
+/* Returns whether this node must report it if the backup lacks writes of the shard. A replica that
+ * keeps running uploads them later, and a primary that stops gracefully reports them itself. */
+static bool is_last_uploader(struct myco_core *core, const struct myco_replica_set *set)
+{
+    for (uint8_t i = 0; i < set->in_sync_count; i++)
+        if (can_take_over(core, set->in_sync[i].node)) return false;
+    return set->primary == core->identity.id ||
+           (myco_set_has_in_sync(set, core->identity.id, 0) && !has_stopped(core, set->primary));
+}
+
+static void report_incomplete_backup(struct myco_core *core)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    const char *example = NULL;
+    uint32_t shard_count = 0;
+    char cause[100] = "the uploads made no progress";
+    struct myco_err err;
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *septum = core_septum_of(replica);
+        if (!septum || !core_backup_lacks_writes(replica)) continue;
+        if (!is_last_uploader(core, &septum->shards[replica->index].set)) continue;
+        example = septum->name;
+        shard_count++;
+    }
+    if (!shard_count) return;
+    if (!core_store_describe_problem(core, cause, sizeof cause) &&
+        myco_now_ms(core->env) >= leave->upload_deadline_ms)
+        myco_text_copy(cause, sizeof cause, "the time limit shutdown_upload has passed");
+    myco_err(&err, MYCO_EUNAVAILABLE,
+        "leave: could not upload the last writes of %u shards (including some of %.30s): %s. Keep "
+        "this node's data directory and start the node again",
+        shard_count, example, cause);
+    MYCO_ERROR(core->env->log, "mycel",
+        "this node is stopping with data that the backup in the object store lacks", "error=\"%s\"",
+        err.message);
+    if (!leave->result.code) leave->result = err;
+}
+
 static void finish_leave(struct myco_core *core)
 {
     enter_stage(core, LEAVE_CLOSE);
@@ -319,6 +363,7 @@ static void finish_leave(struct myco_core *core)
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
         core_watch_send_positions(replica);
     record_handover_error(core);
+    report_incomplete_backup(core);
     report_lost_write_behind(core);
     record_lost_files_error(core);
     transfer_raft_leadership(core);
@@ -371,12 +416,48 @@ static void submit_leave(struct myco_core *core)
     myco_core_submit(core, MYCO_COMMAND_LEAVE, &body, LEAVE_TIMEOUT_MS, on_leave_applied, core);
 }
 
+/* Returns whether a stopping peer is still uploading, for which it needs a quorum and the node that
+ * writes the manifests. Its flush ends with STOPPING, and its last upload with LEAVING. */
+static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
+{
+    const struct core_peer *peer;
+    uint64_t id;
+    if (myco_now_ms(core->env) >= core->member->leave.upload_deadline_ms) return false;
+    for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));)
+        if (has_stopped(core, id) ? is_last && !peer->is_leaving : peer->is_flushing) return true;
+    return false;
+}
+
+static void on_last_upload_ended(void *data)
+{
+    struct myco_core *core = data;
+    core->member->leave.last_upload = LAST_UPLOAD_ENDED;
+    core_announce_leaving(core);
+}
+
+/* Once no node remains to take over, no client can write any more. Then uploads what has been
+ * written since the flush. Returns whether this node must wait, for its own or others' uploads. */
+static bool awaits_uploads(struct myco_core *core)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    bool is_last = !has_successor(core);
+    if (!core_backup_store(core) || !core->joined) return false;
+    if (leave->last_upload == LAST_UPLOAD_ENDED && !is_last) leave->last_upload = LAST_UPLOAD_NONE;
+    if (leave->last_upload == LAST_UPLOAD_NONE && is_last) {
+        leave->last_upload = LAST_UPLOAD_RUNNING;
+        core_store_flush_backup(core, leave->upload_deadline_ms, on_last_upload_ended, core);
+    }
+    if (leave->last_upload == LAST_UPLOAD_RUNNING) return true;
+    return !core->failed && (is_last || !core->leaving) && awaits_uploads_of_peers(core, is_last);
+}
+
 static void advance_shutdown_handover_stage(struct myco_core *core)
 {
     struct core_graceful_leave *leave = &core->member->leave;
     struct remaining_shards remaining = count_remaining_shards(core);
     uint64_t now_ms = myco_now_ms(core->env);
     extend_leave_deadline(core, &remaining);
+    if (awaits_uploads(core)) return;
     if (myco_commands_leader(core->commands)) leave->leader_seen_ms = now_ms;
     bool is_leaderless = now_ms - leave->leader_seen_ms > RAFT_LEADER_WAIT_MS;
     bool must_give_up = is_past_deadline(core) || (is_leaderless && !remaining.durable_count);
@@ -436,6 +517,7 @@ static void begin_departure(struct myco_core *core)
 
 static bool must_delay_departure(struct myco_core *core)
 {
+    if (awaits_uploads(core)) return true;
     if (!core->joined || core->failed || is_past_deadline(core)) return false;
     if (has_successor(core))
         return stage_elapsed_ms(core) < PEER_STOP_MS || core_holds_last_reachable_replica(core);
@@ -466,14 +548,22 @@ static void on_store_flushed(void *data)
 {
     struct myco_core *core = data;
     enter_stage(core, LEAVE_WAIT);
+    core->member->leave.deadline_ms = myco_now_ms(core->env) + core->member->leave.timeout_ms;
     core_farewell_announce_stop(core);
     myco_timer_start(&core->member->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
     core_leave_tick(core);
 }
 
-static void flush_backup(void *core)
+static void flush_backup(void *data)
 {
-    core_store_flush_backup(core, on_store_flushed, core);
+    struct myco_core *core = data;
+    if (!has_successor(core)) { /* The last upload follows at once. */
+        on_store_flushed(core);
+        return;
+    }
+    core_backup_begin_flush(
+        core, false, core->member->leave.upload_deadline_ms, on_store_flushed, core);
+    if (core_leave_stage(core) == LEAVE_FLUSH) core_farewell_announce_flush(core);
 }
 
 void myco_core_leave(
@@ -487,7 +577,9 @@ void myco_core_leave(
         return;
     }
     leave->timeout_ms = timeout_ms;
-    leave->deadline_ms = myco_now_ms(core->env) + timeout_ms;
+    uint64_t limit_ms = core->options.shutdown_upload_ms;
+    if (limit_ms > UINT64_MAX / 2) limit_ms = UINT64_MAX / 2;
+    leave->upload_deadline_ms = myco_now_ms(core->env) + (limit_ms ? limit_ms : UPLOAD_LIMIT_MS);
     leave->lowest_held_replica_count = UINT32_MAX;
     enter_stage(core, LEAVE_FLUSH);
     core_note_activity(core);

@@ -5,11 +5,12 @@
  * any.
  *
  * A node also sends STOPPING to all peers when its shutdown begins. This lets them see, even
- * without a quorum, when all nodes are stopping. */
+ * without a quorum, when all nodes are stopping. If it has to upload data before that, it sends
+ * FLUSHING, so that other stopping nodes remain available meanwhile. */
 #include "core/client/client.h"
 #include "core/member/member_internal.h"
 
-enum { LEAVING = 1, DRAINED = 2, STOPPING = 3 };
+enum { LEAVING = 1, DRAINED = 2, STOPPING = 3, FLUSHING = 4 };
 
 bool core_peer_accepts_requests(struct myco_core *core, uint64_t node)
 {
@@ -24,13 +25,22 @@ static void send_leave_notice(struct myco_core *core, uint64_t to, uint8_t kind)
     core_send(core, to, MYCO_MESSAGE_FAREWELL, &out);
 }
 
-void core_farewell_announce_stop(struct myco_core *core)
+static void broadcast_leave_notice(struct myco_core *core, uint8_t kind, enum myco_feature feature)
 {
     uint32_t cursor = 0;
     uint64_t peer;
     while (myco_map_next(&core->peers, &cursor, &peer))
-        if (core_peer_supports(core, peer, MYCO_FEATURE_DRAIN))
-            send_leave_notice(core, peer, STOPPING);
+        if (core_peer_supports(core, peer, feature)) send_leave_notice(core, peer, kind);
+}
+
+void core_farewell_announce_stop(struct myco_core *core)
+{
+    broadcast_leave_notice(core, STOPPING, MYCO_FEATURE_DRAIN);
+}
+
+void core_farewell_announce_flush(struct myco_core *core)
+{
+    broadcast_leave_notice(core, FLUSHING, MYCO_FEATURE_INTACT_COPIES);
 }
 
 void core_announce_leaving(struct myco_core *core)
@@ -71,8 +81,10 @@ void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_sl
     struct myco_reader in = myco_reader(payload.data, payload.size);
     uint8_t kind = myco_read_u8(&in);
     struct core_peer *peer = myco_map_get(&core->peers, from);
-    if (!myco_read_done(&in) || !peer || kind < LEAVING || kind > STOPPING) {
+    if (!myco_read_done(&in) || !peer || kind < LEAVING || kind > FLUSHING) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
+    } else if (kind == FLUSHING) {
+        peer->is_flushing = true;
     } else if (kind == STOPPING) {
         core_leave_on_peer_stopping(core, from, peer->generation);
     } else if (kind == LEAVING) {

@@ -1,0 +1,74 @@
+/* Uploads the writes of a node that shuts down, regardless of the schedule (core_backup_flush()).
+ * The targets are fixed at the start, so that later writes cannot keep the node from stopping. */
+#include "core/backup/maintenance.h"
+#include "core/backup/upload_backlog.h"
+#include "core/shards/replicas.h"
+
+/* How long a flush goes on without a successful upload. The last one outlasts a brief outage. */
+#define STALL_TIMEOUT_MS      3000
+#define LAST_STALL_TIMEOUT_MS 10000
+
+bool core_backup_lacks_writes(const struct core_replica *replica)
+{
+    struct core_backup *backup = replica->core->backup;
+    const struct backup_shard_state *uploaded =
+        backup_find_shard_state(backup, replica->septum, replica->index);
+    if (!uploaded || !uploaded->flush_target_offset) return false;
+    /* A new primary may have discarded uncommitted records since. */
+    bool can_advance = uploaded->end_offset < myco_shard_last_offset(replica->shard);
+    return (can_advance && uploaded->end_offset < uploaded->flush_target_offset) ||
+           (myco_shard_is_serving(replica->shard) && backup_has_diverged(replica, uploaded));
+}
+
+static uint32_t count_unflushed_primaries(const struct myco_core *core)
+{
+    uint32_t count = 0;
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
+        count += myco_shard_replica_set(replica->shard)->primary == core->identity.id &&
+                 core_backup_lacks_writes(replica);
+    return count;
+}
+
+static bool must_give_up(const struct core_backup *backup)
+{
+    struct myco_core *core = backup->core;
+    const struct backup_flush *flush = &backup->maintenance->flush;
+    uint64_t now_ms = myco_now_ms(core->env), leader = backup_leader_id(backup);
+    bool can_reach_leader = leader == core->identity.id || core_peer_is_up(core, leader);
+    uint64_t stall_ms = flush->is_last ? LAST_STALL_TIMEOUT_MS + core_backup_extra_timeout_ms(core)
+                                       : STALL_TIMEOUT_MS;
+    return core->failed || !core->joined || (!flush->is_last && !can_reach_leader) ||
+           now_ms >= flush->deadline_ms || now_ms >= flush->progress_ms + stall_ms;
+}
+
+static void check_flush(void *data)
+{
+    struct core_backup *backup = data;
+    const struct backup_flush *flush = &backup->maintenance->flush;
+    if (count_unflushed_primaries(backup->core) && !must_give_up(backup))
+        backup->flush_cb = check_flush;
+    else
+        flush->done(flush->data);
+}
+
+void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
+    void (*done)(void *data), void *data)
+{
+    struct core_backup *backup = core->backup;
+    backup->maintenance->flush = (struct backup_flush){.is_last = is_last,
+        .progress_ms = myco_now_ms(core->env),
+        .deadline_ms = deadline_ms,
+        .done = done,
+        .data = data};
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *septum = core_septum_of(replica);
+        if (!backup->store || !septum || septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        /* Writes in flight count, because they may still be acknowledged. */
+        backup_get_shard_state(backup, replica)->flush_target_offset =
+            septum->shards[replica->index].from_store ? 0 : myco_shard_last_offset(replica->shard);
+    }
+    backup->flush_data = backup;
+    backup->backoff_until_ms = 0;
+    if (backup->store) backup_schedule_uploads(backup);
+    check_flush(backup);
+}

@@ -1,0 +1,196 @@
+/* The uploads of nodes that shut down. A shutdown that reports success must leave every write in
+ * the object store or on a running node. */
+#include "stream_backup_kit.h"
+
+#define KEYS       40
+#define VALUE_SIZE 10000
+#define MESSAGES   30
+
+static struct reply left[3];
+static uint64_t septum, began_ms;
+
+static void set_store_latency(uint64_t ms)
+{
+    struct myco_sim_disk_options options = {
+        .write_min_ns = ms * 1000000, .write_max_ns = ms * 1000000};
+    for (unsigned host = 0; host < cluster.count; host++)
+        myco_sim_disk_options(myco_sim_shared_disk(cluster.sim, host), &options);
+}
+
+static int fail_requests(unsigned host, char kind, const char *key)
+{
+    (void)host, (void)kind, (void)key;
+    return MYCO_EIO;
+}
+
+static int hang_requests(unsigned host, char kind, const char *key)
+{
+    (void)host, (void)kind, (void)key;
+    return MYCO_ETIMEDOUT;
+}
+
+static void begin(unsigned count, const char *spec)
+{
+    for (unsigned host = 0; host < count; host++)
+        cluster.nodes[host].options.backup_object_size = 2 * VALUE_SIZE;
+    start_with_stream(count, "hyphae=1");
+    septum = create_septum("rows", spec);
+    back_up(0);
+}
+
+/* Writes far more than the store takes in ten seconds. */
+static void write_with_slow_store(void)
+{
+    set_store_latency(700);
+    put_keys(0, septum, 0, KEYS, VALUE_SIZE);
+    append_messages(MESSAGES);
+}
+
+static void begin_shutdown(unsigned host)
+{
+    began_ms = myco_sim_now_ms(cluster.sim);
+    myco_core_leave(core_of(host), 10000, on_left, &left[host]);
+}
+
+static uint64_t elapsed_ms(void)
+{
+    return myco_sim_now_ms(cluster.sim) - began_ms;
+}
+
+static bool has_any_node_left(void *data)
+{
+    (void)data;
+    return left[0].calls || left[1].calls || left[2].calls;
+}
+
+/* Ends each of `count` nodes as soon as it has left. Returns how many reported data left. */
+static unsigned await_shutdowns(unsigned count)
+{
+    unsigned report_count = 0;
+    while (count--) {
+        unsigned host = 0;
+        if (!has_any_node_left(NULL)) run_until(has_any_node_left, NULL, "a shutdown");
+        while (!left[host].calls) host++;
+        const struct myco_err *result = myco_core_leave_result(core_of(host));
+        if (result->code &&
+            (result->code != MYCO_EUNAVAILABLE || !strstr(result->message, "upload")))
+            bail_out("n%u: %s", host, result->message);
+        report_count += result->code != 0;
+        left[host].calls = 0;
+        kill_node(host);
+    }
+    return report_count;
+}
+
+static void check_restore(void)
+{
+    set_store_latency(1);
+    is_int(restore_stream(), MESSAGES, "a restore has every message");
+    is_int(count_keys(0, "rows"), KEYS, "and every key");
+    cluster_stop();
+}
+
+static void test_slow_store(unsigned count, unsigned gap_ms, const char *spec)
+{
+    begin(count, spec);
+    write_with_slow_store();
+    for (unsigned host = 0; host < count; host++) {
+        begin_shutdown(host);
+        run_for(gap_ms);
+    }
+    is_int(await_shutdowns(count), 0, "%u nodes that stop %u ms apart finish their uploads (%s)",
+        count, gap_ms, spec);
+    check_restore();
+}
+
+/* Two nodes have finished their own uploads when the third sends them its last writes. */
+static void test_late_writes(void)
+{
+    begin(3, "kind=durable hyphae=6 replicas=0");
+    append_messages(MESSAGES);
+    back_up(0);
+    set_store_latency(100);
+    begin_shutdown(1);
+    begin_shutdown(2);
+    put_keys(0, septum, 0, KEYS, 10);
+    begin_shutdown(0);
+    is_int(await_shutdowns(3), 0, "writes that arrive during a shutdown are uploaded");
+    check_restore();
+}
+
+static void test_limit(void)
+{
+    cluster.nodes[0].options.shutdown_upload_ms = 4000;
+    begin(1, "kind=durable hyphae=1");
+    write_with_slow_store();
+    begin_shutdown(0);
+    is_int(await_shutdowns(1), 1, "a node reports the data that remains at its time limit");
+    ok(elapsed_ms() >= 4000 && elapsed_ms() < 6500, "and stops then");
+    cluster_stop();
+}
+
+static void test_broken_store(unsigned count, int (*fault)(unsigned, char, const char *))
+{
+    begin(count, "kind=durable hyphae=1");
+    cluster.store_fault = fault;
+    put_keys(0, septum, 0, 1, 10);
+    for (unsigned host = 0; host < count; host++) begin_shutdown(host);
+    is_int(await_shutdowns(count), 1, "the primary reports a write that the store does not take");
+    ok(elapsed_ms() < 15000, "without waiting for its time limit");
+    cluster_stop();
+}
+
+static void test_nothing_left(void)
+{
+    begin(3, "kind=durable hyphae=6");
+    cluster.store_fault = fail_requests;
+    for (unsigned host = 0; host < 3; host++) begin_shutdown(host);
+    is_int(await_shutdowns(3), 0, "a cluster that is backed up stops without its store");
+    ok(elapsed_ms() < 1000, "and without delay");
+    cluster_stop();
+}
+
+static void test_others_remain(void)
+{
+    begin(3, "kind=durable hyphae=6");
+    cluster.store_fault = fail_requests;
+    put_keys(0, septum, 0, KEYS, 10);
+    append_messages(MESSAGES);
+    begin_shutdown(1);
+    is_int(await_shutdowns(1), 0, "data that running nodes hold is not left behind");
+    ok(elapsed_ms() < 5000, "so the node does not wait long for the store");
+    cluster.store_fault = NULL;
+    run_for(15000);
+    check_restore();
+}
+
+static void test_brief_outage(void)
+{
+    begin(1, "kind=durable hyphae=1");
+    cluster.store_fault = fail_requests;
+    put_keys(0, septum, 0, KEYS, 10);
+    append_messages(MESSAGES);
+    begin_shutdown(0);
+    run_for(6000);
+    cluster.store_fault = NULL;
+    is_int(await_shutdowns(1), 0, "the last node outlasts a brief outage");
+    check_restore();
+}
+
+int main(void)
+{
+    test_slow_store(1, 0, "kind=durable hyphae=1");
+    for (unsigned gap_ms = 0; gap_ms < 3000; gap_ms = 10 * gap_ms + 25) {
+        test_slow_store(3, gap_ms, "kind=durable hyphae=1");
+        test_slow_store(3, gap_ms, "kind=durable hyphae=6 replicas=0");
+    }
+    test_late_writes();
+    run_with_each_log(test_limit);
+    test_broken_store(1, fail_requests);
+    test_broken_store(3, fail_requests);
+    test_broken_store(3, hang_requests);
+    test_nothing_left();
+    test_others_remain();
+    test_brief_outage();
+    return plan_done();
+}

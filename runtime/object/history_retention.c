@@ -56,8 +56,16 @@ void myco_chain_set_history_thinning_rules(
 static struct myco_septum_backup_retention *find_retention(
     const struct myco_chain *chain, uint64_t septum)
 {
-    for (size_t i = 0; i < chain->catalog.retention_count; i++)
-        if (chain->catalog.retentions[i].septum == septum) return &chain->catalog.retentions[i];
+    const struct myco_catalog *catalog = &chain->catalog;
+    size_t low = 0, high = catalog->retention_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (catalog->retentions[middle].septum == septum) return &catalog->retentions[middle];
+        if (catalog->retentions[middle].septum < septum)
+            low = middle + 1;
+        else
+            high = middle;
+    }
     return NULL;
 }
 
@@ -76,6 +84,8 @@ void myco_chain_set_retention(struct myco_chain *chain, uint64_t septum, uint64_
         catalog->retentions =
             myco_realloc(catalog->retentions, (catalog->retention_count + 1) * sizeof *retention);
         retention = &catalog->retentions[catalog->retention_count++];
+        for (; retention > catalog->retentions && retention[-1].septum > septum; retention--)
+            *retention = retention[-1];
     }
     *retention = (struct myco_septum_backup_retention){.septum = septum, .retain_ms = retain_ms};
     chain->last_definition_sequence = chain->next_sequence + chain->writing;

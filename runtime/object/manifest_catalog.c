@@ -12,6 +12,7 @@
  * Format 3 adds the size of the shard to each section. It is written only if a size is known. */
 #include "object/manifest_catalog.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/err.h"
@@ -311,6 +312,12 @@ static struct myco_backup_object_provenance read_origin(struct myco_reader *in)
     return origin;
 }
 
+static int compare_retentions(const void *a, const void *b)
+{
+    const struct myco_septum_backup_retention *first = a, *second = b;
+    return (first->septum > second->septum) - (first->septum < second->septum);
+}
+
 static void read_definitions(struct body_reader *reader, struct myco_catalog *catalog)
 {
     struct myco_reader *in = &reader->in;
@@ -324,6 +331,9 @@ static void read_definitions(struct body_reader *reader, struct myco_catalog *ca
         catalog->retentions[i].retain_ms = read_varint(in);
         catalog->retentions[i].deleted_ms = read_varint(in);
     }
+    if (catalog->retention_count) /* Earlier releases did not sort them. */
+        qsort(catalog->retentions, catalog->retention_count, sizeof *catalog->retentions,
+            compare_retentions);
 }
 
 static void read_manifest_objects(struct body_reader *reader, struct myco_catalog *catalog)

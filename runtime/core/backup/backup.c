@@ -142,12 +142,6 @@ void core_backup_request_manifest(struct myco_core *core)
     if (core->backup) core->backup->manifest_dirty = true;
 }
 
-void core_backup_invalidate_plans(struct myco_core *core)
-{
-    if (core->backup) core->backup->are_plans_stale = true;
-    core_backup_request_manifest(core);
-}
-
 uint64_t backup_leader_id(const struct core_backup *backup)
 {
     const struct myco_election_record *election = myco_state_election(backup->core->state, "mycel");
@@ -426,6 +420,18 @@ static void on_tick(void *data)
     complete_report_and_flush(backup);
 }
 
+static void forget_uploaded_offsets(struct core_backup *backup)
+{
+    struct backup_shard_state *entry;
+    uint64_t key;
+    for (uint32_t cursor = 0; (entry = myco_map_next(&backup->shard_states, &cursor, &key));) {
+        entry->end_offset = entry->epoch = entry->section_count = 0;
+        entry->rewrite = BACKUP_REWRITE_NO;
+        if (myco_state_septum_is_deleted(backup->core->state, key >> 32))
+            myco_free(myco_map_del(&backup->shard_states, key));
+    }
+}
+
 static void receive_upload_report(struct core_backup *backup, uint64_t from, struct myco_reader *in)
 {
     uint64_t epoch = myco_read_u64(in);
@@ -433,10 +439,7 @@ static void receive_upload_report(struct core_backup *backup, uint64_t from, str
     if (!election || election->holder != from || election->epoch != epoch) return;
     if (!core_store_is_rollback_checked(backup->core)) return; /* Asked for again next tick. */
     /* Forget the old offsets: those that only an earlier leader announced are in no manifest. */
-    MYCO_MAP_EACH (struct backup_shard_state, entry, &backup->shard_states) {
-        entry->end_offset = entry->epoch = entry->section_count = 0;
-        entry->rewrite = BACKUP_REWRITE_NO;
-    }
+    forget_uploaded_offsets(backup);
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->failed; n--) {
         uint64_t septum = myco_read_u64(in);
         uint64_t key = backup_shard_key(septum, myco_read_u32(in));

@@ -28,8 +28,8 @@
 
 void core_backup_open(struct myco_core *core);
 void core_backup_close(struct myco_core *core);
-/* Recomputes the upload schedules. Call it after a septum or the persistence policy has changed. */
-void core_backup_invalidate_plans(struct myco_core *core);
+/* Recomputes the upload schedule of a septum that has changed, or of all septa if `septum` is 0. */
+void core_backup_invalidate_plans(struct myco_core *core, uint64_t septum);
 /* Requests a new manifest after a change of policies or users, which manifests also store. */
 void core_backup_request_manifest(struct myco_core *core);
 void core_backup_flush(struct myco_core *core, void (*done)(void *data), void *data);
@@ -171,6 +171,8 @@ struct core_backup {
     struct backup_plan *plans;
     uint32_t upload_plan_count;
     bool are_plans_stale;
+    struct myco_map changed_septa; /* The IDs of the stale plans. If it is empty, all are stale. */
+    bool has_policy_failed;        /* Some plan is a fallback, so the next change rebuilds all. */
     /* The upload that the manifest does not list yet. Without one, the report has no sections. */
     struct upload_report report;
     struct backup_batch batch;

@@ -30,8 +30,7 @@ static bool is_backup_idle(struct myco_core *core)
 
 static void on_septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
-    (void)septum;
-    core_backup_invalidate_plans(core);
+    core_backup_invalidate_plans(core, septum->id);
 }
 
 static void on_policy_changed(
@@ -39,7 +38,7 @@ static void on_policy_changed(
 {
     (void)version;
     if (kind == MYCO_POLICY_PERSISTENCE)
-        core_backup_invalidate_plans(core);
+        core_backup_invalidate_plans(core, 0);
     else
         core_backup_request_manifest(core);
 }

@@ -14,6 +14,9 @@
 #define OBJECTS_TO_COMPACT_MIN        16 /* Fewer small objects are not worth a compaction. */
 #define EARLY_COMPACT_OBJECTS         1024
 #define STORE_LATENCY_SAMPLE_MS_MAX   20000
+/* A manifest defines all septa. One without an upload follows the previous one only after this time
+ * for each septum, so that changing many septa does not take quadratic time. */
+#define DEFINITION_PAUSE_MS_PER_SEPTUM 1
 /* The store requests that a write at level=object may wait for: an upload and a manifest in flight,
  * its own upload, another manifest in flight, its own manifest, and one more as a margin. */
 #define STORE_ROUND_TRIPS_PER_WRITE 6
@@ -41,12 +44,17 @@ void backup_round_add_report(
 
 bool backup_round_awaits_uploads(const struct core_backup *backup)
 {
+    const struct backup_maintenance_state *maintenance = backup->maintenance;
     uint64_t now_ms = myco_now_ms(backup->core->env);
-    if (now_ms >= backup->maintenance->defer_until_ms) return false;
-    MYCO_MAP_EACH (struct uploader_round_state, uploader, &backup->maintenance->uploaders)
-        if (!uploader->is_in_round && now_ms - uploader->reported_ms < RECENT_UPLOAD_MS)
-            return true;
-    return false;
+    bool has_upload = false, lacks_upload = false;
+    MYCO_MAP_EACH (struct uploader_round_state, uploader, &maintenance->uploaders) {
+        has_upload |= uploader->is_in_round;
+        lacks_upload |= !uploader->is_in_round && now_ms - uploader->reported_ms < RECENT_UPLOAD_MS;
+    }
+    if (lacks_upload && now_ms < maintenance->defer_until_ms) return true;
+    return !has_upload && !backup->core->leaving &&
+           now_ms - maintenance->committed_ms <
+               (uint64_t)backup->core->state->septum_count * DEFINITION_PAUSE_MS_PER_SEPTUM;
 }
 
 void backup_on_manifest_committed(struct core_backup *backup)

@@ -1,5 +1,4 @@
 /* Builds each septum's upload plan from the persistence policy, and decides when it is due. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/system_files.h"
@@ -181,36 +180,66 @@ void backup_upload_now(struct core_backup *backup, uint64_t septum)
     backup_schedule_uploads(backup);
 }
 
-/* Sorts septa with the same retention next to each other, so that they share objects. */
-static int compare_plans(const void *a, const void *b)
+void core_backup_invalidate_plans(struct myco_core *core, uint64_t septum)
 {
-    const struct backup_plan *first = a, *second = b;
-    if (first->retain_ms != second->retain_ms) return first->retain_ms < second->retain_ms ? -1 : 1;
-    return (first->septum > second->septum) - (first->septum < second->septum);
+    struct core_backup *backup = core->backup;
+    if (!backup || !backup->store) return;
+    bool are_all_stale = backup->are_plans_stale && !backup->changed_septa.count;
+    if (!septum || are_all_stale || backup->has_policy_failed)
+        myco_map_free(&backup->changed_septa);
+    else
+        myco_map_put(&backup->changed_septa, septum, backup);
+    backup->are_plans_stale = backup->manifest_dirty = true;
 }
 
 void backup_plans_free(struct core_backup *backup)
 {
     for (uint32_t i = 0; i < backup->upload_plan_count; i++) myco_zone_free(backup->plans[i].zone);
     myco_free(backup->plans);
+    myco_map_free(&backup->changed_septa);
     backup->plans = NULL;
     backup->upload_plan_count = 0;
+}
+
+static bool is_plan_stale(const struct core_backup *backup, uint64_t septum)
+{
+    return !backup->changed_septa.count || myco_map_get(&backup->changed_septa, septum);
+}
+
+/* Inserts a new plan in order. Septa with the same retention are adjacent, to share objects. */
+static void add_plan(struct core_backup *backup, const struct myco_septum_record *septum)
+{
+    struct backup_plan plan;
+    evaluate_persistence_policy(backup, septum, &plan);
+    backup_plan_reschedule(backup, &plan);
+    backup->has_policy_failed |= plan.must_keep_history;
+    uint32_t index = backup->upload_plan_count++;
+    for (; index > 0 && backup->plans[index - 1].retain_ms > plan.retain_ms; index--)
+        backup->plans[index] = backup->plans[index - 1];
+    backup->plans[index] = plan;
 }
 
 void backup_plans_rebuild(struct core_backup *backup)
 {
     const struct myco_state *state = backup->core->state;
-    backup_plans_free(backup);
-    backup_batch_free(backup); /* The batch's position refers to the old plans. */
-    backup->are_plans_stale = false;
-    backup->plans = myco_alloc((state->septum_count + 1) * sizeof *backup->plans);
-    for (uint32_t i = 0; i < state->septum_count; i++) {
-        if (state->septa[i]->options.kind != MYCO_SEPTUM_DURABLE) continue;
-        struct backup_plan *plan = &backup->plans[backup->upload_plan_count++];
-        evaluate_persistence_policy(backup, state->septa[i], plan);
-        backup_plan_reschedule(backup, plan);
+    uint32_t kept_count = 0;
+    for (uint32_t i = 0; i < backup->upload_plan_count; i++) {
+        struct backup_plan *plan = &backup->plans[i];
+        /* A Raft snapshot can delete a septum without an event. */
+        if (is_plan_stale(backup, plan->septum) || !myco_state_septum(state, plan->septum))
+            myco_zone_free(plan->zone);
+        else if (kept_count++ != i)
+            backup->plans[kept_count - 1] = *plan;
     }
-    qsort(backup->plans, backup->upload_plan_count, sizeof *backup->plans, compare_plans);
+    backup->upload_plan_count = kept_count;
+    backup->plans = myco_realloc(backup->plans, (state->septum_count + 1) * sizeof *backup->plans);
+    backup->are_plans_stale = backup->has_policy_failed = false;
+    for (uint32_t i = 0; i < state->septum_count; i++)
+        if (state->septa[i]->options.kind == MYCO_SEPTUM_DURABLE &&
+            is_plan_stale(backup, state->septa[i]->id))
+            add_plan(backup, state->septa[i]);
+    myco_map_free(&backup->changed_septa);
+    backup_batch_free(backup); /* The batch's position refers to the old plans. */
     backup->maintenance->is_retention_set = false;
     MYCO_MAP_EACH (struct backup_shard_state, uploaded, &backup->shard_states) {
         if (uploaded->rewrite != BACKUP_REWRITE_REQUIRED) continue;

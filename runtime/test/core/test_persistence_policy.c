@@ -119,8 +119,32 @@ static void test_upload_delay(const char *spec, unsigned delay_ms)
     backup_kit_stop();
 }
 
+static struct myco_policy_engine lua_engine;
+static unsigned evaluations;
+
+static int count_evaluation(
+    int kind, struct myco_slice input, struct myco_buf *result, struct myco_err *err, void *data)
+{
+    evaluations += kind == MYCO_POLICY_PERSISTENCE;
+    return lua_engine.evaluate(kind, input, result, err, data);
+}
+
+static void test_evaluations(void)
+{
+    start("every_ms = 10000, retain_ms = 60000");
+    lua_engine = kit.policy;
+    kit.nodes[0].core->options.policy.evaluate = count_evaluation;
+    backup_kit_septum("orders", "kind=durable hyphae=1 replicas=0");
+    myco_sim_run_for(kit.sim, 1000);
+    is_int(evaluations, 1, "a new septum runs the policy only for itself");
+    apply("every_ms = 20000, retain_ms = 60000", false);
+    ok(evaluations >= 3, "a new policy runs for all septa");
+    stop();
+}
+
 int main(void)
 {
+    test_evaluations();
     test_upload_delay("kind=durable shards=1 replicas=0", 6000);
     test_upload_delay("kind=durable shards=1 replicas=0 level=object", 0);
     test_overdue("every_ms = 600000, retain_ms = 60000");

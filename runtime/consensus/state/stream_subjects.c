@@ -17,9 +17,13 @@ enum {
 
 bool myco_subjects_next(const char **cursor, struct myco_slice *pattern)
 {
-    *cursor += strspn(*cursor, " ");
-    *pattern = myco_bytes(*cursor, strcspn(*cursor, " "));
-    *cursor += pattern->size;
+    /* A new stream is compared with all others, and strspn() is slow for such short strings. */
+    const char *start = *cursor;
+    while (*start == ' ') start++;
+    const char *end = start;
+    while (*end && *end != ' ') end++;
+    *pattern = myco_bytes(start, (size_t)(end - start));
+    *cursor = end;
     return pattern->size > 0;
 }
 

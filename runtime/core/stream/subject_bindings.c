@@ -6,11 +6,25 @@
 #include "core/stream/stream_internal.h"
 #include "stream/subjects.h"
 
-/* Marks the subject trie as stale. If it already covers this septum, it must be rebuilt in full. */
+static void remove_deleted_septum(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    struct core_streams *streams = core->streams;
+    const char *cursor = septum->subjects;
+    struct myco_slice pattern;
+    while (cursor && myco_subjects_next(&cursor, &pattern))
+        myco_trie_remove(streams->bindings, pattern, (void *)(uintptr_t)septum->id);
+    streams->last_bound_septum_id = core->state->septa[--streams->bindings_septum_count - 1]->id;
+}
+
+/* Marks the subject trie as stale. If it covers a changed septum, it must be rebuilt in full. */
 void core_bindings_on_septum(struct myco_core *core, const struct myco_septum_record *septum)
 {
-    if (septum->id <= core->streams->last_bound_septum_id) core_subject_bindings_clear(core);
     core->streams->subject_bindings_are_stale = true;
+    if (septum->id > core->streams->last_bound_septum_id) return;
+    if (core->streams->bindings_septum_count > 1 && !myco_state_septum(core->state, septum->id))
+        remove_deleted_septum(core, septum);
+    else
+        core_subject_bindings_clear(core);
 }
 
 void core_subject_bindings_clear(struct myco_core *core)

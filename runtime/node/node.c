@@ -30,6 +30,14 @@ static void register_fork_handler(void)
     myco_os_handle_forks(on_fork);
 }
 
+static void free_septum_handles(struct myco_septum *septum)
+{
+    for (struct myco_septum *next; septum; septum = next) {
+        next = septum->next;
+        myco_free(septum);
+    }
+}
+
 void myco_unref(struct myco *node)
 {
     if (!node || __atomic_sub_fetch(&node->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
@@ -44,10 +52,8 @@ void myco_unref(struct myco *node)
         next = function->next;
         myco_free(function);
     }
-    for (struct myco_septum *septum = node->septa, *next; septum; septum = next) {
-        next = septum->next;
-        myco_free(septum);
-    }
+    free_septum_handles(node->septa);
+    free_septum_handles(node->deleted_septa);
     struct myco_list *link;
     while ((link = myco_list_pop(&node->handles)))
         myco_free(MYCO_CONTAINER(link, struct node_handle, link));

@@ -152,8 +152,8 @@ struct myco {
     myco_cond state_changed;
     bool started, ready, has_start_failed;
     struct myco_err start_error, leave_error;
-    char not_ready_reason[400]; /* Why the node is not ready yet */
-    struct myco_septum *septa;
+    char not_ready_reason[400];                /* Why the node is not ready yet */
+    struct myco_septum *septa, *deleted_septa; /* Handles stay valid until the node is freed. */
     struct myco_list handles;
 
     void (*closed_cb)(void *data);

@@ -20,6 +20,8 @@ void myco_domain_free(struct myco_reclaim_domain *domain);
 bool myco_domain_poll(struct myco_reclaim_domain *domain);
 /* Passes `memory` to myco_free() once no reader can still see it. Writer thread only. */
 void myco_domain_retire(struct myco_reclaim_domain *domain, void *memory, size_t size);
+/* Sets `*flag`, in a later poll, once all read sections that have begun by now have ended. */
+void myco_domain_flag_after_readers(struct myco_reclaim_domain *domain, uint64_t *flag);
 size_t myco_domain_retired_count(const struct myco_reclaim_domain *domain);
 size_t myco_domain_bytes_awaiting_reclaim(const struct myco_reclaim_domain *domain);
 
@@ -93,8 +95,8 @@ size_t myco_table_item_bytes(const struct myco_table_item *item);
 bool myco_table_has_ttls(const struct myco_table *table); /* Writer only. */
 
 /* ── Lock-free reading on any thread ── Items are valid between myco_domain_enter() and
- * myco_domain_leave(). Nothing is freed during such a read section, so keep it short. Sections must
- * not nest. store/table_lookup.h has the lookup functions. */
+ * myco_domain_leave(). Nothing is freed during such a read section, so keep it short. Sections
+ * may nest. store/table_lookup.h has the lookup functions. */
 struct myco_table_reader;
 struct myco_table_reader *myco_domain_enter(struct myco_reclaim_domain *domain);
 void myco_domain_leave(struct myco_table_reader *reader);

@@ -35,7 +35,7 @@ void __tsan_release(void *address);
 #define FREE_BUDGET_PER_BLOCK 300
 
 /* The kind of an item that waits to be freed, stored in the low bits of its pointer. */
-enum { ITEM_ENTRY, ITEM_BUCKET, ITEM_TABLE, ITEM_HEAP, ITEM_KIND_MASK = 7 };
+enum { ITEM_ENTRY, ITEM_BUCKET, ITEM_TABLE, ITEM_HEAP, ITEM_FLAG, ITEM_KIND_MASK = 7 };
 
 struct retired_block {
     ck_epoch_entry_t epoch_entry;
@@ -243,6 +243,11 @@ void myco_domain_retire(struct myco_reclaim_domain *domain, void *memory, size_t
     domain_retire(domain, memory, ITEM_HEAP, size);
 }
 
+void myco_domain_flag_after_readers(struct myco_reclaim_domain *domain, uint64_t *flag)
+{
+    domain_retire(domain, flag, ITEM_FLAG, 0);
+}
+
 void myco__domain_free_entry(struct myco_reclaim_domain *domain, struct myco__entry *entry)
 {
     myco__container_unref(&domain->pool, myco__entry_container(entry));
@@ -262,6 +267,8 @@ static bool item_free(struct myco_reclaim_domain *domain, uintptr_t item, size_t
         myco_free(table);
     } else if ((item & ITEM_KIND_MASK) == ITEM_HEAP) {
         myco_free(memory);
+    } else if ((item & ITEM_KIND_MASK) == ITEM_FLAG) {
+        *(uint64_t *)memory = true;
     } else if ((item & ITEM_KIND_MASK) == ITEM_BUCKET) {
         myco__cache_lines_free(&domain->slabs, memory, sizeof(struct myco__bucket));
     } else {

@@ -47,6 +47,15 @@ local at_once = 0
 
 local function is_stale(septum) return core.septum_deleted(septum.handle) or core.redis_swapped(septum.handle) end
 
+-- Removes deleted septa from the cache of open ones, after as many new entries as the last call has left.
+local function prune_opened(self)
+  self.opens_until_prune = math.max(self.opens_until_prune - 1, 0)
+  if self.opens_until_prune > 0 then return end
+  for name, septum in pairs(self.opened) do
+    if is_stale(septum) then self.opened[name] = nil else self.opens_until_prune = self.opens_until_prune + 1 end
+  end
+end
+
 --- Opens a septum. If the septum does not exist and you pass options (kind, ttl, replicas, idle, size …), the call
 --- creates it. If the septum exists, only the options that you pass are compared with it. `pulse septum NAME` shows all
 --- options. `mycel.NAME` is a shorthand for opening an existing septum.
@@ -65,6 +74,7 @@ function Mycel.septum(self, name, options)
   local handle, message, code = task.await(open_septum, node.handle, name, septum_spec.of(options), 0)
   if not handle then return nil, message, code end
   if open and is_stale(open) then open = nil end
+  if not open then prune_opened(self) end
   open = open or setmetatable({ name = name, handle = handle, node = node }, Septum)
   rawget(self, "opened")[name] = open
   return open
@@ -382,7 +392,7 @@ compat.add_function_aliases("septum:", Septum)
 ---@param node myco.node
 ---@return myco.mycel
 function M.new(node)
-  return setmetatable({ node = node, opened = {} }, META)
+  return setmetatable({ node = node, opened = {}, opens_until_prune = 0 }, META)
 end
 
 return M

@@ -50,7 +50,8 @@ struct local_shard {
 };
 
 struct local_septum {
-    struct myco_list link; /* In core->client->local_septa. */
+    struct myco_list link;    /* In core->client->local_septa. */
+    struct core_gates *gates; /* Pinned. */
     uint64_t id;
     uint64_t used_ms, read_count; /* The time of the last read, and the number of reads so far. */
     uint32_t shard_count;
@@ -276,14 +277,15 @@ static struct local_shard *use_shard(
     if (!septum) {
         septum = myco_alloc(sizeof *septum + record->options.shard_count * sizeof *septum->shards);
         septum->id = record->id;
+        septum->gates = core_gates_of(core, record->id);
+        core_gates_pin(septum->gates);
         septum->shard_count = record->options.shard_count;
         myco_list_append(&core->client->local_septa, &septum->link);
     }
     septum->used_ms = myco_now_ms(core->env);
     if (septum->shards[index]) return septum->shards[index];
     struct local_shard *shard = septum->shards[index] = myco_alloc(sizeof *shard);
-    *shard =
-        (struct local_shard){core, septum, index, &core_gates_of(core, record->id)->gates[index]};
+    *shard = (struct local_shard){core, septum, index, &septum->gates->gates[index]};
     core_near_cache_init(&shard->cache, core, record, index, on_cache_changed);
     core_gate_track_replies(shard->gate, true);
     return shard;
@@ -340,6 +342,7 @@ static void free_septum(struct local_septum *septum)
         if (shard->probe) core_op_cancel(shard->probe);
         myco_free(shard);
     }
+    core_gates_unpin(septum->gates);
     myco_list_remove(&septum->link);
     myco_free(septum);
 }
@@ -353,7 +356,8 @@ void core_local_reads_tick(struct myco_core *core)
         core_reads_sum_counters(core->reads, septum->id, &hits, &misses);
         if (septum->read_count != hits + misses) septum->used_ms = now_ms;
         septum->read_count = hits + misses;
-        if (now_ms - septum->used_ms >= IDLE_TIMEOUT_MS) {
+        if (now_ms - septum->used_ms >= IDLE_TIMEOUT_MS ||
+            core_gates_are_obsolete(core, septum->gates)) {
             free_septum(septum);
             continue;
         }

@@ -67,6 +67,9 @@ struct core_gates {
     uint32_t value_size_max;
     /* Counts asynchronous writes in flight, which a direct write must not overtake. */
     uint32_t async_writes_in_flight;
+    /* After the septum is deleted: no read section can find these gates. Loop only. */
+    _Alignas(64) uint64_t is_unreachable;
+    uint32_t pin_count; /* Atomic. The users of these gates outside a read section. */
     struct core_gate gates[];
 };
 

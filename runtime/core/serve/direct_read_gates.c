@@ -20,17 +20,21 @@ struct core_reads *core_reads_new(struct myco_env *env)
     return reads;
 }
 
+static void free_gates(struct core_gates **link)
+{
+    struct core_gates *gates = *link;
+    *link = gates->next;
+    myco_sharding_free(gates->sharding);
+    myco_free(gates);
+}
+
 void core_reads_free(struct core_reads *reads)
 {
     if (!reads) return;
-    for (struct core_gates *gates = reads->septum_gates_list, *next; gates; gates = next) {
-        next = gates->next;
-        myco_sharding_free(gates->sharding);
-        myco_free(gates);
-    }
     myco_map_free(&reads->gates_by_septum);
     myco_write_blocks_free(&reads->blocks);
-    myco_domain_free(reads->domain);
+    myco_domain_free(reads->domain); /* This may still set `is_unreachable` in gates. */
+    while (reads->septum_gates_list) free_gates(&reads->septum_gates_list);
     myco_free(reads);
 }
 
@@ -314,6 +318,58 @@ uint64_t core_reads_count_calls(struct core_reads *reads)
         reads, counts[CORE_COUNT_REJECTED_PUTS], counts[CORE_COUNT_REJECTED_CHANGES]);
     return call_count;
 }
+
+/* ── The gates of deleted septa ── */
+
+void core_gates_pin(struct core_gates *gates)
+{
+    __atomic_fetch_add(&gates->pin_count, 1, __ATOMIC_RELAXED);
+}
+
+void core_gates_unpin(struct core_gates *gates)
+{
+    __atomic_fetch_sub(&gates->pin_count, 1, __ATOMIC_RELEASE);
+}
+
+bool core_gates_are_obsolete(const struct myco_core *core, const struct core_gates *gates)
+{
+    return myco_state_septum_is_deleted(core->state, gates->septum);
+}
+
+void core_gates_retire_obsolete(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct core_gates, gates, &core->reads->gates_by_septum) {
+        if (!core_gates_are_obsolete(core, gates)) continue;
+        myco_map_del(&core->reads->gates_by_septum, gates->septum);
+        myco_domain_flag_after_readers(core->domain, &gates->is_unreachable);
+    }
+}
+
+static bool are_unused(const struct core_gates *gates)
+{
+    if (!gates->is_unreachable || gates->async_writes_in_flight || LOAD_ACQUIRE(&gates->pin_count))
+        return false;
+    for (uint32_t i = 0; i < gates->shard_count; i++)
+        if (LOAD_RELAXED(&gates->gates[i].is_queued)) return false;
+    return true;
+}
+
+void core_reads_free_unused_gates(struct core_reads *reads)
+{
+    uint64_t counts[CORE_COUNT_KINDS] = {0};
+    for (struct core_gates **link = &reads->septum_gates_list; *link;) {
+        if (are_unused(*link)) {
+            add_counts(*link, counts);
+            free_gates(link);
+        } else {
+            link = &(*link)->next;
+        }
+    }
+    for (int kind = 0; kind < CORE_COUNT_KINDS; kind++)
+        reads->counts_at_last_tick[kind] -= counts[kind];
+}
+
+/* ── Clocks ── */
 
 const struct myco_quick_clock *core_reads_clock(const struct core_reads *reads)
 {

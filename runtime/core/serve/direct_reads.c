@@ -35,8 +35,8 @@
  * call, and a gate that was reopened has another sequence. A write is in the table before this node
  * acknowledges it (shard.c), so every later read sees it.
  *
- * Entries, buckets and tables are freed after a grace period (store/table_reclaim.c). Gates live
- * until no call can be in flight. Neither the loop nor a reader ever waits for the other.
+ * Entries, buckets and tables are freed after a grace period (store/table_reclaim.c). So are the
+ * gates of a deleted septum. Neither the loop nor a reader ever waits for the other.
  *
  * A cache's newest writes may still be in its write buffer, so that is searched before the table
  * (serve/direct_writes.h).
@@ -280,18 +280,34 @@ static __attribute__((noinline)) int read_hinted(struct core_gates *gates, struc
     return read_slow_path(gates, key, hash, value, reader);
 }
 
-int core_reads_get(struct core_gates *gates, struct myco_slice key, struct myco_value *value)
+static int leave_without_gates(struct myco_table_reader *reader)
 {
-    struct myco_table_reader *reader = myco_domain_enter(gates->reads->domain);
+    myco_domain_leave(reader);
+    return MYCO_EUNAVAILABLE;
+}
+
+int core_reads_load_and_get(struct core_reads *reads, struct core_gates *const *pointer,
+    struct myco_slice key, struct myco_value *value)
+{
+    struct myco_table_reader *reader = myco_domain_enter(reads->domain);
+    struct core_gates *gates = LOAD_ACQUIRE(pointer);
+    if (!gates) return leave_without_gates(reader);
     uint64_t hash = myco_hash(key.data, key.size);
     if (read_fast_path(gates, key, hash, false, value, reader)) return 0;
     return read_hinted(gates, key, hash, value, reader);
 }
 
-int core_reads_get_without_read_lease(
-    struct core_gates *gates, struct myco_slice key, struct myco_value *value)
+int core_reads_get(struct core_gates *gates, struct myco_slice key, struct myco_value *value)
 {
-    struct myco_table_reader *reader = myco_domain_enter(gates->reads->domain);
+    return core_reads_load_and_get(gates->reads, &gates, key, value);
+}
+
+int core_reads_get_without_read_lease(struct core_reads *reads, struct core_gates *const *pointer,
+    struct myco_slice key, struct myco_value *value)
+{
+    struct myco_table_reader *reader = myco_domain_enter(reads->domain);
+    struct core_gates *gates = LOAD_ACQUIRE(pointer);
+    if (!gates) return leave_without_gates(reader);
     struct direct_read lookup;
     begin_read(gates, key, myco_hash(key.data, key.size), &lookup);
     if (lookup.kind == CORE_GATE_REPLICA) lookup.table = NULL;

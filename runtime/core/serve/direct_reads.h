@@ -15,7 +15,9 @@ struct core_reads;
 struct core_reads *core_reads_new(struct myco_env *env);
 void core_reads_free(struct core_reads *reads); /* Call after the core and all readers are done. */
 
-/* The gates of a septum's shards (direct_read_gate.h). Freed with its struct core_reads. */
+/* The gates of a septum's shards (direct_read_gate.h). They are freed after the septum is deleted.
+ * So another thread must load its pointer to them inside a read section of core_reads_domain(), and
+ * pin them if it uses them after that section. */
 struct core_gates;
 
 /* ── Any thread ── */
@@ -23,10 +25,13 @@ struct core_gates;
 /* Reads a key without the event loop. Returns 0 and a value that the caller releases, or ENOTFOUND
  * or ENOMEM. After EUNAVAILABLE, the caller must send the get to the event loop. */
 int core_reads_get(struct core_gates *gates, struct myco_slice key, struct myco_value *value);
-/* Like core_reads_get(), but returns EUNAVAILABLE where a replica would answer under its read
- * lease, which does not cover the septum's name. */
-int core_reads_get_without_read_lease(
-    struct core_gates *gates, struct myco_slice key, struct myco_value *value);
+/* Like core_reads_get(), but begins the read section and then loads `*gates`, which may be NULL. */
+int core_reads_load_and_get(struct core_reads *reads, struct core_gates *const *gates,
+    struct myco_slice key, struct myco_value *value);
+/* Like core_reads_load_and_get(), but returns EUNAVAILABLE where a replica would answer under its
+ * read lease, which does not cover the septum's name. */
+int core_reads_get_without_read_lease(struct core_reads *reads, struct core_gates *const *gates,
+    struct myco_slice key, struct myco_value *value);
 /* Calls core_reads_get() for each key. The caller releases values[i] if statuses[i] is 0. */
 void core_reads_get_many(struct core_gates *gates, const struct myco_slice *keys, size_t count,
     struct myco_value *values, int *statuses);
@@ -38,6 +43,9 @@ int core_reads_decompress(const struct core_gates *gates, struct myco_value *val
 /* If the septum compresses its values, writes `value` compressed to `stored` and returns true. */
 bool core_reads_compress_value(
     const struct core_gates *gates, struct myco_slice value, struct myco_buf *stored);
+
+void core_gates_pin(struct core_gates *gates);
+void core_gates_unpin(struct core_gates *gates);
 
 /* ── The event loop ── */
 
@@ -59,6 +67,12 @@ bool core_reads_take_key_sample(
 struct myco_reclaim_domain *core_reads_domain(struct core_reads *reads);
 /* Returns the septum's state for direct access (created if needed), or NULL if it is unknown. */
 struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum);
+/* Returns whether their septum was deleted, as the old shards are after a resharding. */
+bool core_gates_are_obsolete(const struct myco_core *core, const struct core_gates *gates);
+/* Begins to free all obsolete gates. The host must first clear its pointers to them. */
+void core_gates_retire_obsolete(struct myco_core *core);
+/* Frees the retired gates that nothing uses any more. Call it after core_reads_count_calls(). */
+void core_reads_free_unused_gates(struct core_reads *reads);
 /* Publishes the lease deadline to reader threads. First call core_gate_close() for lost shards. */
 void core_reads_set_lease(struct core_reads *reads, uint64_t deadline_ns);
 /* Call before each tick. Returns whether the machine was suspended since the last one, which pauses

@@ -19,6 +19,16 @@ static void open_serve_component(struct myco_core *core)
     core_read_leases_init(core);
 }
 
+/* An operation that ends after its septum's deletion may still add an entry, so each tick checks. */
+static void forget_stats_of_deleted_septa(struct myco_core *core)
+{
+    struct myco_map *stats = &core->serve->septum_stats;
+    uint64_t id;
+    if (stats->count <= core->state->septum_count) return;
+    for (uint32_t cursor = 0; myco_map_next(stats, &cursor, &id);)
+        if (myco_state_septum_is_deleted(core->state, id)) myco_free(myco_map_del(stats, id));
+}
+
 /* Updates the state of direct reads, and adds those since the last tick to the metrics. */
 static void on_tick(struct myco_core *core)
 {
@@ -33,6 +43,8 @@ static void on_tick(struct myco_core *core)
     }
     if (was_suspended) core_read_leases_release(core);
     uint64_t call_count = core_reads_count_calls(core->reads);
+    core_reads_free_unused_gates(core->reads);
+    forget_stats_of_deleted_septa(core);
     if (call_count) core_note_activity(core);
     core_hot_keys_add_samples(core, call_count);
     core_watch_trim_logs(core);

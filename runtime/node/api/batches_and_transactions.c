@@ -8,6 +8,7 @@
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_reads.h"
 #include "node/api/blocking.h"
+#include "store/table.h"
 
 struct batch_request {
     struct node_request base;
@@ -268,13 +269,15 @@ static bool are_keys_valid(const struct myco_slice *keys, size_t count)
 int myco_get_many(struct myco_septum *septum, const struct myco_slice *keys, size_t count,
     struct myco_value *values, struct myco_err *err)
 {
-    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     memset(values, 0, count * sizeof *values);
     int *statuses = NULL, rc = node_check_can_block(septum->node, err);
     if (rc) return rc;
+    struct myco_table_reader *reader = myco_domain_enter(core_reads_domain(septum->node->reads));
+    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     if (gates && are_keys_valid(keys, count)) statuses = myco_try_alloc(count * sizeof *statuses);
+    if (statuses) core_reads_get_many(gates, keys, count, values, statuses);
+    myco_domain_leave(reader);
     if (!statuses) return get_on_loop(septum, keys, count, values, err);
-    core_reads_get_many(gates, keys, count, values, statuses);
     rc = get_unresolved_keys(septum, keys, count, statuses, values, err);
     myco_free(statuses);
     return rc;

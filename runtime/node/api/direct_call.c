@@ -5,6 +5,7 @@
 #include "mycorrizal_ffi.h"
 #include "node/call.h"
 #include "platform/thread.h"
+#include "store/table.h"
 
 #define WAIT_STEP_NS 10000000 /* Wait per step in myco_change_begin() and myco_change_wait() */
 
@@ -29,26 +30,34 @@ struct myco_pending {
     struct core_direct_call call;
 };
 
-/* Returns NULL if the call must use the event loop, as a write must when other calls are queued. */
-static struct core_gates *get_direct_gates(const struct myco_septum *septum, bool is_write)
+/* Returns whether the call must use the event loop, as a write must when other calls are queued. */
+static bool needs_loop(const struct myco *node, bool is_write)
 {
-    const struct myco *node = septum->node;
-    if (__atomic_load_n(&node->is_closing, __ATOMIC_SEQ_CST)) return NULL;
-    if (is_write && __atomic_load_n(&node->ordered_posts, __ATOMIC_ACQUIRE)) return NULL;
-    return __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
+    return __atomic_load_n(&node->is_closing, __ATOMIC_SEQ_CST) ||
+           (is_write && __atomic_load_n(&node->ordered_posts, __ATOMIC_ACQUIRE));
 }
 
-/* Runs the steps that need no connection. Returns true if the call must be sent to a peer. */
+/* Runs the steps that need no connection. Returns true if the call must be sent to a peer. Its
+ * gates are then pinned until it ends. */
 static bool run_local_steps(struct myco_pending *pending, const struct myco_septum *septum,
-    struct core_gates *gates, const struct myco_change *change, bool is_plain,
-    struct myco_changed *changed, struct myco_err *err)
+    const struct myco_change *change, bool is_plain, struct myco_changed *changed,
+    struct myco_err *err)
 {
     struct myco *node = pending->node = septum->node;
     pending->origin = septum->id;
     pending->settlement = NULL;
     pending->conn = NULL;
+    struct myco_table_reader *reader = myco_domain_enter(core_reads_domain(node->reads));
+    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
+    if (!gates) {
+        myco_domain_leave(reader);
+        pending->call.status = MYCO_EUNAVAILABLE;
+        return false;
+    }
     core_direct_call_init(&pending->call, gates, change, is_plain);
     core_direct_call_run_steps(&pending->call, changed, err);
+    if (pending->call.step == CORE_DIRECT_SEND) core_gates_pin(gates);
+    myco_domain_leave(reader);
     if (pending->call.wakes_loop) node_wake(node);
     return pending->call.step == CORE_DIRECT_SEND;
 }
@@ -56,6 +65,7 @@ static bool run_local_steps(struct myco_pending *pending, const struct myco_sept
 static void end_call(struct myco_pending *pending)
 {
     if (pending->conn) myco_call_release(pending->conn);
+    if (!pending->settlement) core_gates_unpin(pending->call.gates);
     __atomic_fetch_sub(&pending->node->posting_thread_count, 1, __ATOMIC_RELEASE);
 }
 
@@ -130,6 +140,7 @@ static bool await_settlement(struct myco_pending *pending, uint64_t until_ns, bo
     if (!status) changed->value = settlement->value, changed->count = waiter->result.count;
     node_waiter_free(waiter);
     myco_free(settlement);
+    core_gates_unpin(pending->call.gates);
     myco_unref(pending->node);
     return true;
 }
@@ -170,9 +181,8 @@ int node_call_directly(struct myco_septum *septum, const struct myco_change *cha
     unsigned *timeout_ms, struct myco_changed *changed, struct myco_err *err)
 {
     struct myco_pending pending;
-    struct core_gates *gates = get_direct_gates(septum, change->kind != MYCO_CHANGE_GET);
-    if (!gates) return MYCO_EUNAVAILABLE;
-    if (run_local_steps(&pending, septum, gates, change, is_plain, changed, err))
+    if (needs_loop(septum->node, change->kind != MYCO_CHANGE_GET)) return MYCO_EUNAVAILABLE;
+    if (run_local_steps(&pending, septum, change, is_plain, changed, err))
         call_remotely(&pending, timeout_ms, changed, err);
     return pending.call.status;
 }
@@ -191,17 +201,18 @@ int myco_change_begin(struct myco_septum *septum, const struct myco_change *chan
     if (rc) return rc;
     rc = core_change_check(change, node_value_size_max(septum->node), &reason);
     if (rc) return myco_err(err, rc, "%s", reason);
-    struct core_gates *gates = get_direct_gates(septum, is_write);
-    if (!gates || (!is_write && (change->if_version || change->if_absent)))
+    if (needs_loop(septum->node, is_write) ||
+        (!is_write && (change->if_version || change->if_absent)))
         return MYCO_EUNAVAILABLE;
     if (!is_write) {
-        rc = core_reads_get(gates, change->key, &changed->value);
+        rc = core_reads_load_and_get(
+            septum->node->reads, &septum->gates, change->key, &changed->value);
         if (rc) myco_err(err, rc, "%s", myco_strerror(rc));
         if (rc != MYCO_EUNAVAILABLE) return rc;
     }
     struct myco_pending begun;
     bool is_plain_put = change->kind == MYCO_CHANGE_PUT && !change->if_present && !change->keep_ttl;
-    if (!run_local_steps(&begun, septum, gates, change, is_plain_put, changed, err))
+    if (!run_local_steps(&begun, septum, change, is_plain_put, changed, err))
         return begun.call.status;
     MYCO_DEFER_CANCEL();
     if (!send_call(&begun, timeout_ms) ||

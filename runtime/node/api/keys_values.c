@@ -9,6 +9,7 @@
 #include "mycorrizal_redis.h"
 #include "node/call.h"
 #include "platform/thread.h"
+#include "store/table.h"
 
 struct key_request {
     struct node_request base;
@@ -78,6 +79,18 @@ static void begin_write(struct myco *node, struct node_request *base)
         &op->put_options, base->cb, base->data);
 }
 
+static bool compress_value(
+    const struct myco_septum *septum, struct myco_slice value, struct myco_buf *compressed)
+{
+    if (!__atomic_load_n(&septum->gates, __ATOMIC_RELAXED) || node_is_forked(septum->node))
+        return false;
+    struct myco_table_reader *reader = myco_domain_enter(core_reads_domain(septum->node->reads));
+    const struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
+    bool is_compressed = gates && core_reads_compress_value(gates, value, compressed);
+    myco_domain_leave(reader);
+    return is_compressed;
+}
+
 static int write_on_loop(struct myco_septum *septum, struct myco_slice key, struct myco_slice value,
     unsigned flags, const struct myco_put_options *options, myco_result_cb cb, void *data)
 {
@@ -88,7 +101,6 @@ static int write_on_loop(struct myco_septum *septum, struct myco_slice key, stru
         rc = node_fail(MYCO_ETOOBIG, "the value is %zu bytes long; the node's limit is %u",
             value.size, value_max);
     if (rc) return fail_op(rc, cb, data, op_name);
-    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     struct myco_buf compressed = {0};
     struct key_request op = {.base = {.begin = begin_write, .cb = cb, .data = data},
         .septum = septum,
@@ -96,7 +108,7 @@ static int write_on_loop(struct myco_septum *septum, struct myco_slice key, stru
         .value = value,
         .flags = flags};
     if (options) op.put_options = *options;
-    if (!flags && gates && core_reads_compress_value(gates, value, &compressed)) {
+    if (!flags && compress_value(septum, value, &compressed)) {
         op.value = myco_buf_unchecked_slice(&compressed);
         op.flags = MYCO_WRITE_STORED;
     }
@@ -227,8 +239,8 @@ static int read_on_event_loop(struct myco_septum *septum, struct myco_slice key,
 static __attribute__((noinline)) int get_with_name_check(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
 {
-    struct core_gates *gates = __atomic_load_n(&septum->name_checked_gates, __ATOMIC_ACQUIRE);
-    int rc = gates ? core_reads_get_without_read_lease(gates, key, value) : MYCO_EUNAVAILABLE;
+    int rc = core_reads_get_without_read_lease(
+        septum->node->reads, &septum->name_checked_gates, key, value);
     if (!myco_redis_swapped(septum)) return rc;
     if (rc == 0) myco_value_release(value);
     return MYCO_EUNAVAILABLE;
@@ -237,10 +249,11 @@ static __attribute__((noinline)) int get_with_name_check(
 static inline int get_locally(
     struct myco_septum *septum, struct myco_slice key, struct myco_value *value)
 {
-    struct core_gates *gates = __atomic_load_n(&septum->gates, __ATOMIC_ACQUIRE);
     int rc = node_is_forked(septum->node) ? MYCO_EFORKED : check_key(key);
     if (rc) return rc;
-    return gates ? core_reads_get(gates, key, value) : get_with_name_check(septum, key, value);
+    if (!__atomic_load_n(&septum->gates, __ATOMIC_RELAXED))
+        return get_with_name_check(septum, key, value);
+    return core_reads_load_and_get(septum->node->reads, &septum->gates, key, value);
 }
 
 int myco_try_get(struct myco_septum *septum, struct myco_slice key, struct myco_value *value)

@@ -7,6 +7,7 @@
 #include "bridge/bound_handle.h"
 #include "core/client/client.h"
 #include "core/client/name_binding.h"
+#include "core/serve/direct_reads.h"
 #include "node/api/blocking.h"
 #include "platform/thread.h"
 
@@ -50,20 +51,34 @@ static int update_renamed_flag(struct myco *node, void *handle)
     return 0;
 }
 
+static void clear_if_obsolete(const struct myco_core *core, struct core_gates **gates)
+{
+    if (*gates && core_gates_are_obsolete(core, *gates))
+        __atomic_store_n(gates, NULL, __ATOMIC_SEQ_CST);
+}
+
 /* Marks the handles of deleted or renamed septa. There are no handles until node->core is set. */
 void node_on_septa_deleted(void *data)
 {
     struct myco *node = data;
     if (!node->core) return;
     myco_mutex_lock(&node->mutex);
-    for (struct myco_septum *septum = node->septa; septum; septum = septum->next) {
-        if (myco_septum_deleted(septum)) continue;
+    for (struct myco_septum **link = &node->septa, *septum; (septum = *link);) {
+        clear_if_obsolete(node->core, &septum->gates);
+        clear_if_obsolete(node->core, &septum->name_checked_gates);
         update_renamed_flag(node, septum);
-        if (myco_state_septum_is_deleted(node->core->state, septum->id) &&
-            !myco_state_visible_septum(node->core->state, septum->id))
-            __atomic_store_n(&septum->is_deleted, true, __ATOMIC_RELAXED);
+        if (!myco_state_septum_is_deleted(node->core->state, septum->id) ||
+            myco_state_visible_septum(node->core->state, septum->id)) {
+            link = &septum->next;
+            continue;
+        }
+        __atomic_store_n(&septum->is_deleted, true, __ATOMIC_RELAXED);
+        *link = septum->next;
+        septum->next = node->deleted_septa;
+        node->deleted_septa = septum;
     }
     myco_mutex_unlock(&node->mutex);
+    core_gates_retire_obsolete(node->core);
 }
 
 bool myco_septum_deleted(const struct myco_septum *septum)

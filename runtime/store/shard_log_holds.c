@@ -63,6 +63,17 @@ void myco__holds_free(struct myco_shard *shard)
     MYCO_LIST_EACH (link, &shard->holds) myco_shard_release_hold(shard, hold_of(link));
 }
 
+void myco_shard_set_tail_size(struct myco_shard *shard, uint64_t size)
+{
+    shard->options.tail_size_max = size < MYCO__TAIL_SIZE_MAX ? (size_t)size : MYCO__TAIL_SIZE_MAX;
+    myco__pace_trim_log(shard);
+}
+
+size_t myco_shard_tail_size(const struct myco_shard *shard)
+{
+    return shard->options.tail_size_max;
+}
+
 uint64_t myco_shard_update_holds(struct myco_shard *shard)
 {
     uint64_t floor = shard->hold_floor > shard->log.base ? shard->hold_floor : shard->log.base;

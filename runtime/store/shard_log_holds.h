@@ -27,6 +27,11 @@ void myco_shard_release_hold(struct myco_shard *shard, struct myco_log_hold *hol
 /* Retains the whole log for `duration_ms`, for readers that this replica does not know yet. */
 void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms);
 
+/* The tail is the committed records that a shard retains without a hold. Its size is in bytes, and
+ * a size above the default is reduced to that. */
+void myco_shard_set_tail_size(struct myco_shard *shard, uint64_t size);
+size_t myco_shard_tail_size(const struct myco_shard *shard);
+
 /* Releases expired holds, and frees the records that no hold needs. Returns the bytes that holds
  * retain beyond options.tail_size_max. */
 uint64_t myco_shard_update_holds(struct myco_shard *shard);

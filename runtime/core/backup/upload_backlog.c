@@ -8,6 +8,7 @@
 #include "core/stream/stream.h"
 #include "env/time_slice.h"
 #include "store/shard_compare.h"
+#include "store/shard_log_holds.h"
 
 #define MERGE_SECTIONS_MIN 16 /* This many small uploads of a shard in a row are merged. */
 /* A snapshot is due after this factor × `snapshot_segments` uploads, however small they are. */
@@ -187,7 +188,9 @@ void backup_upload_backlog_on_commit(
     if (core_shard_memory(replica) > uploaded->peak_memory_bytes)
         uploaded->peak_memory_bytes = core_shard_memory(replica);
     uploaded->unqueued_record_bytes += write->key.size + write->value.size + RECORD_OVERHEAD;
-    if (uploaded->unqueued_record_bytes < backup_spool_chunk_size(backup->spool) / 2) return;
+    if (uploaded->unqueued_record_bytes < backup_spool_chunk_size(backup->spool) / 2 &&
+        uploaded->unqueued_record_bytes < myco_shard_tail_size(replica->shard) / 2)
+        return;
     uploaded->unqueued_record_bytes = 0;
     outbox = get_or_create_shard_backlog(backup, replica);
     if (outbox->to == myco_shard_applied_offset(replica->shard)) return;

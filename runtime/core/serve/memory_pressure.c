@@ -125,7 +125,18 @@ static void measure_usage(struct myco_core *core, bool trimmed)
     excess_bytes -= min_u64(myco_domain_bytes_awaiting_reclaim(core->domain), excess_bytes);
     if (trimmed) memory->excess_bytes = memory->bytes_to_evict = excess_bytes;
     if (memory->bytes_to_evict > excess_bytes) memory->bytes_to_evict = excess_bytes;
-    set_pressure(core, compute_pressure_level(memory));
+    enum core_pressure level = compute_pressure_level(memory);
+    uint64_t now_ms = myco_now_ms(core->env);
+    bool becomes_full = level >= CORE_PRESSURE_FULL && memory->pressure < CORE_PRESSURE_FULL;
+    if (!becomes_full || !core->options.memory_max || trimmed ||
+        now_ms - memory->trimmed_ms < ACTIVE_MEASURE_INTERVAL_MS) {
+        set_pressure(core, level);
+        return;
+    }
+    /* Memory that the C library only retains must not make the node reject writes. */
+    core->options.trim_memory();
+    memory->trimmed_ms = myco_now_ms(core->env);
+    measure_usage(core, true);
 }
 
 enum core_pressure core_memory_charge_collection_copy(struct myco_core *core, uint64_t bytes)

@@ -11,10 +11,12 @@
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
 #include "core/stream/subject_index_build.h"
+#include "store/shard_log_holds.h"
 #include "stream/segment_file.h"
 #include "stream/subject_index.h"
 
 #define DEFAULT_DEDUP_WINDOW_MS 120000
+#define LOG_MEMORY_DIVISOR      32 /* The partitions' logs share this part of the memory limit. */
 /* The IDs of this many newest messages are loaded, however old. */
 #define MESSAGE_IDS_LOADED_MIN 4096
 
@@ -461,6 +463,16 @@ bool core_partition_exceeds_limits(const struct core_partition *partition,
                kept_count > core_partition_share(options->entries_max, options));
 }
 
+/* A partition has no watches, and its table is small. So a short log only means that a replica
+ * that falls behind gets a copy of the table sooner. */
+static void limit_log_size(struct core_replica *replica)
+{
+    const struct myco_core *core = replica->core;
+    if (!core->options.memory_max) return;
+    myco_shard_set_tail_size(
+        replica->shard, core->options.memory_max / LOG_MEMORY_DIVISOR / core->replicas.count);
+}
+
 void core_partition_tick(struct core_replica *replica)
 {
     struct core_partition *partition = core_partition_get(replica);
@@ -470,6 +482,7 @@ void core_partition_tick(struct core_replica *replica)
         saturating_sub(core_expiry_now(replica), dedup_window_ms(replica)),
         saturating_sub(myco_now_ms(replica->core->env), dedup_window_ms(replica)));
     core_index_tick(partition, options);
+    limit_log_size(replica);
     core_sealing_update_unsealed_total(partition);
     if (!myco_shard_is_serving(replica->shard)) core_sealing_stop(partition);
     if (!myco_shard_is_serving(replica->shard) || !myco_lease_is_valid(replica->core->lease))

@@ -12,9 +12,13 @@
 #include "stream/segment_file.h"
 
 #define DEFAULT_SEGMENT_BYTES ((uint64_t)4 << 20)
-/* Unsealed bytes always allowed per partition. */
+/* The unsealed bytes that each partition may always have, and the node's total for those with more.
+ * Under a memory limit, each is at most the limit divided by its divisor. */
 #define UNSEALED_ALLOWANCE      ((uint64_t)256 << 10)
-#define UNSEALED_BYTES_MAX      ((uint64_t)32 << 20) /* Node total for partitions above that. */
+#define ALLOWANCE_DIVISOR       (32 * MYCO_SEPTA_MAX)
+#define UNSEALED_BYTES_MAX      ((uint64_t)32 << 20)
+#define UNSEALED_BYTES_DIVISOR  16
+#define NODE_UNWRITTEN_MAX      64 /* Like UNWRITTEN_SEGMENTS_MAX, for all partitions together. */
 #define ACTIVATE_INTERVAL_MS    10000
 #define UNWRITTEN_SEGMENTS_MAX  4    /* The most segments of a partition that wait for the disk. */
 #define OFFLOAD_CANDIDATES_MAX  8    /* The most segments of a partition that are verified ahead. */
@@ -34,16 +38,34 @@ uint64_t core_segment_target_size(
     return bytes < limit ? bytes : limit;
 }
 
+static uint64_t fit_memory_limit(const struct myco_core *core, uint64_t bytes, unsigned divisor)
+{
+    uint64_t share = core->options.memory_max / divisor;
+    return share && share < bytes ? share : bytes;
+}
+
+static uint64_t unsealed_allowance(const struct myco_core *core)
+{
+    return fit_memory_limit(core, UNSEALED_ALLOWANCE, ALLOWANCE_DIVISOR);
+}
+
+static bool has_too_many_unsealed_bytes(const struct myco_core *core)
+{
+    return core->streams->storage.unsealed.bytes >
+           fit_memory_limit(core, UNSEALED_BYTES_MAX, UNSEALED_BYTES_DIVISOR);
+}
+
 void core_sealing_update_unsealed_total(struct core_partition *partition)
 {
     struct core_segment_storage *storage = &partition->storage;
     struct myco_core *core = partition->replica->core;
     struct core_unsealed *totals = &core->streams->storage.unsealed;
-    uint64_t bytes = storage->unsealed_bytes >= UNSEALED_ALLOWANCE ? storage->unsealed_bytes : 0;
+    uint64_t bytes =
+        storage->unsealed_bytes >= unsealed_allowance(core) ? storage->unsealed_bytes : 0;
     totals->partitions += (uint64_t)(bytes > 0) - (storage->accounted_unsealed_bytes > 0);
     totals->bytes += bytes - storage->accounted_unsealed_bytes;
     storage->accounted_unsealed_bytes = bytes;
-    if (!bytes || totals->bytes <= UNSEALED_BYTES_MAX ||
+    if (!bytes || !has_too_many_unsealed_bytes(core) ||
         myco_now_ms(core->env) < totals->activate_ms)
         return;
     totals->activate_ms = myco_now_ms(core->env) + ACTIVATE_INTERVAL_MS;
@@ -55,27 +77,37 @@ void core_sealing_update_unsealed_total(struct core_partition *partition)
 static uint64_t bytes_to_seal(
     const struct core_partition *partition, const struct myco_septum_options *options)
 {
-    const struct core_unsealed *totals = &partition->replica->core->streams->storage.unsealed;
+    const struct myco_core *core = partition->replica->core;
+    const struct core_unsealed *totals = &core->streams->storage.unsealed;
     uint64_t unsealed_bytes = partition->storage.unsealed_bytes,
              target = core_segment_target_size(partition, options);
     if (unsealed_bytes >= target + target / 4) return target;
-    bool exceeds_node_share = totals->bytes > UNSEALED_BYTES_MAX &&
-                              unsealed_bytes >= UNSEALED_ALLOWANCE &&
+    bool exceeds_node_share = has_too_many_unsealed_bytes(core) &&
+                              unsealed_bytes >= unsealed_allowance(core) &&
                               unsealed_bytes >= totals->bytes / totals->partitions;
-    return exceeds_node_share ? unsealed_bytes - unsealed_bytes / 5 : 0;
+    if (!exceeds_node_share) return 0;
+    return unsealed_bytes - (unsealed_bytes < UNSEALED_ALLOWANCE ? 0 : unsealed_bytes / 5);
+}
+
+static bool has_node_unwritten_backlog(const struct myco_core *core)
+{
+    return core->streams->storage.marked[CORE_UNWRITTEN] >= NODE_UNWRITTEN_MAX;
 }
 
 static bool has_unwritten_backlog(const struct core_partition *partition)
 {
-    return core_segments_count(partition, CORE_UNWRITTEN) >= UNWRITTEN_SEGMENTS_MAX;
+    return core_segments_count(partition, CORE_UNWRITTEN) >= UNWRITTEN_SEGMENTS_MAX ||
+           has_node_unwritten_backlog(partition->replica->core);
 }
 
 bool core_sealing_blocks_appends(
     const struct core_partition *partition, const struct myco_septum_options *options)
 {
     const struct core_segment_storage *storage = &partition->storage;
+    const struct myco_core *core = partition->replica->core;
     if (storage->unsealed_bytes + storage->local_bytes > 2 * local_bytes_limit(options))
-        return core_segments_enabled(partition->replica->core);
+        return core_segments_enabled(core);
+    if (has_node_unwritten_backlog(core) && has_too_many_unsealed_bytes(core)) return true;
     return has_unwritten_backlog(partition) && storage->unsealed_bytes > 2 * DEFAULT_SEGMENT_BYTES;
 }
 
@@ -123,7 +155,10 @@ int core_sealing_log_writes(struct core_partition *partition, struct core_writes
     if (rc) return rc;
     storage->pending_sealed = pending_sealed;
     storage->is_changing = true;
-    if (!builder) return 0;
+    /* Many small files would wait for the disk together, so they are built again when it is free. */
+    if (!builder || (builder->file_bytes.size < UNSEALED_ALLOWANCE &&
+                        has_too_many_unsealed_bytes(partition->replica->core)))
+        return 0;
     myco_buf_free(&storage->unwritten_segment_file);
     myco_buf_move(&storage->unwritten_segment_file, &builder->file_bytes);
     storage->unwritten_segment_crc = builder->segment.crc;
@@ -232,8 +267,9 @@ void core_sealing_run(struct core_partition *partition, const struct myco_septum
     struct core_segment_storage *storage = &partition->storage;
     bool is_enabled = core_segments_enabled(partition->replica->core);
     core_sealing_update_unsealed_total(partition);
-    storage->review_at_bytes =
-        storage->unsealed_bytes + core_segment_target_size(partition, options) / 16;
+    uint64_t review_step = core_segment_target_size(partition, options) / 16;
+    storage->review_at_bytes = storage->unsealed_bytes + fit_memory_limit(partition->replica->core,
+                                                             review_step, ALLOWANCE_DIVISOR);
     core_segments_measure_sizes(partition);
     /* Drop empty segments before sealing more, so the size limit bounds disk use at any rate. */
     if (!storage->is_changing && core_segments_count(partition, CORE_EMPTY))

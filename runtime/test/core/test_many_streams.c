@@ -1,0 +1,66 @@
+/* Many small streams share the memory that the node's limit gives to messages and to logs. */
+#include "core/backup/backup_internal.h"
+#include "segment_world.h"
+#include "store/shard_internal.h"
+
+enum { STREAMS = 150, MESSAGES = 4, MESSAGE_SIZE = 10000, MEMORY_MAX = 8 << 20 };
+
+static uint64_t streams[STREAMS];
+
+static void create_streams(void)
+{
+    for (unsigned i = 0; i < STREAMS; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "s%u", i);
+        myco_core_stream_open(any_node(), name, "", 0, on_result, NULL);
+        await(1);
+        streams[i] = world.result.version;
+    }
+    pass(6000);
+}
+
+/* Returns the most memory that the tables and logs of one node take. */
+static uint64_t highest_memory(void)
+{
+    uint64_t highest = 0;
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        uint64_t bytes = 0;
+        MYCO_MAP_EACH (struct core_replica, replica, &world.trio.nodes[host].core->replicas)
+            bytes += myco_table_bytes(myco_shard_table(replica->shard)) +
+                     replica->shard->log.applied_size;
+        if (bytes > highest) highest = bytes;
+    }
+    return highest;
+}
+
+static unsigned count_snapshots_after_first(void)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < STREAMS; i++)
+        count += backup_find_shard_state(any_node()->backup, streams[i], 0)->section_count < 2;
+    return count;
+}
+
+int main(void)
+{
+    static const char payload[MESSAGE_SIZE];
+    struct core_append message = {
+        .subject = myco_str("m"), .data = myco_bytes(payload, MESSAGE_SIZE)};
+    start(1, true, "");
+    for (unsigned host = 0; host < CORE_TRIO; host++) {
+        world.trio.nodes[host].core->options.memory_max = MEMORY_MAX;
+        world.trio.nodes[host].core->options.segment_size = 0;
+    }
+    create_streams();
+    for (unsigned number = 0; number < MESSAGES; number++) {
+        for (unsigned i = 0; i < STREAMS; i++)
+            core_stream_append(any_node(), streams[i], &message, on_result, NULL);
+        await(STREAMS);
+    }
+    pass(12000);
+    ok(highest_memory() < MEMORY_MAX / 8, "each node holds at most %u kB of the %u kB written",
+        (unsigned)(highest_memory() / 1000), STREAMS * MESSAGES * MESSAGE_SIZE / 1000);
+    is_int(count_snapshots_after_first(), 0, "the backup gets records that have left the logs");
+    myco_sim_free(world.trio.sim);
+    return plan_done();
+}

@@ -26,7 +26,8 @@
  *
  * Backups:
  * - A manifest or a data object is deleted when its retention has ended. The newest restore point
- *   never expires (object/history_retention.c).
+ *   never expires (object/history_retention.c), and nothing is deleted while it is known to be
+ *   damaged (backup/background_verify.c).
  * - An orphan is an object that no manifest will ever name (backup/orphan_cleanup.c). */
 #pragma once
 

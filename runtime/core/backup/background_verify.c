@@ -367,13 +367,22 @@ static void list_stream_segment_objects(struct core_backup *backup)
         read_next_object(backup);
 }
 
+/* Lost stream segments do not count: nothing repairs them, so the garbage would stay for ever. */
+static bool is_newest_backup_damaged(struct core_backup *backup)
+{
+    MYCO_MAP_EACH (struct backup_needed_object, object, &verification_of(backup)->needed_objects)
+        if (object->corruption_reason && !object->septum) return true;
+    return false;
+}
+
 /* Returns whether garbage may be deleted. That is unsafe during a restore, which reads an older
- * manifest, and during re-encryption, which could recreate a deleted object. */
+ * manifest, during re-encryption, which could recreate a deleted object, and while an expired
+ * restore point may be the last intact one (core/deletion_rule.h). */
 static bool can_delete_garbage(struct core_backup *backup)
 {
     return is_still_leader(backup) && backup->maintenance->is_retention_set &&
            !backup->are_plans_stale && !backup->maintenance->reencrypt.is_running &&
-           !backup_name_of_septum_being_loaded(backup->core);
+           !backup_name_of_septum_being_loaded(backup->core) && !is_newest_backup_damaged(backup);
 }
 
 static void on_data_listed(

@@ -1,12 +1,13 @@
 /* How long the dropped segments of a stream stay in the object store, in virtual time. Catches a
  * lag that grows with the write rate. The arguments SEGMENTS_PER_SECOND MINUTES measure one other
- * rate. */
+ * rate. Also checks that expired restore points stay while the newest one is damaged. */
 #include <stdlib.h>
 
 #include "backup_kit.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/backup.h"
 #include "core/stream/stream.h"
+#include "env/sim/disk_damage.h"
 
 #define LAG_S_MAX    200
 #define MESSAGE_SIZE 40000 /* More than half of `memory`, so each message becomes a segment. */
@@ -89,6 +90,56 @@ static void test_rate(unsigned rate, unsigned minutes)
     backup_kit_stop();
 }
 
+static void count_files(int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    (void)entries;
+    if (status) bail_out("cannot list the store");
+    *(size_t *)data = count;
+}
+
+static void put(unsigned host, uint64_t septum)
+{
+    struct backup_reply reply = {0};
+    myco_core_put(kit.nodes[host].core, septum, myco_str("k"), myco_str("v"),
+        &(struct myco_put_options){.timeout_ms = 30000}, backup_kit_on_reply, &reply);
+    if (backup_kit_wait(&reply)) bail_out("put: %s", reply.message);
+}
+
+/* Writes every 30 s. Returns whether a manifest was deleted. */
+static bool deletes_manifests(unsigned host, uint64_t septum, unsigned minutes)
+{
+    struct myco_disk *store = myco_sim_shared_disk(kit.sim, host);
+    size_t previous_count = 0, count = 0;
+    for (unsigned i = 0; i < 2 * minutes && count >= previous_count; i++) {
+        put(host, septum);
+        myco_sim_run_for(kit.sim, MINUTE_MS / 2);
+        previous_count = count;
+        store->ops->list_blocking(store, "m/", count_files, &count);
+    }
+    return count < previous_count;
+}
+
+static void test_damaged_backup(void)
+{
+    kit.policy.evaluate = policy;
+    backup_kit_start(3);
+    uint64_t single = backup_kit_septum("single", "kind=durable hyphae=1 replicas=0");
+    uint64_t busy = backup_kit_septum("busy", "kind=durable hyphae=1 replicas=2");
+    put(0, single);
+    myco_sim_run_for(kit.sim, 10000);
+    uint64_t owner_id = myco_state_septum(kit.nodes[0].core->state, single)->shards[0].set.primary;
+    unsigned owner = 0;
+    while (kit.nodes[owner].core->identity.id != owner_id) owner++;
+    myco_sim_crash_kind(kit.sim, owner, MYCO_SIM_KILL);
+    myco_sim_disk_delete_by_prefix(myco_sim_shared_disk(kit.sim, owner), "d/");
+    myco_sim_run_for(kit.sim, 2 * MINUTE_MS);
+    ok(!deletes_manifests((owner + 1) % 3, busy, 12),
+        "expired restore points stay while the newest one cannot be repaired");
+    myco_sim_start(kit.sim, owner);
+    ok(deletes_manifests((owner + 1) % 3, busy, 12), "they are deleted after the repair");
+    backup_kit_stop();
+}
+
 int main(int argc, char **argv)
 {
     if (argc == 3) {
@@ -96,6 +147,7 @@ int main(int argc, char **argv)
     } else {
         test_rate(1, 10);
         test_rate(40, 6);
+        test_damaged_backup();
     }
     return plan_done();
 }

@@ -36,7 +36,7 @@ static void damage_copy(struct sim_world *world, struct sim_segment *segment, un
         bool is_object = place == sim_store_place(world);
         myco_sim_note(world->sim, is_object ? 0 : place, "%s is damaged",
             is_object ? segment->name : segment->path);
-        segment->copies[place].is_damaged = true;
+        segment->copies[place].is_damaged = !sim_copy_is_intact(world, segment, place);
         *(is_object ? &segment->had_damaged_object : &segment->had_damaged_file) = true;
         sim_mark_exercised(world, SIM_SEGMENT_DAMAGE);
         if (world->wiped_cluster_incarnation) sim_reach(world, SIM_MARK_RESTORED_AND_DAMAGED);

@@ -89,9 +89,7 @@ static void record_object_status(struct core_segment *segment, int status, const
     if (status) MYCO_METRIC_ADD(env->metrics, STORE_ERRORS, 1);
     if (status && !segment->object_retry_ms)
         MYCO_WARN(env->log, "cytoplasm",
-            is_damaged
-                ? "the object store has lost or corrupted a stream's segment; uploading it again"
-                : "cannot verify a stream's segment in the object store; keeping its file",
+            "cannot verify a stream's segment in the object store; keeping its files",
             "object=%s error=\"%s\"", segment->record.name,
             message && *message ? message : myco_strerror(status));
     segment->is_verifying_object = false;

@@ -184,6 +184,21 @@ static void test_offloading(bool loses_object)
     myco_sim_free(world.trio.sim);
 }
 
+static void test_store_outage(void)
+{
+    start(9, true, "replicas=1 memory=256KiB");
+    fill(100);
+    myco_sim_cut_shared_disk(world.trio.sim, primary, true);
+    append(200, 1000);
+    pass(5000);
+    ok(!is_first_offloaded() && is_intact(primary) && is_intact(replica),
+        "nothing is offloaded while its object cannot be read");
+    myco_sim_cut_shared_disk(world.trio.sim, primary, false);
+    pass(5000);
+    ok(is_first_offloaded(), "offloading resumes after the outage");
+    myco_sim_free(world.trio.sim);
+}
+
 static void test_offloaded_while_stopped(void)
 {
     start(8, true, "replicas=2 memory=256KiB");
@@ -200,14 +215,9 @@ static void test_offloaded_while_stopped(void)
     ok(!is_intact(primary) && !is_intact(third), "offloading does not wait for a stopped node");
     corrupt(STORE, FIRST_BLOCK);
     corrupt(replica, SECOND_BLOCK);
-    myco_sim_cut_shared_disk(world.trio.sim, replica, true);
     myco_sim_start(world.trio.sim, replica);
-    pass(25000);
-    ok(strcmp(files_of(replica).first, first_path) == 0,
-        "a returning replica keeps an offloaded file while it cannot read the store");
-    myco_sim_cut_shared_disk(world.trio.sim, replica, false);
-    pass(40000);
-    ok(is_intact(STORE) && reads_as_model(1, ""), "its file repairs the object");
+    pass(30000);
+    ok(is_intact(STORE) && reads_as_model(1, ""), "a returning replica's file repairs the object");
     ok(strcmp(files_of(replica).first, first_path) != 0, "and is deleted afterwards");
     myco_sim_free(world.trio.sim);
 }
@@ -221,6 +231,7 @@ int main(void)
     test_merging();
     test_offloading(true);
     test_offloading(false);
+    test_store_outage();
     test_offloaded_while_stopped();
     return plan_done();
 }

@@ -60,8 +60,10 @@ void core_sealing_update_unsealed_total(struct core_partition *partition)
     struct core_segment_storage *storage = &partition->storage;
     struct myco_core *core = partition->replica->core;
     struct core_unsealed *totals = &core->streams->storage.unsealed;
-    uint64_t bytes =
-        storage->unsealed_bytes >= unsealed_allowance(core) ? storage->unsealed_bytes : 0;
+    /* A partition that is sealing does not count, so that only as many seal as have to. */
+    bool is_sealing = storage->is_changing && storage->pending_sealed > storage->sealed_offset;
+    uint64_t bytes = is_sealing ? 0 : storage->unsealed_bytes;
+    if (bytes < unsealed_allowance(core)) bytes = 0;
     totals->partitions += (uint64_t)(bytes > 0) - (storage->accounted_unsealed_bytes > 0);
     totals->bytes += bytes - storage->accounted_unsealed_bytes;
     storage->accounted_unsealed_bytes = bytes;
@@ -283,6 +285,7 @@ void core_sealing_run(struct core_partition *partition, const struct myco_septum
         offload_segment(partition, segment_to_offload);
     else if (seal_bytes)
         seal_segment(partition, seal_bytes);
+    core_sealing_update_unsealed_total(partition);
 }
 
 bool core_sealing_has_work(

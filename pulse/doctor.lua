@@ -128,6 +128,16 @@ local function latency_line(nodes)
   return ("slowest fsync %s, slowest round trip %s, lease %d ms\n"):format(show(fsync), show(trip), lease_ms)
 end
 
+-- Returns the line with the oldest complete scrub, or nil if all nodes are too old to report it.
+local function scrub_line(nodes)
+  local oldest_s, name
+  for _, node in ipairs(nodes) do
+    local age_s <const> = node.checkup and node.checkup.metrics and node.checkup.metrics.mycorrizal_scrub_age_seconds
+    if age_s and age_s > (oldest_s or -1) then oldest_s, name = age_s, node.member.name end
+  end
+  return name and ("longest time without a complete scrub %s (%s)\n"):format(text.show_duration(oldest_s * 1000), name)
+end
+
 local function healthy_line(nodes)
   local count = 0
   for _, node in ipairs(nodes) do count = count + (node.checkup and 1 or 0) end
@@ -150,6 +160,7 @@ function M.run(context)
       one.level, text.wrap(finding, INDENT, width), text.wrap(one.advice, INDENT, width))
   end
   if #lines == 0 then lines[1] = healthy_line(facts.nodes) end
+  lines[#lines + 1] = scrub_line(facts.nodes)
   lines[#lines + 1] = latency_line(facts.nodes)
   return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0, facts = facts }
 end

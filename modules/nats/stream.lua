@@ -261,8 +261,9 @@ function Stream:purge(request)
 end
 
 ---@param offset integer
-function Stream:delete_message(offset)
-  local ok <const>, message <const>, code <const> = self.stream:delete_message(offset)
+function Stream:delete_message(offset, erases)
+  local ok <const>, message <const>, code <const> =
+    task.await(erases and core.stream_erase or core.stream_drop, self.stream.handle, 0, offset, 0)
   if code == "ENOTFOUND" then raise "no_sequence" end
   must(ok, message, code)
 end

@@ -235,11 +235,11 @@ function M.purge(request)
 end
 
 function M.delete_message(request)
-  local offset <const> = request_fields.parse(request_fields.DELETE, request.data).seq
-    or raise("bad_request", "seq is missing")
+  local params <const> = request_fields.parse(request_fields.DELETE, request.data)
+  local offset <const> = params.seq or raise("bad_request", "seq is missing")
   if request.source.config.sealed then raise "sealed" end
   if request.source.config.deny_delete then raise "not_deleted" end
-  request.source:delete_message(offset)
+  request.source:delete_message(offset, not params.no_erase)
   return { success = true }
 end
 

@@ -10,6 +10,8 @@ local MEMORY_WARNING_FRACTION <const> = 0.65
 local DISK_FREE_MIN <const>, DISK_FRACTION_MIN <const> = 1 << 30, 0.1
 local OPEN_FILES_FRACTION_MAX <const> = 0.8
 local OPEN_FILE_LIMIT_MIN <const> = 4096
+local SCRUB_AGE_MAX_S <const> = 7 * 86400
+local SCRUB_BYTES_PER_S <const> = 512 * 1024
 
 local function format_bytes(count) return text.show_count(count, 1024) .. "B" end
 
@@ -34,6 +36,29 @@ function M.node.disk_space(report, node)
   report(free_bytes < DISK_FREE_MIN // 10 and "problem" or "warning",
     ("the node's disk has %s free of %s"):format(format_bytes(free_bytes), format_bytes(total_bytes)),
     "free some disk space: a node with a full disk rejects writes")
+end
+
+function M.node.disk_below_reserve(report, node)
+  local metrics = node.checkup and node.checkup.metrics or {}
+  if metrics.mycorrizal_disk_below_reserve ~= 1 then return end
+  report("problem", "the node's free disk space is below disk_reserve, so it rejects new messages of streams",
+    "free some disk space, or enlarge the volume")
+end
+
+function M.node.scrub_overdue(report, node)
+  local metrics = node.checkup and node.checkup.metrics or {}
+  local age_s <const> = metrics.mycorrizal_scrub_age_seconds
+  if not age_s or age_s < SCRUB_AGE_MAX_S + metrics.mycorrizal_stream_file_bytes // SCRUB_BYTES_PER_S then return end
+  report("warning", ("the node has not verified all its files for %s"):format(text.show_duration(age_s * 1000)),
+    "run `pulse scrub` on that node")
+end
+
+function M.node.scrub_unrepaired(report, node)
+  local metrics = node.checkup and node.checkup.metrics or {}
+  local count <const> = metrics.mycorrizal_scrub_unrepaired_files or 0
+  if count == 0 then return end
+  report("problem", ("%d files of the node's journal or consensus log are damaged"):format(count),
+    "do not restart the node until it has replaced them, which needs free disk space. Its log names the files")
 end
 
 function M.node.data_files_lost(report, node)

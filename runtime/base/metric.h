@@ -102,6 +102,15 @@
     X(DISK_WAIT, "mycorrizal_disk_wait_ms", GAUGE, "age of the oldest unfinished disk write")      \
     X(DISK_HUNG, "mycorrizal_disk_hung", GAUGE,                                                    \
         "1 while this node avoids leader roles because its disk is not responding, otherwise 0")   \
+    X(DISK_BELOW_RESERVE, "mycorrizal_disk_below_reserve", GAUGE,                                  \
+        "1 while the free disk space is below disk_reserve, otherwise 0")                          \
+    X(SCRUB_AGE, "mycorrizal_scrub_age_seconds", GAUGE,                                            \
+        "time since the last complete scrub of this node's files, or else since its start")        \
+    X(SCRUB_BYTES, "mycorrizal_scrub_bytes_total", COUNTER, "bytes that the scrub has read")       \
+    X(SCRUB_DAMAGE_FOUND, "mycorrizal_scrub_damage_found_total", COUNTER,                          \
+        "local files that the scrub found missing or corrupted")                                   \
+    X(SCRUB_UNREPAIRED, "mycorrizal_scrub_unrepaired_files", GAUGE,                                \
+        "damaged files of the journal and the consensus log that have not been replaced yet")      \
     X(DATA_FILES_LOST, "mycorrizal_data_files_lost", GAUGE,                                        \
         "1 if the journal or the consensus log was deleted or replaced while the node was "        \
         "running")                                                                                 \

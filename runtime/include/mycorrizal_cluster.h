@@ -243,6 +243,21 @@ MYCO_API int myco_set_lease_async(
 MYCO_API int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
     uint64_t *effective_ms, struct myco_err *err);
 
+/* Verifies the checksums of this node's stream segments, journal and consensus log at full speed,
+ * and replaces the damaged files. The node also does this slowly in the background. The call
+ * succeeds once all files are intact. `result->value` is a MessagePack map with the number of
+ * `files` and `bytes` that were read, and the number of files that were `repaired`.
+ *
+ * Fails with MYCO_ECORRUPT if a file remains damaged or missing, because it has no intact copy or
+ * no repair has succeeded for a minute. Fails with MYCO_EIO if a file could not be verified, and
+ * with MYCO_EUNAVAILABLE until the node has joined its cluster. A call waits until the pass of an
+ * earlier call has ended. May be called from any thread. The callback runs once on the event-loop
+ * thread, unless the call itself returns an error. */
+MYCO_API int myco_scrub_async(struct myco *node, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_scrub_async(). Release `*summary` with myco_value_release(). */
+MYCO_API int myco_scrub(struct myco *node, struct myco_value *summary, struct myco_err *err);
+
 /* ── Tracing an operation ────────────────────────────────────────────────────────────────────── */
 
 /* Flag for myco_trace_async(): trace a read instead of a write. */

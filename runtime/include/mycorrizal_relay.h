@@ -173,6 +173,18 @@ MYCO_API int myco_stream_delete_group_if_async(struct myco_stream *stream, const
 MYCO_API int myco_stream_delete_group_if(struct myco_stream *stream, const char *group,
     uint32_t partition, uint64_t owner, unsigned timeout_ms, struct myco_err *err);
 
+/* Like myco_stream_delete_message_async(), but the replicas also rewrite the segment file that has
+ * the message, a few seconds after the call. Copies remain in journals and backups until those are
+ * replaced. If `timeout_ms` is 0, the node's default timeout applies. May be called from any
+ * thread. The callback runs once on the event-loop thread, unless the call itself returns an error.
+ */
+MYCO_API int myco_stream_erase_message_async(struct myco_stream *stream,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_stream_erase_message_async(). */
+MYCO_API int myco_stream_erase_message(struct myco_stream *stream,
+    const struct myco_position *position, unsigned timeout_ms, struct myco_err *err);
+
 /* Makes a consumer group continue at `position`, which may be earlier or later than its current
  * position. The group forgets its deliveries, attempts and acknowledgements in that partition.
  * Fails with MYCO_ENOTFOUND if the group does not exist, and with MYCO_EVERSION until all cluster

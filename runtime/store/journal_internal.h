@@ -21,6 +21,7 @@ struct myco__batch {
 struct myco__segment {
     struct myco_list link;
     uint64_t first_sequence, last_sequence; /* last_sequence < first_sequence while it is empty. */
+    bool is_damaged;
 };
 
 enum myco__journal_job_kind { MYCO__JOB_SNAPSHOT, MYCO__JOB_DROP };
@@ -53,6 +54,8 @@ struct myco__journal_stream {
     uint64_t oldest_needed; /* The first record after its snapshot, which must be kept; or 0. */
     uint64_t covered_sequence;      /* The last record that its snapshot file covers, or 0. */
     uint64_t snapshot_requested_ns; /* When a snapshot was last requested. */
+    uint64_t snapshot_serial; /* Changes whenever the snapshot file may have. 0 without a file. */
+    bool is_snapshot_damaged;
     struct myco_list jobs;
     struct myco_list busy_streams_link; /* In the journal's `busy_streams`, while it has jobs. */
 };
@@ -119,6 +122,7 @@ struct myco_journal {
     uint64_t total_appended_bytes; /* Bytes of all records since the journal was opened. */
 
     uint64_t spill_file_counter; /* Numbers the temporary files. */
+    uint64_t last_snapshot_serial;
     myco_snapshot_part_cb on_snapshot_part;
     struct myco_map streams; /* By id. */
     struct myco_list busy_streams;

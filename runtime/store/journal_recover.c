@@ -336,6 +336,7 @@ static int replay_snapshot(struct myco_journal *journal, uint64_t id, struct myc
             err, load.callback_status, "%s: cannot apply the snapshot to its shard", path);
     if (is_snapshot_stale(&load)) return file_remove(journal, path, err);
     load.stream->last_sequence = load.stream->covered_sequence = load.snapshot.covered_sequence;
+    load.stream->snapshot_serial = ++journal->last_snapshot_serial;
     if (journal->last_sequence < load.snapshot.covered_sequence)
         journal->last_sequence = load.snapshot.covered_sequence;
     return 0;

@@ -136,8 +136,14 @@ static void on_job_done(int status, void *data)
     journal->running_jobs--;
     job->started = false;
     if (status == 0) job->stream->oldest_needed = job->first_sequence_after_snapshot;
-    if (status == 0)
-        job->stream->covered_sequence = job->kind == MYCO__JOB_SNAPSHOT ? job->covered_sequence : 0;
+    if (job->stream->snapshot_serial != 0)
+        job->stream->snapshot_serial = ++journal->last_snapshot_serial;
+    if (status == 0) {
+        bool has_file = job->kind == MYCO__JOB_SNAPSHOT;
+        job->stream->covered_sequence = has_file ? job->covered_sequence : 0;
+        job->stream->snapshot_serial = has_file ? ++journal->last_snapshot_serial : 0;
+        job->stream->is_snapshot_damaged = false;
+    }
     if (should_retry) {
         job->awaits_retry = true; /* It is retried every second. */
         myco__journal_retry_later(journal);

@@ -53,6 +53,13 @@ local CASES <const> = {
     metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes = 800 << 20, 1 << 30
     metrics.mycorrizal_memory_full = 1
   end,
+  ["the node has not verified all its files for 9d"] = function(facts)
+    local metrics = facts.nodes[2].checkup.metrics
+    metrics.mycorrizal_scrub_age_seconds, metrics.mycorrizal_stream_file_bytes = 9 * 86400, 1 << 30
+  end,
+  ["2 files of the node's journal or consensus log are damaged"] = function(facts)
+    facts.nodes[2].checkup.metrics.mycorrizal_scrub_unrepaired_files = 2
+  end,
   ["the node can open only 1024 files and connections"] = function(facts) facts.nodes[2].checkup.files_max = 1024 end,
   ["the node's certificate expires in 7 days"] = function(facts)
     facts.nodes[2].checkup.metrics.mycorrizal_certificate_expires_seconds = NOW_MS // 1000 + 7 * 86400 + 60

@@ -18,7 +18,7 @@ local COMMANDS <const> = {
   ["discovery"] = "hypha:read =discovery", ["services"] = "hypha:read =services", ["config"] = "hypha:read =config",
   ["keys list"] = "hypha:read =keys",
   ["backup list"] = "hypha:read =backup", ["backup verify"] = "hypha:manage =backup",
-  ["backup now"] = "hypha:manage =backup",
+  ["backup now"] = "hypha:manage =backup", ["scrub"] = "hypha:manage =scrub",
   ["restore"] = "admin:manage =store",
   ["backup claim"] = "admin:manage =store", ["backup release"] = "admin:manage =store",
 

@@ -94,6 +94,7 @@ local FILES <const> = {
   { "config" },
   { "backup", "backup restore" },
   { "backup_now", "backup" },
+  { "scrub" },
 }
 
 local function load(files, first_word, definitions)

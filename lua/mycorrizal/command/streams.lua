@@ -218,8 +218,9 @@ local FLAGS <const> = {
 local function create(context, args, flags)
   local options = {}
   for name in pairs(FLAGS) do options[name] = flags[name] end
+  if type(flags.subjects or "") ~= "string" then return nil, "subjects must be a comma-separated string", "EINVAL" end
   options.subjects = flags.subjects and {}
-  for subject in tostring(flags.subjects or ""):gmatch "[^,%s]+" do
+  for subject in (flags.subjects or ""):gmatch "[^,%s]+" do
     -- Every reader of the stream will see the messages on this subject.
     local is_allowed <const>, denial <const>, denied_code <const> = context.may("cytoplasm", "read", subject)
     if not is_allowed then return nil, denial, denied_code end

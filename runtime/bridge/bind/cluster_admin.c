@@ -189,6 +189,14 @@ static int admin_backup(lua_State *L)
         L, myco_backup_async(node, flags, timeout_ms, cb, callback), callback);
 }
 
+/* scrub(node, callback): yields a report. */
+static int admin_scrub(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    struct myco__callback *callback = myco__callback_new(L, 2);
+    return myco__push_start_status(L, myco_scrub_async(node, on_loss_report, callback), callback);
+}
+
 /* trace(node, septum or nil, key or subject, flags, timeout_ms, callback): yields a report. */
 static int admin_trace(lua_State *L)
 {
@@ -207,4 +215,4 @@ const luaL_Reg myco__admin_functions[] = {{"policy_apply", admin_policy_apply},
     {"remove", admin_remove_member}, {"drain", admin_drain}, {"accept_loss", admin_accept_loss},
     {"store_claim", admin_store_claim}, {"store_release", admin_detach_object_store},
     {"restore_septum", admin_restore_septum}, {"set_lease", admin_set_lease},
-    {"backup", admin_backup}, {"trace", admin_trace}, {NULL, NULL}};
+    {"backup", admin_backup}, {"scrub", admin_scrub}, {"trace", admin_trace}, {NULL, NULL}};

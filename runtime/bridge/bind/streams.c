@@ -281,6 +281,18 @@ static int stream_delete_message(lua_State *L)
     return myco__push_start_status(L, rc, callback);
 }
 
+/* stream_erase(stream, partition, offset, timeout_ms, callback): deletes and erases one message. */
+static int stream_erase_message(lua_State *L)
+{
+    struct myco_stream *stream = check_stream(L, 1);
+    struct myco_position position = check_position(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    struct myco__callback *callback = myco__callback_new(L, 5);
+    int rc = myco_stream_erase_message_async(
+        stream, &position, timeout_ms, myco__on_done_result, callback);
+    return myco__push_start_status(L, rc, callback);
+}
+
 /* stream_unmark(stream, producer, timeout_ms, callback): deletes a producer's sequence numbers. */
 static int stream_delete_producer(lua_State *L)
 {
@@ -592,9 +604,10 @@ const luaL_Reg myco__stream_functions[] = {{"stream", stream_open},
     {"stream_unmark", stream_delete_producer}, {"stream_trim", stream_trim},
     {"stream_reached", stream_commit_offset}, {"stream_forget", stream_delete_group},
     {"stream_read", stream_read}, {"stream_info", stream_info},
-    {"stream_drop", stream_delete_message}, {"stream_relay_bind", stream_relay_bind},
-    {"consume", stream_consume}, {"fetch", stream_fetch}, {"stream_query", stream_query},
-    {"stream_pointer", push_stream_pointer}, {"stream_ack", stream_ack}, {"settle", consumer_ack},
-    {"stream_seek", stream_seek}, {"stream_forget_owned", stream_delete_owned_group},
-    {"stream_group_info", stream_group_info}, {"consumer_pointer", push_consumer_pointer},
-    {"stream_partitions", stream_partitions}, {NULL, NULL}};
+    {"stream_drop", stream_delete_message}, {"stream_erase", stream_erase_message},
+    {"stream_relay_bind", stream_relay_bind}, {"consume", stream_consume}, {"fetch", stream_fetch},
+    {"stream_query", stream_query}, {"stream_pointer", push_stream_pointer},
+    {"stream_ack", stream_ack}, {"settle", consumer_ack}, {"stream_seek", stream_seek},
+    {"stream_forget_owned", stream_delete_owned_group}, {"stream_group_info", stream_group_info},
+    {"consumer_pointer", push_consumer_pointer}, {"stream_partitions", stream_partitions},
+    {NULL, NULL}};

@@ -285,6 +285,7 @@ struct myco__raft_disk_state {
     char (*obsolete)[MYCO__RAFT_PATH_MAX]; /* Files to be deleted, in this order. */
     size_t obsolete_count, obsolete_capacity;
     bool is_deleting_obsolete_files;
+    uint64_t damaged_sequence; /* The newest segment in which the scrub found damage, or 0. */
 };
 
 #define MYCO__RAFT_MESSAGES_AWAITING_VOTE_SYNC_MAX 64
@@ -349,7 +350,8 @@ struct myco_raft_log {
         size_t size;
         bool in_progress;
         unsigned failures;
-        uint64_t retry_index; /* After a failed snapshot, retry once this index is applied. */
+        uint64_t retry_index;   /* After a failed snapshot, retry once this index is applied. */
+        uint64_t damaged_index; /* The last snapshot in which the scrub found damage, or 0. */
         struct {
             uint64_t to, index, at_ms;
         } sent[MYCO__RAFT_SERVERS_MAX];
@@ -496,6 +498,7 @@ int myco__raft_apply_options(
     struct myco_raft_log *log, const struct myco_raft_log_options *options, struct myco_err *err);
 
 /* Implemented in raft/snapshot.c. */
+bool myco__raft_is_snapshot_damaged(const struct myco_raft_log *log);
 void myco__raft_snapshot_if_due(struct myco_raft_log *log);
 void myco__raft_snapshot_send(struct myco_raft_log *log, uint64_t to, uint64_t index);
 /* Starts to install the snapshot in `update`, whose content is in log->install.bytes. */

@@ -76,6 +76,11 @@ static void on_snapshot_written(struct myco_raft_log *log, int status, struct my
     myco__raft_after_step(log);
 }
 
+bool myco__raft_is_snapshot_damaged(const struct myco_raft_log *log)
+{
+    return log->snapshot.index > 0 && log->snapshot.index == log->snapshot.damaged_index;
+}
+
 static bool is_snapshot_due(const struct myco_raft_log *log)
 {
     if (log->failed != 0 || log->snapshot.in_progress || log->install.active ||
@@ -88,7 +93,8 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
     /* Take no snapshot while committed entries are still being written to this node's disk, because
      * libraft would mistake the snapshot for the end of the log. */
     if (log->applied > log->raft.last_stored) return false;
-    return log->applied - log->snapshot.index >= log->snapshot_threshold ||
+    return myco__raft_is_snapshot_damaged(log) ||
+           log->applied - log->snapshot.index >= log->snapshot_threshold ||
            myco__raft_cache_bytes_after(&log->cache, log->snapshot.index) >
                MYCO__RAFT_SNAPSHOT_TRIGGER_BYTES;
 }

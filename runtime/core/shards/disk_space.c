@@ -40,6 +40,7 @@ static void check_free_space(struct myco_core *core, uint64_t now_ms)
     uint64_t free_bytes = myco_disk_free_space(core->options.disk);
     space->checked_ms = now_ms;
     space->is_below_reserve = free_bytes < core->options.disk_reserve_bytes;
+    MYCO_METRIC_SET(core->env->metrics, DISK_BELOW_RESERVE, space->is_below_reserve);
     bool rejects_messages = space->is_below_reserve && space->out_of_space_since_ms;
     if (space->journal_error || free_bytes < FREE_BYTES_MIN || rejects_messages) {
         if (!space->is_full) mark_disk_full(core, now_ms);

@@ -1,9 +1,11 @@
-/* Compacts stream segments in which more than half of the bytes were removed. Runs on the primary.
+/* Compacts stream segments in which more than half of the bytes were removed, or from which a
+ * message must be erased (erasure.h). Runs on the primary.
  *
  * The primary reads the live messages of such a segment and of its small neighbours. One log record
  * then writes those messages again, and replaces the segments with a new one. Replicas treat that
  * segment like any other, so a compaction is as atomic and as durable as an append. */
 #include "core/stream/delete_and_purge.h"
+#include "core/stream/erasure.h"
 #include "core/stream/record_builder.h"
 #include "core/stream/segments.h"
 #include "stream/segment_file.h"
@@ -102,8 +104,11 @@ static void begin_compaction(
     uint64_t target_size = core_segment_target_size(partition, options);
     struct segment_selection selection = {0};
     bool is_waiting = false;
-    const struct core_segment *segment = next_segment_to_compact(partition, &is_waiting);
-    if (!segment || streams->storage.compactions == CONCURRENT_COMPACTIONS_MAX) return;
+    if (streams->storage.compactions == CONCURRENT_COMPACTIONS_MAX) return;
+    const struct core_segment *segment = core_erasure_take_segment(partition);
+    if (!segment || !is_readable(segment) || segment->live_count > MYCO_SEGMENT_MESSAGES_MAX)
+        segment = next_segment_to_compact(partition, &is_waiting);
+    if (!segment) return;
     select_segment(&selection, segment);
     while (add_neighbour(&selection, segment_before(partition, selection.first), target_size) ||
            add_neighbour(&selection, core_segment_from(partition, selection.last + 1), target_size))
@@ -201,6 +206,6 @@ void core_segment_compaction_run(
 bool core_compaction_has_work(const struct core_partition *partition)
 {
     bool is_waiting = false;
-    return partition->storage.compaction || next_segment_to_compact(partition, &is_waiting) ||
-           is_waiting;
+    return partition->storage.compaction || core_segments_count(partition, CORE_ERASE) ||
+           next_segment_to_compact(partition, &is_waiting) || is_waiting;
 }

@@ -4,6 +4,7 @@
  * newly set. */
 #include "core/stream/delete_and_purge.h"
 
+#include "core/stream/erasure.h"
 #include "core/stream/message_ttl.h"
 #include "core/stream/record_builder.h"
 #include "core/stream/removed_ids.h"
@@ -52,6 +53,7 @@ void core_tombstone_on_commit(
     for (size_t i = TOMBSTONE_BITMAP_SIZE, begin = i; i < value.size; i++) {
         if (i + 1 < value.size && bits[i + 1] == bits[i] + 1) continue;
         core_partition_on_removed(partition, first + bits[begin], first + bits[i]);
+        core_erasure_load_marker(partition, first + bits[begin]);
         begin = i + 1;
     }
 }
@@ -95,6 +97,7 @@ void core_tombstones_delete(const struct core_partition *partition, uint64_t fir
     MYCO_OFFSETS_EACH (offset, &tombstone_starts, 1, UINT64_MAX)
         core_writes_delete(writes, CORE_TOMBSTONE_KIND, offset);
     myco_offsets_free(&tombstone_starts);
+    core_erasure_delete_markers(partition, first, last, writes);
 }
 
 /* Stores removals in the segment's own record, until the cluster feature `large_data` is active. */

@@ -4,6 +4,7 @@
 
 #include "core/serve/table_scan.h"
 #include "core/stream/delete_and_purge.h"
+#include "core/stream/erasure.h"
 #include "core/stream/message_ttl.h"
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
@@ -35,8 +36,9 @@ static bool index_item(const struct myco_table_item *item, void *data)
     uint64_t offset = myco_entry_offset_from_key(item->key);
     if (offset) {
         core_rebuild_add_message(partition, offset, item->value.size);
-    } else if (myco_offset_from_key(MYCO_SEGMENT_KEY_PREFIX, item->key)) {
+    } else if ((offset = myco_offset_from_key(MYCO_SEGMENT_KEY_PREFIX, item->key))) {
         core_storage_put_segment(partition, item->value);
+        core_erasure_load_marker(partition, offset);
         partition->rebuild->step_decoded_bytes += item->value.size;
     } else if ((offset = myco_offset_from_key(CORE_TOMBSTONE_KIND, item->key))) {
         myco_offsets_add(&partition->storage.tombstones, offset, offset, NULL);

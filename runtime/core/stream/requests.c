@@ -444,6 +444,16 @@ static int serve_producer_sequence(struct core_partition *partition, enum core_s
     return 0;
 }
 
+/* erasure.h explains why every deletion erases while the feature is inactive. */
+static int serve_delete_message(
+    struct core_partition *partition, struct myco_reader *in, struct core_token *token)
+{
+    uint64_t offset = myco_read_u64(in);
+    bool erases = (myco_read_left(in) && myco_read_u8(in)) ||
+                  !myco_state_feature(partition->replica->core->state, MYCO_FEATURE_INTACT_COPIES);
+    return core_partition_delete_message(partition, offset, erases, token);
+}
+
 int core_serve_stream(struct core_replica *replica, struct myco_slice key, struct myco_slice value,
     const struct myco_fence *fence, const struct core_token *token,
     struct core_parked_request **parked)
@@ -477,8 +487,7 @@ int core_serve_stream(struct core_replica *replica, struct myco_slice key, struc
     case CORE_VERB_DELETE_MARK: return serve_producer_sequence(partition, verb, &in, &own_token);
     case CORE_VERB_ACK_UP_TO: return serve_ack_up_to(partition, &in, token, parked);
     case CORE_VERB_TRIM: return core_partition_trim(partition, myco_read_u64(&in), &own_token);
-    case CORE_VERB_DROP:
-        return core_partition_delete_message(partition, myco_read_u64(&in), &own_token);
+    case CORE_VERB_DROP: return serve_delete_message(partition, &in, &own_token);
     default: return MYCO_EPROTO;
     }
 }

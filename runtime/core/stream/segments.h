@@ -16,6 +16,7 @@
  *     segments.c          the set of segments, and the size of the live messages
  *     seal_and_offload.c  the primary creates, offloads and drops segments
  *     compaction.c        the primary rewrites segments that have lost most of their messages
+ *     erasure.c           marks the segments from which a deleted message must be erased
  *     segment_cache.c     reads from files and objects
  *     segment_files.c     writes this node's files, and checks that they exist
  *     segment_deletion.c  deletes files that are not needed, or whose other copy it has verified

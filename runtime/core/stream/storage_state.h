@@ -10,6 +10,7 @@ enum core_segment_flag {
     CORE_UNMEASURED,     /* The sizes of its live messages have to be read. */
     CORE_SPARSE,         /* Less than half of the segment's bytes belong to live messages. */
     CORE_OBJECT_DAMAGED, /* It is offloaded, but its object has to be uploaded again. */
+    CORE_ERASE,          /* It has a deleted message that must be erased (erasure.h). */
     CORE_LOCAL, /* The nodes store the segment as a file. Each flag below implies this one. */
     CORE_NOT_UPLOADED, /* As far as the primary knows, the object store lacks the segment. */
     CORE_UNCHECKED,    /* Found when the partition was loaded. Its file is not verified yet. */
@@ -44,6 +45,9 @@ struct core_segment_storage {
     struct myco_buf unwritten_segment_file;
     uint32_t unwritten_segment_crc;
     struct core_segment_compaction *compaction;
+    struct core_erasure {
+        uint64_t next_offset, due_ms; /* Where and when the current round continues. */
+    } erasure;
     struct core_uploads {
         bool is_listed; /* A listing of the object store has made CORE_NOT_UPLOADED accurate. */
         uint64_t listing_in_flight; /* ID of the running object store listing, or 0. */
@@ -65,6 +69,7 @@ struct core_node_stream_storage {
     uint64_t marked[CORE_MARK_COUNT], file_bytes;
     uint64_t segment_counter, listing_counter;
     unsigned compactions, uploads; /* How many of each are in progress. */
+    uint64_t erasure_paid_ms;      /* When the rate limit has covered all erasures so far. */
     struct core_unsealed {
         uint64_t bytes, partitions; /* Totals over partitions above UNSEALED_ALLOWANCE. */
         uint64_t activate_ms;

@@ -9,6 +9,7 @@
  *     's'            u64: the messages up to this offset are in segments (segments.h)
  *     't' offset     the record of a segment (stream/segment.h)
  *     'r' offset     a tombstone: messages that were removed from segments (delete_and_purge.c)
+ *     'z' offset     that segment has a message to erase (erasure.h)
  *     'x' offset     when that message expires (message_ttl.h)
  *     'i' offset     the IDs of removed messages (removed_ids.h)
  *     'p' producer   u64: its mark, or last sequence number (core/serve/producer_marks.h)
@@ -55,7 +56,8 @@ enum core_stream_verb {
     CORE_VERB_LEAVE,
     /* Argument: optional str group. Describes the partition and its group(s) in MessagePack. */
     CORE_VERB_INSPECT,
-    CORE_VERB_DROP, /* u64 offset. Permanently deletes one message. */
+    /* u64 offset, optional u8 erases (needs the feature `intact_copies`). Deletes one message. */
+    CORE_VERB_DROP,
     /* The following verbs need the cluster feature `readers`. */
     /* u64 offset. Drops earlier messages. Reply: u8 has_more; `version` is the first offset. */
     CORE_VERB_TRIM,
@@ -136,6 +138,9 @@ struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uin
     struct myco_buf *request, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_delete_message(struct myco_core *core, uint64_t septum,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* Like core_stream_delete_message(), but also erases the message (erasure.h). */
+void core_stream_erase_message(struct myco_core *core, uint64_t septum,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco_position *to,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_stream_ack_up_to(struct myco_core *core, uint64_t septum, const char *reader,
@@ -211,6 +216,8 @@ void core_segment_fetch_receive(struct myco_core *core, uint64_t peer, struct my
 /* Call this when the node stops being the primary. */
 void core_groups_close(struct core_partition *partition);
 void core_streams_tick(struct myco_core *core);
+/* Runs a pass of the scrub (scrub.h) at full speed. The result is that of myco_scrub_async(). */
+void core_scrub_now(struct myco_core *core, myco_result_cb cb, void *data);
 
 /* Returns the time until core_partition_tick() next has work, assuming no new requests. Returns
  * UINT64_MAX if it never has, or if the replica does not belong to a stream. */

@@ -250,7 +250,7 @@ int core_partition_delete_producer_mark(
 /* Returns the write that sets the stream's first offset. It borrows `head`, an encoded u64. */
 struct myco_write core_partition_make_head_put(const struct myco_buf *head);
 int core_partition_delete_message(
-    struct core_partition *partition, uint64_t offset, struct core_token *token);
+    struct core_partition *partition, uint64_t offset, bool erases, struct core_token *token);
 /* Drops the messages before `to`, or as many of them as one call may drop. */
 int core_partition_trim(struct core_partition *partition, uint64_t to, struct core_token *token);
 /* Drops the messages that the stream's options no longer retain. It is called periodically. */

@@ -8,6 +8,7 @@
 
 #include "core/backup/backup.h"
 #include "core/stream/delete_and_purge.h"
+#include "core/stream/erasure.h"
 #include "core/stream/message_ttl.h"
 #include "core/stream/record_builder.h"
 #include "core/stream/removed_ids.h"
@@ -93,7 +94,7 @@ static void record_dead_letter_move(struct core_partition *partition, uint64_t o
 }
 
 int core_partition_delete_message(
-    struct core_partition *partition, uint64_t offset, struct core_token *token)
+    struct core_partition *partition, uint64_t offset, bool erases, struct core_token *token)
 {
     struct myco_offsets victims = {0};
     if (!myco_offsets_has(&partition->live, offset)) return MYCO_ENOTFOUND;
@@ -102,7 +103,8 @@ int core_partition_delete_message(
     const struct core_segment *segment = core_segment_at(partition, offset);
     if (!segment || segment->is_still_in_table || segment->extents.count)
         record_dead_letter_move(partition, offset);
-    int rc = core_partition_remove(partition, &victims, token, NULL, 0);
+    int rc = erases ? core_erasure_remove_message(partition, &victims, token)
+                    : core_partition_remove(partition, &victims, token, NULL, 0);
     myco_offsets_free(&victims);
     return rc;
 }

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "core/member/member.h"
+#include "core/stream/stream.h"
 #include "node/api/blocking.h"
 
 int myco_sync_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
@@ -299,4 +300,22 @@ int myco_gossip_keys_change_async(
     NODE_REQUIRE(verb, myco_thread_err());
     NODE_REQUIRE(key, myco_thread_err());
     return post_local_call(node, change_gossip_keys, verb, key, cb, data);
+}
+
+static void begin_scrub(struct myco *node, struct node_request *request)
+{
+    core_scrub_now(node->core, request->cb, request->data);
+}
+
+int myco_scrub_async(struct myco *node, myco_result_cb cb, void *data)
+{
+    struct node_request *request = myco_alloc(sizeof *request);
+    *request = (struct node_request){.begin = begin_scrub, .cb = cb, .data = data};
+    return node_request(node, request);
+}
+
+int myco_scrub(struct myco *node, struct myco_value *summary, struct myco_err *err)
+{
+    struct node_blocking_call call = {node, err, .value = summary};
+    return NODE_BLOCK(&call, myco_scrub_async, node);
 }

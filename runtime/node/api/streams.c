@@ -341,13 +341,26 @@ static void run_delete_message(struct myco_core *core, const struct admin_reques
         request->base.cb, request->base.data);
 }
 
-int myco_stream_delete_message_async(struct myco_stream *stream,
+static void run_erase_message(struct myco_core *core, const struct admin_request *request)
+{
+    core_stream_erase_message(core, request->septum, &request->position, request->timeout_ms,
+        request->base.cb, request->base.data);
+}
+
+static int submit_deletion(struct myco_stream *stream,
+    void (*run)(struct myco_core *core, const struct admin_request *request),
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(position, myco_thread_err());
     if (!position->offset)
         return node_fail(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
-    return submit_admin_request(stream, run_delete_message, *position, NULL, timeout_ms, cb, data);
+    return submit_admin_request(stream, run, *position, NULL, timeout_ms, cb, data);
+}
+
+int myco_stream_delete_message_async(struct myco_stream *stream,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    return submit_deletion(stream, run_delete_message, position, timeout_ms, cb, data);
 }
 
 int myco_stream_delete_message(struct myco_stream *stream, const struct myco_position *position,
@@ -355,6 +368,19 @@ int myco_stream_delete_message(struct myco_stream *stream, const struct myco_pos
 {
     struct node_blocking_call call = {stream->septum.node, err};
     return NODE_BLOCK(&call, myco_stream_delete_message_async, stream, position, timeout_ms);
+}
+
+int myco_stream_erase_message_async(struct myco_stream *stream,
+    const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    return submit_deletion(stream, run_erase_message, position, timeout_ms, cb, data);
+}
+
+int myco_stream_erase_message(struct myco_stream *stream, const struct myco_position *position,
+    unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking_call call = {stream->septum.node, err};
+    return NODE_BLOCK(&call, myco_stream_erase_message_async, stream, position, timeout_ms);
 }
 
 static void run_trim(struct myco_core *core, const struct admin_request *request)

@@ -204,6 +204,8 @@ CALL(myco_stream_read, 0, STREAM, 0, MYCO_FROM_START, 0, 1, 0, OUT(messages), ER
 CALL(myco_stream_read_async, 0, STREAM, 0, MYCO_FROM_START, 0, 1, 0, AWAIT(on_messages), DATA)
 CALL(myco_stream_delete_message_async, MYCO_ENOTFOUND, STREAM, &(struct myco_position){0, 1000000}, 0, DONE(on_result), DATA)
 CALL(myco_stream_delete_message, MYCO_ENOTFOUND, STREAM, &(struct myco_position){0, 1000000}, 0, ERR)
+CALL(myco_stream_erase_message_async, MYCO_ENOTFOUND, STREAM, &(struct myco_position){0, 1000000}, 0, DONE(on_result), DATA)
+CALL(myco_stream_erase_message, MYCO_ENOTFOUND, STREAM, &(struct myco_position){0, 1000000}, 0, ERR)
 CALL(myco_stream_trim_async, 0, STREAM, &FIRST, 0, DONE(on_result), DATA)
 CALL(myco_stream_trim, 0, STREAM, &FIRST, 0, OUT(number), ERR)
 CALL(myco_stream_commit_offset_async, 0, STREAM, NAME("reader"), &FIRST, 0, DONE(on_result), DATA)
@@ -338,6 +340,8 @@ CALL(myco_restore_septum_async, MYCO_EINVAL, NODE, NAME("manifest"), NAME("absen
 CALL(myco_restore_septum, MYCO_EINVAL, NODE, NAME("manifest"), NAME("absent"), OPTIONAL("copy"), 0, 0, ERR)
 CALL(myco_backup_async, MYCO_ENOTSUP, NODE, 0, 0, DONE(on_result), DATA)
 CALL(myco_backup, MYCO_ENOTSUP, NODE, 0, 0, OUT(value), ERR)
+CALL(myco_scrub_async, 0, NODE, DONE(on_result), DATA)
+CALL(myco_scrub, 0, NODE, OUT(value), ERR)
 
 /* Redis */
 #if HAS_ENGINE

@@ -153,10 +153,11 @@ MYCO_API int myco_restore_septum(struct myco *node, const char *manifest, const 
  * progress.
  *
  * Fails with MYCO_ENOTSUP if the node has no object store, MYCO_EIO if the store fails, and
- * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_ECORRUPT if the backup is damaged and
- * cannot be repaired, as when the store has lost the only copy of a stream's old messages. Fails with MYCO_EVERSION if any cluster member runs
- * a version that is too old to support this operation. May be called from any thread. The callback
- * runs once on the event-loop thread, unless the call itself returns an error. */
+ * MYCO_EUNAVAILABLE if a shard has no primary. Fails with MYCO_ECORRUPT if the backup is damaged
+ * and cannot be repaired, as when the store has lost the only copy of a stream's old messages.
+ * Fails with MYCO_EVERSION if any cluster member runs a version that is too old to support this
+ * operation. May be called from any thread. The callback runs once on the event-loop thread, unless
+ * the call itself returns an error. */
 MYCO_API int myco_backup_async(
     struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
 

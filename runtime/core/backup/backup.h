@@ -40,8 +40,8 @@ uint64_t core_backup_backed_up_offset(const struct core_replica *replica);
 bool core_backup_has_pending_acks(const struct core_replica *replica);
 
 /* Uploads all writes of this node's primaries for a shutdown. Calls `done`, possibly at once, when
- * the backup has them, the uploads have stalled, or the deadline has passed. `is_last` means that no
- * other node will upload them later, so the node tolerates a longer stall. */
+ * the backup has them, the uploads have stalled, or the deadline has passed. `is_last` means that
+ * no other node will upload them later, so the node tolerates a longer stall. */
 void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
     void (*done)(void *data), void *data);
 /* Returns whether the backup lacks records that the replica had when the latest flush began. */

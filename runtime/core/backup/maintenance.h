@@ -202,7 +202,7 @@ struct backup_segment_report {
 };
 /* Starts the check for a job, unless it has begun. It either reads the objects, or lists them. */
 void backup_segment_check_begin(struct core_backup *backup, uint64_t serial, bool reads_objects);
-/* Advances the check of a serving primary. Returns true if it has ended, with or without problem. */
+/* Advances the check of a serving primary. Returns true if it has ended, even with a problem. */
 bool backup_segment_check_is_done(
     struct core_backup *backup, struct core_replica *replica, struct backup_segment_report *report);
 void backup_segment_check_on_pass_complete(struct backup_verification *verify);

@@ -40,7 +40,7 @@ void core_store_refresh_owner_marker(struct myco_core *core);
 /* Returns whether the manifest predates `pulse backup claim`, and so must not be continued. */
 bool core_store_is_manifest_stale(
     const struct myco_core *core, const struct myco_manifest *manifest);
-/* Runs the last flush (backup.h). The cluster's only member then records that the cluster stopped. */
+/* Runs the last flush (backup.h). The cluster's only member then records that it has stopped. */
 void core_store_flush_backup(
     struct myco_core *core, uint64_t deadline_ms, void (*done)(void *data), void *data);
 

@@ -133,6 +133,28 @@ static void test_store_fault(char kind, int status, int expected, const char *pa
     cluster_stop();
 }
 
+static unsigned read_count, write_count;
+
+static int count_segment_requests(unsigned host, char kind, const char *key)
+{
+    (void)host;
+    read_count += kind == 'g' && key[0] == 't';
+    write_count += kind == 'p' && key[0] == 't';
+    return 0;
+}
+
+static void test_more_than_a_sample(void)
+{
+    begin(LOCAL);
+    append_messages(300);
+    back_up(0);
+    cluster.store_fault = count_segment_requests;
+    expect_backup(MYCO_BACKUP_FULL, 0, "", "a full backup of an intact stream succeeds");
+    ok(read_count >= core_segments_count(primary_partition(), CORE_LOCAL), "it reads each segment");
+    is_int(write_count, 0, "and uploads none");
+    cluster_stop();
+}
+
 static void test_failover(void)
 {
     begin(LOCAL);
@@ -159,6 +181,7 @@ int main(void)
     test_store_fault('g', MYCO_EIO, MYCO_EIO, "cannot be checked");
     test_store_fault('g', MYCO_ECORRUPT, MYCO_ECORRUPT, "keep getting damaged");
     test_store_fault('p', MYCO_EIO, MYCO_EIO, "cannot write");
+    test_more_than_a_sample();
     test_failover();
     return plan_done();
 }

@@ -12,7 +12,6 @@
 #define TICK_MS          50
 #define REPORT_RESEND_MS 1000
 #define UPLOAD_DELAY_MS  1 /* Lets writes that commit together share an upload. */
-#define FLUSH_TIMEOUT_MS 3000
 /* Makes a disk buffer chunk as large as a shard's in-memory log. */
 #define SPOOL_CHUNKS_PER_OBJECT 12
 
@@ -333,19 +332,6 @@ static void clear_upload_report(struct core_backup *backup)
     backup->is_reported = false;
 }
 
-static bool is_flushed(struct core_backup *backup)
-{
-    MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas) {
-        const struct backup_shard_state *uploaded =
-            backup_find_shard_state(backup, replica->septum, replica->index);
-        if (uploaded && uploaded->flush_target_offset && myco_shard_is_serving(replica->shard) &&
-            (uploaded->end_offset < uploaded->flush_target_offset ||
-                backup_has_diverged(replica, uploaded)))
-            return false;
-    }
-    return true;
-}
-
 static void complete_report_and_flush(struct core_backup *backup)
 {
     if (backup->is_reported && backup->report.section_count && is_report_in_manifest(backup)) {
@@ -354,11 +340,7 @@ static void complete_report_and_flush(struct core_backup *backup)
         clear_upload_report(backup);
         backup_schedule_uploads(backup);
     }
-    if (!backup->flush_cb) return;
-    if (myco_now_ms(backup->core->env) < backup->flush_deadline_ms && !is_flushed(backup)) return;
-    void (*flush_cb)(void *) = backup->flush_cb;
-    backup->flush_cb = NULL;
-    flush_cb(backup->flush_data);
+    if (backup->flush_cb) backup_flush_check(backup);
 }
 
 /* Starts due uploads. Until the leader confirms the last report, only the separate objects of large
@@ -561,27 +543,4 @@ void core_backup_close(struct myco_core *core)
     myco_free(backup->maintenance);
     myco_free(backup);
     core->backup = NULL;
-}
-
-void core_backup_flush(struct myco_core *core, void (*done)(void *data), void *data)
-{
-    struct core_backup *backup = core->backup;
-    uint64_t leader = backup_leader_id(backup);
-    bool can_reach_leader =
-        leader && (leader == core->identity.id || core_peer_is_up(core, leader));
-    if (!backup->store || !core->joined || !core_primary_count(core) || !can_reach_leader) {
-        done(data);
-        return;
-    }
-    backup->flush_cb = done;
-    backup->flush_data = data;
-    backup->flush_deadline_ms = myco_now_ms(core->env) + FLUSH_TIMEOUT_MS;
-    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        const struct myco_septum_record *septum = core_septum_of(replica);
-        if (!septum || septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
-        backup_get_shard_state(backup, replica)->flush_target_offset =
-            myco_shard_is_serving(replica->shard) ? myco_shard_applied_offset(replica->shard) : 0;
-    }
-    backup->backoff_until_ms = 0;
-    on_tick(backup);
 }

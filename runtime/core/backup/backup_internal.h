@@ -32,7 +32,11 @@ void core_backup_close(struct myco_core *core);
 void core_backup_invalidate_plans(struct myco_core *core, uint64_t septum);
 /* Requests a new manifest after a change of policies or users, which manifests also store. */
 void core_backup_request_manifest(struct myco_core *core);
-void core_backup_flush(struct myco_core *core, void (*done)(void *data), void *data);
+/* Uploads all committed writes now, without a time limit. */
+static inline void core_backup_flush(struct myco_core *core, void (*done)(void *data), void *data)
+{
+    core_backup_begin_flush(core, false, UINT64_MAX, done, data);
+}
 
 enum {
     BACKUP_MSG_REPORT = 1,
@@ -221,10 +225,9 @@ struct core_backup {
     bool reading_manifest;
     bool is_listing_segments; /* The segments of `scanned_stream_id` are being listed. */
     uint64_t scanned_stream_id;
-    /* The callback and deadline of a core_backup_flush() in progress. */
+    /* The callback of a core_backup_begin_flush() in progress. */
     void (*flush_cb)(void *data);
     void *flush_data;
-    uint64_t flush_deadline_ms;
     struct myco_chain *retired_chains[8];
     uint32_t retired_count;
     struct myco_deferred free_chains_work;
@@ -255,6 +258,9 @@ void backup_schedule_uploads(struct core_backup *backup); /* Schedules a check f
 
 /* Tells the leader about finished uploads, except those that are outdated or incomplete. */
 void backup_report_uploads(struct core_backup *backup);
+
+/* Ends the flush of a shutdown if it is complete, stalled or overdue (shutdown_upload.c). */
+void backup_flush_check(struct core_backup *backup);
 
 /* backup/upload_object.c */
 void backup_format_object_key(

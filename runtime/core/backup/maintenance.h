@@ -117,8 +117,6 @@ struct backup_on_demand_job {
 struct backup_flush {
     bool is_last;
     uint64_t progress_ms, deadline_ms; /* The last successful upload, and the time limit. */
-    void (*done)(void *data);
-    void *data;
 };
 
 struct backup_maintenance_state {

@@ -1,4 +1,4 @@
-/* Uploads the writes of a node that shuts down, regardless of the schedule (core_backup_flush()).
+/* Uploads the writes of a node that shuts down, regardless of the schedule.
  * The targets are fixed at the start, so that later writes cannot keep the node from stopping. */
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
@@ -41,25 +41,22 @@ static bool must_give_up(const struct core_backup *backup)
            now_ms >= flush->deadline_ms || now_ms >= flush->progress_ms + stall_ms;
 }
 
-static void check_flush(void *data)
+void backup_flush_check(struct core_backup *backup)
 {
-    struct core_backup *backup = data;
-    const struct backup_flush *flush = &backup->maintenance->flush;
-    if (count_unflushed_primaries(backup->core) && !must_give_up(backup))
-        backup->flush_cb = check_flush;
-    else
-        flush->done(flush->data);
+    void (*done)(void *data) = backup->flush_cb;
+    if (count_unflushed_primaries(backup->core) && !must_give_up(backup)) return;
+    backup->flush_cb = NULL;
+    done(backup->flush_data);
 }
 
 void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
     void (*done)(void *data), void *data)
 {
     struct core_backup *backup = core->backup;
-    backup->maintenance->flush = (struct backup_flush){.is_last = is_last,
-        .progress_ms = myco_now_ms(core->env),
-        .deadline_ms = deadline_ms,
-        .done = done,
-        .data = data};
+    backup->maintenance->flush = (struct backup_flush){
+        .is_last = is_last, .progress_ms = myco_now_ms(core->env), .deadline_ms = deadline_ms};
+    backup->flush_cb = done;
+    backup->flush_data = data;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         const struct myco_septum_record *septum = core_septum_of(replica);
         if (!backup->store || !septum || septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
@@ -67,8 +64,7 @@ void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t dead
         backup_get_shard_state(backup, replica)->flush_target_offset =
             septum->shards[replica->index].from_store ? 0 : myco_shard_last_offset(replica->shard);
     }
-    backup->flush_data = backup;
     backup->backoff_until_ms = 0;
     if (backup->store) backup_schedule_uploads(backup);
-    check_flush(backup);
+    backup_flush_check(backup);
 }

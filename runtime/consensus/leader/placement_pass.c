@@ -7,6 +7,7 @@
 
 #define REJOIN_WAIT_MS    2000 /* Time allowed for a restarted member to commit its JOIN. */
 #define SHARDS_PER_ROUND  1024 /* Placed shards re-evaluated per controller iteration. */
+#define SHARDS_PER_SEPTUM 32 /* A septum counts as at least this many, as the policy must start. */
 #define CAPACITY_DELAY_MS 1000 /* The delay before placement reacts to a change of free space. */
 
 static uint64_t placement_input_hash(const struct myco_controller *controller)
@@ -159,7 +160,9 @@ bool myco__controller_place_shards(struct myco_controller *controller)
             controller->idle_rounds = 0; /* Makes the next round run and continue this scan. */
             return false;
         }
-        if (placed) evaluated_shards += septum->options.shard_count;
+        uint32_t shard_count = septum->options.shard_count;
+        if (placed)
+            evaluated_shards += shard_count > SHARDS_PER_SEPTUM ? shard_count : SHARDS_PER_SEPTUM;
         if (should_wait_for_members(controller, septum)) return false;
         struct myco_buf body = {0};
         struct myco_placement_result outcome = myco__place_septum(controller, septum, &body);

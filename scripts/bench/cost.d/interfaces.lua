@@ -14,7 +14,7 @@ local wire <const> = require "wire"
 ---@field operations fun(node: cost.node): string[] All operations, from the product's own table.
 ---@field name fun(step: string): string?, ... The operations that a step calls.
 ---@field run fun(node: cost.node, step: string, connection: any) Raises an error if the step fails.
----@field connect (fun(node: cost.node): any)? Opens a connection for one sample.
+---@field connect (fun(node: cost.node, inbox: string?): any)? Opens a connection for one sample.
 ---@field derive fun(rows: cost.row[], exempt: string[], exceptions: table)? Adds to the contents of INTERFACE.txt.
 
 local c <const>, lua <const>, nats <const>, pulse <const>, http <const>, redis <const> = {}, {}, {}, {}, {}, {}
@@ -73,9 +73,11 @@ local function nats_send(connection, lines)
   assert(not received:find "%-ERR", received)
 end
 
-function nats.connect(node)
+function nats.connect(node, inbox)
   local connection <const> = wire.connect(node.address.nats)
-  nats_send(connection, 'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB inbox 1\r\n')
+  connection.inbox = inbox or "inbox"
+  nats_send(connection,
+    ('CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB %s 1\r\n'):format(connection.inbox))
   return connection
 end
 
@@ -90,8 +92,8 @@ function nats.run(_, step, connection)
   local subject <const>, payload <const> = message:match "(%S+) ?(.*)"
   if not subject then return nats_send(connection, step == "PING" and "" or step .. "\r\n") end
   local headers <const> = header and ("NATS/1.0\r\n%s\r\n\r\n"):format((header:gsub(",", "\r\n"))) or ""
-  local bytes <const> = ("%s %s inbox %s %d\r\n%s%s\r\n"):format(
-    header and "HPUB" or "PUB", subject, header and #headers or "", #headers + #payload, headers, payload)
+  local bytes <const> = ("%s %s %s %s %d\r\n%s%s\r\n"):format(header and "HPUB" or "PUB", subject, connection.inbox,
+    header and #headers or "", #headers + #payload, headers, payload)
   if subject:find "^%$JS%.FC%." then return nats_send(connection, bytes) end -- It has no response.
   connection:send(bytes)
   nats_receive(connection)

@@ -7,6 +7,7 @@ package.path = "./?.lua;scripts/bench/?.lua;scripts/bench/cost.d/?.lua;" .. pack
 
 local callgrind <const> = require "callgrind"
 local interfaces <const> = require "interfaces"
+local many <const> = require "many"
 local nodes <const> = require "node"
 local tables <const> = require "tables"
 local task <const> = require "mycorrizal.task"
@@ -207,12 +208,15 @@ local function run(only, ...)
     for _, name in ipairs(names) do check_complete(large, name, exempt[name], is_known) end
   end
   if not only then check_exceptions(is_known) end
-  print("1.." .. tests)
 end
 
-if arg[1] and not contains(interfaces.ORDER, arg[1]) then
+io.stdout:setvbuf "line"
+if many[arg[1]] then
+  many[arg[1]](report, arg[2] or "")
+elseif not arg[1] or contains(interfaces.ORDER, arg[1]) then
+  run(table.unpack(arg))
+else
   fail("unknown interface %s: use one of %s", arg[1], table.concat(interfaces.ORDER, ", "))
 end
-io.stdout:setvbuf "line"
-run(table.unpack(arg))
+print("1.." .. tests)
 os.exit(failures == 0)

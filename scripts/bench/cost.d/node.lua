@@ -15,6 +15,9 @@ local CONFIGURATION <const> = [[
 return { workflows = { published = "any" }, modules = {
   { "redis", listen = %q, timeout = "60s", gather = false }, { "nats", listen = %q },
   { "control", listen = %q, rate = 0 }, { "./scripts/bench/cost.d/probe.lua", listen = %q } } }]]
+-- The other modules would only add periodic work.
+local CLUSTER_CONFIGURATION <const> = [[
+return { modules = { { "nats", listen = %q, ping = "1h" }, { "./scripts/bench/cost.d/probe.lua", listen = %q } } }]]
 
 -- The timer callbacks that an idle node runs, also to defragment after earlier deletions. They do not count. All others
 -- do, because an operation may continue in a timer. A callback that is missing here makes samples too high.
@@ -30,9 +33,9 @@ local IDLE_TIMERS <const> = {
 ---@field held { close: function }[] Connections that hold a part of the state, such as subscriptions.
 ---@field counters table<string, integer> For the placeholders of steps.
 ---@field cookie string? Of the HTTP session.
+---@field private argv string[]
 ---@field private process myco.process
 ---@field private probe cost.wire
----@field private commands integer
 ---@field private dumps integer
 local Node <const> = {}
 Node.__index = Node
@@ -47,10 +50,20 @@ local function read(path)
   return file and file:read "a" or ""
 end
 
-function Node:__close()
+function Node:spawn()
+  self.held = {}
+  self.process = helper.spawn(self.argv, { talk = true, log = self.folder .. "/log" })
+end
+
+function Node:kill()
   for _, connection in ipairs(self.held) do connection:close() end
   self.process:kill "sigkill"
   self.process:wait_end()
+end
+
+function Node:__close()
+  if self.process.status then io.stderr:write("the node exited: ", self:log():sub(-600), "\n") end
+  self:kill()
   helper.remove(self.folder)
 end
 
@@ -62,15 +75,31 @@ function Node:check_running()
   if self.process.status then error("the node exited: " .. self:log():sub(-600), 0) end
 end
 
---- Runs a command of host.c.
+--- Runs a command of host.c, and returns its response.
 ---@param command string
+---@return string
 function Node:command(command)
-  self.commands = self.commands + 1
+  local start <const> = #self.process.out + 1
   self.process:write(command .. "\n")
-  while #self.process.out < self.commands do
+  while not self.process.out:find("\n", start, true) do
     self:check_running()
     self.process:wait_event()
   end
+  return self.process.out:sub(start, -2)
+end
+
+--- Returns the most memory that the process has had resident, in bytes.
+---@return integer
+function Node:peak_memory() return read(("/proc/%d/status"):format(self.process.pid)):match "VmHWM:%s*(%d+)" * 1024 end
+
+--- Returns the instructions of all threads since the command "zero", and callgrind's dump of them.
+---@return integer
+---@return string
+function Node:instructions()
+  self:command "dump"
+  self.dumps = self.dumps + 1
+  local dump <const> = callgrind.take_dump(self.folder, self.dumps)
+  return callgrind.total(dump), dump
 end
 
 --- Runs a step in the node's Lua state.
@@ -113,10 +142,8 @@ function Node:measure(run)
   run()
   self:settle()
   local bytes <const> = written(self) - before
-  self:command "dump"
-  self.dumps = self.dumps + 1
-  local dump <const> = callgrind.take_dump(self.folder, self.dumps)
-  local instructions, timers <const> = callgrind.total(dump), callgrind.callees(dump, "run_timers")
+  local instructions, dump <const> = self:instructions()
+  local timers <const> = callgrind.callees(dump, "run_timers")
   for _, name in ipairs(IDLE_TIMERS) do instructions = instructions - (timers[name] or 0) end
   assert(instructions > 0, "the idle timers exceed the total")
   return { instructions = instructions, bytes = bytes, dump = dump }
@@ -143,27 +170,69 @@ function Node:pulse(words, status_max)
   assert(ran.status <= (status_max or 0), ran.err .. ran.out)
 end
 
---- Starts to count instructions. Stops Lua's garbage collector, because a cycle would span many samples.
+--- Stops Lua's garbage collector, because a cycle would span many samples.
+function Node:stop_collector() self:pulse { "-e", 'collectgarbage() collectgarbage "stop"' } end
+
+--- Starts to count instructions.
 function Node:instrument()
-  self:pulse { "-e", 'collectgarbage() collectgarbage "stop"' }
+  self:stop_collector()
+  self:command "open"
   self:command "start"
 end
 
 --- Starts a node, at first without instrumentation.
 ---@param size integer
+---@param options string[]? The options of host.c for a member of a cluster.
+---@param is_native boolean? Runs the node without callgrind.
 ---@return cost.node
-function M.start(size)
+function M.start(size, options, is_native)
   local folder <const>, ports <const> = helper.new_folder(), cluster.free_ports(4)
   local address <const> = {}
-  for i, name in ipairs { "redis", "nats", "http", "probe" } do address[name] = "127.0.0.1:" .. ports[i] end
+  for i, name in ipairs(options and { "nats", "probe" } or { "redis", "nats", "http", "probe" }) do
+    address[name] = "127.0.0.1:" .. ports[i]
+  end
   -- Without fair scheduling, Valgrind writes to a pipe at each system call.
-  local argv <const> = callgrind.command(folder, { "--instr-atstart=no", "--fair-sched=yes", "--vgdb=no", "--quiet" })
-  local configuration <const> = CONFIGURATION:format(address.redis, address.nats, address.http, address.probe)
+  local argv <const> = is_native and {}
+    or callgrind.command(folder, { "--instr-atstart=no", "--fair-sched=yes", "--vgdb=no", "--quiet" })
+  local configuration <const> = options and CLUSTER_CONFIGURATION:format(address.nats, address.probe)
+    or CONFIGURATION:format(address.redis, address.nats, address.http, address.probe)
   table.move({ BIN .. "bench_cost", folder, configuration, tostring(size) }, 1, 4, #argv + 1, argv)
-  return setmetatable({
-    size = size, folder = folder, address = address, held = {}, counters = { n = 0, k = 0 }, commands = 0, dumps = 0,
-    process = helper.spawn(argv, { talk = true, log = folder .. "/log" }),
-  }, Node)
+  for _, option in ipairs(options or {}) do argv[#argv + 1] = option end
+  local node <const> = setmetatable(
+    { size = size, folder = folder, address = address, counters = { n = 0, k = 0 }, dumps = 0, argv = argv }, Node)
+  node:spawn()
+  return node
+end
+
+---@class cost.setup
+---@field nodes integer
+---@field has_store boolean?
+---@field is_native boolean?
+---@field option string? An option of host.c.
+
+--- Starts a cluster, and waits until it is ready. Closing the result stops all its nodes.
+---@param setup cost.setup
+---@return cost.node[]
+function M.start_cluster(setup)
+  local store <const>, addresses <const> = helper.new_folder(), cluster.free_ports(setup.nodes)
+  for i, port in ipairs(addresses) do addresses[i] = "127.0.0.1:" .. port end
+  local nodes <const> = setmetatable({}, {
+    __close = function(self)
+      for _, node in ipairs(self) do node:__close() end
+      helper.remove(store)
+    end,
+  })
+  for i, address in ipairs(addresses) do
+    local options <const> = {
+      "name=n" .. i, "listen=" .. address, "expect=" .. setup.nodes, "join=" .. table.concat(addresses, ","),
+      setup.option,
+    }
+    if setup.has_store then options[#options + 1] = "store=file:" .. store end
+    nodes[i] = M.start(0, options, setup.is_native)
+  end
+  for _, node in ipairs(nodes) do node:connect() end
+  for _, node in ipairs(nodes) do node:command "heap" end -- The host responds once its node is ready.
+  return nodes
 end
 
 return M

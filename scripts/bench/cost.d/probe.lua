@@ -62,6 +62,21 @@ local function concurrently(count, call)
   end)
 end
 
+--- Calls `call` with each number from `first` to `last`, `width` of them concurrently.
+function scope.each(first, last, width, call)
+  local tasks <const>, failure = {}, nil
+  local function run(start)
+    for i = start, last, width do
+      local is_ok <const>, message <const> = pcall(function() scope.check(call(i)) end)
+      if not is_ok then failure = failure or message end
+      if failure then return end
+    end
+  end
+  for start = first, math.min(last, first + width - 1) do tasks[#tasks + 1] = task.spawn(run, start) end
+  for _, started in ipairs(tasks) do started:join() end
+  if failure then error(failure, 0) end
+end
+
 --- Stores the keys k1 to kSIZE. Every second key has a TTL.
 function scope.fill_septum(septum, size)
   in_batches(size, function(i) return { "k" .. i, "1", i % 2 == 1 and 86400000 + i or nil } end,
@@ -124,6 +139,33 @@ function scope.fill(size)
   fill_keys(size)
   fill_messages(size)
   fill_jobs(size)
+end
+
+--- Writes `messages` messages of `size` bytes to each of `count` new streams, in turn.
+function scope.write_in_turn(count, messages, size)
+  local streams <const> = {}
+  scope.each(1, count, 50, function(i) streams[i] = assert(scope.cytoplasm:stream("s" .. i, {})) end)
+  for number = 1, messages do
+    scope.each(1, count, 2000000 // size, function(i) -- 2 MB are in flight.
+      return streams[i]:publish("m", ("%10d%10d"):format(i, number):rep(size // 20))
+    end)
+  end
+end
+
+--- Checks that the streams have what write_in_turn() has written, and accept another message.
+function scope.verify_streams(count, messages, size)
+  scope.each(1, count, 10, function(i)
+    local stream <const>, number = assert(scope.cytoplasm:stream("s" .. i)), 0
+    while number < messages do
+      local page <const> = assert(stream:read { from = number + 1, count = messages - number })
+      assert(page[1], "a message is missing")
+      for _, message in ipairs(page) do
+        number = number + 1
+        assert(message.data == ("%10d%10d"):format(i, number):rep(size // 20), "a message differs")
+      end
+    end
+    return stream:publish("m", "1")
+  end)
 end
 
 -- A step is an expression, or an assignment of one.

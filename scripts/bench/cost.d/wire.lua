@@ -5,6 +5,7 @@ local socket <const> = require "mycorrizal.io.socket"
 local M <const> = {}
 
 ---@class cost.wire
+---@field inbox string? The reply subject of a NATS client.
 ---@field private stream myco.io.stream
 ---@field private buffer string
 local Wire <const> = {}

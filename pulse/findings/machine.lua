@@ -79,6 +79,16 @@ function M.node.stream_files_lost(report, node)
       .. "pulse -e 'cytoplasm:stream(\"STREAM\"):purge { partition = N, first = FIRST, last = LAST }'")
 end
 
+function M.node.stream_files_stranded(report, node)
+  local metrics = node.checkup and node.checkup.metrics or {}
+  local count = metrics.mycorrizal_stream_files_stranded or 0
+  if count == 0 then return end
+  report("problem", ("a stream has unavailable messages: only an unreachable node may have %d of its segment files")
+    :format(count),
+    "search the node's log for \"messages of a stream are unavailable\", which names the stream and that node. "
+      .. "Start the node. If it is gone for good, run pulse remove NODE")
+end
+
 function M.node.memory_limit(report, node)
   local metrics = node.checkup and node.checkup.metrics or {}
   local used_bytes, limit_bytes = metrics.mycorrizal_memory_used_bytes, metrics.mycorrizal_memory_limit_bytes

@@ -110,6 +110,28 @@ local FAULTS <const> = {
       pulse(cluster, "a", "-e", 'assert(cytoplasm:stream("events"):purge { first = 1, last = 200 })')
     end,
   },
+  {
+    name = "segment files that only a stopped node has",
+    prepare = function(cluster)
+      pulse(cluster, "a", "-e", [[
+        local stream = assert(cytoplasm:stream("events", { replicas = 2 }))
+        for _ = 1, 60 do assert(stream:publish("events", ("x"):rep(100000))) end]])
+      for _, node in pairs(cluster.nodes) do
+        helper.wait_until("a segment file", 30, function()
+          return helper.run_program({ "ls", node.data .. "/streams" }).out:find "%-1\n"
+        end, "250ms")
+      end
+    end,
+    inject = function(cluster)
+      cluster:stop "c"
+      run("rm", "-r", cluster.nodes.a.data .. "/streams", cluster.nodes.b.data .. "/streams")
+    end,
+    code = "stream_files_stranded", metric = { name = "mycorrizal_stream_files_stranded" },
+    repair = function(cluster)
+      assert.matches("messages of a stream are unavailable.* node=c", cluster:log "a")
+      cluster:start { "c" }
+    end,
+  },
 }
 
 describe("pulse doctor, on faults of disks,", function()

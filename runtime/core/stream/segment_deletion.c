@@ -13,6 +13,7 @@
  *
  *     request   u8 3 │ u64 request ID │ u64 epoch of the replica set │ str path of the file
  *     reply     u8 4 │ u64 request ID │ u8 whether the file may be deleted */
+#include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
 #include "core/backup/same_store_proof.h"
@@ -56,7 +57,7 @@ static void on_reply(
     uint64_t expires_ms = may_delete ? myco_now_ms(core->env) + CORE_JUST_VERIFIED_MS : 0;
     for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++) {
         unsigned position = 0;
-        MYCO_LIST_EACH (item, &deletion_of(core)->queues[i].files) {
+        MYCO_LIST_EACH (item, &deletion_of(core)->queues[i]) {
             struct pending_deletion *file = MYCO_CONTAINER(item, struct pending_deletion, link);
             if (position++ == QUEUE_WINDOW) break;
             if (file->verifier != verifier || (request_id && file->request_id != request_id))
@@ -277,14 +278,20 @@ static enum verdict apply_deletion_rule(struct myco_core *core, struct pending_d
     return file->is_permitted ? DELETE_NOW : WAIT;
 }
 
-static void run_queue(struct myco_core *core, struct core_deletion_queue *queue)
+static uint64_t path_hash(const char *path)
+{
+    return myco_hash(path, strlen(path));
+}
+
+static void run_queue(struct myco_core *core, struct myco_list *queue)
 {
     unsigned waiting_count = 0;
-    MYCO_LIST_EACH (item, &queue->files) {
+    MYCO_LIST_EACH (item, queue) {
         struct pending_deletion *file = MYCO_CONTAINER(item, struct pending_deletion, link);
         enum verdict verdict = apply_deletion_rule(core, file);
         if (verdict == KEEP ||
             (verdict == DELETE_NOW && core_segment_file_try_delete(core, file->path))) {
+            myco_map_del(&deletion_of(core)->queued_paths, path_hash(file->path));
             myco_list_remove(item);
             myco_free(file);
         } else if (++waiting_count == QUEUE_WINDOW) {
@@ -302,46 +309,44 @@ void core_segment_deletion_run(struct myco_core *core)
 /* ── Queueing ── Obsolete files have their own queue, so that they never wait for a verification. */
 
 static void enqueue(
-    struct core_deletion_queue *queue, const struct core_replica *replica, const char *path)
+    struct myco_core *core, enum file_use use, const struct core_replica *replica, const char *path)
 {
+    struct core_segment_deletion *deletion = deletion_of(core);
+    if (core->streams->is_stopped || myco_map_get(&deletion->queued_paths, path_hash(path))) return;
     struct pending_deletion *file = myco_alloc(sizeof *file);
     file->offset = replica ? myco_shard_applied_offset(replica->shard) : 0;
     myco_text_copy(file->path, sizeof file->path, path);
-    myco_list_append(&queue->files, &file->link);
+    myco_list_append(&deletion->queues[use], &file->link);
+    myco_map_put(&deletion->queued_paths, path_hash(path), file);
 }
 
 void core_segment_deletion_add(const struct core_segment *segment)
 {
     const struct core_replica *replica = segment->partition->replica;
-    enum file_use use = segment->record.is_offloaded ? FILE_SURPLUS : FILE_OBSOLETE;
     char path[CORE_SEGMENT_PATH_SIZE];
     core_segment_path(segment->record.name, path);
-    if (!replica->core->streams->is_stopped)
-        enqueue(&deletion_of(replica->core)->queues[use], replica, path);
+    enqueue(
+        replica->core, segment->record.is_offloaded ? FILE_SURPLUS : FILE_OBSOLETE, replica, path);
 }
 
 void core_segment_deletion_on_listed(
     struct myco_core *core, const struct core_segment_file_owner *owner, const char *path)
 {
     enum file_use use = classify(core, owner);
-    uint64_t listing = core->streams->storage.files.check_count;
-    if (use == FILE_MAYBE_IN_USE) return;
-    /* A listing adds files only to a queue that it has found empty, so none is queued twice. */
-    struct core_deletion_queue *queue = &deletion_of(core)->queues[use];
-    if (myco_list_empty(&queue->files)) queue->listing = listing;
-    if (queue->listing == listing) enqueue(queue, owner->replica, path);
+    if (use != FILE_MAYBE_IN_USE) enqueue(core, use, owner->replica, path);
 }
 
 void core_segment_deletion_open(struct myco_core *core)
 {
     for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++)
-        myco_list_init(&deletion_of(core)->queues[i].files);
+        myco_list_init(&deletion_of(core)->queues[i]);
 }
 
 void core_segment_deletion_stop(struct myco_core *core)
 {
     struct myco_list *item;
     for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++)
-        while ((item = myco_list_pop(&deletion_of(core)->queues[i].files)))
+        while ((item = myco_list_pop(&deletion_of(core)->queues[i])))
             myco_free(MYCO_CONTAINER(item, struct pending_deletion, link));
+    myco_map_free(&deletion_of(core)->queued_paths);
 }

@@ -1,6 +1,7 @@
 /* The state of stream storage in segments (segments.h), for each partition and for the node. */
 #pragma once
 
+#include "base/map.h"
 #include "env/env.h"
 #include "stream/offsets.h"
 
@@ -88,10 +89,8 @@ struct core_node_stream_storage {
         uint64_t retry_at_ms, pause_until_ms;
     } files;
     struct core_segment_deletion {
-        struct core_deletion_queue {
-            struct myco_list files;
-            uint64_t listing; /* The directory listing that may add files. */
-        } queues[CORE_DELETION_QUEUE_COUNT];
+        struct myco_list queues[CORE_DELETION_QUEUE_COUNT];
+        struct myco_map queued_paths; /* The hash of each queued file's path. */
         uint64_t last_request_id;
         unsigned verifications; /* How many are in flight. */
     } deletion;

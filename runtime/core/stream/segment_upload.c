@@ -15,6 +15,7 @@
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"
+#include "store/shard_log_holds.h"
 
 #define UPLOADS_IN_FLIGHT_MAX 2 /* The most uploads in flight on a node. */
 #define LIST_RETRY_MS         1000
@@ -29,6 +30,8 @@
     5000 /* How long segments stay in memory after a backup asks for them. */
 /* The most segments kept in memory for a waiting backup. */
 #define SEGMENTS_STAGED_FOR_BACKUP_MAX 3
+/* A partition whose log is limited to less shares the memory with too many others to keep any. */
+#define STAGING_TAIL_SIZE_MIN (32u * 1024)
 
 static uint64_t current_ms(const struct core_partition *partition)
 {
@@ -248,6 +251,7 @@ uint64_t core_uploads_delay_ms(const struct core_partition *partition)
 bool core_uploads_need_memory_copy(const struct core_segment *segment)
 {
     const struct core_partition *partition = segment->partition;
+    if (myco_shard_tail_size(partition->replica->shard) < STAGING_TAIL_SIZE_MIN) return false;
     return segment->is_still_in_table && core_segment_is(segment, CORE_NOT_UPLOADED) &&
            current_ms(partition) < partition->storage.uploads.backup_waits_until_ms &&
            core_segments_count(partition, CORE_NOT_UPLOADED) -

@@ -11,24 +11,32 @@ set(MYCO_SOURCES_PER_OPERATION
   "platform/([a-z]+/)?(clock|file\\.|sigpipe|socket|text|thread\\.|wakeup)"
   "(env|wire|net|route|store|stream)/" "core/(bus|client|engine|serve|stream)/" "core/(message_dispatch|peers)"
   "node/loop_queue" "node/api/(async_call|batch|blocking_call|direct_call|publish|redis|stream_publish)")
-# -Os: files in those directories that run only now and then, for example for a new connection.
+# -Os: files in those directories that run only now and then, for example for a new connection, or that mostly wait for
+# the disk or for the host's callbacks.
 set(MYCO_SOURCES_RARELY_RUN
-  ".*invariants" "wire/feature" "net/(call_handshake|cert_|dial|enrol|gossip_key|refuse)" "route/(detour|path_switch)"
-  "store/(journal_loss_check|shard_members)" "stream/pubsub/(interest_sync|lost_messages)"
-  "core/bus/(queue_policy|service_|topics_policy)" "core/serve/(eviction_policy|maintenance)"
-  "core/client/(septa|timeout_reason|write_behind_registration)" "core/stream/(inspect|open|segment_upload)")
+  ".*invariants" "wire/feature" "net/(call_handshake|cert_|dial|enrol|gossip_key|peer\\.|refuse)"
+  "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|scrub|snapshot|spill)"
+  "store/shard_(compare|full_sync|members|partial_copy|state_codec)" "stream/pubsub/(interest_sync|lost_messages)"
+  "core/bus/(queue_policy|service_|topics_policy)" "core/serve/(eviction_policy|maintenance|write_behind)"
+  "core/client/(read_through|recent_failures|septa|timeout_reason|write_behind)"
+  "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
+  "core/stream/segment_(deletion|fetch|files|upload)")
 
 function(myco_optimize)
   list(JOIN MYCO_SOURCES_PER_LOCAL_CALL "|" per_local_call)
   list(JOIN MYCO_SOURCES_PER_OPERATION "|" per_operation)
-  list(JOIN MYCO_SOURCES_RARELY_RUN "|" rarely_run)
   foreach(source ${ARGN})
     set(level -Os)
     if(source MATCHES "^(${per_local_call})")
       set(level -O3)
-    elseif(source MATCHES "^(${per_operation})" AND NOT source MATCHES "^(${rarely_run})")
+    elseif(source MATCHES "^(${per_operation})")
       set(level -O2)
     endif()
+    foreach(rarely_run ${MYCO_SOURCES_RARELY_RUN}) # A regular expression of CMake has at most nine groups.
+      if(source MATCHES "^${rarely_run}")
+        set(level -Os)
+      endif()
+    endforeach()
     # With a section for each function, the shared library can omit those that only the programs call.
     set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS $<$<CONFIG:Release>:${level}>
       $<$<CONFIG:Release>:-ffunction-sections>)

@@ -342,7 +342,7 @@ static void flush_delayed_uploads(struct sim_world *world)
         struct myco_core *core = world->nodes[i].core;
         if (!core || core->backup->flush_cb || !has_long_upload_delay(core->backup)) continue;
         world->policy_effects.forced_upload = true;
-        core_backup_flush(core, on_uploaded, NULL);
+        core_backup_begin_flush(core, false, UINT64_MAX, on_uploaded, NULL);
     }
 }
 

@@ -409,6 +409,7 @@ static void forget_uploaded_offsets(struct core_backup *backup)
     for (uint32_t cursor = 0; (entry = myco_map_next(&backup->shard_states, &cursor, &key));) {
         entry->end_offset = entry->epoch = entry->section_count = 0;
         entry->rewrite = BACKUP_REWRITE_NO;
+        entry->is_damaged = false;
         if (myco_state_septum_is_deleted(backup->core->state, key >> 32))
             myco_free(myco_map_del(&backup->shard_states, key));
     }

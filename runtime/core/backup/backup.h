@@ -44,8 +44,11 @@ bool core_backup_has_pending_acks(const struct core_replica *replica);
  * no other node will upload them later, so the node tolerates a longer stall. */
 void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
     void (*done)(void *data), void *data);
-/* Returns whether the backup lacks records that the replica had when the latest flush began. */
+/* Returns whether the backup lacks records that the replica had when the latest flush began, or
+ * awaits the repair of an object that holds some. */
 bool core_backup_lacks_writes(const struct core_replica *replica);
+/* Returns whether the latest flush had to store changed septa, policies or users, and could not. */
+bool core_backup_lacks_definitions(const struct myco_core *core);
 
 /* Makes the septum's upload due immediately. A `septum` of 0 selects all septa. */
 void backup_upload_now(struct core_backup *backup, uint64_t septum);

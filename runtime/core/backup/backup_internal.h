@@ -32,11 +32,6 @@ void core_backup_close(struct myco_core *core);
 void core_backup_invalidate_plans(struct myco_core *core, uint64_t septum);
 /* Requests a new manifest after a change of policies or users, which manifests also store. */
 void core_backup_request_manifest(struct myco_core *core);
-/* Uploads all committed writes now, without a time limit. */
-static inline void core_backup_flush(struct myco_core *core, void (*done)(void *data), void *data)
-{
-    core_backup_begin_flush(core, false, UINT64_MAX, done, data);
-}
 
 enum {
     BACKUP_MSG_REPORT = 1,
@@ -121,6 +116,7 @@ struct backup_shard_state {
     uint64_t run_from, run_bytes;
     uint32_t mergeable_section_count;
     enum { BACKUP_REWRITE_NO, BACKUP_REWRITE_IF_CHEAP, BACKUP_REWRITE_REQUIRED } rewrite;
+    bool is_damaged; /* The rewrite replaces a corrupt object. */
     /* The offset from which the shard is uploaded again (reupload.c). */
     uint64_t reupload_from_offset;
     /* The estimated memory of the records not yet copied to the upload queue. */
@@ -261,6 +257,8 @@ void backup_report_uploads(struct core_backup *backup);
 
 /* Ends the flush of a shutdown if it is complete, stalled or overdue (shutdown_upload.c). */
 void backup_flush_check(struct core_backup *backup);
+/* Returns whether this node has written a manifest with the current septa, policies and users. */
+bool backup_has_current_definitions(struct core_backup *backup);
 
 /* backup/upload_object.c */
 void backup_format_object_key(

@@ -117,6 +117,8 @@ struct backup_on_demand_job {
 struct backup_flush {
     bool is_last;
     uint64_t progress_ms, deadline_ms; /* The last successful upload, and the time limit. */
+    uint64_t awaited_commits; /* The `manifests_written` at which the definitions are stored. */
+    bool lacks_definitions;
 };
 
 struct backup_maintenance_state {

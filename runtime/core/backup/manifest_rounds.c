@@ -52,7 +52,7 @@ bool backup_round_awaits_uploads(const struct core_backup *backup)
         lacks_upload |= !uploader->is_in_round && now_ms - uploader->reported_ms < RECENT_UPLOAD_MS;
     }
     if (lacks_upload && now_ms < maintenance->defer_until_ms) return true;
-    return !has_upload && !backup->core->leaving &&
+    return !has_upload && !backup->flush_cb &&
            now_ms - maintenance->committed_ms <
                (uint64_t)backup->core->state->septum_count * DEFINITION_PAUSE_MS_PER_SEPTUM;
 }

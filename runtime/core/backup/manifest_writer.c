@@ -437,6 +437,20 @@ static bool has_all_reshard_shards(const struct myco_septum_record *septum, void
     return shard_count == septum->options.shard_count;
 }
 
+bool backup_has_current_definitions(struct core_backup *backup)
+{
+    const struct myco_manifest *stored =
+        backup->owns_chain ? myco_chain_last_committed(backup->chain) : NULL;
+    struct myco_buf current = {0};
+    if (!stored) return false;
+    myco_state_write_backup_definitions(
+        backup->core->state, &current, has_all_reshard_shards, &backup->manifest);
+    bool is_equal = !current.failed && current.size == stored->definitions.size &&
+                    memcmp(current.data, stored->definitions.data, current.size) == 0;
+    myco_buf_free(&current);
+    return is_equal;
+}
+
 static void write_manifest(struct core_backup *backup)
 {
     struct myco_core *core = backup->core;

@@ -6,6 +6,8 @@
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
 
+enum { NEED_OPTIONAL, NEED_REQUIRED, NEED_REPAIR }; /* The last needs the feature intact_copies. */
+
 struct reupload_mark {
     enum backup_rewrite_reason reason;
     bool is_in_manifest;
@@ -105,7 +107,7 @@ uint32_t backup_count_reupload_shards(const struct core_backup *backup)
     return shard_count;
 }
 
-/* Encodes the shards to upload again: u64 septum, u32 shard, u64 start offset, u8 is_required. */
+/* Encodes the shards to upload again: u64 septum, u32 shard, u64 start offset, u8 NEED_*. */
 void backup_rewrite_state_encode(const struct core_backup *backup, struct myco_buf *out)
 {
     if (!backup->maintenance->rewrite_marks.count) return;
@@ -117,7 +119,11 @@ void backup_rewrite_state_encode(const struct core_backup *backup, struct myco_b
         myco_buf_u64(out, shard->septum);
         myco_buf_u32(out, shard->shard);
         myco_buf_u64(out, from);
-        myco_buf_u8(out, reason != BACKUP_REASON_COMPACT);
+        if (reason == BACKUP_REASON_CORRUPT &&
+            myco_state_feature(backup->core->state, MYCO_FEATURE_INTACT_COPIES))
+            myco_buf_u8(out, NEED_REPAIR);
+        else
+            myco_buf_u8(out, reason == BACKUP_REASON_COMPACT ? NEED_OPTIONAL : NEED_REQUIRED);
     }
 }
 
@@ -138,10 +144,12 @@ void backup_rewrite_state_decode(struct core_backup *backup, struct myco_reader 
         uint64_t septum = myco_read_u64(in);
         uint32_t shard = myco_read_u32(in);
         uint64_t from = myco_read_u64(in);
-        bool is_required = myco_read_u8(in);
+        uint8_t need = myco_read_u8(in);
+        bool is_required = need != NEED_OPTIONAL;
         struct backup_shard_state *uploaded = backup_find_shard_state(backup, septum, shard);
         if (!uploaded || in->failed) continue;
         uploaded->rewrite = is_required ? BACKUP_REWRITE_REQUIRED : BACKUP_REWRITE_IF_CHEAP;
+        uploaded->is_damaged = need == NEED_REPAIR;
         uploaded->reupload_from_offset = from;
         if (is_required && septum != expedited_septum && can_start_rewrite(backup, septum, shard))
             backup_upload_now(backup, expedited_septum = septum);

@@ -1,8 +1,10 @@
-/* Uploads the writes of a node that shuts down, regardless of the schedule.
+/* Uploads the writes of a node that shuts down, regardless of the schedule. The node that writes
+ * the manifests also stores the last changes of septa, policies and users ("definitions").
  * The targets are fixed at the start, so that later writes cannot keep the node from stopping. */
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
+#include "core/stream/stream.h"
 
 /* How long a flush goes on without a successful upload. The last one outlasts a brief outage. */
 #define STALL_TIMEOUT_MS      3000
@@ -14,10 +16,16 @@ bool core_backup_lacks_writes(const struct core_replica *replica)
     const struct backup_shard_state *uploaded =
         backup_find_shard_state(backup, replica->septum, replica->index);
     if (!uploaded || !uploaded->flush_target_offset) return false;
+    if (uploaded->is_damaged || core_stream_awaits_reupload(replica)) return true;
     /* A new primary may have discarded uncommitted records since. */
     bool can_advance = uploaded->end_offset < myco_shard_last_offset(replica->shard);
     return (can_advance && uploaded->end_offset < uploaded->flush_target_offset) ||
            (myco_shard_is_serving(replica->shard) && backup_has_diverged(replica, uploaded));
+}
+
+bool core_backup_lacks_definitions(const struct myco_core *core)
+{
+    return core->backup->maintenance->flush.lacks_definitions;
 }
 
 static uint32_t count_unflushed_primaries(const struct myco_core *core)
@@ -44,7 +52,12 @@ static bool must_give_up(const struct core_backup *backup)
 void backup_flush_check(struct core_backup *backup)
 {
     void (*done)(void *data) = backup->flush_cb;
-    if (count_unflushed_primaries(backup->core) && !must_give_up(backup)) return;
+    struct backup_flush *flush = &backup->maintenance->flush;
+    flush->lacks_definitions = backup_leader_id(backup) == backup->core->identity.id &&
+                               backup->maintenance->manifests_written < flush->awaited_commits;
+    if (flush->lacks_definitions && !backup->writing_manifest) backup->manifest_dirty = true;
+    bool has_work = flush->lacks_definitions || count_unflushed_primaries(backup->core);
+    if (has_work && !must_give_up(backup)) return;
     backup->flush_cb = NULL;
     done(backup->flush_data);
 }
@@ -55,6 +68,9 @@ void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t dead
     struct core_backup *backup = core->backup;
     backup->maintenance->flush = (struct backup_flush){
         .is_last = is_last, .progress_ms = myco_now_ms(core->env), .deadline_ms = deadline_ms};
+    if (backup->store && !backup_has_current_definitions(backup))
+        backup->maintenance->flush.awaited_commits =
+            backup->maintenance->manifests_written + 1 + backup->writing_manifest;
     backup->flush_cb = done;
     backup->flush_data = data;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {

@@ -15,6 +15,8 @@
  * the backup has those writes, or if there is no object store. Otherwise, a node whose
  * handover stops making progress gives up and reports a failure. It then stays in its replica sets,
  * and serves those shards again after a restart. */
+#include <stdio.h>
+
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
@@ -319,11 +321,10 @@ static void report_lost_write_behind(struct myco_core *core)
 }
 
 /* Returns whether this node must report it if the backup lacks writes of the shard. A replica that
- * keeps running uploads them later, and a primary that stops gracefully reports them itself. */
+ * keeps running uploads or reports them later, and a primary that stops gracefully reports them itself. */
 static bool is_last_uploader(struct myco_core *core, const struct myco_replica_set *set)
 {
-    for (uint8_t i = 0; i < set->in_sync_count; i++)
-        if (can_take_over(core, set->in_sync[i].node)) return false;
+    if (has_staying_replica(core, set)) return false;
     return set->primary == core->identity.id ||
            (myco_set_has_in_sync(set, core->identity.id, 0) && !has_stopped(core, set->primary));
 }
@@ -333,6 +334,7 @@ static void report_incomplete_backup(struct myco_core *core)
     struct core_graceful_leave *leave = &core->member->leave;
     const char *example = NULL;
     uint32_t shard_count = 0;
+    char missing[100] = "the last changes of septa, policies or users";
     char cause[100] = "the uploads made no progress";
     struct myco_err err;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
@@ -342,14 +344,17 @@ static void report_incomplete_backup(struct myco_core *core)
         example = septum->name;
         shard_count++;
     }
-    if (!shard_count) return;
+    if (shard_count)
+        snprintf(missing, sizeof missing, "the last writes of %u shards (including some of %.30s)",
+            shard_count, example);
+    else if (!core_backup_lacks_definitions(core) || has_successor(core))
+        return;
     if (!core_store_describe_problem(core, cause, sizeof cause) &&
         myco_now_ms(core->env) >= leave->upload_deadline_ms)
         myco_text_copy(cause, sizeof cause, "the time limit shutdown_upload has passed");
     myco_err(&err, MYCO_EUNAVAILABLE,
-        "leave: could not upload the last writes of %u shards (including some of %.30s): %s. Keep "
-        "this node's data directory and start the node again",
-        shard_count, example, cause);
+        "leave: could not upload %s: %s. Keep this node's data directory and start the node again",
+        missing, cause);
     MYCO_ERROR(core->env->log, "mycel",
         "this node is stopping with data that the backup in the object store lacks", "error=\"%s\"",
         err.message);
@@ -428,26 +433,53 @@ static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
     return false;
 }
 
+/* Returns whether a member that keeps running may still send writes. With `tells_them`, asks all of
+ * those to stop. Peers that are stopping must not get LEAVING yet, as they would stop waiting. */
+static bool has_remote_writers(struct myco_core *core, bool tells_them)
+{
+    struct core_peer *peer;
+    uint64_t id;
+    bool has_writers = false;
+    for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));) {
+        if (peer->has_no_requests_left || !is_active_member(core, id)) continue;
+        if (tells_them) core_announce_leaving_to(core, id, peer);
+        has_writers = true;
+    }
+    return has_writers;
+}
+
+/* A member that has joined during the upload may have written, so the upload is then repeated. */
 static void on_last_upload_ended(void *data)
 {
     struct myco_core *core = data;
-    core->member->leave.last_upload = LAST_UPLOAD_ENDED;
-    core_announce_leaving(core);
+    struct core_graceful_leave *leave = &core->member->leave;
+    bool must_repeat =
+        has_remote_writers(core, false) && myco_now_ms(core->env) < leave->upload_deadline_ms;
+    leave->last_upload = must_repeat ? LAST_UPLOAD_NONE : LAST_UPLOAD_ENDED;
+    if (!must_repeat) core_announce_leaving(core);
 }
 
-/* Once no node remains to take over, no client can write any more. Then uploads what has been
- * written since the flush. Returns whether this node must wait, for its own or others' uploads. */
+/* Once no node remains to take over, only transient members can write. Stops their requests, and
+ * uploads what has been written since the flush. Returns whether this node must wait, for its own
+ * or others' uploads. */
 static bool awaits_uploads(struct myco_core *core)
 {
     struct core_graceful_leave *leave = &core->member->leave;
+    uint64_t now_ms = myco_now_ms(core->env);
     bool is_last = !has_successor(core);
     if (!core_backup_store(core) || !core->joined) return false;
-    if (leave->last_upload == LAST_UPLOAD_ENDED && !is_last) leave->last_upload = LAST_UPLOAD_NONE;
+    if (leave->last_upload != LAST_UPLOAD_RUNNING && !is_last)
+        leave->last_upload = LAST_UPLOAD_NONE;
     if (leave->last_upload == LAST_UPLOAD_NONE && is_last) {
+        leave->last_upload = LAST_UPLOAD_DRAINING;
+        leave->drain_deadline_ms = has_remote_writers(core, true) ? now_ms + DRAIN_TIMEOUT_MS : 0;
+    }
+    if (leave->last_upload == LAST_UPLOAD_DRAINING &&
+        (now_ms >= leave->drain_deadline_ms || !has_remote_writers(core, false))) {
         leave->last_upload = LAST_UPLOAD_RUNNING;
         core_store_flush_backup(core, leave->upload_deadline_ms, on_last_upload_ended, core);
     }
-    if (leave->last_upload == LAST_UPLOAD_RUNNING) return true;
+    if (leave->last_upload != (is_last ? LAST_UPLOAD_ENDED : LAST_UPLOAD_NONE)) return true;
     return !core->failed && (is_last || !core->leaving) && awaits_uploads_of_peers(core, is_last);
 }
 

@@ -35,8 +35,13 @@ struct core_graceful_leave {
     struct myco_timer step_timer;
     unsigned timeout_ms; /* The node gives up after this long without progress. */
     uint64_t deadline_ms, stage_started_ms, leader_seen_ms;
-    uint64_t upload_deadline_ms;
-    enum { LAST_UPLOAD_NONE, LAST_UPLOAD_RUNNING, LAST_UPLOAD_ENDED } last_upload;
+    uint64_t upload_deadline_ms, drain_deadline_ms;
+    enum {
+        LAST_UPLOAD_NONE,
+        LAST_UPLOAD_DRAINING,
+        LAST_UPLOAD_RUNNING,
+        LAST_UPLOAD_ENDED
+    } last_upload;
     bool is_leave_in_flight; /* A LEAVE command is in flight. */
     /* The lowest number of replicas that this node has held so far. */
     uint32_t lowest_held_replica_count;
@@ -121,6 +126,7 @@ void core_farewell_announce_stop(
     struct myco_core *core); /* Announces this node's shutdown to peers. */
 void core_farewell_announce_flush(struct myco_core *core);
 void core_announce_leaving(struct myco_core *core);
+void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer);
 bool core_peers_stopped_requests(struct myco_core *core); /* No peer will send further requests. */
 
 void core_readiness_close(struct myco_core *core);

@@ -43,16 +43,20 @@ void core_farewell_announce_flush(struct myco_core *core)
     broadcast_leave_notice(core, FLUSHING, MYCO_FEATURE_INTACT_COPIES);
 }
 
+void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer)
+{
+    peer->has_no_requests_left =
+        peer->is_leaving || !core_peer_supports(core, id, MYCO_FEATURE_ROLLING);
+    if (!peer->has_no_requests_left) send_leave_notice(core, id, LEAVING);
+}
+
 void core_announce_leaving(struct myco_core *core)
 {
     uint32_t cursor = 0;
     uint64_t id;
     struct core_peer *peer;
-    while ((peer = myco_map_next(&core->peers, &cursor, &id))) {
-        peer->has_no_requests_left =
-            peer->is_leaving || !core_peer_supports(core, id, MYCO_FEATURE_ROLLING);
-        if (!peer->has_no_requests_left) send_leave_notice(core, id, LEAVING);
-    }
+    while ((peer = myco_map_next(&core->peers, &cursor, &id)))
+        core_announce_leaving_to(core, id, peer);
 }
 
 bool core_peers_stopped_requests(struct myco_core *core)
@@ -91,7 +95,7 @@ void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_sl
         peer->is_leaving = true;
         peer->has_no_requests_left = false;
         core_ack_leaving_peers(core);
-    } else if (core->member->leave_stage == LEAVE_DRAIN_REQUESTS) {
+    } else if (core_leave_is_pending(core)) {
         peer->has_no_requests_left = true;
         core_leave_tick(core);
     }

@@ -296,6 +296,15 @@ static bool schedule_reupload(struct core_segment *segment)
     return true;
 }
 
+bool core_stream_awaits_reupload(const struct core_replica *replica)
+{
+    if (!replica->partition || !core_partition_is_primary(replica->partition)) return false;
+    CORE_EACH_FLAGGED_SEGMENT (segment, replica->partition, CORE_NOT_UPLOADED)
+        if (segment->upload_check == UINT64_MAX && !core_segment_is(segment, CORE_LOST))
+            return true;
+    return false;
+}
+
 bool core_stream_on_corrupt_object(
     const struct core_replica *replica, uint64_t last, const char *key)
 {

@@ -245,6 +245,8 @@ enum core_upload_state {
 bool core_stream_each_needed_segment(struct core_replica *replica, uint64_t *end,
     void (*visit)(const struct myco_segment *segment, enum core_upload_state state, void *data),
     void *data);
+/* Returns whether the shard has a segment whose damaged object has yet to be uploaded again. */
+bool core_stream_awaits_reupload(const struct core_replica *replica);
 /* Reports that the backup object `key` (a segment ending at offset `last`) is missing or corrupt,
  * and uploads it again if possible. Returns true if it is still needed but no node has a copy. */
 bool core_stream_on_corrupt_object(

@@ -177,6 +177,131 @@ static void test_brief_outage(void)
     check_restore();
 }
 
+/* Writes through the host until a node has left. Returns the number of acknowledged keys. */
+static unsigned write_during_shutdown(unsigned host)
+{
+    struct myco_put_options options = {.timeout_ms = 200};
+    struct reply reply = {0};
+    unsigned key_count = KEYS;
+    for (; !has_any_node_left(NULL); run_for(50)) {
+        myco_core_put(
+            core_of(host), septum, key_of(key_count), zeros(10), &options, on_reply, &reply);
+        key_count += await(&reply) == 0;
+    }
+    return key_count;
+}
+
+/* A transient node without replicas keeps writing. It may join during the last upload. */
+static void test_transient_writer(unsigned voter_count, bool joins_late)
+{
+    unsigned writer = voter_count;
+    struct reply reply = {0};
+    cluster.nodes[writer].options.labels = "voter=false";
+    begin(voter_count + 1, "kind=durable hyphae=1 replicas=0");
+    myco_core_drain(core_of(0), name_of(writer), false, 0, on_reply, &reply);
+    require(&reply, "drain the writer");
+    run_for(5000);
+    if (core_of(writer)->replicas.count) bail_out("the writer has replicas");
+    if (joins_late) kill_node(writer);
+    run_for(10000);
+    write_with_slow_store();
+    for (unsigned host = 0; host < voter_count; host++) begin_shutdown(host);
+    run_for(1000);
+    if (joins_late) start_node(writer);
+    unsigned key_count = write_during_shutdown(writer);
+    is_int(await_shutdowns(voter_count), 0, "%u voters stop while a transient node writes",
+        voter_count);
+    set_store_latency(1);
+    restore_stream();
+    ok(count_keys(0, "rows") >= key_count, "a restore has each acknowledged write");
+    cluster_stop();
+}
+
+static void test_transient_replica(void)
+{
+    cluster.nodes[1].options.labels = "voter=false";
+    begin(2, "kind=durable hyphae=6");
+    write_with_slow_store();
+    begin_shutdown(0);
+    write_during_shutdown(1);
+    is_int(
+        await_shutdowns(1), 0, "the only voter does not report writes that a running node holds");
+    begin_shutdown(1);
+    await(&left[1]);
+    is_int(myco_core_leave_result(core_of(1))->code, MYCO_EUNAVAILABLE, "that node reports them");
+    cluster_stop();
+}
+
+static void test_definitions(unsigned count)
+{
+    begin(count, "kind=durable hyphae=1");
+    set_store_latency(700);
+    create_septum("first", "kind=cache");
+    delete_septum(0, "rows");
+    for (unsigned host = 0; host < count; host++) begin_shutdown(host);
+    is_int(await_shutdowns(count), 0, "%u nodes stop just after a septum was deleted", count);
+    set_store_latency(1);
+    restore_stream();
+    ok(septum_named(0, "first") && !septum_named(0, "rows"), "a restore has the last definitions");
+    cluster_stop();
+}
+
+static void test_definitions_with_broken_store(unsigned count)
+{
+    begin(count, "kind=durable hyphae=1");
+    cluster.store_fault = fail_requests;
+    delete_septum(0, "rows");
+    for (unsigned host = 0; host < count; host++) begin_shutdown(host);
+    is_int(await_shutdowns(count), 1, "one of %u nodes reports outdated definitions", count);
+    cluster_stop();
+}
+
+static char damaged_kind;
+
+static int corrupt_reads_and_fail_writes(unsigned host, char kind, const char *key)
+{
+    (void)host;
+    if (key[0] != damaged_kind) return 0;
+    return kind == 'g' ? MYCO_ECORRUPT : kind == 'p' ? MYCO_EIO : 0;
+}
+
+/* The store has damaged data objects ('d') or stream segments ('t'), which await a new upload. */
+static void test_damaged_backup(char kind, bool store_recovers)
+{
+    struct reply reply = {0};
+    begin(3, "kind=durable hyphae=1");
+    append_messages(MESSAGES);
+    run_for(1000);
+    back_up(0);
+    damaged_kind = kind;
+    cluster.store_fault = corrupt_reads_and_fail_writes;
+    myco_core_backup(core_of(0), MYCO_BACKUP_VERIFY, 0, on_reply, &reply);
+    require(&reply, "verify the backup");
+    run_for(2000);
+    for (unsigned host = 0; host < 3; host++) begin_shutdown(host);
+    run_for(2000);
+    ok(!has_any_node_left(NULL), "stopping nodes wait for the repair of '%c' objects", kind);
+    if (store_recovers) cluster.store_fault = NULL;
+    is_int(await_shutdowns(3) > 0, !store_recovers, "and report the damage only if it remains");
+    cluster_stop();
+}
+
+static void test_restart_during_outage(void)
+{
+    begin(1, "kind=durable hyphae=1");
+    cluster.store_fault = fail_requests;
+    put_keys(0, septum, 0, KEYS, 10);
+    append_messages(MESSAGES);
+    for (unsigned run = 0; run < 3; run++) {
+        if (run == 2) cluster.store_fault = NULL;
+        if (run > 0) start_node(0);
+        await_ready();
+        begin_shutdown(0);
+        is_int(await_shutdowns(1), run < 2, "a restarted node reports its data until it is stored");
+    }
+    check_restore();
+}
+
 int main(void)
 {
     test_slow_store(1, 0, "kind=durable hyphae=1");
@@ -192,5 +317,17 @@ int main(void)
     test_nothing_left();
     test_others_remain();
     test_brief_outage();
+    test_restart_during_outage();
+    test_transient_replica();
+    for (const char *kind = "dt"; *kind; kind++) {
+        test_damaged_backup(*kind, false);
+        test_damaged_backup(*kind, true);
+    }
+    for (unsigned count = 1; count <= 3; count += 2) {
+        test_transient_writer(count, false);
+        test_transient_writer(count, true);
+        test_definitions(count);
+        test_definitions_with_broken_store(count);
+    }
     return plan_done();
 }

@@ -86,7 +86,10 @@ unsigned myco_raft_log_repair(struct myco_raft_log *log)
 {
     struct myco__raft_disk_state *store = &log->store;
     bool is_snapshot_damaged = myco__raft_is_snapshot_damaged(log);
-    if (is_snapshot_damaged) myco__raft_snapshot_if_due(log);
+    if (is_snapshot_damaged) {
+        log->snapshot.retry_index = 0; /* An idle cluster would never reach that index. */
+        myco__raft_snapshot_if_due(log);
+    }
     if (store->damaged_sequence == 0) return is_snapshot_damaged;
     if (store->damaged_sequence >= store->files[0].sequence)
         rewrite_segments(log);

@@ -66,6 +66,9 @@ static void on_snapshot_written(struct myco_raft_log *log, int status, struct my
         log->snapshot.retry_index = io->index + log->snapshot_threshold;
         if (!myco_disk_error_is_temporary(status) && ++log->snapshot.failures >= WRITE_FAILURES_MAX)
             myco__raft_fail(log, status, "cannot write a snapshot: %s", myco_strerror(status));
+    } else if (io->index == log->snapshot.index) {
+        log->snapshot.failures = 0;
+        log->snapshot.damaged_index = 0; /* It has replaced a damaged file of the same name. */
     } else if (log->install.active) {
         delete_snapshot(log, io->index); /* The leader's snapshot has superseded it. */
     } else if (myco__raft_snapshot_read(myco_buf_as_slice(&io->bytes), &snapshot) == 0) {
@@ -86,15 +89,16 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
     if (log->failed != 0 || log->snapshot.in_progress || log->install.active ||
         log->install.needs_restore)
         return false;
-    if (log->applied <= log->snapshot.index || log->applied < log->snapshot.retry_index)
+    if (log->applied < log->snapshot.index || log->applied < log->snapshot.retry_index)
         return false;
     if (log->applied != log->config_scanned_index)
         return false; /* `config` may be too new to save. */
     /* Take no snapshot while committed entries are still being written to this node's disk, because
      * libraft would mistake the snapshot for the end of the log. */
     if (log->applied > log->raft.last_stored) return false;
-    return myco__raft_is_snapshot_damaged(log) ||
-           log->applied - log->snapshot.index >= log->snapshot_threshold ||
+    if (myco__raft_is_snapshot_damaged(log)) return true;
+    if (log->applied == log->snapshot.index) return false;
+    return log->applied - log->snapshot.index >= log->snapshot_threshold ||
            myco__raft_cache_bytes_after(&log->cache, log->snapshot.index) >
                MYCO__RAFT_SNAPSHOT_TRIGGER_BYTES;
 }
@@ -102,13 +106,13 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
 void myco__raft_snapshot_if_due(struct myco_raft_log *log)
 {
     const struct myco__raft_entry *last = myco__raft_cache_at(&log->cache, log->applied);
-    if (last == NULL || !is_snapshot_due(log)) return;
+    if ((last == NULL && log->applied != log->snapshot.index) || !is_snapshot_due(log)) return;
     struct myco_buf saved_state = {0};
     log->events.snapshot(&saved_state, log->events.data);
 
     struct myco__raft_io *io = myco__raft_io_new(log, on_snapshot_written);
     struct myco__raft_snapshot snapshot = {.index = log->applied,
-        .term = last->term,
+        .term = last != NULL ? last->term : log->snapshot.term,
         .config = log->config,
         .state_bytes = myco_buf_unchecked_slice(&saved_state)};
     io->index = log->applied;

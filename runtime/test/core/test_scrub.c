@@ -145,6 +145,30 @@ static bool has_consensus_snapshot(unsigned host)
     return listing.count > 0;
 }
 
+static void set_temporary_errors(unsigned host, uint32_t ppm)
+{
+    struct myco_sim_options options;
+    myco_sim_options_init(&options, 1, CORE_TRIO);
+    options.disk.temporary_error_ppm = ppm;
+    options.disk.temporary_error = MYCO_EMFILE;
+    myco_sim_disk_options(disk_of(host), &options.disk);
+}
+
+/* After the first repair, the snapshot has the newest entry of the idle cluster. */
+static void check_repeated_snapshot_repair(uint32_t error_ppm, const char *name)
+{
+    unsigned host = world.primary_host, repaired_count = 0;
+    for (; repaired_count < 6; repaired_count++) {
+        if (error_ppm) alter(repaired_count % 2 ? "entries=400000" : "entries=500000");
+        flip_bit(host, find_file(host, "consensus/snapshot", true));
+        set_temporary_errors(host, error_ppm);
+        int status = scrub(host);
+        set_temporary_errors(host, 0);
+        if (status) break;
+    }
+    is_int(repaired_count, 6, "%s", name);
+}
+
 static void test_repairs(void)
 {
     start(2, false, "replicas=2");
@@ -164,6 +188,8 @@ static void test_repairs(void)
         await(1);
     }
     alter("entries=300000");
+    check_repeated_snapshot_repair(0, "a consensus snapshot is repaired without a later entry");
+    check_repeated_snapshot_repair(300000, "and after a failed write");
     check_repair("consensus/snapshot", true, FLIP);
 
     served();
@@ -202,15 +228,6 @@ static void test_empty_journal(void)
     crash_all();
     restart_after(1000);
     myco_sim_free(world.trio.sim);
-}
-
-static void set_temporary_errors(unsigned host, uint32_t ppm)
-{
-    struct myco_sim_options options;
-    myco_sim_options_init(&options, 1, CORE_TRIO);
-    options.disk.temporary_error_ppm = ppm;
-    options.disk.temporary_error = MYCO_EMFILE;
-    myco_sim_disk_options(disk_of(host), &options.disk);
 }
 
 static void on_first_request(const struct myco_result *result, void *status)

@@ -9,6 +9,7 @@
  *
  * Segments of streams, which exist only on disks and in the object store:
  * - A file is deleted only by stream/segment_deletion.c, which has the other copy read first.
+ *   That copy may be the segment into which the file was compacted.
  * - A file or an object is overwritten only with bytes that match the checksum of its record.
  * - Messages leave the table only after their file is synced (stream/segment_files.c).
  * - An object is deleted once no segment and no retained manifest names it (stream/segment_upload.c).

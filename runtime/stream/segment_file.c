@@ -251,6 +251,34 @@ bool myco_block_find(const struct myco_segment_block *block, struct myco_slice f
     return true;
 }
 
+static struct myco_slice last_frame(struct myco_slice file)
+{
+    struct myco_reader in = myco_reader(file.data, file.size);
+    struct myco_slice frame = file;
+    while (!in.failed && myco_read_left(&in)) {
+        frame = myco_bytes(in.at, myco_read_left(&in));
+        myco_read_bytes(&in, (uint32_t)myco_read_u64(&in));
+    }
+    return frame;
+}
+
+void myco_segment_add_from_file(struct myco_segment_builder *builder,
+    const struct myco_offsets *members, struct myco_slice file)
+{
+    struct myco_slice directory = last_frame(file), entry;
+    struct myco_segment_block block;
+    MYCO_OFFSETS_EACH (offset, members, builder->segment.last + 1, UINT64_MAX) {
+        if (!myco_segment_find_block_by_offset(directory, offset, &block) ||
+            (uint64_t)block.position + block.size > file.size)
+            return;
+        struct myco_slice frame =
+            myco_bytes((const uint8_t *)file.data + block.position, block.size);
+        if (!myco_block_find(&block, frame, offset, &entry) ||
+            !myco_segment_add(builder, offset, entry))
+            return;
+    }
+}
+
 void myco_catalog_reader_init(struct myco_segment_catalog_reader *reader, struct myco_slice catalog)
 {
     struct myco_slice payload = frame_payload(catalog);

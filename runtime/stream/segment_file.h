@@ -31,6 +31,10 @@ int myco_segment_builder_finish(struct myco_segment_builder *builder);
 void myco_segment_builder_free(struct myco_segment_builder *builder);
 /* Adds the messages of a segment from version 0.2 or earlier. Returns false if it is malformed. */
 bool myco_segment_add_legacy(struct myco_segment_builder *builder, struct myco_slice object);
+/* Adds the next of the `members` from another segment's `file`, for as long as that has them. The
+ * file may be damaged, so the caller must compare the checksum of the result. */
+void myco_segment_add_from_file(struct myco_segment_builder *builder,
+    const struct myco_offsets *members, struct myco_slice file);
 
 /* ── Reading ── */
 

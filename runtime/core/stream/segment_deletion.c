@@ -2,6 +2,7 @@
  *
  *     the file's segment                         the file is deleted after
  *     has left this node's table                 the journal has synced that change
+ *     was trimmed or compacted in its absence    the primary has verified the next segment
  *     belongs to a deleted stream                nothing else
  *     is offloaded                               this node has verified the object
  *     belongs to a partition that has moved away the primary has verified its file or the object,
@@ -33,7 +34,7 @@ struct pending_deletion {
     uint64_t offset;               /* The shard's journal must be durable up to this offset. */
     uint64_t verifier, request_id; /* `request_id` is 0 until a verification is requested. */
     uint64_t deadline_ms;          /* When the request or its permission expires. */
-    bool is_permitted;
+    bool is_obsolete, is_permitted;
     char path[CORE_SEGMENT_PATH_SIZE];
 };
 
@@ -161,10 +162,13 @@ bool core_segment_verify_object(struct core_segment *segment)
 }
 
 /* Replies whether the requester may delete its file, after verifying the copy that remains. */
-static void verify_for(struct core_segment *segment, uint64_t requester, uint64_t request_id)
+static void verify_for(const struct core_segment_file_owner *owner, const char *path,
+    uint64_t requester, uint64_t request_id)
 {
+    struct core_segment *segment = owner->segment ? owner->segment : owner->successor;
     struct myco_core *core = segment->partition->replica->core;
     bool is_offloaded = segment->record.is_offloaded;
+    if (owner->successor) core_segment_fetch_add_predecessor(owner, requester, path);
     bool can_read = is_offloaded ? core_store_is_usable(core) : core_segment_has_file(segment);
     if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
         verify_copy(segment, is_offloaded, requester, request_id);
@@ -185,8 +189,8 @@ static void serve_request(
                       core_segment_table_is_current(owner.replica) &&
                       myco_shard_is_serving(owner.replica->shard) &&
                       myco_shard_replica_set(owner.replica->shard)->epoch >= epoch;
-    if (is_primary && owner.segment)
-        verify_for(owner.segment, peer, request_id);
+    if (is_primary && (owner.segment || owner.successor))
+        verify_for(&owner, path, peer, request_id);
     else
         reply(core, peer, request_id, is_primary);
 }
@@ -225,13 +229,16 @@ enum file_use {
 
 static enum file_use classify(struct myco_core *core, const struct core_segment_file_owner *owner)
 {
+    const struct myco_replica_set *set = replica_set_of(core, owner);
     if (owner->replica) {
         if (!core_segment_table_is_current(owner->replica)) return FILE_MAYBE_IN_USE;
+        /* With an older primary, trimmed files would fill the disk that the new ones need. */
+        if (owner->successor && set && myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
+            return FILE_SURPLUS;
         if (!owner->segment) return FILE_OBSOLETE;
         return owner->segment->record.is_offloaded ? FILE_SURPLUS : FILE_MAYBE_IN_USE;
     }
     if (myco_state_septum_is_deleted(core->state, owner->septum)) return FILE_OBSOLETE;
-    const struct myco_replica_set *set = replica_set_of(core, owner);
     bool has_moved = set && core->joined && !myco_set_has_in_sync(set, core->identity.id, 0) &&
                      !myco_set_is_joining(set, core->identity.id);
     return has_moved ? FILE_SURPLUS : FILE_MAYBE_IN_USE;
@@ -242,14 +249,14 @@ static void request_verification(struct myco_core *core, struct pending_deletion
     const struct core_segment_file_owner *owner)
 {
     struct myco_buf out = {0};
+    const struct myco_replica_set *set = replica_set_of(core, owner);
     file->request_id = ++deletion_of(core)->last_request_id;
-    if (owner->segment) {
+    if (owner->segment || (owner->successor && set->primary == core->identity.id)) {
         file->verifier = core->identity.id;
         file->deadline_ms = UINT64_MAX;
-        verify_for(owner->segment, file->verifier, file->request_id);
+        verify_for(owner, file->path, file->verifier, file->request_id);
         return;
     }
-    const struct myco_replica_set *set = replica_set_of(core, owner);
     if (!core_peer_supports(core, set->primary, MYCO_FEATURE_INTACT_COPIES)) return;
     file->verifier = set->primary;
     file->deadline_ms = myco_now_ms(core->env) + REPLY_TIMEOUT_MS;
@@ -266,6 +273,9 @@ static enum verdict apply_deletion_rule(struct myco_core *core, struct pending_d
 {
     struct core_segment_file_owner owner;
     if (!core_segment_file_find_owner(core, file->path, &owner)) return KEEP;
+    /* A node that applied the compaction has the remaining messages, until they are offloaded. */
+    if (file->is_obsolete && owner.successor && !owner.successor->record.is_offloaded)
+        owner.successor = NULL;
     enum file_use use = classify(core, &owner);
     if (use == FILE_MAYBE_IN_USE) return KEEP;
     if (owner.replica && myco_shard_durable_offset(owner.replica->shard) < file->offset)
@@ -306,7 +316,7 @@ void core_segment_deletion_run(struct myco_core *core)
         run_queue(core, &deletion_of(core)->queues[i]);
 }
 
-/* ── Queueing ── Obsolete files have their own queue, so that they never wait for a verification. */
+/* ── Queueing ── Obsolete files have their own queue, as they rarely need a verification. */
 
 static void enqueue(
     struct myco_core *core, enum file_use use, const struct core_replica *replica, const char *path)
@@ -315,6 +325,7 @@ static void enqueue(
     if (core->streams->is_stopped || myco_map_get(&deletion->queued_paths, path_hash(path))) return;
     struct pending_deletion *file = myco_alloc(sizeof *file);
     file->offset = replica ? myco_shard_applied_offset(replica->shard) : 0;
+    file->is_obsolete = use == FILE_OBSOLETE;
     myco_text_copy(file->path, sizeof file->path, path);
     myco_list_append(&deletion->queues[use], &file->link);
     myco_map_put(&deletion->queued_paths, path_hash(path), file);

@@ -5,6 +5,7 @@
  * An attempt tries the local file, each other replica, the object store, and then every other
  * member, because a former replica keeps its files (segment_deletion.c). The record's checksum
  * identifies the right bytes, so any source will do, and so will the intact frames of several.
+ * Last, it builds the segment from *predecessors*: files that a node kept as it missed a compaction.
  *
  * If several attempts in a row fail, the segment is *stranded* while a member that may have it is
  * unreachable, and otherwise *lost*. The attempts continue, but they no longer keep the replica out
@@ -14,6 +15,7 @@
  *     reply     u8 2 │ u64 request ID │ u32 status │ the file */
 #include <stdio.h>
 
+#include "base/parse_units.h"
 #include "core/backup/backup.h"
 #include "core/backup/same_store_proof.h"
 #include "core/stream/segments.h"
@@ -33,6 +35,11 @@
 #define NEW_PEER_RETRIES_MS       5000 /* For this long after a peer connects, retries are not slow. */
 #define DAMAGED_COPIES_MAX        8
 
+struct predecessor {
+    uint64_t node;
+    char path[CORE_SEGMENT_PATH_SIZE];
+};
+
 struct core_segment_fetch {
     struct core_segment_io io;
     uint64_t peers[2 * MYCO_REPLICAS_MAX]; /* The other replicas. They are tried from the end. */
@@ -46,6 +53,8 @@ struct core_segment_fetch {
     bool is_for_object;
     struct myco_buf damaged_copies[DAMAGED_COPIES_MAX], merged;
     unsigned damaged_count;
+    uint64_t predecessor_offset; /* The first offset of the last predecessor tried, or 0. */
+    struct myco_segment_builder rebuilt;
 };
 
 static void end_fetch(struct core_segment_fetch *fetch)
@@ -53,6 +62,7 @@ static void end_fetch(struct core_segment_fetch *fetch)
     struct myco_core *core = fetch->io.core;
     for (unsigned i = 0; i < fetch->damaged_count; i++) myco_buf_free(&fetch->damaged_copies[i]);
     myco_buf_free(&fetch->merged);
+    myco_segment_builder_free(&fetch->rebuilt);
     core_segment_io_free(&fetch->io);
     if (!core) return;
     core->streams->storage.fetcher.current = NULL;
@@ -96,7 +106,7 @@ static void record_failed_fetch(struct core_segment_fetch *fetch)
     core_partition_resume_background_work(segment->partition);
 }
 
-static void request_from_peer(struct core_segment_fetch *fetch, uint64_t peer)
+static void request_from_peer(struct core_segment_fetch *fetch, uint64_t peer, const char *name)
 {
     struct myco_core *core = fetch->io.core;
     const struct myco_segment *record = &fetch->io.segment->record;
@@ -106,11 +116,12 @@ static void request_from_peer(struct core_segment_fetch *fetch, uint64_t peer)
     fetch->deadline_ms = myco_now_ms(core->env) + TIMEOUT_MS + record->file_size / BYTES_PER_MS_MIN;
     myco_buf_u8(&out, CORE_SEGMENT_FETCH_REQUEST);
     myco_buf_u64(&out, fetch->request_id);
-    myco_buf_str(&out, record->name);
+    myco_buf_str(&out, name);
     core_send(core, peer, MYCO_MESSAGE_SEGMENT, &out);
 }
 
 static void on_object_read(int status, const char *message, struct myco_buf *bytes, void *data);
+static void on_file_read(int status, struct myco_buf *bytes, void *data);
 
 /* Advances `last_member` to the next member outside the replica set. False if there is none. */
 static bool select_next_member(struct core_segment_fetch *fetch)
@@ -130,14 +141,51 @@ static bool select_next_member(struct core_segment_fetch *fetch)
     return next;
 }
 
+void core_segment_fetch_add_predecessor(
+    const struct core_segment_file_owner *owner, uint64_t node, const char *path)
+{
+    struct core_segment *segment = owner->successor;
+    uint64_t first = owner->first_offset;
+    if (!first) return;
+    struct predecessor *file = myco_offsets_value(&segment->predecessors, first);
+    if (!file) {
+        myco_offsets_add(&segment->predecessors, first, first, file = myco_alloc(sizeof *file));
+        segment->last_failed_fetch_ms = 0;
+    }
+    file->node = node;
+    myco_text_copy(file->path, sizeof file->path, path);
+}
+
+/* Requests the predecessor that may have the next message of `rebuilt`. False if none is left. */
+static bool request_predecessor(struct core_segment_fetch *fetch)
+{
+    struct myco_core *core = fetch->io.core;
+    const struct core_segment *segment = fetch->io.segment;
+    uint64_t first = fetch->predecessor_offset
+                         ? myco_offsets_next(&segment->predecessors, fetch->predecessor_offset + 1)
+                         : myco_offsets_previous(&segment->predecessors, segment->record.first);
+    const struct predecessor *file = myco_offsets_value(&segment->predecessors, first);
+    if (!file) return false;
+    fetch->predecessor_offset = first;
+    if (file->node == core->identity.id)
+        core->options.disk->ops->get(
+            core->options.disk, file->path, 0, FILE_SIZE_MAX, on_file_read, fetch);
+    else if (core_peer_is_up(core, file->node))
+        request_from_peer(fetch, file->node, strchr(file->path, '/') + 1);
+    else
+        return false;
+    return true;
+}
+
 static void try_next_source(struct core_segment_fetch *fetch)
 {
     struct myco_core *core = fetch->io.core;
     struct myco_object_store *store = core_backup_store(core);
+    const char *name = fetch->io.segment->record.name;
     while (fetch->untried_peer_count) {
         uint64_t peer = fetch->peers[--fetch->untried_peer_count];
         if (core_peer_supports(core, peer, MYCO_FEATURE_LARGE_DATA)) {
-            request_from_peer(fetch, peer);
+            request_from_peer(fetch, peer, name);
             return;
         }
         fetch->had_unreachable_source = true;
@@ -145,13 +193,14 @@ static void try_next_source(struct core_segment_fetch *fetch)
     if (store && !fetch->has_tried_store) {
         fetch->has_tried_store = true;
         fetch->had_unreachable_source |= !core_store_is_usable(core);
-        store->ops->get(store, fetch->io.segment->record.name, 0, 0, on_object_read, fetch);
+        store->ops->get(store, name, 0, 0, on_object_read, fetch);
         return;
     }
     if (select_next_member(fetch)) {
-        request_from_peer(fetch, fetch->last_member);
+        request_from_peer(fetch, fetch->last_member, name);
         return;
     }
+    if (request_predecessor(fetch)) return;
     if (!fetch->is_for_object) record_failed_fetch(fetch);
     end_fetch(fetch);
 }
@@ -207,6 +256,24 @@ static struct myco_buf *add_copy(struct core_segment_fetch *fetch, struct myco_b
                : NULL;
 }
 
+/* Returns the intact file once the predecessors have supplied all messages. Otherwise NULL. */
+static struct myco_buf *add_predecessor_messages(
+    struct core_segment_fetch *fetch, const struct myco_buf *predecessor)
+{
+    const struct myco_segment *record = &fetch->io.segment->record;
+    struct myco_segment_builder *builder = &fetch->rebuilt;
+    struct myco_offsets members = {0};
+    if (builder->segment.last == record->last) return NULL; /* The result was wrong. */
+    myco_text_copy(builder->segment.name, sizeof builder->segment.name, record->name);
+    core_segment_read_offsets(fetch->io.segment, &members);
+    myco_segment_add_from_file(builder, &members, myco_buf_as_slice(predecessor));
+    myco_offsets_free(&members);
+    return builder->segment.last == record->last && !myco_segment_builder_finish(builder) &&
+                   core_segment_is_intact(record, myco_buf_as_slice(&builder->file_bytes))
+               ? &builder->file_bytes
+               : NULL;
+}
+
 static void on_fetch_attempt_done(
     struct core_segment_fetch *fetch, int status, struct myco_buf *copy)
 {
@@ -219,10 +286,13 @@ static void on_fetch_attempt_done(
         end_fetch(fetch);
         return;
     }
-    struct myco_buf *file = status ? NULL : add_copy(fetch, copy);
+    struct myco_buf *file = NULL;
+    if (!status)
+        file = fetch->predecessor_offset ? add_predecessor_messages(fetch, copy)
+                                         : add_copy(fetch, copy);
     if (!file) {
-        bool is_unanswered =
-            !is_local_file_result && status && status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT;
+        bool is_unanswered = !is_local_file_result && !fetch->predecessor_offset && status &&
+                             status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT;
         if (is_unanswered && fetch->last_member) fetch->absent_member = fetch->last_member;
         if (is_unanswered && !fetch->last_member) fetch->had_unreachable_source = true;
         try_next_source(fetch);

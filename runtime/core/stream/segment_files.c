@@ -34,18 +34,21 @@ bool core_segment_file_find_owner(
     struct myco_core *core, const char *path, struct core_segment_file_owner *owner)
 {
     char expected_path[CORE_SEGMENT_PATH_SIZE];
-    uint64_t first_offset;
     *owner = (struct core_segment_file_owner){0};
     if (strlen(path) >= sizeof expected_path ||
         sscanf(path, SEGMENT_DIR "%16" SCNx64 "-%9" SCNu32 "-%*16[0-9a-f]-%*20[0-9]-%15" SCNu64,
-            &owner->septum, &owner->partition, &first_offset) != 3)
+            &owner->septum, &owner->partition, &owner->first_offset) != 3)
         return false;
     owner->replica = core_replica_find(core, owner->septum, owner->partition);
     if (!owner->replica || !owner->replica->partition) return true;
-    struct core_segment *segment = core_segment_at(owner->replica->partition, first_offset);
+    struct core_segment *segment =
+        core_segment_from(owner->replica->partition, owner->first_offset);
     if (!segment) return true;
     core_segment_path(segment->record.name, expected_path);
-    if (strcmp(path, expected_path) == 0) owner->segment = segment;
+    if (strcmp(path, expected_path) == 0)
+        owner->segment = segment;
+    else
+        owner->successor = segment;
     return true;
 }
 

@@ -246,6 +246,8 @@ static void free_segment(struct core_segment *segment)
         struct core_segment_io *io = MYCO_CONTAINER(item, struct core_segment_io, link);
         if (io->segment == segment) io->segment = NULL;
     }
+    MYCO_OFFSET_RUNS_EACH (run, &segment->predecessors, 1) myco_free(run.value);
+    myco_offsets_free(&segment->predecessors);
     myco_offsets_free(&segment->sizes);
     myco_offsets_remove(&storage->segments, record->first, record->last);
     myco_free(segment);

@@ -53,6 +53,8 @@ struct core_segment {
     uint64_t upload_check; /* Store listings up to this number are too old to include it. */
     /* Until when its object counts as just verified, and when to retry after a failure, or 0. */
     uint64_t object_verified_until_ms, object_retry_ms;
+    /* Kept files that may be from before the compaction that made it, by their first offsets. */
+    struct myco_offsets predecessors;
     /* The remaining fields belong to segment_cache.c. */
     struct myco_offsets extents; /* File positions (counted from 1) → struct cached_extent. */
     uint32_t read_end;           /* Where the last read ended, to detect sequential reads. */
@@ -201,6 +203,9 @@ struct core_segment_file_owner {
     uint32_t partition;
     struct core_replica *replica; /* The partition's local replica, or NULL. */
     struct core_segment *segment; /* That replica's segment, which may be offloaded, or NULL. */
+    /* Without `segment`: the segment to which a compaction may have moved its messages, or NULL. */
+    struct core_segment *successor;
+    uint64_t first_offset;
 };
 
 /* Finds the replica and segment that a file belongs to. False if it is not a segment's path. */
@@ -246,6 +251,9 @@ void core_segment_deletion_stop(struct myco_core *core);
 /* ── segment_fetch.c ── */
 
 void core_segment_fetch_run(struct core_partition *partition);
+/* Notes that `node` keeps a file from which `owner->successor` may be built again. */
+void core_segment_fetch_add_predecessor(
+    const struct core_segment_file_owner *owner, uint64_t node, const char *path);
 void core_segment_fetch_tick(struct myco_core *core);
 void core_segment_fetch_on_peer_up(struct myco_core *core, uint64_t peer, uint64_t generation);
 void core_segment_fetch_on_peer_down(struct myco_core *core, uint64_t peer);

@@ -47,14 +47,19 @@ static uint64_t metric(unsigned host, enum myco_metric which)
     return core_of(host)->env->metrics->values[which];
 }
 
-/* Moves the stream away from `replica`, which stops with the only intact copy. */
-static void stop_only_holder(void)
+static void drain_and_stop_replica(void)
 {
     char id[17];
     snprintf(id, sizeof id, "%016llx", (unsigned long long)core_of(replica)->identity.id);
     myco_core_drain(core_of(primary), id, false, 0, on_result, NULL);
     await(1);
     crash(replica);
+}
+
+/* Moves the stream away from `replica`, which stops with the only intact copy. */
+static void stop_only_holder(void)
+{
+    drain_and_stop_replica();
     corrupt(primary, SECOND_BLOCK);
     myco_sim_disk_replace(disk_of(third), first_path, NULL);
     pass(30000);
@@ -199,18 +204,24 @@ static void test_store_outage(void)
     myco_sim_free(world.trio.sim);
 }
 
+/* Unlike append(), this does not wait until all replicas are in sync. */
+static void append_on_primary(unsigned count, uint32_t size)
+{
+    while (count--) {
+        world.sizes[++world.last] = size;
+        struct core_append request = {
+            .subject = myco_str(subject_of(world.last)), .data = payload_of(world.last, size)};
+        core_stream_append(core_of(primary), world.stream, &request, on_result, NULL);
+        await(1);
+    }
+}
+
 static void test_offloaded_while_stopped(void)
 {
     start(8, true, "replicas=2 memory=256KiB");
     fill(100);
     crash(replica);
-    for (uint64_t end = world.last + 300; world.last < end;) {
-        world.sizes[++world.last] = 1000;
-        struct core_append request = {
-            .subject = myco_str(subject_of(world.last)), .data = payload_of(world.last, 1000)};
-        core_stream_append(core_of(primary), world.stream, &request, on_result, NULL);
-        await(1);
-    }
+    append_on_primary(300, 1000);
     pass(5000);
     ok(!is_intact(primary) && !is_intact(third), "offloading does not wait for a stopped node");
     corrupt(STORE, FIRST_BLOCK);
@@ -219,6 +230,51 @@ static void test_offloaded_while_stopped(void)
     pass(30000);
     ok(is_intact(STORE) && reads_as_model(1, ""), "a returning replica's file repairs the object");
     ok(strcmp(files_of(replica).first, first_path) != 0, "and is deleted afterwards");
+    myco_sim_free(world.trio.sim);
+}
+
+/* Merges the first two segments into one, and damages all its copies in the same block. */
+static void compact_and_corrupt(void)
+{
+    uint64_t end = core_segment_from(world.primary->partition, first.last + 1)->record.last;
+    for (uint64_t offset = 1; offset <= end; offset++) {
+        if (offset % 3 == 0) continue;
+        world.sizes[offset] = 0;
+        core_stream_delete_message(core_of(primary), world.stream,
+            &(struct myco_position){.offset = offset}, 0, on_result, NULL);
+        await(1);
+    }
+    pass(10000);
+    append_on_primary(200, 30000); /* The log no longer has the compaction. */
+    pass(10000);
+    uint64_t old_last = first.last;
+    first = core_segment_at(world.primary->partition, 3)->record;
+    if (first.last <= old_last) bail_out("the segments were not merged");
+    core_segment_path(first.name, first_path);
+    if (first.is_offloaded != world.has_store) bail_out("the segment was not offloaded");
+    corrupt(first.is_offloaded ? STORE : primary, FIRST_BLOCK);
+    if (!first.is_offloaded) corrupt(third, FIRST_BLOCK);
+}
+
+static void test_compacted_while_stopped(const char *spec, bool is_drained, bool has_store)
+{
+    struct myco_slice bytes;
+    char old_path[CORE_SEGMENT_PATH_SIZE];
+    start(10, has_store, spec);
+    fill(200);
+    core_segment_path(first.name, old_path);
+    if (is_drained)
+        drain_and_stop_replica();
+    else
+        crash(replica);
+    pass(10000);
+    compact_and_corrupt();
+    myco_sim_start(world.trio.sim, replica);
+    pass(60000);
+    world.may_fail = true;
+    ok(is_intact(has_store ? STORE : primary) && reads_as_model(1, ""),
+        "files from before a compaction repair its result (%s)", spec);
+    ok(!myco_sim_disk_peek(disk_of(replica), old_path, &bytes), "and are deleted afterwards");
     myco_sim_free(world.trio.sim);
 }
 
@@ -233,5 +289,8 @@ int main(void)
     test_offloading(false);
     test_store_outage();
     test_offloaded_while_stopped();
+    test_compacted_while_stopped("replicas=1", true, false);
+    test_compacted_while_stopped("replicas=2", false, false);
+    test_compacted_while_stopped("replicas=2 memory=1MiB", false, true);
     return plan_done();
 }

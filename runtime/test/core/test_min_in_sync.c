@@ -56,6 +56,19 @@ static void check_two_copies(struct write_reply *write, const char *name)
     is_int(write->copies, 2, "but only when it has two copies");
 }
 
+/* Stores so much that a copy of the shard takes longer than the removal of a lost replica. */
+static void fill(const char *name)
+{
+    static const char value[256 * 1024];
+    struct myco_core *node = kit.nodes[0].core;
+    for (unsigned i = 0; i < 32; i++) {
+        struct backup_reply reply = {0};
+        myco_core_put(node, id_at(node, name), myco_bytes(&i, sizeof i),
+            myco_bytes(value, sizeof value), NULL, backup_kit_on_reply, &reply);
+        if (backup_kit_wait(&reply)) bail_out("a put failed: %s", reply.message);
+    }
+}
+
 /* The puts time out one after another, until the third node has replaced the lost replica. */
 static void test_keys(void)
 {
@@ -64,6 +77,7 @@ static void test_keys(void)
     unsigned single_count = 0, explained_count = 0;
     backup_kit_start(3);
     backup_kit_septum("s", ONE_SHARD STRICT);
+    fill("s");
     struct myco_core *node = lose_replica("s", 0);
     uint64_t id = id_at(node, "s");
     struct write_reply committed = {.copy = core_replica_find(node, id, 0)}, counted = committed;

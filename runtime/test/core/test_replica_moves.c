@@ -108,9 +108,9 @@ int main(void)
     await(sim, is_placed, NULL, "three copies");
     third = 3;
     said.done = false;
-    /* The policy is asked anew when options change. */
+    /* The policy is evaluated again when an option that it reads changes. */
     myco_core_septum_alter(
-        nodes[0].core, "s", MYCO_CORE_ANY_VERSION, "entries=1000000", 5000, on_said, &said);
+        nodes[0].core, "s", MYCO_CORE_ANY_VERSION, "spread=rack", 5000, on_said, &said);
     await(sim, is_done, &said, "another option");
     is_int(said.status, 0, "another option");
     await(sim, has_moved, NULL, "the third copy at another node");

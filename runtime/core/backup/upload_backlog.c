@@ -365,8 +365,9 @@ static bool start_snapshot(
     if (needs_multipart(backup, snapshot_bytes) && current && !backup_export_is_drained(current))
         return false;
     const struct backup_shard_state *shard_state = backup_get_shard_state(backup, replica);
-    if (!core_stream_can_back_up(
-            replica, !shard_state->end_offset || shard_state->rewrite == BACKUP_REWRITE_REQUIRED))
+    if (!core_stream_can_back_up(replica,
+            !shard_state->end_offset || shard_state->rewrite == BACKUP_REWRITE_REQUIRED,
+            export->fills_gap || shard_state->is_damaged))
         return false;
     export->image = myco_shard_export_begin(replica->shard);
     start_export(backup, export, replica, snapshot_bytes);
@@ -488,9 +489,12 @@ static void export_shard_changes(
     if (!can_append || (to > from_offset && is_snapshot_due(replica, uploaded, section_limit)))
         request_snapshot(backup, backlog, replica);
     if (!backlog->snapshot) reupload_or_merge_sections(backup, backlog, replica, uploaded);
-    if (can_append && to > from_offset && !next_export(backlog) &&
-        !queue_backlog_upload(backup, backlog, replica, from_offset))
-        request_snapshot(backup, backlog, replica);
+    bool has_gap = !can_append;
+    if (can_append && to > from_offset && !next_export(backlog))
+        has_gap = !queue_backlog_upload(backup, backlog, replica, from_offset);
+    if (!has_gap) return;
+    request_snapshot(backup, backlog, replica);
+    backlog->snapshot->fills_gap = true;
 }
 
 struct backup_export *backup_prepare_shard_export(

@@ -14,6 +14,7 @@ struct backup_export {
     struct backup_section head; /* The shard, and the epoch and range of its records. */
     enum { EXPORT_WAITING, EXPORT_SMALL, EXPORT_LARGE } state; /* WAITING: only for snapshots. */
     bool missed_upload;              /* A small export that missed its scheduled upload. */
+    bool fills_gap;                  /* A snapshot without which the backup cannot continue. */
     uint64_t size_bytes;             /* For a snapshot, this is an estimate. */
     struct backup_spool_queue queue; /* Bytes to upload before the rest of `image`. */
     struct myco_shard_image *image;  /* The snapshot being read. NULL when done, or for records. */

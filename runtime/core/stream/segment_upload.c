@@ -259,7 +259,7 @@ bool core_uploads_need_memory_copy(const struct core_segment *segment)
                SEGMENTS_STAGED_FOR_BACKUP_MAX;
 }
 
-bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store)
+bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store, bool is_urgent)
 {
     if (!core_is_stream(replica)) return true;
     struct core_partition *partition = core_partition_get(replica);
@@ -268,8 +268,10 @@ bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store)
     core_partition_init_primary(partition);
     core_activate(replica);
     uploads->backup_waits_until_ms = current_ms(partition) + BACKUP_POLL_TIMEOUT_MS;
-    CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_NOT_UPLOADED)
+    CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_NOT_UPLOADED) {
+        if (is_urgent && core_segment_is(segment, CORE_STRANDED)) continue;
         if (!segment->is_still_in_table && !core_segment_is(segment, CORE_LOST)) return false;
+    }
     if (distrusts_store && core_segments_count(partition, CORE_LOCAL) &&
         uploads->trusted_until_ms <= current_ms(partition)) {
         if (!uploads->listing_in_flight) schedule_store_listing(partition, 0);

@@ -210,8 +210,10 @@ const char *core_partition_exceeded_limit(const struct core_partition *partition
 bool core_stream_lacks_files(void *replica);
 /* Returns whether a snapshot can begin now: each segment must be in the object store, or have its
  * messages included in the snapshot. If not, call it again soon. With `distrusts_store`, first
- * lists the store to find lost objects. Always true for a shard that is not part of a stream. */
-bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store);
+ * lists the store to find lost objects. Always true for a shard that is not part of a stream.
+ * A snapshot that `is_urgent` does not wait for a stranded segment. Any other does, because the
+ * records that it replaces may have that segment's messages. */
+bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store, bool is_urgent);
 void core_segment_fetch_receive(struct myco_core *core, uint64_t peer, struct myco_slice payload);
 /* Call this when the node stops being the primary. */
 void core_groups_close(struct core_partition *partition);

@@ -278,6 +278,34 @@ static void test_compacted_while_stopped(const char *spec, bool is_drained, bool
     myco_sim_free(world.trio.sim);
 }
 
+/* The outage leaves a gap in the backup's log, so only a snapshot can continue the backup. */
+static void test_backup_while_stranded(void)
+{
+    start(11, true, "replicas=1");
+    fill(200);
+    myco_sim_disk_replace(store_disk(), first.name, NULL);
+    stop_only_holder();
+    myco_sim_cut_shared_disk(world.trio.sim, primary, true);
+    append_on_primary(200, 30000);
+    core_snapshot_schedule(world.primary);
+    core_snapshot_schedule(core_replica_find(core_of(third), world.stream, 0));
+    pass(1000);
+    crash(primary);
+    crash(third);
+    myco_sim_cut_shared_disk(world.trio.sim, primary, false);
+    myco_sim_start(world.trio.sim, primary);
+    myco_sim_start(world.trio.sim, third);
+    pass(60000);
+    struct core_replica *serving = core_replica_find(core_of(primary), world.stream, 0);
+    if (!myco_shard_is_serving(serving->shard))
+        serving = core_replica_find(core_of(third), world.stream, 0);
+    if (!core_segments_count(serving->partition, CORE_STRANDED)) bail_out("nothing is stranded");
+    ok(core_backup_offset(serving->core, world.stream, 0) ==
+            myco_shard_applied_offset(serving->shard),
+        "a stranded segment does not stop the backup of later messages");
+    myco_sim_free(world.trio.sim);
+}
+
 int main(void)
 {
     test_returning_holder();
@@ -292,5 +320,6 @@ int main(void)
     test_compacted_while_stopped("replicas=1", true, false);
     test_compacted_while_stopped("replicas=2", false, false);
     test_compacted_while_stopped("replicas=2 memory=1MiB", false, true);
+    test_backup_while_stranded();
     return plan_done();
 }

@@ -6,6 +6,7 @@
 #include "base/option.h"
 #include "base/parse_units.h"
 #include "consensus/state/septum.h"
+#include "platform/thread.h"
 
 /* The options as users write them. The rest of the code uses struct myco_septum_options. */
 struct option_spec {
@@ -33,6 +34,21 @@ static const struct option_encoding encodings[] = {
 #undef X
 };
 #define OPTION_COUNT (sizeof encodings / sizeof *encodings)
+
+static struct option_spec parsed_defaults;
+
+static void parse_defaults(void)
+{
+    myco_options_set_defaults(option_table, &parsed_defaults);
+}
+
+/* The defaults are parsed only once, because each manifest compares all septa with them. */
+static const struct option_spec *default_spec(void)
+{
+    static myco_once once = MYCO_ONCE_INIT;
+    myco_call_once(&once, parse_defaults);
+    return &parsed_defaults;
+}
 
 enum durability_level_choice {
     LEVEL_AUTO,
@@ -201,8 +217,7 @@ static int read_spec(struct option_spec *spec, const char *text, struct myco_err
 int myco_septum_options_parse_unchecked(struct myco_septum_options *options, const char *defaults,
     const char *spec, struct myco_err *err)
 {
-    struct option_spec parsed = {0};
-    myco_options_set_defaults(option_table, &parsed);
+    struct option_spec parsed = *default_spec();
     int rc = read_spec(&parsed, defaults, err);
     if (!rc) rc = read_spec(&parsed, spec, err);
     if (!rc) options_from_spec(options, &parsed);
@@ -305,31 +320,28 @@ bool myco_septum_options_differ(const struct myco_septum_options *existing,
 
 /* Returns whether the option has a `wire_id` and a non-default value. Only such options are
  * encoded, so that a septum without any is encoded exactly as in the first release. */
-static bool needs_encoding(
-    const struct option_spec *spec, const struct option_spec *defaults, size_t index)
+static bool needs_encoding(const struct option_spec *spec, size_t index)
 {
     return encodings[index].wire_id &&
-           get_option_value(spec, index) != get_option_value(defaults, index);
+           get_option_value(spec, index) != get_option_value(default_spec(), index);
 }
 
 bool myco_septum_has_only_basic_options(const struct myco_septum_options *options)
 {
-    struct option_spec spec = to_option_spec(options), defaults = {0};
-    myco_options_set_defaults(option_table, &defaults);
+    struct option_spec spec = to_option_spec(options);
     for (size_t i = 0; i < OPTION_COUNT; i++)
-        if (needs_encoding(&spec, &defaults, i)) return false;
+        if (needs_encoding(&spec, i)) return false;
     return true;
 }
 
 void myco__septum_extras_write(struct myco_buf *out, const struct myco_septum_options *options)
 {
-    struct option_spec spec = to_option_spec(options), defaults = {0};
-    myco_options_set_defaults(option_table, &defaults);
+    struct option_spec spec = to_option_spec(options);
     uint8_t encoded_count = 0;
-    for (size_t i = 0; i < OPTION_COUNT; i++) encoded_count += needs_encoding(&spec, &defaults, i);
+    for (size_t i = 0; i < OPTION_COUNT; i++) encoded_count += needs_encoding(&spec, i);
     myco_buf_u8(out, encoded_count);
     for (size_t i = 0; i < OPTION_COUNT; i++) {
-        if (!needs_encoding(&spec, &defaults, i)) continue;
+        if (!needs_encoding(&spec, i)) continue;
         myco_buf_u8(out, encodings[i].wire_id);
         myco_buf_u64(out, get_option_value(&spec, i));
     }

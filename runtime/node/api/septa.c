@@ -41,13 +41,14 @@ struct myco_septum *myco__bound_septum(const struct myco_septum *septum)
         septum->node, core_reference(septum->id, core_name_tag(septum->name)), septum->name);
 }
 
+/* Returns MYCO_ENOTFOUND if no septum has the handle's ID. */
 static int update_renamed_flag(struct myco *node, void *handle)
 {
     struct myco_septum *septum = handle;
     const struct myco_septum_record *record = myco_state_septum(node->core->state, septum->id);
-    if (record)
-        __atomic_store_n(
-            &septum->is_renamed, strcmp(record->name, septum->name) != 0, __ATOMIC_RELAXED);
+    if (!record) return MYCO_ENOTFOUND;
+    __atomic_store_n(
+        &septum->is_renamed, strcmp(record->name, septum->name) != 0, __ATOMIC_RELAXED);
     return 0;
 }
 
@@ -66,8 +67,8 @@ void node_on_septa_deleted(void *data)
     for (struct myco_septum **link = &node->septa, *septum; (septum = *link);) {
         clear_if_obsolete(node->core, &septum->gates);
         clear_if_obsolete(node->core, &septum->name_checked_gates);
-        update_renamed_flag(node, septum);
-        if (!myco_state_septum_is_deleted(node->core->state, septum->id) ||
+        if (update_renamed_flag(node, septum) == 0 ||
+            !myco_state_septum_is_deleted(node->core->state, septum->id) ||
             myco_state_visible_septum(node->core->state, septum->id)) {
             link = &septum->next;
             continue;

@@ -1,13 +1,16 @@
 -- The parts of scripts/bench/cost that check many septa and streams. Unlike the others, they count background work.
 
+local clusters <const> = require "cluster"
 local interfaces <const> = require "interfaces"
-local nodes <const> = require "node"
 local tables <const> = require "tables"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
 ---@alias cost.report fun(is_ok: boolean, format: string, ...: any)
+
+local SETUPS <const> =
+  { { nodes = 1 }, { nodes = 1, has_store = true }, { nodes = 3 }, { nodes = 3, has_store = true } }
 
 local function describe(setup)
   return ("%s %s a store"):format(setup.nodes == 1 and "one node" or "three nodes",
@@ -39,11 +42,15 @@ end
 -- ── Creation ──
 
 local FEW <const>, MANY <const>, BATCH <const>, RATIO_MAX <const> = 20, 1000, 20, 2
--- A smaller count is rounded up to this. It covers an operation's share of the periodic work on all septa.
+-- Each sample takes this long, which is the interval of the uploads. It starts halfway between two of them.
+local SAMPLE_MS <const> = 5000
+-- A smaller count is rounded up to this. Deleting a septum costs much less, but looks at each replica and handle.
 local INSTRUCTIONS_MIN <const> = 2000000
-local SAMPLES_MAX <const>, MARGIN <const> = 5, 0.8
-local BACKGROUND_WAIT <const> = "1200ms" -- The backup lists a new septum within this time.
-local CREATION_SETUPS <const> = { { nodes = 1 }, { nodes = 1, has_store = true }, { nodes = 3, has_store = true } }
+-- The NATS module's periodic task has cycles that are longer than a sample, so it cannot be subtracted. This stops it.
+local STOP_PERIODIC_TASKS <const> = [[
+local task = require "mycorrizal.task"
+local sleep = task.sleep
+function task.sleep(duration) return sleep(duration == "1s" and "1d" or duration) end]]
 local CREATE_SEPTUM <const> = 'mycel:septum("a" .. n, { kind = "durable", hyphae = 1 })'
 local CREATE_STREAM <const> = '$JS.API.STREAM.CREATE.b$n {"name":"b$n","subjects":["b$n.>"]}'
 -- Each operation continues with the objects of the one before it.
@@ -55,77 +62,58 @@ local LIFE_CYCLES <const> = {
   { "delete a stream", "$JS.API.STREAM.DELETE.b$n" },
 }
 
-local function tell_all(cluster, command)
-  for _, node in ipairs(cluster) do node:command(command) end
-end
-
--- Returns the instructions of all nodes, including their background work.
+-- Returns the instructions of all nodes for `run`, the background work that follows it, and periodic work.
 local function count_instructions(cluster, run)
-  tell_all(cluster, "zero")
-  run()
-  task.sleep(BACKGROUND_WAIT)
+  cluster:command "zero"
+  cluster:run(SAMPLE_MS, run)
   local total = 0
   for _, node in ipairs(cluster) do total = total + node:instructions() end
   return total
 end
 
--- Lowers each entry of `costs` to the cost of one operation, if a new sample of it is lower.
-local function sample_life_cycles(cluster, costs)
-  local counters <const> = cluster[1].counters
+-- Adds septa and streams in equal parts, and returns the cost of each operation among them.
+local function measure_among(cluster, before, after)
+  local node <const>, costs <const> = cluster[1], {}
+  for _, step in ipairs { CREATE_SEPTUM, CREATE_STREAM } do
+    cluster:run(0, function() run_steps(node, { step }, before // 2, after // 2 - 1, 100) end)
+  end
+  cluster:run(SAMPLE_MS * 5 // 2 - cluster.time_ms % SAMPLE_MS) -- The new replicas are uploaded, and become inactive.
+  for _, member in ipairs(cluster) do member:stop_collector() end
+  cluster:command "start"
+  local periodic <const> = count_instructions(cluster)
   for i, operation in ipairs(LIFE_CYCLES) do
     local total <const> = count_instructions(cluster, function()
-      run_steps(cluster[1], { operation[2] }, MANY + counters.n, MANY + counters.n + BATCH - 1, BATCH)
+      run_steps(node, { operation[2] }, MANY + after, MANY + after + BATCH - 1, 1)
     end)
-    costs[i] = math.min(costs[i] or math.maxinteger, math.max(total // BATCH, INSTRUCTIONS_MIN))
+    costs[i] = math.max((total - periodic) // BATCH, INSTRUCTIONS_MIN)
   end
-  counters.n = counters.n + BATCH
-end
-
--- Adds septa and streams in equal parts, and returns the lowest costs among them once is_enough(costs) is true.
-local function measure_among(cluster, before, after, is_enough)
-  local costs <const> = {}
-  for _, step in ipairs { CREATE_SEPTUM, CREATE_STREAM } do
-    run_steps(cluster[1], { step }, before // 2, after // 2 - 1, 25)
-  end
-  for _, node in ipairs(cluster) do node:stop_collector() end
-  task.sleep "6s" -- The new replicas are uploaded, and become inactive.
-  tell_all(cluster, "start")
-  for count = 1, SAMPLES_MAX do
-    sample_life_cycles(cluster, costs)
-    if count > 1 and is_enough(costs) then break end
-  end
-  tell_all(cluster, "stop")
+  cluster:command "stop"
   return costs
 end
 
-local function are_within(costs, bases, ratio)
-  for i, base in ipairs(bases) do
-    if costs[i] > base * ratio then return false end
-  end
-  return true
+local function measure_creation(setup)
+  local cluster <close> = clusters.start(setup)
+  for _, node in ipairs(cluster) do node:pulse { "-e", STOP_PERIODIC_TASKS } end
+  return measure_among(cluster, 0, FEW), measure_among(cluster, FEW, MANY)
 end
 
 ---@param report cost.report
 ---@param wanted string
 function M.creation(report, wanted)
   local without_store <const> = {}
-  for _, setup in ipairs(CREATION_SETUPS) do
+  for _, setup in ipairs(SETUPS) do
     if describe(setup):find(wanted, 1, true) then
-      local cluster <close> = nodes.start_cluster(setup)
-      local plain <const> = setup.has_store and without_store[setup.nodes] or {}
-      local few <const> = measure_among(cluster, 0, FEW, function() return true end)
-      local many <const> = measure_among(cluster, FEW, MANY, function(costs)
-        return are_within(costs, few, RATIO_MAX * MARGIN) and are_within(costs, plain, RATIO_MAX * MARGIN)
-      end)
+      local few <const>, many <const> = measure_creation(setup)
+      local plain <const> = without_store[setup.nodes]
       for i, operation in ipairs(LIFE_CYCLES) do
         report(many[i] <= RATIO_MAX * few[i], "%s on %s: %.2f times (%d to %d instructions)", operation[1],
           describe(setup), many[i] / few[i], few[i], many[i])
-        if plain[i] then
+        if plain and operation[1]:find "^create" then
           report(many[i] <= RATIO_MAX * plain[i], "%s: %.2f times the cost without a store", operation[1],
             many[i] / plain[i])
         end
       end
-      if not setup.has_store then without_store[setup.nodes] = many end
+      without_store[setup.nodes] = many
     end
   end
 end
@@ -168,17 +156,21 @@ end
 ---@param report cost.report
 ---@param wanted string
 function M.leftovers(report, wanted)
-  local cluster <close> =
-    nodes.start_cluster { nodes = 3, has_store = true, is_native = true, option = "events_max=16" }
-  for _, node in ipairs(cluster) do -- Scripts have no collectgarbage().
-    node:pulse { "-e", 'require("mycorrizal.task").collect = collectgarbage' }
-  end
-  for _, row in ipairs((tables.read "leftovers")) do
-    if row.variant:find(wanted, 1, true) then
-      if row.setup[1] then run_steps(cluster[1], row.setup, 0, 0, 1) end
-      local limit <const> = ALLOWED_BYTES[row.variant:match "%a+"] or LEFTOVER_BYTES_MAX
-      local bytes <const> = measure_leftovers(cluster, row, limit)
-      report(bytes <= limit, "each%s leaves %d bytes (limit: %d)", row.variant, bytes, limit)
+  for _, setup in ipairs(SETUPS) do
+    local cluster <close> = clusters.start(setup, "events_max=16")
+    for _, node in ipairs(cluster) do -- Scripts have no collectgarbage().
+      node:pulse { "-e", 'require("mycorrizal.task").collect = collectgarbage' }
+    end
+    for _, row in ipairs((tables.read "leftovers")) do
+      local kind <const>, name <const> = row.variant:match "%a+", ("each%s on %s"):format(row.variant, describe(setup))
+      -- The last setup runs all code that the others run, so they check only a durable septum.
+      local is_planned <const> = setup == SETUPS[#SETUPS] or row.variant:find "durable"
+      if is_planned and name:find(wanted, 1, true) then
+        if row.setup[1] then run_steps(cluster[1], row.setup, 0, 0, 1) end
+        local limit <const> = ALLOWED_BYTES[kind] or LEFTOVER_BYTES_MAX
+        local bytes <const> = measure_leftovers(cluster, row, limit)
+        report(bytes <= limit, "%s leaves %d bytes (limit: %d)", name, bytes, limit)
+      end
     end
   end
 end
@@ -189,7 +181,8 @@ local MEMORY_MAX <const>, STREAMS <const>, STREAM_BYTES <const> = 128 << 20, 100
 local MEMORY_SETUPS <const> = {
   { nodes = 1, message_size = 40000 },
   { nodes = 1, has_store = true, message_size = 4000 },
-  { nodes = 3, has_store = true, message_size = 20000 },
+  { nodes = 3, message_size = 40000 },
+  { nodes = 3, has_store = true, message_size = 40000 },
 }
 
 local function check_memory(report, cluster, name, step)
@@ -207,14 +200,9 @@ function M.memory(report, wanted)
     local name <const> = ("messages of %d bytes on %s"):format(setup.message_size, describe(setup))
     if name:find(wanted, 1, true) then
       local arguments <const> = ("(%d, %d, %d)"):format(STREAMS, STREAM_BYTES // setup.message_size, setup.message_size)
-      local cluster <close> = nodes.start_cluster {
-        nodes = setup.nodes, has_store = setup.has_store, is_native = true, option = "memory_max=" .. MEMORY_MAX,
-      }
+      local cluster <close> = clusters.start(setup, "memory_max=" .. MEMORY_MAX)
       if check_memory(report, cluster, "write " .. name, "write_in_turn" .. arguments) then
-        for _, action in ipairs { "kill", "spawn", "connect" } do
-          for _, node in ipairs(cluster) do node[action](node) end
-        end
-        tell_all(cluster, "heap")
+        cluster:restart()
         check_memory(report, cluster, "restart and read " .. name, "verify_streams" .. arguments)
       end
     end

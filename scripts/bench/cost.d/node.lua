@@ -110,8 +110,9 @@ function Node:lua(step)
   if failure ~= "" then error(failure, 0) end
 end
 
--- Returns how often the threads have been scheduled, or nil if one of them is running or waiting for the disk.
-local function sleeping_since(self)
+--- Returns how often the threads have been scheduled, or nil if one of them is running or waiting for the disk.
+---@return integer?
+function Node:sleeping_since()
   local threads <const>, switches = ("/proc/%d/task/"):format(self.process.pid), 0
   for id in uv.fs_scandir_next, assert(uv.fs_scandir(threads)) do
     if not read(threads .. id .. "/stat"):find "%) S " then return nil end
@@ -124,8 +125,8 @@ end
 function Node:settle()
   for polls = 1, math.maxinteger do
     self:check_running()
-    local switches <const> = sleeping_since(self)
-    if switches and switches == sleeping_since(self) then return end
+    local switches <const> = self:sleeping_since()
+    if switches and switches == self:sleeping_since() then return end
     task.sleep(math.min(polls, 10) .. "ms")
   end
 end
@@ -202,37 +203,6 @@ function M.start(size, options, is_native)
     { size = size, folder = folder, address = address, counters = { n = 0, k = 0 }, dumps = 0, argv = argv }, Node)
   node:spawn()
   return node
-end
-
----@class cost.setup
----@field nodes integer
----@field has_store boolean?
----@field is_native boolean?
----@field option string? An option of host.c.
-
---- Starts a cluster, and waits until it is ready. Closing the result stops all its nodes.
----@param setup cost.setup
----@return cost.node[]
-function M.start_cluster(setup)
-  local store <const>, addresses <const> = helper.new_folder(), cluster.free_ports(setup.nodes)
-  for i, port in ipairs(addresses) do addresses[i] = "127.0.0.1:" .. port end
-  local nodes <const> = setmetatable({}, {
-    __close = function(self)
-      for _, node in ipairs(self) do node:__close() end
-      helper.remove(store)
-    end,
-  })
-  for i, address in ipairs(addresses) do
-    local options <const> = {
-      "name=n" .. i, "listen=" .. address, "expect=" .. setup.nodes, "join=" .. table.concat(addresses, ","),
-      setup.option,
-    }
-    if setup.has_store then options[#options + 1] = "store=file:" .. store end
-    nodes[i] = M.start(0, options, setup.is_native)
-  end
-  for _, node in ipairs(nodes) do node:connect() end
-  for _, node in ipairs(nodes) do node:command "heap" end -- The host responds once its node is ready.
-  return nodes
 end
 
 return M

@@ -13,6 +13,16 @@ return {
     commands = { { "scripts/bench/cost", tap = true } },
   },
   {
+    name = "many", minutes = 8, about = "The cost and the memory of 1,000 septa and streams, also with an object store",
+    covers = "runtime/ modules/nats/ scripts/bench/cost",
+    commands = { { "scripts/bench/cost creation", tap = true }, { "scripts/bench/cost memory", tap = true } },
+  },
+  {
+    name = "leftovers", minutes = 5, about = "The memory that remains after each kind of object is deleted",
+    covers = "runtime/ lua/ modules/nats/ scripts/bench/cost",
+    commands = { { "scripts/bench/cost leftovers", tap = true } },
+  },
+  {
     name = "benchmarks", minutes = 8, about = "A short form of each benchmark of the core; no speed is judged",
     covers = "scripts/bench/ scripts/soak",
     setup = "scripts/setup --bench",

@@ -308,7 +308,8 @@ static bool is_read_needed(struct core_backup *backup, const struct backup_neede
 {
     const struct backup_verification *verify = verification_of(backup);
     if (object->last_read_ms == 0) return true;
-    if (object->read_pass == verify->passes_begun) return false;
+    if (object->read_pass == verify->passes_begun || verify->depth == BACKUP_VERIFY_LISTING)
+        return false;
     if (verify->depth == BACKUP_VERIFY_BACKGROUND)
         return !verify->read_count && myco_now_ms(backup->core->env) >= verify->next_read_ms;
     return verify->read_count < SAMPLED_OBJECTS_MAX &&
@@ -368,7 +369,7 @@ static void list_stream_segment_objects(struct core_backup *backup)
 }
 
 /* Lost stream segments do not count: nothing repairs them, so the garbage would stay for ever. */
-static bool is_newest_backup_damaged(struct core_backup *backup)
+bool backup_is_newest_damaged(struct core_backup *backup)
 {
     MYCO_MAP_EACH (struct backup_needed_object, object, &verification_of(backup)->needed_objects)
         if (object->corruption_reason && !object->septum) return true;
@@ -377,12 +378,13 @@ static bool is_newest_backup_damaged(struct core_backup *backup)
 
 /* Returns whether garbage may be deleted. That is unsafe during a restore, which reads an older
  * manifest, during re-encryption, which could recreate a deleted object, and while an expired
- * restore point may be the last intact one (core/deletion_rule.h). */
+ * restore point may be the last intact one (core/deletion_rule.h). A shutdown has no time for it. */
 static bool can_delete_garbage(struct core_backup *backup)
 {
     return is_still_leader(backup) && backup->maintenance->is_retention_set &&
            !backup->are_plans_stale && !backup->maintenance->reencrypt.is_running &&
-           !backup_name_of_septum_being_loaded(backup->core) && !is_newest_backup_damaged(backup);
+           !backup_name_of_septum_being_loaded(backup->core) && !backup_is_newest_damaged(backup) &&
+           verification_of(backup)->depth != BACKUP_VERIFY_LISTING;
 }
 
 static void on_data_listed(

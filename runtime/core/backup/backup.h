@@ -47,8 +47,8 @@ void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t dead
 /* Returns whether the backup lacks records that the replica had when the latest flush began, or
  * awaits the repair of an object that holds some. */
 bool core_backup_lacks_writes(const struct core_replica *replica);
-/* Returns whether the latest flush had to store changed septa, policies or users, and could not. */
-bool core_backup_lacks_definitions(const struct myco_core *core);
+/* Names what the latest flush could not store, apart from the shards' writes. NULL if nothing. */
+const char *core_backup_describe_gap(const struct myco_core *core);
 
 /* Makes the septum's upload due immediately. A `septum` of 0 selects all septa. */
 void backup_upload_now(struct core_backup *backup, uint64_t septum);

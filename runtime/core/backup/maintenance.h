@@ -30,6 +30,7 @@ enum {
     BACKUP_VERIFY_DATA = 2, /* All needed manifests and data objects. */
     BACKUP_VERIFY_SEGMENTS = 4,
     BACKUP_VERIFY_UNCHECKED_SEGMENTS = 8, /* Those that segment_check.c still waits for. */
+    BACKUP_VERIFY_LISTING = 16,           /* Only the objects that look changed in the listing. */
     BACKUP_VERIFY_ALL = BACKUP_VERIFY_SAMPLE | BACKUP_VERIFY_DATA | BACKUP_VERIFY_SEGMENTS
 };
 
@@ -118,7 +119,9 @@ struct backup_flush {
     bool is_last;
     uint64_t progress_ms, deadline_ms; /* The last successful upload, and the time limit. */
     uint64_t awaited_commits; /* The `manifests_written` at which the definitions are stored. */
-    bool lacks_definitions;
+    /* The verification pass that lists the store, or 0, and the `manifests_written` before it. */
+    uint64_t listing_pass, listed_commits;
+    const char *gap; /* See core_backup_describe_gap(). */
 };
 
 struct backup_maintenance_state {
@@ -193,6 +196,8 @@ void backup_rewrite_state_decode(struct core_backup *backup, struct myco_reader 
 void backup_verify_tick(struct core_backup *backup);
 /* Requests a check of the backup. It is done once `passes_ended` reaches the returned number. */
 uint64_t backup_request_verification(struct core_backup *backup, unsigned depth);
+/* Returns whether the last pass found a damaged manifest or data object. */
+bool backup_is_newest_damaged(struct core_backup *backup);
 void backup_verify_close(struct core_backup *backup);
 
 /* segment_check.c */

@@ -1,10 +1,14 @@
 /* Uploads the writes of a node that shuts down, regardless of the schedule. The node that writes
  * the manifests also stores the last changes of septa, policies and users ("definitions").
- * The targets are fixed at the start, so that later writes cannot keep the node from stopping. */
+ * The targets are fixed at the start, so that later writes cannot keep the node from stopping.
+ *
+ * The last upload then has the store listed (background_verify.c), and waits for the repair of any
+ * object that is missing or has changed. A store that cannot be listed is assumed to be intact. */
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
+#include "stream/segment.h"
 
 /* How long a flush goes on without a successful upload. The last one outlasts a brief outage. */
 #define STALL_TIMEOUT_MS      3000
@@ -23,9 +27,9 @@ bool core_backup_lacks_writes(const struct core_replica *replica)
            (myco_shard_is_serving(replica->shard) && backup_has_diverged(replica, uploaded));
 }
 
-bool core_backup_lacks_definitions(const struct myco_core *core)
+const char *core_backup_describe_gap(const struct myco_core *core)
 {
-    return core->backup->maintenance->flush.lacks_definitions;
+    return core->backup->maintenance->flush.gap;
 }
 
 static uint32_t count_unflushed_primaries(const struct myco_core *core)
@@ -49,14 +53,66 @@ static bool must_give_up(const struct core_backup *backup)
            now_ms >= flush->deadline_ms || now_ms >= flush->progress_ms + stall_ms;
 }
 
+struct segment_survey {
+    struct core_backup *backup;
+    bool has_pending, has_lost;
+};
+
+static void survey_segment(
+    const struct myco_segment *segment, enum core_upload_state state, void *data)
+{
+    struct segment_survey *survey = data;
+    const struct backup_needed_object *object = myco_map_get(
+        &survey->backup->maintenance->verify.needed_objects, backup_hash_key(segment->name));
+    survey->has_pending |= state == CORE_UPLOAD_WAITING || state == CORE_UPLOAD_RUNNING;
+    survey->has_lost |= state == CORE_UPLOAD_IMPOSSIBLE ||
+                        (state == CORE_UPLOAD_DONE && object && object->corruption_reason);
+}
+
+/* Returns whether a segment of this node's primaries has yet to be uploaded. */
+static bool awaits_segments(struct core_backup *backup)
+{
+    struct segment_survey survey = {.backup = backup};
+    MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas) {
+        uint64_t end = 0;
+        if (myco_shard_is_serving(replica->shard) &&
+            !core_stream_each_needed_segment(replica, &end, survey_segment, &survey))
+            survey.has_pending = true;
+    }
+    if (survey.has_pending) backup->maintenance->flush.gap = "some segments of streams";
+    if (survey.has_lost)
+        backup->maintenance->flush.gap = "the stream segments that pulse doctor reports as lost";
+    return survey.has_pending;
+}
+
+/* Returns whether the store has yet to be listed, or a damaged manifest or data object to be
+ * replaced. A repair ends with a new manifest, after which another listing confirms it. */
+static bool awaits_intact_listing(struct core_backup *backup)
+{
+    struct backup_maintenance_state *maintenance = backup->maintenance;
+    struct backup_flush *flush = &maintenance->flush;
+    bool is_damaged = backup_is_newest_damaged(backup);
+    if (is_damaged) flush->gap = "the replacements of damaged objects";
+    if (maintenance->verify.passes_ended < flush->listing_pass) return true;
+    if (flush->listing_pass &&
+        (!is_damaged || flush->listed_commits == maintenance->manifests_written))
+        return is_damaged;
+    flush->listed_commits = maintenance->manifests_written;
+    flush->listing_pass = backup_request_verification(backup, BACKUP_VERIFY_LISTING);
+    return true;
+}
+
 void backup_flush_check(struct core_backup *backup)
 {
     void (*done)(void *data) = backup->flush_cb;
     struct backup_flush *flush = &backup->maintenance->flush;
-    flush->lacks_definitions = backup_leader_id(backup) == backup->core->identity.id &&
-                               backup->maintenance->manifests_written < flush->awaited_commits;
-    if (flush->lacks_definitions && !backup->writing_manifest) backup->manifest_dirty = true;
-    bool has_work = flush->lacks_definitions || count_unflushed_primaries(backup->core);
+    bool lacks_definitions = backup_leader_id(backup) == backup->core->identity.id &&
+                             backup->maintenance->manifests_written < flush->awaited_commits;
+    flush->gap = lacks_definitions ? "the last changes of septa, policies or users" : NULL;
+    if (lacks_definitions && !backup->writing_manifest) backup->manifest_dirty = true;
+    bool has_work = lacks_definitions || count_unflushed_primaries(backup->core);
+    if (!has_work && flush->is_last && backup->store)
+        has_work = awaits_segments(backup) || awaits_intact_listing(backup);
     if (has_work && !must_give_up(backup)) return;
     backup->flush_cb = NULL;
     done(backup->flush_data);

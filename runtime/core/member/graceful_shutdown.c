@@ -334,7 +334,8 @@ static void report_incomplete_backup(struct myco_core *core)
     struct core_graceful_leave *leave = &core->member->leave;
     const char *example = NULL;
     uint32_t shard_count = 0;
-    char missing[100] = "the last changes of septa, policies or users";
+    const char *gap = core_backup_describe_gap(core);
+    char missing[100];
     char cause[100] = "the uploads made no progress";
     struct myco_err err;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
@@ -347,7 +348,9 @@ static void report_incomplete_backup(struct myco_core *core)
     if (shard_count)
         snprintf(missing, sizeof missing, "the last writes of %u shards (including some of %.30s)",
             shard_count, example);
-    else if (!core_backup_lacks_definitions(core) || has_successor(core))
+    else if (gap && !has_successor(core))
+        myco_text_copy(missing, sizeof missing, gap);
+    else
         return;
     if (!core_store_describe_problem(core, cause, sizeof cause) &&
         myco_now_ms(core->env) >= leave->upload_deadline_ms)

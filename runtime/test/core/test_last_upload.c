@@ -1,5 +1,7 @@
 /* The uploads of nodes that shut down. A shutdown that reports success must leave every write in
  * the object store or on a running node. */
+#include "env/sim/disk_damage.h"
+#include "object/manifest.h"
 #include "stream_backup_kit.h"
 
 #define KEYS       40
@@ -286,6 +288,79 @@ static void test_damaged_backup(char kind, bool store_recovers)
     cluster_stop();
 }
 
+static void on_objects_to_damage(
+    int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    uint64_t epoch, sequence;
+    if (status || !count) bail_out("there are no objects to damage");
+    for (size_t i = 0; i < count; i++)
+        if (!myco_manifest_key_parse(entries[i].path, &epoch, &sequence) || sequence)
+            myco_buf_str(data, entries[i].path);
+}
+
+/* Deletes or truncates the objects of one kind, except for the claims among the manifests. */
+static void damage_objects(const char *prefix, bool truncates)
+{
+    struct myco_disk *store = myco_sim_shared_disk(cluster.sim, 0);
+    struct myco_buf keys = {0};
+    struct myco_slice rest = myco_str("x");
+    char key[128];
+    store->ops->list_blocking(store, prefix, on_objects_to_damage, &keys);
+    for (struct myco_reader in = myco_reader(keys.data, keys.size); myco_read_left(&in);) {
+        myco_read_str(&in, key, sizeof key);
+        myco_sim_disk_replace(store, key, truncates ? &rest : NULL);
+    }
+    myco_buf_free(&keys);
+}
+
+static void begin_with_backup(unsigned count, const char *prefix, bool truncates)
+{
+    begin(count, "kind=durable hyphae=6");
+    put_keys(0, septum, 0, KEYS, 10);
+    append_messages(MESSAGES);
+    run_for(1000);
+    struct reply reply = {0};
+    myco_core_backup(core_of(0), MYCO_BACKUP_FULL, 0, on_reply, &reply);
+    require(&reply, "make a full backup");
+    damage_objects(prefix, truncates);
+}
+
+static void test_unnoticed_damage(unsigned count, const char *prefix, bool truncates)
+{
+    begin_with_backup(count, prefix, truncates);
+    for (unsigned host = 0; host < count; host++) begin_shutdown(host);
+    is_int(await_shutdowns(count), 0, "%u stopping nodes replace %s objects in %s", count,
+        truncates ? "truncated" : "deleted", prefix);
+    check_restore();
+}
+
+static int fail_puts(unsigned host, char kind, const char *key)
+{
+    (void)host, (void)key;
+    return kind == 'p' ? MYCO_EIO : 0;
+}
+
+static void test_unrepaired_damage(const char *prefix)
+{
+    begin_with_backup(1, prefix, false);
+    cluster.store_fault = fail_puts;
+    begin_shutdown(0);
+    is_int(await_shutdowns(1), 1, "a node reports objects in %s that it cannot replace", prefix);
+    cluster_stop();
+}
+
+static void test_lost_segment(void)
+{
+    char path[CORE_SEGMENT_PATH_SIZE];
+    begin_with_backup(1, "t/", false);
+    core_segment_path(core_segment_at(primary_partition(), 1)->record.name, path);
+    myco_sim_disk_replace(myco_sim_disk(cluster.sim, 0), path, NULL);
+    begin_shutdown(0);
+    is_int(await_shutdowns(1), 1, "a node reports a segment of which no copy is left");
+    ok(elapsed_ms() < 8000, "without waiting for it");
+    cluster_stop();
+}
+
 static void test_restart_during_outage(void)
 {
     begin(1, "kind=durable hyphae=1");
@@ -319,6 +394,13 @@ int main(void)
     test_brief_outage();
     test_restart_during_outage();
     test_transient_replica();
+    for (const char *kind = "dmt"; *kind; kind++) {
+        const char prefix[] = {*kind, '/', '\0'};
+        test_unnoticed_damage(1, prefix, true);
+        test_unnoticed_damage(3, prefix, false);
+        test_unrepaired_damage(prefix);
+    }
+    test_lost_segment();
     for (const char *kind = "dt"; *kind; kind++) {
         test_damaged_backup(*kind, false);
         test_damaged_backup(*kind, true);

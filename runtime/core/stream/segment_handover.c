@@ -1,0 +1,191 @@
+/* See segment_handover.h. A node that stops or is drained lists its segment files, and asks the
+ * primary of each for the verification that precedes a deletion (segment_deletion.c). If that copy
+ * is damaged, the primary fetches this node's file, and a later request succeeds.
+ *
+ * A drain verifies every file. A shutdown may be part of a restart, so its time is limited, and it
+ * spends little of it on segments that have two other copies. */
+#include "core/stream/segment_handover.h"
+
+#include "base/parse_units.h"
+#include "core/backup/backup.h"
+#include "core/stream/segments.h"
+
+#define REQUESTS_MAX       4
+#define REPLY_TIMEOUT_MS   5000
+#define RETRY_DELAY_MS     100
+#define REDUNDANT_LIMIT_MS 3000  /* Then a shutdown skips the files that have two other copies. */
+#define SHUTDOWN_LIMIT_MS  15000 /* Kubernetes kills a stopping pod after 30 s. */
+
+struct unverified_file {
+    struct myco_list link;
+    uint64_t request_id, due_ms;
+    char path[CORE_SEGMENT_PATH_SIZE];
+};
+
+static struct core_segment_handover *handover_of(const struct myco_core *core)
+{
+    return &core->streams->storage.handover;
+}
+
+static bool is_complete(const struct core_segment_handover *handover)
+{
+    return handover->stage == HANDOVER_LISTED && myco_list_empty(&handover->files);
+}
+
+static void drop_file(struct unverified_file *file)
+{
+    myco_list_remove(&file->link);
+    myco_free(file);
+}
+
+void core_segment_handover_reset(struct myco_core *core)
+{
+    struct core_segment_handover *handover = handover_of(core);
+    MYCO_LIST_EACH (item, &handover->files)
+        drop_file(MYCO_CONTAINER(item, struct unverified_file, link));
+    if (handover->stage == HANDOVER_LISTED) handover->stage = HANDOVER_UNLISTED;
+}
+
+static void on_files_listed(
+    int status, const struct myco_disk_entry *entries, size_t count, void *data)
+{
+    struct myco_core *core = status == MYCO_ECANCELED ? NULL : ((struct core_segment_io *)data)->core;
+    struct core_segment_file_owner owner;
+    core_segment_io_free(data);
+    if (!core) return;
+    handover_of(core)->stage = status ? HANDOVER_UNLISTED : HANDOVER_LISTED;
+    for (size_t i = 0; !status && i < count; i++) {
+        if (!core_segment_file_find_owner(core, entries[i].path, &owner)) continue;
+        struct unverified_file *file = myco_alloc(sizeof *file);
+        file->request_id = ++core->streams->storage.deletion.last_request_id;
+        myco_text_copy(file->path, sizeof file->path, entries[i].path);
+        myco_list_append(&handover_of(core)->files, &file->link);
+    }
+}
+
+static void list_files(struct myco_core *core)
+{
+    const struct core_segment_files *files = &core->streams->storage.files;
+    /* The periodic check of the directory is suspended while it is empty. */
+    bool is_empty = files->check_at_ms == UINT64_MAX && !files->is_busy && !files->writes_in_flight;
+    handover_of(core)->stage = is_empty ? HANDOVER_LISTED : HANDOVER_LISTING;
+    if (is_empty) return;
+    core->options.disk->ops->list(core->options.disk, CORE_SEGMENT_DIR, on_files_listed,
+        core_segment_io_new(core, NULL, sizeof(struct core_segment_io)));
+}
+
+static bool needs_verification(struct myco_core *core, const struct myco_replica_set *set)
+{
+    uint64_t shutdown_ms = handover_of(core)->shutdown_ms;
+    unsigned copy_count = core_backup_store(core) != NULL;
+    /* A primary of an older release cannot verify its copy. */
+    if (core_peer_is_up(core, set->primary) &&
+        !core_peer_supports(core, set->primary, MYCO_FEATURE_INTACT_COPIES))
+        return false;
+    for (uint8_t i = 0; i < set->in_sync_count; i++)
+        copy_count += core_peer_is_up(core, set->in_sync[i].node);
+    return !shutdown_ms || copy_count < 2 ||
+           myco_now_ms(core->env) < shutdown_ms + REDUNDANT_LIMIT_MS;
+}
+
+static void send_due_requests(struct myco_core *core)
+{
+    struct core_segment_file_owner owner;
+    unsigned waiting_count = 0;
+    MYCO_LIST_EACH (item, &handover_of(core)->files) {
+        struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
+        core_segment_file_find_owner(core, file->path, &owner);
+        const struct myco_replica_set *set = core_segment_file_replica_set(core, &owner);
+        if (!set || !needs_verification(core, set)) {
+            drop_file(file);
+            continue;
+        }
+        if (file->due_ms <= myco_now_ms(core->env) && core_peer_is_up(core, set->primary)) {
+            file->due_ms = myco_now_ms(core->env) + REPLY_TIMEOUT_MS;
+            core_segment_request_verification(core, set, file->request_id, file->path);
+        }
+        if (++waiting_count == REQUESTS_MAX) return;
+    }
+}
+
+void core_segment_handover_on_reply(struct myco_core *core, uint64_t request_id, uint8_t result)
+{
+    struct core_segment_handover *handover = handover_of(core);
+    unsigned position = 0;
+    MYCO_LIST_EACH (item, &handover->files) {
+        struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
+        if (position++ == REQUESTS_MAX) return;
+        if (file->request_id != request_id) continue;
+        if (result == CORE_COPY_UNVERIFIED) { /* The other files go first during its repair. */
+            file->due_ms = myco_now_ms(core->env) + RETRY_DELAY_MS;
+            myco_list_remove(item);
+            myco_list_append(&handover->files, item);
+            return;
+        }
+        drop_file(file);
+        handover->progress_ms = myco_now_ms(core->env);
+        send_due_requests(core);
+        return;
+    }
+}
+
+/* Returns whether the check is complete. */
+static bool advance(struct myco_core *core)
+{
+    if (handover_of(core)->stage == HANDOVER_UNLISTED) list_files(core);
+    send_due_requests(core);
+    return is_complete(handover_of(core));
+}
+
+bool core_handover_awaits_verification(struct myco_core *core, unsigned stall_ms)
+{
+    struct core_segment_handover *handover = handover_of(core);
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!handover->shutdown_ms) handover->shutdown_ms = handover->progress_ms = now_ms;
+    return !advance(core) && now_ms < handover->progress_ms + stall_ms &&
+           now_ms < handover->shutdown_ms + SHUTDOWN_LIMIT_MS;
+}
+
+bool core_handover_is_incomplete(const struct myco_core *core)
+{
+    return handover_of(core)->shutdown_ms && !is_complete(handover_of(core));
+}
+
+bool core_handover_is_drained(const struct myco_core *core)
+{
+    return handover_of(core)->is_drained;
+}
+
+bool core_handover_seeks_segments(const struct myco_core *core)
+{
+    return handover_of(core)->seeks_segments;
+}
+
+/* This includes a segment that is not stranded, because its holder is still in the replica set. */
+static bool has_failed_fetch(const struct myco_core *core)
+{
+    if (!core->streams->storage.marked[CORE_MISSING]) return false;
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
+        if (replica->partition)
+            CORE_EACH_FLAGGED_SEGMENT (segment, replica->partition, CORE_MISSING)
+                if (segment->failed_fetches && !core_segment_is(segment, CORE_LOST)) return true;
+    return false;
+}
+
+void core_segment_handover_tick(struct myco_core *core)
+{
+    struct core_segment_handover *handover = handover_of(core);
+    const struct myco_member_record *self = myco_state_member(core->state, core->identity.id);
+    if (handover->shutdown_ms || !myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
+        return;
+    bool has_handed_over = self && self->is_draining && core->joined && !core->replicas.count;
+    bool is_drained = has_handed_over && advance(core), seeks_segments = has_failed_fetch(core);
+    if (!has_handed_over)
+        core_segment_handover_reset(core);
+    else if (!is_drained)
+        core_note_activity(core);
+    if (is_drained == handover->is_drained && seeks_segments == handover->seeks_segments) return;
+    handover->is_drained = is_drained;
+    handover->seeks_segments = seeks_segments;
+    core_schedule_state_refresh(core); /* Gossip publishes both. */
+}

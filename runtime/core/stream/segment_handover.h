@@ -1,0 +1,17 @@
+/* What the membership needs to know about segment files, so that no node goes away with the last
+ * intact copy of a segment (core/deletion_rule.h). */
+#pragma once
+
+#include "core/context.h"
+
+/* For a stopping node that has handed over its shards: has the other copy of each of its files
+ * verified, and repaired if necessary. Call it until it returns false. It gives up after `stall_ms`
+ * without progress, or at its own time limit. */
+bool core_handover_awaits_verification(struct myco_core *core, unsigned stall_ms);
+/* Returns whether that check has begun, but has not covered all files. */
+bool core_handover_is_incomplete(const struct myco_core *core);
+
+/* Returns whether this node is drained, and the other copies of its files have been verified. */
+bool core_handover_is_drained(const struct myco_core *core);
+/* Returns whether this node has failed to fetch a segment that a stopped member may still have. */
+bool core_handover_seeks_segments(const struct myco_core *core);

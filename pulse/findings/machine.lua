@@ -75,7 +75,8 @@ function M.node.stream_files_lost(report, node)
   if lost_count == 0 then return end
   report("problem", ("a stream has lost messages: no node or backup has %d of its segment files"):format(lost_count),
     "search the node's log for \"messages of a stream are lost\", which names the stream, the messages and the file. "
-      .. "Put the file back on any replica. To discard those messages instead, run "
+      .. "Put the file back on any replica. A node that has rejoined may have it in its old directory, "
+      .. "DATA.damaged-TIME/streams. To discard those messages instead, run "
       .. "pulse -e 'cytoplasm:stream(\"STREAM\"):purge { partition = N, first = FIRST, last = LAST }'")
 end
 
@@ -86,7 +87,7 @@ function M.node.stream_files_stranded(report, node)
   report("problem", ("a stream has unavailable messages: only an unreachable node may have %d of its segment files")
     :format(count),
     "search the node's log for \"messages of a stream are unavailable\", which names the stream and that node. "
-      .. "Start the node. If it is gone for good, run pulse remove NODE")
+      .. "Start the node. If it is gone for good, run pulse remove NODE --force")
 end
 
 function M.node.memory_limit(report, node)

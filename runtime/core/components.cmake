@@ -28,7 +28,7 @@ component(inspect
   USES backup bus client election member outbox reshard serve shards stream)
 component(member
   INTERFACE gossip_key_format.h gossip_key_rotation.h idle_sleep.h loop_lag_and_slow_node.h member.h
-  USES backup client election engine inspect/event_log.h schedule serve shards)
+  USES backup client election engine inspect/event_log.h schedule serve shards stream/segment_handover.h)
 component(outbox
   INTERFACE item.h outbox.h
   USES backup client/op.h schedule serve shards stream)
@@ -48,7 +48,7 @@ component(shards
   INTERFACE active_replicas.h free_space_report.h replicas.h
   USES backup client inspect/trace.h member serve stream)
 component(stream
-  INTERFACE append.h append_order.h deduplication.h group_requests.h stream.h
+  INTERFACE append.h append_order.h deduplication.h group_requests.h segment_handover.h stream.h
   USES backup bus/subject_limits.h client inspect/event_log.h serve shards)
 
 # The users of the core. The simulator and the tests are not listed, because they may include any header.

@@ -12,6 +12,8 @@
  *   That copy may be the segment into which the file was compacted.
  * - A file or an object is overwritten only with bytes that match the checksum of its record.
  * - Messages leave the table only after their file is synced (stream/segment_files.c).
+ * - An operator may discard a node's directory after a shutdown, a drain or a removal has succeeded.
+ *   Each of them therefore checks the other copies first (stream/segment_handover.h).
  * - An object is deleted once no segment and no retained manifest names it (stream/segment_upload.c).
  *
  * Replicas, snapshots and logs, whose contents a running node has in memory:

@@ -109,7 +109,8 @@ extern "C" {
  *   of which it is the primary. `copies` counts the in-sync replicas that the member holds, and
  *   `joining` counts its replicas that are still catching up. `last_copies` counts the durable
  *   shards for which this member holds the only running in-sync replica. `removed` is true if the
- *   member was removed from the cluster.
+ *   member was removed from the cluster. `unverified_files` is true for a draining member until
+ *   the other nodes have verified their copies of its stream segments.
  * - `voters`: a map with the Raft group's `leader`, `term`, `commit_index`, `applied_index` and
  *   `last_index`. `servers` gives each Raft member's `name`, `id`, `addr` and `role`, and `self` is
  *   true for this node. On the Raft leader, each entry has three more fields: `match` (the member's

@@ -24,13 +24,16 @@ local function drain_status(node, id)
   return {
     node = member.name, id = id, state = member.state, draining = member.draining, copies = replica_count,
     last_copies = held_replicas.last_copies, votes = is_voter,
-    drained = member.draining and replica_count == 0 and not is_voter,
+    drained = member.draining and replica_count == 0 and not is_voter and not held_replicas.unverified_files,
   }
 end
 
 local function format_status(status)
   if status.drained then return ("%s is drained: it holds no data and is not a Raft voter"):format(status.node) end
   if not status.draining then return ("%s accepts data again"):format(status.node) end
+  if status.copies == 0 and not status.votes then
+    return ("%s waits for the other nodes to verify their copies of its stream segments"):format(status.node)
+  end
   return ("%s still holds %d shard copies (%d of them exist on no other node)%s"):format(
     status.node, status.copies, status.last_copies, status.votes and " and a vote" or "")
 end

@@ -20,14 +20,15 @@
 
 /* The metadata that a node advertises in gossip (struct myco_member.meta). */
 struct myco_node_meta {
-    bool has_no_cluster;     /* The node is not in a cluster yet. */
-    bool awaits_seeds;       /* It is still waiting for one of its join addresses. */
-    bool is_leader;          /* It is the Raft leader of `raft_term`. */
-    bool is_slow;            /* Its event loop lags, so other nodes should lead. */
-    bool disk_full;          /* Its disk is full, so it should not be a primary. */
-    bool is_embedded;        /* It runs inside a host program. */
-    bool lacks_redis;        /* It cannot run Redis commands. False in old releases. */
-    uint8_t memory_pressure; /* 0 to 3. See core/serve/memory_pressure.h. */
+    bool has_no_cluster;             /* The node is not in a cluster yet. */
+    bool awaits_seeds;               /* It is still waiting for one of its join addresses. */
+    bool is_leader;                  /* It is the Raft leader of `raft_term`. */
+    bool is_slow;                    /* Its event loop lags, so other nodes should lead. */
+    bool disk_full;                  /* Its disk is full, so it should not be a primary. */
+    bool is_embedded;                /* It runs inside a host program. */
+    bool lacks_redis;                /* It cannot run Redis commands. False in old releases. */
+    bool seeks_segments, is_drained; /* See core/stream/segment_handover.h. */
+    uint8_t memory_pressure;         /* 0 to 3. See core/serve/memory_pressure.h. */
     uint32_t expected_nodes;
     uint64_t raft_term;
     uint64_t cluster;                         /* The cluster ID, or 0 before bootstrap. */

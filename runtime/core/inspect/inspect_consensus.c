@@ -1,11 +1,13 @@
 /* The inspection topics "voters" (the Raft group), "holdings" (each member's leaderships and
  * replicas) and "events". */
+#include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/inspect/event_log.h"
 #include "core/inspect/event_sources.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect.h"
 #include "core/member/member.h"
+#include "core/stream/segment_handover.h"
 
 static void pack_server(msgpack_packer *pack, const struct myco_core *core,
     const struct myco_raft_server *server, uint64_t last_index)
@@ -90,6 +92,17 @@ static void count_roles_per_member(struct myco_core *core, struct myco_map *coun
             add_to_member_counts(core, counts, state->septa[i], &state->septa[i]->shards[h]);
 }
 
+static bool has_unverified_files(struct myco_core *core, uint64_t id)
+{
+    const struct myco_member *member = myco_swim_get(core->swim, id);
+    struct myco_node_meta meta;
+    if (!myco_state_member(core->state, id)->is_draining ||
+        !myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
+        return false;
+    if (id == core->identity.id) return !core_handover_is_drained(core);
+    return !member || !myco_node_meta_read(member, &meta) || !meta.is_drained;
+}
+
 void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
 {
     struct myco_map counts_by_member = {0};
@@ -99,7 +112,7 @@ void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
     count_roles_per_member(core, &counts_by_member);
     msgpack_pack_array(pack, counts_by_member.count);
     while ((role_counts = myco_map_next(&counts_by_member, &cursor, &node_id))) {
-        msgpack_pack_map(pack, 8);
+        msgpack_pack_map(pack, 9);
         myco_pack_str(pack, "id");
         myco_pack_id(pack, node_id);
         myco_pack_key_str(pack, "name", core_node_name(core, node_id));
@@ -108,6 +121,7 @@ void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
         myco_pack_key_u64(pack, "copies", role_counts->replicas);
         myco_pack_key_u64(pack, "joining", role_counts->joining);
         myco_pack_key_u64(pack, "last_copies", role_counts->sole_replicas);
+        myco_pack_key_bool(pack, "unverified_files", has_unverified_files(core, node_id));
         myco_pack_key_bool(pack, "removed", myco_state_is_removed(core->state, node_id));
         myco_free(role_counts);
     }

@@ -3,8 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/command_submission.h"
 #include "core/member/member.h"
+#include "core/shards/replicas.h"
+#include "core/stream/segment_handover.h"
 
 /* Finds a member by ID (16 hex digits) or by name. Among several with one name, it prefers a
  * running one if `prefer_running` is set, and otherwise one that is down. */
@@ -67,7 +70,22 @@ struct member_removal {
     void *data;
 };
 
-/* Removes the member unless it has a shard's last copy. Runs after catching up with Raft. */
+/* Returns the name of a running member that finds no intact copy of some segment, or NULL. */
+static const char *find_segment_seeker(struct myco_core *core)
+{
+    if (core_handover_seeks_segments(core)) return core->name;
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {
+        const struct myco_member *member = myco_swim_get(core->swim, record->id);
+        struct myco_node_meta meta;
+        if (member && core_member_is_running(core, record->id) &&
+            myco_node_meta_read(member, &meta) && meta.seeks_segments)
+            return record->name;
+    }
+    return NULL;
+}
+
+/* Removes the member unless it may have the last copy of a shard or a segment. Runs after catching
+ * up with Raft. */
 static void remove_if_no_last_copy(const struct myco_result *result, void *data)
 {
     struct member_removal removal = *(struct member_removal *)data;
@@ -87,15 +105,25 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
     const struct myco_member_record *record = myco_state_member(core->state, removal.id);
     uint32_t last_replica_count = core_count_last_replicas(core, removal.id, &septum);
     uint64_t now_ms = myco_now_ms(core->env);
-    if (!last_replica_count) {
+    const char *seeker =
+        core_node_may_hold_data(core, removal.id) ? find_segment_seeker(core) : NULL;
+    if (!last_replica_count && !seeker) {
         uint64_t remaining_ms = removal.deadline_ms > now_ms ? removal.deadline_ms - now_ms : 1;
         submit_removal(core, record, (unsigned)remaining_ms, removal.cb, removal.data);
         return;
     }
-    snprintf(message, sizeof message,
-        "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). Start it "
-        "and drain it first, or pass --force to discard that data",
-        record->name, last_replica_count, septum);
+    if (last_replica_count)
+        snprintf(message, sizeof message,
+            "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). "
+            "Start it "
+            "and drain it first, or pass --force to discard that data",
+            record->name, last_replica_count, septum);
+    else
+        snprintf(message, sizeof message,
+            "remove: %.40s may hold the last copy of a stream's segment that %.40s cannot get from "
+            "any "
+            "running node. Start it and drain it first, or pass --force to discard that data",
+            record->name, seeker);
     core_call_back_with_error(MYCO_EBUSY, message, removal.cb, removal.data);
 }
 

@@ -7,6 +7,7 @@
 #include "core/member/member_internal.h"
 #include "core/serve/memory_pressure.h"
 #include "core/shards/replicas.h"
+#include "core/stream/segment_handover.h"
 
 bool core_gossip_send_via_transport(uint64_t peer, struct myco_slice bytes, void *data)
 {
@@ -67,6 +68,8 @@ void core_gossip_update_meta(struct myco_core *core)
         .memory_pressure = core_memory_gossip_level(core),
         .is_embedded = core->options.is_embedded,
         .lacks_redis = core_redis_engine_error(core) != NULL,
+        .seeks_segments = core_handover_seeks_segments(core),
+        .is_drained = core_handover_is_drained(core),
         .expected_nodes = core->options.expected_nodes,
         .raft_term = myco_raft_log_term(core->log),
         .cluster = core->state->cluster,

@@ -5,6 +5,7 @@
  *                   or while other stopping nodes upload.
  *   DEPART          Commit LEAVE: the node drops out of its replica sets, and gets nothing new.
  *   HAND_OVER       Pass on the vote and each primary role. A last replica is copied first.
+ *                   Then have the other copies of this node's stream segments verified.
  *   DRAIN_REQUESTS  Let the peers finish their requests.
  *   CLOSE           Close the journal.
  *
@@ -27,6 +28,7 @@
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
+#include "core/stream/segment_handover.h"
 #include "store/journal.h"
 
 #define STEP_INTERVAL_MS    20
@@ -266,6 +268,18 @@ static void record_handover_error(struct myco_core *core)
         result->message);
 }
 
+static void report_unverified_segments(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    if (result->code || !core_handover_is_incomplete(core) || is_cluster_stopping(core)) return;
+    myco_err(result, MYCO_EUNAVAILABLE,
+        "leave: the other nodes did not verify their copies of all stream segments in time. Keep "
+        "this node's data directory and start the node again. To retire it, run pulse drain first");
+    MYCO_ERROR(core->env->log, "hypha",
+        "this node is stopping with stream segments of which it may have the last intact copy",
+        "error=\"%s\"", result->message);
+}
+
 /* Transfers the Raft leadership to the remaining voter with the longest log. */
 static void transfer_raft_leadership(struct myco_core *core)
 {
@@ -371,6 +385,7 @@ static void finish_leave(struct myco_core *core)
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
         core_watch_send_positions(replica);
     record_handover_error(core);
+    report_unverified_segments(core);
     report_incomplete_backup(core);
     report_lost_write_behind(core);
     record_lost_files_error(core);
@@ -505,6 +520,8 @@ static void advance_shutdown_handover_stage(struct myco_core *core)
     bool has_handovers = core_hand_over_primaries(core, true), is_voter = is_giving_up_vote(core);
     bool has_work_left = has_handovers || is_voter || remaining.needed_count || !has_departed(core);
     if (has_work_left && !must_give_up) return;
+    if (!remaining.durable_count && core_handover_awaits_verification(core, leave->timeout_ms))
+        return;
     if (has_work_left)
         MYCO_WARN(core->env->log, "hypha",
             "this node left the cluster before other nodes had taken over all its shards and its "

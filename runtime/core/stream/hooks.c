@@ -11,6 +11,7 @@ static void open_component(struct myco_core *core)
     myco_list_init(&core->streams->consumers);
     myco_list_init(&core->streams->storage.io_requests);
     myco_list_init(&core->streams->storage.cache.extents);
+    myco_list_init(&core->streams->storage.handover.files);
     core_segment_deletion_open(core);
     core_scrub_open(core);
 }

@@ -13,7 +13,7 @@
  * later check of the directory finds each kept file, and queues it again.
  *
  *     request   u8 3 │ u64 request ID │ u64 epoch of the replica set │ str path of the file
- *     reply     u8 4 │ u64 request ID │ u8 whether the file may be deleted */
+ *     reply     u8 4 │ u64 request ID │ u8 CORE_COPY_* */
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
@@ -70,16 +70,16 @@ static void on_reply(
     }
 }
 
-static void reply(struct myco_core *core, uint64_t requester, uint64_t request_id, bool may_delete)
+static void reply(struct myco_core *core, uint64_t requester, uint64_t request_id, uint8_t result)
 {
     struct myco_buf out = {0};
     if (requester == core->identity.id) {
-        on_reply(core, requester, request_id, may_delete);
+        on_reply(core, requester, request_id, result == CORE_COPY_VERIFIED);
         return;
     }
     myco_buf_u8(&out, CORE_SEGMENT_DELETE_REPLY);
     myco_buf_u64(&out, request_id);
-    myco_buf_u8(&out, may_delete);
+    myco_buf_u8(&out, result);
     core_send(core, requester, MYCO_MESSAGE_SEGMENT, &out);
 }
 
@@ -121,7 +121,8 @@ static void on_copy_read(int status, const char *message, struct myco_buf *bytes
     else if (segment && status)
         core_segment_files_on_read_error(segment, status);
     if (verification.requester)
-        reply(core, verification.requester, verification.request_id, segment && !status);
+        reply(core, verification.requester, verification.request_id,
+            segment && !status ? CORE_COPY_VERIFIED : CORE_COPY_UNVERIFIED);
 }
 
 static void on_file_read(int status, struct myco_buf *bytes, void *data)
@@ -173,7 +174,9 @@ static void verify_for(const struct core_segment_file_owner *owner, const char *
     if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
         verify_copy(segment, is_offloaded, requester, request_id);
     else
-        reply(core, requester, request_id, false);
+        reply(core, requester, request_id,
+            owner->segment && core_segment_is(segment, CORE_LOST) ? CORE_COPY_LOST
+                                                                  : CORE_COPY_UNVERIFIED);
 }
 
 /* A primary that serves in the requester's epoch, or a later one, knows all of its segments. */
@@ -192,15 +195,17 @@ static void serve_request(
     if (is_primary && (owner.segment || owner.successor))
         verify_for(&owner, path, peer, request_id);
     else
-        reply(core, peer, request_id, is_primary);
+        reply(core, peer, request_id, is_primary ? CORE_COPY_VERIFIED : CORE_COPY_UNVERIFIED);
 }
 
 void core_segment_deletion_receive(struct myco_core *core, uint64_t peer, uint8_t kind,
     uint64_t request_id, struct myco_reader *in)
 {
     if (kind == CORE_SEGMENT_DELETE_REQUEST) serve_request(core, peer, request_id, in);
-    if (kind == CORE_SEGMENT_DELETE_REPLY && request_id)
-        on_reply(core, peer, request_id, myco_read_u8(in) == 1);
+    if (kind != CORE_SEGMENT_DELETE_REPLY || !request_id) return;
+    uint8_t result = myco_read_u8(in);
+    on_reply(core, peer, request_id, result == CORE_COPY_VERIFIED);
+    core_segment_handover_on_reply(core, request_id, result);
 }
 
 void core_segment_deletion_on_peer_down(struct myco_core *core, uint64_t peer)
@@ -210,8 +215,7 @@ void core_segment_deletion_on_peer_down(struct myco_core *core, uint64_t peer)
 
 /* ── Deciding ── */
 
-/* Returns the partition's replica set, or NULL if the replicated state does not have it. */
-static const struct myco_replica_set *replica_set_of(
+const struct myco_replica_set *core_segment_file_replica_set(
     const struct myco_core *core, const struct core_segment_file_owner *owner)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, owner->septum);
@@ -229,7 +233,7 @@ enum file_use {
 
 static enum file_use classify(struct myco_core *core, const struct core_segment_file_owner *owner)
 {
-    const struct myco_replica_set *set = replica_set_of(core, owner);
+    const struct myco_replica_set *set = core_segment_file_replica_set(core, owner);
     if (owner->replica) {
         if (!core_segment_table_is_current(owner->replica)) return FILE_MAYBE_IN_USE;
         /* With an older primary, trimmed files would fill the disk that the new ones need. */
@@ -244,12 +248,22 @@ static enum file_use classify(struct myco_core *core, const struct core_segment_
     return has_moved ? FILE_SURPLUS : FILE_MAYBE_IN_USE;
 }
 
+void core_segment_request_verification(struct myco_core *core, const struct myco_replica_set *set,
+    uint64_t request_id, const char *path)
+{
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, CORE_SEGMENT_DELETE_REQUEST);
+    myco_buf_u64(&out, request_id);
+    myco_buf_u64(&out, set->epoch);
+    myco_buf_str(&out, path);
+    core_send(core, set->primary, MYCO_MESSAGE_SEGMENT, &out);
+}
+
 /* A primary of an older release cannot verify its copy, so the file stays until it is upgraded. */
 static void request_verification(struct myco_core *core, struct pending_deletion *file,
     const struct core_segment_file_owner *owner)
 {
-    struct myco_buf out = {0};
-    const struct myco_replica_set *set = replica_set_of(core, owner);
+    const struct myco_replica_set *set = core_segment_file_replica_set(core, owner);
     file->request_id = ++deletion_of(core)->last_request_id;
     if (owner->segment || (owner->successor && set->primary == core->identity.id)) {
         file->verifier = core->identity.id;
@@ -260,11 +274,7 @@ static void request_verification(struct myco_core *core, struct pending_deletion
     if (!core_peer_supports(core, set->primary, MYCO_FEATURE_INTACT_COPIES)) return;
     file->verifier = set->primary;
     file->deadline_ms = myco_now_ms(core->env) + REPLY_TIMEOUT_MS;
-    myco_buf_u8(&out, CORE_SEGMENT_DELETE_REQUEST);
-    myco_buf_u64(&out, file->request_id);
-    myco_buf_u64(&out, set->epoch);
-    myco_buf_str(&out, file->path);
-    core_send(core, file->verifier, MYCO_MESSAGE_SEGMENT, &out);
+    core_segment_request_verification(core, set, file->request_id, file->path);
 }
 
 enum verdict { KEEP, WAIT, DELETE_NOW };

@@ -11,7 +11,6 @@
 #include "env/disk.h"
 #include "stream/segment_file.h"
 
-#define SEGMENT_DIR                "streams/"
 #define SEGMENT_OBJECT_PREFIX      "t/"
 #define EVICTIONS_PER_STEP_MAX     4096 /* The most messages that one step evicts. */
 #define FILE_RETRY_DELAY_MS        1000
@@ -26,8 +25,9 @@ void core_segment_path(const char *name, char path[CORE_SEGMENT_PATH_SIZE])
     size_t prefix_size = strncmp(name, SEGMENT_OBJECT_PREFIX, strlen(SEGMENT_OBJECT_PREFIX))
                              ? 0
                              : strlen(SEGMENT_OBJECT_PREFIX);
-    snprintf(path, CORE_SEGMENT_PATH_SIZE, SEGMENT_DIR "%s", name + prefix_size);
-    for (char *cursor = path + strlen(SEGMENT_DIR); (cursor = strchr(cursor, '/'));) *cursor = '-';
+    snprintf(path, CORE_SEGMENT_PATH_SIZE, CORE_SEGMENT_DIR "%s", name + prefix_size);
+    for (char *cursor = path + strlen(CORE_SEGMENT_DIR); (cursor = strchr(cursor, '/'));)
+        *cursor = '-';
 }
 
 bool core_segment_file_find_owner(
@@ -36,7 +36,8 @@ bool core_segment_file_find_owner(
     char expected_path[CORE_SEGMENT_PATH_SIZE];
     *owner = (struct core_segment_file_owner){0};
     if (strlen(path) >= sizeof expected_path ||
-        sscanf(path, SEGMENT_DIR "%16" SCNx64 "-%9" SCNu32 "-%*16[0-9a-f]-%*20[0-9]-%15" SCNu64,
+        sscanf(path,
+            CORE_SEGMENT_DIR "%16" SCNx64 "-%9" SCNu32 "-%*16[0-9a-f]-%*20[0-9]-%15" SCNu64,
             &owner->septum, &owner->partition, &owner->first_offset) != 3)
         return false;
     owner->replica = core_replica_find(core, owner->septum, owner->partition);
@@ -393,6 +394,6 @@ void core_segment_files_maintain(struct myco_core *core)
     files->is_busy = true;
     files->check_at_ms = UINT64_MAX;
     files->check_count++;
-    core->options.disk->ops->list(core->options.disk, SEGMENT_DIR, on_directory_listed,
+    core->options.disk->ops->list(core->options.disk, CORE_SEGMENT_DIR, on_directory_listed,
         core_segment_io_new(core, NULL, sizeof(struct core_segment_io)));
 }

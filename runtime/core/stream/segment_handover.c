@@ -9,6 +9,7 @@
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
 #include "core/stream/segments.h"
+#include "env/disk.h"
 
 #define REQUESTS_MAX       4
 #define REPLY_TIMEOUT_MS   5000
@@ -49,7 +50,8 @@ void core_segment_handover_reset(struct myco_core *core)
 static void on_files_listed(
     int status, const struct myco_disk_entry *entries, size_t count, void *data)
 {
-    struct myco_core *core = status == MYCO_ECANCELED ? NULL : ((struct core_segment_io *)data)->core;
+    struct myco_core *core =
+        status == MYCO_ECANCELED ? NULL : ((struct core_segment_io *)data)->core;
     struct core_segment_file_owner owner;
     core_segment_io_free(data);
     if (!core) return;

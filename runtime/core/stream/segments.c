@@ -401,6 +401,7 @@ void core_stream_storage_tick(struct myco_core *core)
     const struct core_streams *streams = core->streams;
     core_segment_cache_tick(core);
     core_segment_fetch_tick(core);
+    core_segment_handover_tick(core);
     run_storage_work(core);
     MYCO_METRIC_SET(core->env->metrics, STREAM_FILE_BYTES, streams->storage.file_bytes);
     MYCO_METRIC_SET(core->env->metrics, STREAM_FILES_MISSING,
@@ -415,6 +416,7 @@ void core_stream_storage_stop(struct myco_core *core)
     struct myco_list *item;
     core_segment_fetch_stop(core);
     core_segment_deletion_stop(core);
+    core_segment_handover_reset(core);
     myco_defer_cancel(&core->streams->storage.deferred_run);
     while ((item = myco_list_pop(&core->streams->storage.io_requests))) {
         struct core_segment_io *io = MYCO_CONTAINER(item, struct core_segment_io, link);

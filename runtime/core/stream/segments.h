@@ -21,6 +21,7 @@
  *     segment_files.c     writes this node's files, and checks that they exist
  *     segment_deletion.c  deletes files that are not needed, or whose other copy it has verified
  *     segment_fetch.c     repairs files and objects from the other copies
+ *     segment_handover.c  has the other copies verified when this node stops or is drained
  *     segment_upload.c    the primary uploads segments, and reports unused objects */
 #pragma once
 
@@ -33,6 +34,7 @@ struct myco_segment_builder;
 
 #define CORE_SEALED_OFFSET_KEY          "s"
 #define CORE_CONCURRENT_FILE_WRITES_MAX 2 /* Per node, so that threads remain for the journal. */
+#define CORE_SEGMENT_DIR                "streams/"
 #define CORE_SEGMENT_PATH_SIZE          (MYCO_SEGMENT_NAME_SIZE + 8)
 
 struct core_segment {
@@ -74,6 +76,13 @@ enum {
     CORE_SEGMENT_FETCH_REPLY,
     CORE_SEGMENT_DELETE_REQUEST,
     CORE_SEGMENT_DELETE_REPLY
+};
+
+/* The result in a CORE_SEGMENT_DELETE_REPLY. */
+enum {
+    CORE_COPY_UNVERIFIED,
+    CORE_COPY_VERIFIED, /* The copy that remains is intact, or the segment is no longer needed. */
+    CORE_COPY_LOST      /* The requester's file has been tried, and cannot repair the segment. */
 };
 
 /* ── segments.c ── */
@@ -241,12 +250,24 @@ void core_segment_deletion_add(const struct core_segment *segment); /* Queues it
 /* Queues a file from a listing of the directory, unless this node may use it. */
 void core_segment_deletion_on_listed(
     struct myco_core *core, const struct core_segment_file_owner *owner, const char *path);
+/* Returns the partition's replica set, or NULL if the replicated state does not have it. */
+const struct myco_replica_set *core_segment_file_replica_set(
+    const struct myco_core *core, const struct core_segment_file_owner *owner);
+/* Asks the set's primary to verify its copy of this node's file. */
+void core_segment_request_verification(struct myco_core *core, const struct myco_replica_set *set,
+    uint64_t request_id, const char *path);
 void core_segment_deletion_run(struct myco_core *core);
 void core_segment_deletion_receive(struct myco_core *core, uint64_t peer, uint8_t kind,
     uint64_t request_id, struct myco_reader *in);
 void core_segment_deletion_on_peer_down(struct myco_core *core, uint64_t peer);
 void core_segment_deletion_open(struct myco_core *core);
 void core_segment_deletion_stop(struct myco_core *core);
+
+/* ── segment_handover.c ── */
+
+void core_segment_handover_tick(struct myco_core *core);
+void core_segment_handover_on_reply(struct myco_core *core, uint64_t request_id, uint8_t result);
+void core_segment_handover_reset(struct myco_core *core);
 
 /* ── segment_fetch.c ── */
 

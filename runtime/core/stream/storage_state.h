@@ -94,6 +94,12 @@ struct core_node_stream_storage {
         uint64_t last_request_id;
         unsigned verifications; /* How many are in flight. */
     } deletion;
+    struct core_segment_handover {
+        enum { HANDOVER_UNLISTED, HANDOVER_LISTING, HANDOVER_LISTED } stage;
+        struct myco_list files;            /* Those whose other copy is not verified yet. */
+        uint64_t shutdown_ms, progress_ms; /* `shutdown_ms` is 0 until a shutdown waits for it. */
+        bool is_drained, seeks_segments;
+    } handover;
     struct core_segment_fetcher {
         struct core_segment_fetch *current;
         uint64_t last_request_id;

@@ -92,7 +92,7 @@ static void test_removed_holder(void)
     fill(200);
     snprintf(id, sizeof id, "%016llx", (unsigned long long)core_of(replica)->identity.id);
     stop_only_holder();
-    myco_core_remove_member(core_of(primary), id, false, 0, on_result, NULL);
+    myco_core_remove_member(core_of(primary), id, true, 0, on_result, NULL);
     await(1);
     pass(35000);
     ok(metric(third, MYCO_METRIC_STREAM_FILES_STRANDED) == 0 &&

@@ -1,0 +1,193 @@
+/* A shutdown, a drain or a removal that succeeds leaves an intact copy of each segment behind. */
+#include "segment_world.h"
+
+#define DAMAGE_POSITION 20000
+
+static struct myco_segment first;
+static char first_path[CORE_SEGMENT_PATH_SIZE];
+/* The primary, another replica, and the remaining node. */
+static unsigned hosts[CORE_TRIO];
+enum { PRIMARY, REPLICA, THIRD };
+
+static struct myco_core *core_of(unsigned role)
+{
+    return world.trio.nodes[hosts[role]].core;
+}
+
+static void begin(const char *spec, unsigned message_count)
+{
+    start(1, false, spec);
+    append(message_count, 1000);
+    pass(3000);
+    first = core_segment_at(served(), 1)->record;
+    core_segment_path(first.name, first_path);
+    hosts[PRIMARY] = world.primary_host;
+    hosts[REPLICA] = (world.primary_host + 1) % CORE_TRIO;
+    if (!files_of(hosts[REPLICA]).count) hosts[REPLICA] = (world.primary_host + 2) % CORE_TRIO;
+    hosts[THIRD] = CORE_TRIO - hosts[PRIMARY] - hosts[REPLICA];
+}
+
+static void corrupt(unsigned role)
+{
+    if (!myco_sim_disk_flip_bit(disk_of(hosts[role]), first_path, DAMAGE_POSITION, 3))
+        bail_out("there is no copy to corrupt");
+}
+
+static void corrupt_others(unsigned role)
+{
+    for (unsigned other = 0; other < CORE_TRIO; other++)
+        if (other != role && files_of(hosts[other]).count) corrupt(other);
+}
+
+static bool is_intact_on_others(unsigned role)
+{
+    struct myco_slice bytes;
+    for (unsigned other = 0; other < CORE_TRIO; other++)
+        if (other != role && myco_sim_disk_peek(disk_of(hosts[other]), first_path, &bytes) &&
+            core_segment_is_intact(&first, bytes))
+            return true;
+    return false;
+}
+
+static void slow_down_disks(uint64_t ms)
+{
+    struct myco_sim_disk_options options = {
+        .write_min_ns = ms * 1000000, .write_max_ns = ms * 1000000};
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        myco_sim_disk_options(disk_of(host), &options);
+}
+
+static void on_left(void *data)
+{
+    (void)data;
+    world.pending--;
+}
+
+static uint64_t shutdown_ms;
+
+static const struct myco_err *shut_down(unsigned role)
+{
+    uint64_t began_ms = myco_sim_now_ms(world.trio.sim);
+    myco_core_leave(core_of(role), 10000, on_left, NULL);
+    await(1);
+    shutdown_ms = myco_sim_now_ms(world.trio.sim) - began_ms;
+    return myco_core_leave_result(core_of(role));
+}
+
+static void test_shutdown(const char *spec, unsigned role)
+{
+    begin(spec, 200);
+    corrupt_others(role);
+    slow_down_disks(400); /* The repair then takes longer than the rest of the shutdown. */
+    ok(shut_down(role)->code == 0 && is_intact_on_others(role),
+        "a stopping node repairs the other copies from its own (%s, role %u)", spec, role);
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_much_data(const char *spec, bool has_two_other_copies)
+{
+    begin(spec, 8000);
+    slow_down_disks(400);
+    const struct myco_err *result = shut_down(REPLICA);
+    if (has_two_other_copies)
+        ok(result->code == 0 && shutdown_ms < 6000, "two other copies need no full verification");
+    else
+        ok(result->code == MYCO_EUNAVAILABLE && strstr(result->message, "verif") &&
+                shutdown_ms < 18000,
+            "a node reports the only other copies that it could not verify in time");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_lost_segment(void)
+{
+    begin("replicas=1", 200);
+    corrupt(PRIMARY);
+    corrupt(REPLICA);
+    ok(shut_down(REPLICA)->code == 0 && shutdown_ms < 6000,
+        "a file that cannot repair a lost segment does not fail the shutdown");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_old_primary(void)
+{
+    myco_features_add(&also_masked, MYCO_FEATURE_INTACT_COPIES);
+    begin("replicas=1", 200);
+    ok(shut_down(REPLICA)->code == 0 && shutdown_ms < 3000, "an older primary is not asked");
+    also_masked = (struct myco_features){0};
+    myco_sim_free(world.trio.sim);
+}
+
+static const char *id_of(unsigned role)
+{
+    static char id[17];
+    snprintf(id, sizeof id, "%016llx", (unsigned long long)core_of(role)->identity.id);
+    return id;
+}
+
+/* Decides like `pulse drain` on the third node. */
+static bool is_drained(void *data)
+{
+    static const char pending[] = "unverified_files\xc3";
+    const struct myco_septum_record *stream =
+        myco_state_septum(core_of(THIRD)->state, world.stream);
+    struct myco_buf report = {0};
+    bool is_pending =
+        myco_set_has_in_sync(&stream->shards[0].set, core_of(REPLICA)->identity.id, 0);
+    (void)data;
+    myco_core_write_status_topic(core_of(THIRD), "holdings", &report);
+    for (size_t i = 0; i + strlen(pending) <= report.size; i++)
+        is_pending |= memcmp(report.data + i, pending, strlen(pending)) == 0;
+    myco_buf_free(&report);
+    return !is_pending;
+}
+
+/* No new replica reads the files, because the other two nodes already have them. */
+static void test_drain(void)
+{
+    begin("replicas=2", 200);
+    corrupt_others(REPLICA);
+    myco_core_drain(core_of(THIRD), id_of(REPLICA), false, 0, on_result, NULL);
+    await(1);
+    run_until(is_drained, "the drain");
+    ok(is_intact_on_others(REPLICA), "a drain ends only when the other copies are intact");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_removal(const char *spec)
+{
+    begin(spec, 200);
+    const char *id = id_of(REPLICA);
+    corrupt_others(REPLICA);
+    crash(hosts[REPLICA]);
+    world.may_fail = true;
+    pass(5000);
+    core_scrub_now(core_of(PRIMARY), on_result, NULL);
+    await(1);
+    for (unsigned role = PRIMARY; role <= THIRD; role += THIRD) {
+        myco_core_remove_member(core_of(role), id, false, 0, on_result, NULL);
+        await(1);
+        ok(world.result.status == MYCO_EBUSY && strstr(world.error, "segment"),
+            "a member that may have the last intact copy is not removed (%s)", spec);
+    }
+    trim(100);
+    pass(5000);
+    myco_core_remove_member(core_of(THIRD), id, false, 0, on_result, NULL);
+    await(1);
+    is_int(world.result.status, 0, "it is removed once that segment is not needed");
+    myco_sim_free(world.trio.sim);
+}
+
+int main(void)
+{
+    test_shutdown("replicas=1", PRIMARY);
+    test_shutdown("replicas=1", REPLICA);
+    test_shutdown("replicas=2", THIRD);
+    test_much_data("replicas=1", false);
+    test_much_data("replicas=2", true);
+    test_lost_segment();
+    test_old_primary();
+    test_drain();
+    test_removal("replicas=1");
+    test_removal("replicas=2");
+    return plan_done();
+}

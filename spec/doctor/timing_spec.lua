@@ -173,7 +173,8 @@ describe("a node that gets SIGTERM", function()
     helper.write(delay_file(cluster), tostring(HANG_MS))
     pulse(cluster, "a", "put", "orders", "key", "value")
     assert.equal(1, cluster:stop "a")
-    assert.matches("could not upload the last writes of 1 shards .*cannot finish the shutdown.* store=", cluster:log "a")
+    assert.matches("could not upload the last writes of 1 shards .*cannot finish the shutdown.* store=",
+      cluster:log "a")
   end)
 end)
 

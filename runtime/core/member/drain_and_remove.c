@@ -115,14 +115,12 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
     if (last_replica_count)
         snprintf(message, sizeof message,
             "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). "
-            "Start it "
-            "and drain it first, or pass --force to discard that data",
+            "Start it and drain it first, or pass --force to discard that data",
             record->name, last_replica_count, septum);
     else
         snprintf(message, sizeof message,
             "remove: %.40s may hold the last copy of a stream's segment that %.40s cannot get from "
-            "any "
-            "running node. Start it and drain it first, or pass --force to discard that data",
+            "any running node. Start it and drain it first, or pass --force to discard that data",
             record->name, seeker);
     core_call_back_with_error(MYCO_EBUSY, message, removal.cb, removal.data);
 }

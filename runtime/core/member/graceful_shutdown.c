@@ -273,8 +273,8 @@ static void report_unverified_segments(struct myco_core *core)
     struct myco_err *result = &core->member->leave.result;
     if (result->code || !core_handover_is_incomplete(core) || is_cluster_stopping(core)) return;
     myco_err(result, MYCO_EUNAVAILABLE,
-        "leave: the other nodes did not verify their copies of all stream segments in time. Keep "
-        "this node's data directory and start the node again. To retire it, run pulse drain first");
+        "leave: the other copies of some stream segments failed verification, and were not "
+        "repaired in time. Keep this node's data directory and start the node again");
     MYCO_ERROR(core->env->log, "hypha",
         "this node is stopping with stream segments of which it may have the last intact copy",
         "error=\"%s\"", result->message);

@@ -2,24 +2,24 @@
  * primary of each for the verification that precedes a deletion (segment_deletion.c). If that copy
  * is damaged, the primary fetches this node's file, and a later request succeeds.
  *
- * A drain verifies every file. A shutdown may be part of a restart, so its time is limited, and it
- * spends little of it on segments that have two other copies. */
+ * A drain verifies every file. A shutdown may be part of a restart, so after a few seconds it
+ * waits only for the files whose verification has failed. */
 #include "core/stream/segment_handover.h"
 
 #include "base/parse_units.h"
-#include "core/backup/backup.h"
 #include "core/stream/segments.h"
 #include "env/disk.h"
 
-#define REQUESTS_MAX       4
-#define REPLY_TIMEOUT_MS   5000
-#define RETRY_DELAY_MS     100
-#define REDUNDANT_LIMIT_MS 3000  /* Then a shutdown skips the files that have two other copies. */
-#define SHUTDOWN_LIMIT_MS  15000 /* Kubernetes kills a stopping pod after 30 s. */
+#define REQUESTS_MAX      4
+#define REPLY_TIMEOUT_MS  5000
+#define RETRY_DELAY_MS    100
+#define SEARCH_LIMIT_MS   5000  /* Then a shutdown stops looking for damaged copies. */
+#define SHUTDOWN_LIMIT_MS 15000 /* Kubernetes kills a stopping pod after 30 s. */
 
 struct unverified_file {
     struct myco_list link;
     uint64_t request_id, due_ms;
+    bool has_failed;
     char path[CORE_SEGMENT_PATH_SIZE];
 };
 
@@ -76,18 +76,11 @@ static void list_files(struct myco_core *core)
         core_segment_io_new(core, NULL, sizeof(struct core_segment_io)));
 }
 
-static bool needs_verification(struct myco_core *core, const struct myco_replica_set *set)
+/* A primary of an older release cannot verify its copy. */
+static bool can_verify(struct myco_core *core, uint64_t primary)
 {
-    uint64_t shutdown_ms = handover_of(core)->shutdown_ms;
-    unsigned copy_count = core_backup_store(core) != NULL;
-    /* A primary of an older release cannot verify its copy. */
-    if (core_peer_is_up(core, set->primary) &&
-        !core_peer_supports(core, set->primary, MYCO_FEATURE_INTACT_COPIES))
-        return false;
-    for (uint8_t i = 0; i < set->in_sync_count; i++)
-        copy_count += core_peer_is_up(core, set->in_sync[i].node);
-    return !shutdown_ms || copy_count < 2 ||
-           myco_now_ms(core->env) < shutdown_ms + REDUNDANT_LIMIT_MS;
+    return !core_peer_is_up(core, primary) ||
+           core_peer_supports(core, primary, MYCO_FEATURE_INTACT_COPIES);
 }
 
 static void send_due_requests(struct myco_core *core)
@@ -98,7 +91,7 @@ static void send_due_requests(struct myco_core *core)
         struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
         core_segment_file_find_owner(core, file->path, &owner);
         const struct myco_replica_set *set = core_segment_file_replica_set(core, &owner);
-        if (!set || !needs_verification(core, set)) {
+        if (!set || !can_verify(core, set->primary)) {
             drop_file(file);
             continue;
         }
@@ -119,6 +112,7 @@ void core_segment_handover_on_reply(struct myco_core *core, uint64_t request_id,
         if (position++ == REQUESTS_MAX) return;
         if (file->request_id != request_id) continue;
         if (result == CORE_COPY_UNVERIFIED) { /* The other files go first during its repair. */
+            file->has_failed = true;
             file->due_ms = myco_now_ms(core->env) + RETRY_DELAY_MS;
             myco_list_remove(item);
             myco_list_append(&handover->files, item);
@@ -139,11 +133,28 @@ static bool advance(struct myco_core *core)
     return is_complete(handover_of(core));
 }
 
+static void skip_unchecked_files(struct myco_core *core)
+{
+    unsigned skipped_count = 0;
+    MYCO_LIST_EACH (item, &handover_of(core)->files) {
+        struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
+        if (file->has_failed) continue;
+        drop_file(file);
+        skipped_count++;
+    }
+    if (skipped_count)
+        MYCO_WARN(core->env->log, "cytoplasm",
+            "stopping before the other copies of all stream segments are verified. Before you "
+            "discard this node's data directory, start the node again and run pulse drain",
+            "unverified=%u", skipped_count);
+}
+
 bool core_handover_awaits_verification(struct myco_core *core, unsigned stall_ms)
 {
     struct core_segment_handover *handover = handover_of(core);
     uint64_t now_ms = myco_now_ms(core->env);
     if (!handover->shutdown_ms) handover->shutdown_ms = handover->progress_ms = now_ms;
+    if (now_ms >= handover->shutdown_ms + SEARCH_LIMIT_MS) skip_unchecked_files(core);
     return !advance(core) && now_ms < handover->progress_ms + stall_ms &&
            now_ms < handover->shutdown_ms + SHUTDOWN_LIMIT_MS;
 }

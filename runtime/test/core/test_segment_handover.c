@@ -84,17 +84,25 @@ static void test_shutdown(const char *spec, unsigned role)
     myco_sim_free(world.trio.sim);
 }
 
-static void test_much_data(const char *spec, bool has_two_other_copies)
+static void test_much_data(void)
 {
-    begin(spec, 8000);
+    begin("replicas=1", 8000);
     slow_down_disks(400);
+    ok(shut_down(REPLICA)->code == 0 && shutdown_ms < 8000,
+        "a healthy node with much data stops quickly and successfully");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_failed_repair(void)
+{
+    struct myco_sim_disk_options options = {0};
+    begin("replicas=1", 200);
+    corrupt_others(REPLICA);
+    options.write_min_ns = options.write_max_ns = UINT64_C(30000000000);
+    myco_sim_disk_options(disk_of(hosts[REPLICA]), &options);
     const struct myco_err *result = shut_down(REPLICA);
-    if (has_two_other_copies)
-        ok(result->code == 0 && shutdown_ms < 6000, "two other copies need no full verification");
-    else
-        ok(result->code == MYCO_EUNAVAILABLE && strstr(result->message, "verif") &&
-                shutdown_ms < 18000,
-            "a node reports the only other copies that it could not verify in time");
+    ok(result->code == MYCO_EUNAVAILABLE && strstr(result->message, "verification"),
+        "a node reports a damaged copy that it could not repair in time");
     myco_sim_free(world.trio.sim);
 }
 
@@ -182,8 +190,8 @@ int main(void)
     test_shutdown("replicas=1", PRIMARY);
     test_shutdown("replicas=1", REPLICA);
     test_shutdown("replicas=2", THIRD);
-    test_much_data("replicas=1", false);
-    test_much_data("replicas=2", true);
+    test_much_data();
+    test_failed_repair();
     test_lost_segment();
     test_old_primary();
     test_drain();

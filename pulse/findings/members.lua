@@ -119,8 +119,11 @@ function M.node.node_draining(report, node, facts)
   if not has_drain_target(facts) then
     report("warning", "the node's drain cannot finish, because no other running node can take its data",
       "start or add a node, or cancel the drain: " .. undo)
-  elseif replica_total > 0 or member.role == "voter" then
-    report("warning", ("the node is being drained, and still holds %d copies of shards"):format(replica_total),
+  elseif replica_total > 0 or member.role == "voter" or replica_counts.unverified_files then
+    local remainder = replica_total == 0 and replica_counts.unverified_files
+      and "may hold the last intact copy of a stream's segment"
+      or ("still holds %d copies of shards"):format(replica_total)
+    report("warning", "the node is being drained, and " .. remainder,
       ("run `pulse drain %s` to wait until the drain finishes, or cancel the drain: %s"):format(member.name, undo))
   else
     report("warning", "the node is drained, and stores no data",

@@ -232,6 +232,19 @@ describe("pulse doctor", function()
     assert.equal(0, count_findings(nil, "file: waiting for a file that matches *.csv"))
   end)
 
+  it("advises to remove a drained node only after the other copies of its segments are verified", function()
+    local function advises_removal(unverified_files)
+      local facts = healthy()
+      facts.nodes[3].member.draining = true
+      facts.holdings = {
+        { id = "id-c", name = "c", copies = 0, joining = 0, last_copies = 0, unverified_files = unverified_files },
+      }
+      return diagnosis.findings(facts)[1].advice:find "pulse remove c" ~= nil
+    end
+    assert.is_false(advises_removal(true))
+    assert.is_true(advises_removal(false))
+  end)
+
   it("never advises to recover: who is away may live", function()
     local facts = healthy()
     facts.voters.leader = nil

@@ -20,7 +20,7 @@ set(MYCO_SOURCES_RARELY_RUN
   "core/bus/(queue_policy|service_|topics_policy)" "core/serve/(eviction_policy|maintenance|write_behind)"
   "core/client/(read_through|recent_failures|septa|timeout_reason|write_behind)"
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
-  "core/stream/segment_(deletion|fetch|files|upload)")
+  "core/stream/segment_(deletion|fetch|files|upload)" "core/stream/unsealed_copy")
 
 function(myco_optimize)
   list(JOIN MYCO_SOURCES_PER_LOCAL_CALL "|" per_local_call)

@@ -21,6 +21,8 @@
  *   same records (shards/replica_compare.c). It is kept while no in-sync replica is reachable.
  * - A replica is replaced only by a full copy from a serving primary, or by a restore that an
  *   operator has requested (shards/replicas.c). Neither deletes its segment files.
+ * - Before a stream's replica is deleted or gets a full copy, it saves the messages of its table in
+ *   files, because the primary may have only a damaged segment of them (stream/unsealed_copy.c).
  * - A snapshot is replaced atomically by a synced one that was written from memory. A part of the
  *   journal or the consensus log is deleted only after that (store/journal_snapshot.c,
  *   consensus/raft/log_writer.c).

@@ -10,3 +10,8 @@ int myco_shard_load_snapshot_part(
 bool myco_shard_is_receiving_state(const struct myco_shard *shard);
 /* Returns the incomplete table of a snapshot that is being received or loaded, or NULL. */
 const struct myco_table *myco_shard_staging_table(const struct myco_shard *shard);
+/* Returns whether a journal record of this kind is a piece of a state that replaces the table. */
+bool myco_shard_record_replaces_state(uint8_t kind);
+/* Visits the writes that are in the log but not in the table yet, oldest first. */
+void myco_shard_visit_unapplied(const struct myco_shard *shard,
+    void (*visit)(const struct myco_write *write, void *data), void *data);

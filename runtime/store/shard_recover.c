@@ -107,6 +107,20 @@ const struct myco_table *myco_shard_staging_table(const struct myco_shard *shard
     return shard->staging != NULL ? shard->staging->table : NULL;
 }
 
+bool myco_shard_record_replaces_state(uint8_t kind)
+{
+    return kind == MYCO__KIND_RESET;
+}
+
+void myco_shard_visit_unapplied(const struct myco_shard *shard,
+    void (*visit)(const struct myco_write *write, void *data), void *data)
+{
+    for (size_t i = shard->log.applied_count; i < shard->log.count; i++) {
+        const struct myco__record *record = myco__log_at(&shard->log, i);
+        for (uint32_t j = 0; j < record->change_count; j++) visit(record->changes[j].write, data);
+    }
+}
+
 int myco_shard_load_snapshot(
     struct myco_shard *shard, struct myco_slice bytes, struct myco_err *err)
 {

@@ -35,6 +35,7 @@
 #include "core/backup/same_store_proof.h"
 #include "core/shards/active_replicas.h"
 #include "core/shards/shards_internal.h"
+#include "core/stream/stream.h"
 #include "store/journal_loss_check.h"
 #include "store/shard_lock_floor.h"
 
@@ -255,7 +256,7 @@ bool core_compare_may_discard(struct core_replica *replica)
     if (!is_checked_for_loss(replica) || myco_shard_last_offset(replica->shard) == 0) return true;
     struct core_comparison *comparison = get_comparison(replica);
     comparison->awaits_deletion = true;
-    return comparison->may_delete;
+    return comparison->may_delete && core_stream_save_unsealed(replica);
 }
 
 /* Returns whether the node discarded its corrupt data, and rejoined under the same name. */

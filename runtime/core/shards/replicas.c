@@ -77,6 +77,9 @@ static int append_to_journal(
     struct myco_core *core = replica->core;
     if (!core->journal) return MYCO_ECLOSED;
     core_activate(replica);
+    /* The shard asks for a rejected piece of a full copy again at its next tick. */
+    if (myco_shard_record_replaces_state(kind) && !core_stream_save_unsealed(replica))
+        return MYCO_EBUSY;
     int rc =
         myco_journal_append(core->journal, replica->journal_stream, offset, kind, bytes, sequence);
     if (rc == MYCO_ENOSPC && core_replica_has_successor(core, replica)) return MYCO_EUNAVAILABLE;

@@ -3,6 +3,7 @@
  *     the file's segment                         the file is deleted after
  *     has left this node's table                 the journal has synced that change
  *     was trimmed or compacted in its absence    the primary has verified the next segment
+ *     is a saved table (unsealed_copy.c)         the primary has verified all that overlap it
  *     belongs to a deleted stream                nothing else
  *     is offloaded                               this node has verified the object
  *     belongs to a partition that has moved away the primary has verified its file or the object,
@@ -41,6 +42,7 @@ struct pending_deletion {
 struct verification {
     struct core_segment_io io;
     uint64_t requester, request_id; /* `requester` is 0 for a verification before offloading. */
+    uint64_t last_offset;           /* The next segments are verified too, up to this offset. */
     bool reads_object;
 };
 
@@ -106,6 +108,8 @@ static void record_object_status(struct core_segment *segment, int status, const
     core_sealing_schedule(segment->partition);
 }
 
+static void verify_range(struct core_segment *segment, struct verification request);
+
 static void on_copy_read(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     struct verification verification = *(struct verification *)data;
@@ -120,7 +124,11 @@ static void on_copy_read(int status, const char *message, struct myco_buf *bytes
         record_object_status(segment, status, message);
     else if (segment && status)
         core_segment_files_on_read_error(segment, status);
-    if (verification.requester)
+    struct core_segment *next =
+        segment && !status ? core_segment_from(segment->partition, segment->record.last + 1) : NULL;
+    if (next && next->record.first <= verification.last_offset)
+        verify_range(next, verification);
+    else if (verification.requester)
         reply(core, verification.requester, verification.request_id,
             segment && !status ? CORE_COPY_VERIFIED : CORE_COPY_UNVERIFIED);
 }
@@ -130,18 +138,18 @@ static void on_file_read(int status, struct myco_buf *bytes, void *data)
     on_copy_read(status, NULL, bytes, data);
 }
 
-static void verify_copy(
-    struct core_segment *segment, bool reads_object, uint64_t requester, uint64_t request_id)
+static void verify_copy(struct core_segment *segment, struct verification request)
 {
     struct myco_core *core = segment->partition->replica->core;
     struct myco_object_store *store = core_backup_store(core);
     struct verification *verification = core_segment_io_new(core, segment, sizeof *verification);
     char path[CORE_SEGMENT_PATH_SIZE];
-    verification->requester = requester;
-    verification->request_id = request_id;
-    verification->reads_object = reads_object;
+    verification->requester = request.requester;
+    verification->request_id = request.request_id;
+    verification->last_offset = request.last_offset;
+    verification->reads_object = request.reads_object;
     deletion_of(core)->verifications++;
-    if (reads_object) {
+    if (request.reads_object) {
         segment->is_verifying_object = true;
         store->ops->get(store, segment->record.name, 0, 0, on_copy_read, verification);
         return;
@@ -158,25 +166,34 @@ bool core_segment_verify_object(struct core_segment *segment)
     if (now_ms < segment->object_verified_until_ms) return true;
     if (!segment->is_verifying_object && segment->object_retry_ms <= now_ms &&
         deletion_of(core)->verifications < OFFLOAD_READS_MAX && core_store_is_usable(core))
-        verify_copy(segment, true, 0, 0);
+        verify_copy(segment, (struct verification){.reads_object = true});
     return false;
+}
+
+static void verify_range(struct core_segment *segment, struct verification request)
+{
+    struct myco_core *core = segment->partition->replica->core;
+    request.reads_object = segment->record.is_offloaded;
+    bool can_read =
+        request.reads_object ? core_store_is_usable(core) : core_segment_has_file(segment);
+    if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
+        verify_copy(segment, request);
+    else
+        reply(core, request.requester, request.request_id, CORE_COPY_UNVERIFIED);
 }
 
 /* Replies whether the requester may delete its file, after verifying the copy that remains. */
 static void verify_for(const struct core_segment_file_owner *owner, const char *path,
     uint64_t requester, uint64_t request_id)
 {
-    struct core_segment *segment = owner->segment ? owner->segment : owner->successor;
-    struct myco_core *core = segment->partition->replica->core;
-    bool is_offloaded = segment->record.is_offloaded;
     if (owner->successor) core_segment_fetch_add_predecessor(owner, requester, path);
-    bool can_read = is_offloaded ? core_store_is_usable(core) : core_segment_has_file(segment);
-    if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
-        verify_copy(segment, is_offloaded, requester, request_id);
+    if (owner->segment && core_segment_is(owner->segment, CORE_LOST))
+        reply(owner->replica->core, requester, request_id, CORE_COPY_LOST);
     else
-        reply(core, requester, request_id,
-            owner->segment && core_segment_is(segment, CORE_LOST) ? CORE_COPY_LOST
-                                                                  : CORE_COPY_UNVERIFIED);
+        verify_range(owner->segment ? owner->segment : owner->successor,
+            (struct verification){.requester = requester,
+                .request_id = request_id,
+                .last_offset = core_unsealed_copy_last_offset(path)});
 }
 
 /* A primary that serves in the requester's epoch, or a later one, knows all of its segments. */
@@ -236,6 +253,8 @@ static enum file_use classify(struct myco_core *core, const struct core_segment_
     const struct myco_replica_set *set = core_segment_file_replica_set(core, owner);
     if (owner->replica) {
         if (!core_segment_table_is_current(owner->replica)) return FILE_MAYBE_IN_USE;
+        if (!owner->segment && core_unsealed_copy_is_current(owner->replica->partition))
+            return FILE_MAYBE_IN_USE; /* The next table decides what is still needed. */
         /* With an older primary, trimmed files would fill the disk that the new ones need. */
         if (owner->successor && set && myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
             return FILE_SURPLUS;

@@ -5,7 +5,8 @@
  * An attempt tries the local file, each other replica, the object store, and then every other
  * member, because a former replica keeps its files (segment_deletion.c). The record's checksum
  * identifies the right bytes, so any source will do, and so will the intact frames of several.
- * Last, it builds the segment from *predecessors*: files that a node kept as it missed a compaction.
+ * Last, it builds the segment from *predecessors*: files that a node kept as it missed a compaction,
+ * or in which it saved its table (unsealed_copy.c).
  *
  * If several attempts in a row fail, the segment is *stranded* while a member that may have it is
  * unreachable, and otherwise *lost*. The attempts continue, but they no longer keep the replica out
@@ -145,15 +146,18 @@ void core_segment_fetch_add_predecessor(
     const struct core_segment_file_owner *owner, uint64_t node, const char *path)
 {
     struct core_segment *segment = owner->successor;
-    uint64_t first = owner->first_offset;
+    uint64_t first = owner->first_offset, last = core_unsealed_copy_last_offset(path);
     if (!first) return;
-    struct predecessor *file = myco_offsets_value(&segment->predecessors, first);
-    if (!file) {
-        myco_offsets_add(&segment->predecessors, first, first, file = myco_alloc(sizeof *file));
-        segment->last_failed_fetch_ms = 0;
-    }
-    file->node = node;
-    myco_text_copy(file->path, sizeof file->path, path);
+    do {
+        struct predecessor *file = myco_offsets_value(&segment->predecessors, first);
+        if (!file) {
+            myco_offsets_add(&segment->predecessors, first, first, file = myco_alloc(sizeof *file));
+            segment->last_failed_fetch_ms = 0;
+        }
+        file->node = node;
+        myco_text_copy(file->path, sizeof file->path, path);
+        segment = core_segment_from(segment->partition, segment->record.last + 1);
+    } while (segment && segment->record.first <= last);
 }
 
 /* Requests the predecessor that may have the next message of `rebuilt`. False if none is left. */
@@ -241,6 +245,17 @@ static void on_object_repaired(int status, const char *message, void *data)
     end_fetch(fetch);
 }
 
+/* Returns `merged` if it is the intact file. Otherwise NULL. */
+static struct myco_buf *intact_merger(struct core_segment_fetch *fetch)
+{
+    struct myco_buf *merged = &fetch->merged;
+    fetch->had_unreachable_source |= merged->failed;
+    return !merged->failed &&
+                   core_segment_is_intact(&fetch->io.segment->record, myco_buf_as_slice(merged))
+               ? merged
+               : NULL;
+}
+
 /* Returns the intact file: `copy` itself, or its merger with earlier copies. Otherwise NULL. */
 static struct myco_buf *add_copy(struct core_segment_fetch *fetch, struct myco_buf *copy)
 {
@@ -249,14 +264,28 @@ static struct myco_buf *add_copy(struct core_segment_fetch *fetch, struct myco_b
     if (fetch->damaged_count == DAMAGED_COPIES_MAX) return NULL;
     myco_buf_move(&fetch->damaged_copies[fetch->damaged_count++], copy);
     myco_segment_merge(record->name, fetch->damaged_copies, fetch->damaged_count, &fetch->merged);
-    fetch->had_unreachable_source |= fetch->merged.failed;
-    return !fetch->merged.failed &&
-                   core_segment_is_intact(record, myco_buf_as_slice(&fetch->merged))
-               ? &fetch->merged
-               : NULL;
+    return intact_merger(fetch);
 }
 
-/* Returns the intact file once the predecessors have supplied all messages. Otherwise NULL. */
+/* Fills the gaps of the damaged copies from `rebuilt`, which may be incomplete. It takes as few
+ * frames as possible, because they may have uncommitted messages. */
+static void merge_rebuilt_frames(struct core_segment_fetch *fetch)
+{
+    const char *name = fetch->io.segment->record.name;
+    const struct myco_buf *rebuilt = &fetch->rebuilt.file_bytes;
+    struct myco_buf *merged = &fetch->merged;
+    while (!rebuilt->failed && !merged->failed && merged->size < rebuilt->size) {
+        const uint8_t *frame = rebuilt->data + merged->size;
+        struct myco_reader in = myco_reader(frame, rebuilt->size - merged->size);
+        uint32_t size = (uint32_t)myco_read_u64(&in);
+        myco_read_bytes(&in, size);
+        if (!size || in.failed) return;
+        myco_buf_bytes(merged, frame, (size_t)(in.at - frame));
+        myco_segment_merge(name, fetch->damaged_copies, fetch->damaged_count, merged);
+    }
+}
+
+/* Returns the intact file once the predecessors have supplied what was missing. Otherwise NULL. */
 static struct myco_buf *add_predecessor_messages(
     struct core_segment_fetch *fetch, const struct myco_buf *predecessor)
 {
@@ -268,10 +297,9 @@ static struct myco_buf *add_predecessor_messages(
     core_segment_read_offsets(fetch->io.segment, &members);
     myco_segment_add_from_file(builder, &members, myco_buf_as_slice(predecessor));
     myco_offsets_free(&members);
-    return builder->segment.last == record->last && !myco_segment_builder_finish(builder) &&
-                   core_segment_is_intact(record, myco_buf_as_slice(&builder->file_bytes))
-               ? &builder->file_bytes
-               : NULL;
+    if (builder->segment.last == record->last && myco_segment_builder_finish(builder)) return NULL;
+    merge_rebuilt_frames(fetch);
+    return intact_merger(fetch);
 }
 
 static void on_fetch_attempt_done(

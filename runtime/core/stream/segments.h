@@ -22,7 +22,8 @@
  *     segment_deletion.c  deletes files that are not needed, or whose other copy it has verified
  *     segment_fetch.c     repairs files and objects from the other copies
  *     segment_handover.c  has the other copies verified when this node stops or is drained
- *     segment_upload.c    the primary uploads segments, and reports unused objects */
+ *     segment_upload.c    the primary uploads segments, and reports unused objects
+ *     unsealed_copy.c     saves the messages of a table that is about to be replaced or deleted */
 #pragma once
 
 #include "core/stream/stream_internal.h"

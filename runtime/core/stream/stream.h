@@ -208,6 +208,9 @@ void core_partition_init_primary(struct core_partition *partition);
 const char *core_partition_exceeded_limit(const struct core_partition *partition);
 /* Returns whether the replica lacks segment files. It is the shard's `lacks_files` callback. */
 bool core_stream_lacks_files(void *replica);
+/* Returns whether the replica's table may be replaced or deleted. For a stream, that requires its
+ * messages to be saved in files first. Repeat the call until it returns true. */
+bool core_stream_save_unsealed(struct core_replica *replica);
 /* Returns whether a snapshot can begin now: each segment must be in the object store, or have its
  * messages included in the snapshot. If not, call it again soon. With `distrusts_store`, first
  * lists the store to find lost objects. Always true for a shard that is not part of a stream.

@@ -97,6 +97,12 @@ struct core_partition {
     uint64_t pending_first;             /* The value of `first` once the whole log has committed. */
     struct myco_list groups, parked;    /* Used only on the primary. */
     struct core_segment_storage storage;
+    struct core_unsealed_copy {
+        uint64_t log_offset, log_epoch; /* The end of the log when the copy began. */
+        uint64_t next_offset;           /* The messages before this offset are saved. */
+        const void *write;              /* The write in flight, or NULL. */
+        bool is_complete;
+    } unsealed_copy;
     struct core_oldest_message {
         uint64_t offset, time_ms;  /* A cache, valid while `offset` == partition->first. */
         uint64_t waiting_since_ms; /* When an inspection began to read this from disk, or 0. */
@@ -343,6 +349,12 @@ void core_stream_request_page(struct myco_core *core, uint64_t septum, uint32_t 
 /* Decodes one message of a page: u64 offset, u32 attempt, slice entry. It points into `in`. */
 bool core_stream_record_decode(
     struct myco_reader *in, uint32_t partition, struct myco_stream_record *record);
+
+/* ── core/stream/unsealed_copy.c ── */
+/* Returns the last offset in a file of saved messages, or 0 for the file of a segment. */
+uint64_t core_unsealed_copy_last_offset(const char *path);
+/* Returns whether the table as it is now is being saved, or has been, to be replaced or deleted. */
+bool core_unsealed_copy_is_current(const struct core_partition *partition);
 
 /* ── core/stream/consumer.c ── */
 void core_consumers_close(struct myco_core *core);

@@ -20,6 +20,10 @@ static void fill(unsigned count)
     replica = (primary + 1) % CORE_TRIO;
     if (!files_of(replica).count) replica = (primary + 2) % CORE_TRIO;
     third = CORE_TRIO - primary - replica;
+    /* Otherwise its journal would be another copy of the sealed messages. */
+    struct core_replica *copy = core_replica_find(world.trio.nodes[replica].core, world.stream, 0);
+    if (copy) core_snapshot_schedule(copy);
+    pass(1000);
 }
 
 static struct myco_core *core_of(unsigned host)

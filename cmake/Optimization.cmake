@@ -7,20 +7,21 @@ set(MYCO_SOURCES_PER_LOCAL_CALL
   "node/api/(cancel|key|scan)")
 # -O2: other code that runs for every key, message or log record. All remaining files get -Os.
 set(MYCO_SOURCES_PER_OPERATION
-  "base/(buf|compress|json|map|mem|metric|parse_units|tls_session|utf8|value_buffers)"
+  "base/(buf|compress|json|map|mem|metric|parse_units|utf8|value_buffers)"
   "platform/([a-z]+/)?(clock|file\\.|sigpipe|socket|text|thread\\.|wakeup)"
   "(env|wire|net|route|store|stream)/" "core/(bus|client|engine|serve|stream)/" "core/(message_dispatch|peers)"
   "node/loop_queue" "node/api/(async_call|batch|blocking_call|direct_call|publish|redis|stream_publish)")
 # -Os: files in those directories that run only now and then, for example for a new connection, or that mostly wait for
-# the disk or for the host's callbacks.
+# the disk, OpenSSL or the host's callbacks.
 set(MYCO_SOURCES_RARELY_RUN
-  ".*invariants" "wire/feature" "net/(call_handshake|cert_|dial|enrol|gossip_key|peer\\.|refuse)"
-  "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|scrub|snapshot|spill)"
-  "store/shard_(compare|full_sync|members|partial_copy|state_codec)" "stream/pubsub/(interest_sync|lost_messages)"
-  "core/bus/(queue_policy|service_|topics_policy)" "core/serve/(eviction_policy|maintenance|write_behind)"
+  ".*invariants" "wire/feature" "net/(call_handshake|cert_|dial|enrol|gossip_key|peer\\.|refuse|tls\\.)"
+  "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|recover|scrub|snapshot|spill)"
+  "store/shard_(compare|full_sync|members|partial_copy|recover|state_codec)"
+  "stream/pubsub/(interest_sync|lost_messages)" "core/bus/(queue_policy|service_|topics_policy)"
+  "core/serve/(eviction_policy|maintenance|write_behind)"
   "core/client/(read_through|recent_failures|septa|timeout_reason|write_behind)"
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
-  "core/stream/segment_(deletion|fetch|files|upload)" "core/stream/unsealed_copy")
+  "core/stream/segment_(deletion|fetch|files|handover|upload)" "core/stream/(subject_index_build|unsealed_copy)")
 
 function(myco_optimize)
   list(JOIN MYCO_SOURCES_PER_LOCAL_CALL "|" per_local_call)

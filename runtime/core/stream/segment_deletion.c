@@ -176,10 +176,12 @@ static void verify_range(struct core_segment *segment, struct verification reque
     request.reads_object = segment->record.is_offloaded;
     bool can_read =
         request.reads_object ? core_store_is_usable(core) : core_segment_has_file(segment);
+    bool may_be_lost = request.reads_object ? !can_read : core_segment_is(segment, CORE_MISSING);
     if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
         verify_copy(segment, request);
     else
-        reply(core, request.requester, request.request_id, CORE_COPY_UNVERIFIED);
+        reply(core, request.requester, request.request_id,
+            may_be_lost ? CORE_COPY_UNVERIFIED : CORE_COPY_NOT_READY);
 }
 
 /* Replies whether the requester may delete its file, after verifying the copy that remains. */
@@ -212,7 +214,7 @@ static void serve_request(
     if (is_primary && (owner.segment || owner.successor))
         verify_for(&owner, path, peer, request_id);
     else
-        reply(core, peer, request_id, is_primary ? CORE_COPY_VERIFIED : CORE_COPY_UNVERIFIED);
+        reply(core, peer, request_id, is_primary ? CORE_COPY_VERIFIED : CORE_COPY_NOT_READY);
 }
 
 void core_segment_deletion_receive(struct myco_core *core, uint64_t peer, uint8_t kind,

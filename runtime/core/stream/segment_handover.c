@@ -111,8 +111,9 @@ void core_segment_handover_on_reply(struct myco_core *core, uint64_t request_id,
         struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
         if (position++ == REQUESTS_MAX) return;
         if (file->request_id != request_id) continue;
-        if (result == CORE_COPY_UNVERIFIED) { /* The other files go first during its repair. */
-            file->has_failed = true;
+        /* The other files go first while this one is repaired or its primary gets ready. */
+        if (result == CORE_COPY_UNVERIFIED || result == CORE_COPY_NOT_READY) {
+            file->has_failed |= result == CORE_COPY_UNVERIFIED;
             file->due_ms = myco_now_ms(core->env) + RETRY_DELAY_MS;
             myco_list_remove(item);
             myco_list_append(&handover->files, item);

@@ -83,7 +83,8 @@ enum {
 enum {
     CORE_COPY_UNVERIFIED,
     CORE_COPY_VERIFIED, /* The copy that remains is intact, or the segment is no longer needed. */
-    CORE_COPY_LOST      /* The requester's file has been tried, and cannot repair the segment. */
+    CORE_COPY_LOST,     /* The requester's file has been tried, and cannot repair the segment. */
+    CORE_COPY_NOT_READY /* The node cannot verify the copy now, but knows of no damage. */
 };
 
 /* ── segments.c ── */

@@ -93,6 +93,29 @@ static void test_much_data(void)
     myco_sim_free(world.trio.sim);
 }
 
+/* In both tests, the primary declines many requests before it is ready to verify anything. */
+static void test_restarted_primary(void)
+{
+    begin("replicas=2", 8000);
+    crash(hosts[PRIMARY]);
+    myco_sim_start(world.trio.sim, hosts[PRIMARY]);
+    slow_down_disks(400);
+    is_int(shut_down(REPLICA)->code, 0, "a restart of the primary does not count as damage");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_stopping_primary(void)
+{
+    begin("replicas=2", 8000);
+    slow_down_disks(400);
+    myco_core_leave(core_of(REPLICA), 10000, on_left, NULL);
+    world.pending++;
+    pass(3000);
+    ok(shut_down(PRIMARY)->code == 0 && myco_core_leave_result(core_of(REPLICA))->code == 0,
+        "a change of the primary does not count as damage");
+    myco_sim_free(world.trio.sim);
+}
+
 static void test_failed_repair(void)
 {
     struct myco_sim_disk_options options = {0};
@@ -191,6 +214,8 @@ int main(void)
     test_shutdown("replicas=1", REPLICA);
     test_shutdown("replicas=2", THIRD);
     test_much_data();
+    test_restarted_primary();
+    test_stopping_primary();
     test_failed_repair();
     test_lost_segment();
     test_old_primary();

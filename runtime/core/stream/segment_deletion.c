@@ -179,6 +179,9 @@ static void verify_range(struct core_segment *segment, struct verification reque
     bool may_be_lost = request.reads_object ? !can_read : core_segment_is(segment, CORE_MISSING);
     if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
         verify_copy(segment, request);
+    else if (core_segment_fetch_is_exhausted(segment) &&
+             segment->record.last >= request.last_offset)
+        reply(core, request.requester, request.request_id, CORE_COPY_LOST);
     else
         reply(core, request.requester, request.request_id,
             may_be_lost ? CORE_COPY_UNVERIFIED : CORE_COPY_NOT_READY);
@@ -189,13 +192,10 @@ static void verify_for(const struct core_segment_file_owner *owner, const char *
     uint64_t requester, uint64_t request_id)
 {
     if (owner->successor) core_segment_fetch_add_predecessor(owner, requester, path);
-    if (owner->segment && core_segment_is(owner->segment, CORE_LOST))
-        reply(owner->replica->core, requester, request_id, CORE_COPY_LOST);
-    else
-        verify_range(owner->segment ? owner->segment : owner->successor,
-            (struct verification){.requester = requester,
-                .request_id = request_id,
-                .last_offset = core_unsealed_copy_last_offset(path)});
+    verify_range(owner->segment ? owner->segment : owner->successor,
+        (struct verification){.requester = requester,
+            .request_id = request_id,
+            .last_offset = core_unsealed_copy_last_offset(path)});
 }
 
 /* A primary that serves in the requester's epoch, or a later one, knows all of its segments. */

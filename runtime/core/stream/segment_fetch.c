@@ -150,6 +150,8 @@ void core_segment_fetch_add_predecessor(
     if (!first) return;
     do {
         struct predecessor *file = myco_offsets_value(&segment->predecessors, first);
+        bool is_new = !file || file->node != node || strcmp(file->path, path) != 0;
+        if (is_new && core_segment_is(segment, CORE_LOST)) segment->failed_fetches = 1;
         if (!file) {
             myco_offsets_add(&segment->predecessors, first, first, file = myco_alloc(sizeof *file));
             segment->last_failed_fetch_ms = 0;
@@ -158,6 +160,11 @@ void core_segment_fetch_add_predecessor(
         myco_text_copy(file->path, sizeof file->path, path);
         segment = core_segment_from(segment->partition, segment->record.last + 1);
     } while (segment && segment->record.first <= last);
+}
+
+bool core_segment_fetch_is_exhausted(const struct core_segment *segment)
+{
+    return core_segment_is(segment, CORE_LOST) && segment->failed_fetches == FAILURES_UNTIL_LOST;
 }
 
 /* Requests the predecessor that may have the next message of `rebuilt`. False if none is left. */

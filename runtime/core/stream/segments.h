@@ -277,6 +277,8 @@ void core_segment_fetch_run(struct core_partition *partition);
 /* Notes that `node` keeps a file from which `owner->successor` may be built again. */
 void core_segment_fetch_add_predecessor(
     const struct core_segment_file_owner *owner, uint64_t node, const char *path);
+/* Returns whether the segment is lost, and all predecessors offered so far have been tried. */
+bool core_segment_fetch_is_exhausted(const struct core_segment *segment);
 void core_segment_fetch_tick(struct myco_core *core);
 void core_segment_fetch_on_peer_up(struct myco_core *core, uint64_t peer, uint64_t generation);
 void core_segment_fetch_on_peer_down(struct myco_core *core, uint64_t peer);

@@ -184,6 +184,30 @@ static void test_drain(void)
     myco_sim_free(world.trio.sim);
 }
 
+/* The returning node has a file that was trimmed in its absence, and cannot repair the next one. */
+static void test_drain_with_lost_successor(void)
+{
+    begin("replicas=2", 200);
+    core_snapshot_schedule(core_replica_find(core_of(REPLICA), world.stream, 0));
+    pass(3000); /* Its journal no longer has the messages. */
+    first = core_segment_from(world.primary->partition, first.last + 1)->record;
+    core_segment_path(first.name, first_path);
+    for (unsigned role = 0; role < CORE_TRIO; role++) corrupt(role);
+    myco_core_drain(core_of(THIRD), id_of(REPLICA), false, 0, on_result, NULL);
+    await(1);
+    crash(hosts[REPLICA]);
+    pass(10000);
+    core_stream_trim(core_of(THIRD), world.stream, &(struct myco_position){.offset = first.first},
+        0, on_result, NULL);
+    await(1);
+    pass(3000);
+    myco_sim_start(world.trio.sim, hosts[REPLICA]);
+    pass(3000);
+    ok(myco_sim_run_until(world.trio.sim, is_drained, NULL, 60000) && !is_intact_on_others(REPLICA),
+        "an older file that cannot repair a lost segment does not block a drain");
+    myco_sim_free(world.trio.sim);
+}
+
 static void test_removal(const char *spec)
 {
     begin(spec, 200);
@@ -220,6 +244,7 @@ int main(void)
     test_lost_segment();
     test_old_primary();
     test_drain();
+    test_drain_with_lost_successor();
     test_removal("replicas=1");
     test_removal("replicas=2");
     return plan_done();

@@ -2,7 +2,7 @@
  *
  *   FLUSH           Requeue running jobs and upload to the backup, then announce the shutdown.
  *   WAIT            Remain a normal member while some shard has no other reachable in-sync member,
- *                   or while other stopping nodes upload.
+ *                   while other stopping nodes upload, or while the scrub replaces a damaged log.
  *   DEPART          Commit LEAVE: the node drops out of its replica sets, and gets nothing new.
  *   HAND_OVER       Pass on the vote and each primary role. A last replica is copied first.
  *                   Then have the other copies of this node's stream segments verified.
@@ -280,6 +280,20 @@ static void report_unverified_segments(struct myco_core *core)
         "error=\"%s\"", result->message);
 }
 
+static void report_damaged_logs(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    struct myco_err err;
+    if (!core_scrub_damaged_log_files(core)) return;
+    myco_err(&err, MYCO_EIO,
+        "leave: could not replace %u damaged files of the journal or the consensus log. Check the "
+        "disk, keep the data directory and start the node again",
+        core_scrub_damaged_log_files(core));
+    MYCO_ERROR(core->env->log, "hypha", "this node is stopping with damaged files", "error=\"%s\"",
+        err.message);
+    if (!result->code) *result = err;
+}
+
 /* Transfers the Raft leadership to the remaining voter with the longest log. */
 static void transfer_raft_leadership(struct myco_core *core)
 {
@@ -386,6 +400,7 @@ static void finish_leave(struct myco_core *core)
         core_watch_send_positions(replica);
     record_handover_error(core);
     report_unverified_segments(core);
+    report_damaged_logs(core);
     report_incomplete_backup(core);
     report_lost_write_behind(core);
     record_lost_files_error(core);
@@ -571,6 +586,7 @@ static bool must_delay_departure(struct myco_core *core)
 {
     if (awaits_uploads(core)) return true;
     if (!core->joined || core->failed || is_past_deadline(core)) return false;
+    if (core_scrub_delays_shutdown(core)) return true;
     if (has_successor(core))
         return stage_elapsed_ms(core) < PEER_STOP_MS || core_holds_last_reachable_replica(core);
     return may_member_reconnect(core) && count_remaining_shards(core).durable_count;

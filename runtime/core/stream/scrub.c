@@ -1,6 +1,9 @@
 /* See scrub.h. A pass reads each kind of file in turn, one read at a time, and hands damaged files to
  * their owners for repair. Ticks drive it, so it neither wakes an idle node nor keeps it awake.
  *
+ * When another member is drained, this node's copies may become the only ones. The pass then goes
+ * back to the journal and the consensus log, and reads them at full speed.
+ *
  * A start verifies the journal and the consensus log, so only the position among the stream
  * segments is saved. Earlier releases ignore its file:
  *
@@ -11,6 +14,7 @@
 #include "base/err.h"
 #include "consensus/raft/scrub.h"
 #include "consensus/state/policy_msgpack.h"
+#include "core/stream/segment_handover.h"
 #include "core/stream/segments.h"
 #include "store/journal_scrub.h"
 
@@ -44,7 +48,14 @@ struct core_scrub {
     uint64_t replica_id; /* In STREAM_SEGMENTS, the files' IDs are offsets of this replica. */
     struct myco_file_check check; /* Between two files, its `size` is 0. */
     unsigned failed_reads;        /* Of the current file. */
-    bool is_reading, is_saving, has_unsaved_progress;
+    /* The position among the stream segments, while the pass is in an earlier stage. */
+    struct scrub_position {
+        uint64_t replica_id, offset, last_offset;
+    } resume;
+    unsigned draining_count; /* Of the other members. */
+    bool must_check_logs;    /* A drain has begun. */
+    bool is_checking_logs;   /* At full speed. */
+    bool is_stopping, is_reading, is_saving, has_unsaved_progress;
     uint64_t next_read_us, retry_at_ms, next_pass_ms, save_at_ms, repair_at_ms;
     uint64_t completed_wall_ms; /* The end of the last complete pass, or else the first start. */
     unsigned damaged_log_files; /* Files of the journal and the consensus log that await repair. */
@@ -80,19 +91,25 @@ static void on_position_saved(int status, void *data)
         "error=\"%s\"", myco_strerror(status));
 }
 
+static struct scrub_position position_of(const struct core_scrub *scrub)
+{
+    if (scrub->stage != STREAM_SEGMENTS) return scrub->resume;
+    return (struct scrub_position){scrub->replica_id, scrub->check.id, scrub->check.last_id};
+}
+
 static void save_position(struct myco_core *core)
 {
     struct core_scrub *scrub = scrub_of(core);
-    bool has_position = scrub->stage == STREAM_SEGMENTS;
+    struct scrub_position position = position_of(scrub);
     struct myco_buf out = {0};
     if (!scrub->has_unsaved_progress || scrub->is_saving ||
         myco_now_ms(core->env) < scrub->save_at_ms ||
         !myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
         return;
     myco_buf_u64(&out, scrub->completed_wall_ms);
-    myco_buf_u64(&out, has_position ? scrub->replica_id : 0);
-    myco_buf_u64(&out, has_position ? scrub->check.id : 0);
-    myco_buf_u64(&out, has_position ? scrub->check.last_id : 0);
+    myco_buf_u64(&out, position.replica_id);
+    myco_buf_u64(&out, position.offset);
+    myco_buf_u64(&out, position.last_offset);
     myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
     scrub->is_saving = true;
     scrub->has_unsaved_progress = false;
@@ -234,6 +251,12 @@ static void begin_stage(struct core_scrub *scrub, enum scrub_stage stage)
     scrub->stage = stage;
     scrub->replica_id = scrub->failed_reads = 0;
     scrub->check = (struct myco_file_check){0};
+    if (stage != STREAM_SEGMENTS) return;
+    scrub->replica_id = scrub->resume.replica_id;
+    scrub->check.id = scrub->resume.offset;
+    scrub->check.last_id = scrub->resume.last_offset;
+    scrub->resume = (struct scrub_position){0};
+    scrub->is_checking_logs = false;
 }
 
 static void end_file(
@@ -262,7 +285,7 @@ static void on_file_read(int status, struct myco_buf *bytes, void *data)
 {
     struct core_segment_io io = *(struct core_segment_io *)data;
     core_segment_io_free(data);
-    if (!io.core || status == MYCO_ECANCELED) return;
+    if (!io.core || !io.core->journal || status == MYCO_ECANCELED) return;
     struct core_scrub *scrub = scrub_of(io.core);
     scrub->is_reading = false;
     if (!status) {
@@ -286,12 +309,24 @@ static void begin_pass(struct myco_core *core)
     struct core_scrub *scrub = scrub_of(core);
     scrub->next_pass_ms = myco_now_ms(core->env) + PASS_INTERVAL_MS_MIN;
     scrub->totals = (struct scrub_totals){0};
+    scrub->resume = (struct scrub_position){0};
     scrub->retry_at_ms = 0;
     scrub->pending_repairs = UINT64_MAX;
     for (struct myco_list *link; (link = myco_list_pop(&scrub->queued_requests));)
         myco_list_append(&scrub->requests, link);
     begin_stage(scrub, CONSENSUS);
     myco_journal_rewrite_inventory(core->journal);
+}
+
+static void begin_log_check(struct myco_core *core)
+{
+    struct core_scrub *scrub = scrub_of(core);
+    if (scrub->stage == BETWEEN_PASSES) begin_pass(core);
+    scrub->resume = position_of(scrub);
+    scrub->retry_at_ms = 0;
+    scrub->must_check_logs = false;
+    scrub->is_checking_logs = true;
+    begin_stage(scrub, CONSENSUS);
 }
 
 static void end_stage(struct myco_core *core)
@@ -310,10 +345,12 @@ static void advance_pass(struct myco_core *core)
     struct core_scrub *scrub = scrub_of(core);
     uint64_t now_ms = myco_now_ms(core->env);
     if (scrub->is_reading || core->failed) return;
+    if (scrub->is_stopping && !scrub->is_checking_logs) return;
+    if (scrub->must_check_logs && myco_list_empty(&scrub->requests)) begin_log_check(core);
     bool is_due = scrub->stage == BETWEEN_PASSES && now_ms >= scrub->next_pass_ms;
     if (myco_list_empty(&scrub->requests) && (is_due || !myco_list_empty(&scrub->queued_requests)))
         begin_pass(core);
-    if (!myco_list_empty(&scrub->requests))
+    if (!myco_list_empty(&scrub->requests) || scrub->is_checking_logs)
         scrub->next_read_us = now_ms * 1000;
     else if (scrub->next_read_us / 1000 + BURST_MS < now_ms)
         scrub->next_read_us = (now_ms - BURST_MS) * 1000;
@@ -406,6 +443,9 @@ void core_scrub_tick(struct myco_core *core)
         fail_requests(scrub, core->failure.code, core->failure.message);
         return;
     }
+    if (scrub->is_stopping || !core->journal)
+        fail_requests(scrub, MYCO_ECLOSED, "the node is closing");
+    if (!core->journal) return;
     if (core->joined) advance_pass(core);
     if (scrub->damaged_log_files && myco_now_ms(core->env) >= scrub->repair_at_ms)
         repair_log_files(core);
@@ -415,6 +455,28 @@ void core_scrub_tick(struct myco_core *core)
         now_wall_ms > scrub->completed_wall_ms ? (now_wall_ms - scrub->completed_wall_ms) / 1000
                                                : 0);
     await_repairs(core);
+}
+
+void core_scrub_on_members(struct myco_core *core)
+{
+    struct core_scrub *scrub = scrub_of(core);
+    unsigned draining_count = 0;
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        draining_count += record->is_draining && record->id != core->identity.id;
+    scrub->must_check_logs |= core->joined && draining_count > scrub->draining_count;
+    scrub->draining_count = draining_count;
+}
+
+unsigned core_scrub_damaged_log_files(const struct myco_core *core)
+{
+    return scrub_of(core)->damaged_log_files;
+}
+
+bool core_scrub_delays_shutdown(struct myco_core *core)
+{
+    struct core_scrub *scrub = scrub_of(core);
+    scrub->is_stopping = true;
+    return scrub->damaged_log_files || scrub->is_reading || scrub->is_checking_logs;
 }
 
 void core_scrub_open(struct myco_core *core)

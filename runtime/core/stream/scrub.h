@@ -7,4 +7,5 @@
 
 void core_scrub_open(struct myco_core *core);
 void core_scrub_tick(struct myco_core *core);
+void core_scrub_on_members(struct myco_core *core);
 void core_scrub_free(struct myco_core *core);

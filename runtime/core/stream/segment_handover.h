@@ -11,6 +11,13 @@ bool core_handover_awaits_verification(struct myco_core *core, unsigned stall_ms
 /* Returns whether that check has begun, but has not covered all files. */
 bool core_handover_is_incomplete(const struct myco_core *core);
 
+/* Returns how many files of the journal and the consensus log the scrub has found damaged, and has
+ * not replaced yet. Only the memory has their contents, so the node should not stop (scrub.c). */
+unsigned core_scrub_damaged_log_files(const struct myco_core *core);
+/* Ends the scrub of a stopping node. Returns whether it must still wait for those repairs, or for a
+ * read that may add one. */
+bool core_scrub_delays_shutdown(struct myco_core *core);
+
 /* Returns whether this node is drained, and the other copies of its files have been verified. */
 bool core_handover_is_drained(const struct myco_core *core);
 /* Returns whether this node has failed to fetch a segment that a stopped member may still have. */

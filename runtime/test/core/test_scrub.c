@@ -290,6 +290,90 @@ static void test_under_load(void)
     myco_sim_free(world.trio.sim);
 }
 
+static void on_left(void *data)
+{
+    (void)data;
+    world.pending--;
+}
+
+static int stop_gracefully(unsigned host)
+{
+    myco_core_leave(world.trio.nodes[host].core, 10000, on_left, NULL);
+    await(1);
+    return myco_core_leave_result(world.trio.nodes[host].core)->code;
+}
+
+static bool has_found_damage(void *host)
+{
+    return METRIC(*(unsigned *)host, SCRUB_DAMAGE_FOUND) > 0;
+}
+
+static void await_damage_found(unsigned host)
+{
+    if (!myco_sim_run_until(world.trio.sim, has_found_damage, &host, 3000))
+        bail_out("the scrub did not find the damage");
+}
+
+/* A node's memory has the last intact copy of a damaged journal. */
+static void test_stop_during_repair(bool can_repair)
+{
+    int status = 0;
+    start(7, false, "replicas=2");
+    append(100, 1000);
+    served();
+    unsigned host = world.primary_host;
+    flip_bit(host, find_file(host, ".log", true));
+    core_scrub_now(world.primary->core, on_first_request, &status);
+    await_damage_found(host);
+    if (!can_repair) set_temporary_errors(host, 1000000);
+    int result = stop_gracefully(host);
+    if (can_repair) {
+        ok(result == 0 && status == MYCO_ECLOSED, "a stop waits for a repair, and ends the pass");
+        crash_all();
+        restart_after(1000);
+        ok(reads_as_model(1, ""), "the node then starts");
+    } else {
+        ok(result != 0, "a stop fails if a damaged journal remains");
+    }
+    myco_sim_free(world.trio.sim);
+}
+
+/* The journal closes while one of its files is being read. */
+static void test_stop_during_read(void)
+{
+    struct myco_sim_disk_options slow = {.write_min_ns = 200000000, .write_max_ns = 200000000};
+    int status = 0;
+    start(8, false, "replicas=0");
+    served();
+    unsigned host = (world.primary_host + 1) % CORE_TRIO;
+    myco_sim_disk_options(disk_of(host), &slow);
+    core_scrub_now(world.trio.nodes[host].core, on_first_request, &status);
+    pass(100);
+    myco_core_leave(world.trio.nodes[host].core, 1, on_left, NULL);
+    await(1);
+    pass(2000);
+    is_int(status, MYCO_ECLOSED, "a stop ends a pass that is reading");
+    myco_sim_free(world.trio.sim);
+}
+
+static void test_drain(void)
+{
+    char id[17];
+    start(9, false, "replicas=1");
+    append(100, 1000);
+    served();
+    unsigned host = world.primary_host;
+    flip_bit(host, find_file(host, ".log", true));
+    snprintf(id, sizeof id, "%016llx",
+        (unsigned long long)world.trio.nodes[(host + 1) % CORE_TRIO].core->identity.id);
+    myco_core_drain(world.primary->core, id, false, 0, on_result, NULL);
+    await(1);
+    pass(4000);
+    ok(METRIC(host, SCRUB_DAMAGE_FOUND) == 1 && METRIC(host, SCRUB_UNREPAIRED) == 0,
+        "a drain makes the other nodes verify and repair their journals");
+    myco_sim_free(world.trio.sim);
+}
+
 int main(void)
 {
     test_background();
@@ -298,5 +382,9 @@ int main(void)
     test_empty_journal();
     test_failures();
     test_under_load();
+    test_drain();
+    test_stop_during_repair(true);
+    test_stop_during_repair(false);
+    test_stop_during_read();
     return plan_done();
 }

@@ -16,12 +16,13 @@ set(MYCO_SOURCES_PER_OPERATION
 set(MYCO_SOURCES_RARELY_RUN
   ".*invariants" "wire/feature" "net/(call_handshake|cert_|dial|enrol|gossip_key|peer\\.|refuse|tls\\.)"
   "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|recover|scrub|snapshot|spill)"
-  "store/shard_(compare|full_sync|members|partial_copy|recover|state_codec)"
+  "store/shard_(compare|full_sync|large_write|members|partial_copy|recover|snapshot|state_codec|streaming_snapshot)"
   "stream/pubsub/(interest_sync|lost_messages)" "core/bus/(queue_policy|service_|topics_policy)"
-  "core/serve/(eviction_policy|maintenance|write_behind)"
+  "core/serve/(eviction_policy|maintenance|memory_pressure|write_behind)"
   "core/client/(read_through|recent_failures|septa|timeout_reason|write_behind)"
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
-  "core/stream/segment_(deletion|fetch|files|handover|upload)" "core/stream/(subject_index_build|unsealed_copy)")
+  "core/stream/segment_(deletion|fetch|files|handover|upload)"
+  "core/stream/(delete_and_purge|removed_ids|segments\\.|subject_index_build|unsealed_copy)")
 
 function(myco_optimize)
   list(JOIN MYCO_SOURCES_PER_LOCAL_CALL "|" per_local_call)

@@ -11,6 +11,7 @@
 #include "env/disk.h"
 
 #define REQUESTS_MAX      4
+#define POSTPONED_MAX     64 /* Files whose primary is down, per step. */
 #define REPLY_TIMEOUT_MS  5000
 #define RETRY_DELAY_MS    100
 #define SEARCH_LIMIT_MS   5000  /* Then a shutdown stops looking for damaged copies. */
@@ -86,7 +87,7 @@ static bool can_verify(struct myco_core *core, uint64_t primary)
 static void send_due_requests(struct myco_core *core)
 {
     struct core_segment_file_owner owner;
-    unsigned waiting_count = 0;
+    unsigned waiting_count = 0, postponed_count = 0;
     MYCO_LIST_EACH (item, &handover_of(core)->files) {
         struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
         core_segment_file_find_owner(core, file->path, &owner);
@@ -95,7 +96,13 @@ static void send_due_requests(struct myco_core *core)
             drop_file(file);
             continue;
         }
-        if (file->due_ms <= myco_now_ms(core->env) && core_peer_is_up(core, set->primary)) {
+        if (!core_peer_is_up(core, set->primary)) {
+            myco_list_remove(item);
+            myco_list_append(&handover_of(core)->files, item);
+            if (++postponed_count == POSTPONED_MAX) return;
+            continue;
+        }
+        if (file->due_ms <= myco_now_ms(core->env)) {
             file->due_ms = myco_now_ms(core->env) + REPLY_TIMEOUT_MS;
             core_segment_request_verification(core, set, file->request_id, file->path);
         }

@@ -139,6 +139,36 @@ static void test_lost_segment(void)
     myco_sim_free(world.trio.sim);
 }
 
+/* The stopping node's first files belong to another stream, whose only replica is down. */
+static void test_unreachable_primary(void)
+{
+    char path[CORE_SEGMENT_PATH_SIZE];
+    start(1, false, "replicas=0");
+    served();
+    unsigned long long other_stream = world.stream;
+    hosts[THIRD] = world.primary_host;
+    myco_core_stream_open(any_node(), "orders", "replicas=2", 0, on_result, NULL);
+    await(1);
+    world.stream = world.result.version;
+    append(200, 1000);
+    pass(3000);
+    first = core_segment_at(served(), 1)->record;
+    core_segment_path(first.name, first_path);
+    hosts[PRIMARY] = (hosts[THIRD] + 1) % CORE_TRIO;
+    hosts[REPLICA] = (hosts[THIRD] + 2) % CORE_TRIO;
+    crash(hosts[THIRD]);
+    pass(30000);
+    for (unsigned offset = 1; offset <= 100; offset++) {
+        snprintf(path, sizeof path, "streams/%llx-0-1-1-%u", other_stream, offset);
+        myco_sim_disk_replace(disk_of(hosts[REPLICA]), path, &(struct myco_slice){"x", 1});
+    }
+    if (strcmp(path, first_path) > 0) bail_out("the files are listed in the wrong order");
+    corrupt_others(REPLICA);
+    shut_down(REPLICA);
+    ok(is_intact_on_others(REPLICA), "files whose primary is down do not block the others");
+    myco_sim_free(world.trio.sim);
+}
+
 static void test_old_primary(void)
 {
     myco_features_add(&also_masked, MYCO_FEATURE_INTACT_COPIES);
@@ -242,6 +272,7 @@ int main(void)
     test_stopping_primary();
     test_failed_repair();
     test_lost_segment();
+    test_unreachable_primary();
     test_old_primary();
     test_drain();
     test_drain_with_lost_successor();

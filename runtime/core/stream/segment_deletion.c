@@ -44,6 +44,7 @@ struct verification {
     uint64_t requester, request_id; /* `requester` is 0 for a verification before offloading. */
     uint64_t last_offset;           /* The next segments are verified too, up to this offset. */
     bool reads_object;
+    bool has_lost_segment; /* An earlier segment is lost, so the requester's file must stay. */
 };
 
 static struct core_segment_deletion *deletion_of(const struct myco_core *core)
@@ -126,11 +127,12 @@ static void on_copy_read(int status, const char *message, struct myco_buf *bytes
         core_segment_files_on_read_error(segment, status);
     struct core_segment *next =
         segment && !status ? core_segment_from(segment->partition, segment->record.last + 1) : NULL;
+    uint8_t success = verification.has_lost_segment ? CORE_COPY_LOST : CORE_COPY_VERIFIED;
     if (next && next->record.first <= verification.last_offset)
         verify_range(next, verification);
     else if (verification.requester)
         reply(core, verification.requester, verification.request_id,
-            segment && !status ? CORE_COPY_VERIFIED : CORE_COPY_UNVERIFIED);
+            segment && !status ? success : CORE_COPY_UNVERIFIED);
 }
 
 static void on_file_read(int status, struct myco_buf *bytes, void *data)
@@ -148,6 +150,7 @@ static void verify_copy(struct core_segment *segment, struct verification reques
     verification->request_id = request.request_id;
     verification->last_offset = request.last_offset;
     verification->reads_object = request.reads_object;
+    verification->has_lost_segment = request.has_lost_segment;
     deletion_of(core)->verifications++;
     if (request.reads_object) {
         segment->is_verifying_object = true;
@@ -173,15 +176,19 @@ bool core_segment_verify_object(struct core_segment *segment)
 static void verify_range(struct core_segment *segment, struct verification request)
 {
     struct myco_core *core = segment->partition->replica->core;
+    while (core_segment_fetch_is_exhausted(segment)) {
+        request.has_lost_segment = true;
+        segment = core_segment_from(segment->partition, segment->record.last + 1);
+        if (segment && segment->record.first <= request.last_offset) continue;
+        reply(core, request.requester, request.request_id, CORE_COPY_LOST);
+        return;
+    }
     request.reads_object = segment->record.is_offloaded;
     bool can_read =
         request.reads_object ? core_store_is_usable(core) : core_segment_has_file(segment);
     bool may_be_lost = request.reads_object ? !can_read : core_segment_is(segment, CORE_MISSING);
     if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
         verify_copy(segment, request);
-    else if (core_segment_fetch_is_exhausted(segment) &&
-             segment->record.last >= request.last_offset)
-        reply(core, request.requester, request.request_id, CORE_COPY_LOST);
     else
         reply(core, request.requester, request.request_id,
             may_be_lost ? CORE_COPY_UNVERIFIED : CORE_COPY_NOT_READY);

@@ -326,10 +326,12 @@ static void on_fetch_attempt_done(
         file = fetch->predecessor_offset ? add_predecessor_messages(fetch, copy)
                                          : add_copy(fetch, copy);
     if (!file) {
-        bool is_unanswered = !is_local_file_result && !fetch->predecessor_offset && status &&
-                             status != MYCO_ENOTFOUND && status != MYCO_ECORRUPT;
-        if (is_unanswered && fetch->last_member) fetch->absent_member = fetch->last_member;
-        if (is_unanswered && !fetch->last_member) fetch->had_unreachable_source = true;
+        bool is_unanswered = !is_local_file_result && status && status != MYCO_ENOTFOUND &&
+                             status != MYCO_ECORRUPT &&
+                             !(fetch->predecessor_offset && status == MYCO_EIO);
+        bool is_other_member = fetch->last_member && !fetch->predecessor_offset;
+        if (is_unanswered && is_other_member) fetch->absent_member = fetch->last_member;
+        if (is_unanswered && !is_other_member) fetch->had_unreachable_source = true;
         try_next_source(fetch);
     } else if (fetch->is_for_object) {
         myco_object_put_buf(core_backup_store(fetch->io.core), segment->record.name, file, 0,

@@ -1,4 +1,5 @@
 /* A replica's table may have the last intact copy of messages that were sealed in its absence. */
+#include "core/stream/segment_handover.h"
 #include "segment_world.h"
 
 #define FIRST_BLOCK 100
@@ -174,23 +175,79 @@ static void test_uncommitted(uint64_t position, bool can_repair)
     myco_sim_free(world.trio.sim);
 }
 
-static void test_full_disk(void)
+static void set_disk_size(uint64_t size)
 {
     struct myco_sim_options options;
     myco_sim_options_init(&options, 1, CORE_TRIO);
+    options.disk.size_max = size;
+    myco_sim_disk_options(disk_of(replica), &options.disk);
+}
+
+static void test_full_disk(void)
+{
     stop_replica_with(40, true);
     seal_and_corrupt(1, LAST_BLOCK);
     myco_sim_start(world.trio.sim, replica);
-    options.disk.size_max = myco_sim_disk_used_bytes(disk_of(replica)) + 20 * SIZE;
-    myco_sim_disk_options(disk_of(replica), &options.disk);
+    set_disk_size(myco_sim_disk_used_bytes(disk_of(replica)) + 20 * SIZE);
     pass(60000);
     ok(core_replica_find(core_of(replica), world.stream, 0) && !files_of(replica).count,
         "a replica is kept while its messages cannot be saved");
-    options.disk.size_max = 0;
-    myco_sim_disk_options(disk_of(replica), &options.disk);
+    set_disk_size(0);
     pass(60000);
     ok(is_repaired() && !core_replica_find(core_of(replica), world.stream, 0),
         "it is saved and deleted once the disk has room");
+    myco_sim_free(world.trio.sim);
+}
+
+/* A drained node saves its table after the first segment has been declared lost. It then declines
+ * all reads, as it does while it serves four other nodes. */
+static void offer_table_while_busy(unsigned count)
+{
+    stop_replica_with(count, true);
+    seal_and_corrupt(1, FIRST_BLOCK);
+    myco_sim_start(world.trio.sim, replica);
+    set_disk_size(myco_sim_disk_used_bytes(disk_of(replica)) + 10 * SIZE);
+    world.may_fail = true;
+    core_scrub_now(core_of(primary), on_result, NULL);
+    await(1);
+    pass(30000);
+    if (!core_segment_is(core_segment_at(world.primary->partition, 1), CORE_LOST))
+        bail_out("the segment is not lost");
+    core_of(replica)->streams->storage.fetcher.peer_reads = 4;
+    set_disk_size(0);
+    pass(10000);
+}
+
+static bool is_drained(void *data)
+{
+    (void)data;
+    return core_handover_is_drained(core_of(replica));
+}
+
+static bool drains_once_idle(void)
+{
+    core_of(replica)->streams->storage.fetcher.peer_reads = 0;
+    return myco_sim_run_until(world.trio.sim, is_drained, NULL, 300000);
+}
+
+static void test_busy_node(void)
+{
+    offer_table_while_busy(20);
+    pass(70000);
+    ok(!is_drained(NULL), "a drain waits for a saved table that the primary could not fetch");
+    ok(drains_once_idle() && is_repaired(), "it ends once that table has repaired the segment");
+    myco_sim_free(world.trio.sim);
+}
+
+/* The table has messages of the lost segment and of the next one. */
+static void test_damaged_table(void)
+{
+    offer_table_while_busy(44);
+    if (!myco_sim_disk_flip_bit(disk_of(replica), files_of(replica).first, FIRST_BLOCK, 3))
+        bail_out("the table was not saved");
+    ok(drains_once_idle(), "a saved table that cannot repair a segment does not block a drain");
+    pass(30000);
+    is_int(files_of(replica).count, 1, "it is kept, although its other segment is intact");
     myco_sim_free(world.trio.sim);
 }
 
@@ -205,5 +262,7 @@ int main(void)
     test_uncommitted(FIRST_BLOCK, true);
     test_uncommitted(LAST_BLOCK, false);
     test_full_disk();
+    test_busy_node();
+    test_damaged_table();
     return plan_done();
 }

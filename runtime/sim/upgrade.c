@@ -55,7 +55,11 @@ void sim_upgrade_set_features(const struct sim_node *node, struct myco_core_opti
 {
     options->hidden_features = hidden_features(node);
     options->added_features = upgraded_features();
-    if (node->is_old_version && node->world->options.nodes > 1)
+    /* If all other nodes left, an old node would activate its unknown feature. */
+    bool may_be_alone = node->world->options.nodes == 1 ||
+                        sim_has_feature(node->world, SIM_LEAVE) ||
+                        sim_has_feature(node->world, SIM_DRAIN);
+    if (node->is_old_version && !may_be_alone)
         myco_features_add(&options->added_features, FIRST_UNKNOWN_FEATURE + node->host % 32);
 }
 

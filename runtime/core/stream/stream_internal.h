@@ -100,7 +100,8 @@ struct core_partition {
     struct core_unsealed_copy {
         uint64_t log_offset, log_epoch; /* The end of the log when the copy began. */
         uint64_t next_offset;           /* The messages before this offset are saved. */
-        const void *write;              /* The write in flight, or NULL. */
+        uint64_t abandon_at_ms;
+        const void *write; /* The write in flight, or NULL. */
         bool is_complete;
     } unsealed_copy;
     struct core_oldest_message {

@@ -16,6 +16,8 @@
 
 #define FILE_BYTES_MAX ((size_t)4 << 20) /* Unless a single message is larger. */
 #define RETRY_DELAY_MS 1000
+/* A copy that nobody has asked for this long is abandoned, because the table has stayed in use. */
+#define ABANDON_MS 15000
 
 struct unsealed_file {
     struct core_segment_io io;
@@ -34,7 +36,8 @@ uint64_t core_unsealed_copy_last_offset(const char *path)
 bool core_unsealed_copy_is_current(const struct core_partition *partition)
 {
     const struct myco_shard *shard = partition->replica->shard;
-    return partition->unsealed_copy.log_offset == myco_shard_last_offset(shard) &&
+    return myco_now_ms(partition->replica->core->env) < partition->unsealed_copy.abandon_at_ms &&
+           partition->unsealed_copy.log_offset == myco_shard_last_offset(shard) &&
            partition->unsealed_copy.log_epoch == myco_shard_last_epoch(shard);
 }
 
@@ -130,6 +133,7 @@ bool core_stream_save_unsealed(struct core_replica *replica)
         *copy = (struct core_unsealed_copy){.log_offset = myco_shard_last_offset(replica->shard),
             .log_epoch = myco_shard_last_epoch(replica->shard),
             .next_offset = 1};
+    copy->abandon_at_ms = myco_now_ms(replica->core->env) + ABANDON_MS;
     if (!copy->is_complete && core_segment_files_can_write(replica->core))
         copy->is_complete = write_next_file(partition) == MYCO_ENOTFOUND;
     return copy->is_complete;

@@ -127,6 +127,28 @@ static int restore_into_target_store(struct backup_command *backup, struct backu
     return rc;
 }
 
+static int report_damaged_segment(
+    int status, const char *message, const char *key, struct myco_slice bytes, void *count)
+{
+    (void)key, (void)bytes;
+    if (status) fprintf(stderr, "%s\n", message);
+    *(unsigned *)count += status != 0;
+    return 0;
+}
+
+/* Damaged segments do not prevent a restore in place, which leaves the other messages readable. */
+static int verify_restored_segments(
+    struct backup_store *store, const struct myco_manifest *manifest, struct myco_err *err)
+{
+    unsigned damaged_count = 0;
+    backup_read_segments(store, manifest, report_damaged_segment, &damaged_count);
+    if (!damaged_count) return 0;
+    return myco_err(err, MYCO_ECORRUPT,
+        "the backup was restored, but %u stream segments are damaged or missing. Restore another "
+        "time, put those objects back, or start the nodes and purge the lost messages",
+        damaged_count);
+}
+
 static int restore_backup(struct backup_command *backup, struct myco_err *err)
 {
     struct myco_manifest manifest = {0};
@@ -148,6 +170,7 @@ static int restore_backup(struct backup_command *backup, struct myco_err *err)
     if (rc == 0) rc = check_target_store(backup, target, err);
     backup_format_time(manifest.written_at_ms, text);
     if (rc == 0) rc = restore_into_target_store(backup, target, &manifest, err);
+    if (rc == 0 && !backup->to_url) rc = verify_restored_segments(target, &manifest, err);
     if (rc == 0)
         printf(backup->json ? "{\"restored\":\"%s\",\"hyphae\":%u,\"objects\":%u,\"bytes\":%llu}\n"
                             : "restored the state of %s: %u hyphae, %u objects, %llu bytes\n",

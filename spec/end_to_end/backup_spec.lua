@@ -201,6 +201,10 @@ describe("a backup", function()
     local rest = helper.run { "restore", "--store", store, "--at", after.time, "--to", copy .. "2", "--skip-missing" }
     assert.equal(0, rest.status, rest.err)
     assert.matches("orders is restored empty", rest.err)
+    local in_place = helper.run { "restore", "--store", store, "--at", after.time, "--force" }
+    assert.equal(1, in_place.status)
+    assert.matches(bad .. ": the checksum does not match", in_place.err, 1, true)
+    assert.matches("was restored, but 2 stream segments are damaged or missing", in_place.err)
   end)
 
   -- Would catch: a mistyped folder that is there from then on, and holds nothing.

@@ -141,7 +141,7 @@ function Audit:add(who, request, allowed, outcome)
   local text = json.encode(entry)
   local hash = core.digest(text)
   if not self.file:add(hash .. " " .. text) then
-    return self.lost("audit entries arrive faster than the disk can write them, so some are lost")
+    return self.lost("an audit entry is lost: the disk is too slow, or the node is closing")
   end
   self.chain:record_entry(entry.n, hash)
   self.node.cytoplasm:publish(M.SUBJECT, text)

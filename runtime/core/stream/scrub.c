@@ -2,7 +2,8 @@
  * their owners for repair. Ticks drive it, so it neither wakes an idle node nor keeps it awake.
  *
  * When another member is drained, this node's copies may become the only ones. The pass then goes
- * back to the journal and the consensus log, and reads them at full speed.
+ * back to the journal and the consensus log, and reads them at full speed. So does a pass that has
+ * found damage in them.
  *
  * A start verifies the journal and the consensus log, so only the position among the stream
  * segments is saved. Earlier releases ignore its file:
@@ -270,6 +271,7 @@ static void end_file(
     } else if (status && mark_damaged(core, segment)) {
         scrub->totals.damaged++;
         scrub->damaged_log_files += scrub->stage != STREAM_SEGMENTS;
+        scrub->is_checking_logs = scrub->stage != STREAM_SEGMENTS;
         MYCO_METRIC_ADD(core->env->metrics, SCRUB_DAMAGE_FOUND, 1);
         MYCO_WARN(core->env->log, "hypha", "the scrub found a damaged file; replacing it",
             "file=%s error=\"%s\"", scrub->check.path, myco_strerror(status));

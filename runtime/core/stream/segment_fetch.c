@@ -50,6 +50,7 @@ struct core_segment_fetch {
     /* The request in flight. `peer` is 0 if there is none. */
     uint64_t peer, request_id, deadline_ms;
     bool has_read_file, has_tried_store;
+    bool has_hidden_damage;      /* The local file is damaged, but has the right size. */
     bool had_unreachable_source; /* A replica or the store may have it, but was unreachable. */
     bool is_for_object;
     struct myco_buf damaged_copies[DAMAGED_COPIES_MAX], merged;
@@ -95,9 +96,27 @@ static void mark_unavailable(struct core_segment *segment, uint64_t absent_membe
             "%s", details);
 }
 
+/* A start checks only the sizes of files. Appends a byte, so that it will find the damage again. */
+static void expose_damage(struct myco_core *core, const struct myco_segment *record)
+{
+    struct myco_disk *disk = core->options.disk;
+    struct myco_file *file;
+    char path[CORE_SEGMENT_PATH_SIZE];
+    core_segment_path(record->name, path);
+    int rc = disk->ops->open(disk, path, 0, &file, NULL);
+    if (!rc) {
+        rc = disk->ops->truncate(file, record->file_size + 1);
+        disk->ops->close(file);
+    }
+    if (rc)
+        MYCO_WARN(core->env->log, "cytoplasm", "cannot mark a segment file as damaged; retrying",
+            "file=%s error=\"%s\"", path, myco_strerror(rc));
+}
+
 static void record_failed_fetch(struct core_segment_fetch *fetch)
 {
     struct core_segment *segment = fetch->io.segment;
+    if (fetch->has_hidden_damage) expose_damage(fetch->io.core, &segment->record);
     if (segment->failed_fetches < FAILURES_UNTIL_LOST)
         segment->failed_fetches = fetch->had_unreachable_source ? 1 : segment->failed_fetches + 1;
     if (segment->failed_fetches == FAILURES_UNTIL_LOST && !fetch->had_unreachable_source &&
@@ -322,6 +341,8 @@ static void on_fetch_attempt_done(
         return;
     }
     struct myco_buf *file = NULL;
+    if (is_local_file_result)
+        fetch->has_hidden_damage = !status && copy->size == segment->record.file_size;
     if (!status)
         file = fetch->predecessor_offset ? add_predecessor_messages(fetch, copy)
                                          : add_copy(fetch, copy);

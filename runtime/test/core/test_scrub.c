@@ -338,6 +338,27 @@ static void test_stop_during_repair(bool can_repair)
     myco_sim_free(world.trio.sim);
 }
 
+/* Damage seldom comes alone, so a stop must not leave the other files unread. */
+static void test_stop_after_first_damage(void)
+{
+    struct myco_sim_disk_options slow = {.write_min_ns = 100000000, .write_max_ns = 100000000};
+    int status = 0;
+    start(10, false, "replicas=2");
+    append(100, 1000);
+    served();
+    unsigned host = world.primary_host;
+    core_snapshot_schedule(world.primary);
+    pass(1000);
+    flip_bit(host, find_file(host, "consensus/log", true));
+    flip_bit(host, find_file(host, ".snap", true));
+    myco_sim_disk_options(disk_of(host), &slow);
+    core_scrub_now(world.primary->core, on_first_request, &status);
+    await_damage_found(host);
+    ok(stop_gracefully(host) == 0 && METRIC(host, SCRUB_DAMAGE_FOUND) == 2,
+        "a stop after the first damage waits for the check of the other logs");
+    myco_sim_free(world.trio.sim);
+}
+
 /* The journal closes while one of its files is being read. */
 static void test_stop_during_read(void)
 {
@@ -385,6 +406,7 @@ int main(void)
     test_drain();
     test_stop_during_repair(true);
     test_stop_during_repair(false);
+    test_stop_after_first_damage();
     test_stop_during_read();
     return plan_done();
 }

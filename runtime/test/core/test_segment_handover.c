@@ -242,6 +242,11 @@ static void test_removal(const char *spec)
 {
     begin(spec, 200);
     const char *id = id_of(REPLICA);
+    for (unsigned role = PRIMARY; role <= THIRD; role++) { /* A journal could repair the file. */
+        struct core_replica *copy = core_replica_find(core_of(role), world.stream, 0);
+        if (copy) core_snapshot_schedule(copy);
+    }
+    pass(1000);
     corrupt_others(REPLICA);
     crash(hosts[REPLICA]);
     world.may_fail = true;
@@ -254,6 +259,14 @@ static void test_removal(const char *spec)
         ok(world.result.status == MYCO_EBUSY && strstr(world.error, "segment"),
             "a member that may have the last intact copy is not removed (%s)", spec);
     }
+    for (unsigned role = PRIMARY; role <= THIRD; role += THIRD) crash(hosts[role]);
+    pass(1000);
+    for (unsigned role = PRIMARY; role <= THIRD; role += THIRD)
+        myco_sim_start(world.trio.sim, hosts[role]);
+    pass(20000);
+    myco_core_remove_member(core_of(THIRD), id, false, 0, on_result, NULL);
+    await(1);
+    is_int(world.result.status, MYCO_EBUSY, "the other nodes remember the damage after a restart");
     trim(100);
     pass(5000);
     myco_core_remove_member(core_of(THIRD), id, false, 0, on_result, NULL);

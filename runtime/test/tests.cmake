@@ -51,7 +51,8 @@ endif()
 # Object libraries do not propagate their objects, so this adds those of the layers and their dependencies, once each.
 function(myco_test_objects target)
   if(MYCO_HAVE_MOLD AND target MATCHES "^(test|fuzz)_")
-    target_link_options(${target} PRIVATE -fuse-ld=mold)
+    # For some sizes of the code, mold 1.10 starts the RELRO segment in an unmapped page, and the program cannot load.
+    target_link_options(${target} PRIVATE -fuse-ld=mold LINKER:-z,norelro)
   endif()
   if(MYCO_SANITIZE STREQUAL "address" AND target MATCHES "^(test|fuzz)_")
     target_link_options(${target} PRIVATE -no-pie) # Relocations would be a quarter of each program's size.

@@ -136,15 +136,12 @@ local FAULTS = {
   },
   {
     name = "an election policy that never settles",
-    prepare = function(cluster)
-      create_septum(cluster)
-      pulse(cluster, "a", "transfer", "nodosum", "a") -- The leader runs the loop, and has the metric.
-    end,
+    prepare = create_septum,
     inject = function(cluster)
       pulse(cluster, "a", "policy", "apply", helper.write(cluster.folder .. "/restless.lua", RESTLESS_POLICY))
     end,
     code = "control_loop_stalled", finding = "^the control loop elections has repeated one action for %a+ %d+ times",
-    metric = { name = "mycorrizal_control_loops_stalled" },
+    metric = { name = "mycorrizal_control_loops_stalled", on_any_node = true }, -- The leader has the metric.
     repair = function(cluster) pulse(cluster, "a", "policy", "rollback", "election") end, verify = serves_all_keys,
   },
 }

@@ -37,6 +37,7 @@ local AMBIENT <const> = {
 ---@field name string
 ---@field labels table<string, string>?
 ---@field node string? whose metrics are read (default: the observer)
+---@field on_any_node boolean? whether any node may show the fault
 ---@field shows (fun(value: number): boolean)?
 
 -- A script and not a configuration file, because a row may need --config for itself.
@@ -68,13 +69,23 @@ local function scrape(cluster, name)
 end
 
 ---@param metric spec.fault_metric
-local function metric_shows_fault(cluster, metric, observer)
-  local samples, message = scrape(cluster, metric.node or observer)
+local function node_shows_fault(cluster, metric, name)
+  local samples, message = scrape(cluster, name)
   if not samples then return false, message end
   local value = prometheus.value(samples, metric.name, metric.labels)
   if not value then return false, "no such sample" end
   if metric.shows then return metric.shows(value), value end
   return value > 0, value
+end
+
+---@param metric spec.fault_metric
+local function metric_shows_fault(cluster, metric, observer)
+  local shows, value
+  for _, name in ipairs(metric.on_any_node and cluster.names or { metric.node or observer }) do
+    shows, value = node_shows_fault(cluster, metric, name)
+    if shows then break end
+  end
+  return shows, value
 end
 
 --- Returns doctor's findings, or nil and its error output.

@@ -368,7 +368,7 @@ static void list_stream_segment_objects(struct core_backup *backup)
         read_next_object(backup);
 }
 
-/* Lost stream segments do not count: nothing repairs them, so the garbage would stay for ever. */
+/* Lost stream segments do not count: nothing repairs them, so the garbage would stay forever. */
 bool backup_is_newest_damaged(struct core_backup *backup)
 {
     MYCO_MAP_EACH (struct backup_needed_object, object, &verification_of(backup)->needed_objects)

@@ -129,7 +129,7 @@ static void on_manifests_listed(
     uint64_t owner = myco_hash_mix(vacancy->claimed_incarnation, vacancy->marker.modified_ms);
     uint64_t signature = myco_hash_mix(myco_hash_mix(epoch, sequence), owner) | 1;
     /* If a store that seemed abandoned changes, an operator may be repairing it, or a rival may
-     * fail to form its cluster: wait anew. */
+     * fail to form its cluster: wait again. */
     if (signature != vacancy->signature &&
         (!vacancy->signature || vacancy->valid_until_ms || vacancy->is_rival_forming)) {
         vacancy->first_seen_ms = now_ms;

@@ -119,20 +119,20 @@ static void test_upload_delay(const char *spec, unsigned delay_ms)
     backup_kit_stop();
 }
 
-static struct myco_policy_engine lua_engine;
+static struct myco_policy_engine node_engine;
 static unsigned evaluations;
 
 static int count_evaluation(
     int kind, struct myco_slice input, struct myco_buf *result, struct myco_err *err, void *data)
 {
     evaluations += kind == MYCO_POLICY_PERSISTENCE;
-    return lua_engine.evaluate(kind, input, result, err, data);
+    return node_engine.evaluate(kind, input, result, err, data);
 }
 
 static void test_evaluations(void)
 {
     start("every_ms = 10000, retain_ms = 60000");
-    lua_engine = kit.policy;
+    node_engine = kit.nodes[0].core->options.policy;
     kit.nodes[0].core->options.policy.evaluate = count_evaluation;
     backup_kit_septum("orders", "kind=durable hyphae=1 replicas=0");
     myco_sim_run_for(kit.sim, 1000);

@@ -115,7 +115,7 @@ end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
 --- false, task.await() does not wait for the callback. If `start` fails, task.await() immediately returns nil with the
---- error message and code from `start`.
+--- error message and code from `start`. The task resumes in a later event-loop iteration, not inside the callback.
 ---@param start fun(...): any, string?, string? Starts the operation, and returns true (or nil, message and code).
 ---@param ... any The arguments to pass to `start`, before the callback.
 ---@return any ... the arguments of the callback

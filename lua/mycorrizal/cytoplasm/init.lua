@@ -94,7 +94,8 @@ end
 --- queued for the handler (default: 16 MiB). The option `slow` selects what happens when the queue is full: "block"
 --- (publishers wait), "drop_oldest", "drop_newest" or "disconnect". If you omit `slow`, the cluster's slow_subscriber
 --- policy decides what happens. If messages were dropped, the callback in the option `on_gap` is called before the next
---- message is handled.
+--- message is handled. Within a longer token, as in `orders*`, the wildcards are ordinary characters. Delayed messages,
+--- schedules and a stream's `subjects` reject such tokens.
 ---@param subject string The subject to subscribe to. It can contain the wildcards `*` and `>`.
 ---@param handler fun(msg: myco.message): any The function to call with each message.
 ---@param options myco.subscription.options? Options of the subscription: see `subscription.options`.
@@ -162,7 +163,11 @@ end
 --- Sends a request to all subscribers, and returns their replies as messages, in order of arrival. The call returns
 --- when it has `count` replies, or when the timeout expires. Fails immediately with ENORESPONDERS if there are no
 --- subscribers. Fails with ETIMEDOUT if no subscriber replies in time. If no subscriber replies and a subscriber's
---- handler failed, the call fails with that handler's error message and code (default: ELUA).
+--- handler failed, the call fails with that handler's error message and code (default: ELUA). It first waits for the
+--- other subscribers until its timeout, or until every recipient has responded. All subscribers on one remote node
+--- count as one recipient, so the call might not wait for a second subscriber there. A NATS client, or a publish() with
+--- its own `reply` subject, receives a failure as an empty reply with the headers `Nats-Service-Error` and
+--- `Nats-Service-Error-Code`.
 ---@param subject string The message's subject, such as "orders.7.created".
 ---@param item any The value to send.
 ---@param options { count: integer?, timeout: number|string?, headers: table<string, string>? }? `count` is the number

@@ -113,7 +113,8 @@ function M.install(methods)
   --- Publishes a delayed message, as publish() does with `delay` or `at`. Returns once the cluster has stored the
   --- message durably. If a delayed message with the same ID is still pending, the new message replaces it. A fencing
   --- token is checked during this call, and a stale token fails with EFENCED. The fencing token is not checked again
-  --- when the message is finally published.
+  --- when the message is finally published. A delayed message cannot have `headers` or a `reply` subject. Here and for
+  --- jobs, an `at` of 1e12 or more is taken as milliseconds.
   ---@param subject string The subject on which to publish the message.
   ---@param bytes string The payload of the message, as raw bytes.
   ---@param options myco.publish.options Set `delay` or `at` to choose when the message is published. See
@@ -179,7 +180,7 @@ function M.install(methods)
   --- `missed` selects what happens when the schedule is more than a minute late. With missed = "once", the schedule
   --- fires once, no matter how many runs it missed. With missed = "skip", the schedule skips the missed runs. With
   --- missed = "all", the schedule fires once for every missed run. Each message has the ID "c/NAME@INSTANT", where
-  --- INSTANT is the scheduled time in milliseconds since 1970.
+  --- INSTANT is the scheduled time in milliseconds since 1970. Ranges such as FRI-MON or NOV-FEB wrap around.
   ---@param name string The name of the schedule.
   ---@param line string? A cron expression, such as "0 3 * * *". Omit it to get a handle for an existing schedule.
   ---@param subject string? The subject on which the schedule publishes its messages.

@@ -119,7 +119,7 @@ function Hypha:advertise(name, options)
 end
 
 --- Returns one available instance of a service. Successive calls rotate through the instances. Returns nil, with no
---- error message, if there is no instance.
+--- error message, if there is no instance. Lookups favour nodes with a higher weight in the `queue` policy.
 ---@param name string The name of the service.
 ---@param options { tag: string?, timeout: number|string? }? `tag` selects only the instances that have this tag.
 --- `timeout` is the time limit of the call.

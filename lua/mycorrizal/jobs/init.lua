@@ -38,7 +38,9 @@ end
 --- `limit`, such as "10m", the handler is cancelled after that time and the attempt fails. When the node closes, it
 --- waits for running handlers to finish. The option `drain` limits how long a closing node waits for running handlers
 --- (default: "5s"). Handlers that are still running at the end of the wait are cancelled, and their jobs return to the
---- queue. An attempt that is cancelled because the node closes does not use up one of the job's retries.
+--- queue. An attempt that is cancelled because the node closes does not use up one of the job's retries. That applies
+--- to the jobs of C programs too, once the cluster feature `job_control` is active. If a closing node cannot reach the
+--- queue within two seconds, other workers must wait for the job's timeout.
 ---@param queue string The name of the job queue.
 ---@param options { concurrency: integer?, limit: any, drain: any }|(fun(job: myco.job): any, string?)|nil Options of
 --- the worker, which are described above. If you need no options, pass the handler as this argument.
@@ -63,7 +65,7 @@ end
 
 --- The options of `jobs:push()`.
 ---@class myco.job.options
----@field priority integer? Jobs with a higher priority run first.
+---@field priority integer? Jobs with a higher priority run first, and equal ones in push order. (default: 0)
 ---@field delay number|string? Minimum delay before the job runs.
 ---@field at number? Earliest time at which the job runs, in seconds since 1970.
 ---@field unique string? ID of the job. If a job with this ID is waiting or running, no new job is added.
@@ -75,7 +77,8 @@ end
 
 --- Adds a job to a queue, and returns the job's ID once the job is stored durably. If a job with this ID is
 --- waiting or running, no job is added, and the second result is false. If a job with this ID has failed permanently (a
---- dead job), the new job replaces the dead job and its data, and the cluster logs a warning.
+--- dead job), the new job replaces the dead job and its data, and the cluster logs a warning. A push to a full queue
+--- fails with ENOSPC. Other queues, delayed messages and schedules are not affected.
 ---@param queue string The name of the job queue.
 ---@param data any The job's data, which the worker receives.
 ---@param options myco.job.options? Options of the job: see `job.options`.
@@ -114,7 +117,7 @@ function Jobs:cron(name, line, queue, options)
   return later.define_schedule(self.node, with_job_options({ id = name, line = line, queue = queue }, options), options)
 end
 
---- Cancels a job. If the job is running, its handler is cancelled.
+--- Cancels a job. After about 250 ms, a running handler stops at its next call that waits.
 ---@param queue string The name of the job queue.
 ---@param id string The job's ID.
 ---@return true?

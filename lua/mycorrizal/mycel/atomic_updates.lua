@@ -17,7 +17,7 @@ local value <const> = require "mycorrizal.util.value"
 ---@field keep_ttl boolean? Preserve the TTL of an existing entry.
 ---@field if_version integer? Write only if the entry has this version. 0 means no condition.
 ---@field if_absent boolean? Write only if the key does not exist.
----@field if_present boolean? Write only if the key exists.
+---@field if_present boolean? Write only if the key exists, or fail with ENOTFOUND (in a transaction: ECONFLICT).
 ---@field timeout number|string? Timeout of the call. (default: the node's timeout)
 ---@field fence any A fencing token, which makes the operation fail if the caller has lost its lock or leadership. Pass
 --- a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH".

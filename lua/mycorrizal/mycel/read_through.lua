@@ -40,7 +40,8 @@ end
 
 --- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same load
 --- and share its result. If the load fails, all waiting callers on this node receive the error. If the load function
---- returns nil, nothing is stored, and the call returns nil, with no error message.
+--- returns nil, nothing is stored, and the call returns nil, with no error message. If the load function raises an
+--- error, every waiting call raises it.
 ---@param key string The key to read.
 ---@return any value the value
 ---@return integer|string|nil version the key's version, or the error message

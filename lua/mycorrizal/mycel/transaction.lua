@@ -185,7 +185,14 @@ end
 
 --- Publishes a message if the transaction commits. The stream that stores the subject receives it exactly once,
 --- shortly after the commit. If no stream stores the subject, the transaction fails with ENORESPONDERS. The septum must
---- be durable.
+--- be durable. The transaction fails with ETOOBIG if a message is too large for its stream, or if its messages on one
+--- subject exceed `per_subject` with `subject_eviction = "none"`. Subscribers receive the message at most once, after
+--- the stream has stored it. Conditions, message TTLs and rollups are not available.
+---
+--- The transaction does not wait for the delivery, so it returns no offsets or generated job IDs. A `delay` starts when
+--- the item leaves the outbox, and delayed messages that are due at the same time have no order. Scans, counts,
+--- watches, quotas, TTLs and the flushing of all keys neither see nor change the outbox. septum:commit() and `pulse
+--- commit` cannot publish or push, so a user who may only write keys cannot reach streams or queues.
 ---@param subject string The message's subject.
 ---@param item any The value to store in the message.
 ---@param options { key: string?, id: string?, headers: table?, bytes: boolean?, delay: any, at: number? }? For `key`,

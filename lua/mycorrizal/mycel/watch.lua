@@ -143,11 +143,21 @@ return function(methods)
 
   --- Calls handler(event) for each committed change to a key with the prefix, one event at a time. The handler runs in
   --- a task, so it can call functions that wait, such as for I/O. The watch receives every change that is made after
-  --- this call returns. If the handler is slow, each node retains up to 128 MiB of changes for 10 s. If the handler
-  --- falls further behind than that, it receives a "resync" event with the code ECOMPACTED, which means that it has
-  --- missed changes. To resume an earlier watch, pass the result of its watch:token() as the option `from`. If the
+  --- this call returns. To resume an earlier watch, pass the result of its watch:token() as the option `from`. If the
   --- septum has only one shard, you can also resume after a given version, by passing that version as `after`. With
-  --- `bytes = true`, values are delivered as raw bytes.
+  --- `bytes = true`, values are delivered as raw bytes. If a write replaces an expired entry, the watch receives
+  --- "expire" first. That event can be missing if the expired value was not yet committed, or not yet stored by a
+  --- write-behind writer.
+  ---
+  --- A "resync" event with the code ECOMPACTED means that the watch has missed changes, for one of these reasons:
+  ---
+  --- - The watch read nothing for 10 s, and the shard has committed more than 256 KiB since.
+  --- - The unread changes on one node exceeded 128 MiB, or 1/16 of its memory limit. The slowest watch of the shard
+  ---   with the largest backlog loses its changes first.
+  --- - The watch was behind or disconnected when the primary changed. Other replicas retain 256 KiB of changes, and
+  ---   none from before they were copied.
+  --- - The watch replays several partial changes of one large string by Redis clients, and the log has only the changed
+  ---   bytes.
   ---@param prefix string? Only keys that start with this string are watched. (default: all keys)
   ---@param handler fun(event: myco.watch.event) The function to call with each change.
   ---@param options { from: string?, after: integer?, bytes: boolean? }? To resume an earlier watch, set `from` to its

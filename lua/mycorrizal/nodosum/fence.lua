@@ -4,7 +4,10 @@
 local M <const> = {}
 
 --- A fencing token, which prevents a former leader or lock holder from changing data. Pass the token to an operation as
---- the option `fence`. The operation fails with EFENCED if the election or lock has since had a newer holder.
+--- the option `fence`. The operation fails with EFENCED if the election or lock has since had a newer holder. It fails
+--- with EUNAVAILABLE if the cluster has not issued that epoch yet. A primary that is behind the cluster's record of a
+--- lock delays operations with its token until it has caught up. A semaphore's first permit has the name "lock/NAME",
+--- and further permits have "lock/NAME/SLOT".
 ---@class myco.fence
 ---@field name string Name of an election, "lock/NAME" for a lock, or a name of your choice.
 ---@field epoch integer Number that increases with every new leader or lock holder.

@@ -219,8 +219,9 @@ end
 --- Returns up to `count` available messages (default: 1). Use this method with a consumer that was created without a
 --- handler. If no message is available, the call waits for one, for at most the duration in the option `wait`. If no
 --- message arrives within `wait`, the call returns an empty list. Call msg:ack() or msg:nack() on each message. With
---- `bytes = true`, the data is returned as raw bytes. Fails if the next messages are on disk or offloaded and cannot be
---- read.
+--- `bytes = true`, the data is returned as raw bytes. The call waits for messages on disk or in the object store for
+--- `wait` or the node's timeout, whichever is longer, and then fails with ETIMEDOUT. It fails with EIO if reads fail,
+--- and with ECORRUPT if the messages are lost.
 ---@param count integer? The maximum number of messages to return.
 ---@param options { wait: any, bytes: boolean? }? `wait` is the maximum time to wait for a message. With `bytes = true`,
 --- payloads are returned as raw bytes, without decoding.

@@ -168,7 +168,10 @@ end
 --- list's field `next` is the offset at which to continue reading. To choose where reading starts, set one of three
 --- options: `from` ("start", "end" or an offset), `since` (an age, such as "1h") or `at` (a Unix time in seconds or
 --- milliseconds). By default, reading starts at the oldest message. The option `wait` sets how long the call waits for
---- the first message. With `bytes = true`, the data is returned as raw bytes.
+--- the first message. With `bytes = true`, the data is returned as raw bytes. Here and in stream:consume(), an `at` of
+--- 1e11 or more is in milliseconds, and an offset of 2^48 or more means "end". If the start is in the future, earlier
+--- messages are skipped. To follow a stream from a future time, repeat `at` until a page has messages, and only then
+--- continue from `next`.
 ---@param options { partition: integer?, from: string|integer?, since: any, at: number?, count: integer?, wait: any,
 --- bytes: boolean? }? `count` is the maximum number of messages to return. The other options are described above.
 ---@return myco.delivery[]?
@@ -308,7 +311,9 @@ end
 --- the group is deleted after it has been unused for that long. The options `parallel` and `in_flight` apply only to
 --- this consumer, not to its whole group. All other options apply to the whole group. If consumers pass different
 --- values, the group uses those of the consumer that joined most recently.
---- The manual's section on consumer groups describes the options `latest_at`, `ack_steps`, `relayed` and `owner`.
+--- For the options `latest_at`, `ack_steps`, `relayed` and `owner`, see `struct myco_consume_options` in the C API.
+--- With `relayed` or `owner`, the group ignores acknowledgements of messages that it has no record of delivering. With
+--- `relayed`, a message that times out is retried without a backoff.
 ---@param name string? The name of the consumer group.
 ---@param options table? Options of the consumer and its group, such as `filter` and `retries`. They are described
 --- above.

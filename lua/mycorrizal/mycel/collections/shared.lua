@@ -9,7 +9,10 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
---- The fields and methods that hashes, lists, sets and sorted sets have in common.
+--- The fields and methods that hashes, lists, sets and sorted sets have in common. A collection is created with its
+--- first element, and deleted with its last. The septum's `del`, `expire` and `put` work on its key as usual, but `get`
+--- fails with EINVAL, and `scan` returns an empty value. `pulse get` prints a collection as JSON, in which an infinite
+--- score is "inf" or "-inf", and a hash with a field that is not UTF-8 is a list of `[field, value]`.
 ---@class myco.container
 ---@field key string The key that holds the collection.
 ---@field kind string The type of the collection.

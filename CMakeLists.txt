@@ -9,7 +9,7 @@ list(JOIN version . version)
 project(mycorrizal VERSION ${version} LANGUAGES C DESCRIPTION
         "Embeddable clustering library: key-value store, messaging and leader election")
 
-# As a subproject, this builds only the library by default. docs/install.md lists the build options.
+# As a subproject, this builds only the library by default. docs/building.md lists the build options.
 if(PROJECT_IS_TOP_LEVEL)
   include(CTest)
 endif()

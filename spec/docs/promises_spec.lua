@@ -4,6 +4,8 @@
 local source <const> = require "scripts.manual.source"
 
 local GUARANTEES <const> = "docs/guarantees.md"
+-- These pages continue the embedding pages.
+local SUPPLEMENTS <const> = { "docs/building.md", "docs/host-process.md", "docs/streams.md" }
 local MUTANTS <const> = "runtime/test/mutants.txt"
 local REASONS <const> = { advice = true, definition = true, introduction = true, limitation = true, link = true }
 
@@ -138,10 +140,12 @@ describe("the promises", function()
     assert.same({ 10, GUARANTEES }, { #pages, pages[#pages] })
   end)
 
-  for _, path in ipairs(pages) do
-    it(("of %s have checks"):format(path), function()
-      assert.equal("", find_problems(path, source.read(path), mutants))
-    end)
+  for _, paths in ipairs { pages, SUPPLEMENTS } do
+    for _, path in ipairs(paths) do
+      it(("of %s have checks"):format(path), function()
+        assert.equal("", find_problems(path, source.read(path), mutants))
+      end)
+    end
   end
 
   it("are reported if a check or a mutant is missing", function()

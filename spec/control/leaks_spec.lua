@@ -9,7 +9,8 @@ local redis <const> = require "spec.support.leaks.redis"
 local worlds <const> = require "spec.support.leaks.world"
 
 ---@alias leaks.outcome "done"|"denied"|"failed"
----@alias leaks.operation fun(user: leaks.user, zone: string, other_zone: string): leaks.outcome
+--- `must_be_valid` is set for the member's last attempt in its own zone. An operation may then avoid random arguments.
+---@alias leaks.operation fun(user: leaks.user, zone: string, other_zone: string, must_be_valid: boolean): leaks.outcome
 
 local INTERFACES <const> = { commands, nats, redis }
 local ATTEMPTS_MAX <const> = 6 -- to find arguments that an operation accepts
@@ -57,8 +58,9 @@ end
 
 local function run_operation(world, operation, step)
   local outcome
-  for _ = 1, ATTEMPTS_MAX do
-    outcome = operation(world.users[step.user], step.zone, worlds.ZONES[math.random(#worlds.ZONES)])
+  for attempt = 1, ATTEMPTS_MAX do
+    outcome = operation(world.users[step.user], step.zone, worlds.ZONES[math.random(#worlds.ZONES)],
+      attempt == ATTEMPTS_MAX and step.zone == "team")
     if outcome == "done" or outcome == "denied" and step.zone ~= "team" then break end
   end
   if outcome == "done" and step.user == "sender" then world:plant "inbox" end -- It may have overwritten the secret.

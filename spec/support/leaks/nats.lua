@@ -20,9 +20,10 @@ local function connect(user)
   return connection
 end
 
-local function send(user, description, bytes, seconds, pattern)
+local function send(user, description, bytes, seconds, ...)
   if not user.connections.nats or user.connections.nats.is_closed then user.connections.nats = connect(user) end
-  local reply <const> = user.connections.nats:ask("NATS " .. description, bytes, seconds, pattern, "%-ERR") or ""
+  local reply <const> = user.connections.nats:ask("NATS " .. description, bytes, seconds, "%-ERR", ...)
+  if not reply then return "failed" end
   if reply:find "Permissions Violation" or reply:find "requires the permission" then return "denied" end
   return (reply:find '"error"' or reply:find "NATS/1.0 [45]" or reply:find "%-ERR") and "failed" or "done"
 end
@@ -35,11 +36,13 @@ local function request(user, subject, body, headers, may_be_silent)
   local inbox <const> = ("_INBOX.%s.%d"):format(user.name, last_id)
   return send(user, ("%s %s %s"):format(subject, headers or "", body),
     ("HPUB %s %s %d %d\r\n%s%s\r\n"):format(subject, inbox, #head, #head + #body, head, body),
-    may_be_silent and 0.02 or 60, inbox .. " .*\r\n.*\r\n")
+    may_be_silent and 0.02 or 60, ("MSG %s .*\r\n.*\r\n"):format(inbox),
+    subject:find "NEXT" and "MSG %S+ 1 %$JS%.ACK.*\r\n.*\r\n" or nil) -- A fetched message keeps its own subject.
 end
 
-local function stream_config(stream, zone, other_zone)
-  local config <const> = { name = stream, subjects = { zone .. ".log", zone .. ".log.>" } }
+local function stream_config(stream, other_zone)
+  local subject <const> = stream:gsub("%-", ".")
+  local config <const> = { name = stream, subjects = { subject, subject .. ".>" } }
   local field <const>, value <const> = table.unpack(pick {
     { "subjects", { other_zone .. ".live" } }, { "subjects", { "$KV." .. other_zone .. ".>" } }, { "max_msgs", 100 },
     { "republish", { src = ">", dest = other_zone .. ".copy.>" } }, { "mirror", { name = other_zone .. "-log" } },
@@ -60,12 +63,19 @@ local function consumer_config(user, stream, name, other_zone)
   }
 end
 
-local function jetstream_request(route, user, zone, other_zone)
+local function subject_of(route, stream, consumer)
+  local subject <const> = "$JS." .. route .. (jetstream_permissions[route] and "." .. stream or "")
+  if route == "ACK" or route == "FC" then return ("%s.%s.1.1.1.1.0"):format(subject, consumer) end
+  local has_consumer <const> = route:find "CONSUMER" and not (route:find "NAMES" or route:find "LIST")
+  return has_consumer and subject .. "." .. consumer or subject
+end
+
+local function random_request(route, user, zone, other_zone)
   local stream, consumer = stream_of(zone), pick { "group", "reader" }
   if route == "API.STREAM.CREATE" then stream = zone .. "-new" .. math.random(3) end
   local body = {}
   if route:find "STREAM.CREATE" or route:find "UPDATE" then
-    body = stream_config(stream, zone, other_zone)
+    body = stream_config(stream, other_zone)
   elseif route:find "CREATE" then
     body = consumer_config(user, stream, consumer, other_zone)
   elseif route:find "GET" or route:find "MSG.DELETE" then
@@ -73,12 +83,36 @@ local function jetstream_request(route, user, zone, other_zone)
   elseif route:find "INFO" then
     body = { subjects_filter = ">" }
   end
-  local subject = "$JS." .. route .. (jetstream_permissions[route] and "." .. stream or "")
-  local is_ack <const> = route == "ACK" or route == "FC"
-  if is_ack or route:find "CONSUMER" and not (route:find "NAMES" or route:find "LIST") then
-    subject = subject .. "." .. consumer .. (is_ack and ".1.1.1.1.0" or "")
-  end
-  return request(user, subject, next(body) and json.encode(body) or "", nil, is_ack or route:find "NEXT")
+  return request(user, subject_of(route, stream, consumer), next(body) and json.encode(body) or "", nil,
+    route == "ACK" or route == "FC" or route:find "NEXT")
+end
+
+local VALID_STREAM <const> = { name = "team-valid", subjects = { "team.valid" }, allow_direct = true }
+local VALID_CONSUMER <const> = {
+  stream_name = VALID_STREAM.name,
+  config = {
+    durable_name = "valid", ack_policy = "explicit", priority_policy = "pinned_client", priority_groups = { "first" },
+  },
+}
+local VALID_BODIES <const> = {
+  ["API.STREAM.CREATE"] = VALID_STREAM, ["API.STREAM.UPDATE"] = VALID_STREAM,
+  ["API.CONSUMER.CREATE"] = VALID_CONSUMER, ["API.CONSUMER.DURABLE.CREATE"] = VALID_CONSUMER,
+  ["API.STREAM.MSG.GET"] = { seq = 1 }, ["API.DIRECT.GET"] = { seq = 1 }, ["API.STREAM.MSG.DELETE"] = { seq = 1 },
+  ["API.CONSUMER.UNPIN"] = { group = "first" }, ["API.CONSUMER.MSG.NEXT"] = { group = "first", batch = 1 },
+}
+
+local function send_valid(route, user)
+  local body <const> = VALID_BODIES[route]
+  return request(user, subject_of(route, VALID_STREAM.name, "valid"), body and json.encode(body) or "")
+end
+
+-- Sends a request with valid arguments, for a new stream that has one message and one consumer.
+local function valid_request(route, user)
+  send_valid("API.STREAM.DELETE", user)
+  assert(send_valid("API.STREAM.CREATE", user) == "done", "cannot create the stream")
+  assert(request(user, VALID_STREAM.subjects[1], "1") == "done", "cannot publish to the stream")
+  assert(send_valid("API.CONSUMER.CREATE", user) == "done", "cannot create the consumer")
+  return send_valid(route, user)
 end
 
 -- { subject, headers }. ZONE and OTHER stand for the names of zones.
@@ -97,6 +131,18 @@ local PUBLISHES <const> = {
 }
 local SUBSCRIPTIONS <const> = { ">", "*.live", "ZONE.>", "$KV.>", "$KV.ZONE.>", "_INBOX.>", "_audit", "$JS.>" }
 
+local function publish(subject, headers, user, zone, other_zone, must_be_valid)
+  if must_be_valid then -- The member may have deleted or changed the stream.
+    local stream <const> = subject:match "^ZONE%.(%a+)"
+    if stream then request(user, "$JS.API.STREAM.DELETE.team-" .. stream, "") end
+    user.world:repair_team()
+    other_zone = zone
+  end
+  local function fill(text) return text and (text:gsub("%u+", { ZONE = zone, OTHER = other_zone })) end
+  return request(user, fill(subject), subject:find "count" and "" or "1", fill(headers),
+    zone == "team" and not must_be_valid)
+end
+
 local function subscribe(user, subject)
   last_id = last_id + 1
   return send(user, "SUB " .. subject, ("SUB %s s%d\r\nPING\r\n"):format(subject, last_id), 60, "PONG\r\n")
@@ -106,13 +152,13 @@ end
 ---@param operations table<string, leaks.operation>
 function M.add_operations(operations)
   for route in pairs(jetstream_permissions) do
-    operations["nats " .. route] = route ~= "$KV" and function(...) return jetstream_request(route, ...) end or nil
+    operations["nats " .. route] = route ~= "$KV" and function(user, zone, other_zone, must_be_valid)
+      if must_be_valid and route ~= "FC" then return valid_request(route, user) end -- FC never gets a reply.
+      return random_request(route, user, zone, other_zone)
+    end or nil
   end
-  for _, publish in ipairs(PUBLISHES) do
-    operations["nats " .. table.concat(publish, " ")] = function(user, zone, other_zone)
-      local function fill(text) return text and (text:gsub("%u+", { ZONE = zone, OTHER = other_zone })) end
-      return request(user, fill(publish[1]), publish[1]:find "count" and "" or "1", fill(publish[2]), zone == "team")
-    end
+  for _, row in ipairs(PUBLISHES) do
+    operations["nats " .. table.concat(row, " ")] = function(...) return publish(row[1], row[2], ...) end
   end
   for _, subject in ipairs(SUBSCRIPTIONS) do
     operations["nats SUB " .. subject] = function(user, zone) return subscribe(user, (subject:gsub("ZONE", zone))) end

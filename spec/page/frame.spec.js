@@ -45,6 +45,22 @@ test("a session that has ended is renewed over the page", async () => {
   await page.context().close();
 });
 
+test("a screen that saves its state in the address does not undo a navigation", async () => {
+  const { page } = await openPage(browser, `${cluster.url}/#/workflow/new`);
+  await signIn(page, cluster.credential);
+  await page.getByRole("button", { name: "Problems" }).click();
+  await page.waitForURL(/dock=problems/);
+  await page.getByRole("button", { name: "Log", exact: true }).evaluate((/** @type {HTMLElement} */ tab) => {
+    tab.click();
+    // The page is busy until the delayed update of the address is due.
+    const busyUntil = Date.now() + 300;
+    while (Date.now() < busyUntil);
+    tab.ownerDocument.location.hash = "#/policies";
+  });
+  await page.getByRole("navigation", { name: "Policy kinds" }).waitFor();
+  assert.equal(new URL(page.url()).hash, "#/policies");
+});
+
 test("readers are not offered what they may not do", async () => {
   const { credential } = await cluster.ask("PUT", "/users/rea", { role: "reader" });
   const { page } = await openPage(browser, cluster.url);

@@ -22,12 +22,19 @@ let turn = 0;
 
 /**
  * @param {ReturnType<typeof place>} at
+ * @param {string} hash the address that opened the screen
  * @returns {import("./routes.js").Context}
  */
-function contextOf({ name, part, query }) {
+function contextOf({ name, part, query }, hash) {
   let keeping = 0;
   const own = leaving;
-  own.push(() => clearTimeout(keeping));
+  const ownTurn = turn;
+  const saveAddress = () => {
+    // A navigation changes the address before go() runs, and must not be overwritten.
+    if (ownTurn !== turn || location.hash !== hash) return;
+    history.replaceState(null, "", address(name, part, query));
+    hash = location.hash;
+  };
   return {
     part,
     query,
@@ -36,7 +43,7 @@ function contextOf({ name, part, query }) {
     keep(values) {
       for (const [key, value] of Object.entries(values)) value ? query.set(key, value) : query.delete(key);
       clearTimeout(keeping);
-      keeping = setTimeout(() => history.replaceState(null, "", address(name, part, query)), 200);
+      keeping = setTimeout(saveAddress, 200);
     },
   };
 }
@@ -44,6 +51,7 @@ function contextOf({ name, part, query }) {
 // The screen before stays until the next one is there.
 async function go() {
   const at = place();
+  const { hash } = location;
   const { title, needs, load } = ROUTES[at.name];
   const own = ++turn;
   frame.openMenu(false);
@@ -56,7 +64,7 @@ async function go() {
     if (own !== turn) return;
     screen =
       !needs || may(needs)
-        ? made(contextOf(at))
+        ? made(contextOf(at, hash))
         : h("div", { class: "sheetless" }, head(title), notAllowed(`open this screen, which uses “pulse ${needs}”`));
   } catch (error) {
     console.error(error);

@@ -73,7 +73,7 @@
     (64 + MYCO_KEY_SIZE_MAX + MYCO_VALUE_SIZE_MAX + 16 + MYCO_FENCE_NAME_MAX +                     \
         MYCO__RECEIPT_HEAD_SIZE_MAX + MYCO__RESULT_SIZE_MAX)
 
-/* The kinds of journal records. These numbers are stored and must never change. */
+/* The kinds of journal records, besides MYCO_SHARD_KIND_EVICTION. They must never change. */
 enum { MYCO__KIND_RECORD = 1, MYCO__KIND_TRUNCATE = 2, MYCO__KIND_RESET = 3 };
 
 /* A streaming snapshot's format byte and entry kinds (shard_state_codec.c). Never renumber. */

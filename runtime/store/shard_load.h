@@ -6,6 +6,13 @@
 /* Like myco_shard_load_snapshot(), but one part per call. The first part must exceed 8 bytes. */
 int myco_shard_load_snapshot_part(
     struct myco_shard *shard, struct myco_slice part, bool first, bool last, struct myco_err *err);
+/* The kind of a journal record that the host writes and replays itself, for keys that it passes to
+ * myco_shard_evict_key_unlogged(). Its position is the applied offset. The number is stored. */
+#define MYCO_SHARD_KIND_EVICTION 4
+
+/* During recovery, applies the loaded records up to `offset`, which is known to be committed.
+ * Returns whether the table is now at exactly that offset. */
+bool myco_shard_replay_to(struct myco_shard *shard, uint64_t offset);
 /* Returns true while a full sync is being received, which uses memory beside the old state. */
 bool myco_shard_is_receiving_state(const struct myco_shard *shard);
 /* Returns the incomplete table of a snapshot that is being received or loaded, or NULL. */

@@ -229,6 +229,14 @@ int myco_shard_load_record(struct myco_shard *shard, uint64_t offset, uint8_t ki
     }
 }
 
+bool myco_shard_replay_to(struct myco_shard *shard, uint64_t offset)
+{
+    if (offset > shard->log.last) return false; /* A restore has not journaled this state yet. */
+    myco__log_commit(&shard->log, offset);
+    myco__shard_apply_committed(shard);
+    return shard->log.applied == offset;
+}
+
 struct myco_shard_image *myco_shard_export_begin(struct myco_shard *shard)
 {
     return myco__shard_image_new(shard, false);

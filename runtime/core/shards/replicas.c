@@ -465,11 +465,13 @@ void core_replicas_reconcile(struct myco_core *core)
     core_ops_retry(core);
 }
 
-static struct myco_shard *get_shard(struct myco_core *core, uint64_t stream)
+static struct core_replica *get_replica(struct myco_core *core, uint64_t stream)
 {
     struct core_replica *replica = myco_map_get(&core->replicas, stream);
     if (!replica) replica = create_replica(core, stream);
-    return replica->shard;
+    /* Recovery may not know yet which septa are streams, so it treats all logs like theirs. */
+    myco_shard_set_tail_size(replica->shard, core_stream_memory_share(core));
+    return replica;
 }
 
 static int log_load_error(struct myco_core *core, uint64_t stream, int rc, const char *message,
@@ -485,7 +487,7 @@ static int load_snapshot(uint64_t stream, uint64_t position, struct myco_slice b
 {
     struct myco_err err = {0};
     (void)position;
-    int rc = myco_shard_load_snapshot(get_shard(core, stream), bytes, &err);
+    int rc = myco_shard_load_snapshot(get_replica(core, stream)->shard, bytes, &err);
     return log_load_error(core, stream, rc, "cannot load a shard's snapshot", &err);
 }
 
@@ -493,7 +495,8 @@ static int load_snapshot_part(
     uint64_t stream, struct myco_slice chunk, bool first, bool last, void *core)
 {
     struct myco_err err = {0};
-    int rc = myco_shard_load_snapshot_part(get_shard(core, stream), chunk, first, last, &err);
+    int rc =
+        myco_shard_load_snapshot_part(get_replica(core, stream)->shard, chunk, first, last, &err);
     return log_load_error(core, stream, rc, "cannot load a shard's snapshot", &err);
 }
 
@@ -501,7 +504,10 @@ static int load_record(
     uint64_t stream, uint64_t position, uint8_t kind, struct myco_slice bytes, void *core)
 {
     struct myco_err err = {0};
-    int rc = myco_shard_load_record(get_shard(core, stream), position, kind, bytes, &err);
+    struct core_replica *replica = get_replica(core, stream);
+    int rc = kind == MYCO_SHARD_KIND_EVICTION
+                 ? core_stream_replay_eviction(replica, position, bytes, &err)
+                 : myco_shard_load_record(replica->shard, position, kind, bytes, &err);
     return log_load_error(core, stream, rc, "cannot load a shard's journal record", &err);
 }
 
@@ -553,7 +559,10 @@ int core_replicas_open(struct myco_core *core, struct myco_err *err)
     struct myco_journal_events events = {
         load_snapshot, load_record, on_journal_synced, on_journal_failed, on_snapshot_wanted, core};
     core_memory_limit_journal(core, &options);
-    return myco_journal_open(&options, &events, &core->journal, err);
+    int rc = myco_journal_open(&options, &events, &core->journal, err);
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
+        myco_shard_set_tail_size(replica->shard, UINT64_MAX); /* Streams limit theirs again. */
+    return rc;
 }
 
 static void on_journal_closed(void *data)

@@ -463,14 +463,10 @@ bool core_partition_exceeds_limits(const struct core_partition *partition,
                kept_count > core_partition_share(options->entries_max, options));
 }
 
-/* A partition has no watches, and its table is small. So a short log only means that a replica
- * that falls behind gets a copy of the table sooner. */
-static void limit_log_size(struct core_replica *replica)
+uint64_t core_stream_memory_share(const struct myco_core *core)
 {
-    const struct myco_core *core = replica->core;
-    if (!core->options.memory_max) return;
-    myco_shard_set_tail_size(
-        replica->shard, core->options.memory_max / LOG_MEMORY_DIVISOR / core->replicas.count);
+    uint64_t limit = core->options.memory_max;
+    return limit ? limit / LOG_MEMORY_DIVISOR / core->replicas.count : UINT64_MAX;
 }
 
 void core_partition_tick(struct core_replica *replica)
@@ -482,7 +478,9 @@ void core_partition_tick(struct core_replica *replica)
         saturating_sub(core_expiry_now(replica), dedup_window_ms(replica)),
         saturating_sub(myco_now_ms(replica->core->env), dedup_window_ms(replica)));
     core_index_tick(partition, options);
-    limit_log_size(replica);
+    /* A partition has no watches, and its table is small. So a short log only means that a replica
+     * that falls behind gets a copy of the table sooner. */
+    myco_shard_set_tail_size(replica->shard, core_stream_memory_share(replica->core));
     core_sealing_update_unsealed_total(partition);
     if (!myco_shard_is_serving(replica->shard)) core_sealing_stop(partition);
     if (!myco_shard_is_serving(replica->shard) || !myco_lease_is_valid(replica->core->lease))

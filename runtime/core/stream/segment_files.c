@@ -9,6 +9,8 @@
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "env/disk.h"
+#include "store/journal.h"
+#include "store/shard_load.h"
 #include "stream/segment_file.h"
 
 #define SEGMENT_OBJECT_PREFIX      "t/"
@@ -243,6 +245,48 @@ static bool needs_messages_kept_in_table(const struct core_segment *segment)
            (!core_segment_has_file(segment) || core_uploads_need_memory_copy(segment));
 }
 
+static void evict_messages(struct myco_shard *shard, uint64_t first, uint16_t count)
+{
+    uint8_t key[MYCO_ENTRY_KEY_SIZE];
+    for (unsigned i = 0; i < count; i++)
+        myco_shard_evict_key_unlogged(shard, myco_offset_key(MYCO_ENTRY_KIND, first + i, key));
+}
+
+/* Lets recovery repeat an eviction. Otherwise it would hold all messages of the journal at once. */
+static int journal_eviction(const struct core_replica *replica, uint64_t first, uint16_t count)
+{
+    const struct myco_core *core = replica->core;
+    struct myco_buf record = {0};
+    uint64_t sequence;
+    if (!core->journal || !core_replica_uses_journal(replica) ||
+        !myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
+        return 0;
+    myco_buf_u64(&record, first);
+    myco_buf_u16(&record, count);
+    int rc = record.failed ? MYCO_ENOMEM
+                           : myco_journal_append(core->journal, replica->journal_stream,
+                                 myco_shard_applied_offset(replica->shard),
+                                 MYCO_SHARD_KIND_EVICTION, myco_buf_as_slice(&record), &sequence);
+    myco_buf_free(&record);
+    return rc;
+}
+
+int core_stream_replay_eviction(
+    struct core_replica *replica, uint64_t position, struct myco_slice record, struct myco_err *err)
+{
+    struct myco_shard *shard = replica->shard;
+    uint64_t share = core_stream_memory_share(replica->core);
+    struct myco_reader in = myco_reader(record.data, record.size);
+    uint64_t first = myco_read_u64(&in);
+    uint16_t count = myco_read_u16(&in);
+    if (in.failed) return myco_err(err, MYCO_ECORRUPT, "a stream's eviction record is truncated");
+    /* Messages that fit stay in the table, where they can repair a file that was damaged. */
+    if (myco_table_bytes(myco_shard_table(shard)) <= share) return 0;
+    /* At a later position, a compaction may have staged these messages again, for a new file. */
+    if (myco_shard_replay_to(shard, position)) evict_messages(shard, first, count);
+    return 0;
+}
+
 static void evict_staged_segments(struct core_partition *partition)
 {
     struct myco_offsets *staged_segments = &partition->storage.staged;
@@ -260,10 +304,10 @@ static void evict_staged_segments(struct core_partition *partition)
             if (run.last > segment->record.last) run.last = segment->record.last;
         }
         if (run.last - run.first >= budget) run.last = run.first + budget - 1;
-        for (uint64_t offset = run.first; offset <= run.last; offset++, budget--) {
-            uint8_t key[MYCO_ENTRY_KEY_SIZE];
-            myco_shard_evict_key_unlogged(shard, myco_offset_key(MYCO_ENTRY_KIND, offset, key));
-        }
+        uint16_t count = (uint16_t)(run.last + 1 - run.first);
+        if (journal_eviction(partition->replica, run.first, count)) break; /* A tick retries. */
+        evict_messages(shard, run.first, count);
+        budget -= count;
         myco_offsets_remove(staged_segments, run.first, run.last);
         if (!budget) break;
     }

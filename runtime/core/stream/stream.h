@@ -211,6 +211,11 @@ bool core_stream_lacks_files(void *replica);
 /* Returns whether the replica's table may be replaced or deleted. For a stream, that requires its
  * messages to be saved in files first. Repeat the call until it returns true. */
 bool core_stream_save_unsealed(struct core_replica *replica);
+/* Replays a journal record of MYCO_SHARD_KIND_EVICTION. */
+int core_stream_replay_eviction(struct core_replica *replica, uint64_t position,
+    struct myco_slice record, struct myco_err *err);
+/* Returns how many bytes each replica may use for data that it could do without. */
+uint64_t core_stream_memory_share(const struct myco_core *core);
 /* Returns whether a snapshot can begin now: each segment must be in the object store, or have its
  * messages included in the snapshot. If not, call it again soon. With `distrusts_store`, first
  * lists the store to find lost objects. Always true for a shard that is not part of a stream.

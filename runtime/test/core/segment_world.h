@@ -20,6 +20,7 @@ static struct world {
     struct core_trio trio;
     bool has_store;
     uint64_t features_masked;
+    uint64_t memory_max; /* For the nodes that start from now on. */
     uint64_t stream, last;
     uint32_t sizes[OFFSETS_MAX]; /* Of each message's payload. 0 once it is removed. */
     unsigned pending, wrong;
@@ -51,6 +52,7 @@ static inline void on_start(struct myco_sim *sim, unsigned host, void *data)
         .expected_nodes = CORE_TRIO,
         .timeout_ms = TIMEOUT_MS,
         .segment_size = SEGMENT,
+        .memory_max = world.memory_max,
         .hidden_features = also_masked};
     options.hidden_features.words[0] |= world.features_masked;
     if (world.has_store)

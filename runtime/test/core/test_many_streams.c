@@ -41,6 +41,31 @@ static unsigned count_snapshots_after_first(void)
     return count;
 }
 
+static void count_messages(const struct myco_stream_page *page, void *count)
+{
+    *(size_t *)count += page->count;
+    on_result(&(struct myco_result){.status = page->status, .message = page->message}, NULL);
+}
+
+/* The journals have no snapshots yet, so they replay every message. */
+static void test_restart(void)
+{
+    struct myco_stream_query query = {.filter = "", .first = 1};
+    size_t count = 0;
+    crash_all();
+    world.memory_max = MEMORY_MAX;
+    for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_start(world.trio.sim, host);
+    ok(highest_memory() < MEMORY_MAX / 8,
+        "each node holds at most %u kB after its journal's replay",
+        (unsigned)(highest_memory() / 1000));
+    restart_after(0);
+    for (unsigned i = 0; i < STREAMS; i++) {
+        core_stream_select_messages(any_node(), streams[i], &query, count_messages, &count);
+        await(1);
+    }
+    is_int(count, STREAMS * MESSAGES, "all messages can be read after the restart");
+}
+
 int main(void)
 {
     static const char payload[MESSAGE_SIZE];
@@ -61,6 +86,7 @@ int main(void)
     ok(highest_memory() < MEMORY_MAX / 8, "each node holds at most %u kB of the %u kB written",
         (unsigned)(highest_memory() / 1000), STREAMS * MESSAGES * MESSAGE_SIZE / 1000);
     is_int(count_snapshots_after_first(), 0, "the backup gets records that have left the logs");
+    test_restart();
     myco_sim_free(world.trio.sim);
     return plan_done();
 }

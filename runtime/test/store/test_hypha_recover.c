@@ -2,6 +2,7 @@
  * a recovery that loses, invents or reorders records, or applies what was not committed; a journal
  * that is read though it is damaged; an exported hypha that is not the same when it is imported;
  * versions that are given twice after a restore; a restore that does not survive a crash. */
+#include "store/shard_load.h"
 #include "tap.h"
 
 #include "base/mem.h"
@@ -137,6 +138,24 @@ static int load(struct myco_shard *hypha, const struct journal_entry *entry, str
 {
     return myco_shard_load_record(
         hypha, entry->offset, entry->kind, myco_buf_as_slice(&entry->bytes), err);
+}
+
+static void test_replay_to(void)
+{
+    struct world *world = some(1);
+    struct myco_shard_host_callbacks effects;
+    for (unsigned i = 0; i < 2; i++) world_put(world, 0, i);
+    world_run(world, 50);
+    const struct journal_entry *entries = world->nodes[0].entries;
+    struct myco_shard *shard = alone(world, &effects);
+    ok(!load(shard, &entries[0], NULL) && !load(shard, &entries[1], NULL), "two records load");
+    uint64_t last = entries[1].offset;
+    ok(!myco_shard_replay_to(shard, last + 1) && myco_shard_applied_offset(shard) < last,
+        "an offset beyond the log commits nothing");
+    ok(myco_shard_replay_to(shard, last), "the last record is applied once it is known committed");
+    ok(!myco_shard_replay_to(shard, entries[0].offset), "a table that is ahead is reported");
+    myco_shard_free(shard);
+    world_free(world);
 }
 
 static void test_damage(void)
@@ -333,6 +352,7 @@ int main(void)
     test_restart_all();
     test_replicated_lost();
     test_damage();
+    test_replay_to();
     test_export();
     test_restore(false);
     test_restore(true);

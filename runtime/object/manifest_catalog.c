@@ -18,6 +18,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/varint.h"
 #include "base/zstd_value.h"
 
 #define BLOCK_SIZE             (1024u * 1024)
@@ -76,25 +77,16 @@ struct catalog_encoder {
     struct myco_buf body;
 };
 
-static void put_varint(struct myco_buf *out, uint64_t value)
-{
-    uint8_t bytes[10];
-    size_t size = 0;
-    for (; value >= 0x80; value >>= 7) bytes[size++] = (uint8_t)(value | 0x80);
-    bytes[size++] = (uint8_t)value;
-    myco_buf_bytes(out, bytes, size);
-}
-
 static void put_position(struct myco_buf *out, struct myco_chain_position position)
 {
-    put_varint(out, position.epoch);
-    put_varint(out, position.sequence);
+    myco_varint_write(out, position.epoch);
+    myco_varint_write(out, position.sequence);
 }
 
 static void put_origin(struct myco_buf *out, const struct myco_backup_object_provenance *origin)
 {
     put_position(out, origin->added);
-    put_varint(out, origin->septum_mask);
+    myco_varint_write(out, origin->septum_mask);
 }
 
 static bool is_after_base(
@@ -106,11 +98,11 @@ static bool is_after_base(
 static void put_septum_definitions(struct myco_buf *out, const struct myco_catalog *catalog)
 {
     myco_buf_nest(out, &catalog->manifest.definitions);
-    put_varint(out, catalog->retention_count);
+    myco_varint_write(out, catalog->retention_count);
     for (size_t i = 0; i < catalog->retention_count; i++) {
-        put_varint(out, catalog->retentions[i].septum);
-        put_varint(out, catalog->retentions[i].retain_ms);
-        put_varint(out, catalog->retentions[i].deleted_ms);
+        myco_varint_write(out, catalog->retentions[i].septum);
+        myco_varint_write(out, catalog->retentions[i].retain_ms);
+        myco_varint_write(out, catalog->retentions[i].deleted_ms);
     }
 }
 
@@ -122,11 +114,11 @@ static void encode_manifest_objects(struct catalog_encoder *encoder)
     for (uint32_t i = 0; i < manifest->object_count; i++)
         if (is_after_base(encoder, catalog->origins[i].added))
             encoder->object_numbers[i] = ++added_count;
-    put_varint(&encoder->body, added_count);
+    myco_varint_write(&encoder->body, added_count);
     for (uint32_t i = 0; i < manifest->object_count; i++) {
         if (!encoder->object_numbers[i]) continue;
         myco_buf_str(&encoder->body, manifest->objects[i].key);
-        put_varint(&encoder->body, manifest->objects[i].size);
+        myco_varint_write(&encoder->body, manifest->objects[i].size);
         put_origin(&encoder->body, &catalog->origins[i]);
     }
 }
@@ -152,23 +144,23 @@ static void encode_shard(struct catalog_encoder *encoder, const struct myco_mani
 {
     struct myco_buf *out = &encoder->body;
     uint32_t base_section_count = count_base_sections(encoder, shard);
-    put_varint(out, shard->septum);
-    put_varint(out, shard->shard);
-    put_varint(out, base_section_count);
-    put_varint(out, shard->section_count - base_section_count);
+    myco_varint_write(out, shard->septum);
+    myco_varint_write(out, shard->shard);
+    myco_varint_write(out, base_section_count);
+    myco_varint_write(out, shard->section_count - base_section_count);
     for (uint32_t i = base_section_count; i < shard->section_count; i++) {
         const struct myco_backup_section *section = &shard->sections[i];
-        put_varint(out,
+        myco_varint_write(out,
             (uint64_t)(encoder->object_numbers[section->object] - 1) << 1 | section->is_snapshot);
-        put_varint(out, section->offset);
-        put_varint(out, section->size);
+        myco_varint_write(out, section->offset);
+        myco_varint_write(out, section->size);
         myco_buf_u32(out, section->crc);
-        put_varint(out, section->epoch ^ (i ? section[-1].epoch : 0));
-        if (i == 0) put_varint(out, section->from);
-        put_varint(out, section->to - section->from);
+        myco_varint_write(out, section->epoch ^ (i ? section[-1].epoch : 0));
+        if (i == 0) myco_varint_write(out, section->from);
+        myco_varint_write(out, section->to - section->from);
         if (!encoder->has_section_sizes) continue;
-        put_varint(out, section->memory_kib);
-        put_varint(out, section->disk_kib);
+        myco_varint_write(out, section->memory_kib);
+        myco_varint_write(out, section->disk_kib);
     }
 }
 
@@ -178,10 +170,10 @@ static void put_shards(struct catalog_encoder *encoder)
     uint32_t changed_count = 0;
     for (uint32_t i = 0; i < manifest->shard_count; i++)
         changed_count += has_shard_changed(encoder, &manifest->shards[i]);
-    put_varint(&encoder->body, changed_count);
+    myco_varint_write(&encoder->body, changed_count);
     for (uint32_t i = 0; i < manifest->shard_count; i++) {
         if (!has_shard_changed(encoder, &manifest->shards[i])) continue;
-        put_varint(&encoder->body, i);
+        myco_varint_write(&encoder->body, i);
         encode_shard(encoder, &manifest->shards[i]);
     }
 }
@@ -194,21 +186,21 @@ static void put_newly_unused_objects(struct catalog_encoder *encoder)
     while (
         first_new_drop > 0 && is_after_base(encoder, catalog->drops[first_new_drop - 1].dropped_at))
         first_new_drop--;
-    put_varint(&encoder->body, catalog->drop_count - first_new_drop);
+    myco_varint_write(&encoder->body, catalog->drop_count - first_new_drop);
     for (size_t i = first_new_drop; i < catalog->drop_count; i++) {
         myco_buf_str(&encoder->body, catalog->drops[i].key);
         put_origin(&encoder->body, &catalog->drops[i].origin);
         put_position(&encoder->body, catalog->drops[i].dropped_at);
-        put_varint(&encoder->body, catalog->drops[i].dropped_ms);
+        myco_varint_write(&encoder->body, catalog->drops[i].dropped_ms);
     }
 }
 
 static void put_checkpoints(struct myco_buf *out, const struct myco_catalog *catalog)
 {
-    put_varint(out, catalog->checkpoint_count);
+    myco_varint_write(out, catalog->checkpoint_count);
     for (size_t i = 0; i < catalog->checkpoint_count; i++) {
         put_position(out, catalog->checkpoints[i].position);
-        put_varint(out, catalog->checkpoints[i].stored_ms);
+        myco_varint_write(out, catalog->checkpoints[i].stored_ms);
     }
 }
 
@@ -239,7 +231,7 @@ void myco_catalog_encode(
     MYCO_MANIFEST_EACH_SECTION (section, manifest)
         encoder.has_section_sizes |= section->memory_kib || section->disk_kib;
     myco_buf_str(&encoder.body, manifest->previous_key ? manifest->previous_key : "");
-    put_varint(&encoder.body, has_definitions);
+    myco_varint_write(&encoder.body, has_definitions);
     if (has_definitions) put_septum_definitions(&encoder.body, catalog);
     encode_manifest_objects(&encoder);
     put_shards(&encoder);
@@ -255,18 +247,6 @@ void myco_catalog_encode(
     myco_free(encoder.object_numbers);
 }
 
-static uint64_t read_varint(struct myco_reader *in)
-{
-    uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t byte = myco_read_u8(in);
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) return value;
-    }
-    in->failed = true;
-    return 0;
-}
-
 struct body_reader {
     struct myco_reader in;
     bool lacks_memory; /* `in` has failed for this reason, so the manifest may be intact. */
@@ -277,7 +257,7 @@ struct body_reader {
 static size_t read_list(struct body_reader *reader, void *items, size_t count, size_t item_size)
 {
     struct myco_reader *in = &reader->in;
-    uint64_t added_count = read_varint(in);
+    uint64_t added_count = myco_varint_read(in);
     void *old, *grown = NULL;
     if (in->failed || added_count == 0) return count;
     if (added_count <= myco_read_left(in) / 3) {
@@ -299,8 +279,8 @@ static size_t read_list(struct body_reader *reader, void *items, size_t count, s
 static struct myco_chain_position read_position(struct myco_reader *in)
 {
     struct myco_chain_position position;
-    position.epoch = read_varint(in);
-    position.sequence = read_varint(in);
+    position.epoch = myco_varint_read(in);
+    position.sequence = myco_varint_read(in);
     return position;
 }
 
@@ -308,7 +288,7 @@ static struct myco_backup_object_provenance read_origin(struct myco_reader *in)
 {
     struct myco_backup_object_provenance origin;
     origin.added = read_position(in);
-    origin.septum_mask = read_varint(in);
+    origin.septum_mask = myco_varint_read(in);
     return origin;
 }
 
@@ -327,9 +307,9 @@ static void read_definitions(struct body_reader *reader, struct myco_catalog *ca
     catalog->retention_count =
         read_list(reader, &catalog->retentions, 0, sizeof *catalog->retentions);
     for (size_t i = 0; i < catalog->retention_count; i++) {
-        catalog->retentions[i].septum = read_varint(in);
-        catalog->retentions[i].retain_ms = read_varint(in);
-        catalog->retentions[i].deleted_ms = read_varint(in);
+        catalog->retentions[i].septum = myco_varint_read(in);
+        catalog->retentions[i].retain_ms = myco_varint_read(in);
+        catalog->retentions[i].deleted_ms = myco_varint_read(in);
     }
     if (catalog->retention_count) /* Earlier releases did not sort them. */
         qsort(catalog->retentions, catalog->retention_count, sizeof *catalog->retentions,
@@ -347,7 +327,7 @@ static void read_manifest_objects(struct body_reader *reader, struct myco_catalo
         myco_realloc(catalog->origins, (manifest->object_count + 1) * sizeof *catalog->origins);
     for (uint32_t i = first_new; i < manifest->object_count; i++) {
         manifest->objects[i].key = myco_read_strdup(in, KEY_SIZE_MAX);
-        manifest->objects[i].size = read_varint(in);
+        manifest->objects[i].size = myco_varint_read(in);
         catalog->origins[i] = read_origin(in);
     }
 }
@@ -356,26 +336,26 @@ static void read_shard(struct body_reader *reader, struct myco_manifest_shard *s
     uint32_t first_new_object, bool has_sizes)
 {
     struct myco_reader *in = &reader->in;
-    shard->septum = read_varint(in);
-    shard->shard = (uint32_t)read_varint(in);
-    uint64_t base_section_count = read_varint(in);
+    shard->septum = myco_varint_read(in);
+    shard->shard = (uint32_t)myco_varint_read(in);
+    uint64_t base_section_count = myco_varint_read(in);
     if (base_section_count > shard->section_count) in->failed = true;
     if (in->failed) return;
     shard->section_count =
         (uint32_t)read_list(reader, &shard->sections, base_section_count, sizeof *shard->sections);
     for (uint32_t i = (uint32_t)base_section_count; i < shard->section_count; i++) {
         struct myco_backup_section *section = &shard->sections[i];
-        uint64_t object = read_varint(in);
+        uint64_t object = myco_varint_read(in);
         section->object = first_new_object + (uint32_t)(object >> 1);
         section->is_snapshot = object & 1;
-        section->offset = read_varint(in);
-        section->size = read_varint(in);
+        section->offset = myco_varint_read(in);
+        section->size = myco_varint_read(in);
         section->crc = myco_read_u32(in);
-        section->epoch = read_varint(in) ^ (i ? section[-1].epoch : 0);
-        section->from = i ? section[-1].to : read_varint(in);
-        section->to = section->from + read_varint(in);
-        section->memory_kib = has_sizes ? (uint32_t)read_varint(in) : 0;
-        section->disk_kib = has_sizes ? (uint32_t)read_varint(in) : 0;
+        section->epoch = myco_varint_read(in) ^ (i ? section[-1].epoch : 0);
+        section->from = i ? section[-1].to : myco_varint_read(in);
+        section->to = section->from + myco_varint_read(in);
+        section->memory_kib = has_sizes ? (uint32_t)myco_varint_read(in) : 0;
+        section->disk_kib = has_sizes ? (uint32_t)myco_varint_read(in) : 0;
     }
 }
 
@@ -388,7 +368,7 @@ static void read_shards(struct body_reader *reader, struct myco_manifest *manife
     uint32_t capacity =
         (uint32_t)read_list(reader, &manifest->shards, old_count, sizeof *manifest->shards);
     for (uint32_t remaining = capacity - old_count; remaining > 0 && !in->failed; remaining--) {
-        uint64_t index = read_varint(in);
+        uint64_t index = myco_varint_read(in);
         if (index > manifest->shard_count) in->failed = true;
         if (in->failed) return;
         if (index == manifest->shard_count) manifest->shard_count++;
@@ -406,7 +386,7 @@ static void read_dropped_objects(struct body_reader *reader, struct myco_catalog
         catalog->drops[i].key = myco_read_strdup(in, KEY_SIZE_MAX);
         catalog->drops[i].origin = read_origin(in);
         catalog->drops[i].dropped_at = read_position(in);
-        catalog->drops[i].dropped_ms = read_varint(in);
+        catalog->drops[i].dropped_ms = myco_varint_read(in);
     }
 }
 
@@ -418,7 +398,7 @@ static void read_checkpoints(struct body_reader *reader, struct myco_catalog *ca
         read_list(reader, &catalog->checkpoints, 0, sizeof *catalog->checkpoints);
     for (size_t i = 0; i < catalog->checkpoint_count; i++) {
         catalog->checkpoints[i].position = read_position(in);
-        catalog->checkpoints[i].stored_ms = read_varint(in);
+        catalog->checkpoints[i].stored_ms = myco_varint_read(in);
     }
     myco_catalog_add_checkpoint(
         catalog, (struct myco_chain_position){manifest->epoch, manifest->sequence});
@@ -454,7 +434,7 @@ static int read_manifest_body(
     bool is_delta = manifest->sequence != catalog->checkpoint_sequence;
     myco_free(manifest->previous_key);
     manifest->previous_key = myco_read_strdup(&reader.in, KEY_SIZE_MAX);
-    if (read_varint(&reader.in)) read_definitions(&reader, catalog);
+    if (myco_varint_read(&reader.in)) read_definitions(&reader, catalog);
     read_manifest_objects(&reader, catalog);
     read_shards(&reader, manifest, first_new_object, has_sizes);
     read_dropped_objects(&reader, catalog);

@@ -120,29 +120,6 @@ bool myco__tree_compact(struct myco__chunk_pool *pool, struct myco__tree_link *t
     return true;
 }
 
-uint8_t *myco__varint_encode(uint8_t *to, uint64_t number)
-{
-    for (; number >= 0x80; number >>= 7) *to++ = (uint8_t)(number | 0x80);
-    *to++ = (uint8_t)number;
-    return to;
-}
-
-/* Decodes a varint. Returns NULL unless it is the shortest encoding of its number. */
-const uint8_t *myco__varint_decode(const uint8_t *pos, const uint8_t *end, uint64_t *number)
-{
-    if (pos < end && *pos < 0x80) { /* The common case. */
-        *number = *pos;
-        return pos + 1;
-    }
-    *number = 0;
-    for (unsigned shift = 0; pos < end && shift < 64; shift += 7) {
-        uint8_t byte = *pos++;
-        *number |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) return byte == 0 || (shift == 63 && byte > 1) ? NULL : pos;
-    }
-    return NULL;
-}
-
 static size_t varint_size(uint64_t number)
 {
     size_t size = 1;

@@ -101,8 +101,6 @@ bool myco__tree_compact(struct myco__chunk_pool *pool, struct myco__tree_link *t
 
 /* ── Elements in edits and replies ── This encoding always includes the value size. Readers return
  * the start of the next item, or NULL if the bytes are invalid. */
-uint8_t *myco__varint_encode(uint8_t *to, uint64_t number); /* Writes at most 10 bytes. */
-const uint8_t *myco__varint_decode(const uint8_t *pos, const uint8_t *end, uint64_t *number);
 size_t myco__element_size(const struct myco__element *element);
 uint8_t *myco__element_write(uint8_t *to, const struct myco__element *element);
 const uint8_t *myco__element_read(
@@ -113,22 +111,11 @@ uint64_t myco__element_rank(enum myco__tree_order order, const struct myco__elem
 size_t myco__element_compact_size(const struct myco__element *element);
 uint8_t *myco__element_write_compact(uint8_t *to, const struct myco__element *element);
 
-static inline const uint8_t *myco__stored_read_varint(const uint8_t *pos, uint64_t *number)
-{
-    *number = *pos++;
-    if (__builtin_expect(*number < 0x80, 1)) return pos;
-    *number &= 0x7f;
-    for (unsigned shift = 7;; shift += 7) {
-        *number |= (uint64_t)(*pos & 0x7f) << shift;
-        if (*pos++ < 0x80) return pos;
-    }
-}
-
 static inline const uint8_t *myco__element_decode(const uint8_t *pos, struct myco__element *element)
 {
     uint64_t tagged_size, value_size = 0;
-    pos = myco__stored_read_varint(pos, &tagged_size);
-    if ((tagged_size & 1) == 0) pos = myco__stored_read_varint(pos, &value_size);
+    pos = myco__varint_decode_trusted(pos, &tagged_size);
+    if ((tagged_size & 1) == 0) pos = myco__varint_decode_trusted(pos, &value_size);
     element->key = myco_bytes(pos, tagged_size / 2);
     element->value = myco_bytes(pos + tagged_size / 2, value_size);
     return pos + tagged_size / 2 + value_size;

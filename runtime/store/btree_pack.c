@@ -47,7 +47,7 @@ static uint8_t *write_length_prefixed_bytes(uint8_t *to, struct myco_slice bytes
 static const uint8_t *read_length_prefixed_bytes(const uint8_t *pos, struct myco_slice *bytes)
 {
     uint64_t size;
-    pos = myco__stored_read_varint(pos, &size);
+    pos = myco__varint_decode_trusted(pos, &size);
     *bytes = myco_bytes(pos, size);
     return pos + size;
 }
@@ -138,8 +138,8 @@ struct myco__element_run myco__leaf_unpack(
     entry.key = myco_bytes(key, sizeof(key));
     for (unsigned i = 1; i < leaf->item_count; i++) {
         uint64_t tagged_delta, sequence;
-        read_pos =
-            myco__stored_read_varint(myco__stored_read_varint(read_pos, &tagged_delta), &sequence);
+        read_pos = myco__varint_decode_trusted(
+            myco__varint_decode_trusted(read_pos, &tagged_delta), &sequence);
         id = (struct packed_entry_id){
             id.ms + tagged_delta / 2, tagged_delta / 2 > 0 ? sequence : id.sequence + sequence};
         uint64_t words[2] = {myco_be64(id.ms), myco_be64(id.sequence)};

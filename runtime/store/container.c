@@ -216,24 +216,6 @@ uint64_t myco_container_digest(const struct myco_container *container)
  *     PATCH         position │ element   writes the element's value into a string at that offset
  *     PUT_EXPIRING  position │ element   a PUT into a hash; the position is its expiry time */
 
-void myco_varint_write(struct myco_buf *edits, uint64_t number)
-{
-    uint8_t bytes[10];
-    myco_buf_bytes(edits, bytes, (size_t)(myco__varint_encode(bytes, number) - bytes));
-}
-
-uint64_t myco_varint_read(struct myco_reader *in)
-{
-    uint64_t number = 0;
-    const uint8_t *next = myco__varint_decode(in->at, in->end, &number);
-    if (next == NULL || in->failed) {
-        in->failed = true;
-        return 0;
-    }
-    in->at = next;
-    return number;
-}
-
 bool myco_element_read(struct myco_reader *in, struct myco__element *element)
 {
     const uint8_t *next = in->failed ? NULL : myco__element_read(in->at, in->end, element);

@@ -15,7 +15,7 @@
  * position beyond the end means the end. */
 #pragma once
 
-#include "base/buf.h"
+#include "base/varint.h"
 
 /* One element. A list's elements have no key, and a set's have no value. In a sorted set, the value
  * is a score (myco_score_encode()). */
@@ -26,8 +26,6 @@ struct myco__element {
 /* Encode and decode an element in the format of edits and replies. Reading fails if truncated. */
 void myco_element_write(struct myco_buf *out, const struct myco__element *element);
 bool myco_element_read(struct myco_reader *in, struct myco__element *element);
-void myco_varint_write(struct myco_buf *out, uint64_t number); /* LEB128 */
-uint64_t myco_varint_read(struct myco_reader *in);
 void myco_edit_position_write(struct myco_buf *out, int64_t position); /* Negative: from the end. */
 
 #define MYCO_SCORE_SIZE 8

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/varint.h"
 
 #define LEAF_BYTES              148u /* A leaf's size. A lookup decodes half of it on average. */
 #define BRANCH_FANOUT           32u
@@ -40,20 +41,10 @@ static uint64_t offset_run_length(struct myco_offset_run run)
     return run.last + 1 - run.first;
 }
 
-static uint8_t *put_varint(uint8_t *pos, uint64_t number)
+static inline uint64_t take_number(const uint8_t **pos)
 {
-    for (; number >= 0x80; number >>= 7) *pos++ = (uint8_t)(number | 0x80);
-    *pos++ = (uint8_t)number;
-    return pos;
-}
-
-static inline uint64_t get_varint(const uint8_t **pos)
-{
-    uint64_t byte = *(*pos)++, number = byte & 0x7f;
-    for (unsigned shift = 7; byte >= 0x80; shift += 7) {
-        byte = *(*pos)++;
-        number |= (byte & 0x7f) << shift;
-    }
+    uint64_t number;
+    *pos = myco__varint_decode_trusted(*pos, &number);
     return number;
 }
 
@@ -66,15 +57,15 @@ static inline uint8_t encode_run(
     if (run.first == run.last && !(leaf->has_values ? gap : value)) {
         uint64_t number = gap | value;
         *out = (uint8_t)(number < FORM_LARGE ? number : FORM_LARGE + number % (1 << LARGE_BITS));
-        if (number >= FORM_LARGE) write_pos = put_varint(write_pos, number >> LARGE_BITS);
+        if (number >= FORM_LARGE) write_pos = myco__varint_encode(write_pos, number >> LARGE_BITS);
         return (uint8_t)(write_pos - out);
     }
     unsigned flags = (gap >> GAP_BITS ? LONG_GAP : 0) | (run.last > run.first ? HAS_LENGTH : 0) |
                      (value ? HAS_VALUE : 0);
     *out = (uint8_t)(FORM_GENERAL + flags + gap % (1 << GAP_BITS));
-    if (flags & LONG_GAP) write_pos = put_varint(write_pos, gap >> GAP_BITS);
-    if (flags & HAS_LENGTH) write_pos = put_varint(write_pos, run.last - run.first);
-    if (flags & HAS_VALUE) write_pos = put_varint(write_pos, value);
+    if (flags & LONG_GAP) write_pos = myco__varint_encode(write_pos, gap >> GAP_BITS);
+    if (flags & HAS_LENGTH) write_pos = myco__varint_encode(write_pos, run.last - run.first);
+    if (flags & HAS_VALUE) write_pos = myco__varint_encode(write_pos, value);
     return (uint8_t)(write_pos - out);
 }
 
@@ -86,16 +77,16 @@ static inline struct leaf_cursor next_run(
     if (first_byte < FORM_GENERAL) {
         uint64_t number = first_byte < FORM_LARGE
                               ? first_byte
-                              : first_byte - FORM_LARGE + (get_varint(&read_pos) << LARGE_BITS);
+                              : first_byte - FORM_LARGE + (take_number(&read_pos) << LARGE_BITS);
         if (leaf->has_values)
             return (struct leaf_cursor){read_pos, {first, first, (void *)(uintptr_t)number}};
         return (struct leaf_cursor){read_pos, {first + number, first + number, NULL}};
     }
     first_byte -= FORM_GENERAL;
     first += first_byte % (1 << GAP_BITS);
-    if (first_byte & LONG_GAP) first += get_varint(&read_pos) << GAP_BITS;
-    uint64_t last_offset = first_byte & HAS_LENGTH ? first + get_varint(&read_pos) : first;
-    void *value = first_byte & HAS_VALUE ? (void *)(uintptr_t)get_varint(&read_pos) : NULL;
+    if (first_byte & LONG_GAP) first += take_number(&read_pos) << GAP_BITS;
+    uint64_t last_offset = first_byte & HAS_LENGTH ? first + take_number(&read_pos) : first;
+    void *value = first_byte & HAS_VALUE ? (void *)(uintptr_t)take_number(&read_pos) : NULL;
     return (struct leaf_cursor){read_pos, {first, last_offset, value}};
 }
 

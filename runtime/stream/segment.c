@@ -11,30 +11,11 @@
 
 #include <string.h>
 
+#include "base/varint.h"
+
 enum { FORMAT_LIST = 1, FORMAT_BITMAP = 2, FORMAT_RUNS = 3 };
 
 #define LEGACY_SPAN_MAX 262144u
-
-void myco__varint_write(struct myco_buf *out, uint64_t value)
-{
-    uint8_t bytes[10];
-    size_t size = 0;
-    for (; value >= 0x80; value >>= 7) bytes[size++] = (uint8_t)(value | 0x80);
-    bytes[size++] = (uint8_t)value;
-    myco_buf_bytes(out, bytes, size);
-}
-
-uint64_t myco__varint_read(struct myco_reader *in)
-{
-    uint64_t value = 0;
-    for (unsigned shift = 0; shift < 63 && in->at < in->end; shift += 7) {
-        uint8_t byte = *in->at++;
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) return value;
-    }
-    in->failed = true;
-    return 0;
-}
 
 static void write_header_and_offset_runs(
     const struct myco_segment *segment, const struct myco_offsets *members, struct myco_buf *out)
@@ -47,8 +28,8 @@ static void write_header_and_offset_runs(
     MYCO_OFFSET_RUNS_EACH (run, members, segment->first) {
         if (run.first > segment->last) break;
         if (run.last > segment->last) run.last = segment->last;
-        myco__varint_write(out, run.first - next_offset);
-        myco__varint_write(out, run.last - run.first);
+        myco_varint_write(out, run.first - next_offset);
+        myco_varint_write(out, run.last - run.first);
         next_offset = run.last + 1;
     }
 }
@@ -101,8 +82,8 @@ static bool read_segment_with_offset_runs(
     segment->catalog_position = myco_read_u32(in);
     segment->directory_position = myco_read_u32(in);
     while (myco_read_left(in) && !in->failed) {
-        uint64_t first = next_offset + myco__varint_read(in), extra = myco__varint_read(in);
-        if (first > segment->last || extra > segment->last - first ||
+        uint64_t first = next_offset + myco_varint_read(in), extra = myco_varint_read(in);
+        if (first < next_offset || first > segment->last || extra > segment->last - first ||
             extra >= MYCO_SEGMENT_MESSAGES_MAX - segment->initial_count)
             return false;
         if (members) myco_offsets_add(members, first, first + extra, NULL);

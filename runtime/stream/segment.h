@@ -39,7 +39,3 @@ void myco_segment_write(
 /* Decodes a segment's record, adding its offsets to the optional `members`. False if malformed. */
 bool myco_segment_read(
     struct myco_slice bytes, struct myco_segment *segment, struct myco_offsets *members);
-
-/* Write and read the LEB128 variable-length integers of segment records and files. */
-void myco__varint_write(struct myco_buf *out, uint64_t value);
-uint64_t myco__varint_read(struct myco_reader *in);

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/varint.h"
 
 #define BLOCK_SIZE         ((size_t)16 * 1024)
 #define FRAME_HEADER_SIZE  8u
@@ -86,10 +87,10 @@ static void add_message_to_segment_catalog(
     while (prefix_size < subject.size && prefix_size < prev_subject->size &&
            bytes[prefix_size] == prev_subject->data[prefix_size])
         prefix_size++;
-    myco__varint_write(catalog, offset - builder->segment.last);
-    myco__varint_write(catalog, size);
-    myco__varint_write(catalog, prefix_size);
-    myco__varint_write(catalog, subject.size - prefix_size);
+    myco_varint_write(catalog, offset - builder->segment.last);
+    myco_varint_write(catalog, size);
+    myco_varint_write(catalog, prefix_size);
+    myco_varint_write(catalog, subject.size - prefix_size);
     prev_subject->size = prefix_size;
     if (prefix_size == subject.size) return;
     myco_buf_bytes(catalog, bytes + prefix_size, subject.size - prefix_size);
@@ -289,9 +290,11 @@ void myco_catalog_reader_init(struct myco_segment_catalog_reader *reader, struct
 bool myco_catalog_next(struct myco_segment_catalog_reader *reader)
 {
     struct myco_reader *in = &reader->in;
-    reader->offset += myco__varint_read(in);
-    reader->entry_size = myco__varint_read(in);
-    uint64_t prefix_size = myco__varint_read(in), suffix_size = myco__varint_read(in);
+    uint64_t distance = myco_varint_read(in);
+    reader->offset += distance;
+    reader->entry_size = myco_varint_read(in);
+    if (distance > INT64_MAX || reader->entry_size > INT64_MAX) return false;
+    uint64_t prefix_size = myco_varint_read(in), suffix_size = myco_varint_read(in);
     if (prefix_size > reader->subject_size || suffix_size > sizeof reader->subject - prefix_size)
         return false;
     struct myco_slice suffix = myco_read_bytes(in, (size_t)suffix_size);

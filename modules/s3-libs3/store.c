@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/mem.h"
 #include "s3-libs3/private.h"
 
@@ -115,9 +116,7 @@ static void send_attempt(void *data);
 
 static void retry_with_backoff(struct libs3_task *task)
 {
-    uint64_t backoff_ms = (uint64_t)BASE_BACKOFF_MS
-                          << (task->attempt_number < 10 ? task->attempt_number : 10);
-    if (backoff_ms > BACKOFF_MAX_MS) backoff_ms = BACKOFF_MAX_MS;
+    uint64_t backoff_ms = myco_backoff(BASE_BACKOFF_MS, BACKOFF_MAX_MS, task->attempt_number);
     myco_timer_start(
         &task->attempt_timer, 1 + myco_random_below(task->store->base.env, backoff_ms), 0);
 }

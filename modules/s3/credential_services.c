@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/http_proxy_and_retry.h"
 #include "base/mem.h"
 #include "curl/client.h"
@@ -91,7 +92,7 @@ static int send_once(struct exchange *exchange)
 
 static void back_off(const struct exchange *exchange, unsigned attempt)
 {
-    unsigned jitter, limit_ms = attempt < 5 ? BACKOFF_BASE_MS << attempt : BACKOFF_MAX_MS;
+    unsigned jitter, limit_ms = myco_backoff(BACKOFF_BASE_MS, BACKOFF_MAX_MS, attempt);
     myco_os_random(&jitter, sizeof jitter);
     unsigned delay_ms = limit_ms / 2 + jitter % (limit_ms / 2);
     for (unsigned ms = 0; ms < delay_ms && !is_cancelled(exchange); ms += CANCEL_POLL_INTERVAL_MS)

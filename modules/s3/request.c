@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/calendar.h"
 #include "base/err.h"
 #include "base/http_proxy_and_retry.h"
@@ -201,9 +202,7 @@ static int status_of(const struct myco_http_response *response, const struct myc
 
 static void retry_with_backoff(struct s3_call *call)
 {
-    uint64_t backoff_ms = (uint64_t)BACKOFF_BASE_MS
-                          << (call->attempt_count < 10 ? call->attempt_count : 10);
-    if (backoff_ms > BACKOFF_MAX_MS) backoff_ms = BACKOFF_MAX_MS;
+    uint64_t backoff_ms = myco_backoff(BACKOFF_BASE_MS, BACKOFF_MAX_MS, call->attempt_count);
     struct myco_env *env = call->store->base.env;
     myco_timer_start(&call->attempt_timer, 1 + myco_random_below(env, backoff_ms), 0);
 }

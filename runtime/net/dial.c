@@ -2,6 +2,7 @@
  * Retry delays start at 20 ms and double up to a second. Jitter shortens each by up to half, so
  * that nodes that were disconnected together do not reconnect together. One timer serves all
  * peers. */
+#include "base/backoff.h"
 #include "base/descriptors.h"
 #include "base/err.h"
 #include "net/net_private.h"
@@ -101,8 +102,8 @@ void myco__dial_with_backoff(struct myco_net *net, struct myco__peer *peer)
     const struct myco_net_options *options = &net->options;
     unsigned backoff_ms = peer->backoff_ms;
     uint64_t delay_ms = backoff_ms == 0 ? 0 : backoff_ms - jitter_below(net, backoff_ms / 2 + 1);
-    peer->backoff_ms = backoff_ms == 0 ? options->backoff_min_ms : backoff_ms * 2;
-    if (peer->backoff_ms > options->backoff_max_ms) peer->backoff_ms = options->backoff_max_ms;
+    peer->backoff_ms =
+        myco_backoff_next(options->backoff_min_ms, options->backoff_max_ms, backoff_ms);
     peer->dial_at_ms = uv_now(net->loop) + delay_ms;
     arm_dial_timer(net);
 }

@@ -20,6 +20,7 @@
  * finish first. After the pause, traffic stays on the detour until a large probe is answered.
  *
  * A peer that was rejected, for example for its certificate, gets no detour. */
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "route/route_private.h"
 
@@ -68,8 +69,7 @@ static void back_off_flapping_link(struct myco__peer *peer, uint64_t now_ms)
         peer->pause_ms = 0;
         return;
     }
-    if (peer->pause_ms < REDIAL_PAUSE_MS_MAX)
-        peer->pause_ms = peer->pause_ms ? 2 * peer->pause_ms : REDIAL_PAUSE_MS_MIN;
+    peer->pause_ms = myco_backoff_next(REDIAL_PAUSE_MS_MIN, REDIAL_PAUSE_MS_MAX, peer->pause_ms);
     peer->redial_at_ms = now_ms + peer->pause_ms;
 }
 

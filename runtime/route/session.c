@@ -33,6 +33,7 @@
  * OPEN, but replies with its own, which is complete. */
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "route/route_private.h"
@@ -345,8 +346,7 @@ static void retry_open(struct myco_route *route, struct myco__peer *peer, uint64
     session->open_at_ms = now_ms + session->backoff_ms / 2 +
                           myco_random_below(route->env, session->backoff_ms / 2 + 1);
     if (!peer->broken || !myco__detour_select_next_relay(route, peer))
-        session->backoff_ms =
-            session->backoff_ms * 2 < BACKOFF_MS_MAX ? session->backoff_ms * 2 : BACKOFF_MS_MAX;
+        session->backoff_ms = myco_backoff(session->backoff_ms, BACKOFF_MS_MAX, 1);
     myco__session_send_open(route, peer);
 }
 

@@ -11,6 +11,7 @@
 #include "store/shard_internal.h"
 
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/mem.h"
 #include "store/invariants.h"
 #include "store/shard_time.h"
@@ -305,11 +306,9 @@ void myco_shard_on_proposal_rejected(struct myco_shard *shard)
 {
     if (!shard->has_proposal) return;
     shard->has_proposal = false;
-    uint64_t wait_ms = shard->propose_wait_ms * 2; /* Exponential backoff. */
-    if (wait_ms < shard->options.lag_ms / 3) wait_ms = shard->options.lag_ms / 3;
-    if (wait_ms > MYCO__PROPOSE_BACKOFF_MS_MAX) wait_ms = MYCO__PROPOSE_BACKOFF_MS_MAX;
-    shard->propose_wait_ms = wait_ms;
-    shard->propose_at_ms = myco_now_ms(shard->env) + wait_ms;
+    shard->propose_wait_ms = myco_backoff_next(
+        shard->options.lag_ms / 3, MYCO__PROPOSE_BACKOFF_MS_MAX, shard->propose_wait_ms);
+    shard->propose_at_ms = myco_now_ms(shard->env) + shard->propose_wait_ms;
     for (size_t i = 0; i < shard->member_count; i++) {
         shard->members[i]->blocks_commits = shard->members[i]->is_proposed_for_in_sync = false;
     }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/mem.h"
 #include "stream/consumer_group_internal.h"
 #include "stream/invariants.h"
@@ -468,9 +469,8 @@ static struct myco__slot *find_in_flight(
 
 static uint64_t backoff_delay_ms(const struct myco_group *group, uint16_t attempts)
 {
-    uint64_t wait_ms = group->options.backoff_ms;
-    for (; attempts > 1 && wait_ms < group->options.backoff_ms_max; attempts--) wait_ms *= 2;
-    return wait_ms < group->options.backoff_ms_max ? wait_ms : group->options.backoff_ms_max;
+    return myco_backoff(
+        group->options.backoff_ms, group->options.backoff_ms_max, attempts - (attempts > 0));
 }
 
 static void mark_dead_letter(struct myco_group *group, struct myco__slot *slot, const char *reason)

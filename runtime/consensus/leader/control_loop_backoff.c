@@ -1,6 +1,7 @@
 /* Backs off the repeated actions of a node's control loops, and detects loops that are stuck. */
 #include "consensus/leader/control_loop_backoff.h"
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
@@ -8,7 +9,7 @@
 #define REPEATS_WITHOUT_BACKOFF 3 /* An action has no backoff until it was taken this often. */
 #define REPEATS_UNTIL_STALLED   6
 #define BACKOFF_BASE_MS         1000
-#define BACKOFF_DOUBLINGS_MAX   4
+#define BACKOFF_MS_MAX          16000
 /* An action that is not repeated within this time is forgotten. */
 #define ACTION_TTL_MS 45000
 /* Forget a waiting control loop that is silent this long. */
@@ -67,10 +68,9 @@ uint64_t myco_progress_backoff_ms(
 {
     const struct progress_record *record = myco_map_get(&progress->records, action_key(loop, key));
     if (!record || record->repeats_or_work < REPEATS_WITHOUT_BACKOFF) return 0;
-    uint64_t backoff_doublings = record->repeats_or_work - REPEATS_WITHOUT_BACKOFF,
-             now_ms = myco_now_ms(progress->env);
-    if (backoff_doublings > BACKOFF_DOUBLINGS_MAX) backoff_doublings = BACKOFF_DOUBLINGS_MAX;
-    uint64_t due_ms = record->last_ms + ((uint64_t)BACKOFF_BASE_MS << backoff_doublings);
+    uint64_t doublings = record->repeats_or_work - REPEATS_WITHOUT_BACKOFF;
+    uint64_t due_ms = record->last_ms + myco_backoff(BACKOFF_BASE_MS, BACKOFF_MS_MAX, doublings);
+    uint64_t now_ms = myco_now_ms(progress->env);
     return due_ms > now_ms ? due_ms - now_ms : 0;
 }
 

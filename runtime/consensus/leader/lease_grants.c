@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/mem.h"
 
 #define WAITING_RENEWALS_MAX 4096 /* Limit of queued renewals. A power of two. */
@@ -52,9 +53,8 @@ void myco_lease_report_lag(struct myco_lease *lease)
     bool lag_recurred = now_ns >= lease->stable_at_ns,
          was_long_stable = now_ns >= lease->stable_at_ns + LAG_HISTORY_WINDOW_NS;
     if (lag_recurred)
-        lease->stable_period_ns = was_long_stable ? STABLE_PERIOD_NS : 2 * lease->stable_period_ns;
-    if (lease->stable_period_ns > LAG_FREE_PERIOD_MAX_NS)
-        lease->stable_period_ns = LAG_FREE_PERIOD_MAX_NS;
+        lease->stable_period_ns = myco_backoff_next(STABLE_PERIOD_NS, LAG_FREE_PERIOD_MAX_NS,
+            was_long_stable ? 0 : lease->stable_period_ns);
     lease->stable_at_ns = lease->lagging_until_ns = now_ns + lease->stable_period_ns;
 }
 

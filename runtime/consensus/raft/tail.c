@@ -24,6 +24,8 @@
 
 #include <stdio.h>
 
+#include "base/backoff.h"
+
 #define LEADER_CONTACT_VALID_MS       1000 /* How long a message proves contact with the leader. */
 #define UPSTREAM_STALE_MS             3500 /* Without leader news for this long, drop the log source. */
 #define REPLY_TIMEOUT_MS              500 /* For the first response, and for each snapshot chunk. */
@@ -303,9 +305,7 @@ static void try_next_upstream(struct myco_raft_log *log)
 
 static uint64_t retry_delay_ms(struct myco_raft_log *log)
 {
-    unsigned doublings = log->tail.attempt_count / 4;
-    uint64_t delay_ms = doublings < 6 ? (uint64_t)SUBSCRIBE_RETRY_MS << doublings : RETRY_MS_MAX;
-    if (delay_ms > RETRY_MS_MAX) delay_ms = RETRY_MS_MAX;
+    uint64_t delay_ms = myco_backoff(SUBSCRIBE_RETRY_MS, RETRY_MS_MAX, log->tail.attempt_count / 4);
     return delay_ms / 2 + myco_random_below(log->env, delay_ms);
 }
 

@@ -13,6 +13,8 @@
  * redials immediately after losing a connection, and with a backoff after a failed attempt. */
 #include "env/sim/private.h"
 
+#include "base/backoff.h"
+
 #define REDIAL_BACKOFF_MS_MIN 25
 #define REDIAL_BACKOFF_MS_MAX 1000
 
@@ -192,8 +194,7 @@ static void fail_dial(struct sim_link *link, enum myco_down_reason reason)
     link->dial_handshake_id = 0;
     uint64_t backoff_ns = link->backoff_ms * MYCO_SIM_MS;
     schedule_dial(link, myco_sim_random_between(&sim->net_random, backoff_ns / 2, backoff_ns));
-    link->backoff_ms =
-        link->backoff_ms * 2 < REDIAL_BACKOFF_MS_MAX ? link->backoff_ms * 2 : REDIAL_BACKOFF_MS_MAX;
+    link->backoff_ms = myco_backoff(link->backoff_ms, REDIAL_BACKOFF_MS_MAX, 1);
     report_down(link, false, reason);
 }
 

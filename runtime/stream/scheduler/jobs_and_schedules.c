@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/cron.h"
 #include "base/err.h"
 #include "stream/subjects.h"
@@ -66,11 +67,9 @@ static bool handle_cron_due(const struct myco_timed_record *current,
 static void fail_attempt(struct myco_timed_outcome *out, const struct myco_timed_record *current,
     uint64_t now_ms, uint64_t delay_ms, bool final, struct myco_slice reason)
 {
-    unsigned doublings = current->attempt_count > 20 ? 20
-                         : current->attempt_count    ? current->attempt_count - 1
-                                                     : 0;
-    uint64_t backoff_ms = (uint64_t)current->backoff_ms << doublings;
-    if (backoff_ms > BACKOFF_MS_MAX) backoff_ms = BACKOFF_MS_MAX;
+    unsigned doublings = current->attempt_count - (current->attempt_count > 0);
+    uint64_t backoff_ms =
+        myco_backoff(current->backoff_ms, BACKOFF_MS_MAX, doublings < 20 ? doublings : 20);
     if (delay_ms > DELAY_MS_MAX) delay_ms = DELAY_MS_MAX;
     bool is_out_of_retries = final || current->attempt_count > current->retries;
     out->op = MYCO_TIMED_PUT;

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/array.h"
 #include "base/calendar.h"
 #include "base/err.h"
 #include "base/hash.h"
@@ -237,8 +238,8 @@ static size_t find_sections(
         const struct myco_manifest_shard *shard = &manifest->shards[h];
         for (uint32_t s = 0; s < shard->section_count; s++) {
             if (shard->sections[s].object != object) continue;
-            *checks = myco_realloc(*checks, (section_count + 1) * sizeof **checks);
-            (*checks)[section_count++] = (struct section_check){shard, &shard->sections[s], 0};
+            MYCO_ARRAY_APPEND(
+                *checks, section_count, (struct section_check){shard, &shard->sections[s], 0});
         }
     }
     return section_count;

@@ -19,6 +19,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
@@ -51,14 +52,9 @@ size_t myco__live_member_count(const struct myco_swim *swim)
 /* Inserts at a random position, so that new members are not probed in order of arrival. */
 static void insert_into_probe_order(struct myco_swim *swim, struct myco__member *member)
 {
-    if (swim->order_count == swim->order_capacity) {
-        swim->order_capacity = swim->order_capacity ? swim->order_capacity * 2 : 16;
-        swim->probe_order =
-            myco_realloc(swim->probe_order, swim->order_capacity * sizeof(*swim->probe_order));
-    }
-    uint32_t last_index = swim->order_count++;
+    uint32_t last_index = swim->order_count;
+    MYCO_ARRAY_PUSH(swim->probe_order, swim->order_count, swim->order_capacity, member);
     uint32_t index = (uint32_t)myco_random_below(swim->env, swim->order_count);
-    swim->probe_order[last_index] = member;
     swim->probe_order[last_index] = swim->probe_order[index];
     swim->probe_order[index] = member;
 }
@@ -67,9 +63,7 @@ static void remove_from_probe_order(struct myco_swim *swim, const struct myco__m
 {
     uint32_t index = 0;
     while (swim->probe_order[index] != member) index++;
-    memmove(&swim->probe_order[index], &swim->probe_order[index + 1],
-        (swim->order_count - index - 1) * sizeof(*swim->probe_order));
-    swim->order_count--;
+    MYCO_ARRAY_REMOVE(swim->probe_order, swim->order_count, index, 1);
     if (swim->order_index > index) swim->order_index--;
 }
 

@@ -14,6 +14,7 @@
 
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -78,9 +79,8 @@ void myco_manifest_drop_unused_objects(struct myco_manifest *manifest)
             manifest->objects[kept_count++] = manifest->objects[i];
             continue;
         }
-        manifest->dropped_keys = myco_realloc(
-            manifest->dropped_keys, (manifest->dropped_count + 1) * sizeof *manifest->dropped_keys);
-        manifest->dropped_keys[manifest->dropped_count++] = manifest->objects[i].key;
+        MYCO_ARRAY_APPEND(
+            manifest->dropped_keys, manifest->dropped_count, manifest->objects[i].key);
     }
     manifest->object_count = kept_count;
     MYCO_MANIFEST_EACH_SECTION (section, manifest) section->object = new_indexes[section->object];

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -38,19 +39,13 @@ void myco_catalog_free(struct myco_catalog *catalog)
 
 void myco_catalog_add_dropped_object(struct myco_catalog *catalog, struct myco_dropped_object drop)
 {
-    if (catalog->drop_count == catalog->drop_capacity) {
-        catalog->drop_capacity = catalog->drop_capacity ? 2 * catalog->drop_capacity : 16;
-        catalog->drops = myco_realloc(catalog->drops, catalog->drop_capacity * sizeof drop);
-    }
-    catalog->drops[catalog->drop_count++] = drop;
+    MYCO_ARRAY_PUSH(catalog->drops, catalog->drop_count, catalog->drop_capacity, drop);
 }
 
 void myco_catalog_add_checkpoint(struct myco_catalog *catalog, struct myco_chain_position position)
 {
-    catalog->checkpoints = myco_realloc(
-        catalog->checkpoints, (catalog->checkpoint_count + 1) * sizeof *catalog->checkpoints);
-    catalog->checkpoints[catalog->checkpoint_count++] =
-        (struct myco_catalog_checkpoint){.position = position};
+    MYCO_ARRAY_APPEND(catalog->checkpoints, catalog->checkpoint_count,
+        (struct myco_catalog_checkpoint){.position = position});
 }
 
 /* Returns the number of the manifest that manifest `sequence` is a delta of; 0 for a checkpoint. */

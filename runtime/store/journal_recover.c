@@ -16,6 +16,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -377,8 +378,7 @@ static int create_first_segment(
     myco_buf_free(&header);
     if (status != 0)
         return myco_err(err, status, "cannot create %s: %s", path, myco_strerror(status));
-    files->segments = myco_realloc(files->segments, sizeof(uint64_t));
-    files->segments[files->segment_count++] = 1;
+    MYCO_ARRAY_APPEND(files->segments, files->segment_count, 1);
     return 0;
 }
 

@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -71,9 +72,7 @@ static bool epochs_reserve(struct myco__log *log)
 {
     if (log->epoch_count < log->epoch_capacity) return true;
     if (log->epoch_count == MYCO__EPOCHS_MAX) { /* Drops the oldest quarter. */
-        size_t drop_count = MYCO__EPOCHS_MAX / 4;
-        log->epoch_count -= drop_count;
-        memmove(log->epochs, log->epochs + drop_count, log->epoch_count * sizeof(*log->epochs));
+        MYCO_ARRAY_REMOVE(log->epochs, log->epoch_count, 0, MYCO__EPOCHS_MAX / 4);
         return true;
     }
     size_t capacity = log->epoch_capacity ? log->epoch_capacity * 2 : 4;

@@ -15,6 +15,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/varint.h"
 
@@ -243,14 +244,6 @@ static const struct myco_offsets *leaf_at(const struct myco_offsets *set, uint64
     return set;
 }
 
-static void insert_child(struct myco_offsets *branch, unsigned index, struct myco_offsets child)
-{
-    branch->children = myco_realloc(branch->children, (branch->used_length + 1u) * sizeof child);
-    memmove(&branch->children[index + 1], &branch->children[index],
-        (branch->used_length++ - index) * sizeof child);
-    branch->children[index] = child;
-}
-
 static void erase_child(struct myco_offsets *branch, struct myco_offsets *child)
 {
     myco_free(child->bytes);
@@ -264,7 +257,7 @@ static void move_tail(struct myco_offsets *from, unsigned keep, struct myco_offs
     if (from->height) {
         for (unsigned i = keep; i < from->used_length; i++) {
             struct myco_offsets child = from->children[i];
-            insert_child(to, to->used_length, child);
+            MYCO_ARRAY_APPEND(to->children, to->used_length, child);
             to->count += child.count;
             to->run_count += child.run_count;
             from->count -= child.count;
@@ -289,7 +282,8 @@ static void split_child(struct myco_offsets *branch, struct myco_offsets *child,
     struct myco_offsets sibling = {.height = child->height};
     unsigned item_count = child->height ? child->used_length : child->run_count;
     move_tail(child, is_append ? item_count - 1 : item_count / 2, &sibling);
-    insert_child(branch, (unsigned)(child - branch->children) + 1, sibling);
+    size_t index = (size_t)(child - branch->children) + 1;
+    MYCO_ARRAY_INSERT(branch->children, branch->used_length, index, sibling);
 }
 
 static bool merge_if_small(struct myco_offsets *branch, struct myco_offsets *left)

@@ -22,6 +22,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -247,11 +248,8 @@ void myco_trie_add(struct myco_trie *trie, struct myco_slice pattern, void *valu
     struct value_list *list = NULL;
     find_pattern(trie, pattern, true, &list);
     MYCO_ASSERT(list != NULL);
-    if (list->count == list->capacity) {
-        list->capacity = list->capacity ? list->capacity * 2 : 1;
-        list->items = myco_realloc(list->items, list->capacity * sizeof(*list->items));
-    }
-    list->items[list->count++] = (struct trie_value){value, ++trie->last_serial};
+    MYCO_ARRAY_PUSH(
+        list->items, list->count, list->capacity, (struct trie_value){value, ++trie->last_serial});
     trie->value_count++;
     trie->change_count++;
 }
@@ -264,8 +262,7 @@ bool myco_trie_remove(struct myco_trie *trie, struct myco_slice pattern, void *v
     size_t index = 0;
     while (index < list->count && list->items[index].value != value) index++;
     if (index == list->count) return false;
-    memmove(&list->items[index], &list->items[index + 1],
-        (--list->count - index) * sizeof(*list->items));
+    MYCO_ARRAY_REMOVE(list->items, list->count, index, 1);
     trie->value_count--;
     trie->change_count++;
     prune_unused(trie, node);

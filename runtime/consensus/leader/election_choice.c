@@ -1,6 +1,7 @@
 /* Chooses election leaders by policy. Asks a live leader to hand over, and replaces a dead one. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "consensus/leader/controller.h"
 #include "consensus/state/policy_msgpack.h"
@@ -156,12 +157,8 @@ static uint64_t choose_leader(struct myco_controller *controller,
               msgpack_unpack_next(&doc, (const char *)response.data, response.size, NULL) ==
                   MSGPACK_UNPACK_SUCCESS &&
               myco_doc_to_id(&doc.data, &chosen_id) &&
-              myco__controller_is_present(controller, chosen_id);
-    if (ok) { /* Reject the policy's choice unless it is a candidate. */
-        ok = false;
-        for (uint32_t i = 0; i < election->candidate_count; i++)
-            ok |= election->candidate_ids[i] == chosen_id;
-    }
+              myco__controller_is_present(controller, chosen_id) &&
+              myco_array_has_u64(election->candidate_ids, election->candidate_count, chosen_id);
     if (!ok) {
         if (policy->evaluate) MYCO_METRIC_ADD(controller->options.env->metrics, POLICY_REFUSED, 1);
         if (err.code)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "consensus/leader/controller.h"
 #include "consensus/leader/shard_load.h"
@@ -13,13 +14,6 @@
     8192 /* If shards × members exceeds this, place them in the background. */
 #define COST_MEMBERS_MIN                                                                           \
     16 /* The minimum member count when comparing with INLINE_SHARD_MEMBER_PAIRS_MAX. */
-
-static bool contains_id(const uint64_t *ids, uint8_t count, uint64_t id)
-{
-    for (uint8_t i = 0; i < count; i++)
-        if (ids[i] == id) return true;
-    return false;
-}
 
 /* Returns whether this member is offered to the placement policy as a candidate. */
 static bool is_offered_to_policy(
@@ -123,7 +117,7 @@ static uint8_t place_by_rendezvous_hash(const struct myco_controller *controller
         for (size_t i = 0; i < controller->member_count; i++) {
             uint64_t id = controller->members[i].record->id;
             if (!is_offered_to_policy(controller, &controller->members[i]) ||
-                contains_id(targets, target_count, id))
+                myco_array_has_u64(targets, target_count, id))
                 continue;
             uint64_t score = myco_hash_mix(myco_hash_mix(septum->id, shard_index), id);
             bool shares_label = shares_label_value(
@@ -163,7 +157,8 @@ static uint8_t read_targets(
         return 0;
     for (uint32_t i = 0; i < list->via.array.size; i++) {
         if (!myco_doc_to_id(&list->via.array.ptr[i], &targets[i]) ||
-            !may_store(controller, targets[i]) || contains_id(targets, (uint8_t)i, targets[i]))
+            !may_store(controller, targets[i]) ||
+            myco_array_has_u64(targets, (uint8_t)i, targets[i]))
             return 0;
     }
     return (uint8_t)list->via.array.size;
@@ -289,8 +284,9 @@ static void add_placement_targets(
 {
     const struct myco_controller *controller = choice->controller;
     for (uint8_t i = 0; i < count && choice->count < choice->wanted_count; i++) {
-        if (!may_store(controller, ids[i]) || contains_id(choice->targets, choice->count, ids[i]) ||
-            contains_id(choice->rejected, choice->rejected_count, ids[i]) ||
+        if (!may_store(controller, ids[i]) ||
+            myco_array_has_u64(choice->targets, choice->count, ids[i]) ||
+            myco_array_has_u64(choice->rejected, choice->rejected_count, ids[i]) ||
             shares_label_value(controller, myco_state_member(controller->options.state, ids[i]),
                 choice->targets, choice->count, label))
             continue;
@@ -308,7 +304,7 @@ static void fill_with_current_replicas(struct shard_placement_state *choice)
     for (uint8_t i = 0; i < set->in_sync_count && choice->count < choice->wanted_count; i++) {
         uint64_t id = set->in_sync[i].node;
         if (myco__controller_is_present(choice->controller, id) &&
-            !contains_id(choice->targets, choice->count, id))
+            !myco_array_has_u64(choice->targets, choice->count, id))
             choice->targets[choice->count++] = id;
     }
 }
@@ -451,7 +447,7 @@ static void prefer_redis_nodes(struct myco_controller *controller,
     }
     controller->offers_redis_only = false;
     for (uint8_t i = 0; i < count && preferred_count < count; i++)
-        if (!contains_id(preferred_ids, preferred_count, targets[i]))
+        if (!myco_array_has_u64(preferred_ids, preferred_count, targets[i]))
             preferred_ids[preferred_count++] = targets[i];
     memcpy(targets, preferred_ids, count * sizeof *targets);
 }

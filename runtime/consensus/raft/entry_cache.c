@@ -2,6 +2,7 @@
  * Replication, disk writes and applying read them here, as libraft keeps only indexes and terms. */
 #include "consensus/raft/internal.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -33,16 +34,13 @@ struct myco__raft_entry *myco__raft_cache_at(const struct myco__raft_cache *cach
 void myco__raft_cache_append(
     struct myco__raft_cache *cache, uint64_t term, uint8_t type, struct myco_slice body)
 {
-    if (cache->count == cache->capacity) {
-        cache->capacity = cache->capacity == 0 ? 64 : cache->capacity * 2;
-        cache->items = myco_realloc(cache->items, cache->capacity * sizeof *cache->items);
-    }
     cache->end_offset += body.size;
-    cache->items[cache->count++] = (struct myco__raft_entry){.term = term,
+    struct myco__raft_entry entry = {.term = term,
         .end_offset = cache->end_offset,
         .body_size = (uint32_t)body.size,
         .type = type,
         .body = myco_memdup(body.data, body.size)};
+    MYCO_ARRAY_PUSH(cache->items, cache->count, cache->capacity, entry);
 }
 
 void myco__raft_cache_truncate_from(struct myco__raft_cache *cache, uint64_t index)
@@ -61,8 +59,7 @@ void myco__raft_cache_drop_through(struct myco__raft_cache *cache, uint64_t inde
     size_t drop_count = index - cache->first + 1;
     if (drop_count > cache->count) drop_count = cache->count;
     for (size_t i = 0; i < drop_count; i++) myco_free(cache->items[i].body);
-    cache->count -= drop_count;
-    memmove(cache->items, cache->items + drop_count, cache->count * sizeof *cache->items);
+    MYCO_ARRAY_REMOVE(cache->items, cache->count, 0, drop_count);
     cache->first = index + 1;
 }
 

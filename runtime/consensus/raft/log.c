@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 
 #define DEFAULT_ELECTION_MS        100
@@ -179,16 +180,11 @@ int myco_raft_log_submit(struct myco_raft_log *log, struct myco_slice command)
     if (!myco_raft_log_is_leader(log) || myco__raft_is_transferring(log)) return MYCO_ENOTLEADER;
     if (command.size > MYCO__RAFT_COMMAND_SIZE_MAX) return MYCO_ETOOBIG;
     if (is_uncommitted_log_full(log, command.size)) return MYCO_EFULL;
-    if (log->batch_count == log->batch_capacity) {
-        log->batch_capacity = log->batch_capacity == 0 ? 16 : log->batch_capacity * 2;
-        log->pending_commands = myco_realloc(
-            log->pending_commands, log->batch_capacity * sizeof *log->pending_commands);
-    }
     uint8_t *body = myco_try_alloc(command.size + 1);
     if (body == NULL) return MYCO_ENOMEM;
     if (command.size > 0) memcpy(body, command.data, command.size);
-    log->pending_commands[log->batch_count++] =
-        (struct myco__raft_entry){.body_size = (uint32_t)command.size, .body = body};
+    MYCO_ARRAY_PUSH(log->pending_commands, log->batch_count, log->batch_capacity,
+        (struct myco__raft_entry){.body_size = (uint32_t)command.size, .body = body});
     log->batch_size += command.size;
     myco__raft_schedule_callbacks(log);
     return 0;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
@@ -23,11 +24,7 @@ struct log_loader {
 
 static void number_list_add(struct file_number_list *numbers, uint64_t value)
 {
-    if (numbers->count == numbers->capacity) {
-        numbers->capacity = numbers->capacity == 0 ? 8 : numbers->capacity * 2;
-        numbers->items = myco_realloc(numbers->items, numbers->capacity * sizeof *numbers->items);
-    }
-    numbers->items[numbers->count++] = value;
+    MYCO_ARRAY_PUSH(numbers->items, numbers->count, numbers->capacity, value);
 }
 
 static int corruption_error(

@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/fault_injection.h"
 #include "base/mem.h"
 
@@ -61,12 +62,8 @@ void myco__raft_io_on_read(int status, struct myco_buf *bytes, void *data)
 void myco__raft_register_segment(struct myco_raft_log *log, uint64_t sequence, uint64_t index_max)
 {
     struct myco__raft_disk_state *store = &log->store;
-    if (store->file_count == store->file_capacity) {
-        store->file_capacity = store->file_capacity == 0 ? 8 : store->file_capacity * 2;
-        store->files = myco_realloc(store->files, store->file_capacity * sizeof *store->files);
-    }
-    store->files[store->file_count++] =
-        (struct myco__raft_segment_file){.sequence = sequence, .index_max = index_max};
+    MYCO_ARRAY_PUSH(store->files, store->file_count, store->file_capacity,
+        (struct myco__raft_segment_file){.sequence = sequence, .index_max = index_max});
 }
 
 static struct myco__raft_segment next_segment(
@@ -301,8 +298,7 @@ static void on_file_deleted(struct myco_raft_log *log, int status, struct myco__
         MYCO_WARN(log->env->log, "consensus", "cannot delete an obsolete file of the consensus log",
             "file=%s error=%s", store->obsolete[0], myco_errname(status));
     if (status != 0) return;
-    store->obsolete_count--;
-    memmove(store->obsolete, store->obsolete + 1, store->obsolete_count * sizeof *store->obsolete);
+    MYCO_ARRAY_REMOVE(store->obsolete, store->obsolete_count, 0, 1);
     myco__raft_delete_next_file(log);
     myco__raft_install_continue(log);
 }
@@ -339,8 +335,7 @@ void myco__raft_delete_segments(struct myco_raft_log *log, uint64_t max_index)
         myco__raft_segment_path(log, store->files[i].sequence, path);
         myco__raft_queue_delete(log, path);
     }
-    store->file_count -= drop_count;
-    memmove(store->files, store->files + drop_count, store->file_count * sizeof *store->files);
+    MYCO_ARRAY_REMOVE(store->files, store->file_count, 0, drop_count);
 }
 
 void myco__raft_close_log_files(struct myco_raft_log *log)

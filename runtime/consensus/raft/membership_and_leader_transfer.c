@@ -2,6 +2,8 @@
  * early when the leader is known to be dead. */
 #include "consensus/raft/internal.h"
 
+#include "base/array.h"
+
 #define CANDIDACY_DELAY_MS 25 /* Delay between the voters' candidacies, to avoid a split vote. */
 #define ELECTION_RETRY_WHILE_WRITING_MS                                                            \
     5 /* Retry delay, as libraft starts no election while it writes. */
@@ -25,9 +27,7 @@ static int build_changed_config(const struct myco_raft_log *log, uint64_t id, en
     if (!is_in_config && role == MYCO_ROLE_VOTER) return MYCO_EINVAL; /* It must be added first. */
     if (!is_in_config && config->server_count == MYCO__RAFT_SERVERS_MAX) return MYCO_EFULL;
     if (role == MYCO_ROLE_NONE) {
-        config->server_count--;
-        memmove(&config->servers[index], &config->servers[index + 1],
-            (config->server_count - index) * sizeof config->servers[0]);
+        MYCO_ARRAY_REMOVE(config->servers, config->server_count, index, 1);
     } else {
         config->servers[index] = (struct myco_raft_server){.id = id, .role = role};
         if (!is_in_config) config->server_count++;

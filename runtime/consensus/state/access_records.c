@@ -3,6 +3,7 @@
  * expired according to the sender's clock. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "consensus/state/internal.h"
 
@@ -41,9 +42,7 @@ const struct myco_access_record *myco_state_access(const struct myco_state *stat
 static void remove_record(struct myco_access_table *access, uint32_t index)
 {
     myco_free(access->records[index]);
-    access->count--;
-    memmove(&access->records[index], &access->records[index + 1],
-        (access->count - index) * sizeof *access->records);
+    MYCO_ARRAY_REMOVE(access->records, access->count, index, 1);
 }
 
 static void remove_expired_records(struct myco_access_table *access, uint64_t now_s)
@@ -63,14 +62,7 @@ void myco__access_put(struct myco_access_table *access, const struct myco_access
     record->document = record->bytes;
     if (index < access->count && strcmp(access->records[index]->name, source->name) == 0)
         remove_record(access, index);
-    if (access->count == access->capacity) {
-        access->capacity = access->capacity ? access->capacity * 2 : 16;
-        access->records = myco_realloc(access->records, access->capacity * sizeof *access->records);
-    }
-    memmove(&access->records[index + 1], &access->records[index],
-        (access->count - index) * sizeof *access->records);
-    access->records[index] = record;
-    access->count++;
+    MYCO_ARRAY_INSERT(access->records, access->count, index, record);
 }
 
 static bool read_record(struct myco_reader *in, struct myco_access_record *record)

@@ -4,14 +4,14 @@
 
 #include "consensus/state/internal.h"
 
+#include "base/array.h"
+
 const char myco__removed_message[] = "this node was permanently removed from the cluster: move its "
                                      "data directory away to join as a new node";
 
 bool myco_state_is_removed(const struct myco_state *state, uint64_t id)
 {
-    for (uint32_t i = 0; i < state->removed_id_count; i++)
-        if (state->removed_ids[i] == id) return true;
-    return false;
+    return myco_array_has_u64(state->removed_ids, state->removed_id_count, id);
 }
 
 void myco_command_remove_member(struct myco_buf *out, uint64_t id)
@@ -21,11 +21,8 @@ void myco_command_remove_member(struct myco_buf *out, uint64_t id)
 
 static void record_removed_id(struct myco_state *state, uint64_t id)
 {
-    if (state->removed_id_count == MYCO_REMOVED_IDS_MAX) {
-        memmove(state->removed_ids, state->removed_ids + 1,
-            (MYCO_REMOVED_IDS_MAX - 1) * sizeof *state->removed_ids);
-        state->removed_id_count--;
-    }
+    if (state->removed_id_count == MYCO_REMOVED_IDS_MAX)
+        MYCO_ARRAY_REMOVE(state->removed_ids, state->removed_id_count, 0, 1);
     state->removed_ids[state->removed_id_count++] = id;
 }
 

@@ -2,6 +2,7 @@
  * only for candidates that set any with CAMPAIGN_WITH, and are removed with the candidacy. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "consensus/state/internal.h"
@@ -30,20 +31,13 @@ void myco__candidacy_set(
     uint32_t index = candidacy_index(election, node), count = election->candidacy_count;
     bool has_candidacy = index < count && election->candidacies[index].node == node;
     bool has_options = candidacy && (candidacy->priority || *candidacy->labels);
-    if (!has_options && has_candidacy) {
-        memmove(election->candidacies + index, election->candidacies + index + 1,
-            (count - index - 1) * sizeof *election->candidacies);
-        election->candidacy_count--;
-    }
+    if (!has_options && has_candidacy)
+        MYCO_ARRAY_REMOVE(election->candidacies, election->candidacy_count, index, 1);
     if (!has_options) return;
-    if (!has_candidacy) {
-        election->candidacies =
-            myco_realloc(election->candidacies, (count + 1) * sizeof *election->candidacies);
-        memmove(election->candidacies + index + 1, election->candidacies + index,
-            (count - index) * sizeof *election->candidacies);
-        election->candidacy_count++;
-    }
-    election->candidacies[index] = *candidacy;
+    if (has_candidacy)
+        election->candidacies[index] = *candidacy;
+    else
+        MYCO_ARRAY_INSERT(election->candidacies, election->candidacy_count, index, *candidacy);
     election->candidacies[index].node = node;
 }
 

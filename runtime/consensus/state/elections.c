@@ -1,4 +1,5 @@
 /* Encodes and applies the commands of elections. */
+#include "base/array.h"
 #include "base/mem.h"
 #include "consensus/state/internal.h"
 
@@ -38,9 +39,7 @@ static void remove_candidate(struct myco_election_record *election, uint64_t nod
 {
     for (uint32_t i = 0; i < election->candidate_count; i++) {
         if (election->candidate_ids[i] != node) continue;
-        election->candidate_count--;
-        memmove(election->candidate_ids + i, election->candidate_ids + i + 1,
-            (election->candidate_count - i) * sizeof *election->candidate_ids);
+        MYCO_ARRAY_REMOVE(election->candidate_ids, election->candidate_count, i, 1);
         return;
     }
 }
@@ -80,12 +79,7 @@ int myco__apply_campaign(struct myco__apply_context *apply, bool is_campaign, bo
     while (index < election->candidate_count && election->candidate_ids[index] < node) index++;
     bool is_candidate = index < election->candidate_count && election->candidate_ids[index] == node;
     if (is_campaign && !is_candidate) {
-        uint32_t count = election->candidate_count++;
-        election->candidate_ids =
-            myco_realloc(election->candidate_ids, (count + 1) * sizeof *election->candidate_ids);
-        memmove(election->candidate_ids + index + 1, election->candidate_ids + index,
-            (count - index) * sizeof *election->candidate_ids);
-        election->candidate_ids[index] = node;
+        MYCO_ARRAY_INSERT(election->candidate_ids, election->candidate_count, index, node);
     } else if (!is_campaign && is_candidate) {
         remove_candidate(election, node);
         if (election->holder == node) election->holder = election->holder_generation = 0;

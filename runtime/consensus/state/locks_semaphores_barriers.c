@@ -1,6 +1,7 @@
 /* Applies the commands for locks and barriers. See locks_semaphores_barriers.h. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "consensus/state/internal.h"
@@ -78,11 +79,7 @@ static struct myco_lock_record *find_or_create_lock(
     lock->kind = kind;
     lock->permits = permits;
     myco_text_copy(lock->name, sizeof lock->name, name);
-    locks->list = myco_realloc(locks->list, (locks->count + 1) * sizeof *locks->list);
-    memmove(
-        locks->list + index + 1, locks->list + index, (locks->count - index) * sizeof *locks->list);
-    locks->list[index] = lock;
-    locks->count++;
+    MYCO_ARRAY_INSERT(locks->list, locks->count, index, lock);
     return lock;
 }
 
@@ -90,17 +87,14 @@ static void remove_lock(struct myco_locks *locks, struct myco_lock_record *lock)
 {
     bool found;
     uint32_t index = find_index(locks, lock->kind, lock->name, &found);
-    locks->count--;
-    memmove(
-        locks->list + index, locks->list + index + 1, (locks->count - index) * sizeof *locks->list);
+    MYCO_ARRAY_REMOVE(locks->list, locks->count, index, 1);
     myco_free(lock->entries);
     myco_free(lock);
 }
 
 static void append_entry(struct myco_lock_record *lock, struct myco_lock_entry entry)
 {
-    lock->entries = myco_realloc(lock->entries, (lock->count + 1) * sizeof *lock->entries);
-    lock->entries[lock->count++] = entry;
+    MYCO_ARRAY_APPEND(lock->entries, lock->count, entry);
 }
 
 static void notify_change(struct myco_state *state, const struct myco_lock_record *lock,
@@ -150,9 +144,7 @@ static void release_barrier_if_full(struct myco_state *state, struct myco_lock_r
 static void remove_entry(struct myco_lock_record *lock, uint32_t index)
 {
     lock->holder_count -= lock->kind == MYCO_LOCK_LOCK && lock->entries[index].epoch != 0;
-    lock->count--;
-    memmove(lock->entries + index, lock->entries + index + 1,
-        (lock->count - index) * sizeof *lock->entries);
+    MYCO_ARRAY_REMOVE(lock->entries, lock->count, index, 1);
 }
 
 /* Grants the free permits to waiters, and removes the lock if it has no entries. */

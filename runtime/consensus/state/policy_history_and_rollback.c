@@ -7,6 +7,7 @@
  * The commands POLICY and ROLLBACK are from older releases. ROLLBACK removes the newest version. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "consensus/state/internal.h"
@@ -78,9 +79,7 @@ void myco__state_add_policy_version(
                              : NULL;
     if (record->version_count == MYCO_POLICY_HISTORY_MAX) {
         free_version(&record->versions[0]);
-        memmove(record->versions, record->versions + 1,
-            (MYCO_POLICY_HISTORY_MAX - 1) * sizeof *record->versions);
-        record->version_count--;
+        MYCO_ARRAY_REMOVE(record->versions, record->version_count, 0, 1);
     }
     record->versions[record->version_count++] = copy;
 }

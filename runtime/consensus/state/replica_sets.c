@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "consensus/state/internal.h"
 
 static const struct myco_member_record *current_member(
@@ -17,17 +18,14 @@ static void remove_holder(struct myco_replica_holder *holders, uint8_t *count, u
 {
     for (uint8_t i = 0; i < *count; i++) {
         if (holders[i].node != node) continue;
-        memmove(holders + i, holders + i + 1, (size_t)(*count - i - 1) * sizeof *holders);
-        (*count)--;
+        MYCO_ARRAY_REMOVE(holders, *count, i, 1);
         return;
     }
 }
 
 bool myco_shard_has_target_node(const struct myco_shard_record *shard, uint64_t node)
 {
-    for (uint8_t i = 0; i < shard->target_count; i++)
-        if (shard->target_nodes[i] == node) return true;
-    return false;
+    return myco_array_has_u64(shard->target_nodes, shard->target_count, node);
 }
 
 uint64_t myco_shard_surplus_replica(const struct myco_shard_record *shard)

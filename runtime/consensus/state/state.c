@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 
@@ -120,11 +121,7 @@ struct myco_election_record *myco__state_ensure_election(struct myco_state *stat
     if (state->election_count >= MYCO_ELECTIONS_MAX) return NULL;
     struct myco_election_record *election = myco_alloc(sizeof *election);
     myco_text_copy(election->name, sizeof election->name, name);
-    uint32_t old_count = state->election_count++;
-    state->elections = myco_realloc(state->elections, (old_count + 1) * sizeof *state->elections);
-    memmove(state->elections + index + 1, state->elections + index,
-        (old_count - index) * sizeof *state->elections);
-    state->elections[index] = election;
+    MYCO_ARRAY_INSERT(state->elections, state->election_count, index, election);
     return election;
 }
 
@@ -163,8 +160,7 @@ struct myco_septum_record *myco__state_septum_add(
     myco_text_copy(septum->name, sizeof septum->name, name);
     septum->options = *options;
     septum->shards = myco_alloc(options->shard_count * sizeof *septum->shards);
-    state->septa = myco_realloc(state->septa, (state->septum_count + 1) * sizeof *state->septa);
-    state->septa[state->septum_count++] = septum;
+    MYCO_ARRAY_APPEND(state->septa, state->septum_count, septum);
     return septum;
 }
 
@@ -173,9 +169,7 @@ void myco__state_septum_remove(struct myco_state *state, struct myco_septum_reco
     uint32_t index = 0;
     if (septum->reshard) myco__reshard_end(state, septum, "");
     while (state->septa[index] != septum) index++;
-    state->septum_count--;
-    memmove(state->septa + index, state->septa + index + 1,
-        (state->septum_count - index) * sizeof *state->septa);
+    MYCO_ARRAY_REMOVE(state->septa, state->septum_count, index, 1);
     if (state->events.on_septum_deleted)
         state->events.on_septum_deleted(septum, state->events.data);
     free_septum(septum);

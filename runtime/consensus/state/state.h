@@ -230,7 +230,7 @@ struct myco_access_record {
 };
 struct myco_access_table {
     struct myco_access_record **records; /* Sorted by name. */
-    uint32_t count, capacity;
+    uint32_t count;
     uint64_t change_count; /* Counts changes, and supplies each record's version. */
 };
 

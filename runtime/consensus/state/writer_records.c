@@ -1,6 +1,7 @@
 /* Write-behind writers in the replicated state: registration, removal, snapshots and backups. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "consensus/state/internal.h"
@@ -45,10 +46,8 @@ void myco__writers_free(struct myco_septum_record *septum)
 static struct myco_writer *add_writer(
     struct myco_septum_record *septum, uint64_t id, const char *name)
 {
-    septum->writers =
-        myco_realloc(septum->writers, (septum->writer_count + 1) * sizeof *septum->writers);
-    struct myco_writer *writer = &septum->writers[septum->writer_count++];
-    *writer = (struct myco_writer){.id = id};
+    MYCO_ARRAY_APPEND(septum->writers, septum->writer_count, (struct myco_writer){.id = id});
+    struct myco_writer *writer = &septum->writers[septum->writer_count - 1];
     myco_text_copy(writer->name, sizeof writer->name, name);
     return writer;
 }

@@ -14,6 +14,7 @@
  *   bus_codec.c         the encoding of the bus's messages */
 #pragma once
 
+#include "base/array.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -163,14 +164,7 @@ struct myco__queue_group_assignment {
         size_t count, capacity;                                                                    \
     }
 #define MYCO__ARRAY_ADD(array, item)                                                               \
-    do {                                                                                           \
-        if ((array)->count == (array)->capacity) {                                                 \
-            (array)->capacity = (array)->capacity ? (array)->capacity * 2 : 16;                    \
-            (array)->items =                                                                       \
-                myco_realloc((array)->items, (array)->capacity * sizeof(*(array)->items));         \
-        }                                                                                          \
-        (array)->items[(array)->count++] = (item);                                                 \
-    } while (0)
+    MYCO_ARRAY_PUSH((array)->items, (array)->count, (array)->capacity, item)
 
 struct myco_bus {
     struct myco_env *env;

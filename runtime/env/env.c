@@ -10,13 +10,10 @@
 #include "env/env.h"
 
 #include "base/assert.h"
-#include "base/mem.h"
 #include "base/wide_multiply.h"
 
-#define NOT_IN_HEAP          SIZE_MAX
-#define CLOSED_HEAP_CAPACITY SIZE_MAX /* the value of heap_capacity after closing */
-#define WAKE_NEVER           UINT64_MAX
-#define WAKE_NOW             0
+#define WAKE_NEVER UINT64_MAX
+#define WAKE_NOW   0
 
 #define EARLY_FIRED_TIMERS_MAX 32 /* The most timers that myco_env_align_ticks() fires early. */
 
@@ -34,62 +31,19 @@ uint64_t myco_random_below(struct myco_env *env, uint64_t bound)
     return myco_multiply_high(myco_random_u64(env), bound);
 }
 
-/* The timers form a binary min-heap, ordered by due time and then by start order. */
-
-static bool fires_before(const struct myco_timer *a, const struct myco_timer *b)
+static struct myco_timer *timer_of(const struct myco_heap_node *node)
 {
-    return a->due_ns != b->due_ns ? a->due_ns < b->due_ns : a->sequence < b->sequence;
+    return MYCO_CONTAINER(node, struct myco_timer, due);
 }
 
-static void heap_set(struct myco_env *env, struct myco_timer *timer, size_t index)
+static bool was_started_first(const struct myco_heap_node *a, const struct myco_heap_node *b)
 {
-    env->timer_heap[index] = timer;
-    timer->heap_index = index;
+    return timer_of(a)->sequence < timer_of(b)->sequence;
 }
 
-static void sift_up(struct myco_env *env, struct myco_timer *timer, size_t index)
+static uint64_t first_due_ns(const struct myco_env *env)
 {
-    while (index > 0 && fires_before(timer, env->timer_heap[(index - 1) / 2])) {
-        heap_set(env, env->timer_heap[(index - 1) / 2], index);
-        index = (index - 1) / 2;
-    }
-    heap_set(env, timer, index);
-}
-
-static void sift_down(struct myco_env *env, struct myco_timer *timer, size_t index)
-{
-    for (;;) {
-        size_t child = 2 * index + 1;
-        if (child >= env->heap_count) break;
-        if (child + 1 < env->heap_count &&
-            fires_before(env->timer_heap[child + 1], env->timer_heap[child])) {
-            child++;
-        }
-        if (!fires_before(env->timer_heap[child], timer)) break;
-        heap_set(env, env->timer_heap[child], index);
-        index = child;
-    }
-    heap_set(env, timer, index);
-}
-
-static void heap_add(struct myco_env *env, struct myco_timer *timer)
-{
-    if (env->heap_count == env->heap_capacity) {
-        env->heap_capacity = env->heap_capacity == 0 ? 16 : env->heap_capacity * 2;
-        env->timer_heap =
-            myco_realloc(env->timer_heap, env->heap_capacity * sizeof(struct myco_timer *));
-    }
-    sift_up(env, timer, env->heap_count++);
-}
-
-static void heap_remove(struct myco_env *env, struct myco_timer *timer)
-{
-    size_t index = timer->heap_index;
-    struct myco_timer *last = env->timer_heap[--env->heap_count];
-    timer->heap_index = NOT_IN_HEAP;
-    if (last == timer) return;
-    sift_down(env, last, index);
-    sift_up(env, last, last->heap_index);
+    return env->timers.count > 0 ? myco_heap_first(&env->timers)->key : WAKE_NEVER;
 }
 
 /* Requests a wakeup at `ns`, unless an earlier one is pending. It does nothing during a loop
@@ -103,8 +57,7 @@ static void request_wake(struct myco_env *env, uint64_t ns)
 
 static uint64_t next_wake_ns(const struct myco_env *env)
 {
-    if (!myco_list_empty(&env->deferred_calls)) return WAKE_NOW;
-    return env->heap_count > 0 ? env->timer_heap[0]->due_ns : WAKE_NEVER;
+    return myco_list_empty(&env->deferred_calls) ? first_due_ns(env) : WAKE_NOW;
 }
 
 /* Postpones the pending wakeup if it was for the timer at `stopped_ns`, which has been stopped. */
@@ -118,7 +71,7 @@ static void postpone_loop_wakeup(struct myco_env *env, uint64_t stopped_ns)
 
 void myco_timer_init(struct myco_timer *timer, struct myco_env *env, myco_timer_cb cb, void *data)
 {
-    *timer = (struct myco_timer){.env = env, .cb = cb, .data = data, .heap_index = NOT_IN_HEAP};
+    *timer = (struct myco_timer){.env = env, .cb = cb, .data = data};
 }
 
 static uint64_t add_saturated(uint64_t a, uint64_t b)
@@ -134,16 +87,13 @@ static uint64_t ms_to_ns(uint64_t ms)
 static void schedule_timer(struct myco_timer *timer, uint64_t due_ns, uint64_t repeat_ns)
 {
     struct myco_env *env = timer->env;
-    bool was_active = myco_timer_active(timer);
-    uint64_t previous_due_ns = was_active ? timer->due_ns : WAKE_NEVER;
-    if (was_active) heap_remove(env, timer);
-    if (env->heap_capacity == CLOSED_HEAP_CAPACITY) return;
-    timer->due_ns = due_ns;
+    uint64_t previous_due_ns = myco_timer_active(timer) ? timer->due.key : WAKE_NEVER;
+    if (env->is_closed) return;
     timer->repeat_ns = repeat_ns;
     timer->is_aligned = false;
     timer->sequence = env->timer_sequence++;
-    heap_add(env, timer);
-    request_wake(env, env->timer_heap[0]->due_ns);
+    myco_heap_put(&env->timers, &timer->due, due_ns);
+    request_wake(env, first_due_ns(env));
     postpone_loop_wakeup(env, previous_due_ns);
 }
 
@@ -184,42 +134,40 @@ void myco_timer_start_aligned_now(struct myco_timer *timer, uint64_t period_ms)
     timer->is_aligned = true;
 }
 
-/* Appends to `found` the aligned timers due by `until_ns` in the heap's subtree at `index`. */
-static size_t find_aligned_timers(const struct myco_env *env, size_t index, uint64_t until_ns,
-    struct myco_timer *found[EARLY_FIRED_TIMERS_MAX], size_t count)
+struct early_timers {
+    struct myco_heap_node *nodes[EARLY_FIRED_TIMERS_MAX];
+    size_t count;
+};
+
+static void collect_if_aligned(struct myco_heap_node *node, void *data)
 {
-    if (index >= env->heap_count || env->timer_heap[index]->due_ns > until_ns) return count;
-    if (env->timer_heap[index]->is_aligned && count < EARLY_FIRED_TIMERS_MAX)
-        found[count++] = env->timer_heap[index];
-    count = find_aligned_timers(env, 2 * index + 1, until_ns, found, count);
-    return find_aligned_timers(env, 2 * index + 2, until_ns, found, count);
+    struct early_timers *early = data;
+    if (timer_of(node)->is_aligned && early->count < EARLY_FIRED_TIMERS_MAX)
+        early->nodes[early->count++] = node;
 }
 
 /* Leaves overdue timers unchanged, because their lateness measures the event-loop lag. */
 void myco_env_align_ticks(struct myco_env *env, uint64_t period_ms)
 {
-    struct myco_timer *timers[EARLY_FIRED_TIMERS_MAX];
+    struct early_timers early = {0};
     uint64_t now_ns = myco_now_ns(env), period_ns = ms_to_ns(period_ms);
-    if (env->heap_capacity == CLOSED_HEAP_CAPACITY) return;
+    if (env->is_closed) return;
     env->tick_origin_ns = now_ns + period_ns / 4 - period_ns;
-    size_t timer_count = find_aligned_timers(env, 0, now_ns + period_ns / 2, timers, 0);
-    for (size_t i = 0; i < timer_count; i++) {
-        if (timers[i]->due_ns <= now_ns) continue;
-        timers[i]->due_ns = now_ns;
-        sift_up(env, timers[i], timers[i]->heap_index);
-    }
-    if (timer_count > 0) request_wake(env, env->timer_heap[0]->due_ns);
+    myco_heap_each(&env->timers, now_ns + period_ns / 2, collect_if_aligned, &early);
+    for (size_t i = 0; i < early.count; i++)
+        if (early.nodes[i]->key > now_ns) myco_heap_put(&env->timers, early.nodes[i], now_ns);
+    if (early.count > 0) request_wake(env, first_due_ns(env));
 }
 
 void myco_env_reschedule_ticks(struct myco_env *env, uint64_t ms)
 {
-    if (env->heap_capacity == CLOSED_HEAP_CAPACITY) return;
+    if (env->is_closed) return;
     uint64_t now_ns = env->tick_origin_ns = myco_now_ns(env);
-    for (size_t i = 0; i < env->heap_count; i++) {
-        struct myco_timer *timer = env->timer_heap[i];
-        if (timer->is_aligned && timer->due_ns > now_ns) timer->due_ns = now_ns + ms_to_ns(ms);
+    for (size_t i = 0; i < env->timers.count; i++) {
+        struct myco_heap_node *due = env->timers.nodes[i];
+        if (timer_of(due)->is_aligned && due->key > now_ns) due->key = now_ns + ms_to_ns(ms);
     }
-    for (size_t i = env->heap_count / 2; i-- > 0;) sift_down(env, env->timer_heap[i], i);
+    myco_heap_reorder(&env->timers);
     if (env->wake_at_ns == WAKE_NOW) return; /* The iteration's end will set the wakeup. */
     env->wake_at_ns = next_wake_ns(env);
     env->ops->wake_at(env, env->wake_at_ns);
@@ -228,21 +176,21 @@ void myco_env_reschedule_ticks(struct myco_env *env, uint64_t ms)
 void myco_timer_stop(struct myco_timer *timer)
 {
     if (!myco_timer_active(timer)) return;
-    heap_remove(timer->env, timer);
-    postpone_loop_wakeup(timer->env, timer->due_ns);
+    myco_heap_remove(&timer->env->timers, &timer->due);
+    postpone_loop_wakeup(timer->env, timer->due.key);
 }
 
 bool myco_timer_active(const struct myco_timer *timer)
 {
-    return timer->env != NULL && timer->heap_index != NOT_IN_HEAP;
+    return myco_heap_node_is_queued(&timer->due);
 }
 
 /* Removes or reschedules the timer first, because its callback may stop, restart or free it. */
 static void fire_timer(struct myco_timer *timer, uint64_t now_ns)
 {
-    uint64_t repeat_ns = timer->repeat_ns, due_ns = add_saturated(timer->due_ns, repeat_ns);
+    uint64_t repeat_ns = timer->repeat_ns, due_ns = add_saturated(timer->due.key, repeat_ns);
     if (repeat_ns == 0) {
-        heap_remove(timer->env, timer);
+        myco_heap_remove(&timer->env->timers, &timer->due);
     } else if (timer->is_aligned) {
         myco_timer_start_aligned(timer, repeat_ns / 1000000);
     } else {
@@ -256,13 +204,13 @@ static void fire_timer(struct myco_timer *timer, uint64_t now_ns)
 __attribute__((noinline)) static void run_timers(struct myco_env *env)
 {
     uint64_t now_ns = myco_now_ns(env), sequence_end = env->timer_sequence;
-    uint64_t due_ns = env->heap_count > 0 ? env->timer_heap[0]->due_ns : now_ns;
+    uint64_t due_ns = first_due_ns(env);
     uint64_t lag_ns = env->has_loop_started && due_ns < now_ns ? now_ns - due_ns : 0;
     if (lag_ns > env->max_lag_ns) env->max_lag_ns = lag_ns;
     env->has_loop_started = true;
-    while (env->heap_count > 0) {
-        struct myco_timer *first = env->timer_heap[0];
-        if (first->due_ns > now_ns || first->sequence >= sequence_end) break;
+    while (env->timers.count > 0) {
+        struct myco_timer *first = timer_of(myco_heap_first(&env->timers));
+        if (first->due.key > now_ns || first->sequence >= sequence_end) break;
         fire_timer(first, now_ns);
     }
 }
@@ -273,7 +221,7 @@ void myco_defer(
     deferred->cb = cb;
     deferred->data = data;
     if (deferred->link.next == NULL) myco_list_init(&deferred->link);
-    if (!myco_list_empty(&deferred->link) || env->heap_capacity == CLOSED_HEAP_CAPACITY) return;
+    if (!myco_list_empty(&deferred->link) || env->is_closed) return;
     myco_list_append(&env->deferred_calls, &deferred->link);
     request_wake(env, WAKE_NOW);
 }
@@ -299,33 +247,31 @@ static void run_deferred(struct myco_env *env)
 void myco__env_init(struct myco_env *env, const struct myco_env_ops *ops)
 {
     env->ops = ops;
-    env->timer_heap = NULL;
-    env->heap_count = env->heap_capacity = 0;
+    env->timers = (struct myco_heap){.wins_tie = was_started_first};
     env->timer_sequence = 0;
     env->wake_at_ns = WAKE_NEVER;
     env->tick_origin_ns = env->max_lag_ns = 0;
-    env->has_loop_started = false;
+    env->has_loop_started = env->is_closed = false;
     myco_list_init(&env->deferred_calls);
 }
 
 void myco__env_close(struct myco_env *env)
 {
-    while (env->heap_count > 0) heap_remove(env, env->timer_heap[0]);
+    while (env->timers.count > 0) myco_heap_remove(&env->timers, myco_heap_first(&env->timers));
     while (myco_list_pop(&env->deferred_calls) != NULL) {
     }
-    myco_free(env->timer_heap);
-    env->timer_heap = NULL;
-    env->heap_capacity = CLOSED_HEAP_CAPACITY;
+    myco_heap_free(&env->timers);
+    env->is_closed = true;
     env->wake_at_ns = WAKE_NEVER;
 }
 
 void myco__env_run_due_callbacks(struct myco_env *env)
 {
-    if (env->heap_capacity == CLOSED_HEAP_CAPACITY) return;
+    if (env->is_closed) return;
     env->wake_at_ns = WAKE_NOW; /* Suppresses wakeup requests during this iteration. */
     run_deferred(env);
     run_timers(env);
-    if (env->heap_capacity == CLOSED_HEAP_CAPACITY) return; /* A callback closed the env. */
+    if (env->is_closed) return; /* A callback closed the env. */
     env->wake_at_ns = next_wake_ns(env);
     env->ops->wake_at(env, env->wake_at_ns);
 }

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "base/addr.h"
+#include "base/heap.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/metric.h"
@@ -55,13 +56,13 @@ struct myco_env {
     struct myco_latency latency, voter_latency; /* The worst among all peers, and among voters. */
     bool is_disk_hung;                          /* This node's disk does not complete syncs. */
     /* private */
-    struct myco_timer **timer_heap;
-    size_t heap_count, heap_capacity;
+    struct myco_heap timers;
     uint64_t timer_sequence, wake_at_ns,
         tick_origin_ns; /* Aligned timers fire a whole number of periods after tick_origin_ns. */
     struct myco_list deferred_calls;
     uint64_t max_lag_ns;   /* The longest timer delay since the last myco_env_take_lag_ns(). */
     bool has_loop_started; /* The first loop iteration has run. */
+    bool is_closed;
 };
 
 static inline uint64_t myco_now_ns(struct myco_env *env)
@@ -94,9 +95,9 @@ struct myco_timer {
     myco_timer_cb cb;
     void *data;
     /* private */
-    uint64_t due_ns, sequence, repeat_ns;
+    struct myco_heap_node due; /* Its key is the due time in nanoseconds. */
+    uint64_t sequence, repeat_ns;
     bool is_aligned;
-    size_t heap_index; /* SIZE_MAX if the timer is not active */
 };
 void myco_timer_init(struct myco_timer *timer, struct myco_env *env, myco_timer_cb cb, void *data);
 void myco_timer_start(struct myco_timer *timer, uint64_t delay_ms, uint64_t repeat_ms);

@@ -81,6 +81,7 @@ static void clear_messages(struct myco_group *group)
     group->can_save_as_delta = false;
     myco_map_free(&group->keys);
     myco_map_free(&group->members);
+    myco_heap_free(&group->timers);
 }
 
 void myco_group_free(struct myco_group *group)
@@ -572,7 +573,7 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
     MYCO_OFFSETS_EACH (offset, &overdue, 1, UINT64_MAX) expire_slot(group, slot_at(group, offset));
     myco_offsets_free(&overdue);
     MYCO_CHECK_INVARIANTS(myco_group_check_invariants(group));
-    return group->timer_count ? myco_offsets_next(&group->timers, 1) - 1 : UINT64_MAX;
+    return group->timers.count ? myco_heap_first(&group->timers)->key : UINT64_MAX;
 }
 
 bool myco_group_next_dead_letter(const struct myco_group *group, uint64_t after, uint64_t *offset,
@@ -637,7 +638,7 @@ static uint64_t highest_delivered(const struct myco_group *group)
 static uint32_t count_delayed_messages(const struct myco_group *group)
 {
     struct myco_offsets due_offsets = {0};
-    uint32_t delayed_count = group->timer_count - group->state_counts[MYCO__SLOT_IN_FLIGHT];
+    uint32_t delayed_count = group->timers.count - group->state_counts[MYCO__SLOT_IN_FLIGHT];
     myco__group_find_due_offsets(group, &due_offsets);
     MYCO_OFFSETS_EACH (offset, &due_offsets, 1, UINT64_MAX)
         delayed_count -= slot_at(group, offset)->status.state != MYCO__SLOT_IN_FLIGHT;

@@ -1,6 +1,7 @@
 /* Private state of a consumer group. A slot tracks one message that is in progress. */
 #pragma once
 
+#include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "stream/consumer_group.h"
@@ -30,7 +31,8 @@ struct myco__slot {
     uint64_t offset;
     /* The group's `changes` count at this message's last failure. */
     uint64_t last_failure_change_number;
-    struct myco_list link;                  /* In the ready queue, or in the list of its timer. */
+    struct myco_list link;                  /* In the ready queue. */
+    struct myco_heap_node timer;            /* In the group's `timers`. */
     struct myco_list member_link;           /* In the list of its member's slots. */
     struct myco__slot *key_prev, *key_next; /* Its neighbours in the queue of its key. */
     uint64_t key;
@@ -61,10 +63,10 @@ struct myco_group {
     /* Indexes over `slots`, which consumer_group_slots.c maintains: */
     struct myco_list ready_slots;
     struct myco_offsets dead_letter_offsets;
-    struct myco_offsets timers; /* Maps due_ms + 1 to the list of slots that are due then. */
-    struct myco_map members;    /* Maps a member ID to its struct myco__group_member. */
+    struct myco_heap timers; /* The slots that have a timeout or a delay, by `due_ms`. */
+    struct myco_map members; /* Maps a member ID to its struct myco__group_member. */
     uint32_t state_counts[MYCO__SLOT_STATES];
-    uint32_t retried_count, timer_count; /* `timer_count` counts the slots in `timers`. */
+    uint32_t retried_count;
 };
 
 /* ── consumer_group_slots.c ── */

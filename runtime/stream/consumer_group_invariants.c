@@ -39,6 +39,7 @@ static void check_slots(const struct myco_group *group)
         MYCO_ASSERT(state_counts[state] == group->state_counts[state]);
     MYCO_LIST_EACH (item, &group->ready_slots) ready++;
     MYCO_ASSERT(ready == state_counts[MYCO__SLOT_READY]);
+    myco_heap_check_invariants(&group->timers);
     /* Every examined message is either acknowledged or in progress. */
     MYCO_ASSERT(myco_offsets_count(&group->slots, 1, group->cursor - 1) +
                     myco_offsets_count(&group->acked, 1, group->cursor - 1) ==
@@ -53,9 +54,8 @@ void myco_group_check_invariants(const struct myco_group *group)
     /* `floor`, the end of the acknowledged prefix, is always as high as possible. */
     MYCO_ASSERT(myco_offsets_count(&group->acked, 1, group->floor + 1) == 0);
     MYCO_ASSERT(group->dead_letter_offsets.count == state_counts[MYCO__SLOT_DEAD]);
-    MYCO_ASSERT(group->timer_count >=
+    MYCO_ASSERT(group->timers.count >=
                 state_counts[MYCO__SLOT_IN_FLIGHT] + state_counts[MYCO__SLOT_WAITING]);
-    MYCO_ASSERT(!group->timer_count == !group->timers.count);
     MYCO_ASSERT(group->retried_count <= group->slots.count);
     MYCO_ASSERT(group->members.count <= state_counts[MYCO__SLOT_IN_FLIGHT]);
     if (myco_invariants_sample(group->slots.count)) check_slots(group);

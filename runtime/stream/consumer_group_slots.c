@@ -14,36 +14,6 @@ static bool is_redelivery(const struct myco__slot_status *status)
     return status->failure_count + (status->state == MYCO__SLOT_IN_FLIGHT) > 1;
 }
 
-/* Unlinks the item. Returns the head of its list if that is now empty, and otherwise NULL. */
-static struct myco_list *unlink_and_get_emptied_list(struct myco_list *item)
-{
-    struct myco_list *neighbor = item->next;
-    myco_list_remove(item);
-    return myco_list_empty(neighbor) ? neighbor : NULL;
-}
-
-static void start_timer(struct myco_group *group, struct myco__slot *slot)
-{
-    uint64_t key = slot->status.due_ms + 1;
-    struct myco_list *due_list = myco_offsets_value(&group->timers, key);
-    if (!due_list) {
-        due_list = myco_alloc(sizeof *due_list);
-        myco_list_init(due_list);
-        myco_offsets_add(&group->timers, key, key, due_list);
-    }
-    myco_list_append(due_list, &slot->link);
-    group->timer_count++;
-}
-
-static void stop_timer(struct myco_group *group, struct myco__slot *slot)
-{
-    struct myco_list *emptied_list = unlink_and_get_emptied_list(&slot->link);
-    group->timer_count--;
-    if (!emptied_list) return;
-    myco_offsets_remove(&group->timers, slot->status.due_ms + 1, slot->status.due_ms + 1);
-    myco_free(emptied_list);
-}
-
 static void add_to_member(struct myco_group *group, struct myco__slot *slot)
 {
     struct myco__group_member *member_state = myco_map_get(&group->members, slot->status.member);
@@ -58,7 +28,9 @@ static void add_to_member(struct myco_group *group, struct myco__slot *slot)
 
 static void remove_from_member(struct myco_group *group, struct myco__slot *slot)
 {
-    if (unlink_and_get_emptied_list(&slot->member_link)) {
+    const struct myco_list *neighbour = slot->member_link.next;
+    myco_list_remove(&slot->member_link);
+    if (myco_list_empty(neighbour)) { /* It is the head, so the member has no other slot. */
         myco_free(myco_map_del(&group->members, slot->status.member));
     } else if (slot->status.is_retried_alone) {
         struct myco__group_member *state = myco_map_get(&group->members, slot->status.member);
@@ -70,7 +42,7 @@ static void index_slot(struct myco_group *group, struct myco__slot *slot)
 {
     group->state_counts[slot->status.state]++;
     group->retried_count += is_redelivery(&slot->status);
-    if (has_timer(&slot->status)) start_timer(group, slot);
+    if (has_timer(&slot->status)) myco_heap_put(&group->timers, &slot->timer, slot->status.due_ms);
     if (slot->status.member) add_to_member(group, slot);
     if (slot->status.state == MYCO__SLOT_READY) myco_list_append(&group->ready_slots, &slot->link);
     if (slot->status.state == MYCO__SLOT_DEAD)
@@ -81,7 +53,7 @@ static void unindex_slot(struct myco_group *group, struct myco__slot *slot)
 {
     group->state_counts[slot->status.state]--;
     group->retried_count -= is_redelivery(&slot->status);
-    if (has_timer(&slot->status)) stop_timer(group, slot);
+    myco_heap_remove(&group->timers, &slot->timer);
     if (slot->status.member) remove_from_member(group, slot);
     if (slot->status.state == MYCO__SLOT_READY) myco_list_remove(&slot->link);
     if (slot->status.state == MYCO__SLOT_DEAD)
@@ -116,16 +88,15 @@ void myco__slot_free(struct myco_group *group, struct myco__slot *slot)
     myco_free(slot);
 }
 
+static void add_timer_offset(struct myco_heap_node *timer, void *found)
+{
+    uint64_t offset = MYCO_CONTAINER(timer, struct myco__slot, timer)->offset;
+    myco_offsets_add(found, offset, offset, NULL);
+}
+
 void myco__group_find_due_offsets(const struct myco_group *group, struct myco_offsets *found)
 {
-    MYCO_OFFSET_RUNS_EACH (timer, &group->timers, 1) {
-        struct myco_list *due_list = timer.value;
-        if (timer.first - 1 > group->now_ms) return;
-        MYCO_LIST_EACH (item, due_list) {
-            uint64_t offset = MYCO_CONTAINER(item, struct myco__slot, link)->offset;
-            myco_offsets_add(found, offset, offset, NULL);
-        }
-    }
+    myco_heap_each(&group->timers, group->now_ms, add_timer_offset, found);
 }
 
 void myco__group_find_in_flight(

@@ -1,23 +1,19 @@
 /* Orders entries in one heap by due time, and one heap per job queue. An entry is in at most one
- * heap, and stores its index in it. */
+ * heap. */
 #include "stream/scheduler/due_and_priority_index.h"
 
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/heap.h"
 #include "base/invariants.h"
+#include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
 #include "stream/subjects.h"
 
-struct due_index_heap {
-    struct due_index_entry **items;
-    uint32_t count, capacity;
-    bool (*is_before)(const struct due_index_entry *a, const struct due_index_entry *b);
-};
-
 struct queue {
-    struct due_index_heap ready_jobs;
+    struct myco_heap ready_jobs;
     uint32_t counts[MYCO_JOB_DEAD + 1];
     char name[MYCO_TIMED_KEY_LENGTH_MAX + 1];
 };
@@ -25,10 +21,10 @@ struct queue {
 struct due_index_entry {
     struct myco_due_index_item item;   /* Must be first. Its key points to `bytes`. */
     struct due_index_entry *hash_next; /* The next entry with the same hash. */
-    struct due_index_heap *heap;       /* NULL if it is in no heap. */
-    uint32_t heap_index;
+    struct myco_heap *heap;            /* NULL if it is in no heap. */
+    struct myco_heap_node node;        /* Its key is the wake time, or the job's rank if ready. */
     int32_t priority;
-    uint64_t wake_ms, due_ms, order;
+    uint64_t due_ms, order;
     struct queue *queue; /* NULL unless it is a job. */
     char bytes[];
 };
@@ -36,71 +32,32 @@ struct due_index_entry {
 struct myco_due_index {
     struct myco_map entries; /* By the hash of the key. */
     struct myco_map queues;  /* By the hash of the name, while a queue has jobs. */
-    struct due_index_heap due_heap;
+    struct myco_heap due_heap;
     uint32_t count, job_counts[MYCO_JOB_DEAD + 1], kind_counts[MYCO_TIMED_JOB + 1];
 };
 
-static bool wakes_earlier(const struct due_index_entry *a, const struct due_index_entry *b)
+static struct due_index_entry *entry_of(const struct myco_heap_node *node)
 {
-    if (a->wake_ms != b->wake_ms) return a->wake_ms < b->wake_ms;
-    return a->due_ms != b->due_ms ? a->due_ms < b->due_ms : a->order < b->order;
+    return MYCO_CONTAINER(node, struct due_index_entry, node);
 }
 
-static bool is_more_urgent(const struct due_index_entry *a, const struct due_index_entry *b)
+static bool was_pushed_first(const struct myco_heap_node *a, const struct myco_heap_node *b)
 {
-    return a->priority != b->priority ? a->priority > b->priority : a->order < b->order;
+    return entry_of(a)->order < entry_of(b)->order;
 }
 
-static void heap_set(struct due_index_heap *heap, uint32_t index, struct due_index_entry *entry)
+static bool was_due_first(const struct myco_heap_node *a, const struct myco_heap_node *b)
 {
-    heap->items[index] = entry;
-    entry->heap_index = index;
+    uint64_t a_ms = entry_of(a)->due_ms, b_ms = entry_of(b)->due_ms;
+    return a_ms != b_ms ? a_ms < b_ms : was_pushed_first(a, b);
 }
 
-static void heap_sift(struct due_index_heap *heap, uint32_t index)
+/* Moves the entry to `heap`, or to none if that is NULL. */
+static void move_to_heap(struct due_index_entry *entry, struct myco_heap *heap, uint64_t key)
 {
-    struct due_index_entry *entry = heap->items[index];
-    for (; index && heap->is_before(entry, heap->items[(index - 1) / 2]); index = (index - 1) / 2)
-        heap_set(heap, index, heap->items[(index - 1) / 2]);
-    for (uint32_t child; (child = 2 * index + 1) < heap->count; index = child) {
-        if (child + 1 < heap->count && heap->is_before(heap->items[child + 1], heap->items[child]))
-            child++;
-        if (!heap->is_before(heap->items[child], entry)) break;
-        heap_set(heap, index, heap->items[child]);
-    }
-    heap_set(heap, index, entry);
-}
-
-static void heap_remove(struct due_index_entry *entry)
-{
-    struct due_index_heap *heap = entry->heap;
-    if (!heap) return;
-    uint32_t index = entry->heap_index;
-    struct due_index_entry *last = heap->items[--heap->count];
-    entry->heap = NULL;
-    if (last == entry) return;
-    heap_set(heap, index, last);
-    heap_sift(heap, index);
-}
-
-static void heap_insert(struct due_index_heap *heap, struct due_index_entry *entry)
-{
-    heap_remove(entry);
-    if (heap->count == heap->capacity) {
-        heap->capacity = heap->capacity ? heap->capacity * 2 : 16;
-        heap->items = myco_realloc(heap->items, heap->capacity * sizeof(struct due_index_entry *));
-    }
+    if (entry->heap) myco_heap_remove(entry->heap, &entry->node);
     entry->heap = heap;
-    heap_set(heap, heap->count, entry);
-    heap_sift(heap, heap->count++);
-}
-
-static void set_wake_time(
-    struct myco_due_index *due_index, struct due_index_entry *entry, uint64_t ms)
-{
-    heap_remove(entry);
-    entry->wake_ms = ms;
-    if (ms) heap_insert(&due_index->due_heap, entry);
+    if (heap) myco_heap_put(heap, &entry->node, key);
 }
 
 struct myco_slice myco_timed_queue_name(struct myco_slice key)
@@ -118,7 +75,7 @@ static struct queue *get_job_queue(
     struct queue *queue = myco_map_get(&due_index->queues, hash);
     if (queue || !create || !name.size || name.size >= sizeof queue->name) return queue;
     queue = myco_alloc(sizeof *queue);
-    queue->ready_jobs.is_before = is_more_urgent;
+    queue->ready_jobs.wins_tie = was_pushed_first;
     memcpy(queue->name, name.data, name.size);
     myco_map_put(&due_index->queues, hash, queue);
     return queue;
@@ -148,7 +105,7 @@ static void leave_queue(struct myco_due_index *due_index, const struct due_index
     due_index->job_counts[entry->item.state]--;
     if (count_jobs(queue)) return;
     myco_map_del(&due_index->queues, myco_hash(queue->name, strlen(queue->name)));
-    myco_free(queue->ready_jobs.items);
+    myco_heap_free(&queue->ready_jobs);
     myco_free(queue);
 }
 
@@ -164,7 +121,7 @@ void myco_due_index_remove(struct myco_due_index *due_index, struct myco_slice k
         myco_map_put(&due_index->entries, hash, first);
     else
         myco_map_del(&due_index->entries, hash);
-    heap_remove(entry);
+    move_to_heap(entry, NULL, 0);
     if (entry->queue) leave_queue(due_index, entry);
     due_index->count--;
     due_index->kind_counts[entry->item.kind]--;
@@ -192,15 +149,15 @@ void myco_due_index_put(struct myco_due_index *due_index, struct myco_slice key,
     myco_map_put(&due_index->entries, hash, entry);
     due_index->count++;
     due_index->kind_counts[timed->kind]++;
-    set_wake_time(due_index, entry, timed->due_ms);
+    if (timed->due_ms) move_to_heap(entry, &due_index->due_heap, timed->due_ms);
 }
 
-static void check_heap(const struct due_index_heap *heap)
+static void check_heap(const struct myco_heap *heap, const struct queue *queue)
 {
+    myco_heap_check_invariants(heap);
     for (uint32_t index = 0; index < heap->count; index++) {
-        const struct due_index_entry *entry = heap->items[index];
-        MYCO_ASSERT(entry->heap == heap && entry->heap_index == index);
-        MYCO_ASSERT_IF(index, !heap->is_before(entry, heap->items[(index - 1) / 2]));
+        const struct due_index_entry *entry = entry_of(heap->nodes[index]);
+        MYCO_ASSERT(entry->heap == heap && (!queue || entry->queue == queue));
     }
 }
 
@@ -213,11 +170,9 @@ static void check_invariants(const struct myco_due_index *due_index)
     MYCO_ASSERT(kind_counts[MYCO_TIMED_JOB] ==
                 jobs[MYCO_JOB_WAITING] + jobs[MYCO_JOB_RUNNING] + jobs[MYCO_JOB_DEAD]);
     if (!myco_invariants_sample(due_index->count)) return;
-    check_heap(&due_index->due_heap);
+    check_heap(&due_index->due_heap, NULL);
     MYCO_MAP_EACH (const struct queue, queue, &due_index->queues) {
-        check_heap(&queue->ready_jobs);
-        for (uint32_t index = 0; index < queue->ready_jobs.count; index++)
-            MYCO_ASSERT(queue->ready_jobs.items[index]->queue == queue);
+        check_heap(&queue->ready_jobs, queue);
         queued_count += count_jobs(queue);
     }
     MYCO_ASSERT(queued_count == kind_counts[MYCO_TIMED_JOB]);
@@ -229,16 +184,17 @@ static void check_invariants(const struct myco_due_index *due_index)
 const struct myco_due_index_item *myco_due_index_pop_due(
     struct myco_due_index *due_index, uint64_t now_ms)
 {
-    struct due_index_entry *entry = due_index->due_heap.count ? due_index->due_heap.items[0] : NULL;
+    const struct myco_heap_node *first = myco_heap_first(&due_index->due_heap);
     MYCO_CHECK_INVARIANTS(check_invariants(due_index));
-    if (!entry || entry->wake_ms > now_ms) return NULL;
-    set_wake_time(due_index, entry, now_ms + MYCO_DUE_INDEX_RETRY_MS);
+    if (!first || first->key > now_ms) return NULL;
+    struct due_index_entry *entry = entry_of(first);
+    move_to_heap(entry, &due_index->due_heap, now_ms + MYCO_DUE_INDEX_RETRY_MS);
     return &entry->item;
 }
 
 uint64_t myco_due_index_next_ms(const struct myco_due_index *due_index)
 {
-    return due_index->due_heap.count ? due_index->due_heap.items[0]->wake_ms : 0;
+    return due_index->due_heap.count ? myco_heap_first(&due_index->due_heap)->key : 0;
 }
 
 const char *myco_due_index_mark_ready(
@@ -246,7 +202,7 @@ const char *myco_due_index_mark_ready(
 {
     struct due_index_entry *entry = (struct due_index_entry *)item;
     (void)due_index;
-    heap_insert(&entry->queue->ready_jobs, entry);
+    move_to_heap(entry, &entry->queue->ready_jobs, (uint64_t)INT32_MAX - (uint64_t)entry->priority);
     return entry->queue->name;
 }
 
@@ -255,8 +211,8 @@ const struct myco_due_index_item *myco_due_index_take_job(
 {
     struct queue *queue = get_job_queue(due_index, name, false);
     if (!queue || !queue->ready_jobs.count) return NULL;
-    struct due_index_entry *entry = queue->ready_jobs.items[0];
-    set_wake_time(due_index, entry, now_ms + MYCO_DUE_INDEX_RETRY_MS);
+    struct due_index_entry *entry = entry_of(myco_heap_first(&queue->ready_jobs));
+    move_to_heap(entry, &due_index->due_heap, now_ms + MYCO_DUE_INDEX_RETRY_MS);
     return &entry->item;
 }
 
@@ -283,7 +239,7 @@ uint32_t myco_due_index_count_jobs(
 struct myco_due_index *myco_due_index_new(void)
 {
     struct myco_due_index *due_index = myco_alloc(sizeof *due_index);
-    due_index->due_heap.is_before = wakes_earlier;
+    due_index->due_heap.wins_tie = was_due_first;
     return due_index;
 }
 
@@ -298,12 +254,12 @@ bool myco_due_index_free_some(struct myco_due_index *due_index, uint32_t *cursor
         if (--count == 0) return false;
     }
     MYCO_MAP_EACH (struct queue, queue, &due_index->queues) {
-        myco_free(queue->ready_jobs.items);
+        myco_heap_free(&queue->ready_jobs);
         myco_free(queue);
     }
     myco_map_free(&due_index->entries);
     myco_map_free(&due_index->queues);
-    myco_free(due_index->due_heap.items);
+    myco_heap_free(&due_index->due_heap);
     myco_free(due_index);
     return true;
 }

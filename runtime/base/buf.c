@@ -87,8 +87,7 @@ void myco_buf_bytes(struct myco_buf *buf, const void *bytes, size_t size)
 static inline void put_le(struct myco_buf *buf, uint64_t value, size_t size)
 {
     if (!ensure_capacity(buf, size)) return;
-    value = myco_le64(value);
-    memcpy(buf->data + buf->size, &value, size);
+    myco_store_le(buf->data + buf->size, value, size);
     buf->size += size;
 }
 

@@ -38,9 +38,7 @@ static inline const uint8_t *consume_bytes(struct myco_reader *reader, size_t si
 static inline uint64_t read_little_endian(struct myco_reader *reader, size_t size)
 {
     const uint8_t *bytes = consume_bytes(reader, size);
-    uint64_t value = 0;
-    if (bytes != NULL) memcpy(&value, bytes, size);
-    return myco_le64(value);
+    return bytes != NULL ? myco_load_le(bytes, size) : 0;
 }
 
 uint8_t myco_read_u8(struct myco_reader *reader)

@@ -131,6 +131,17 @@ void *myco_map_next(const struct myco_map *map, uint32_t *cursor, uint64_t *key)
     return (void *)(uintptr_t)myco_map_next_u64(map, cursor, key);
 }
 
+void myco__map_unchain(struct myco_map *map, uint64_t hash, void *item, size_t next_offset)
+{
+    void *first = myco_map_get(map, hash), **link = &first;
+    while (*link != item) link = (void **)((char *)*link + next_offset);
+    *link = *(void **)((char *)item + next_offset);
+    if (first)
+        myco_map_put(map, hash, first);
+    else
+        myco_map_del(map, hash);
+}
+
 void myco_map_free_with_values(struct myco_map *map)
 {
     MYCO_MAP_EACH (void, value, map) myco_free(value);

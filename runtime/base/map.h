@@ -35,5 +35,11 @@ uint64_t myco_map_next_u64(const struct myco_map *map, uint32_t *cursor, uint64_
     for (uint32_t item##_at = 0, item##_once = 1; item##_once; item##_once = 0)                    \
         for (type * item; (item = myco_map_next((map), &item##_at, NULL));)
 
+/* For a map whose keys are hashes: items with the same hash form a list through their member `next`.
+ * Add an item with `item->next = myco_map_put(map, hash, item)`. This removes one that was added. */
+#define MYCO_MAP_UNCHAIN(map, hash, item, next)                                                    \
+    myco__map_unchain((map), (hash), (item), (size_t)((char *)&(item)->next - (char *)(item)))
+void myco__map_unchain(struct myco_map *map, uint64_t hash, void *item, size_t next_offset);
+
 /* Frees each value with myco_free(), and then the map, which is left empty. */
 void myco_map_free_with_values(struct myco_map *map);

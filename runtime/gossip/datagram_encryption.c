@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "platform/text.h"
 
 #define ENCRYPTED_MAGIC     0x5343594du /* "MYCS" */
@@ -125,7 +126,7 @@ static void derive_session_key(
 static void write_nonce(uint8_t nonce[MYCO_CIPHER_NONCE_SIZE], uint64_t counter)
 {
     memset(nonce, 0, MYCO_CIPHER_NONCE_SIZE);
-    for (int i = 0; i < 8; i++) nonce[4 + i] = (uint8_t)(counter >> (8 * i));
+    myco_store_le(nonce + 4, counter, 8);
 }
 
 int myco_keyring_encrypt(struct myco_keyring *ring, uint64_t id, uint64_t generation,

@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 
 #define DEFAULT_FORGET_AFTER_MS  (24 * 3600 * 1000ull)
@@ -93,11 +94,6 @@ static void on_timer(void *data)
         myco__members_expire(swim, now_ms);
     }
     myco__swim_schedule_timer(swim);
-}
-
-static unsigned or_default(unsigned value, unsigned fallback)
-{
-    return value ? value : fallback;
 }
 
 static void init_options(struct myco_swim *swim, const struct myco_swim_options *options)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/slice.h"
 #include "node/node.h"
 
 /* Sets myco_last_error(), and yields `code`. For API calls that take no struct myco_err. */
@@ -49,15 +50,6 @@ int node_request_with_timeout(
     struct myco *node, node_timeout_fn *start, unsigned timeout_ms, myco_result_cb cb, void *data);
 void node_request_run_now(struct myco *node, struct node_request *request); /* Loop thread only */
 void node_request_free(struct node_request *request); /* For a request that was not submitted */
-
-/* Copies `from` to `*cursor`, advances the cursor past it, and returns the copy. */
-static inline struct myco_slice node_copy_slice(char **cursor, struct myco_slice from)
-{
-    struct myco_slice copied = {*cursor, from.size};
-    if (from.size) memcpy(*cursor, from.data, from.size);
-    *cursor += from.size;
-    return copied;
-}
 
 /* Runs `fn` on the event-loop thread and waits for it, or calls it directly on that thread. Returns
  * its result, or ECLOSED if the node is closing. */

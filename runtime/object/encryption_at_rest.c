@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "platform/text.h"
 
 #define HEADER_SIZE       32
@@ -67,7 +68,7 @@ static void derive_object_key(const struct myco_cipher_key *key, const uint8_t h
 static void make_chunk_nonce(uint64_t index, bool last, uint8_t nonce[MYCO_CIPHER_NONCE_SIZE])
 {
     memset(nonce, 0, MYCO_CIPHER_NONCE_SIZE);
-    for (int i = 0; i < 8; i++) nonce[i] = (uint8_t)(index >> 8 * i);
+    myco_store_le(nonce, index, 8);
     nonce[8] = last;
 }
 

@@ -18,15 +18,13 @@ void myco_score_encode(double score, uint8_t bytes[MYCO_SCORE_SIZE])
 {
     uint64_t bits;
     memcpy(&bits, &score, sizeof(bits));
-    for (unsigned i = 0; i < MYCO_SCORE_SIZE; i++) bytes[i] = (uint8_t)(bits >> (8 * i));
+    myco_store_le(bytes, bits, MYCO_SCORE_SIZE);
 }
 
 double myco_score_decode(struct myco_slice value)
 {
-    uint64_t bits = 0;
+    uint64_t bits = value.size >= MYCO_SCORE_SIZE ? myco_load_le(value.data, MYCO_SCORE_SIZE) : 0;
     double score;
-    if (value.size >= sizeof(bits)) memcpy(&bits, value.data, sizeof(bits));
-    bits = myco_le64(bits);
     memcpy(&score, &bits, sizeof(score));
     return score;
 }

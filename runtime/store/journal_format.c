@@ -2,6 +2,7 @@
 #include "store/journal_format.h"
 
 #include "base/hash.h"
+#include "platform/bytes.h"
 #include "platform/text.h"
 
 #define FORMAT_VERSION          1
@@ -22,11 +23,6 @@ static uint32_t read_u32_at(const uint8_t *pos)
 {
     struct myco_reader reader = myco_reader(pos, 4);
     return myco_read_u32(&reader);
-}
-
-static void patch_u32(uint8_t *pos, uint32_t value)
-{
-    for (unsigned i = 0; i < 4; i++) pos[i] = (uint8_t)(value >> (8 * i));
 }
 
 static bool read_magic(struct myco_reader *reader, const char *magic)
@@ -86,7 +82,7 @@ void myco__log_records_set_crcs(uint8_t *bytes, size_t size, uint32_t nonce)
 {
     for (size_t pos = 0; pos < size;) {
         size_t record_size = MYCO__LOG_RECORD_HEADER_SIZE + read_u32_at(bytes + pos + 4);
-        patch_u32(bytes + pos, record_crc(bytes + pos, record_size, nonce));
+        myco_store_le(bytes + pos, record_crc(bytes + pos, record_size, nonce), 4);
         pos += record_size;
     }
 }
@@ -148,7 +144,7 @@ void myco__snapshot_write_header(
     if (header.failed || buf->failed) {
         buf->failed = true;
     } else {
-        patch_u32(header.data + 12, myco_crc32c(crc, header.data + 16, header.size - 16));
+        myco_store_le(header.data + 12, myco_crc32c(crc, header.data + 16, header.size - 16), 4);
         memcpy(buf->data, header.data, header.size);
     }
     myco_buf_free(&header);

@@ -4,13 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-
-static inline int myco_key_compare(struct myco_slice a, struct myco_slice b)
-{
-    size_t min_size = a.size < b.size ? a.size : b.size;
-    int comparison = min_size ? memcmp(a.data, b.data, min_size) : 0;
-    return comparison ? comparison : (a.size > b.size) - (a.size < b.size);
-}
+#include "base/slice.h"
 
 size_t myco_key_common_prefix_size(struct myco_slice a, struct myco_slice b);
 

@@ -13,13 +13,9 @@
 #include "base/assert.h"
 #include "base/backoff.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "store/invariants.h"
 #include "store/shard_time.h"
-
-static size_t or_default(size_t value, size_t fallback)
-{
-    return value != 0 ? value : fallback;
-}
 
 static void on_timer(void *data)
 {

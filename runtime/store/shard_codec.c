@@ -38,6 +38,7 @@
  * A session between a primary and a member ends with the connection, the next HELLO or the epoch.
  * Messages of other sessions are ignored. */
 #include "base/fixed_sizeof.h"
+#include "platform/bytes.h"
 #include "store/shard_internal.h"
 
 #include <string.h>
@@ -81,21 +82,9 @@ size_t myco__record_encoded_size(const struct myco_write *write)
     return RECORD_FIXED_SIZE + write->key.size + write->value.size + fence_size;
 }
 
-static uint8_t *put_u32(uint8_t *to, uint32_t value)
-{
-    for (int i = 0; i < 4; i++) *to++ = (uint8_t)(value >> (8 * i));
-    return to;
-}
-
-static uint8_t *put_u64(uint8_t *to, uint64_t value)
-{
-    for (int i = 0; i < 8; i++) *to++ = (uint8_t)(value >> (8 * i));
-    return to;
-}
-
 static uint8_t *put_slice(uint8_t *to, struct myco_slice slice)
 {
-    to = put_u32(to, (uint32_t)slice.size);
+    to = myco_store_le(to, (uint32_t)slice.size, 4);
     if (slice.size > 0) memcpy(to, slice.data, slice.size);
     return to + slice.size;
 }
@@ -270,11 +259,11 @@ struct myco__record *myco__record_new(const struct myco_write *write,
     struct myco__record *record =
         receipts != NULL ? record_alloc_with_receipts(size, receipts) : record_alloc(size);
     if (record == NULL) return NULL;
-    uint8_t *write_pos = put_u64(record->bytes, epoch);
-    write_pos = put_u64(write_pos, offset);
-    write_pos = put_u64(write_pos, time_ms);
-    write_pos = put_u64(write_pos, commit);
-    write_pos = put_u64(write_pos, write->expires_ms);
+    uint8_t *write_pos = myco_store_le(record->bytes, epoch, 8);
+    write_pos = myco_store_le(write_pos, offset, 8);
+    write_pos = myco_store_le(write_pos, time_ms, 8);
+    write_pos = myco_store_le(write_pos, commit, 8);
+    write_pos = myco_store_le(write_pos, write->expires_ms, 8);
     bool is_fenced = write->fence_name.size > 0;
     record->write.cache_only = write->cache_only && allows_loaded(write->op);
     *write_pos++ = (uint8_t)(write->op | (is_fenced ? FLAG_FENCED : 0) |
@@ -285,7 +274,7 @@ struct myco__record *myco__record_new(const struct myco_write *write,
     if (is_fenced) {
         record->write.fence_name = myco_bytes(write_pos + 4, write->fence_name.size);
         record->write.fence_epoch = write->fence_epoch;
-        put_u64(put_slice(write_pos, write->fence_name), write->fence_epoch);
+        myco_store_le(put_slice(write_pos, write->fence_name), write->fence_epoch, 8);
     }
     record->epoch = epoch;
     record->offset = offset;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/slice.h"
 
 #define MYCO_CURSOR_PREFIX  "_write-behind/"
 #define MYCO_CURSORS_MAX    1024 /* write-behind cursors per shard, including deletions pending */
@@ -13,6 +14,5 @@
 
 static inline bool myco_is_cursor(struct myco_slice name)
 {
-    size_t prefix_size = sizeof MYCO_CURSOR_PREFIX - 1;
-    return name.size >= prefix_size && memcmp(name.data, MYCO_CURSOR_PREFIX, prefix_size) == 0;
+    return myco__bytes_start_with(name, myco_str(MYCO_CURSOR_PREFIX));
 }

@@ -12,6 +12,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/slice.h"
+#include "platform/bytes.h"
 #include "store/shard_internal.h"
 
 #define RECORD_SIZE_TARGET       (256u * 1024) /* Only a single value or element can exceed this. */
@@ -41,14 +43,6 @@ struct myco__large_write {
     struct large_write_item items[]; /* Their keys and values follow. */
 };
 
-static struct myco_slice copy_slice(uint8_t **to, struct myco_slice slice)
-{
-    struct myco_slice copy = myco_bytes(*to, slice.size);
-    if (slice.size > 0) memcpy(*to, slice.data, slice.size);
-    *to += slice.size;
-    return copy;
-}
-
 static struct myco__large_write *large_write_new(const struct myco_write *writes, size_t count)
 {
     size_t alloc_size = sizeof(struct myco__large_write) + count * sizeof(struct large_write_item);
@@ -56,15 +50,15 @@ static struct myco__large_write *large_write_new(const struct myco_write *writes
     struct myco__large_write *large = myco_try_alloc(alloc_size);
     if (large == NULL) return NULL;
     *large = (struct myco__large_write){.item_count = count};
-    uint8_t *write_pos = (uint8_t *)(large->items + count);
+    char *write_pos = (char *)(large->items + count);
     for (size_t i = 0; i < count; i++) {
         const struct myco_write *write = &writes[i];
         struct large_write_item *item = &large->items[i];
         *item = (struct large_write_item){.op = write->op,
             .expires_ms = write->expires_ms,
             .has_edited_container = write->op == MYCO_OP_EDIT && write->has_edited_container};
-        item->key = copy_slice(&write_pos, write->key);
-        item->value = copy_slice(&write_pos, write->value);
+        item->key = myco__bytes_copy(&write_pos, write->key);
+        item->value = myco__bytes_copy(&write_pos, write->value);
         if (item->has_edited_container)
             item->edited = myco__container_ref((struct myco_container *)(uintptr_t)write->edited);
     }
@@ -121,7 +115,7 @@ static int encode_next_record(
         *pos = (struct large_write_position){.item_index = pos->item_index + 1};
     }
     if (body->failed) return MYCO_ENOMEM;
-    for (unsigned i = 0; i < 4; i++) body->data[i] = (uint8_t)(change_count >> (8 * i));
+    myco_store_le(body->data, change_count, 4);
     return 0;
 }
 

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/slice.h"
 
 #define MYCO_LOCK_FENCE_PREFIX "lock/"
 #define MYCO_LOCK_FLOOR_NAME   MYCO_LOCK_FENCE_PREFIX "/floor" /* No lock can have this name. */
@@ -21,8 +22,7 @@ struct myco_shard;
 
 static inline bool myco_is_lock_fence(struct myco_slice name)
 {
-    size_t prefix_size = sizeof MYCO_LOCK_FENCE_PREFIX - 1;
-    return name.size >= prefix_size && memcmp(name.data, MYCO_LOCK_FENCE_PREFIX, prefix_size) == 0;
+    return myco__bytes_start_with(name, myco_str(MYCO_LOCK_FENCE_PREFIX));
 }
 
 /* Returns the epoch up to which lock tokens were discarded (even if not yet committed), or 0. */

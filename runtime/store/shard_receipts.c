@@ -13,6 +13,7 @@
 
 #include "base/fixed_sizeof.h"
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "store/btree.h"
 #include "store/shard_internal.h"
 
@@ -248,9 +249,7 @@ uint64_t myco_shard_receipts_offset(const struct myco_shard *shard)
 
 static uint8_t *put_client(uint8_t *to, uint64_t id, uint64_t floor, uint32_t count)
 {
-    for (int i = 0; i < 8; i++) to[i] = (uint8_t)(id >> (8 * i));
-    for (int i = 0; i < 8; i++) to[8 + i] = (uint8_t)(floor >> (8 * i));
-    return myco__varint_encode(to + 16, count);
+    return myco__varint_encode(myco_store_le(myco_store_le(to, id, 8), floor, 8), count);
 }
 
 /* Encodes a receipt without its result. */

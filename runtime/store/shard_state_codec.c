@@ -30,6 +30,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "store/hash_expiry.h"
 #include "store/table_internal.h"
 #include "store/table_lookup.h"
@@ -65,7 +66,7 @@ uint64_t myco__state_write_part(
     uint64_t next = myco_container_encode(item->container, from, MYCO__COLLECTION_PART_SIZE, out);
     if (out->failed) return next;
     uint32_t part_size = (uint32_t)(out->size - size_offset - 4);
-    for (unsigned i = 0; i < 4; i++) out->data[size_offset + i] = (uint8_t)(part_size >> (8 * i));
+    myco_store_le(out->data + size_offset, part_size, 4);
     bool has_more = next < item->container->element_count;
     out->data[start_offset] =
         (uint8_t)(ITEM_PART | (from > 0 ? ITEM_FOLLOWS : 0) | (has_more ? ITEM_HAS_MORE : 0));

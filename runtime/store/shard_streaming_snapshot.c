@@ -19,6 +19,7 @@
 #include "store/shard_streaming_snapshot.h"
 
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "store/hash_expiry.h"
 #include "store/shard_internal.h"
 #include "store/shard_partial_copy.h"
@@ -163,10 +164,7 @@ static size_t begin_entry(struct myco_buf *out, enum myco__feed_entry_kind kind,
 
 static void end_entry(struct myco_buf *out, size_t value_offset)
 {
-    if (out->failed) return;
-    size_t value_size = out->size - value_offset;
-    for (unsigned i = 0; i < 4; i++)
-        out->data[value_offset - 4 + i] = (uint8_t)(value_size >> (8 * i));
+    if (!out->failed) myco_store_le(out->data + value_offset - 4, out->size - value_offset, 4);
 }
 
 static void write_entry(

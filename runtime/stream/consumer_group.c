@@ -5,6 +5,7 @@
 
 #include "base/backoff.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "stream/consumer_group_internal.h"
 #include "stream/invariants.h"
 
@@ -100,11 +101,6 @@ void myco_group_seek(struct myco_group *group, uint64_t floor)
 }
 
 /* ── Options ── */
-
-static uint32_t or_default(uint32_t value, uint32_t fallback)
-{
-    return value ? value : fallback;
-}
 
 static void apply_options(struct myco_group *group, const struct myco_group_options *options);
 

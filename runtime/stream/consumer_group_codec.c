@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/bytes.h"
 #include "stream/consumer_group_internal.h"
 #include "stream/message_codec.h"
 
@@ -109,8 +110,7 @@ static void write_acked_bitmap(const struct myco_group *group, struct myco_buf *
 /* Fills in a count for which four bytes were reserved at `pos`. */
 static void patch_count(struct myco_buf *out, size_t pos, uint32_t count)
 {
-    for (unsigned i = 0; i < 4 && !out->failed; i++)
-        out->data[pos + i] = (uint8_t)(count >> (8 * i));
+    if (!out->failed) myco_store_le(out->data + pos, count, 4);
 }
 
 /* Writes the intersection of `set` and `ranges`, as ranges of offsets. */

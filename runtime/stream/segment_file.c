@@ -14,22 +14,13 @@
 
 #include "base/hash.h"
 #include "base/varint.h"
+#include "platform/bytes.h"
 
 #define BLOCK_SIZE         ((size_t)16 * 1024)
 #define FRAME_HEADER_SIZE  8u
 #define INDEX_SLOT_SIZE    8u
 #define DIRECTORY_ROW_SIZE 24u
 #define LEGACY_FORMAT      1
-
-static uint32_t u32_at(const uint8_t *bytes)
-{
-    return bytes[0] | (uint32_t)bytes[1] << 8 | (uint32_t)bytes[2] << 16 | (uint32_t)bytes[3] << 24;
-}
-
-static uint64_t u64_at(const uint8_t *bytes)
-{
-    return u32_at(bytes) | (uint64_t)u32_at(bytes + 4) << 32;
-}
 
 static uint32_t frame_crc(const char *name, size_t position, const uint8_t *payload, size_t size)
 {
@@ -61,8 +52,7 @@ static void end_frame(
     size_t payload_size = file->size - position - FRAME_HEADER_SIZE;
     uint64_t crc = frame_crc(
         builder->segment.name, position, file->data + position + FRAME_HEADER_SIZE, payload_size);
-    for (unsigned i = 0; i < FRAME_HEADER_SIZE; i++)
-        file->data[position + i] = (uint8_t)((crc << 32 | payload_size) >> 8 * i);
+    myco_store_le(file->data + position, crc << 32 | payload_size, FRAME_HEADER_SIZE);
 }
 
 static void end_block(struct myco_segment_builder *builder)
@@ -168,9 +158,10 @@ size_t myco_segment_intact_size(const char *name, uint32_t position, struct myco
     size_t pos = 0;
     while (bytes.size - pos >= FRAME_HEADER_SIZE) {
         const uint8_t *frame = (const uint8_t *)bytes.data + pos;
-        size_t size = u32_at(frame);
+        size_t size = (uint32_t)myco_load_le(frame, 4);
         if (!size || size > bytes.size - pos - FRAME_HEADER_SIZE ||
-            u32_at(frame + 4) != frame_crc(name, position + pos, frame + FRAME_HEADER_SIZE, size))
+            (uint32_t)myco_load_le(frame + 4, 4) !=
+                frame_crc(name, position + pos, frame + FRAME_HEADER_SIZE, size))
             break;
         pos += FRAME_HEADER_SIZE + size;
     }
@@ -203,16 +194,17 @@ static bool find_block(
     if (!row_count) return false;
     for (size_t high = row_count; high - low > 1;) {
         size_t middle = low + (high - low) / 2;
-        if (u64_at(row + middle * DIRECTORY_ROW_SIZE + column) < limit)
+        if (myco_load_le(row + middle * DIRECTORY_ROW_SIZE + column, 8) < limit)
             low = middle;
         else
             high = middle;
     }
     row += low * DIRECTORY_ROW_SIZE;
-    *block = (struct myco_segment_block){.first = u64_at(row),
-        .last = low + 1 < row_count ? u64_at(row + DIRECTORY_ROW_SIZE) - 1 : MYCO_ENTRY_OFFSET_MAX,
-        .position = u32_at(row + 16),
-        .size = u32_at(row + 20)};
+    *block = (struct myco_segment_block){.first = myco_load_le(row, 8),
+        .last = low + 1 < row_count ? myco_load_le(row + DIRECTORY_ROW_SIZE, 8) - 1
+                                    : MYCO_ENTRY_OFFSET_MAX,
+        .position = (uint32_t)myco_load_le(row + 16, 4),
+        .size = (uint32_t)myco_load_le(row + 20, 4)};
     return true;
 }
 
@@ -234,19 +226,22 @@ bool myco_block_find(const struct myco_segment_block *block, struct myco_slice f
     struct myco_slice payload = frame_payload(frame);
     const uint8_t *bytes = payload.data;
     if (payload.size < sizeof(uint32_t) || offset < block->first) return false;
-    size_t data_size = payload.size - sizeof(uint32_t), count = u32_at(bytes + data_size), low = 0;
+    size_t data_size = payload.size - sizeof(uint32_t),
+           count = (uint32_t)myco_load_le(bytes + data_size, 4), low = 0;
     if (count > data_size / INDEX_SLOT_SIZE) return false;
     data_size -= count * INDEX_SLOT_SIZE;
     for (size_t high = count; low < high;) {
         size_t middle = low + (high - low) / 2;
-        if (u32_at(bytes + data_size + middle * INDEX_SLOT_SIZE) < offset - block->first)
+        if ((uint32_t)myco_load_le(bytes + data_size + middle * INDEX_SLOT_SIZE, 4) <
+            offset - block->first)
             low = middle + 1;
         else
             high = middle;
     }
     const uint8_t *slot = bytes + data_size + low * INDEX_SLOT_SIZE;
-    if (low == count || u32_at(slot) != offset - block->first) return false;
-    size_t entry_start = low ? u32_at(slot - INDEX_SLOT_SIZE + 4) : 0, end = u32_at(slot + 4);
+    if (low == count || (uint32_t)myco_load_le(slot, 4) != offset - block->first) return false;
+    size_t entry_start = low ? (uint32_t)myco_load_le(slot - INDEX_SLOT_SIZE + 4, 4) : 0,
+           end = (uint32_t)myco_load_le(slot + 4, 4);
     if (entry_start > end || end > data_size) return false;
     *entry = myco_bytes(bytes + entry_start, end - entry_start);
     return true;

@@ -7,12 +7,8 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "base/slice.h"
 #include "mycorrizal.h"
-
-static inline bool myco__bytes_equal(struct myco_slice a, struct myco_slice b)
-{
-    return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
-}
 
 static inline bool myco_subject_is_long(struct myco_slice subject)
 {

@@ -4,27 +4,17 @@
 #include <string.h>
 
 #include "base/err.h"
-
-static void put_u32(uint8_t *bytes, uint32_t value)
-{
-    for (int i = 0; i < 4; i++) bytes[i] = (uint8_t)(value >> (8 * i));
-}
-
-static uint32_t get_u32(const uint8_t *bytes)
-{
-    return (uint32_t)bytes[0] | (uint32_t)bytes[1] << 8 | (uint32_t)bytes[2] << 16 |
-           (uint32_t)bytes[3] << 24;
-}
+#include "platform/bytes.h"
 
 void myco_frame_encode(uint8_t header[MYCO_FRAME_HEADER_SIZE], const struct myco_frame *frame)
 {
-    put_u32(header, frame->size);
+    myco_store_le(header, frame->size, 4);
     header[4] = frame->version;
     header[5] = frame->type;
     header[6] = frame->lane;
     header[7] = 0;
-    put_u32(header + 8, frame->remaining);
-    put_u32(header + 12, 0);
+    myco_store_le(header + 8, frame->remaining, 4);
+    myco_store_le(header + 12, 0, 4);
 }
 
 static int check_limits(const struct myco_frame *frame, struct myco_err *err)
@@ -57,14 +47,14 @@ int myco_frame_decode(
     struct myco_frame *frame, const uint8_t header[MYCO_FRAME_HEADER_SIZE], struct myco_err *err)
 {
     *frame = (struct myco_frame){
-        .size = get_u32(header),
+        .size = (uint32_t)myco_load_le(header, 4),
         .version = header[4],
         .type = header[5],
         .lane = header[6],
-        .remaining = get_u32(header + 8),
+        .remaining = (uint32_t)myco_load_le(header + 8, 4),
     };
     if (frame->lane > MYCO_FRAME_LANE_LINK || frame->type == 0 || header[7] != 0 ||
-        get_u32(header + 12) != 0)
+        (uint32_t)myco_load_le(header + 12, 4) != 0)
         return invalid_frame_error(header, err);
     if (frame->size == 0 && frame->remaining != 0) /* Empty fragments could repeat forever. */
         return myco_err(err, MYCO_EPROTO, "received a message fragment that is empty");

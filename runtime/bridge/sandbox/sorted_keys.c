@@ -1,4 +1,5 @@
 /* Sorts the keys of a Lua table into an order that does not depend on addresses or hash seeds. */
+#include "base/slice.h"
 #include "sandbox/msgpack.h"
 
 #include <lauxlib.h>
@@ -19,18 +20,12 @@ static int compare_numbers(const struct sort_key *a, const struct sort_key *b)
     return a->number < b->number ? -1 : a->number > b->number ? 1 : a->slot - b->slot;
 }
 
-static int compare_texts(struct myco_slice a, struct myco_slice b)
-{
-    int order = memcmp(a.data, b.data, a.size < b.size ? a.size : b.size);
-    return order ? order : (a.size > b.size) - (a.size < b.size);
-}
-
 static int compare_keys(const void *left, const void *right)
 {
     const struct sort_key *a = left, *b = right;
     if (a->type_rank != b->type_rank) return a->type_rank - b->type_rank;
     if (a->type_rank == 0) return compare_numbers(a, b);
-    if (a->type_rank == 1) return compare_texts(a->text, b->text);
+    if (a->type_rank == 1) return myco_key_compare(a->text, b->text);
     return a->is_integer - b->is_integer; /* false before true */
 }
 

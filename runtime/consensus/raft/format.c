@@ -36,6 +36,7 @@
 #include "consensus/raft/internal.h"
 
 #include "base/hash.h"
+#include "platform/bytes.h"
 
 #define RAFT_METADATA_FILE_MAGIC 0x4d43594du           /* "MYCM" */
 #define SEGMENT_MAGIC            0x474f4c524f43594dull /* "MYCORLOG" */
@@ -136,7 +137,7 @@ void myco__raft_record_write(
     myco_buf_u64(buf, synced);
     if (buf->failed) return;
     uint32_t crc = myco_crc32c(0, buf->data + start_offset + 4, MYCO__RAFT_RECORD_HEADER_SIZE - 4);
-    for (int i = 0; i < 4; i++) buf->data[start_offset + (size_t)i] = (uint8_t)(crc >> (8 * i));
+    myco_store_le(buf->data + start_offset, crc, 4);
     myco_buf_bytes(buf, entry->body, entry->body_size);
 }
 

@@ -12,10 +12,7 @@
  *   snapshot   u32 count, each: u64 septum, u32 shards, then u64 limit for each shard */
 #include "consensus/state/internal.h"
 
-static uint64_t max_u64(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
+#include "base/numbers.h"
 
 /* Returns the highest offset that the shard can have used. A restore or recovery may lose offset
  * reservations, so each incarnation of the cluster has its own offset range. A shard that is loaded

@@ -13,6 +13,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/slice.h"
 #include "consensus/state/policy_msgpack.h"
 #include "consensus/state/state.h"
 
@@ -37,19 +38,6 @@ struct myco_sharding {
     uint32_t *unpinned_shards;
 };
 
-static int compare_slices(struct myco_slice a, struct myco_slice b)
-{
-    size_t common_size = a.size < b.size ? a.size : b.size;
-    int order = common_size ? memcmp(a.data, b.data, common_size) : 0;
-    return order ? order : (a.size > b.size) - (a.size < b.size);
-}
-
-static bool starts_with(struct myco_slice key, struct myco_slice prefix)
-{
-    return key.size >= prefix.size &&
-           compare_slices(myco_bytes(key.data, prefix.size), prefix) == 0;
-}
-
 /* Returns the number of entries that sort before `key` or equal it. */
 static uint32_t upper_bound(
     const struct sharding_entry *entries, uint32_t count, struct myco_slice key)
@@ -57,7 +45,7 @@ static uint32_t upper_bound(
     uint32_t low = 0;
     while (low < count) {
         uint32_t middle = low + (count - low) / 2;
-        if (compare_slices(entries[middle].key, key) <= 0)
+        if (myco_key_compare(entries[middle].key, key) <= 0)
             low = middle + 1;
         else
             count = middle;
@@ -73,7 +61,7 @@ static uint32_t find_longest_pinned_prefix(
 {
     uint32_t index = upper_bound(pins, count, key);
     index = index ? index - 1 : NO_PINNED_SHARD;
-    while (index != NO_PINNED_SHARD && !starts_with(key, pins[index].key))
+    while (index != NO_PINNED_SHARD && !myco__bytes_start_with(key, pins[index].key))
         index = pins[index].parent_index;
     return index;
 }
@@ -137,7 +125,8 @@ static void select_shards_by_prefix_ignoring_pins(
     if (table->strategy == STRATEGY_RANGE) {
         uint32_t range = upper_bound(table->splits, table->split_count, prefix);
         selected[shard_of_range(table, range)] = true;
-        while (range < table->split_count && starts_with(table->splits[range].key, prefix))
+        while (
+            range < table->split_count && myco__bytes_start_with(table->splits[range].key, prefix))
             selected[shard_of_range(table, ++range)] = true;
         return;
     }
@@ -161,7 +150,7 @@ bool *myco_sharding_shards_for_prefix(
         return is_selected;
     }
     for (uint32_t i = upper_bound(table->pins, table->pin_count, prefix);
-         i < table->pin_count && starts_with(table->pins[i].key, prefix); i++)
+         i < table->pin_count && myco__bytes_start_with(table->pins[i].key, prefix); i++)
         is_selected[table->pins[i].shard] = true;
     uint32_t pin_index = find_longest_pinned_prefix(table->pins, table->pin_count, prefix);
     if (pin_index != NO_PINNED_SHARD)
@@ -179,7 +168,8 @@ static struct sharding_entry *read_entries(struct myco_reader *in, bool are_pins
     struct sharding_entry *entries = myco_alloc((*count + 1) * sizeof *entries);
     for (uint32_t i = 0; i < *count && !in->failed; i++) {
         entries[i].key = myco_read_slice(in);
-        if (!entries[i].key.size || (i && compare_slices(entries[i - 1].key, entries[i].key) >= 0))
+        if (!entries[i].key.size ||
+            (i && myco_key_compare(entries[i - 1].key, entries[i].key) >= 0))
             in->failed = true;
         if (!are_pins || in->failed) continue;
         entries[i].shard = myco_read_u32(in);
@@ -344,7 +334,7 @@ static int compile_splits(const msgpack_object *splits, struct myco_buf *out, st
     myco_buf_u32(out, split_count);
     for (uint32_t i = 0; i < split_count; i++) {
         struct myco_slice split = msgpack_string_bytes(&splits->via.array.ptr[i]);
-        if (compare_slices(previous_split, split) >= 0)
+        if (myco_key_compare(previous_split, split) >= 0)
             return myco_err(err, MYCO_EPOLICY,
                 "in the list 'splits', split %u must be a non-empty string that sorts after the "
                 "previous split",
@@ -357,7 +347,7 @@ static int compile_splits(const msgpack_object *splits, struct myco_buf *out, st
 
 static int compare_entries(const void *a, const void *b)
 {
-    return compare_slices(
+    return myco_key_compare(
         ((const struct sharding_entry *)a)->key, ((const struct sharding_entry *)b)->key);
 }
 

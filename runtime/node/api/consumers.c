@@ -237,11 +237,11 @@ static bool copy_page(struct myco_stream_page *to, const struct myco_stream_page
     char *cursor = (char *)&items[from->count];
     for (size_t i = 0; i < from->count; i++) {
         items[i] = from->items[i];
-        items[i].msg.subject = node_copy_slice(&cursor, from->items[i].msg.subject);
-        items[i].msg.headers = node_copy_slice(&cursor, from->items[i].msg.headers);
-        items[i].msg.data = node_copy_slice(&cursor, from->items[i].msg.data);
-        items[i].key = node_copy_slice(&cursor, from->items[i].key);
-        items[i].id = node_copy_slice(&cursor, from->items[i].id);
+        items[i].msg.subject = myco__bytes_copy(&cursor, from->items[i].msg.subject);
+        items[i].msg.headers = myco__bytes_copy(&cursor, from->items[i].msg.headers);
+        items[i].msg.data = myco__bytes_copy(&cursor, from->items[i].msg.data);
+        items[i].key = myco__bytes_copy(&cursor, from->items[i].key);
+        items[i].id = myco__bytes_copy(&cursor, from->items[i].id);
     }
     *to = (struct myco_stream_page){
         .message = "", .items = items, .count = from->count, .next = from->next};

@@ -125,7 +125,7 @@ static struct job_attempt *start_attempt(
     }
     memset(attempt, 0, sizeof *attempt);
     char *bytes = attempt->bytes;
-    if (!myco_job_decode(node_copy_slice(&bytes, encoded_job), &attempt->job)) {
+    if (!myco_job_decode(myco__bytes_copy(&bytes, encoded_job), &attempt->job)) {
         myco_free(attempt);
         myco_err(err, MYCO_EPROTO, "cannot decode the job that the queue returned");
         return NULL;

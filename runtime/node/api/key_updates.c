@@ -62,8 +62,8 @@ static int submit_change(struct myco_septum *septum, const struct myco_change *c
     request->base.cb = cb;
     request->base.data = data;
     request->base.post.is_unordered = is_awaited;
-    request->change.key = node_copy_slice(&write_pos, change->key);
-    request->change.value = node_copy_slice(&write_pos, change->value);
+    request->change.key = myco__bytes_copy(&write_pos, change->key);
+    request->change.value = myco__bytes_copy(&write_pos, change->value);
     if (change->processor) request->change.processor = myco_strdup(change->processor);
     if (prepared_request.fence.name) request->fence.name = myco_strdup(prepared_request.fence.name);
     return node_request(septum->node, &request->base);

@@ -42,8 +42,8 @@ static int submit_op(struct key_request *original)
     char *write_pos = (char *)(op + 1);
     *op = *original;
     op->base.release = free_fence_name;
-    op->key = node_copy_slice(&write_pos, original->key);
-    op->value = node_copy_slice(&write_pos, original->value);
+    op->key = myco__bytes_copy(&write_pos, original->key);
+    op->value = myco__bytes_copy(&write_pos, original->value);
     if (op->put_options.fence.name)
         op->put_options.fence.name = myco_strdup(op->put_options.fence.name);
     return node_request(node, &op->base);

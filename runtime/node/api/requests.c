@@ -35,8 +35,8 @@ static int submit_request(struct myco *node, const struct myco_core_request *req
                                             .data = request->cb_data},
         .request = *request};
     char *cursor = pending->bytes;
-    pending->request.subject = node_copy_slice(&cursor, request->subject);
-    pending->request.data = node_copy_slice(&cursor, request->data);
+    pending->request.subject = myco__bytes_copy(&cursor, request->subject);
+    pending->request.data = myco__bytes_copy(&cursor, request->data);
     int rc = myco_headers_write(&pending->headers, headers, header_count, myco_thread_err());
     pending->request.headers = myco_buf_unchecked_slice(&pending->headers);
     if (!rc && pending->headers.failed) rc = MYCO_ENOMEM;

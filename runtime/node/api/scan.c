@@ -26,7 +26,7 @@ int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix
     char *write_pos = call->bytes;
     call->base = (struct node_request){.begin = begin_count_keys, .cb = cb, .data = data};
     call->septum = septum;
-    call->prefix = node_copy_slice(&write_pos, prefix);
+    call->prefix = myco__bytes_copy(&write_pos, prefix);
     call->timeout_ms = timeout_ms;
     return node_request(septum->node, &call->base);
 }
@@ -89,10 +89,10 @@ int myco_scan_with_async(struct myco_septum *septum, const struct myco_scan_opti
         .options = options,
         .cb = cb,
         .data = data};
-    call->options.prefix = node_copy_slice(&cursor, options.prefix);
-    call->options.start = node_copy_slice(&cursor, options.start);
-    call->options.end = node_copy_slice(&cursor, options.end);
-    call->options.cursor = node_copy_slice(&cursor, options.cursor);
+    call->options.prefix = myco__bytes_copy(&cursor, options.prefix);
+    call->options.start = myco__bytes_copy(&cursor, options.start);
+    call->options.end = myco__bytes_copy(&cursor, options.end);
+    call->options.cursor = myco__bytes_copy(&cursor, options.cursor);
     return node_request(septum->node, &call->base);
 }
 
@@ -122,14 +122,14 @@ static bool copy_page(struct myco_page *to, const struct myco_page *from)
     char *cursor = (char *)&items[item_count];
     *to = (struct myco_page){.message = "", .items = items, .count = item_count};
     to->expires_in_ms =
-        node_copy_slice(&cursor, myco_bytes(from->expires_in_ms, item_count * sizeof(uint64_t)))
+        myco__bytes_copy(&cursor, myco_bytes(from->expires_in_ms, item_count * sizeof(uint64_t)))
             .data;
-    to->types = node_copy_slice(&cursor, myco_bytes(from->types, item_count)).data;
-    to->cursor = node_copy_slice(&cursor, from->cursor);
+    to->types = myco__bytes_copy(&cursor, myco_bytes(from->types, item_count)).data;
+    to->cursor = myco__bytes_copy(&cursor, from->cursor);
     for (size_t i = 0; i < item_count; i++) {
         items[i] = from->items[i];
-        items[i].key = node_copy_slice(&cursor, from->items[i].key);
-        items[i].value = node_copy_slice(&cursor, from->items[i].value);
+        items[i].key = myco__bytes_copy(&cursor, from->items[i].key);
+        items[i].value = myco__bytes_copy(&cursor, from->items[i].value);
     }
     return true;
 }

@@ -121,10 +121,10 @@ static int relay_message(struct myco *node, const struct myco_msg *msg, const ch
     if (!relayed) return myco_err(err, MYCO_ENOMEM, "out of memory for the message");
     char *cursor = relayed->bytes;
     *relayed = (struct relayed_message){.core = node->core, .cb = cb, .data = data};
-    relayed->msg.subject = node_copy_slice(&cursor, msg->subject);
-    relayed->msg.reply = node_copy_slice(&cursor, msg->reply);
-    relayed->msg.headers = node_copy_slice(&cursor, msg->headers);
-    relayed->msg.data = node_copy_slice(&cursor, msg->data);
+    relayed->msg.subject = myco__bytes_copy(&cursor, msg->subject);
+    relayed->msg.reply = myco__bytes_copy(&cursor, msg->reply);
+    relayed->msg.headers = myco__bytes_copy(&cursor, msg->headers);
+    relayed->msg.data = myco__bytes_copy(&cursor, msg->data);
     relayed->deliver_even_on_failure = delivery == DELIVER_ALWAYS;
     core_stream_append(node->core, stream, &append, on_stored, relayed);
     return 0;

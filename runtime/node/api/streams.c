@@ -123,20 +123,20 @@ static int post_publish(struct myco_stream *stream, const struct core_append *ap
         .is_batch = messages != NULL,
         .append = *append};
     char *cursor = request->bytes;
-    request->append.subject = node_copy_slice(&cursor, append->subject);
-    request->append.key = node_copy_slice(&cursor, append->key);
-    request->append.id = node_copy_slice(&cursor, append->id);
-    request->append.headers = node_copy_slice(&cursor, append->headers);
-    request->append.if_subject = node_copy_slice(&cursor, append->if_subject);
-    request->append.if_last_id = node_copy_slice(&cursor, append->if_last_id);
-    request->append.data = node_copy_slice(&cursor, append->data);
+    request->append.subject = myco__bytes_copy(&cursor, append->subject);
+    request->append.key = myco__bytes_copy(&cursor, append->key);
+    request->append.id = myco__bytes_copy(&cursor, append->id);
+    request->append.headers = myco__bytes_copy(&cursor, append->headers);
+    request->append.if_subject = myco__bytes_copy(&cursor, append->if_subject);
+    request->append.if_last_id = myco__bytes_copy(&cursor, append->if_last_id);
+    request->append.data = myco__bytes_copy(&cursor, append->data);
     if (messages) {
         myco_buf_move(&request->messages, messages);
         request->append.data = myco_buf_as_slice(&request->messages);
     }
     if (fence_name)
         request->append.fence.name =
-            node_copy_slice(&cursor, myco_bytes(fence_name, fence_size)).data;
+            myco__bytes_copy(&cursor, myco_bytes(fence_name, fence_size)).data;
     return node_request(stream->septum.node, &request->base);
 }
 

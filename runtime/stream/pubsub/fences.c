@@ -70,14 +70,7 @@ static struct seen_fence *find_seen(const struct myco_bus *bus, const struct see
 
 static void remove_seen_fence(struct myco_bus *bus, struct seen_fence *seen)
 {
-    uint64_t hash = myco_hash(seen->text, seen->key_size);
-    struct seen_fence *first = myco_map_get(&bus->seen_fences, hash), **link = &first;
-    while (*link != seen) link = &(*link)->hash_next;
-    *link = seen->hash_next;
-    if (first)
-        myco_map_put(&bus->seen_fences, hash, first);
-    else
-        myco_map_del(&bus->seen_fences, hash);
+    MYCO_MAP_UNCHAIN(&bus->seen_fences, myco_hash(seen->text, seen->key_size), seen, hash_next);
     myco_list_remove(&seen->link);
     myco_free(seen);
 }
@@ -105,8 +98,7 @@ static struct seen_fence *add_seen_fence(struct myco_bus *bus, const struct seen
     bus->fences_lru_counts[key->is_cluster_fence]++;
     seen->key_size = key->text_size;
     memcpy(seen->text, key->text, key->text_size);
-    seen->hash_next = myco_map_get(&bus->seen_fences, key->hash);
-    myco_map_put(&bus->seen_fences, key->hash, seen);
+    seen->hash_next = myco_map_put(&bus->seen_fences, key->hash, seen);
     return seen;
 }
 

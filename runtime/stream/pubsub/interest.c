@@ -42,8 +42,7 @@ struct myco__interest *myco__interest_add(
     myco_list_init(&interest->held_ack_requests);
     myco_list_init(&interest->credit.missed_link);
     uint64_t hash = hash_pattern_and_queue(pattern, queue);
-    interest->next = myco_map_get(set, hash);
-    myco_map_put(set, hash, interest);
+    interest->next = myco_map_put(set, hash, interest);
     return interest;
 }
 
@@ -62,14 +61,7 @@ void myco__interest_remove(
 {
     uint64_t hash =
         hash_pattern_and_queue(myco__interest_pattern(interest), myco__queue_name(interest->group));
-    struct myco__interest *first = myco_map_get(set, hash), **link = &first;
-    while (*link != interest) link = &(*link)->next;
-    *link = interest->next;
-    if (first) {
-        myco_map_put(set, hash, first);
-    } else {
-        myco_map_del(set, hash);
-    }
+    MYCO_MAP_UNCHAIN(set, hash, interest, next);
     interest_free(bus, interest);
 }
 

@@ -26,8 +26,7 @@ struct myco__queue_group *myco__queue_group_ref(struct myco_bus *bus, struct myc
         group = myco_alloc(sizeof(*group) + name.size);
         group->name_size = name.size;
         memcpy(group->name, name.data, name.size);
-        group->next = myco_map_get(&bus->queue_groups, hash);
-        myco_map_put(&bus->queue_groups, hash, group);
+        group->next = myco_map_put(&bus->queue_groups, hash, group);
     }
     group->refs++;
     return group;
@@ -36,15 +35,7 @@ struct myco__queue_group *myco__queue_group_ref(struct myco_bus *bus, struct myc
 void myco__queue_group_unref(struct myco_bus *bus, struct myco__queue_group *group)
 {
     if (!group || --group->refs > 0) return;
-    uint64_t hash = myco_hash(group->name, group->name_size);
-    struct myco__queue_group *first = myco_map_get(&bus->queue_groups, hash), **link = &first;
-    while (*link != group) link = &(*link)->next;
-    *link = group->next;
-    if (first) {
-        myco_map_put(&bus->queue_groups, hash, first);
-    } else {
-        myco_map_del(&bus->queue_groups, hash);
-    }
+    MYCO_MAP_UNCHAIN(&bus->queue_groups, myco_hash(group->name, group->name_size), group, next);
     myco_free(group);
 }
 

@@ -112,15 +112,10 @@ static void leave_queue(struct myco_due_index *due_index, const struct due_index
 void myco_due_index_remove(struct myco_due_index *due_index, struct myco_slice key)
 {
     uint64_t hash = myco_hash(key.data, key.size);
-    struct due_index_entry *first = myco_map_get(&due_index->entries, hash), **link = &first;
-    while (*link && !myco__bytes_equal((*link)->item.key, key)) link = &(*link)->hash_next;
-    struct due_index_entry *entry = *link;
+    struct due_index_entry *entry = myco_map_get(&due_index->entries, hash);
+    while (entry && !myco__bytes_equal(entry->item.key, key)) entry = entry->hash_next;
     if (!entry) return;
-    *link = entry->hash_next;
-    if (first)
-        myco_map_put(&due_index->entries, hash, first);
-    else
-        myco_map_del(&due_index->entries, hash);
+    MYCO_MAP_UNCHAIN(&due_index->entries, hash, entry, hash_next);
     move_to_heap(entry, NULL, 0);
     if (entry->queue) leave_queue(due_index, entry);
     due_index->count--;
@@ -145,8 +140,7 @@ void myco_due_index_put(struct myco_due_index *due_index, struct myco_slice key,
     entry->order = timed->queue_order;
     entry->queue = queue;
     if (queue) queue->counts[timed->state]++, due_index->job_counts[timed->state]++;
-    entry->hash_next = myco_map_get(&due_index->entries, hash);
-    myco_map_put(&due_index->entries, hash, entry);
+    entry->hash_next = myco_map_put(&due_index->entries, hash, entry);
     due_index->count++;
     due_index->kind_counts[timed->kind]++;
     if (timed->due_ms) move_to_heap(entry, &due_index->due_heap, timed->due_ms);

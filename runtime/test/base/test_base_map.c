@@ -90,8 +90,29 @@ static void test_numbers(void)
     myco_map_free(&map);
 }
 
+struct chained_item {
+    int value;
+    struct chained_item *next;
+};
+
+static void test_colliding_items(void)
+{
+    struct myco_map map = {0};
+    struct chained_item items[4] = {{0}};
+    for (int i = 0; i < 4; i++) items[i].next = myco_map_put(&map, 7, &items[i]);
+    MYCO_MAP_UNCHAIN(&map, 7, &items[1], next);
+    ok(myco_map_get(&map, 7) == &items[3] && items[2].next == &items[0], "unchains a middle item");
+    MYCO_MAP_UNCHAIN(&map, 7, &items[3], next);
+    MYCO_MAP_UNCHAIN(&map, 7, &items[0], next);
+    ok(myco_map_get(&map, 7) == &items[2] && !items[2].next, "unchains the first and the last");
+    MYCO_MAP_UNCHAIN(&map, 7, &items[2], next);
+    is_int(map.count, 0, "unchaining the only item removes the key");
+    myco_map_free(&map);
+}
+
 int main(void)
 {
+    test_colliding_items();
     test_order();
     test_remove_while_iterating();
     test_model();

@@ -43,6 +43,21 @@ struct node_request {
 /* Posts a request, and takes ownership of it even on failure. If this returns ECLOSED or EFORKED,
  * `cb` is not called. If the node closes before the request begins, `cb` receives ECLOSED. */
 int node_request(struct myco *node, struct node_request *request);
+/* The fields of a request that still point to the caller's memory. A string may be NULL. */
+struct node_borrowed_fields {
+    const char **strings[6];
+    struct myco_slice *slices[4];
+};
+/* Like node_request(), for a request on the caller's stack. Posts a copy, which also has the bytes of
+ * the borrowed fields. If `base.data` points to the request, it then points to the copy. Also fails
+ * with ENOMEM.
+ *
+ *     NODE_SUBMIT(node, &request, .strings = {&request.name}, .slices = {&request.key}) */
+#define NODE_SUBMIT(node, request, ...)                                                            \
+    node_submit_copy(                                                                              \
+        (node), &(request)->base, sizeof *(request), &(struct node_borrowed_fields){__VA_ARGS__})
+int node_submit_copy(struct myco *node, struct node_request *request, size_t size,
+    const struct node_borrowed_fields *borrowed);
 /* node_request_with_timeout() runs such a function on the event loop, and passes it the timeout. */
 typedef void node_timeout_fn(
     struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
@@ -82,12 +97,6 @@ void node_workers_stop(struct myco *node);
 /* Returns a septum's handle, which the node owns. Creates the handle on first use. */
 struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const char *name);
 void node_on_septa_deleted(void *node); /* The core's callback after septa were deleted */
-/* A core function that opens a septum or stream, and returns its ID in the result's `version`. */
-typedef void node_open_fn(struct myco_core *core, const char *name, const char *spec,
-    unsigned timeout_ms, myco_result_cb cb, void *data);
-/* Submits a request that calls `open_fn`. If `spec` is NULL, the septum must already exist. */
-int node_open_septum(struct myco *node, node_open_fn *open_fn, const char *name, const char *spec,
-    unsigned timeout_ms, myco_result_cb cb, void *data);
 
 /* A thread that waits for a callback from the loop; it lives on that thread's stack. It uses a
  * semaphore, because with a mutex the loop could block while the caller is descheduled. */

@@ -38,6 +38,31 @@ int node_request(struct myco *node, struct node_request *request)
     return rc;
 }
 
+#define COUNT_OF(array) (sizeof(array) / sizeof *(array))
+
+int node_submit_copy(struct myco *node, struct node_request *request, size_t size,
+    const struct node_borrowed_fields *borrowed)
+{
+    const char **const *strings = borrowed->strings;
+    struct myco_slice *const *slices = borrowed->slices;
+    size_t total_size = size;
+    for (size_t i = 0; i < COUNT_OF(borrowed->strings) && strings[i]; i++)
+        total_size += *strings[i] ? strlen(*strings[i]) + 1 : 0;
+    for (size_t i = 0; i < COUNT_OF(borrowed->slices) && slices[i]; i++)
+        total_size += slices[i]->size;
+    struct node_request *copy = myco_try_alloc(total_size);
+    if (!copy) return MYCO_ENOMEM;
+    char *cursor = (char *)copy + size;
+    for (size_t i = 0; i < COUNT_OF(borrowed->strings) && strings[i]; i++)
+        if (*strings[i])
+            *strings[i] =
+                myco__bytes_copy(&cursor, myco_bytes(*strings[i], strlen(*strings[i]) + 1)).data;
+    for (size_t i = 0; i < COUNT_OF(borrowed->slices) && slices[i]; i++)
+        *slices[i] = myco__bytes_copy(&cursor, *slices[i]);
+    if (request->data == request) request->data = copy;
+    return node_request(node, memcpy(copy, request, size));
+}
+
 struct timed_request {
     struct node_request base;
     node_timeout_fn *start;

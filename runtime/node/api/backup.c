@@ -32,7 +32,7 @@ int myco_store_release(struct myco *node, unsigned timeout_ms, struct myco_err *
 struct restore_request {
     struct node_request base;
     unsigned timeout_ms, flags;
-    char manifest[64], septum[MYCO_STATE_NAME_MAX + 1], name[MYCO_STATE_NAME_MAX + 1];
+    const char *manifest, *septum, *name;
 };
 
 static void begin_restore(struct myco *node, struct node_request *base)
@@ -54,14 +54,10 @@ int myco_restore_septum_async(struct myco *node, const char *manifest, const cha
             "cannot restore a septum: its name or the name of the backup manifest is longer than "
             "%d bytes",
             MYCO_STATE_NAME_MAX);
-    struct restore_request *request = myco_alloc(sizeof *request);
-    request->base = (struct node_request){.begin = begin_restore, .cb = cb, .data = data};
-    request->timeout_ms = timeout_ms;
-    request->flags = flags;
-    strcpy(request->manifest, manifest);
-    strcpy(request->septum, septum);
-    strcpy(request->name, name);
-    return node_request(node, &request->base);
+    struct restore_request request = {{.begin = begin_restore, .cb = cb, .data = data}, timeout_ms,
+        flags, manifest, septum, name};
+    return NODE_SUBMIT(
+        node, &request, .strings = {&request.manifest, &request.septum, &request.name});
 }
 
 int myco_restore_septum(struct myco *node, const char *manifest, const char *septum,

@@ -52,19 +52,8 @@ int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
 struct member_request {
     struct node_request base;
     unsigned timeout_ms, flags;
-    char member[];
+    const char *member;
 };
-
-static int submit_member_request(struct myco *node, const char *member, unsigned flags,
-    unsigned timeout_ms, struct node_request base)
-{
-    size_t name_size = strlen(member) + 1;
-    struct member_request *request = myco_try_alloc(sizeof *request + name_size);
-    if (!request) return MYCO_ENOMEM;
-    *request = (struct member_request){base, .timeout_ms = timeout_ms, .flags = flags};
-    memcpy(request->member, member, name_size);
-    return node_request(node, &request->base);
-}
 
 static void begin_remove_member(struct myco *node, struct node_request *base)
 {
@@ -77,8 +66,9 @@ int myco_remove_member_async(struct myco *node, const char *member, unsigned fla
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(member, myco_thread_err());
-    struct node_request base = {.begin = begin_remove_member, .cb = cb, .data = data};
-    return submit_member_request(node, member, flags, timeout_ms, base);
+    struct member_request request = {
+        {.begin = begin_remove_member, .cb = cb, .data = data}, timeout_ms, flags, member};
+    return NODE_SUBMIT(node, &request, .strings = {&request.member});
 }
 
 int myco_remove_member(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
@@ -99,8 +89,9 @@ int myco_drain_async(struct myco *node, const char *member, unsigned flags, unsi
     myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(member, myco_thread_err());
-    struct node_request base = {.begin = begin_drain_member, .cb = cb, .data = data};
-    return submit_member_request(node, member, flags, timeout_ms, base);
+    struct member_request request = {
+        {.begin = begin_drain_member, .cb = cb, .data = data}, timeout_ms, flags, member};
+    return NODE_SUBMIT(node, &request, .strings = {&request.member});
 }
 
 int myco_drain(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
@@ -115,7 +106,7 @@ struct accept_loss_request {
     uint32_t shards[MYCO_ACCEPT_LOSS_SHARDS_MAX];
     unsigned count, flags, timeout_ms;
     bool is_all_shards;
-    char septum[MYCO_STATE_NAME_MAX + 1], reason[MYCO_LOSS_REASON_SIZE_MAX + 1];
+    const char *septum, *reason;
 };
 
 static void begin_accept_loss(struct myco *node, struct node_request *base)
@@ -139,17 +130,11 @@ int myco_accept_loss_async(struct myco *node, const char *septum, const uint32_t
             "cannot accept the data loss: one request can have at most %d shards, and a reason of "
             "at most %d bytes",
             MYCO_ACCEPT_LOSS_SHARDS_MAX, MYCO_LOSS_REASON_SIZE_MAX);
-    struct accept_loss_request *request = myco_try_alloc(sizeof *request);
-    if (!request) return MYCO_ENOMEM;
-    *request = (struct accept_loss_request){{.begin = begin_accept_loss, .cb = cb, .data = data}};
-    request->is_all_shards = !shards;
-    request->count = shards ? count : 0;
-    if (request->count) memcpy(request->shards, shards, count * sizeof *shards);
-    strcpy(request->septum, septum);
-    strcpy(request->reason, reason);
-    request->flags = flags;
-    request->timeout_ms = timeout_ms;
-    return node_request(node, &request->base);
+    struct accept_loss_request request = {{.begin = begin_accept_loss, .cb = cb, .data = data},
+        .count = shards ? count : 0, .flags = flags, .timeout_ms = timeout_ms,
+        .is_all_shards = !shards, .septum = septum, .reason = reason};
+    if (request.count) memcpy(request.shards, shards, count * sizeof *shards);
+    return NODE_SUBMIT(node, &request, .strings = {&request.septum, &request.reason});
 }
 
 struct blocking_call_with_reports {
@@ -197,21 +182,12 @@ static void begin_local_call(struct myco *node, struct node_request *base)
     base->cb(&(struct myco_result){rc, call->args.err.message}, base->data);
 }
 
-static void release_local_call(struct node_request *base)
-{
-    const struct local_args *request = &MYCO_CONTAINER(base, struct sync_admin_call, base)->args;
-    myco_free((char *)request->verb);
-    myco_free((char *)request->argument);
-}
-
 static int post_local_call(struct myco *node, int (*run)(struct myco *node, void *arg),
     const char *verb, const char *argument, myco_result_cb cb, void *data)
 {
-    struct sync_admin_call *call = myco_alloc(sizeof *call);
-    *call = (struct sync_admin_call){
-        {.begin = begin_local_call, .release = release_local_call, .cb = cb, .data = data}, run,
-        {verb ? myco_strdup(verb) : NULL, argument ? myco_strdup(argument) : NULL}};
-    return node_request(node, &call->base);
+    struct sync_admin_call call = {
+        {.begin = begin_local_call, .cb = cb, .data = data}, run, {verb, argument}};
+    return NODE_SUBMIT(node, &call, .strings = {&call.args.verb, &call.args.argument});
 }
 
 /* Calls `run` on the event loop and waits. Unlike NODE_BLOCK, it also works on that thread. */

@@ -133,7 +133,7 @@ void myco_unobserve(struct myco_observer *observer, void (*done)(void *data), vo
 
 struct transfer_request {
     struct node_request base;
-    char name[MYCO_STATE_NAME_MAX + 1], target[MYCO_STATE_NAME_MAX + 1];
+    const char *name, *target;
     unsigned timeout_ms;
 };
 
@@ -149,12 +149,9 @@ int myco_transfer_leader_async(struct myco *node, const char *name, const char *
 {
     if (!name || !to || !myco__state_name_is_valid(name) || strlen(to) > MYCO_STATE_NAME_MAX)
         return node_fail(MYCO_EINVAL, "the election name or the node name is invalid");
-    struct transfer_request *request = myco_alloc(sizeof *request);
-    *request = (struct transfer_request){
-        .base = {.begin = begin_transfer, .cb = cb, .data = data}, .timeout_ms = timeout_ms};
-    myco_text_copy(request->name, sizeof request->name, name);
-    myco_text_copy(request->target, sizeof request->target, to);
-    return node_request(node, &request->base);
+    struct transfer_request request = {
+        {.begin = begin_transfer, .cb = cb, .data = data}, name, to, timeout_ms};
+    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.target});
 }
 
 int myco_transfer_leader(

@@ -243,7 +243,7 @@ static void on_barrier_wait_done(const struct myco_lock_state *state, void *data
 
 struct barrier_request {
     struct node_request base;
-    char name[MYCO_STATE_NAME_MAX + 1];
+    const char *name;
     unsigned parties, wait_ms;
 };
 
@@ -264,12 +264,9 @@ int myco_barrier_async(struct myco *node, const char *name, unsigned parties, un
     if (parties == 0)
         return node_fail(
             MYCO_EINVAL, "barrier %s: the number of participants must be at least 1", name);
-    struct barrier_request *request = myco_alloc(sizeof *request);
-    *request = (struct barrier_request){.base = {.begin = begin_barrier, .cb = cb, .data = data},
-        .parties = parties,
-        .wait_ms = wait_ms};
-    myco_text_copy(request->name, sizeof request->name, name);
-    return node_request(node, &request->base);
+    struct barrier_request request = {
+        {.begin = begin_barrier, .cb = cb, .data = data}, name, parties, wait_ms};
+    return NODE_SUBMIT(node, &request, .strings = {&request.name});
 }
 
 int myco_barrier(

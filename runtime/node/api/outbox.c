@@ -6,7 +6,7 @@ struct outbox_discard_call {
     struct node_request base;
     uint64_t septum;
     bool is_queue;
-    char name[MYCO_STATE_NAME_MAX + 1];
+    const char *name;
 };
 
 static void begin_discard(struct myco *node, struct node_request *base)
@@ -23,12 +23,9 @@ int myco_outbox_discard_async(struct myco_septum *septum, const char *stream, co
         return node_fail(MYCO_EINVAL,
             "to discard a part of an outbox, name either one stream or one queue, in 1 to %d bytes",
             MYCO_STATE_NAME_MAX);
-    struct outbox_discard_call *call = myco_alloc(sizeof *call);
-    call->base = (struct node_request){.begin = begin_discard, .cb = cb, .data = data};
-    call->septum = septum->id;
-    call->is_queue = queue != NULL;
-    memcpy(call->name, name, strlen(name) + 1);
-    return node_request(septum->node, &call->base);
+    struct outbox_discard_call call = {
+        {.begin = begin_discard, .cb = cb, .data = data}, septum->id, queue != NULL, name};
+    return NODE_SUBMIT(septum->node, &call, .strings = {&call.name});
 }
 
 int myco_outbox_discard(struct myco_septum *septum, const char *stream, const char *queue,

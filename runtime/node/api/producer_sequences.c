@@ -125,7 +125,7 @@ struct producer_request {
     uint64_t septum;
     enum core_stream_verb verb;
     unsigned timeout_ms;
-    char producer[MYCO_STREAM_KEY_SIZE_MAX + 1];
+    const char *producer;
 };
 
 static void begin_producer_request(struct myco *node, struct node_request *base)
@@ -141,13 +141,9 @@ static int submit_producer_request(struct myco_stream *stream, enum core_stream_
     size_t name_size = strlen(producer);
     if (!name_size || name_size > MYCO_STREAM_KEY_SIZE_MAX)
         return node_fail(MYCO_EINVAL, BAD_PRODUCER_MESSAGE);
-    struct producer_request *request = myco_alloc(sizeof *request);
-    request->base = (struct node_request){.begin = begin_producer_request, .cb = cb, .data = data};
-    request->septum = stream->septum.id;
-    request->verb = verb;
-    request->timeout_ms = timeout_ms;
-    memcpy(request->producer, producer, name_size + 1);
-    return node_request(stream->septum.node, &request->base);
+    struct producer_request request = {{.begin = begin_producer_request, .cb = cb, .data = data},
+        stream->septum.id, verb, timeout_ms, producer};
+    return NODE_SUBMIT(stream->septum.node, &request, .strings = {&request.producer});
 }
 
 int myco_stream_producer_info_async(struct myco_stream *stream, const char *producer,

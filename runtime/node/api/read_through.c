@@ -82,8 +82,7 @@ void myco_loader_close(struct myco_loader *loader, void (*done)(void *data), voi
 struct load_request {
     struct node_request base;
     struct myco_loader *loader;
-    size_t key_size;
-    char key[];
+    struct myco_slice key;
 };
 
 static void begin_loader_get(struct myco *node, struct node_request *base)
@@ -93,7 +92,7 @@ static void begin_loader_get(struct myco *node, struct node_request *base)
     struct myco_result closed_result = {.status = MYCO_ECLOSED, .message = "the loader is closed"};
     (void)node;
     if (loader)
-        core_loader_get(loader, myco_bytes(request->key, request->key_size), base->cb, base->data);
+        core_loader_get(loader, request->key, base->cb, base->data);
     else
         base->cb(&closed_result, base->data);
 }
@@ -104,13 +103,9 @@ int myco_loader_get_async(
     if (key.size == 0) return node_fail(MYCO_EINVAL, "the key is empty");
     if (key.size > MYCO_KEY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the key is longer than 64 KiB");
-    struct load_request *request = myco_try_alloc(sizeof *request + key.size);
-    if (!request) return MYCO_ENOMEM;
-    *request = (struct load_request){.base = {.begin = begin_loader_get, .cb = cb, .data = data},
-        .loader = loader,
-        .key_size = key.size};
-    memcpy(request->key, key.data, key.size);
-    return node_request(loader->handle.node, &request->base);
+    struct load_request request = {
+        {.begin = begin_loader_get, .cb = cb, .data = data}, loader, key};
+    return NODE_SUBMIT(loader->handle.node, &request, .slices = {&request.key});
 }
 
 int myco_loader_get(struct myco_loader *loader, struct myco_slice key, struct myco_value *value,

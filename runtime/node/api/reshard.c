@@ -1,8 +1,6 @@
 /* The public functions that start and cancel the resharding of a septum. */
 #include "core/reshard/reshard.h"
 
-#include "base/mem.h"
-#include "base/parse_units.h"
 #include "node/api/blocking.h"
 
 struct reshard_request {
@@ -10,7 +8,7 @@ struct reshard_request {
     uint32_t shard_count;
     bool is_cancel;
     unsigned timeout_ms;
-    char name[MYCO_STATE_NAME_MAX + 1];
+    const char *name;
 };
 
 static void begin_reshard(struct myco *node, struct node_request *base)
@@ -24,13 +22,11 @@ static int submit_reshard(struct myco *node, const char *name, uint32_t shards, 
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     if (!name) return node_fail(MYCO_EINVAL, "the septum's name must not be NULL");
-    struct reshard_request *request = myco_alloc(sizeof *request);
-    *request = (struct reshard_request){
-        {.begin = begin_reshard, .cb = cb, .data = data}, shards, is_cancel, timeout_ms};
-    if (myco_text_copy(request->name, sizeof request->name, name))
-        return node_request(node, &request->base);
-    node_request_free(&request->base);
-    return node_fail(MYCO_ENOTFOUND, "the name is too long for a septum");
+    if (strlen(name) > MYCO_STATE_NAME_MAX)
+        return node_fail(MYCO_ENOTFOUND, "the name is too long for a septum");
+    struct reshard_request request = {
+        {.begin = begin_reshard, .cb = cb, .data = data}, shards, is_cancel, timeout_ms, name};
+    return NODE_SUBMIT(node, &request, .strings = {&request.name});
 }
 
 int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t shards,

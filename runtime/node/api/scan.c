@@ -7,7 +7,6 @@ struct count_keys_request {
     struct myco_septum *septum;
     struct myco_slice prefix;
     unsigned timeout_ms;
-    char bytes[];
 };
 
 static void begin_count_keys(struct myco *node, struct node_request *base)
@@ -22,13 +21,9 @@ int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix
 {
     if (prefix.size > MYCO_KEY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the prefix exceeds the maximum key size");
-    struct count_keys_request *call = myco_alloc(sizeof *call + prefix.size);
-    char *write_pos = call->bytes;
-    call->base = (struct node_request){.begin = begin_count_keys, .cb = cb, .data = data};
-    call->septum = septum;
-    call->prefix = myco__bytes_copy(&write_pos, prefix);
-    call->timeout_ms = timeout_ms;
-    return node_request(septum->node, &call->base);
+    struct count_keys_request call = {
+        {.begin = begin_count_keys, .cb = cb, .data = data}, septum, prefix, timeout_ms};
+    return NODE_SUBMIT(septum->node, &call, .slices = {&call.prefix});
 }
 
 int myco_count_async(struct myco_septum *septum, unsigned timeout_ms, myco_result_cb cb, void *data)
@@ -54,7 +49,6 @@ struct scan_call {
     struct myco_scan_options options;
     myco_page_cb cb;
     void *data;
-    char bytes[];
 };
 
 static void begin_scan(struct myco *node, struct node_request *base)
@@ -79,21 +73,11 @@ int myco_scan_with_async(struct myco_septum *septum, const struct myco_scan_opti
     if (rc) return rc;
     if (options.start.size > MYCO_KEY_SIZE_MAX + 1 || options.end.size > MYCO_KEY_SIZE_MAX + 1)
         return node_fail(MYCO_ETOOBIG, "a bound of the range exceeds the maximum key size");
-    struct scan_call *call =
-        myco_try_alloc(sizeof *call + options.prefix.size + options.start.size + options.end.size +
-                       options.cursor.size);
-    if (!call) return MYCO_ENOMEM;
-    char *cursor = call->bytes;
-    *call = (struct scan_call){.base = {.begin = begin_scan, .cb = fail_page, .data = call},
-        .septum = septum,
-        .options = options,
-        .cb = cb,
-        .data = data};
-    call->options.prefix = myco__bytes_copy(&cursor, options.prefix);
-    call->options.start = myco__bytes_copy(&cursor, options.start);
-    call->options.end = myco__bytes_copy(&cursor, options.end);
-    call->options.cursor = myco__bytes_copy(&cursor, options.cursor);
-    return node_request(septum->node, &call->base);
+    struct scan_call call = {
+        {.begin = begin_scan, .cb = fail_page, .data = &call}, septum, options, cb, data};
+    return NODE_SUBMIT(septum->node, &call,
+        .slices = {
+            &call.options.prefix, &call.options.start, &call.options.end, &call.options.cursor});
 }
 
 int myco_scan_async(struct myco_septum *septum, struct myco_slice prefix, struct myco_slice cursor,

@@ -1,4 +1,4 @@
-/* The public functions that open, alter and delete septa. */
+/* The public functions that open, alter and delete septa, and open and delete streams. */
 #include <string.h>
 
 #include "base/err.h"
@@ -8,6 +8,7 @@
 #include "core/client/client.h"
 #include "core/client/name_binding.h"
 #include "core/serve/direct_reads.h"
+#include "core/stream/stream.h"
 #include "node/api/blocking.h"
 #include "platform/thread.h"
 
@@ -94,20 +95,17 @@ int node_check_not_deleted(const struct myco_septum *septum, struct myco_err *er
         err, MYCO_ECLOSED, "%s was deleted: open it again to get a new handle", septum->name);
 }
 
+/* A core function that opens a septum or stream, and returns its ID in the result's `version`. */
+typedef void node_open_fn(struct myco_core *core, const char *name, const char *spec,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
 struct septum_request {
     struct node_request base;
     node_open_fn *open_fn; /* Used only by a request that opens the septum */
     uint64_t version;      /* Only for altering: the version that the options must have */
     unsigned timeout_ms;
-    char *name, *spec; /* If `spec` is NULL, the septum must exist */
+    const char *name, *spec; /* If `spec` is NULL, the septum must exist */
 };
-
-static void release_septum_request(struct node_request *base)
-{
-    struct septum_request *request = MYCO_CONTAINER(base, struct septum_request, base);
-    myco_free(request->name);
-    myco_free(request->spec);
-}
 
 static void begin_open(struct myco *node, struct node_request *base)
 {
@@ -116,22 +114,18 @@ static void begin_open(struct myco *node, struct node_request *base)
         node->core, request->name, request->spec, request->timeout_ms, base->cb, base->data);
 }
 
-int node_open_septum(struct myco *node, node_open_fn *open_fn, const char *name, const char *spec,
+static int submit_open(struct myco *node, node_open_fn *open_fn, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    struct septum_request *request = myco_alloc(sizeof *request);
-    *request = (struct septum_request){
-        .base = {.begin = begin_open, .release = release_septum_request, .cb = cb, .data = data},
-        .open_fn = open_fn,
-        .timeout_ms = timeout_ms,
-        .name = myco_strdup(name ? name : ""),
-        .spec = spec ? myco_strdup(spec) : NULL};
-    return node_request(node, &request->base);
+    struct septum_request request = {{.begin = begin_open, .cb = cb, .data = data}, open_fn, 0,
+        timeout_ms, name ? name : "", spec};
+    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.spec});
 }
 
 struct pending_open {
     struct myco *node;
-    myco_septum_cb cb;
+    myco_septum_cb on_septum;
+    myco_stream_cb on_stream;
     void *data;
     char name[MYCO_STATE_NAME_MAX + 1];
 };
@@ -142,21 +136,38 @@ static void on_septum_opened(const struct myco_result *result, void *data)
     struct myco_septum *septum =
         result->status ? NULL
                        : node_get_septum_handle(pending->node, result->version, pending->name);
-    if (pending->cb) pending->cb(septum, result->status, result->message, pending->data);
+    if (pending->on_septum)
+        pending->on_septum(septum, result->status, result->message, pending->data);
+    if (pending->on_stream)
+        pending->on_stream(
+            (struct myco_stream *)septum, result->status, result->message, pending->data);
     myco_free(pending);
+}
+
+static int open_async(struct pending_open caller, node_open_fn *open_fn, const char *name,
+    const char *spec, unsigned timeout_ms)
+{
+    struct pending_open *pending = myco_memdup(&caller, sizeof caller);
+    myco_text_copy(pending->name, sizeof pending->name, name);
+    int rc = submit_open(caller.node, open_fn, name, spec, timeout_ms, on_septum_opened, pending);
+    if (rc) myco_free(pending);
+    return rc;
 }
 
 int myco_septum_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
     myco_septum_cb cb, void *data)
 {
     NODE_REQUIRE(name, myco_thread_err());
-    struct pending_open *pending = myco_alloc(sizeof *pending);
-    *pending = (struct pending_open){.node = node, .cb = cb, .data = data};
-    myco_text_copy(pending->name, sizeof pending->name, name);
-    int rc = node_open_septum(
-        node, myco_core_septum_open, name, spec, timeout_ms, on_septum_opened, pending);
-    if (rc) myco_free(pending);
-    return rc;
+    struct pending_open caller = {node, .on_septum = cb, .data = data};
+    return open_async(caller, myco_core_septum_open, name, spec, timeout_ms);
+}
+
+int myco_stream_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
+    myco_stream_cb cb, void *data)
+{
+    NODE_REQUIRE(name, myco_thread_err());
+    struct pending_open caller = {node, .on_stream = cb, .data = data};
+    return open_async(caller, myco_core_stream_open, name, spec, timeout_ms);
 }
 
 int myco_septum(struct myco *node, const char *name, const char *spec, struct myco_septum **septum,
@@ -165,13 +176,22 @@ int myco_septum(struct myco *node, const char *name, const char *spec, struct my
     NODE_REQUIRE(name, err);
     uint64_t id = 0;
     struct node_blocking_call call = {node, err, .version = &id};
-    int rc = NODE_BLOCK(&call, node_open_septum, node, myco_core_septum_open, name, spec, 0);
-    if (rc) {
-        myco_err_wrap(err, rc, "septum %s", name);
-        return rc;
-    }
+    int rc = NODE_BLOCK(&call, submit_open, node, myco_core_septum_open, name, spec, 0);
+    if (rc) return myco_err_wrap(err, rc, "septum %s", name);
     *septum = node_get_septum_handle(node, id, name);
     node_call(node, update_renamed_flag, *septum); /* Redis SWAPDB may have just renamed it. */
+    return 0;
+}
+
+int myco_stream(struct myco *node, const char *name, const char *spec, struct myco_stream **stream,
+    struct myco_err *err)
+{
+    NODE_REQUIRE(name, err);
+    uint64_t id = 0;
+    struct node_blocking_call call = {node, err, .version = &id};
+    int rc = NODE_BLOCK(&call, submit_open, node, myco_core_stream_open, name, spec, 0);
+    if (rc) return myco_err_wrap(err, rc, "stream %s", name);
+    *stream = (struct myco_stream *)node_get_septum_handle(node, id, name);
     return 0;
 }
 
@@ -186,14 +206,9 @@ int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t ver
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(name, myco_thread_err());
-    struct septum_request *request = myco_alloc(sizeof *request);
-    *request = (struct septum_request){
-        .base = {.begin = begin_alter, .release = release_septum_request, .cb = cb, .data = data},
-        .version = version,
-        .timeout_ms = timeout_ms,
-        .name = myco_strdup(name),
-        .spec = myco_strdup(spec ? spec : "")};
-    return node_request(node, &request->base);
+    struct septum_request request = {{.begin = begin_alter, .cb = cb, .data = data}, NULL, version,
+        timeout_ms, name, spec ? spec : ""};
+    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.spec});
 }
 
 int myco_septum_alter_if(struct myco *node, const char *name, uint64_t version, const char *spec,
@@ -220,7 +235,7 @@ struct delete_request {
     struct node_request base;
     bool is_stream;
     unsigned timeout_ms;
-    char name[MYCO_STATE_NAME_MAX + 1];
+    const char *name;
 };
 
 static void begin_delete(struct myco *node, struct node_request *base)
@@ -233,14 +248,11 @@ static void begin_delete(struct myco *node, struct node_request *base)
 static int submit_delete(struct myco *node, const char *name, bool is_stream, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
-    struct delete_request *request = myco_alloc(sizeof *request);
-    *request = (struct delete_request){.base = {.begin = begin_delete, .cb = cb, .data = data},
-        .is_stream = is_stream,
-        .timeout_ms = timeout_ms};
-    if (myco_text_copy(request->name, sizeof request->name, name))
-        return node_request(node, &request->base);
-    node_request_free(&request->base);
-    return node_fail(MYCO_ENOTFOUND, "the name is too long for a septum or stream");
+    if (strlen(name) > MYCO_STATE_NAME_MAX)
+        return node_fail(MYCO_ENOTFOUND, "the name is too long for a septum or stream");
+    struct delete_request request = {
+        {.begin = begin_delete, .cb = cb, .data = data}, is_stream, timeout_ms, name};
+    return NODE_SUBMIT(node, &request, .strings = {&request.name});
 }
 
 int myco_septum_delete_async(

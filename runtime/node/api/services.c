@@ -3,7 +3,6 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/parse_units.h"
 #include "core/bus/service_registration.h"
 #include "node/api/blocking.h"
 
@@ -121,7 +120,7 @@ void myco_service_unwatch(struct myco_service_watch *watch)
 
 struct lookup_request {
     struct node_request base;
-    char name[MYCO_STATE_NAME_MAX + 1], tag[CORE_SERVICE_TAGS_MAX + 1];
+    const char *name, *tag;
     unsigned timeout_ms;
 };
 
@@ -135,14 +134,11 @@ static void begin_service_lookup(struct myco *node, struct node_request *base)
 int myco_lookup_async(struct myco *node, const char *name, const char *tag, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
-    struct lookup_request *request = myco_alloc(sizeof *request);
-    request->base = (struct node_request){.begin = begin_service_lookup, .cb = cb, .data = data};
-    request->timeout_ms = timeout_ms;
-    bool is_short_enough = myco_text_copy(request->name, sizeof request->name, name ? name : "") &&
-                           myco_text_copy(request->tag, sizeof request->tag, tag ? tag : "");
-    if (is_short_enough) return node_request(node, &request->base);
-    node_request_free(&request->base);
-    return node_fail(MYCO_EINVAL, "the service name or tag is too long");
+    struct lookup_request request = {{.begin = begin_service_lookup, .cb = cb, .data = data},
+        name ? name : "", tag ? tag : "", timeout_ms};
+    if (strlen(request.name) > MYCO_STATE_NAME_MAX || strlen(request.tag) > CORE_SERVICE_TAGS_MAX)
+        return node_fail(MYCO_EINVAL, "the service name or tag is too long");
+    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.tag});
 }
 
 int myco_lookup(struct myco *node, const char *name, const char *tag, struct myco_value *value,

@@ -1,6 +1,5 @@
 /* The public functions that select stream messages by subject. */
 #include "base/err.h"
-#include "base/mem.h"
 #include "core/stream/stream.h"
 #include "node/api/blocking.h"
 #include "stream/filter.h"
@@ -12,7 +11,6 @@ struct query_call {
     struct myco_stream_query query;
     myco_stream_page_cb on_page;
     void *page_data;
-    char filter[];
 };
 
 static void begin_query(struct myco *node, struct node_request *base)
@@ -45,17 +43,10 @@ static int submit_query(struct myco_stream *stream, enum core_stream_verb verb,
     if (verb == CORE_VERB_PURGE && (query.latest_at || query.count || query.reverse))
         return node_fail(MYCO_EINVAL,
             "a purge does not take latest_at, count or reverse: limit it with first, last or keep");
-    struct query_call *call = myco_alloc(sizeof *call + filter.size + 1);
-    *call =
-        (struct query_call){.base = {.begin = begin_query, .cb = cb, .data = on_page ? call : data},
-            .septum = stream->septum.id,
-            .verb = verb,
-            .query = query,
-            .on_page = on_page,
-            .page_data = data};
-    if (filter.size) memcpy(call->filter, filter.data, filter.size);
-    call->query.filter = call->filter;
-    return node_request(stream->septum.node, &call->base);
+    if (!query.filter) query.filter = "";
+    struct query_call call = {{.begin = begin_query, .cb = cb, .data = on_page ? &call : data},
+        stream->septum.id, verb, query, on_page, data};
+    return NODE_SUBMIT(stream->septum.node, &call, .strings = {&call.query.filter});
 }
 
 int myco_stream_select_async(struct myco_stream *stream, const struct myco_stream_query *query,

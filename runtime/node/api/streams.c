@@ -1,9 +1,8 @@
-/* The public functions that open, publish to, read and manage streams. */
+/* The public functions that publish to, read and manage streams. */
 #include <string.h>
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/parse_units.h"
 #include "core/stream/stream.h"
 #include "mycorrizal_relay.h"
 #include "node/api/blocking.h"
@@ -11,55 +10,6 @@
 #include "stream/subjects.h"
 
 #define MESSAGE_OVERHEAD 64 /* Typical bytes per message besides its data */
-
-struct pending_open {
-    struct myco *node;
-    myco_stream_cb cb;
-    void *data;
-    char name[MYCO_STATE_NAME_MAX + 1];
-};
-
-static struct myco_stream *get_stream_handle(struct myco *node, uint64_t id, const char *name)
-{
-    return (struct myco_stream *)node_get_septum_handle(node, id, name);
-}
-
-static void on_stream_opened(const struct myco_result *result, void *data)
-{
-    struct pending_open *pending = data;
-    struct myco_stream *stream =
-        result->status ? NULL : get_stream_handle(pending->node, result->version, pending->name);
-    if (pending->cb) pending->cb(stream, result->status, result->message, pending->data);
-    myco_free(pending);
-}
-
-int myco_stream_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
-    myco_stream_cb cb, void *data)
-{
-    NODE_REQUIRE(name, myco_thread_err());
-    struct pending_open *pending = myco_alloc(sizeof *pending);
-    *pending = (struct pending_open){.node = node, .cb = cb, .data = data};
-    myco_text_copy(pending->name, sizeof pending->name, name);
-    int rc = node_open_septum(
-        node, myco_core_stream_open, name, spec, timeout_ms, on_stream_opened, pending);
-    if (rc) myco_free(pending);
-    return rc;
-}
-
-int myco_stream(struct myco *node, const char *name, const char *spec, struct myco_stream **stream,
-    struct myco_err *err)
-{
-    NODE_REQUIRE(name, err);
-    uint64_t id = 0;
-    struct node_blocking_call call = {node, err, .version = &id};
-    int rc = NODE_BLOCK(&call, node_open_septum, node, myco_core_stream_open, name, spec, 0);
-    if (rc) {
-        myco_err_wrap(err, rc, "stream %s", name);
-        return rc;
-    }
-    *stream = get_stream_handle(node, id, name);
-    return 0;
-}
 
 struct publish_request {
     struct node_request base;
@@ -284,14 +234,9 @@ struct admin_request {
     void (*run)(struct myco_core *core, const struct admin_request *request);
     uint64_t septum;
     struct myco_position position;
-    char *text; /* Subjects, a reader's name, or NULL */
+    const char *text; /* Subjects, a reader's name, or NULL */
     unsigned timeout_ms;
 };
-
-static void release_text(struct node_request *base)
-{
-    myco_free(MYCO_CONTAINER(base, struct admin_request, base)->text);
-}
 
 static void begin_admin_request(struct myco *node, struct node_request *base)
 {
@@ -304,15 +249,9 @@ static int submit_admin_request(struct myco_stream *stream,
     struct myco_position position, const char *text, unsigned timeout_ms, myco_result_cb cb,
     void *data)
 {
-    struct admin_request *request = myco_alloc(sizeof *request);
-    *request = (struct admin_request){
-        .base = {.begin = begin_admin_request, .release = release_text, .cb = cb, .data = data},
-        .run = run,
-        .septum = stream->septum.id,
-        .position = position,
-        .text = text ? myco_strdup(text) : NULL,
-        .timeout_ms = timeout_ms};
-    return node_request(stream->septum.node, &request->base);
+    struct admin_request request = {{.begin = begin_admin_request, .cb = cb, .data = data}, run,
+        stream->septum.id, position, text, timeout_ms};
+    return NODE_SUBMIT(stream->septum.node, &request, .strings = {&request.text});
 }
 
 static void run_stream_info(struct myco_core *core, const struct admin_request *request)
@@ -393,9 +332,7 @@ int myco_stream_trim_async(struct myco_stream *stream, const struct myco_positio
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(first, myco_thread_err());
-    if (!first->offset)
-        return node_fail(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
-    return submit_admin_request(stream, run_trim, *first, NULL, timeout_ms, cb, data);
+    return submit_deletion(stream, run_trim, first, timeout_ms, cb, data);
 }
 
 int myco_stream_trim(struct myco_stream *stream, const struct myco_position *first,

@@ -1,27 +1,24 @@
 /* The public functions that trace the path of one operation through the cluster. */
 #include <string.h>
 
-#include "base/mem.h"
 #include "consensus/state/state.h"
 #include "node/api/blocking.h"
 
 struct trace_request {
     struct node_request base;
-    char septum[MYCO_STATE_NAME_MAX + 1]; /* "" to trace a message */
+    const char *septum; /* NULL to trace a message */
     unsigned flags, timeout_ms;
-    size_t key_size;
-    char key[];
+    struct myco_slice key;
 };
 
 static void begin_trace(struct myco *node, struct node_request *base)
 {
     const struct trace_request *trace = MYCO_CONTAINER(base, struct trace_request, base);
-    struct myco_slice key = myco_bytes(trace->key, trace->key_size);
-    if (*trace->septum)
-        myco_core_trace(node->core, trace->septum, key, trace->flags & MYCO_TRACE_READ,
+    if (trace->septum)
+        myco_core_trace(node->core, trace->septum, trace->key, trace->flags & MYCO_TRACE_READ,
             trace->timeout_ms, base->cb, base->data);
     else
-        myco_core_trace_subject(node->core, key, base->cb, base->data);
+        myco_core_trace_subject(node->core, trace->key, base->cb, base->data);
 }
 
 int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key, unsigned flags,
@@ -30,15 +27,9 @@ int myco_trace_async(struct myco *node, const char *septum, struct myco_slice ke
     if (septum && !*septum) return node_fail(MYCO_EINVAL, "the name of the septum is empty");
     if ((septum && strlen(septum) > MYCO_STATE_NAME_MAX) || key.size > MYCO_KEY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the septum's name or the key is too long");
-    struct trace_request *trace = myco_try_alloc(sizeof *trace + key.size);
-    if (!trace) return MYCO_ENOMEM;
-    *trace = (struct trace_request){.base = {.begin = begin_trace, .cb = cb, .data = data},
-        .flags = flags,
-        .timeout_ms = timeout_ms,
-        .key_size = key.size};
-    if (septum) strcpy(trace->septum, septum);
-    if (key.size) memcpy(trace->key, key.data, key.size);
-    return node_request(node, &trace->base);
+    struct trace_request trace = {
+        {.begin = begin_trace, .cb = cb, .data = data}, septum, flags, timeout_ms, key};
+    return NODE_SUBMIT(node, &trace, .strings = {&trace.septum}, .slices = {&trace.key});
 }
 
 int myco_trace(struct myco *node, const char *septum, struct myco_slice key, unsigned flags,

@@ -28,9 +28,7 @@ static int access_login(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     struct myco_slice credential = myco__check_slice(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_login_async(node, credential, on_login, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, on_login, myco_login_async, node, credential);
 }
 
 /* access_change(node, name, document or "", secret or "", expected version, callback): changes a
@@ -43,9 +41,7 @@ static int access_change(lua_State *L)
         .document = myco__check_slice(L, 3),
         .secret = myco__check_slice(L, 4),
         .version = (uint64_t)luaL_checkinteger(L, 5)};
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    return myco__push_start_status(
-        L, myco_access_update_async(node, &change, myco__on_version_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 6, myco__on_version_result, myco_access_update_async, node, &change);
 }
 
 /* access_version(node): returns a number that increases with each change of users or roles. */

@@ -107,6 +107,15 @@ unsigned myco__optional_ms(lua_State *L, int index); /* Returns 0 for nil */
 /* Returns the Lua results of starting an asynchronous operation. Pushes true if `status` is 0, in
  * which case the callback will run. Otherwise releases the callback and pushes the error. */
 int myco__push_start_status(lua_State *L, int status, struct myco__callback *callback);
+/* Ends a binding: calls an asynchronous `function` whose last parameters are `on_done` and its data,
+ * and returns as myco__push_start_status() does. The Lua callback is at `callback_index`. Check all
+ * other arguments first, because a Lua error in them would leak the callback. */
+#define MYCO_LUA_RETURN_ASYNC(L, callback_index, on_done, function, ...)                           \
+    do {                                                                                           \
+        struct myco__callback *callback_ = myco__callback_new((L), (callback_index));              \
+        return myco__push_start_status(                                                            \
+            (L), (function)(__VA_ARGS__, on_done, callback_), callback_);                          \
+    } while (0)
 /* Pushes true if `status` is 0, and otherwise the error. */
 int myco__push_status(lua_State *L, int status, const struct myco_err *err);
 /* Pushes a MessagePack document as a Lua value, or the error EPROTO if it is malformed. */

@@ -21,10 +21,8 @@ static int admin_policy_apply(lua_State *L)
         .reason = myco__optional_message(L, 6, ""),
         .if_version = opt_expected_version(L, 7)};
     unsigned timeout_ms = myco__optional_ms(L, 8);
-    struct myco__callback *callback = myco__callback_new(L, 9);
-    int rc = myco_policy_apply_with_async(
-        node, kind, name, source, &options, timeout_ms, myco__on_version_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 9, myco__on_version_result, myco_policy_apply_with_async, node, kind,
+        name, source, &options, timeout_ms);
 }
 
 /* policy_rollback(node, kind, author, reason, to, failed, if_version, timeout_ms, callback): yields
@@ -43,10 +41,8 @@ static int admin_policy_rollback(lua_State *L)
     options.failed = (uint64_t)failed;
     options.if_version = opt_expected_version(L, 7);
     unsigned timeout_ms = myco__optional_ms(L, 8);
-    struct myco__callback *callback = myco__callback_new(L, 9);
-    int rc = myco_policy_rollback_with_async(
-        node, kind, &options, timeout_ms, myco__on_version_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 9, myco__on_version_result, myco_policy_rollback_with_async, node,
+        kind, &options, timeout_ms);
 }
 
 /* sync(node, timeout_ms, callback): yields true once the node's cluster state is up to date. */
@@ -54,9 +50,7 @@ static int admin_await_cluster_state(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned timeout_ms = myco__optional_ms(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_sync_async(node, timeout_ms, myco__on_done_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_sync_async, node, timeout_ms);
 }
 
 /* set_lease(node, lease_ms, timeout_ms, callback): yields the lease duration in effect, in ms. */
@@ -64,9 +58,8 @@ static int admin_set_lease(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned lease_ms = myco__optional_ms(L, 2), timeout_ms = myco__optional_ms(L, 3);
-    struct myco__callback *callback = myco__callback_new(L, 4);
-    int rc = myco_set_lease_async(node, lease_ms, timeout_ms, myco__on_version_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 4, myco__on_version_result, myco_set_lease_async, node, lease_ms, timeout_ms);
 }
 
 /* remove(node, member, force, timeout_ms, callback): removes a member. The callback gets true. */
@@ -76,10 +69,8 @@ static int admin_remove_member(lua_State *L)
     const char *member = myco__check_text(L, 2);
     unsigned flags = lua_toboolean(L, 3) ? MYCO_REMOVE_FORCE : 0;
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    return myco__push_start_status(L,
-        myco_remove_member_async(node, member, flags, timeout_ms, myco__on_done_result, callback),
-        callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 5, myco__on_done_result, myco_remove_member_async, node, member, flags, timeout_ms);
 }
 
 static int push_member_id(lua_State *L, const void *payload)
@@ -104,9 +95,7 @@ static int admin_drain(lua_State *L)
     const char *member = myco__check_text(L, 2);
     unsigned flags = lua_toboolean(L, 3) ? MYCO_DRAIN_UNDO : 0;
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    return myco__push_start_status(
-        L, myco_drain_async(node, member, flags, timeout_ms, on_member_id, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 5, on_member_id, myco_drain_async, node, member, flags, timeout_ms);
 }
 
 static int push_report(lua_State *L, const void *payload)
@@ -150,9 +139,7 @@ static int admin_store_claim(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned timeout_ms = myco__optional_ms(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_store_claim_async(node, timeout_ms, myco__on_done_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_store_claim_async, node, timeout_ms);
 }
 
 /* store_release(node, timeout_ms, callback): detaches the object store. The callback gets true. */
@@ -160,9 +147,7 @@ static int admin_detach_object_store(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned timeout_ms = myco__optional_ms(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_store_release_async(node, timeout_ms, myco__on_done_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_store_release_async, node, timeout_ms);
 }
 
 /* restore_septum(node, manifest, septum, name or nil, flags, timeout_ms, callback): yields true. */
@@ -172,10 +157,8 @@ static int admin_restore_septum(lua_State *L)
     const char *manifest = myco__check_text(L, 2), *septum = myco__check_text(L, 3);
     const char *name = myco__opt_text(L, 4, NULL);
     unsigned flags = (unsigned)luaL_checkinteger(L, 5), timeout_ms = myco__optional_ms(L, 6);
-    struct myco__callback *callback = myco__callback_new(L, 7);
-    int rc = myco_restore_septum_async(
-        node, manifest, septum, name, flags, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 7, myco__on_done_result, myco_restore_septum_async, node, manifest,
+        septum, name, flags, timeout_ms);
 }
 
 /* backup(node, flags, timeout_ms, callback): yields a report, or true if it only checks. */
@@ -183,18 +166,15 @@ static int admin_backup(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned flags = (unsigned)luaL_checkinteger(L, 2), timeout_ms = myco__optional_ms(L, 3);
-    struct myco__callback *callback = myco__callback_new(L, 4);
     myco_result_cb cb = flags <= MYCO_BACKUP_FULL ? on_loss_report : myco__on_done_result;
-    return myco__push_start_status(
-        L, myco_backup_async(node, flags, timeout_ms, cb, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 4, cb, myco_backup_async, node, flags, timeout_ms);
 }
 
 /* scrub(node, callback): yields a report. */
 static int admin_scrub(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    struct myco__callback *callback = myco__callback_new(L, 2);
-    return myco__push_start_status(L, myco_scrub_async(node, on_loss_report, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 2, on_loss_report, myco_scrub_async, node);
 }
 
 /* trace(node, septum or nil, key or subject, flags, timeout_ms, callback): yields a report. */
@@ -204,10 +184,9 @@ static int admin_trace(lua_State *L)
     struct myco_slice key = {0};
     key.data = luaL_checklstring(L, 3, &key.size);
     unsigned flags = (unsigned)luaL_checkinteger(L, 4), timeout_ms = myco__optional_ms(L, 5);
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    int rc = myco_trace_async(
-        node, myco__opt_text(L, 2, NULL), key, flags, timeout_ms, on_loss_report, callback);
-    return myco__push_start_status(L, rc, callback);
+    const char *septum = myco__opt_text(L, 2, NULL);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 6, on_loss_report, myco_trace_async, node, septum, key, flags, timeout_ms);
 }
 
 const luaL_Reg myco__admin_functions[] = {{"policy_apply", admin_policy_apply},

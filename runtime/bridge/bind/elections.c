@@ -93,10 +93,8 @@ static int election_transfer_leader(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2), *target = myco__check_text(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    return myco__push_start_status(L,
-        myco_transfer_leader_async(node, name, target, timeout_ms, myco__on_done_result, callback),
-        callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 5, myco__on_done_result, myco_transfer_leader_async, node, name, target, timeout_ms);
 }
 
 static int push_lock_state(lua_State *L, const void *payload)
@@ -168,10 +166,8 @@ static int barrier_wait(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     unsigned party_count = check_permit_count(L, 3), wait_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc =
-        myco_barrier_async(node, name, party_count, wait_ms, myco__on_version_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 5, myco__on_version_result, myco_barrier_async, node, name, party_count, wait_ms);
 }
 
 const luaL_Reg myco__election_functions[] = {{"campaign", election_campaign},

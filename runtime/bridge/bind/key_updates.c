@@ -63,9 +63,7 @@ static int change_key(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_change change = check_change(L, 2);
     struct myco_change_options options = check_change_options(L);
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    return myco__push_start_status(
-        L, myco_change_async(septum, &change, &options, on_change_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 6, on_change_result, myco_change_async, septum, &change, &options);
 }
 
 struct result_list {
@@ -125,10 +123,8 @@ static int change_many_keys(lua_State *L)
     struct myco_change_options options = check_change_options(L);
     size_t change_count;
     struct myco_change *changes = check_changes(L, 2, &change_count);
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    int status =
-        myco_change_many_async(septum, changes, change_count, &options, on_batch_results, callback);
-    return myco__push_start_status(L, status, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 6, on_batch_results, myco_change_many_async, septum, changes, change_count, &options);
 }
 
 static const char *check_text_field(lua_State *L, int index, const char *name)
@@ -200,10 +196,8 @@ static int commit_transaction(lua_State *L)
         items[i] = check_outbox_item(L, lua_gettop(L));
         lua_pop(L, 1);
     }
-    struct myco__callback *callback = myco__callback_new(L, 7);
-    int status = myco_commit_outbox_async(
-        septum, changes, count, items, item_count, &options, on_batch_results, callback);
-    return myco__push_start_status(L, status, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 7, on_batch_results, myco_commit_outbox_async, septum, changes, count,
+        items, item_count, &options);
 }
 
 /* outbox_discard(septum, {stream =} or {queue =}, callback): yields the discarded entry count. */
@@ -212,9 +206,8 @@ static int outbox_discard(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     luaL_checktype(L, 2, LUA_TTABLE);
     const char *stream = check_text_field(L, 2, "stream"), *queue = check_text_field(L, 2, "queue");
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    int status = myco_outbox_discard_async(septum, stream, queue, myco__on_count_result, callback);
-    return myco__push_start_status(L, status, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 3, myco__on_count_result, myco_outbox_discard_async, septum, stream, queue);
 }
 
 const luaL_Reg myco__key_update_functions[] = {{"change", change_key}, {"many", change_many_keys},

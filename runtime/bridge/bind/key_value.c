@@ -84,10 +84,8 @@ static int mycel_septum_delete(lua_State *L)
     const char *name = myco__check_text(L, 2);
     bool is_stream = lua_toboolean(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int status = (is_stream ? myco_stream_delete_async : myco_septum_delete_async)(
-        node, name, timeout_ms, myco__on_version_result, callback);
-    return myco__push_start_status(L, status, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_version_result,
+        is_stream ? myco_stream_delete_async : myco_septum_delete_async, node, name, timeout_ms);
 }
 
 /* septum_deleted(septum): returns true if this node knows that the septum was deleted. */
@@ -142,9 +140,8 @@ static int mycel_put(lua_State *L)
     struct myco_slice key = myco__check_slice(L, 2), value = myco__check_slice(L, 3);
     struct myco_put_options options = check_put_options(L, 4);
     options.fence = myco__check_fence(L, 8);
-    struct myco__callback *callback = myco__callback_new(L, 10);
-    return myco__push_start_status(L,
-        myco_put_async(septum, key, value, &options, myco__on_version_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 10, myco__on_version_result, myco_put_async, septum, key, value, &options);
 }
 
 /* get(septum, key, timeout_ms, fence, epoch, version_min, callback): yields value, version and
@@ -157,9 +154,7 @@ static int mycel_get(lua_State *L)
     options.timeout_ms = myco__optional_ms(L, 3);
     options.fence = myco__check_fence(L, 4);
     options.version_min = (uint64_t)luaL_optinteger(L, 6, 0);
-    struct myco__callback *callback = myco__callback_new(L, 7);
-    return myco__push_start_status(
-        L, myco_read_async(septum, key, &options, on_get, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 7, on_get, myco_read_async, septum, key, &options);
 }
 
 /* get_now(septum, key): returns true and the results of get(), or false if it would wait. */
@@ -188,9 +183,7 @@ static int mycel_del(lua_State *L)
     struct myco_put_options options = {.if_version = (uint64_t)luaL_optinteger(L, 3, 0),
         .timeout_ms = myco__optional_ms(L, 4),
         .fence = myco__check_fence(L, 5)};
-    struct myco__callback *callback = myco__callback_new(L, 7);
-    return myco__push_start_status(
-        L, myco_del_async(septum, key, &options, myco__on_existed_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 7, myco__on_existed_result, myco_del_async, septum, key, &options);
 }
 
 /* count(septum, prefix, timeout_ms, callback): yields the number of keys with the prefix. */
@@ -199,10 +192,8 @@ static int mycel_count(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice prefix = myco__check_slice(L, 2);
     unsigned timeout_ms = myco__optional_ms(L, 3);
-    struct myco__callback *callback = myco__callback_new(L, 4);
-    return myco__push_start_status(L,
-        myco_count_prefix_async(septum, prefix, timeout_ms, myco__on_count_result, callback),
-        callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 4, myco__on_count_result, myco_count_prefix_async, septum, prefix, timeout_ms);
 }
 
 /* Pushes a flat list of (key, value, version) triples, the cursor, a map from keys to their
@@ -260,9 +251,7 @@ static int mycel_scan(lua_State *L)
         .end = myco__check_slice(L, 8),
         .sorted = lua_toboolean(L, 9),
         .reverse = lua_toboolean(L, 10)};
-    struct myco__callback *callback = myco__callback_new(L, 11);
-    return myco__push_start_status(
-        L, myco_scan_with_async(septum, &options, on_page, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 11, on_page, myco_scan_with_async, septum, &options);
 }
 
 /* hypha_of(septum, key): returns the index of the key's shard. */

@@ -93,9 +93,7 @@ static int loader_get(lua_State *L)
     struct myco_slice key = myco__check_slice(L, 2);
     if (!resource || resource->release != close_loader)
         return myco__push_failure(L, MYCO_ECLOSED, "cannot load the key: the loader is closed");
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_loader_get_async(resource->handle, key, on_loaded, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, on_loaded, myco_loader_get_async, resource->handle, key);
 }
 
 /* loaded(node, load, value): completes a load. */
@@ -174,9 +172,7 @@ static int invalidate_key(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice key = myco__check_slice(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_invalidate_async(septum, key, myco__on_existed_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_existed_result, myco_invalidate_async, septum, key);
 }
 
 /* behind_remove(septum, name, callback): yields true if the writer existed. */
@@ -184,18 +180,15 @@ static int remove_writer(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     const char *name = myco__check_text(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(L,
-        myco_write_behind_remove_async(septum, name, myco__on_existed_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 3, myco__on_existed_result, myco_write_behind_remove_async, septum, name);
 }
 
 /* behind_flush(septum, callback): yields true once the write-behind writers have caught up. */
 static int flush_writers(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
-    struct myco__callback *callback = myco__callback_new(L, 2);
-    return myco__push_start_status(
-        L, myco_write_behind_flush_async(septum, myco__on_existed_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 2, myco__on_existed_result, myco_write_behind_flush_async, septum);
 }
 
 const luaL_Reg myco__loader_functions[] = {{"behind_flush", flush_writers},

@@ -174,9 +174,7 @@ static int cytoplasm_publish_async(lua_State *L)
     struct myco_slice data = myco__check_slice(L, 3);
     struct myco__header_list headers;
     struct myco_publish_options options = check_publish_options(L, &headers);
-    struct myco__callback *callback = myco__callback_new(L, 9);
-    return myco__push_start_status(
-        L, myco_publish_async(node, subject, data, &options, on_published, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 9, on_published, myco_publish_async, node, subject, data, &options);
 }
 
 struct gather_request {
@@ -229,9 +227,7 @@ static int cytoplasm_flush(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned timeout_ms = myco__optional_ms(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_flush_async(node, timeout_ms, myco__on_done_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_flush_async, node, timeout_ms);
 }
 
 const luaL_Reg myco__pubsub_functions[] = {{"subscribe", cytoplasm_subscribe},

@@ -26,9 +26,8 @@ static int run_commands(lua_State *L, unsigned flags, int timeout_index)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice commands = myco__check_slice(L, 2);
     unsigned timeout_ms = myco__optional_ms(L, timeout_index);
-    struct myco__callback *callback = myco__callback_new(L, timeout_index + 1);
-    return myco__push_start_status(
-        L, myco_redis(septum, commands, flags, timeout_ms, on_replies, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, timeout_index + 1, on_replies, myco_redis, septum, commands, flags, timeout_ms);
 }
 
 /* redis_run(septum, commands, is_read_only, timeout_ms, callback): runs Redis commands, unless
@@ -52,10 +51,8 @@ static int redis_swapdb(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *first_septum = myco__check_text(L, 2), *second_septum = myco__check_text(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc = myco_redis_swap(
-        node, first_septum, second_septum, timeout_ms, myco__on_version_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_version_result, myco_redis_swap, node, first_septum,
+        second_septum, timeout_ms);
 }
 
 static int redis_is_swapped(lua_State *L)

@@ -90,9 +90,7 @@ static int run_schedule_operation(lua_State *L)
         (struct myco_fence){string_option(L, "shown"), (uint64_t)lua_tointeger(L, -1)};
     lua_getfield(L, 2, "data");
     if (!lua_isnil(L, -1)) operation.data = myco__check_slice(L, lua_gettop(L));
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_schedule_async(node, &operation, on_schedule_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, on_schedule_result, myco_schedule_async, node, &operation);
 }
 
 /* job(bytes): decodes the job that a worker received from schedule{verb = "take"} into a table. */

@@ -39,9 +39,8 @@ static int service_lookup(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__opt_text(L, 2, NULL), *tag = myco__opt_text(L, 3, NULL);
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    return myco__push_start_status(L,
-        myco_lookup_async(node, name, tag, timeout_ms, myco__on_bytes_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 5, myco__on_bytes_result, myco_lookup_async, node, name, tag, timeout_ms);
 }
 
 static void on_instances_changed(const struct myco_result *result, void *data)

@@ -83,9 +83,8 @@ static int stream_publish(lua_State *L)
     read_subject_options(L, 11, &options);
     options.if_last_id = optional_slice(L, 14);
     options.ttl_ms = (uint64_t)luaL_optinteger(L, 15, 0);
-    struct myco__callback *callback = myco__callback_new(L, 16);
-    int rc = myco_stream_publish_async(stream, subject, data, &options, on_published, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 16, on_published, myco_stream_publish_async, stream, subject, data, &options);
 }
 
 /* Reads a table of headers, or nil. The table at `anchors` keeps the array alive. */
@@ -136,11 +135,8 @@ static int stream_publish_many(lua_State *L)
         pop_stream_message(L, anchor_table, &messages[i]);
     }
     read_subject_options(L, 9, &options);
-    struct myco__callback *callback = myco__callback_new(L, 12);
-    return myco__push_start_status(L,
-        myco_stream_publish_many_async(
-            stream, messages, message_count, &options, on_published, callback),
-        callback);
+    MYCO_LUA_RETURN_ASYNC(L, 12, on_published, myco_stream_publish_many_async, stream, messages,
+        message_count, &options);
 }
 
 /* Like pop_stream_message(), for { sequence, subject, data, key or nil, headers or nil }. */
@@ -181,10 +177,8 @@ static int stream_publish_sequenced(lua_State *L)
         lua_rawgeti(L, 5, (lua_Integer)i + 1);
         check_sequenced_message(L, anchor_table, &messages[i]);
     }
-    struct myco__callback *callback = myco__callback_new(L, 7);
-    int rc = myco_stream_publish_sequenced_async(stream, producer, after_seq, upto_seq, messages,
-        message_count, timeout_ms, on_published, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 7, on_published, myco_stream_publish_sequenced_async, stream, producer,
+        after_seq, upto_seq, messages, message_count, timeout_ms);
 }
 
 /* stream_marks(stream, producer, timeout_ms, callback): see myco_stream_producer_info_async(). */
@@ -193,10 +187,8 @@ static int stream_producer_info(lua_State *L)
     struct myco_stream *stream = check_stream(L, 1);
     const char *producer = myco__check_text(L, 2);
     unsigned timeout_ms = myco__optional_ms(L, 3);
-    struct myco__callback *callback = myco__callback_new(L, 4);
-    int rc = myco_stream_producer_info_async(
-        stream, producer, timeout_ms, myco__on_bytes_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 4, myco__on_bytes_result, myco_stream_producer_info_async, stream, producer, timeout_ms);
 }
 
 static int push_record(lua_State *L, const void *payload)
@@ -252,11 +244,8 @@ static int stream_read(lua_State *L)
     enum myco_from from = check_start_position_kind(L, 3);
     uint64_t start = (uint64_t)luaL_optinteger(L, 4, 0);
     unsigned max_messages = (unsigned)luaL_optinteger(L, 5, 0), wait_ms = myco__optional_ms(L, 6);
-    struct myco__callback *callback = myco__callback_new(L, 7);
-    return myco__push_start_status(L,
-        myco_stream_read_async(
-            stream, partition, from, start, max_messages, wait_ms, on_page, callback),
-        callback);
+    MYCO_LUA_RETURN_ASYNC(L, 7, on_page, myco_stream_read_async, stream, partition, from, start,
+        max_messages, wait_ms);
 }
 
 /* stream_info(stream, timeout_ms, callback): yields the stream's info as MessagePack. */
@@ -264,33 +253,31 @@ static int stream_info(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     unsigned timeout_ms = myco__optional_ms(L, 2);
-    struct myco__callback *callback = myco__callback_new(L, 3);
-    return myco__push_start_status(
-        L, myco_stream_info_async(stream, timeout_ms, myco__on_bytes_result, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_bytes_result, myco_stream_info_async, stream, timeout_ms);
+}
+
+typedef int delete_at_fn(struct myco_stream *stream, const struct myco_position *position,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Calls `function` with the Lua arguments (stream, partition, offset, timeout_ms, callback). */
+static int delete_at(lua_State *L, delete_at_fn *function, myco_result_cb on_done)
+{
+    struct myco_stream *stream = check_stream(L, 1);
+    struct myco_position position = check_position(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 4);
+    MYCO_LUA_RETURN_ASYNC(L, 5, on_done, function, stream, &position, timeout_ms);
 }
 
 /* stream_drop(stream, partition, offset, timeout_ms, callback): deletes one message. */
 static int stream_delete_message(lua_State *L)
 {
-    struct myco_stream *stream = check_stream(L, 1);
-    struct myco_position position = check_position(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc = myco_stream_delete_message_async(
-        stream, &position, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    return delete_at(L, myco_stream_delete_message_async, myco__on_done_result);
 }
 
 /* stream_erase(stream, partition, offset, timeout_ms, callback): deletes and erases one message. */
 static int stream_erase_message(lua_State *L)
 {
-    struct myco_stream *stream = check_stream(L, 1);
-    struct myco_position position = check_position(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc = myco_stream_erase_message_async(
-        stream, &position, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    return delete_at(L, myco_stream_erase_message_async, myco__on_done_result);
 }
 
 /* stream_unmark(stream, producer, timeout_ms, callback): deletes a producer's sequence numbers. */
@@ -299,22 +286,15 @@ static int stream_delete_producer(lua_State *L)
     struct myco_stream *stream = check_stream(L, 1);
     const char *producer = myco__check_text(L, 2);
     unsigned timeout_ms = myco__optional_ms(L, 3);
-    struct myco__callback *callback = myco__callback_new(L, 4);
-    int rc = myco_stream_delete_producer_async(
-        stream, producer, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 4, myco__on_done_result, myco_stream_delete_producer_async, stream,
+        producer, timeout_ms);
 }
 
 /* stream_trim(stream, partition, offset, timeout_ms, callback): deletes the messages before
  * `offset`, and yields the new first offset. */
 static int stream_trim(lua_State *L)
 {
-    struct myco_stream *stream = check_stream(L, 1);
-    struct myco_position first = check_position(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    return myco__push_start_status(
-        L, myco_stream_trim_async(stream, &first, timeout_ms, on_published, callback), callback);
+    return delete_at(L, myco_stream_trim_async, on_published);
 }
 
 /* stream_reached(stream, reader, partition, offset, timeout_ms, callback): commits an offset. */
@@ -324,10 +304,8 @@ static int stream_commit_offset(lua_State *L)
     const char *group_name = myco__check_text(L, 2);
     struct myco_position position = check_position(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 5);
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    int rc = myco_stream_commit_offset_async(
-        stream, group_name, &position, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 6, myco__on_done_result, myco_stream_commit_offset_async, stream,
+        group_name, &position, timeout_ms);
 }
 
 /* stream_forget(stream, group, partition, timeout_ms, callback): deletes a consumer group. */
@@ -337,10 +315,8 @@ static int stream_delete_group(lua_State *L)
     const char *group_name = myco__check_text(L, 2);
     uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc = myco_stream_delete_group_async(
-        stream, group_name, partition, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_done_result, myco_stream_delete_group_async, stream,
+        group_name, partition, timeout_ms);
 }
 
 /* stream_forget_owned(stream, group, partition, owner, timeout_ms, callback): deletes a consumer
@@ -352,10 +328,8 @@ static int stream_delete_owned_group(lua_State *L)
     uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
     uint64_t owner_id = (uint64_t)luaL_checkinteger(L, 4);
     unsigned timeout_ms = myco__optional_ms(L, 5);
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    int rc = myco_stream_delete_group_if_async(
-        stream, group, partition, owner_id, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 6, myco__on_done_result, myco_stream_delete_group_if_async, stream,
+        group, partition, owner_id, timeout_ms);
 }
 
 /* In the order of enum myco_ack_kind. */
@@ -376,10 +350,8 @@ static int stream_ack(lua_State *L)
     enum myco_ack_kind ack_kind =
         (enum myco_ack_kind)myco__check_option(L, 5, NULL, ack_kind_names);
     unsigned after_ms = optional_retry_delay(L, 6), timeout_ms = myco__optional_ms(L, 7);
-    struct myco__callback *callback = myco__callback_new(L, 8);
-    int rc = myco_stream_ack_async(
-        stream, group, &position, ack_kind, after_ms, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 8, myco__on_done_result, myco_stream_ack_async, stream, group,
+        &position, ack_kind, after_ms, timeout_ms);
 }
 
 /* stream_seek(stream, group, partition, offset, timeout_ms, callback): moves a group's position. */
@@ -389,10 +361,8 @@ static int stream_seek(lua_State *L)
     const char *group = myco__check_text(L, 2);
     struct myco_position position = check_position(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 5);
-    struct myco__callback *callback = myco__callback_new(L, 6);
-    int rc = myco_stream_seek_async(
-        stream, group, &position, timeout_ms, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 6, myco__on_done_result, myco_stream_seek_async, stream, group, &position, timeout_ms);
 }
 
 /* stream_group_info(stream, group or nil, partition, timeout_ms, callback): yields MessagePack. */
@@ -402,10 +372,8 @@ static int stream_group_info(lua_State *L)
     const char *group = myco__opt_text(L, 2, NULL);
     uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
     unsigned timeout_ms = myco__optional_ms(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc = myco_stream_group_info_async(
-        stream, group, partition, timeout_ms, myco__on_bytes_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_bytes_result, myco_stream_group_info_async, stream, group,
+        partition, timeout_ms);
 }
 
 /* stream_partitions(stream): returns the number of partitions, or 0 if the stream was deleted. */
@@ -421,9 +389,8 @@ static int stream_relay_bind(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2), *subjects = myco__check_text(L, 3);
     const char *settings = myco__check_text(L, 4);
-    struct myco__callback *callback = myco__callback_new(L, 5);
-    int rc = myco_stream_relay_bind(node, name, subjects, settings, myco__on_done_result, callback);
-    return myco__push_start_status(L, rc, callback);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 5, myco__on_done_result, myco_stream_relay_bind, node, name, subjects, settings);
 }
 
 static int push_count_result(lua_State *L, const void *payload)
@@ -564,9 +531,7 @@ static int stream_fetch(lua_State *L)
     unsigned max_messages = (unsigned)luaL_optinteger(L, 2, 1), wait_ms = myco__optional_ms(L, 3);
     if (!resource || resource->release != close_consumer)
         return myco__push_failure(L, MYCO_ECLOSED, "the stream consumer is closed");
-    struct myco__callback *callback = myco__callback_new(L, 4);
-    return myco__push_start_status(
-        L, myco_fetch_async(resource->handle, max_messages, wait_ms, on_page, callback), callback);
+    MYCO_LUA_RETURN_ASYNC(L, 4, on_page, myco_fetch_async, resource->handle, max_messages, wait_ms);
 }
 
 /* settle(consumer, partition, offset, kind, after_ms or nil, reason): acknowledges a message. */

@@ -114,11 +114,6 @@ int myco_decompressor_new(
                : myco_err(err, MYCO_ENOMEM, "out of memory while starting %s decompression", kind);
 }
 
-void myco_decompressor_free(struct myco_decompressor *decompressor)
-{
-    decompressor->free(decompressor);
-}
-
 int myco_decompressor_next(struct myco_decompressor *decompressor, struct myco_slice input,
     size_t *consumed, size_t size_max, struct myco_buf *out, struct myco_err *err)
 {

@@ -16,7 +16,6 @@ struct myco_decompressor {
 /* Creates a decompressor of `kind` gzip, zlib, deflate or zstd. Errors: EINVAL, ENOMEM. */
 int myco_decompressor_new(
     struct myco_decompressor **decompressor, const char *kind, struct myco_err *err);
-void myco_decompressor_free(struct myco_decompressor *decompressor);
 
 /* Decompresses up to `size_max` bytes into `out`. The next call must pass the input that is left
  * after *consumed. No output and no input left means that it needs more. Errors: ECORRUPT. */

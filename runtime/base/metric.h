@@ -1,4 +1,4 @@
-/* A node's counters, gauges and histograms. An update costs one addition. The event loop writes the
+/* A node's counters and gauges. An update costs one addition. The event loop writes the
  * metrics, and any thread may read them with relaxed atomics. */
 #pragma once
 
@@ -352,13 +352,3 @@ struct myco_metrics {
 const char *myco_metric_name(int metric);
 const char *myco_metric_help(int metric);
 const char *myco_metric_kind_name(int metric); /* "counter" or "gauge" */
-
-/* A histogram of durations with about 6 % resolution: 16 linear steps in each power of two. */
-#define MYCO_HISTOGRAM_BUCKETS (64 * 16)
-struct myco_histogram {
-    uint64_t count, sum, max;
-    uint32_t bucket_counts[MYCO_HISTOGRAM_BUCKETS];
-};
-void myco_histogram_add(struct myco_histogram *histogram, uint64_t value);
-/* Returns an upper bound of the quantile. */
-uint64_t myco_histogram_quantile(const struct myco_histogram *histogram, double quantile);

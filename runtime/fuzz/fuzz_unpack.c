@@ -26,7 +26,7 @@ static void run(const char *kind, const uint8_t *data, size_t size)
             break;
         }
     }
-    myco_decompressor_free(unpack);
+    unpack->free(unpack);
     myco_buf_free(&out);
 }
 

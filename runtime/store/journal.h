@@ -54,13 +54,10 @@ int myco_journal_open(const struct myco_journal_options *options,
  * is retried, with ENOSPC if the disk is full, or else with EUNAVAILABLE. */
 int myco_journal_append(struct myco_journal *journal, uint64_t stream, uint64_t position,
     uint8_t kind, struct myco_slice bytes, uint64_t *sequence);
-/* Replaces a stream's snapshot with a copy of `bytes`, which must cover all of the stream's records
- * so far. The optional `done` gets the result. After an error, the old snapshot stays valid. */
-void myco_journal_write_snapshot(struct myco_journal *journal, uint64_t stream, uint64_t position,
-    struct myco_slice bytes, myco_disk_cb done, void *data);
-/* Writes a snapshot incrementally. It covers the records that were appended before it began. End or
- * cancel it before the journal is closed or the stream is dropped. `size` is an estimate, which is
- * used to reserve memory. myco_journal_snapshot_add() copies its bytes. */
+/* Replaces a stream's snapshot incrementally. It covers the records that were appended before it
+ * began. End or cancel it before the journal is closed or the stream is dropped. `size` is an
+ * estimate, which is used to reserve memory. myco_journal_snapshot_add() copies its bytes. After an
+ * error, the old snapshot stays valid. */
 struct myco_journal_job;
 struct myco_journal_job *myco_journal_snapshot_begin(
     struct myco_journal *journal, uint64_t stream, uint64_t position, size_t size);

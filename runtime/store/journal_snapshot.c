@@ -331,14 +331,6 @@ void myco_journal_snapshot_cancel(struct myco_journal_job *job)
     myco__journal_schedule_writes(journal);
 }
 
-void myco_journal_write_snapshot(struct myco_journal *journal, uint64_t id, uint64_t position,
-    struct myco_slice bytes, myco_disk_cb done, void *data)
-{
-    struct myco_journal_job *job = myco_journal_snapshot_begin(journal, id, position, bytes.size);
-    myco_journal_snapshot_add(job, bytes);
-    myco_journal_snapshot_end(job, done, data);
-}
-
 void myco_journal_drop_stream(struct myco_journal *journal, uint64_t id)
 {
     struct myco__journal_stream *stream = myco_map_get(&journal->streams, id);

@@ -159,21 +159,6 @@ void myco_table_prefetch(const struct myco_table *table, const uint64_t *hashes,
     for (size_t i = 0; i < found_count; i++) (void)*(const volatile uint64_t *)entries[i];
 }
 
-int myco_table_read(const struct myco_table *table, struct myco_slice key, uint64_t now_ms,
-    struct myco_value *value)
-{
-    int status = MYCO_ENOTFOUND;
-    struct myco_table_item item;
-    struct myco_table_reader *reader = myco_domain_enter(table->domain);
-    if (myco_table_lookup(table, key, myco_hash(key.data, key.size), &item) &&
-        !myco__is_expired(item.expires_ms, now_ms)) {
-        status = myco_value_copy(
-            value, item.value, item.version, item.expires_ms != 0 ? item.expires_ms - now_ms : 0);
-    }
-    myco_domain_leave(reader);
-    return status;
-}
-
 struct myco_table *myco_table_new(struct myco_reclaim_domain *domain)
 {
     _Static_assert(sizeof(struct myco_table) <= 296,

@@ -106,11 +106,6 @@ void **myco_table_reader_user_data(struct myco_table_reader *reader);
 /* Records an access for eviction, from a reader thread. `random` must differ from call to call. */
 void myco_table_touch_from_reader(const struct myco_table *table, uint32_t *hint, uint32_t random);
 
-/* Copies a value, entering and leaving the reclaim domain itself. Release the copy with
- * myco_value_release(). Fails with ENOTFOUND if the key is missing or expired, or with ENOMEM. */
-int myco_table_read(const struct myco_table *table, struct myco_slice key, uint64_t now_ms,
-    struct myco_value *value);
-
 /* Calls `cb`, which must not write, for every item until it returns false. Writer thread only. */
 typedef bool (*myco_table_cb)(const struct myco_table_item *item, void *data);
 void myco_table_each(const struct myco_table *table, myco_table_cb cb, void *data);

@@ -7,6 +7,7 @@
  * medians; the ratio to the bare loop is what counts. */
 #include <uv.h>
 
+#include "../../runtime/test/store/whole_calls.h"
 #include "bench.h"
 #include "env/uv_disk.h"
 #include "env/uv_env.h"

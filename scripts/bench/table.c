@@ -20,6 +20,7 @@
 #include <glib.h>
 #endif
 
+#include "../../runtime/test/store/whole_calls.h"
 #include "base/hash.h"
 #include "node.h"
 #include "store/table.h"

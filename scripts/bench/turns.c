@@ -1,6 +1,7 @@
 /* The longest turn of the loop while a large hypha is saved: see scripts/bench/turns. */
 #include <uv.h>
 
+#include "../../runtime/test/store/whole_calls.h"
 #include "bench.h"
 #include "env/time_slice.h"
 #include "env/uv_disk.h"

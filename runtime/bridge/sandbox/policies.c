@@ -143,13 +143,6 @@ static int protected_describe(lua_State *L)
     return 0;
 }
 
-int myco_policies_describe(struct myco_policies *policies, int kind, struct myco_buf *out)
-{
-    if (check_kind(kind, NULL) || !policies->active[kind].name[0]) return MYCO_ENOTFOUND;
-    struct policy *policy = &policies->active[kind];
-    return myco__policy_describe(policy->name, myco_buf_as_slice(&policy->source), out, NULL);
-}
-
 const char *myco__default_policy_name(int kind)
 {
     for (size_t i = 0; i < sizeof default_policies / sizeof *default_policies; i++)

@@ -15,5 +15,3 @@ int myco_policies_new(const char *override, struct myco_log *log, struct myco_po
 void myco_policies_use_cpu_clock(struct myco_policies *policies);
 void myco_policies_free(struct myco_policies *policies);
 struct myco_policy_engine myco_policies_engine(struct myco_policies *policies);
-/* Appends the name, source, options and doc of the active policy as a MessagePack map. */
-int myco_policies_describe(struct myco_policies *policies, int kind, struct myco_buf *out);

@@ -41,7 +41,7 @@ static void test_kind(const char *kind)
     ok(taken == once.size && myco_decompressor_is_complete(unpack) && back.size == text.size &&
             memcmp(back.data, text.data, text.size) == 0,
         "%s: what comes back is what went in", kind);
-    myco_decompressor_free(unpack);
+    unpack->free(unpack);
     myco_buf_free(&text);
     myco_buf_free(&once);
     myco_buf_free(&pieces);

@@ -37,13 +37,13 @@ static int unpack_all(
         struct myco_slice piece = myco_bytes((const char *)packed.data + at, end - at);
         int rc = myco_decompressor_next(unpack, piece, &taken, most, out, &err);
         if (rc) {
-            myco_decompressor_free(unpack);
+            unpack->free(unpack);
             return rc;
         }
         at += taken;
     } while (at < packed.size || out->size > before);
     bool is_whole = myco_decompressor_is_complete(unpack);
-    myco_decompressor_free(unpack);
+    unpack->free(unpack);
     return is_whole;
 }
 

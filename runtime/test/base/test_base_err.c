@@ -5,7 +5,6 @@
 #include <errno.h>
 
 #include "base/fault_injection.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "base/metric.h"
 #include "tap.h"
@@ -76,39 +75,6 @@ static void test_fault(void)
 #endif
 }
 
-static void test_histogram(void)
-{
-    struct myco_histogram *histogram = myco_alloc(sizeof *histogram);
-    is_int(myco_histogram_quantile(histogram, 0.5), 0, "an empty histogram");
-    for (uint64_t i = 1; i <= 100000; i++) myco_histogram_add(histogram, i);
-    for (int percent = 1; percent <= 100; percent++) {
-        uint64_t exact = (uint64_t)percent * 1000;
-        uint64_t got = myco_histogram_quantile(histogram, percent / 100.0);
-        if (got < exact || got > exact + exact / 16 + 1) {
-            ok(false, "p%d is %lu", percent, (unsigned long)got);
-        }
-    }
-    ok(histogram->count == 100000 && histogram->max == 100000, "count and maximum");
-    is_int(myco_histogram_quantile(histogram, 1), 100000, "the last quantile is the maximum");
-    is_int(myco_histogram_quantile(histogram, 0), 1, "the first is the smallest");
-    myco_free(histogram);
-
-    long bad = 0;
-    uint64_t state = 1;
-    for (int i = 0; i < 1000;
-         i++) { /* one value of any size: its bucket's end is no more than 1/16 off */
-        state = myco_hash_mix(state, 3);
-        uint64_t value = state >> (i % 64);
-        struct myco_histogram *one = myco_alloc(sizeof *one);
-        myco_histogram_add(one, value);
-        one->max = UINT64_MAX;
-        uint64_t last = myco_histogram_quantile(one, 0.5);
-        bad += last < value || last - value > value / 16;
-        myco_free(one);
-    }
-    is_int(bad, 0, "every value of 64 bits lies within a sixteenth of its bucket's end");
-}
-
 static void test_metrics(void)
 {
     struct myco_metrics metrics = {{0}};
@@ -131,7 +97,6 @@ int main(void)
 {
     test_err();
     test_fault();
-    test_histogram();
     test_metrics();
     return plan_done();
 }

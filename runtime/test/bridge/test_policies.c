@@ -10,6 +10,7 @@
 #include "german_locale.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/policies.h"
+#include "sandbox/policy_source.h"
 #include "sandbox/sandbox.h"
 #include "tap.h"
 
@@ -546,11 +547,9 @@ static void test_set_keeps_the_good_one(void)
     is_int(port.set(99, "x", myco_str(""), &err, port.data), MYCO_EINVAL, "%s", err.message);
 
     struct myco_buf out = {0};
-    is_int(myco_policies_describe(policies, MYCO_POLICY_PERSISTENCE, &out), 0, "describe");
+    is_int(myco__policy_describe("good", myco_str(plan(PLAN)), &out, &err), 0, "describe");
     ok(strstr(text(myco_buf_as_slice(&out)), "doc=d,kind=persistence,name=good,source=return {"),
         "says name, doc and source");
-    is_int(myco_policies_describe(policies, MYCO_POLICY_DISCOVERY, &out), MYCO_ENOTFOUND,
-        "there is none to describe");
     myco_buf_free(&out);
 
     is_int(port.set(MYCO_POLICY_PERSISTENCE, "late",

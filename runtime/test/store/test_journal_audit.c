@@ -2,6 +2,7 @@
 #include "fake_disk.h"
 #include "store/journal_loss_check.h"
 #include "tap.h"
+#include "whole_calls.h"
 
 #define SNAPSHOT "journal/0000000000000001.snap"
 #define SEGMENT  "journal/0000000000000001.log"

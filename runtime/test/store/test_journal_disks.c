@@ -12,6 +12,7 @@
 #include "os_kit.h"
 #include "store/journal.h"
 #include "tap.h"
+#include "whole_calls.h"
 
 #define STREAMS 4
 

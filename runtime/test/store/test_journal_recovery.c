@@ -8,6 +8,7 @@
 #include "store/journal.h"
 #include "store/journal_format.h"
 #include "tap.h"
+#include "whole_calls.h"
 
 #define STREAMS      4
 #define SEGMENT_SIZE 700

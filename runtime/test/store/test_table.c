@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "store/table_internal.h"
 #include "tap.h"
+#include "whole_calls.h"
 
 #define KEYS 3000
 

@@ -10,6 +10,7 @@
 #include "os_kit.h"
 #include "store/table_internal.h"
 #include "tap.h"
+#include "whole_calls.h"
 
 #define STEADY  64   /* keys that are always there: replaced, never deleted */
 #define PASSING 6000 /* keys that come and go, and make the index grow and shrink */

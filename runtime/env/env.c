@@ -257,7 +257,8 @@ void myco__env_init(struct myco_env *env, const struct myco_env_ops *ops)
 
 void myco__env_close(struct myco_env *env)
 {
-    while (env->timers.count > 0) myco_heap_remove(&env->timers, myco_heap_first(&env->timers));
+    for (size_t i = env->timers.count; i-- > 0;)
+        myco_heap_remove(&env->timers, env->timers.nodes[i]);
     while (myco_list_pop(&env->deferred_calls) != NULL) {
     }
     myco_heap_free(&env->timers);

@@ -106,7 +106,7 @@ static void test_repeat(void)
     run(100, 99);
     is_str(world.seen, "rrrr", "and stops");
     start(&r, "x", 5, 0);
-    start(&r, "y", UINT64_MAX, 0);
+    myco_timer_start(&r, UINT64_MAX, 0);
     run(10000, 99);
     is_str(world.seen, "rrrr", "started again: only the last one counts; for ever is no overflow");
     myco__env_close(&world.env);

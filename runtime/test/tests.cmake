@@ -52,7 +52,8 @@ endif()
 function(myco_test_objects target)
   if(MYCO_HAVE_MOLD AND target MATCHES "^(test|fuzz)_")
     # For some sizes of the code, mold 1.10 starts the RELRO segment in an unmapped page, and the program cannot load.
-    target_link_options(${target} PRIVATE -fuse-ld=mold LINKER:-z,norelro)
+    # For other sizes, it loops for ever without RELRO, unless each segment has its own pages.
+    target_link_options(${target} PRIVATE -fuse-ld=mold LINKER:-z,norelro LINKER:-z,separate-loadable-segments)
   endif()
   if(MYCO_SANITIZE STREQUAL "address" AND target MATCHES "^(test|fuzz)_")
     target_link_options(${target} PRIVATE -no-pie) # Relocations would be a quarter of each program's size.

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "../test/store/whole_calls.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "store/shard_internal.h"

@@ -161,7 +161,7 @@ struct myco_shard_host_callbacks {
      * the change can never succeed. Until then, commits wait for that replica. */
     void (*propose)(enum myco_in_sync_request kind, uint64_t node, uint64_t generation, void *data);
     /* A received snapshot has replaced the table, and is in the journal. The owner should call
-     * myco_shard_encode_snapshot(), so that the journal can delete the records that hold the
+     * myco_shard_save_begin(), so that the journal can delete the records that hold the
      * snapshot. */
     void (*on_state_replaced)(void *data);
     /* Reports each committed change in order, for watches and uploads. The changes of a group are
@@ -217,8 +217,6 @@ int myco_shard_load_snapshot(
     struct myco_shard *shard, struct myco_slice bytes, struct myco_err *err);
 int myco_shard_load_record(struct myco_shard *shard, uint64_t offset, uint8_t kind,
     struct myco_slice bytes, struct myco_err *err);
-/* Serialises the applied state with its position and epochs, followed by the unapplied records. */
-void myco_shard_encode_snapshot(struct myco_shard *shard, struct myco_buf *out);
 /* Saves a point-in-time image incrementally while writes continue (shard_snapshot.c). Returns NULL
  * during a full sync, or while a large write is partly applied. Each myco_image_read() appends
  * about `size` bytes until *complete, or fails with ECANCELED (table replaced) or ENOMEM. */
@@ -234,10 +232,8 @@ void myco_shard_image_free(
  * `offset`, which must exceed any that the shard ever had, and journals the whole state. Call it
  * before the first configure, or as the only replica, and do not write meanwhile. The shard's next
  * epoch must be newer than the imported ones. Repeat the call after EFULL or another journal error.
- * Also fails with EINVAL, ENOTLEADER (other members), EBUSY (pending writes) or ENOMEM. */
-int myco_shard_complete_restore(struct myco_shard *shard, uint64_t offset, struct myco_err *err);
-/* Like myco_shard_complete_restore(), in steps of about `size` bytes. Call it until *complete is
- * set. */
+ * Also fails with EINVAL, ENOTLEADER (other members), EBUSY (pending writes) or ENOMEM.
+ * Each call writes about `size` bytes. Call it until *complete is set. */
 int myco_shard_restore_step(
     struct myco_shard *shard, uint64_t offset, size_t size, bool *complete, struct myco_err *err);
 /* Returns whether the restore is complete. With a journal, the state must be on this disk. */
@@ -257,9 +253,6 @@ int myco_shard_export_records(
     const struct myco_shard *shard, uint64_t *offset, size_t size, struct myco_buf *out);
 /* Begins to export the committed state in steps. The caller adds each section's kind byte. */
 struct myco_shard_image *myco_shard_export_begin(struct myco_shard *shard);
-/* Exports the whole state if `snapshot`, else the records after `from`. *to gets the end offset. */
-int myco_shard_export(
-    struct myco_shard *shard, uint64_t from, bool snapshot, struct myco_buf *out, uint64_t *to);
 /* Applies the next section of an export. Allowed only before the first myco_shard_configure(). */
 int myco_shard_import(struct myco_shard *shard, struct myco_slice bytes, struct myco_err *err);
 /* Like myco_shard_import(), in pieces. Set *kind to 0 for the first piece, and pass the same

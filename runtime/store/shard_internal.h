@@ -601,7 +601,6 @@ void myco__staged_load_install(struct myco_shard *shard);
 
 /* ── shard_snapshot.c ── */
 struct myco_shard_image *myco__shard_image_new(struct myco_shard *shard, bool tail);
-void myco__write_whole_snapshot(struct myco_shard *shard, bool tail, struct myco_buf *out);
 /* Saves a key's value for unfinished snapshots that need it. Call it before the key changes. */
 void myco__snapshots_preserve_key(struct myco_shard *shard, struct myco_slice key);
 /* Keeps an imported key out of unfinished snapshots, which would accept its old version. */

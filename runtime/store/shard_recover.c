@@ -1,6 +1,6 @@
 /* Loads a shard from its journal or from the object store, and exports it for backups.
  *
- * The journal's snapshot (myco_shard_encode_snapshot) has this format:
+ * The journal's snapshot (myco_shard_save_begin) has this format:
  *
  *     u64 size, or 0 for "up to the end" │ a state with its unapplied records (shard_state_codec.c)
  *
@@ -52,12 +52,6 @@ struct myco_shard_image *myco_shard_save_begin(struct myco_shard *shard, struct 
     if (shard->restore_image != NULL) return NULL;
     myco_buf_u64(out, 0);
     return myco__shard_image_new(shard, true);
-}
-
-void myco_shard_encode_snapshot(struct myco_shard *shard, struct myco_buf *out)
-{
-    myco_buf_u64(out, 0);
-    myco__write_whole_snapshot(shard, true, out);
 }
 
 static int load_state_piece(struct myco_shard *shard, struct myco_slice bytes, struct myco_err *err)
@@ -253,16 +247,6 @@ int myco_shard_export_records(
         myco_buf_slice(out, myco_bytes(record->bytes, record->size));
         *offset = record->offset;
     }
-    return out->failed ? MYCO_ENOMEM : 0;
-}
-
-int myco_shard_export(
-    struct myco_shard *shard, uint64_t from, bool snapshot, struct myco_buf *out, uint64_t *to)
-{
-    *to = snapshot ? shard->log.applied : from;
-    myco_buf_u8(out, snapshot ? MYCO_EXPORT_STATE : MYCO_EXPORT_RECORDS);
-    if (!snapshot) return myco_shard_export_records(shard, to, SIZE_MAX, out);
-    myco__write_whole_snapshot(shard, false, out);
     return out->failed ? MYCO_ENOMEM : 0;
 }
 
@@ -467,12 +451,6 @@ int myco_shard_restore_step(
     *complete = false;
     int rc = shard->restore_image != NULL ? 0 : begin_restore(shard, offset, err);
     return rc != 0 ? rc : journal_restored_state(shard, size, complete, err);
-}
-
-int myco_shard_complete_restore(struct myco_shard *shard, uint64_t offset, struct myco_err *err)
-{
-    bool is_complete;
-    return myco_shard_restore_step(shard, offset, SIZE_MAX, &is_complete, err);
 }
 
 bool myco_shard_is_restored(const struct myco_shard *shard)

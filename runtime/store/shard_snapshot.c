@@ -261,12 +261,3 @@ void myco__snapshots_cancel(struct myco_shard *shard)
         image->shard = NULL;
     }
 }
-
-/* Writes a whole snapshot in one step. If `tail` is set, it includes records not yet applied. */
-void myco__write_whole_snapshot(struct myco_shard *shard, bool tail, struct myco_buf *out)
-{
-    struct myco_shard_image *image = myco__shard_image_new(shard, tail);
-    bool is_complete;
-    if (myco_image_read(image, SIZE_MAX, out, &is_complete) != 0) out->failed = true;
-    myco_shard_image_free(image);
-}

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "whole_calls.h"
+
 /* ── Connections ───────────────────────────────────────────────────────────────────────────── */
 
 struct link *world__link_of(struct world *world, unsigned a, unsigned b)

@@ -8,6 +8,7 @@
 
 #include "hypha_world.h"
 #include "store/shard_lock_floor.h"
+#include "whole_calls.h"
 
 static struct myco_write fenced(enum myco_op op, const char *name, uint64_t epoch)
 {

@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "hypha_world.h"
+#include "whole_calls.h"
 
 #define PUT(name, text)                                                                            \
     {                                                                                              \

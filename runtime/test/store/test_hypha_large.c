@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "hypha_world.h"
+#include "whole_calls.h"
 
 #define KEYS     70000u
 #define ELEMENTS 30000u /* of 300 bytes: more than one record can hold */

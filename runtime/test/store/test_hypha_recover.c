@@ -4,6 +4,7 @@
  * versions that are given twice after a restore; a restore that does not survive a crash. */
 #include "store/shard_load.h"
 #include "tap.h"
+#include "whole_calls.h"
 
 #include "base/mem.h"
 #include "hypha_world.h"

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "store/journal.h"
+#include "store/shard_internal.h"
 #include "store/table_internal.h"
 #include "store/table_lookup.h"
 
@@ -28,4 +29,36 @@ static inline int myco_table_read(const struct myco_table *table, struct myco_sl
     }
     myco_domain_leave(reader);
     return status;
+}
+
+/* Writes a whole snapshot in one step. If `tail` is set, it includes records not yet applied. */
+static inline void write_whole_snapshot(struct myco_shard *shard, bool tail, struct myco_buf *out)
+{
+    struct myco_shard_image *image = myco__shard_image_new(shard, tail);
+    bool is_complete;
+    if (myco_image_read(image, SIZE_MAX, out, &is_complete) != 0) out->failed = true;
+    myco_shard_image_free(image);
+}
+
+static inline void myco_shard_encode_snapshot(struct myco_shard *shard, struct myco_buf *out)
+{
+    myco_buf_u64(out, 0);
+    write_whole_snapshot(shard, true, out);
+}
+
+static inline int myco_shard_export(
+    struct myco_shard *shard, uint64_t from, bool snapshot, struct myco_buf *out, uint64_t *to)
+{
+    *to = snapshot ? shard->log.applied : from;
+    myco_buf_u8(out, snapshot ? MYCO_EXPORT_STATE : MYCO_EXPORT_RECORDS);
+    if (!snapshot) return myco_shard_export_records(shard, to, SIZE_MAX, out);
+    write_whole_snapshot(shard, false, out);
+    return out->failed ? MYCO_ENOMEM : 0;
+}
+
+static inline int myco_shard_complete_restore(
+    struct myco_shard *shard, uint64_t offset, struct myco_err *err)
+{
+    bool is_complete;
+    return myco_shard_restore_step(shard, offset, SIZE_MAX, &is_complete, err);
 }

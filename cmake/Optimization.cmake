@@ -4,12 +4,13 @@
 # -O3: calls that the caller's own thread completes in a few hundred instructions.
 set(MYCO_SOURCES_PER_LOCAL_CALL
   "base/hash" "env/quick_clock" "store/(key_range|table|write_)" "core/serve/(atomic_update|direct_|scan)"
-  "node/api/(cancel|key|scan)")
+  "core/client/direct_calls" "node/api/(cancel|key|scan)")
 # -O2: other code that runs for every key, message or log record. All remaining files get -Os.
 set(MYCO_SOURCES_PER_OPERATION
   "base/(buf|compress|heap|json|map|mem|metric|parse_units|utf8|value_buffers|varint)"
   "platform/([a-z]+/)?(clock|file\\.|sigpipe|socket|text|thread\\.|wakeup)"
-  "(env|wire|net|route|store|stream)/" "core/(bus|client|engine|serve|stream)/" "core/(message_dispatch|peers)"
+  "(env|wire|net|route|store|stream)/" "core/(bus|client|engine|serve|stream)/" "core/message_dispatch"
+  "core/common/(peers|publish)" "core/outbox/transaction"
   "node/loop_queue" "node/api/(async_call|batch|blocking_call|direct_call|publish|redis|stream_publish)")
 # -Os: files in those directories that run only now and then, for example for a new connection, or that mostly wait for
 # the disk, OpenSSL or the host's callbacks.
@@ -18,8 +19,8 @@ set(MYCO_SOURCES_RARELY_RUN
   "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|recover|scrub|snapshot|spill)"
   "store/shard_(compare|full_sync|large_write|members|partial_copy|recover|snapshot|state_codec|streaming_snapshot)"
   "stream/pubsub/(interest_sync|lost_messages)" "core/bus/(queue_policy|service_|topics_policy)"
-  "core/serve/(eviction_policy|maintenance|memory_pressure|write_behind)"
-  "core/client/(read_through|recent_failures|septa|timeout_reason|write_behind)"
+  "core/serve/(eviction_policy|memory_pressure|write_behind)"
+  "core/client/(recent_failures|septa|timeout_reason|write_behind)"
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
   "core/stream/segment_(deletion|fetch|files|handover|upload)"
   "core/stream/(delete_and_purge|removed_ids|segments\\.|subject_index_build|unsealed_copy)")

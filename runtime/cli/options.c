@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/addr.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "node/advertised_address.h"
 #include "node/seed_addresses.h"
 

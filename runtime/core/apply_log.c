@@ -4,12 +4,12 @@
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
 #include "consensus/state/invariants.h"
+#include "core/common/subsystem.h"
 #include "core/election/election.h"
 #include "core/inspect/event_sources.h"
 #include "core/lifecycle.h"
 #include "core/member/member.h"
 #include "core/shards/replicas.h"
-#include "core/subsystem.h"
 #include "route/route.h"
 
 static void send_raft(uint64_t to, bool bulk, struct myco_buf *payload, void *data)

@@ -4,58 +4,44 @@
 #   USES       The components whose whole interface it may include, or single headers of an interface.
 #
 # `core` is the top-level directory, whose interface every component may include.
-component(core
-  INTERFACE context.h core.h deletion_rule.h failure.h policy_call.h subsystem.h
-  USES backup bus client election inspect member serve shards stream)
-component(backup
-  INTERFACE backup.h manifest_source.h same_store_proof.h
-  USES election inspect/event_log.h member outbox schedule serve shards stream)
-component(bus
-  INTERFACE bus.h service_registration.h subject_limits.h
-  USES election member serve stream)
-component(client
-  INTERFACE batch_routing.h client.h name_binding.h op.h operation_latency.h read_through.h recent_failures.h
-            write_attempts.h write_behind.h write_behind_flush.h
-  USES backup engine inspect member outbox reshard schedule serve shards stream)
-component(election
-  INTERFACE election.h users_and_roles.h
-  USES member)
-component(engine
-  INTERFACE commands.h engine.h layer_functions.h
-  USES client serve shards)
-component(inspect
-  INTERFACE event_log.h event_sources.h trace.h
-  USES backup bus client election member outbox reshard serve shards stream)
-component(member
-  INTERFACE gossip_key_format.h gossip_key_rotation.h idle_sleep.h loop_lag_and_slow_node.h member.h
-  USES backup client election engine inspect/event_log.h schedule serve shards stream/segment_handover.h)
-component(outbox
-  INTERFACE item.h outbox.h
-  USES backup client/op.h schedule serve shards stream)
-component(reshard
-  INTERFACE reshard.h
-  USES backup client member outbox serve shards)
-component(schedule
-  INTERFACE schedule.h
-  USES backup client/op.h member serve shards stream)
-component(serve
-  INTERFACE direct_calls.h direct_read_gate.h direct_reads.h direct_writes.h hot_keys.h atomic_update.h post_commit_events.h
-            load_leases_and_invalidation.h lock_floor.h maintenance.h memory_pressure.h min_in_sync.h producer_marks.h replica_reads.h scan.h serve.h
-            expiry_barrier.h expiry_index.h shard_positions.h table_scan.h value_compression.h write_behind_backlog.h
-            write_receipts.h
-  USES backup client engine inspect/trace.h member outbox reshard schedule shards stream)
-component(shards
-  INTERFACE active_replicas.h free_space_report.h replicas.h
-  USES backup client inspect/trace.h member serve stream)
-component(stream
-  INTERFACE append.h append_order.h deduplication.h group_requests.h segment_handover.h stream.h
-  USES backup bus/subject_limits.h client inspect/event_log.h serve shards)
-
-# The users of the core. The simulator and the tests are not listed, because they may include any header.
-component(node DIRECTORY runtime/node
-  USES backup/same_store_proof.h bus client context.h core.h election engine inspect/event_log.h member outbox reshard
-       schedule serve stream)
-component(cli DIRECTORY runtime/cli
-  USES core.h inspect/event_log.h)
-component(modules DIRECTORY modules
-  USES engine/engine.h serve/post_commit_events.h)
+component(backup INTERFACE backup.h backup_internal.h maintenance.h USES capacity common election member object_store
+    outbox schedule serve shards stream)
+component(bus INTERFACE bus.h bus_internal.h service_registration.h USES common election member serve stream)
+component(cache INTERFACE read_through.h write_behind.h write_behind_flush.h USES client common serve shards)
+component(capacity INTERFACE free_space_report.h USES common replication serve shards stream)
+component(client INTERFACE batch_routing.h cache_request_builders.h client.h client_internal.h direct_calls.h op.h
+    operation_latency.h recent_failures.h write_attempts.h USES backup cache common engine inspect member outbox reshard
+    schedule serve shards stream)
+component(common INTERFACE context.h deletion_rule.h event_log.h failure.h policy_call.h publish.h subsystem.h USES bus)
+component(core INTERFACE core.h USES backup bus cache client common election inspect lifecycle member object_store serve
+    shards stream)
+component(election INTERFACE election.h users_and_roles.h USES common member)
+component(engine INTERFACE commands.h engine.h layer_functions.h USES client common serve shards)
+component(inspect INTERFACE event_sources.h USES backup bus client common election lifecycle member object_store outbox
+    reshard serve shards stream)
+component(lifecycle INTERFACE idle_sleep.h USES backup client common election member object_store schedule serve shards
+    stream)
+component(member INTERFACE adaptive_latency.h gossip_key_format.h gossip_key_rotation.h loop_lag_and_slow_node.h
+    member.h member_internal.h USES common election engine lifecycle serve shards stream)
+component(object_store INTERFACE manifest_source.h same_store_proof.h USES backup common lifecycle member shards)
+component(outbox INTERFACE item.h outbox.h USES backup client common schedule serve shards stream)
+component(replication INTERFACE rebalance_throttle.h replication_internal.h USES backup capacity client common member
+    object_store outbox schedule serve shards stream)
+component(reshard INTERFACE reshard.h USES backup capacity client common member outbox serve shards)
+component(schedule INTERFACE schedule.h USES backup client common member serve shards stream)
+component(serve INTERFACE atomic_update.h direct_read_gate.h direct_reads.h direct_writes.h expiry_barrier.h
+    expiry_index.h hot_keys.h load_leases_and_invalidation.h lock_floor.h maintenance.h memory_pressure.h min_in_sync.h
+    name_binding.h post_commit_events.h producer_marks.h replica_reads.h scan.h serve.h serve_internal.h
+    shard_positions.h table_scan.h trace.h value_compression.h write_behind_backlog.h write_receipts.h USES backup
+    client common engine member outbox reshard schedule shards stream)
+component(shards INTERFACE active_replicas.h replicas.h USES replication serve)
+component(stream INTERFACE append.h append_order.h deduplication.h group_requests.h segment_handover.h stream.h USES
+    backup client common object_store serve shards)
+component(node DIRECTORY runtime/node USES bus/bus.h bus/service_registration.h cache/read_through.h
+    cache/write_behind.h cache/write_behind_flush.h client/batch_routing.h client/client.h client/direct_calls.h
+    common/context.h common/event_log.h common/publish.h core.h election/election.h election/users_and_roles.h
+    engine/commands.h engine/engine.h member/gossip_key_format.h member/gossip_key_rotation.h member/member.h
+    object_store/same_store_proof.h outbox/item.h outbox/outbox.h reshard/reshard.h schedule/schedule.h
+    serve/atomic_update.h serve/direct_reads.h serve/name_binding.h stream/group_requests.h stream/stream.h)
+component(cli DIRECTORY runtime/cli USES common/event_log.h core.h)
+component(modules DIRECTORY modules USES engine/engine.h serve/post_commit_events.h)

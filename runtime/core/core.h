@@ -150,7 +150,7 @@ enum myco_request {
 };
 #define MYCO_REQUEST_LAST   MYCO_REQUEST_COMMIT
 #define MYCO_REQUEST_STREAM ((enum myco_request)66)  /* See stream/stream.h. */
-#define MYCO_REQUEST_TRACE  ((enum myco_request)106) /* See inspect/trace.h. */
+#define MYCO_REQUEST_TRACE  ((enum myco_request)106) /* See serve/trace.h. */
 
 /* Creates or opens a septum. The callback receives its ID in result->version. */
 void myco_core_septum_open(struct myco_core *core, const char *name, const char *spec,

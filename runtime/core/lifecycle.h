@@ -1,7 +1,7 @@
 /* State and event handlers that are private to the files directly in runtime/core. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_lifecycle {
     struct myco_bootstrap *bootstrap;

@@ -1,7 +1,7 @@
 /* The components of a core, in the order in which they are notified. The order matters within one
  * loop iteration: an event is logged before its consequences, shards advance before due items are
  * written to them, and lost leaderships are reported before waiting operations are retried. */
-#include "core/subsystem.h"
+#include "core/common/subsystem.h"
 
 extern const struct core_component core_inspect_component, core_shards_component,
     core_serve_component, core_election_component, core_scheduler_component, core_client_component,

@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "core/client/write_behind_flush.h"
+#include "core/cache/write_behind_flush.h"
 #include "core/engine/engine.h"
 #include "core/member/gossip_key_format.h"
 #include "core/serve/direct_reads.h"

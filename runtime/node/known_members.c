@@ -8,7 +8,7 @@
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "consensus/raft/log.h"
-#include "core/context.h"
+#include "core/common/context.h"
 #include "node/node.h"
 #include "platform/text.h"
 

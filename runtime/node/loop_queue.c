@@ -1,7 +1,7 @@
 /* A lock-free list through which other threads post work. The event loop takes it as a whole. */
 #include "node/call.h"
 
-#include "core/serve/direct_calls.h"
+#include "core/client/direct_calls.h"
 
 #define POSTS_PER_ITERATION_MAX 4096
 #define BUSY_TASKS_MIN          4 /* This many tasks in one iteration keep the loop polling */

@@ -39,7 +39,7 @@ struct myco_septum {
     struct myco_septum *next;
     uint64_t id;
     uint64_t
-        reference; /* `id`, with a name tag if the handle is bound (core/client/name_binding.h) */
+        reference; /* `id`, with a name tag if the handle is bound (core/serve/name_binding.h) */
     bool is_deleted, is_renamed; /* Atomic */
     struct core_gates *gates;    /* Atomic; gives threads direct access. NULL until the first get */
     /* Atomic; replaces `gates` in a bound handle that SWAPDB could rename, and serves only gets. */

@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "core/context.h"
+#include "core/common/context.h"
 #include "node/call.h"
 #include "node/known_members.h"
 #include "node/node.h"

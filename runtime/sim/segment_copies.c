@@ -1,4 +1,4 @@
-/* Checks the deletion rule (core/deletion_rule.h) for stream segments, by observing all disks and
+/* Checks the deletion rule (core/common/deletion_rule.h) for stream segments, by observing all disks and
  * the object store. A run fails in these cases:
  *
  * - A node deletes the last intact copy of a frame, and a primary still needs the segment.
@@ -14,7 +14,7 @@
 
 #include "base/hash.h"
 #include "base/parse_units.h"
-#include "core/member/idle_sleep.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "env/sim/disk_damage.h"
 
 #define JUST_VERIFIED_MS  10000 /* Longer than a node can be paused in a run with damage. */

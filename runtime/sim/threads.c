@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "core/client/batch_routing.h"
-#include "core/serve/direct_calls.h"
+#include "core/client/direct_calls.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/direct_read_steps.h"
 #include "env/sim/calls.h"

@@ -1,5 +1,5 @@
 /* Simulated application threads that make blocking calls. Like the functions in node/api/, a thread
- * tries a direct read, then a direct call (core/serve/direct_calls.h), and then the event loop. It
+ * tries a direct read, then a direct call (core/client/direct_calls.h), and then the event loop. It
  * is descheduled for a random time before each step, and keeps running while its loop is paused. */
 #pragma once
 

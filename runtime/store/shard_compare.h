@@ -1,4 +1,4 @@
-/* Support for comparing a shard's replicas after a restart (core/shards/replica_compare.c). */
+/* Support for comparing a shard's replicas after a restart (core/replication/replica_compare.c). */
 #pragma once
 
 #include "store/shard.h"

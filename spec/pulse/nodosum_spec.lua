@@ -361,7 +361,7 @@ end)
 
 describe("the kinds of events", function()
   it("are those of the runtime", function()
-    local file <close> = assert(io.open("runtime/core/inspect/event_log.h"))
+    local file <close> = assert(io.open("runtime/core/common/event_log.h"))
     local there = {}
     for kind in file:read("a"):gmatch('X%([%u_]+, "([%l_.]+)"') do there[#there + 1] = kind end
     local known = table.move(require("mycorrizal.command").find("events").kinds, 1, 100, 1, {})

@@ -1,5 +1,5 @@
 /* The free memory and disk space of nodes, and the sizes of shards. These are not in the Raft log:
- * nodes report them to all peers (core/shards/free_space_report.c), so a new leader already has
+ * nodes report them to all peers (core/capacity/free_space_report.c), so a new leader already has
  * them. Until a report arrives, a node counts as having unlimited space, and a shard as empty. So
  * existing shards are not placed again while a member's first report is due. */
 #pragma once

@@ -70,7 +70,7 @@ static bool is_renewing_lease(const struct myco_controller *controller, uint64_t
 
 /* Returns a replica that placement no longer wants, or 0. There is one only if all wanted replicas
  * are in sync and the primary is alive. Dead replicas are left for the primary to remove
- * (shards/dead_replicas.c), since without a primary one of them may hold the last full copy. */
+ * (replication/dead_replicas.c), since without a primary one of them may hold the last full copy. */
 static uint64_t find_surplus_replica(
     const struct myco_controller *controller, const struct myco_shard_record *shard)
 {

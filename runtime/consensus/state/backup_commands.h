@@ -4,7 +4,7 @@
 #include "base/buf.h"
 #include "consensus/state/septum.h"
 
-/* Which object store belongs to the cluster. See core/backup/same_store_proof.h. */
+/* Which object store belongs to the cluster. See core/object_store/same_store_proof.h. */
 struct myco_store_ownership_record {
     /* The incarnation in which the cluster marked the store as its own, or 0 if it has none. */
     uint64_t bound_incarnation;

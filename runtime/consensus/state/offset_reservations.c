@@ -2,7 +2,7 @@
  *
  * A key's version is an offset in its shard's log, and every replica of that log can be lost. So
  * each shard has a limit, which its primary raises before reaching it
- * (core/shards/reserve_offsets.c). A primary that may lack records starts above the previous limit.
+ * (core/replication/reserve_offsets.c). A primary that may lack records starts above the previous limit.
  * That is the case in every new epoch if the durability level is below DISK, and after a data loss
  * was accepted.
  *

@@ -3,7 +3,7 @@
  * A node that restarts is `is_unverified`: its disk may hold less than it acknowledged. It logs
  * VERIFIED once each of its in-sync replicas has been compared with the others. A primary that
  * finds no complete replica marks its shard as incomplete for its own epoch. See
- * core/shards/replica_compare.c.
+ * core/replication/replica_compare.c.
  *
  *   in JOIN       u64 start_id, u64 newest epoch in the node's journal
  *   snapshot      u32 count, each: u64 member, u64 start_id, u8 unverified

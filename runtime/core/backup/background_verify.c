@@ -14,7 +14,7 @@
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "stream/segment.h"
@@ -378,7 +378,7 @@ bool backup_is_newest_damaged(struct core_backup *backup)
 
 /* Returns whether garbage may be deleted. That is unsafe during a restore, which reads an older
  * manifest, during re-encryption, which could recreate a deleted object, and while an expired
- * restore point may be the last intact one (core/deletion_rule.h). A shutdown has no time for it. */
+ * restore point may be the last intact one (core/common/deletion_rule.h). A shutdown has no time for it. */
 static bool can_delete_garbage(struct core_backup *backup)
 {
     return is_still_leader(backup) && backup->maintenance->is_retention_set &&

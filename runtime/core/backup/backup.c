@@ -5,8 +5,8 @@
 #include "base/hash.h"
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
 #include "core/backup/upload_backlog.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 
 #define TICK_MS          50

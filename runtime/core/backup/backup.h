@@ -1,7 +1,7 @@
 /* Uploads shards to the object store, and loads them back. backup_internal.h has the protocol. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct myco_chain;
 

@@ -6,7 +6,7 @@
  * committed when that upload was prepared. The move itself never waits. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* Delays a shard's new upload until the shards to which it moved data are backed up. */
 void backup_upload_holds_on_export(struct core_backup *backup, struct core_replica *source);

@@ -1,9 +1,9 @@
-/* The backup component's handlers for the core's events (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The backup component's handlers for the core's events (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
 #include "core/backup/upload_backlog.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/active_replicas.h"
 
 /* After a change of the backup's leader, wakes all inactive replicas so that they check for data to

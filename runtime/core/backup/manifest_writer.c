@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
 #include "core/election/election.h"
+#include "core/object_store/same_store_proof.h"
 #include "stream/segment.h"
 
 /* After this many failures to read the previous leader's manifests, corrupt ones are skipped. */

@@ -9,11 +9,11 @@
  * with EUNKNOWN and a reason. It is on disk, and is uploaded when the store is reachable again.
  * After the store has failed for BACKUP_UNREACHABLE_MS, new writes are rejected with EUNAVAILABLE
  * and have no effect. A waiting write also fails with EUNKNOWN if its replica is no longer the
- * primary in the same epoch, so a planned handover waits for it (shards/primary_handover.c). */
+ * primary in the same epoch, so a planned handover waits for it (replication/primary_handover.c). */
 #include <stdio.h>
 
 #include "core/backup/backup_internal.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"

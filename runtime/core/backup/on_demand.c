@@ -23,10 +23,10 @@
 #include "base/hash.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
 #include "core/backup/upload_backlog.h"
-#include "core/failure.h"
+#include "core/common/failure.h"
 #include "core/member/member.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 #include "platform/text.h"
 

@@ -3,9 +3,9 @@
 #include "base/parse_units.h"
 #include "consensus/leader/controller.h"
 #include "core/backup/backup_internal.h"
-#include "core/backup/manifest_source.h"
-#include "core/backup/same_store_proof.h"
-#include "core/shards/free_space_report.h"
+#include "core/capacity/free_space_report.h"
+#include "core/object_store/manifest_source.h"
+#include "core/object_store/same_store_proof.h"
 
 #define MIB (1024.0 * 1024.0)
 

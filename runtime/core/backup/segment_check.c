@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "stream/segment.h"

@@ -3,8 +3,8 @@
 
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
+#include "core/capacity/free_space_report.h"
 #include "core/shards/active_replicas.h"
-#include "core/shards/free_space_report.h"
 #include "core/stream/stream.h"
 #include "env/time_slice.h"
 #include "store/shard_compare.h"

@@ -5,7 +5,7 @@
  * outgrows the shard's data is discarded, and the shard's next upload is a snapshot. */
 #include "base/parse_units.h"
 #include "core/backup/maintenance.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/shards/active_replicas.h"
 
 #define MEASURE_INTERVAL_MS 1000

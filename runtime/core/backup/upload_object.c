@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
 #include "core/backup/upload_backlog.h"
+#include "core/object_store/same_store_proof.h"
 
 #define BACKOFF_MS 1000
 

@@ -4,7 +4,7 @@
  * wait. */
 #include "base/hash.h"
 #include "core/bus/bus_internal.h"
-#include "core/bus/subject_limits.h"
+#include "core/common/publish.h"
 #include "core/stream/stream.h"
 #include "stream/pubsub/bus.h"
 

@@ -2,8 +2,8 @@
  * subscriptions for inspection. */
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
+#include "core/common/policy_call.h"
 #include "core/member/member.h"
-#include "core/policy_call.h"
 #include "core/serve/serve.h"
 #include "stream/pubsub/bus.h"
 

@@ -1,7 +1,7 @@
 /* The interface of the bus component: publishing, requests, and the policy `topics`. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct myco_bus *core_bus_new(struct myco_core *core);
 void core_inbox_cancel(struct myco_core *core, const void *caller);

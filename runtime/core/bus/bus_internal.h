@@ -2,7 +2,7 @@
  * queue groups and services. The cluster-wide pub/sub bus itself is core->bus. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_messaging_state {
     struct myco_map inbox_requests; /* request number → struct inbox_request */

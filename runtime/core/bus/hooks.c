@@ -1,5 +1,5 @@
-/* The hooks of the bus component (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The hooks of the bus component (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "core/bus/bus_internal.h"
 #include "core/bus/service_registration.h"

@@ -6,7 +6,7 @@
 
 #include "base/hash.h"
 #include "core/bus/bus_internal.h"
-#include "core/policy_call.h"
+#include "core/common/policy_call.h"
 #include "stream/pubsub/bus.h"
 
 #define QUEUE_GROUPS_MAX 1024 /* Groups beyond this number ignore the policy. */

@@ -3,11 +3,11 @@
  * the order of its key's writes, and is settled by itself if its outcome is unknown. */
 #include "core/client/batch_routing.h"
 #include "base/hash.h"
-#include "core/client/name_binding.h"
 #include "core/client/op.h"
 #include "core/client/write_attempts.h"
 #include "core/client/write_order.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/name_binding.h"
 
 #define BATCH_REQUEST_BYTES_MAX (2u * 1024 * 1024) /* A larger change is sent alone. */
 #define REQUEST_ITEMS_MAX       4096u

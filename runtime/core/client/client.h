@@ -2,7 +2,7 @@
  * primaries. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_gates;
 

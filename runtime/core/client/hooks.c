@@ -1,13 +1,13 @@
-/* The callbacks through which the core notifies its client component (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The callbacks through which the core notifies its client component (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "base/hash.h"
+#include "core/cache/read_through.h"
+#include "core/cache/write_behind.h"
+#include "core/cache/write_behind_flush.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
-#include "core/client/read_through.h"
 #include "core/client/write_attempts.h"
-#include "core/client/write_behind.h"
-#include "core/client/write_behind_flush.h"
 
 static void on_retry_timer(void *data)
 {

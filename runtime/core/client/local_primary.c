@@ -6,7 +6,6 @@
 #include "core/client/op.h"
 #include "core/client/write_attempts.h"
 #include "core/engine/commands.h"
-#include "core/inspect/trace.h"
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard.h"
 #include "core/schedule/schedule.h"
@@ -16,6 +15,7 @@
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
+#include "core/serve/trace.h"
 #include "core/serve/write_receipts.h"
 #include "core/stream/stream.h"
 

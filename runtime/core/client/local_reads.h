@@ -1,7 +1,7 @@
 /* Serves gets without the primary, for septa with read=local or read=near. See local_reads.c. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* Tries to serve a get locally. If it returns true, `*result` is valid until the loop continues. */
 bool core_local_reads_try_get(struct core_op *op, struct myco_result *result);

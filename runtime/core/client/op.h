@@ -1,7 +1,7 @@
 /* An operation that this node has started as a client, from its creation to its callback. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 enum core_op_state { CORE_OP_WAITING, CORE_OP_SENT, CORE_OP_LOCAL };
 

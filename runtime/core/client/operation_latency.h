@@ -2,7 +2,7 @@
  * buckets, and their counters never saturate, which would corrupt the rates that it computes. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 #define CORE_LATENCY_BOUND_COUNT 14
 

@@ -2,7 +2,7 @@
  * `pulse doctor` reports them, which reveals faults that none of its specific checks covers. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 #define CORE_RECENT_FAILURES_MAX 16
 

@@ -12,8 +12,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/client/name_binding.h"
 #include "core/client/op.h"
+#include "core/serve/name_binding.h"
 #include "core/serve/scan.h"
 #include "store/key_range.h"
 

@@ -1,8 +1,8 @@
 /* The client side of a watch. It long-polls each shard's primary for changes after a position, and
  * passes them to the callback. A failover or move only changes which node is polled. */
 #include "core/client/client_internal.h"
-#include "core/client/name_binding.h"
 #include "core/client/op.h"
+#include "core/serve/name_binding.h"
 #include "core/serve/shard_positions.h"
 
 #define LONG_POLL_MS   10000 /* The primary replies after this time, even without changes. */

@@ -1,7 +1,7 @@
 /* The interface of the election component: the elections and locks of this node. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 void core_locks_on_entry_changed(struct myco_core *core, const struct myco_lock_record *lock,
     const struct myco_lock_entry *entry);

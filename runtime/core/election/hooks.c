@@ -1,5 +1,5 @@
-/* The hooks of the election component (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The hooks of the election component (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "core/election/election_internal.h"
 #include "core/election/users_and_roles.h"

@@ -7,8 +7,8 @@
  * the entry would stay. A lost lock is released, and stays lost even if the lease is regained. */
 #include <stdio.h>
 
+#include "core/common/failure.h"
 #include "core/election/election_internal.h"
-#include "core/failure.h"
 
 enum lock_stage { REQUESTED, WAITING, HELD, ENDED };
 

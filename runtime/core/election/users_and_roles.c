@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "consensus/state/policy_msgpack.h"
-#include "core/context.h"
+#include "core/common/context.h"
 
 uint64_t core_access_now_s(const struct myco_core *core)
 {

@@ -2,7 +2,7 @@
  * (consensus/state/access_records.c). */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* A user's or role's document starts with u8 1, a salt and a hash, or with u8 0 for no secret. */
 #define CORE_SECRET_SALT_SIZE   16

@@ -6,6 +6,7 @@
 
 #include "core/client/client.h"
 #include "core/client/recent_failures.h"
+#include "core/common/subsystem.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
 #include "core/serve/expiry_barrier.h"
@@ -17,7 +18,6 @@
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
-#include "core/subsystem.h"
 #include "store/table_internal.h"
 
 #define RELOAD_RETRY_MS 5000 /* A failure may be temporary, such as a lack of descriptors. */

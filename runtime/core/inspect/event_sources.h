@@ -1,9 +1,9 @@
-/* Turns the state changes that this node observes into events (inspect/event_log.h), by comparing
+/* Turns the state changes that this node observes into events (common/event_log.h), by comparing
  * each observation with the last known state. Changes from before this node joined, including those
  * in a snapshot, update that state but emit no event, because its time would be wrong. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 void events_on_member(
     struct myco_core *core, const struct myco_member *member, const struct myco_member *previous);

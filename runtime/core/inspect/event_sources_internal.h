@@ -2,7 +2,7 @@
 #pragma once
 
 #include "consensus/raft/log.h"
-#include "core/context.h"
+#include "core/common/context.h"
 
 #define RAFT_SERVERS_MAX  64
 #define BATCHED_MOVES_MAX 64 /* Batches of shard moves that can wait to be reported. */

@@ -2,7 +2,7 @@
  * primaries can move at once, so moves with the same reason in one tick share one event. */
 #include <string.h>
 
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/inspect/event_sources.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"

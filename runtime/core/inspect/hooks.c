@@ -1,11 +1,11 @@
-/* The inspect component's handlers for the core's events (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The inspect component's handlers for the core's events (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/inspect/event_sources.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
-#include "core/inspect/trace.h"
+#include "core/serve/trace.h"
 
 static void open_component(struct myco_core *core)
 {

@@ -2,7 +2,7 @@
  * value. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* inspect/inspect_consensus.c */
 void inspect_voters(struct myco_core *core, struct msgpack_packer *pack);

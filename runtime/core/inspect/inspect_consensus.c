@@ -2,7 +2,7 @@
  * replicas) and "events". */
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/state/policy_msgpack.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/inspect/event_sources.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect.h"

@@ -4,7 +4,7 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/recent_failures.h"
 #include "core/inspect/inspect.h"
-#include "core/member/idle_sleep.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "core/member/member.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/write_behind_backlog.h"

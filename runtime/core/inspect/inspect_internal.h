@@ -1,7 +1,7 @@
 /* The private state of the inspect component (status documents, events and traces). */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_inspect {
     struct last_observed_cluster_state *observed;

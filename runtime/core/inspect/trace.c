@@ -1,7 +1,7 @@
 /* Traces a read or a write. The primary records each step as it happens, and the requesting node
  * merges those steps with its own. Clocks of two nodes are never compared: the primary's times
  * count from its receipt of the request, and the network delay is assumed to be symmetric. */
-#include "core/inspect/trace.h"
+#include "core/serve/trace.h"
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/op.h"

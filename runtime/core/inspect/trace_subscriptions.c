@@ -4,8 +4,8 @@
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/inspect/inspect_internal.h"
-#include "core/inspect/trace.h"
 #include "core/member/member.h"
+#include "core/serve/trace.h"
 #include "core/stream/stream.h"
 #include "stream/pubsub/bus.h"
 

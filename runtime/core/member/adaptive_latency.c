@@ -12,9 +12,9 @@
 #include "core/member/adaptive_latency.h"
 
 #include "consensus/leader/command_submission.h"
-#include "core/member/idle_sleep.h"
+#include "core/common/subsystem.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "core/member/member_internal.h"
-#include "core/subsystem.h"
 #include "route/route.h"
 
 enum { PING = 1, PONG };

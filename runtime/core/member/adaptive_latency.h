@@ -2,7 +2,7 @@
  * where every layer reads them to extend its timeouts. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 #define CORE_RTT_SAMPLES 3
 

@@ -6,7 +6,7 @@
  *               The node now hands over its leader roles, but only to peers that reported none.
  *
  * If all nodes share storage that pauses, they all report a stall, and so no role moves. */
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/member/adaptive_latency.h"
 #include "core/member/member.h"
 

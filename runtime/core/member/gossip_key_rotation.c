@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "consensus/leader/command_submission.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/member/member_internal.h"
 #include "platform/text.h"
 

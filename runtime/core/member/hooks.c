@@ -1,5 +1,5 @@
-/* The hooks of the member component (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The hooks of the member component (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "core/member/gossip_key_rotation.h"
 #include "core/member/member_internal.h"

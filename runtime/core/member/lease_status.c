@@ -2,9 +2,9 @@
 #include <stdio.h>
 
 #include "consensus/state/policy_msgpack.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/idle_sleep.h"
 #include "core/member/member_internal.h"
 #include "core/shards/replicas.h"
 

@@ -10,8 +10,8 @@
  *
  * Independently of that, a node whose loop pauses repeatedly reports the length of the pauses, and
  * the cluster extends its timeouts and the lease by it (adaptive_latency.c). */
+#include "core/common/event_log.h"
 #include "core/election/election.h"
-#include "core/inspect/event_log.h"
 #include "core/member/adaptive_latency.h"
 #include "core/member/member_internal.h"
 #include "core/shards/replicas.h"

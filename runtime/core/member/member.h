@@ -2,7 +2,7 @@
 #pragma once
 
 #include "consensus/leader/controller.h"
-#include "core/context.h"
+#include "core/common/context.h"
 #include "env/transport.h"
 
 struct core_lag; /* loop_lag_and_slow_node.h */

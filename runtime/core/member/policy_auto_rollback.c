@@ -6,7 +6,7 @@
  * Not rolled back are: entry processors and sharding policies, which fail only one request; topics
  * policies, as an older one could shorten stream retention; and placement policies with
  * fail_closed. */
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/member/member_internal.h"
 
 #define ROLLBACK_RETRY_MS       300 /* The rollback is retried while the failed policy is active. */

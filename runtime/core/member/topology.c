@@ -12,8 +12,8 @@
 
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
+#include "core/common/policy_call.h"
 #include "core/member/member_internal.h"
-#include "core/policy_call.h"
 #include "route/route.h"
 
 #define DEBOUNCE_MS           100 /* Combines several changes into one evaluation. */

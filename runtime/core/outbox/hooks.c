@@ -1,10 +1,10 @@
-/* The hooks of the outbox component (core/subsystem.h), and its metrics and report. */
+/* The hooks of the outbox component (core/common/subsystem.h), and its metrics and report. */
 #include "consensus/state/policy_msgpack.h"
+#include "core/common/subsystem.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/serve.h"
 #include "core/shards/active_replicas.h"
-#include "core/subsystem.h"
 
 #define ENTRIES_INDEXED_PER_TICK_MAX 10000 /* Outbox entries that new primaries index per tick. */
 #define REPORTED_LANES_MAX           1000

@@ -11,7 +11,7 @@
  * memory. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "core/outbox/item.h"
 
 #define CORE_OUTBOX_PRODUCER_SIZE 12

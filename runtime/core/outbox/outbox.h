@@ -9,7 +9,7 @@
  *     hooks.c     ticks, metrics and the report for `pulse doctor` */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* The value of an outbox request begins with one of these verbs:
  *

@@ -3,12 +3,12 @@
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
+#include "core/common/subsystem.h"
 #include "core/member/member.h"
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/direct_writes.h"
-#include "core/subsystem.h"
 #include "store/shard_read_lease.h"
 
 #define RUN_INTERVAL_MS        5

@@ -8,7 +8,7 @@
  *     space_check.c  cancels a resharding whose keys do not fit */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* The request that imports keys into a new shard. Key: u32 old shard, u64 batch number, u64 log
  * time. Value: entries of (u8 op, u64 version, u64 expires_ms, slice key, slice value). A NOOP

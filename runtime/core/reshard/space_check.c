@@ -2,9 +2,9 @@
  * septum's size is compared with the free space of the new shards' nodes. As keys may be spread
  * unevenly, each of those nodes then also watches its own memory and disk, and each new shard
  * checks its keys against its share of the septum's limits. */
+#include "core/capacity/free_space_report.h"
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/memory_pressure.h"
-#include "core/shards/free_space_report.h"
 #include "env/disk.h"
 
 #define MIB (UINT64_C(1) << 20)

@@ -1,5 +1,5 @@
-/* The scheduler's handlers for the core's events (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The scheduler's handlers for the core's events (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "core/schedule/requeue_at_shutdown.h"
 #include "core/schedule/schedule_internal.h"

@@ -2,7 +2,7 @@
  * schedule_internal.h). Only the first two functions may be called from any thread. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct myco_timed_outcome;
 

@@ -7,7 +7,7 @@
  * ID. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct myco_due_index;
 struct myco_timed_record;

@@ -3,11 +3,11 @@
  * rejection may be based on an uncommitted value, so its reply must wait for that value's commit.
  * To that end, it is queued in the shard as a write that logs nothing. */
 #include "base/parse_units.h"
-#include "core/inspect/trace.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/serve_internal.h"
+#include "core/serve/trace.h"
 #include "core/serve/value_compression.h"
 #include "store/hash_expiry.h"
 #include "store/shard_time.h"

@@ -4,7 +4,7 @@
 
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
-#include "core/context.h"
+#include "core/common/context.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/lua_value.h"
 

@@ -1,7 +1,7 @@
 /* Estimates what a group of writes will add to a shard, before it is logged. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* How much a group of writes grows a shard. A negative number means that it shrinks. */
 struct core_growth {

@@ -1,5 +1,5 @@
-/* The callbacks through which the core notifies the request-serving code (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The callbacks through which the core notifies the request-serving code (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "consensus/leader/lease.h"
 #include "core/serve/direct_read_gate.h"

@@ -2,7 +2,7 @@
  * write-behind. They need the feature `backing`. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_outcome;
 

@@ -1,7 +1,7 @@
 /* Background work on a node's replicas: expiry, compaction and the periodic maintenance visit. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "core/serve/expiry_index.h"
 
 /* A primary's incremental scan for expired keys. Times use the clock of the shard's log. */

@@ -1,7 +1,7 @@
 /* Tracks the node's memory usage against its limit, and the resulting memory pressure. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 #include "platform/memory.h"
 

@@ -5,7 +5,7 @@
  * held back, reads, leases, handovers and shutdowns never wait for a new replica. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "core/shards/replicas.h"
 
 /* Set in a request token's ID if the response confirms that a write is stored, so that min_in_sync

@@ -4,7 +4,7 @@
  * neither. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "stream/message_codec.h"
 
 struct core_producer_mark {

@@ -2,7 +2,7 @@
  * replica requests a read lease at the first get, and renews it only while gets continue. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_read_leases {
     struct myco_list replicas; /* Replicas that hold a read lease or have requested one. */

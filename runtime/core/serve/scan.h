@@ -8,7 +8,7 @@
  * version, and the fields that the flags add. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 #define MYCO_REQUEST_RANGE_SCAN ((enum myco_request)105) /* Needs the feature `direct_access`. */
 

@@ -2,7 +2,7 @@
  * operation has a token, which identifies the caller that receives its result. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* The space that an in-flight write will add to its shard, reserved until the write is applied. */
 struct core_space_reservation {

@@ -6,7 +6,7 @@
  * positions, and is sent none. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* A bit of the `count` in a watch's result if resharding may have replaced the shard, so that its position
  * proves nothing about the septum. */

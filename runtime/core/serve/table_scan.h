@@ -4,7 +4,7 @@
  * but it sees every key that exists for its whole duration. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "store/key_range.h"
 
 #define CORE_SINGLE_STEP_SCAN_KEYS 2048 /* A scan reads up to this many keys without yielding. */

@@ -11,8 +11,8 @@
  * page before a planned change of primary, and before its own position leaves the replicas' logs. */
 #include <string.h>
 
-#include "core/client/name_binding.h"
 #include "core/reshard/reshard.h"
+#include "core/serve/name_binding.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/shard_positions.h"
 #include "core/serve/value_compression.h"

@@ -7,7 +7,7 @@
  * can see, and which is removed once it is written. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* Special expiry times that mark tombstones. A DEL with CORE_TOMBSTONE_DELETED removes one. */
 enum { CORE_TOMBSTONE_DELETED = 1, CORE_TOMBSTONE_EXPIRED = 2 };

@@ -1,8 +1,8 @@
 /* Tracks which replicas may have work, so that periodic maintenance can skip the others. */
 #include "core/shards/active_replicas.h"
 
+#include "core/replication/replication_internal.h"
 #include "core/serve/direct_reads.h"
-#include "core/shards/shards_internal.h"
 
 #define WAKE_DELAY_MS_MAX                                                                          \
     (UINT64_C(30) * 24 * 3600 * 1000) /* Longer delays could overflow a timer. */

@@ -2,7 +2,7 @@
  * number of idle septa.
  *
  * A replica is activated by everything that can create work for it: a request, a message, a commit,
- * a new configuration or its own timer. The maintenance pass (serve/maintenance.c) deactivates it
+ * a new configuration or its own timer. The maintenance pass (replication/maintenance.c) deactivates it
  * once nothing is left to do. Code that changes a replica in any other way must activate it
  * first. */
 #pragma once

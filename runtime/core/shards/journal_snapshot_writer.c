@@ -4,8 +4,8 @@
  *
  * Snapshots advance by at least one byte for each byte that is appended to the journal. So the
  * journal grows by no more than their size while they are written, at any write rate. */
-#include "core/shards/rebalance_throttle.h"
-#include "core/shards/shards_internal.h"
+#include "core/replication/rebalance_throttle.h"
+#include "core/replication/replication_internal.h"
 #include "env/time_slice.h"
 #include "store/journal.h"
 #include "store/shard_streaming_snapshot.h"

@@ -38,7 +38,7 @@ struct core_replica {
     bool has_watch_changes;
     bool has_followed_other_primary;  /* It has applied writes of another primary. */
     uint64_t values_watched_until_ms; /* Until then, a watch needs the values of string edits. */
-    uint32_t name_tag; /* Of the septum's name, to detect a rename (client/name_binding.h). */
+    uint32_t name_tag; /* Of the septum's name, to detect a rename (serve/name_binding.h). */
     uint64_t renamed_at_offset; /* The last record that was applied under an earlier name. */
     uint64_t last_sequence;     /* The journal sequence of its last record. */
     uint64_t loading_epoch;     /* The epoch for which it is loading a backup, or 0. */

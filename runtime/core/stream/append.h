@@ -1,7 +1,7 @@
 /* The internals of an append that append.c shares with append_*.c and core/outbox/receive.c. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "stream/offsets.h"
 
 struct core_partition;

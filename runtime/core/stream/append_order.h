@@ -8,7 +8,7 @@
  * use core/client/write_order.h instead. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_partition;
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "base/parse_units.h"
-#include "core/bus/subject_limits.h"
 #include "core/client/op.h"
+#include "core/common/publish.h"
 #include "core/stream/consumer.h"
 #include "core/stream/group_requests.h"
 #include "core/stream/stream_internal.h"

@@ -1,7 +1,7 @@
 /* The client-side state of a consumer, shared by consumer.c and pull_consumer.c. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "stream/consumer_group.h"
 
 struct core_consumer_partition {

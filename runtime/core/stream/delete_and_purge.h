@@ -6,7 +6,7 @@
  * remove. Every replica learns the outcome from the committed writes. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_partition;
 struct core_writes;

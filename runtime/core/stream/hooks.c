@@ -1,5 +1,5 @@
-/* The stream component's handlers for the core's events (core/subsystem.h). */
-#include "core/subsystem.h"
+/* The stream component's handlers for the core's events (core/common/subsystem.h). */
+#include "core/common/subsystem.h"
 
 #include "core/stream/scrub.h"
 #include "core/stream/segments.h"

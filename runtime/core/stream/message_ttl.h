@@ -9,7 +9,7 @@
  * This file does so instead if the stream writes markers or has a message that never expires. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 #include "stream/message_codec.h"
 
 struct core_partition;

@@ -5,7 +5,7 @@
 
 #include "base/parse_units.h"
 #include "core/client/client.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "core/stream/stream.h"
 
 #define SUBJECTS_OPTION "subjects="

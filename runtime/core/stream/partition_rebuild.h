@@ -2,7 +2,7 @@
  * restart or a full sync. A large table is read over several event-loop iterations. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_partition;
 

@@ -11,7 +11,7 @@
  * deduplication.c has forgotten its newest ID. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_partition;
 struct myco_offsets;

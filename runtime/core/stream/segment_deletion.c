@@ -1,4 +1,4 @@
-/* Deletes the segment files that this node does not use, according to core/deletion_rule.h.
+/* Deletes the segment files that this node does not use, according to core/common/deletion_rule.h.
  *
  *     the file's segment                         the file is deleted after
  *     has left this node's table                 the journal has synced that change
@@ -18,8 +18,8 @@
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
-#include "core/backup/same_store_proof.h"
-#include "core/deletion_rule.h"
+#include "core/common/deletion_rule.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"

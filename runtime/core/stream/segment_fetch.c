@@ -18,7 +18,7 @@
 
 #include "base/parse_units.h"
 #include "core/backup/backup.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/stream/segments.h"
 #include "env/transport.h"
 #include "object/object.h"

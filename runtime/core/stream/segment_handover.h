@@ -1,8 +1,8 @@
 /* What the membership needs to know about segment files, so that no node goes away with the last
- * intact copy of a segment (core/deletion_rule.h). */
+ * intact copy of a segment (core/common/deletion_rule.h). */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 /* For a stopping node that has handed over its shards: has the other copy of each of its files
  * verified, and repaired if necessary. Call it until it returns false. It gives up after `stall_ms`

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #include "core/backup/backup.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"

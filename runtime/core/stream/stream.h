@@ -33,7 +33,7 @@
  *     pull_consumer.c       pull consumers, which fetch only on demand */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_partition;
 struct myco_segment;

@@ -10,7 +10,7 @@
  * Reads must therefore ignore the offsets above `partition->last`. */
 #pragma once
 
-#include "core/context.h"
+#include "core/common/context.h"
 
 struct core_partition;
 struct myco_offsets;

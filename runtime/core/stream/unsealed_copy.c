@@ -1,5 +1,5 @@
 /* Saves the messages of a replica's table before that is replaced or deleted. The primary may have
- * sealed them in this node's absence, so they may be the last intact copy (core/deletion_rule.h).
+ * sealed them in this node's absence, so they may be the last intact copy (core/common/deletion_rule.h).
  *
  * The files are like those from before a compaction: no record names them, they repair the segments
  * that have their offsets (segment_fetch.c), and they are deleted once those are verified

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "mycorrizal_backup.h"
 #include "node/api/blocking.h"
 

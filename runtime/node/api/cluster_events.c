@@ -1,7 +1,7 @@
 /* The public functions for watching cluster events. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "node/call.h"
 
 struct myco_event_watch {

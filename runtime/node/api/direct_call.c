@@ -1,7 +1,7 @@
-/* Runs single-key calls that bypass this node's event loop. core/serve/direct_calls.h makes the
+/* Runs single-key calls that bypass this node's event loop. core/client/direct_calls.h makes the
  * decisions. This file adds the connection (net/calls.h), the clock and the waiting. */
 #include "base/mem.h"
-#include "core/serve/direct_calls.h"
+#include "core/client/direct_calls.h"
 #include "mycorrizal_ffi.h"
 #include "node/call.h"
 #include "platform/thread.h"

@@ -4,8 +4,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "core/client/name_binding.h"
 #include "core/serve/direct_reads.h"
+#include "core/serve/name_binding.h"
 #include "mycorrizal_redis.h"
 #include "node/call.h"
 #include "platform/thread.h"

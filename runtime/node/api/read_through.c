@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "core/client/read_through.h"
+#include "core/cache/read_through.h"
 #include "node/call.h"
 
 struct myco_loader {

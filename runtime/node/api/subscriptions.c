@@ -1,6 +1,6 @@
 /* The public functions for subscriptions. */
 #include "base/mem.h"
-#include "core/bus/subject_limits.h"
+#include "core/common/publish.h"
 #include "node/call.h"
 #include "stream/pubsub/bus.h"
 

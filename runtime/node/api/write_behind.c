@@ -1,10 +1,10 @@
 /* The public functions for write-behind, which passes a septum's changes to the host in batches. */
 
-#include "core/client/write_behind.h"
+#include "core/cache/write_behind.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "core/client/write_behind_flush.h"
+#include "core/cache/write_behind_flush.h"
 #include "node/api/blocking.h"
 
 struct myco_write_behind_writer {

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "sim/swarm/swarm.h"
 
 #define THINK_TIME_MS 50

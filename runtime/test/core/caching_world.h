@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
+#include "core/cache/read_through.h"
+#include "core/cache/write_behind.h"
 #include "core/client/client.h"
-#include "core/client/read_through.h"
-#include "core/client/write_behind.h"
 #include "core_kit.h"
 #include "platform/memory.h"
 

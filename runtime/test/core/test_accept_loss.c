@@ -2,7 +2,7 @@
  * win, be it a replica's or the backup's, and a request that cannot know which must change
  * nothing. */
 #include "control_kit.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 
 static unsigned shorter, longer; /* The surviving hosts. */
 static bool is_starved[3], drops_copies;

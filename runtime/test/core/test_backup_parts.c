@@ -5,9 +5,9 @@
 #include "backup_kit.h"
 #include "consensus/leader/placement_space_check.h"
 #include "core/backup/backup_internal.h"
-#include "core/backup/manifest_source.h"
 #include "core/backup/spool.h"
 #include "core/client/client.h"
+#include "core/object_store/manifest_source.h"
 #include "core/shards/replicas.h"
 #include "feature_kit.h"
 

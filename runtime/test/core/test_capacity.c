@@ -3,7 +3,7 @@
  * not placed on another node instead or when space becomes free, a replica that loses its node
  * because its own data was counted twice, and placement that outruns the capacity reports. */
 #include "consensus/state/policy_msgpack.h"
-#include "core/shards/free_space_report.h"
+#include "core/capacity/free_space_report.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "platform/memory.h"

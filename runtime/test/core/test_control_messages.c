@@ -3,7 +3,7 @@
 #include "control_kit.h"
 #include "core/backup/backup.h"
 #include "core/backup/backup_internal.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "stream/pubsub/bus.h"
 
 #define NODES        3

@@ -1,10 +1,10 @@
 /* Background work on three nodes in the simulator, judged by counters. Idle septa must cost no
  * periodic work, expiry must keep pace with writes, and replicas must return memory. */
 #include "consensus/leader/controller.h"
+#include "core/replication/replication_internal.h"
 #include "core/schedule/schedule_internal.h"
 #include "core/serve/serve_internal.h"
 #include "core/shards/active_replicas.h"
-#include "core/shards/shards_internal.h"
 #include "core/stream/stream_internal.h"
 #include "core_kit.h"
 #include "store/table_scan.h"

@@ -3,7 +3,7 @@
  * the order of writes; a first operation that waits for the end of the nap; and, under faults, two
  * that serve at once, or a write that is lost. */
 #include "consensus/leader/lease.h"
-#include "core/member/idle_sleep.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "core/member/loop_lag_and_slow_node.h"
 #include "core/schedule/schedule.h"
 #include "core_kit.h"

@@ -1,6 +1,6 @@
 /* Nodes that join or restart with the wrong object store, the wrong key or damaged files. */
 #include "control_kit.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "env/sim/disk_damage.h"
 
 static struct reply reply;

@@ -2,9 +2,9 @@
  * resharding, or a septum that is renamed or altered. */
 #include "base/zstd_value.h"
 #include "core/client/batch_routing.h"
-#include "core/client/name_binding.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/lua_value.h"
+#include "core/serve/name_binding.h"
 #include "operation_kit.h"
 #include "platform/memory.h"
 

@@ -4,7 +4,7 @@
  * keeps its memory or disk space. */
 #include "backup_kit.h"
 #include "core/backup/backup_internal.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/reshard/reshard.h"
 #include "core/shards/replicas.h"
 #include "platform/memory.h"

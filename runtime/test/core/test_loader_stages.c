@@ -1,6 +1,6 @@
 /* Read-through loads that are slow, queued, cancelled or closed in each of their stages, with load
  * leases and as in a cluster whose members do not all support them. */
-#include "core/client/read_through.h"
+#include "core/cache/read_through.h"
 #include "data_kit.h"
 
 static uint64_t septum;

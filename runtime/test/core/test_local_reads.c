@@ -1,7 +1,7 @@
 /* With read=local and read=near, a get is never older than what its node has seen, and never more
  * than 5 s out of date. */
 #include "change_list_kit.h"
-#include "core/serve/direct_calls.h"
+#include "core/client/direct_calls.h"
 
 #define KEY              myco_str("k")
 #define NO_LOCAL_RESULT  UINT64_MAX

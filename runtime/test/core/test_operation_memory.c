@@ -1,8 +1,8 @@
 /* Fails each large allocation of each kind of operation, on whichever node makes it. As
  * myco_set_allocator() promises, only the operation may fail, with the right cause and without an
  * effect, and background work is retried. The linker redirects the allocations here. */
-#include "core/client/read_through.h"
-#include "core/client/write_behind.h"
+#include "core/cache/read_through.h"
+#include "core/cache/write_behind.h"
 #include "long_operations.h"
 
 static unsigned countdown; /* The large allocations until one fails, or 0. */

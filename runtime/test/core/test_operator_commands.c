@@ -3,9 +3,9 @@
  * with an error that names the cause. */
 #include "consensus/leader/command_submission.h"
 #include "control_kit.h"
-#include "core/backup/same_store_proof.h"
 #include "core/election/users_and_roles.h"
 #include "core/member/member.h"
+#include "core/object_store/same_store_proof.h"
 #include "feature_kit.h"
 #include "object/manifest.h"
 #include "stream/pubsub/bus.h"

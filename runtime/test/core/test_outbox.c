@@ -1,6 +1,6 @@
 /* The outbox where it meets other features. The simulator checks its guarantee under random
  * faults. */
-#include "core/member/idle_sleep.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard.h"
 #include "core/stream/stream_internal.h"

@@ -1,7 +1,7 @@
 /* The outbox after restores in which its source and its target were backed up at different
  * times. */
 #include "core/backup/maintenance.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 #include "outbox_kit.h"
 
 static bool is_apart(unsigned host, unsigned other)

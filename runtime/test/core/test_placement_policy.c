@@ -1,7 +1,7 @@
 /* Lua placement policies on three simulated nodes. */
 
-#include "core/member/idle_sleep.h"
-#include "core/shards/shards_internal.h"
+#include "core/lifecycle/idle_sleep.h"
+#include "core/replication/replication_internal.h"
 #include "core_kit.h"
 #include "platform/thread.h"
 #include "sandbox/policies.h"

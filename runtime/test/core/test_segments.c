@@ -1,7 +1,7 @@
 /* Streams in segments: their contents, size, expiry, compaction and backup. SEGMENT_SEEDS sets the
  * number of seeds of the random test. */
+#include "core/capacity/free_space_report.h"
 #include "core/client/client.h"
-#include "core/shards/free_space_report.h"
 #include "segment_world.h"
 
 #define ROUNDS 24

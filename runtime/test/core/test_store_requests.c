@@ -2,7 +2,7 @@
  * command must end once, name the cause of a failure, and succeed when it is repeated. The data must
  * survive, in the cluster and in the backup. */
 #include "control_kit.h"
-#include "core/backup/same_store_proof.h"
+#include "core/object_store/same_store_proof.h"
 
 #define KEYS      8
 #define OUTAGE_MS 7000

@@ -4,7 +4,7 @@
  * with a gap, or with what a former primary has. */
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/backup_internal.h"
-#include "core/member/idle_sleep.h"
+#include "core/lifecycle/idle_sleep.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
 

@@ -1,7 +1,7 @@
 /* Write-behind while its writers close, lose their election or cannot reach the shards, from
  * backlogs and, as before an upgrade, from a watch. The database must reach the septum's state. */
-#include "core/client/write_behind.h"
-#include "core/client/write_behind_flush.h"
+#include "core/cache/write_behind.h"
+#include "core/cache/write_behind_flush.h"
 #include "data_kit.h"
 
 #define ROWS 100

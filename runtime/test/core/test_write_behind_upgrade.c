@@ -1,6 +1,6 @@
 /* Write-behind while a member lacks the feature `backing`, so that the changes come from a watch.
  * A writer that falls behind the log must deliver all keys again, before and after the upgrade. */
-#include "core/client/write_behind.h"
+#include "core/cache/write_behind.h"
 #include "feature_kit.h"
 #include "scenario_kit.h"
 

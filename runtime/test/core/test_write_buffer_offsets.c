@@ -1,6 +1,6 @@
 /* Tests that a buffered write never gets a version beyond its shard's reserved offsets, which the
  * next primary would assign again. A thread refills the buffer as soon as the loop frees slots. */
-#include "core/serve/direct_calls.h"
+#include "core/client/direct_calls.h"
 #include "core/serve/direct_writes.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"

@@ -2,7 +2,7 @@
  * test uses the asynchronous forms, on which the blocking ones are built, because only those show
  * that a wait has begun. */
 #include "api_kit.h"
-#include "core/context.h"
+#include "core/common/context.h"
 #include "node/call.h"
 
 #define CAUSE   "the disk has failed"

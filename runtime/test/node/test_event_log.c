@@ -2,7 +2,7 @@
  * silence, a follower that hears something inside of the call that caused it or after it was ended,
  * a line of the log that says something else than the event. The clock is a variable. */
 #include "base/mem.h"
-#include "core/inspect/event_log.h"
+#include "core/common/event_log.h"
 #include "env/env.h"
 #include "tap.h"
 

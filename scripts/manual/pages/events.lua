@@ -3,7 +3,7 @@
 local pages <const> = require "scripts.manual.page"
 local source <const> = require "scripts.manual.source"
 
-local HEADER <const> = "runtime/core/inspect/event_log.h"
+local HEADER <const> = "runtime/core/common/event_log.h"
 local INTRODUCTION <const> = [[
 Each node records the cluster events that it observes. It retains the most recent ones in memory (see `--events-max` in
 [Node options](options.md)), and writes each one to its log. To read them, use [`pulse events`](pulse.md#pulse-events),

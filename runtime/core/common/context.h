@@ -1,0 +1,135 @@
+/* The state that all components of a core share: environment, identity, options, replicated state
+ * and peer connections. components.cmake lists what else each component may use. */
+#pragma once
+
+#include "base/list.h"
+#include "base/map.h"
+#include "base/mem.h"
+#include "consensus/state/state.h"
+#include "core/core.h"
+#include "env/env.h"
+#include "wire/message.h"
+
+#define CORE_TICK_MS 50
+
+/* Components pass these types to each other. Each is defined in the file named beside it. */
+struct core_replica;        /* shards/replicas.h */
+struct core_token;          /* serve/serve.h */
+struct core_batch;          /* serve/batch.c */
+struct core_parked_watch;   /* serve/watch.c */
+struct core_op;             /* client/op.h */
+struct core_parked_request; /* stream/stream_internal.h */
+struct msgpack_packer;
+
+/* Identifies one attempt to write (serve/write_receipts.h). `client` is 0 if there is no ID. */
+struct core_write_id {
+    uint64_t client, sequence;
+    uint64_t floor; /* The client waits for no attempt with a lower sequence number. */
+    uint64_t order;
+};
+
+struct core_peer {
+    /* Both are from the peer's handshake. */
+    uint64_t generation;
+    struct myco_features features;
+    bool is_flushing; /* It has begun its shutdown by uploading to the object store. */
+    bool is_leaving;  /* It gets no new requests (lifecycle/shutdown_request_drain.c). */
+    /* Set during a graceful shutdown. If the peer is leaving, it has replied to all our requests.
+     * If this node is leaving, the peer will send no more requests. */
+    bool has_no_requests_left;
+};
+
+struct myco_core {
+    struct myco_core_options options;
+    struct myco_core_events events;
+    struct myco_identity identity;
+    struct myco_env *env;
+    struct myco_transport *transport; /* Provided by `route`. */
+    struct myco_route *route;
+    struct myco_addr addr;
+    char name[MYCO_NAME_SIZE_MAX + 1], cluster[MYCO_NAME_SIZE_MAX + 1],
+        labels[MYCO_LABELS_SIZE_MAX + 1];
+
+    struct myco_swim *swim;
+    struct myco_keyring *keyring;
+    struct myco_raft_log *log;
+    struct myco_state *state;
+    struct myco_lease *lease;
+    struct myco_commands *commands;
+    struct myco_controller *controller;
+    struct myco_bus *bus;
+    struct myco_journal *journal;
+    struct core_reads *reads;
+    struct myco_reclaim_domain *domain; /* Frees memory once no lock-free reader can see it. */
+    struct myco_event_log *event_log;
+
+    /* The state of each component. Only that component can see the definition. */
+    struct core_lifecycle *lifecycle;
+    struct core_membership_state *member;
+    struct core_shards_component_state *shards;
+    struct core_serve_component_state *serve;
+    struct core_client_component_state *client;
+    struct core_streams *streams;
+    struct core_messaging_state *messages;
+    struct core_election_component_state *election;
+    struct core_inspect *inspect;
+    struct core_scheduler *scheduler;
+    struct core_backup *backup;
+    struct core_store *store_check;
+    struct core_redis_engine_state *engine;
+    struct core_idle_sleep *idle_sleep;
+    struct core_latency *latency;
+    struct core_reshard *reshard;
+
+    struct myco_map peers;    /* peer ID → struct core_peer, if connected */
+    struct myco_map replicas; /* journal stream ID → struct core_replica (shards/replicas.h) */
+    struct myco_list active_replicas; /* Replicas with work to do (shards/active_replicas.h). */
+    bool joined, ready, leaving, failed;
+    bool had_activity, wakes_on_activity; /* Activity: was any seen; does it end idle mode? */
+    uint8_t ticks_to_skip;                /* Ticks to skip, because the node is idle. */
+    uint8_t applying_command_kind;        /* The kind of command being applied, or 0. */
+    uint64_t started_ms;
+    struct myco_err failure; /* The reason, if `failed` is set. */
+};
+
+/* Fails the node permanently: it applies no more commands, and the host is notified. */
+void core_fail_node_permanently(struct myco_core *core, int status, const char *message);
+void core_schedule_state_refresh(struct myco_core *core);
+void core_ignore_result(const struct myco_result *result, void *data);
+void core_call_back_with_error(int status, const char *message, myco_result_cb cb, void *data);
+/* Returns whether this node is a primary or a leader, or holds or waits for a lock. */
+bool core_needs_lease(struct myco_core *core);
+
+/* Takes ownership of the payload, and drops it if it cannot be sent. */
+void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload);
+/* Returns whether the peer is connected, and supports the feature that the message type needs. */
+bool core_peer_supports_message(uint64_t node, uint8_t type, void *core);
+bool core_peer_is_up(struct myco_core *core, uint64_t node);
+/* Returns true if the replica set has in-sync members, but all are other, unconnected nodes. */
+bool core_replica_set_is_unreachable(struct myco_core *core, const struct myco_replica_set *set);
+/* Returns whether the peer is connected, and both it and this node support the feature. */
+bool core_peer_supports(struct myco_core *core, uint64_t node, enum myco_feature feature);
+const char *core_member_name_or(const struct myco_core *core, uint64_t id, const char *fallback);
+/* Returns the features that the member announced when it joined, and in its handshake. */
+struct myco_features core_member_features(
+    struct myco_core *core, const struct myco_member_record *member);
+/* Returns the features from the peer's handshake, or none if that generation is not connected. */
+struct myco_features core_peer_features(uint64_t node, uint64_t generation, void *core);
+
+/* Returns the handlers for messages and connection events of peers (message_dispatch.c). */
+struct myco_transport_events core_peer_events(struct myco_core *core);
+
+/* Returns the deadline `ms` after `now_ns`. If `ms` is 0, uses the node's default timeout. */
+static inline uint64_t core_deadline_ns(const struct myco_core *core, uint64_t now_ns, unsigned ms)
+{
+    return now_ns + (uint64_t)(ms ? ms : core->options.timeout_ms) * 1000000;
+}
+
+void core_idle_wake_soon(struct myco_core *core); /* The slow path of core_note_activity(). */
+
+/* Reports activity, which delays idle mode, or ends it in the next event-loop iteration. */
+static inline void core_note_activity(struct myco_core *core)
+{
+    core->had_activity = true;
+    if (core->wakes_on_activity) core_idle_wake_soon(core);
+}

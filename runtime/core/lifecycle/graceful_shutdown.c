@@ -1,0 +1,682 @@
+/* Graceful shutdown, in these stages:
+ *
+ *   FLUSH           Requeue running jobs and upload to the backup, then announce the shutdown.
+ *   WAIT            Remain a normal member while some shard has no other reachable in-sync member,
+ *                   while other stopping nodes upload, or while the scrub replaces a damaged log.
+ *   DEPART          Commit LEAVE: the node drops out of its replica sets, and gets nothing new.
+ *   HAND_OVER       Pass on the vote and each primary role. A last replica is copied first.
+ *                   Then have the other copies of this node's stream segments verified.
+ *   DRAIN_REQUESTS  Let the peers finish their requests.
+ *   CLOSE           Close the journal.
+ *
+ * After LEAVE, a node never joins a replica set or becomes a primary. So it only loses shards, even
+ * if many nodes leave together. It is done when it is in no replica set.
+ *
+ * If all nodes are stopping, each uploads its last writes and keeps its data. It reports success if
+ * the backup has those writes, or if there is no object store. Otherwise, a node whose
+ * handover stops making progress gives up and reports a failure. It then stays in its replica sets,
+ * and serves those shards again after a restart. */
+#include <stdio.h>
+
+#include "base/parse_units.h"
+#include "consensus/leader/command_submission.h"
+#include "core/backup/backup.h"
+#include "core/election/election.h"
+#include "core/member/member_internal.h"
+#include "core/object_store/same_store_proof.h"
+#include "core/schedule/schedule.h"
+#include "core/serve/serve.h"
+#include "core/serve/write_behind_backlog.h"
+#include "core/shards/replicas.h"
+#include "core/stream/segment_handover.h"
+#include "store/journal.h"
+
+#define STEP_INTERVAL_MS    20
+#define PEER_STOP_MS        40 /* Delay before LEAVE, to learn of peers that are stopping too. */
+#define LEAVE_TIMEOUT_MS    1500
+#define DRAIN_TIMEOUT_MS    1000 /* The wait for peers to confirm that no request is pending. */
+#define RAFT_LEADER_WAIT_MS 1000 /* The wait for a Raft leader, if no data depends on this node. */
+/* The default time limit for uploads. The packaged service is killed after 60 s. */
+#define UPLOAD_LIMIT_MS 50000
+
+static void enter_stage(struct myco_core *core, enum core_leave_stage stage)
+{
+    core->member->leave_stage = stage;
+    core->member->leave.stage_started_ms = myco_now_ms(core->env);
+}
+
+static uint64_t stage_elapsed_ms(struct myco_core *core)
+{
+    return myco_now_ms(core->env) - core->member->leave.stage_started_ms;
+}
+
+static bool is_past_deadline(struct myco_core *core)
+{
+    return myco_now_ms(core->env) >= core->member->leave.deadline_ms;
+}
+
+static void on_journal_closed(void *data)
+{
+    struct myco_core *core = data;
+    void (*on_left)(void *) = core->member->on_left;
+    core->member->closing_journal = NULL;
+    core->member->on_left = NULL;
+    if (on_left) on_left(core->member->on_left_data);
+}
+
+static void close_journal(struct myco_core *core)
+{
+    struct myco_journal *journal = core->journal;
+    core_snapshots_stop(core);
+    core->journal = NULL;
+    core->member->closing_journal = journal;
+    if (journal)
+        myco_journal_close(journal, on_journal_closed, core);
+    else
+        on_journal_closed(core);
+}
+
+/* Records that a peer is stopping, so that a shutdown of all nodes can be recognised. Nothing is
+ * handed over then, because the shards would only circulate among the leaving nodes. */
+
+void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation)
+{
+    myco_free(myco_map_put(
+        &core->member->leave.stopping_peers, id, myco_memdup(&generation, sizeof generation)));
+}
+
+/* Returns whether the member is shutting down or has shut down, and has not restarted since. */
+static bool has_stopped(struct myco_core *core, uint64_t id)
+{
+    const struct myco_member_record *record = myco_state_member(core->state, id);
+    const struct myco_member *member = myco_swim_get(core->swim, id);
+    const uint64_t *stop_generation = myco_map_get(&core->member->leave.stopping_peers, id);
+    const struct core_peer *peer = myco_map_get(&core->peers, id);
+    uint64_t generation = member ? member->generation : 0;
+    if (id == core->identity.id) return true;
+    if (peer && peer->generation > generation) /* It restarted, and gossip does not know yet. */
+        generation = peer->generation;
+    else if (member && member->state == MYCO_MEMBER_LEFT)
+        return true;
+    return (stop_generation && *stop_generation >= generation) ||
+           (record && record->has_left && record->generation >= generation);
+}
+
+static bool is_active_member(struct myco_core *core, uint64_t id)
+{
+    return myco_state_member(core->state, id) && myco_swim_get(core->swim, id) &&
+           core_peer_is_up(core, id) && !has_stopped(core, id);
+}
+
+/* A transient (short-lived) member can take over only if it votes or this node is transient too. */
+static bool can_take_over(struct myco_core *core, uint64_t id)
+{
+    if (!is_active_member(core, id)) return false;
+    bool enough_permanent = myco_controller_has_enough_permanent_members(core->controller);
+    return !myco_controller_is_transient(core->controller, id, enough_permanent) ||
+           myco_controller_is_transient(core->controller, core->identity.id, enough_permanent) ||
+           myco_raft_log_role(core->log, id) == MYCO_ROLE_VOTER;
+}
+
+static bool has_successor(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (can_take_over(core, record->id)) return true;
+    return false;
+}
+
+/* Returns whether all other members are transient (short-lived). If so, this node keeps its vote
+ * and replicas, as for a restart: they could not use the vote, and would lose the data on exit. */
+static bool only_transient_members_remain(struct myco_core *core)
+{
+    bool has_active_member = false;
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        has_active_member |= is_active_member(core, record->id);
+    return has_active_member && !has_successor(core);
+}
+
+/* Returns whether some member is disconnected from this node, but not declared dead by gossip. */
+static bool may_member_reconnect(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (core_member_is_running(core, record->id) && !core_peer_is_up(core, record->id) &&
+            !has_stopped(core, record->id))
+            return true;
+    return false;
+}
+
+/* Returns whether the whole cluster is stopping: no node can take over, and most voters announced a
+ * stop. Silent voters don't count, as this node may just be cut off from a live cluster. */
+static bool is_cluster_stopping(struct myco_core *core)
+{
+    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
+    size_t server_count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
+    unsigned voter_count = 0, vanished = 0;
+    if (has_successor(core)) return false;
+    for (size_t i = 0; i < server_count; i++) {
+        if (servers[i].role != MYCO_ROLE_VOTER) continue;
+        voter_count++;
+        vanished += !has_stopped(core, servers[i].id);
+    }
+    if (voter_count) return vanished * 2 < voter_count;
+    /* This node does not know the voters (it is not in the Raft group), so check all members. */
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (!has_stopped(core, record->id) && !is_active_member(core, record->id)) return false;
+    return true;
+}
+
+struct remaining_shards {
+    uint32_t replicas;     /* The number of shards for which this node is an in-sync replica. */
+    uint32_t needed_count; /* Of `replicas`, those that no other node can keep, including caches. */
+    uint32_t durable_count; /* The shards counted in `needed_count` that are in durable septa. */
+    const char *septum;     /* The septum of one of the `durable_count` shards. */
+    uint64_t bytes_sent;    /* Bytes of the transfers in progress. */
+};
+
+static bool has_departed(const struct myco_core *core)
+{
+    const struct myco_member_record *self = myco_state_member(core->state, core->identity.id);
+    return self && self->has_left;
+}
+
+static bool has_staying_replica(struct myco_core *core, const struct myco_replica_set *set)
+{
+    for (uint8_t i = 0; i < set->in_sync_count; i++)
+        if (is_active_member(core, set->in_sync[i].node)) return true;
+    return false;
+}
+
+static uint64_t full_sync_bytes_sent(const struct core_replica *replica)
+{
+    struct myco_full_sync_status transfers[MYCO_REPLICAS_MAX];
+    size_t transfer_count =
+        myco_shard_list_full_syncs(replica->shard, transfers, MYCO_REPLICAS_MAX);
+    uint64_t sent_bytes = 0;
+    for (size_t i = 0; i < transfer_count && i < MYCO_REPLICAS_MAX; i++)
+        sent_bytes += transfers[i].sent_bytes;
+    return sent_bytes;
+}
+
+/* Counts the shards that still depend on this node. Once its LEAVE is logged, that means all of
+ * which it is still the primary, even those with another replica, as that could leave too. */
+static struct remaining_shards count_remaining_shards(struct myco_core *core)
+{
+    struct remaining_shards remaining = {0};
+    bool is_departed = has_departed(core);
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+        const struct myco_shard_record *shard = septum ? &septum->shards[replica->index] : NULL;
+        if (!shard || shard->from_store || !myco_set_has_in_sync(&shard->set, core->identity.id, 0))
+            continue;
+        remaining.replicas++;
+        remaining.bytes_sent += full_sync_bytes_sent(replica);
+        if (!is_departed && has_staying_replica(core, &shard->set)) continue;
+        remaining.needed_count++;
+        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
+        remaining.durable_count++;
+        remaining.septum = septum->name;
+    }
+    return remaining;
+}
+
+/* Extends the shutdown deadline if fewer replicas remain or more bytes were sent than ever before.
+ * A transfer that restarts forever therefore cannot keep the node from stopping. */
+static void extend_leave_deadline(struct myco_core *core, const struct remaining_shards *remaining)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    if (remaining->replicas < leave->lowest_held_replica_count)
+        leave->lowest_held_replica_count = remaining->replicas;
+    else if (remaining->bytes_sent <= leave->peak_bytes_sent)
+        return;
+    leave->peak_bytes_sent = remaining->bytes_sent;
+    leave->deadline_ms = myco_now_ms(core->env) + leave->timeout_ms;
+}
+
+static const char *handover_failure_reason(struct myco_core *core)
+{
+    if (!has_successor(core)) return "no other node is reachable";
+    if (!myco_commands_leader(core->commands)) return "the cluster has no quorum";
+    return "the other nodes did not take over the shards in time";
+}
+
+/* Records an error if the leaving node has not handed over its durable shards. This includes a
+ * failed node, which may have failed after its host requested the stop. */
+static void record_handover_error(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    if (!core->joined) return;
+    struct remaining_shards remaining = count_remaining_shards(core);
+    if (!remaining.durable_count) return;
+    if (core->failed) {
+        myco_err(result, MYCO_EUNAVAILABLE,
+            "leave: could not hand over %u shards, because this node has failed: %.160s",
+            remaining.durable_count, core->failure.message);
+        return;
+    }
+    if (is_cluster_stopping(core)) {
+        MYCO_INFO(core->env->log, "hypha",
+            "the whole cluster is stopping, so this node retains its data", "hyphae=%u",
+            remaining.replicas);
+        return;
+    }
+    myco_err(result, MYCO_EUNAVAILABLE,
+        "leave: could not hand over %u shards (including some of septum %.40s): %s. Keep this "
+        "node's data directory and start the node again",
+        remaining.durable_count, remaining.septum, handover_failure_reason(core));
+    MYCO_ERROR(core->env->log, "hypha",
+        "this node is stopping with data that no other node took over", "error=\"%s\"",
+        result->message);
+}
+
+static void report_unverified_segments(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    if (result->code || !core_handover_is_incomplete(core) || is_cluster_stopping(core)) return;
+    myco_err(result, MYCO_EUNAVAILABLE,
+        "leave: the other copies of some stream segments failed verification, and were not "
+        "repaired in time. Keep this node's data directory and start the node again");
+    MYCO_ERROR(core->env->log, "hypha",
+        "this node is stopping with stream segments of which it may have the last intact copy",
+        "error=\"%s\"", result->message);
+}
+
+static void report_damaged_logs(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    struct myco_err err;
+    if (!core_scrub_damaged_log_files(core)) return;
+    myco_err(&err, MYCO_EIO,
+        "leave: could not replace %u damaged files of the journal or the consensus log. Check the "
+        "disk, keep the data directory and start the node again",
+        core_scrub_damaged_log_files(core));
+    MYCO_ERROR(core->env->log, "hypha", "this node is stopping with damaged files", "error=\"%s\"",
+        err.message);
+    if (!result->code) *result = err;
+}
+
+/* Transfers the Raft leadership to the remaining voter with the longest log. */
+static void transfer_raft_leadership(struct myco_core *core)
+{
+    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
+    uint64_t successor_id = 0, best_match = 0, match;
+    if (!myco_raft_log_is_leader(core->log)) return;
+    size_t server_count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
+    for (size_t i = 0; i < server_count; i++) {
+        if (servers[i].role != MYCO_ROLE_VOTER || !can_take_over(core, servers[i].id)) continue;
+        if (!myco_raft_log_match_index(core->log, servers[i].id, &match) ||
+            (successor_id && match <= best_match))
+            continue;
+        successor_id = servers[i].id;
+        best_match = match;
+    }
+    if (!successor_id) return;
+    myco_lease_extend_before_leader_transfer(core->lease);
+    myco_raft_log_transfer_leadership(core->log, successor_id);
+}
+
+/* Reports deleted data files. This overrides any advice to keep the directory, now incomplete. */
+static void record_lost_files_error(struct myco_core *core)
+{
+    const char *path = core->member->lost_file_detector.path;
+    if (!*path) return;
+    myco_err(&core->member->leave.result, MYCO_EIO,
+        "leave: %s was deleted or replaced while the node was running, and %u shards were not "
+        "handed over. Start the node again, and run pulse doctor",
+        path, core->joined ? count_remaining_shards(core).durable_count : 0);
+}
+
+/* Reports write-behind changes that are lost because no other node holds their cache shard. */
+static void report_lost_write_behind(struct myco_core *core)
+{
+    struct myco_err *result = &core->member->leave.result;
+    if (!core->joined) return;
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+        if (!septum || !septum->writer_count || septum->options.kind != MYCO_SEPTUM_CACHE) continue;
+        const struct myco_replica_set *set = &septum->shards[replica->index].set;
+        if (set->primary != core->identity.id || has_staying_replica(core, set)) continue;
+        if (!core_backlog_has_entries(replica)) continue;
+        MYCO_ERROR(core->env->log, "mycel",
+            "this node is stopping with cached changes that write-behind has not written to the "
+            "database",
+            "septum=%s shard=%u", septum->name, replica->index);
+        if (result->code) continue;
+        myco_err(result, MYCO_EUNAVAILABLE,
+            "leave: the cache %.40s has changes that write-behind has not written to the database, "
+            "and they are lost. Keep a writer open until the node closes, or use a durable septum",
+            septum->name);
+    }
+}
+
+/* Returns whether this node must report it if the backup lacks writes of the shard. A replica that
+ * keeps running uploads or reports them later, and a primary that stops gracefully reports them itself. */
+static bool is_last_uploader(struct myco_core *core, const struct myco_replica_set *set)
+{
+    if (has_staying_replica(core, set)) return false;
+    return set->primary == core->identity.id ||
+           (myco_set_has_in_sync(set, core->identity.id, 0) && !has_stopped(core, set->primary));
+}
+
+static void report_incomplete_backup(struct myco_core *core)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    const char *example = NULL;
+    uint32_t shard_count = 0;
+    const char *gap = core_backup_describe_gap(core);
+    char missing[100];
+    char cause[100] = "the uploads made no progress";
+    struct myco_err err;
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *septum = core_septum_of(replica);
+        if (!septum || !core_backup_lacks_writes(replica)) continue;
+        if (!is_last_uploader(core, &septum->shards[replica->index].set)) continue;
+        example = septum->name;
+        shard_count++;
+    }
+    if (shard_count)
+        snprintf(missing, sizeof missing, "the last writes of %u shards (including some of %.30s)",
+            shard_count, example);
+    else if (gap && !has_successor(core))
+        myco_text_copy(missing, sizeof missing, gap);
+    else
+        return;
+    if (!core_store_describe_problem(core, cause, sizeof cause) &&
+        myco_now_ms(core->env) >= leave->upload_deadline_ms)
+        myco_text_copy(cause, sizeof cause, "the time limit shutdown_upload has passed");
+    myco_err(&err, MYCO_EUNAVAILABLE,
+        "leave: could not upload %s: %s. Keep this node's data directory and start the node again",
+        missing, cause);
+    MYCO_ERROR(core->env->log, "mycel",
+        "this node is stopping with data that the backup in the object store lacks", "error=\"%s\"",
+        err.message);
+    if (!leave->result.code) leave->result = err;
+}
+
+static void finish_leave(struct myco_core *core)
+{
+    enter_stage(core, LEAVE_CLOSE);
+    myco_timer_stop(&core->member->leave.step_timer);
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
+        core_watch_send_positions(replica);
+    record_handover_error(core);
+    report_unverified_segments(core);
+    report_damaged_logs(core);
+    report_incomplete_backup(core);
+    report_lost_write_behind(core);
+    record_lost_files_error(core);
+    transfer_raft_leadership(core);
+    if (!core_member_has_failed(core)) myco_swim_leave(core->swim); /* Else it is declared dead. */
+    close_journal(core);
+}
+
+/* Returns whether this node is still a voter, and if so hands over any Raft leadership. A stopped
+ * voter counts toward the quorum size, so another leader must first demote this node. */
+static bool is_giving_up_vote(struct myco_core *core)
+{
+    if (myco_raft_log_role(core->log, core->identity.id) != MYCO_ROLE_VOTER) return false;
+    transfer_raft_leadership(core);
+    return true;
+}
+
+static void step_drain_requests(struct myco_core *core)
+{
+    if (core_peers_stopped_requests(core) || stage_elapsed_ms(core) >= DRAIN_TIMEOUT_MS)
+        finish_leave(core);
+}
+
+static void drain_requests(struct myco_core *core)
+{
+    enter_stage(core, LEAVE_DRAIN_REQUESTS);
+    core_announce_leaving(core);
+    step_drain_requests(core);
+}
+
+/* A failed node applies no more Raft commands, so it would never see a submitted one's result. */
+static bool can_submit_raft_command(const struct myco_core *core)
+{
+    return core->joined && core->peers.count && !core->failed;
+}
+
+static void on_leave_applied(const struct myco_result *result, void *data)
+{
+    struct myco_core *core = data;
+    if (result->status == MYCO_ECLOSED) return;
+    core->member->leave.is_leave_in_flight = false;
+    if (result->status == 0) core_leave_tick(core);
+}
+
+/* Submits LEAVE, also after an earlier timeout, since shards move away only once it is applied. */
+static void submit_leave(struct myco_core *core)
+{
+    struct myco_buf body = {0};
+    if (core->member->leave.is_leave_in_flight || has_departed(core)) return;
+    core->member->leave.is_leave_in_flight = true;
+    myco_core_submit(core, MYCO_COMMAND_LEAVE, &body, LEAVE_TIMEOUT_MS, on_leave_applied, core);
+}
+
+/* Returns whether a stopping peer is still uploading, for which it needs a quorum and the node that
+ * writes the manifests. Its flush ends with STOPPING, and its last upload with LEAVING. */
+static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
+{
+    const struct core_peer *peer;
+    uint64_t id;
+    if (myco_now_ms(core->env) >= core->member->leave.upload_deadline_ms) return false;
+    for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));)
+        if (has_stopped(core, id) ? is_last && !peer->is_leaving : peer->is_flushing) return true;
+    return false;
+}
+
+/* Returns whether a member that keeps running may still send writes. With `tells_them`, asks all of
+ * those to stop. Peers that are stopping must not get LEAVING yet, as they would stop waiting. */
+static bool has_remote_writers(struct myco_core *core, bool tells_them)
+{
+    struct core_peer *peer;
+    uint64_t id;
+    bool has_writers = false;
+    for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));) {
+        if (peer->has_no_requests_left || !is_active_member(core, id)) continue;
+        if (tells_them) core_announce_leaving_to(core, id, peer);
+        has_writers = true;
+    }
+    return has_writers;
+}
+
+/* A member that has joined during the upload may have written, so the upload is then repeated. */
+static void on_last_upload_ended(void *data)
+{
+    struct myco_core *core = data;
+    struct core_graceful_leave *leave = &core->member->leave;
+    bool must_repeat =
+        has_remote_writers(core, false) && myco_now_ms(core->env) < leave->upload_deadline_ms;
+    leave->last_upload = must_repeat ? LAST_UPLOAD_NONE : LAST_UPLOAD_ENDED;
+    if (!must_repeat) core_announce_leaving(core);
+}
+
+/* Once no node remains to take over, only transient members can write. Stops their requests, and
+ * uploads what has been written since the flush. Returns whether this node must wait, for its own
+ * or others' uploads. */
+static bool awaits_uploads(struct myco_core *core)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    uint64_t now_ms = myco_now_ms(core->env);
+    bool is_last = !has_successor(core);
+    if (!core_backup_store(core) || !core->joined) return false;
+    if (leave->last_upload != LAST_UPLOAD_RUNNING && !is_last)
+        leave->last_upload = LAST_UPLOAD_NONE;
+    if (leave->last_upload == LAST_UPLOAD_NONE && is_last) {
+        leave->last_upload = LAST_UPLOAD_DRAINING;
+        leave->drain_deadline_ms = has_remote_writers(core, true) ? now_ms + DRAIN_TIMEOUT_MS : 0;
+    }
+    if (leave->last_upload == LAST_UPLOAD_DRAINING &&
+        (now_ms >= leave->drain_deadline_ms || !has_remote_writers(core, false))) {
+        leave->last_upload = LAST_UPLOAD_RUNNING;
+        core_store_flush_backup(core, leave->upload_deadline_ms, on_last_upload_ended, core);
+    }
+    if (leave->last_upload != (is_last ? LAST_UPLOAD_ENDED : LAST_UPLOAD_NONE)) return true;
+    return !core->failed && (is_last || !core->leaving) && awaits_uploads_of_peers(core, is_last);
+}
+
+static void advance_shutdown_handover_stage(struct myco_core *core)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    struct remaining_shards remaining = count_remaining_shards(core);
+    uint64_t now_ms = myco_now_ms(core->env);
+    extend_leave_deadline(core, &remaining);
+    if (awaits_uploads(core)) return;
+    if (myco_commands_leader(core->commands)) leave->leader_seen_ms = now_ms;
+    bool is_leaderless = now_ms - leave->leader_seen_ms > RAFT_LEADER_WAIT_MS;
+    bool must_give_up = is_past_deadline(core) || (is_leaderless && !remaining.durable_count);
+    if (!can_submit_raft_command(core) || !has_successor(core)) {
+        if (must_give_up || core->failed || !remaining.durable_count || !may_member_reconnect(core))
+            drain_requests(core);
+        return;
+    }
+    submit_leave(core);
+    bool has_handovers = core_hand_over_primaries(core, true), is_voter = is_giving_up_vote(core);
+    bool has_work_left = has_handovers || is_voter || remaining.needed_count || !has_departed(core);
+    if (has_work_left && !must_give_up) return;
+    if (!remaining.durable_count && core_handover_awaits_verification(core, leave->timeout_ms))
+        return;
+    if (has_work_left)
+        MYCO_WARN(core->env->log, "hypha",
+            "this node left the cluster before other nodes had taken over all its shards and its "
+            "role as a Raft voter",
+            "primaries=%u vote=%s", core_primary_count(core), is_voter ? "yes" : "no");
+    drain_requests(core);
+}
+
+static void advance_shutdown_departure_stage(struct myco_core *core)
+{
+    if (!has_departed(core) && stage_elapsed_ms(core) < LEAVE_TIMEOUT_MS && has_successor(core))
+        return;
+    enter_stage(core, LEAVE_HAND_OVER);
+    core->member->leave.leader_seen_ms = myco_now_ms(core->env);
+    advance_shutdown_handover_stage(core);
+}
+
+/* From now on this node gets no new roles, and its leaderships end. It serves the shards of which
+ * it is the primary until they are handed over. */
+static void begin_departure(struct myco_core *core)
+{
+    core->leaving = true;
+    enter_stage(core, LEAVE_DEPART);
+    core_campaigns_on_lease_change(core); /* Reports the leaderships as lost. */
+    core_locks_on_lease_change(core);
+    if (!can_submit_raft_command(core)) {
+        finish_leave(core);
+    } else if (!has_successor(core)) {
+        if (only_transient_members_remain(core))
+            MYCO_WARN(core->env->log, "hypha",
+                "stopped without leaving the cluster: the remaining nodes are transient and cannot "
+                "vote, so they wait for a voter to return",
+                NULL);
+        drain_requests(core);
+    } else if (core_holds_last_reachable_replica(core)) {
+        MYCO_WARN(core->env->log, "hypha",
+            "stopped without leaving the cluster: the other members expect this node to return",
+            NULL);
+        finish_leave(core);
+    } else {
+        transfer_raft_leadership(core); /* The next leader demotes this node. */
+        submit_leave(core);
+    }
+}
+
+static bool must_delay_departure(struct myco_core *core)
+{
+    if (awaits_uploads(core)) return true;
+    if (!core->joined || core->failed || is_past_deadline(core)) return false;
+    if (core_scrub_delays_shutdown(core)) return true;
+    if (has_successor(core))
+        return stage_elapsed_ms(core) < PEER_STOP_MS || core_holds_last_reachable_replica(core);
+    return may_member_reconnect(core) && count_remaining_shards(core).durable_count;
+}
+
+void core_leave_tick(struct myco_core *core)
+{
+    switch (core->member->leave_stage) {
+    case LEAVE_WAIT:
+        if (!must_delay_departure(core)) begin_departure(core);
+        break;
+    case LEAVE_DEPART: advance_shutdown_departure_stage(core); break;
+    case LEAVE_HAND_OVER: advance_shutdown_handover_stage(core); break;
+    case LEAVE_DRAIN_REQUESTS: step_drain_requests(core); break;
+    default: break;
+    }
+}
+
+static void on_leave_step_timer(void *data)
+{
+    core_note_activity(data);
+    core_leave_tick(data);
+}
+
+/* Tells peers that this node leaves only now, as the backup flush needed them for a quorum. */
+static void on_store_flushed(void *data)
+{
+    struct myco_core *core = data;
+    enter_stage(core, LEAVE_WAIT);
+    core->member->leave.deadline_ms = myco_now_ms(core->env) + core->member->leave.timeout_ms;
+    core_farewell_announce_stop(core);
+    myco_timer_start(&core->member->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
+    core_leave_tick(core);
+}
+
+static void flush_backup(void *data)
+{
+    struct myco_core *core = data;
+    if (!has_successor(core)) { /* The last upload follows at once. */
+        on_store_flushed(core);
+        return;
+    }
+    core_backup_begin_flush(
+        core, false, core->member->leave.upload_deadline_ms, on_store_flushed, core);
+    if (core_leave_stage(core) == LEAVE_FLUSH) core_farewell_announce_flush(core);
+}
+
+void myco_core_leave(
+    struct myco_core *core, unsigned timeout_ms, void (*on_left)(void *data), void *data)
+{
+    struct core_graceful_leave *leave = &core->member->leave;
+    core->member->on_left = on_left;
+    core->member->on_left_data = data;
+    if (!core->transport) { /* The core was never started, so it has no peers. */
+        close_journal(core);
+        return;
+    }
+    leave->timeout_ms = timeout_ms;
+    uint64_t limit_ms = core->options.shutdown_upload_ms;
+    if (limit_ms > UINT64_MAX / 2) limit_ms = UINT64_MAX / 2;
+    leave->upload_deadline_ms = myco_now_ms(core->env) + (limit_ms ? limit_ms : UPLOAD_LIMIT_MS);
+    leave->lowest_held_replica_count = UINT32_MAX;
+    enter_stage(core, LEAVE_FLUSH);
+    core_note_activity(core);
+    core_attempts_release_all(core, flush_backup);
+}
+
+const struct myco_err *myco_core_leave_result(const struct myco_core *core)
+{
+    return &core->member->leave.result;
+}
+
+void core_leave_open(struct myco_core *core)
+{
+    myco_timer_init(&core->member->leave.step_timer, core->env, on_leave_step_timer, core);
+}
+
+void core_leave_close(struct myco_core *core)
+{
+    myco_timer_stop(&core->member->leave.step_timer);
+    if (core->member->closing_journal)
+        myco_journal_cancel_close_callback(core->member->closing_journal);
+}
+
+enum core_leave_stage core_leave_stage(const struct myco_core *core)
+{
+    return core->member->leave_stage;
+}
+
+bool core_leave_is_pending(const struct myco_core *core)
+{
+    return core->member->on_left != NULL;
+}

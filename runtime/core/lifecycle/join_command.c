@@ -1,0 +1,105 @@
+/* Joins the cluster, by submitting the Raft command JOIN until this node has applied it. Submits it
+ * again later if the node may have been removed from the cluster without being told. */
+#include "base/parse_units.h"
+#include "consensus/leader/command_submission.h"
+#include "core/member/member_internal.h"
+#include "core/object_store/same_store_proof.h"
+#include "core/shards/replicas.h"
+
+#define REPEAT_JOIN_AFTER_MS 3000
+
+static bool handle_join_result(struct myco_core *core, const struct myco_result *result)
+{
+    core->member->join_sent = false;
+    if (result->status != MYCO_EDENIED && result->status != MYCO_EVERSION)
+        return result->status == 0; /* After any other error, the JOIN is retried. */
+    core_fail_node_permanently(core, result->status, result->message);
+    return false;
+}
+
+static void on_joined(const struct myco_result *result, void *data)
+{
+    struct myco_core *core = data;
+    if (!handle_join_result(core, result) || core->failed) return;
+    core->joined = true;
+    myco_timer_stop(&core->member->join_timer);
+    if (core->events.on_joined) core->events.on_joined(core->events.data);
+    core_topology_changed(core);
+    core_replicas_reconcile(core);
+    static const char *const subsystems[] = {"mycel", "cytoplasm"};
+    for (int i = 0; i < 2; i++) {
+        struct myco_buf body = {0};
+        myco_command_write_election_name(&body, subsystems[i]);
+        myco_commands_submit(core->commands, MYCO_COMMAND_CAMPAIGN, &body, 60000, NULL, NULL);
+    }
+    core_schedule_state_refresh(core);
+}
+
+static void submit_join(struct myco_core *core, myco_result_cb cb)
+{
+    struct myco_member_record member = {
+        .addr = core->addr, .features = core->state->features_supported, .labels = core->labels};
+    struct myco_buf body = {0};
+    myco_text_copy(member.name, sizeof member.name, core->name);
+    myco_text_copy(member.version, sizeof member.version, myco_version());
+    myco_command_join(&body, &member, core->member->has_clean_journal);
+    core_compare_add_join_fields(core, &body);
+    myco_features_write_extension(&body, member.features);
+    core->member->join_sent = true;
+    myco_core_submit(core, MYCO_COMMAND_JOIN, &body, 5000, cb, core);
+}
+
+/* Returns whether a restarted node must delay its JOIN until the read leases that it granted before
+ * the restart have expired. The JOIN lets other nodes take over its shards at once. */
+static bool must_await_read_leases(struct myco_core *core)
+{
+    if (core->identity.generation == 1) return false;
+    if (myco_raft_log_is_leader(core->log) && core->state->members.count <= 1) return false;
+    return myco_now_ms(core->env) < core->controller->options.old_read_leases_end_ms;
+}
+
+static void try_join(void *data)
+{
+    struct myco_core *core = data;
+    if (core->joined || core->member->join_sent || core->failed ||
+        !myco_commands_leader(core->commands))
+        return;
+    if (myco_raft_log_is_leader(core->log) && !myco_raft_log_can_grant_leases(core->log)) return;
+    if (!core->member->own_cluster.id) return; /* The cluster must be bootstrapped first. */
+    if (core_store_allows_join(core) && !must_await_read_leases(core)) submit_join(core, on_joined);
+}
+
+void core_join_subsystem_open(struct myco_core *core)
+{
+    myco_timer_init(&core->member->join_timer, core->env, try_join, core);
+}
+
+void core_join_start(struct myco_core *core)
+{
+    myco_timer_start(&core->member->join_timer, 1, 20);
+}
+
+static void on_repeated_join(const struct myco_result *result, void *data)
+{
+    handle_join_result(data, result);
+}
+
+void core_join_update(struct myco_core *core)
+{
+    submit_join(core, on_repeated_join);
+}
+
+/* If gossip names a leader that has not contacted this node for long, the node may have been
+ * removed while it was cut off. It then submits another JOIN, whose result tells. */
+void core_join_check_membership(struct myco_core *core)
+{
+    bool leader_ok = !core->member->leader_hint || core->member->leader_hint == core->identity.id ||
+                     myco_raft_log_leader(core->log);
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (leader_ok || !core->joined || !core->member->repeat_join_at_ms)
+        core->member->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
+    if (now_ms < core->member->repeat_join_at_ms || core->member->join_sent || core->failed) return;
+    if (core->leaving) return; /* A JOIN would undo this node's LEAVE command. */
+    core->member->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
+    submit_join(core, on_repeated_join);
+}

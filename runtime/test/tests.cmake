@@ -42,18 +42,17 @@ endfunction()
 
 add_custom_target(c_tests) # Builds the programs of all myco_test() calls.
 
-# Nearly every test links the whole library. mold does that many times faster than the default linker.
+# Nearly every test links the whole library. lld does that many times faster than the default linker.
+# mold 1.10 is faster still, but for some sizes of the code it hangs, or writes a program that cannot load.
 include(CheckLinkerFlag)
 if(LINUX)
-  check_linker_flag(C -fuse-ld=mold MYCO_HAVE_MOLD)
+  check_linker_flag(C -fuse-ld=lld MYCO_HAVE_LLD)
 endif()
 
 # Object libraries do not propagate their objects, so this adds those of the layers and their dependencies, once each.
 function(myco_test_objects target)
-  if(MYCO_HAVE_MOLD AND target MATCHES "^(test|fuzz)_")
-    # For some sizes of the code, mold 1.10 starts the RELRO segment in an unmapped page, and the program cannot load.
-    # For other sizes, it loops for ever without RELRO, unless each segment has its own pages.
-    target_link_options(${target} PRIVATE -fuse-ld=mold LINKER:-z,norelro LINKER:-z,separate-loadable-segments)
+  if(MYCO_HAVE_LLD AND target MATCHES "^(test|fuzz)_")
+    target_link_options(${target} PRIVATE -fuse-ld=lld)
   endif()
   if(MYCO_SANITIZE STREQUAL "address" AND target MATCHES "^(test|fuzz)_")
     target_link_options(${target} PRIVATE -no-pie) # Relocations would be a quarter of each program's size.

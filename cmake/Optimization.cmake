@@ -19,7 +19,7 @@ set(MYCO_SOURCES_RARELY_RUN
   "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|recover|scrub|snapshot|spill)"
   "store/shard_(compare|full_sync|large_write|members|partial_copy|recover|snapshot|state_codec|streaming_snapshot)"
   "stream/pubsub/(interest_sync|lost_messages)" "core/bus/(queue_policy|service_|topics_policy)"
-  "core/serve/(eviction_policy|memory_pressure|write_behind)"
+  "core/serve/(eviction_policy|maintenance|trace|memory_pressure|write_behind)"
   "core/client/(recent_failures|septa|timeout_reason|write_behind)"
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
   "core/stream/segment_(deletion|fetch|files|handover|upload)"

@@ -45,7 +45,7 @@ int redis_set_keyspace_events(struct redis_server *server, const char *classes)
     snprintf(server->event_classes, sizeof server->event_classes, "%s", classes);
     if (is_enabled == (server->key_events != NULL)) return 0;
     if (is_enabled)
-        return server->calls->subscribe(server->node, CORE_KEY_EVENTS_SUBJECT, NULL, on_key_event,
+        return server->calls->subscribe(server->node, MYCO_KEY_EVENTS_SUBJECT, NULL, on_key_event,
             server, &server->key_events, NULL);
     server->calls->unsubscribe(server->key_events, NULL, NULL);
     server->key_events = NULL;

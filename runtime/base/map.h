@@ -43,3 +43,13 @@ void myco__map_unchain(struct myco_map *map, uint64_t hash, void *item, size_t n
 
 /* Frees each value with myco_free(), and then the map, which is left empty. */
 void myco_map_free_with_values(struct myco_map *map);
+
+/* Changes a count by `delta`. A count of 0 has no entry. */
+static inline void myco_map_add_u64(struct myco_map *map, uint64_t key, int delta)
+{
+    uint64_t count = myco_map_get_u64(map, key) + (uint64_t)delta;
+    if (count)
+        myco_map_put_u64(map, key, count);
+    else
+        myco_map_del_u64(map, key);
+}

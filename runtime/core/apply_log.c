@@ -4,11 +4,12 @@
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
 #include "consensus/state/invariants.h"
+#include "core/assembly.h"
 #include "core/common/subsystem.h"
 #include "core/election/election.h"
 #include "core/inspect/event_sources.h"
-#include "core/lifecycle.h"
 #include "core/member/member.h"
+#include "core/replication/replication.h"
 #include "core/shards/replicas.h"
 #include "route/route.h"
 
@@ -145,31 +146,32 @@ static void on_member_state(uint64_t id, void *data)
         core_fail_node_permanently(core, MYCO_EDENIED,
             "this node was permanently removed from the cluster: move its data directory away to "
             "join as a new node");
-    CORE_NOTIFY(on_members, core);
+    CORE_NOTIFY(core, on_members);
     core_schedule_state_refresh(core);
 }
 
 static void on_election(const struct myco_election_record *election, void *data)
 {
-    CORE_NOTIFY(on_election, data, election);
-    core_schedule_state_refresh(data);
+    struct myco_core *core = data;
+    CORE_NOTIFY(core, on_election, election);
+    core_schedule_state_refresh(core);
 }
 
 static void on_septum(struct myco_septum_record *septum, void *data)
 {
-    const struct myco_core *core = data;
-    /* The callback detects septa renamed by Redis's SWAPDB, which never applies to streams. */
+    struct myco_core *core = data;
+    /* The callback detects septa that have swapped their names, which streams never do. */
     if (core->events.on_septa_changed && !septum->options.stream)
         core->events.on_septa_changed(core->events.data);
-    CORE_NOTIFY(on_septum, data, septum);
-    core_schedule_state_refresh(data);
+    CORE_NOTIFY(core, on_septum, septum);
+    core_schedule_state_refresh(core);
 }
 
 /* Invalidates all state for a deleted septum, and frees its replicas and their waiters at once. */
 static void on_septum_deleted(const struct myco_septum_record *septum, void *data)
 {
     struct myco_core *core = data;
-    CORE_NOTIFY(on_septum, core, septum);
+    CORE_NOTIFY(core, on_septum, septum);
     events_on_septum_deleted(core, septum);
     core_member_metrics_invalidate(core);
     core_replicas_drop_deleted(core);
@@ -191,7 +193,7 @@ static void on_policy_changed(int kind, const struct myco_policy_version *versio
 {
     struct myco_core *core = data;
     struct myco_err err = {0};
-    CORE_NOTIFY(on_policy, core, kind, version);
+    CORE_NOTIFY(core, on_policy, kind, version);
     if (core->options.policy.set) {
         struct myco_slice source =
             version ? myco_bytes(version->source, version->source_size) : myco_bytes(NULL, 0);
@@ -207,8 +209,9 @@ static void on_policy_changed(int kind, const struct myco_policy_version *versio
 
 static void on_features_changed(struct myco_features active, void *data)
 {
-    CORE_NOTIFY(on_features, data, active);
-    core_schedule_state_refresh(data);
+    struct myco_core *core = data;
+    CORE_NOTIFY(core, on_features, active);
+    core_schedule_state_refresh(core);
 }
 
 static void on_lock(
@@ -225,14 +228,15 @@ static void on_loss_accepted(const struct myco_septum_record *septum, uint32_t c
 
 static void on_keyring_changed(void *data)
 {
+    struct myco_core *core = data;
     core_keys_on_ring_changed(data);
-    CORE_NOTIFY(on_security, data);
+    CORE_NOTIFY(core, on_security);
 }
 
 static void on_access_changed(void *data)
 {
     struct myco_core *core = data;
-    CORE_NOTIFY(on_security, core);
+    CORE_NOTIFY(core, on_security);
     if (core->events.on_access_changed) core->events.on_access_changed(core->events.data);
 }
 

@@ -1,18 +1,21 @@
 /* Opens, starts, ticks and frees a core, which owns the Raft log, replicated state, lease, gossip,
  * connections and bus. The rest is in components, which it notifies of events (subsystem.h). */
+#include "core/core.h"
 #include "base/parse_units.h"
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/command_submission.h"
+#include "core/assembly.h"
 #include "core/bus/bus.h"
 #include "core/cache/read_through.h"
 #include "core/client/client.h"
 #include "core/common/subsystem.h"
 #include "core/election/election.h"
 #include "core/invariants.h"
-#include "core/lifecycle.h"
 #include "core/lifecycle/idle_sleep.h"
+#include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/replication/replication.h"
 #include "core/serve/direct_reads.h"
 #include "core/shards/replicas.h"
 #include "env/time_slice.h"
@@ -25,30 +28,6 @@
 #define RECLAIM_GRACE_MS   10 /* The pause while readers may still see retired memory. */
 #define DEFAULT_LEASE_MS   300
 
-void core_fail_node_permanently(struct myco_core *core, int status, const char *message)
-{
-    if (core->failed) return;
-    MYCO_ERROR(core->env->log, "nodosum", "this node has stopped participating in the cluster",
-        "reason=\"%s\"", message);
-    core->failed = true;
-    myco_err(&core->failure, status, "%s", message);
-    core_gossip_announce_failure(core);
-    core_wake_readiness_waiters(core);
-    core_ops_expire(core);
-    core_inbox_on_node_failed(core);
-    if (core->events.on_failed) core->events.on_failed(status, message, core->events.data);
-}
-
-void core_ignore_result(const struct myco_result *result, void *data)
-{
-    (void)result, (void)data;
-}
-
-void core_call_back_with_error(int status, const char *message, myco_result_cb cb, void *data)
-{
-    cb(&(struct myco_result){.status = status, .message = message}, data);
-}
-
 void myco_core_cancel(struct myco_core *core, const void *caller)
 {
     core_ops_cancel(core, caller);
@@ -56,32 +35,18 @@ void myco_core_cancel(struct myco_core *core, const void *caller)
     core_loaders_cancel_gets_of_caller(core, caller);
 }
 
-bool core_needs_lease(struct myco_core *core)
-{
-    return core_primary_count(core) + core_leadership_count(core) > 0 || core_has_locks(core);
-}
-
 static void refresh_derived_state(void *data)
 {
     struct myco_core *core = data;
-    core->lifecycle->is_refresh_scheduled = false;
+    core->is_refresh_scheduled = false;
     if (!core->swim) return;
     core_cluster_id_refresh(core);
-    myco_lease_set_holds_role(core->lease, !core_is_in_idle_mode(core) && core_needs_lease(core));
+    myco_lease_set_holds_role(core->lease, !core->is_asleep && core_needs_lease(core));
     core_gossip_update_meta(core);
     core_replicas_remove_dead(core);
     core_bootstrap_advance(core);
     core_update_readiness(core);
     core_ops_retry(core);
-}
-
-void core_schedule_state_refresh(struct myco_core *core)
-{
-    core->ticks_to_skip = 0;
-    core_note_activity(core);
-    if (core->lifecycle->is_refresh_scheduled || !core->swim) return;
-    core->lifecycle->is_refresh_scheduled = true;
-    myco_defer(core->env, &core->lifecycle->deferred_refresh, refresh_derived_state, core);
 }
 
 /* Frees memory that lock-free readers no longer use. Works in steps, as whole tables may be due. */
@@ -96,7 +61,7 @@ static void free_retired_memory(void *data)
         has_more = myco_domain_poll(core->domain);
     if (has_more || myco_domain_retired_count(core->domain))
         myco_timer_start(
-            &core->lifecycle->reclaim_timer, has_more ? RECLAIM_PAUSE_MS : RECLAIM_GRACE_MS, 0);
+            &core->assembly->reclaim_timer, has_more ? RECLAIM_PAUSE_MS : RECLAIM_GRACE_MS, 0);
 }
 
 static bool can_skip_ticks(struct myco_core *core)
@@ -120,12 +85,12 @@ static void on_tick(void *data)
     }
     MYCO_METRIC_SET(core->env->metrics, RAFT_TERM, myco_raft_log_term(core->log));
     MYCO_METRIC_SET(core->env->metrics, RAFT_COMMIT, myco_raft_log_commit_index(core->log));
-    if (!myco_timer_active(&core->lifecycle->reclaim_timer)) free_retired_memory(core);
+    if (!myco_timer_active(&core->assembly->reclaim_timer)) free_retired_memory(core);
     core_join_check_membership(core);
     core_loop_lag_tick(core);
     myco_swim_tick(core->swim, myco_raft_log_leader(core->log));
-    CORE_NOTIFY(on_tick, core);
-    CORE_NOTIFY(after_tick, core);
+    CORE_NOTIFY(core, on_tick);
+    CORE_NOTIFY(core, after_tick);
     refresh_derived_state(core);
     MYCO_CHECK_INVARIANTS(core_check_invariants(core));
     core->ticks_to_skip = can_skip_ticks(core) ? IDLE_SKIPPED_TICKS : 0;
@@ -139,12 +104,14 @@ static void send_lease_message(uint64_t to, struct myco_buf *payload, void *data
 
 static void on_lease_gained(void *data)
 {
-    CORE_NOTIFY(on_lease, data, true);
+    struct myco_core *core = data;
+    CORE_NOTIFY(core, on_lease, true);
 }
 
 static void on_lease_lost(void *data)
 {
-    CORE_NOTIFY(on_lease, data, false);
+    struct myco_core *core = data;
+    CORE_NOTIFY(core, on_lease, false);
 }
 
 static void on_lease_extended(uint64_t deadline_ns, void *data)
@@ -211,15 +178,22 @@ int myco_core_open(const struct myco_core_options *options, const struct myco_id
     const struct myco_core_events *events, struct myco_core **core_out, struct myco_err *err)
 {
     struct myco_core *core = myco_alloc(sizeof *core);
-    core->lifecycle = myco_alloc(sizeof *core->lifecycle);
+    core->assembly = myco_alloc(sizeof *core->assembly);
     core->events = *events;
     core->identity = *identity;
     copy_options(core, options);
+    core->components = core_components;
+    core->request_kinds = core_request_kinds;
+    core->peer_events = core_peer_events(core);
+    core->refresh.cb = refresh_derived_state;
+    core->progress.env = core->env;
+    myco_text_copy(
+        core->unformed_message, sizeof core->unformed_message, "the cluster has not formed yet");
     core->started_ms = myco_now_ms(core->env);
     create_layers(core);
-    myco_timer_init(&core->lifecycle->tick_timer, core->env, on_tick, core);
-    myco_timer_init(&core->lifecycle->reclaim_timer, core->env, free_retired_memory, core);
-    CORE_NOTIFY(open, core);
+    myco_timer_init(&core->assembly->tick_timer, core->env, on_tick, core);
+    myco_timer_init(&core->assembly->reclaim_timer, core->env, free_retired_memory, core);
+    CORE_NOTIFY(core, open);
     int rc = core_store_proof_load(core, err);
     if (rc == 0) rc = core_keys_open(core, err);
     if (rc == 0) rc = open_raft_log(core, err); /* Replays the log to the opened components. */
@@ -253,7 +227,7 @@ static void on_gossip_member(
     MYCO_METRIC_SET(
         core->env->metrics, MEMBERS_ALIVE, myco_swim_count(core->swim, MYCO_MEMBER_ALIVE));
     if (core->controller) myco_controller_wake(core->controller);
-    CORE_NOTIFY(on_gossip_member, core, current, previous);
+    CORE_NOTIFY(core, on_gossip_member, current, previous);
     core_schedule_state_refresh(core);
 }
 
@@ -314,7 +288,7 @@ static int start_bootstrap(struct myco_core *core, struct myco_err *err)
         .send = send_bootstrap_promise,
         .on_formed = on_cluster_formed,
         .data = core};
-    return myco_bootstrap_new(&options, &core->lifecycle->bootstrap, err);
+    return myco_bootstrap_new(&options, &core->assembly->bootstrap, err);
 }
 
 int myco_core_start(struct myco_core *core, struct myco_transport *transport,
@@ -329,7 +303,7 @@ int myco_core_start(struct myco_core *core, struct myco_transport *transport,
         start_bootstrap(core, err); /* Even if it fails, the rest starts, so that it can close. */
     myco_commands_start(core->commands, core->log);
     if (core->state->cluster) core_apply_lease_duration(core);
-    myco_timer_start_aligned(&core->lifecycle->tick_timer, CORE_TICK_MS);
+    myco_timer_start_aligned(&core->assembly->tick_timer, CORE_TICK_MS);
     core_loop_lag_start_probe(core);
     core_join_start(core);
     core_gossip_update_meta(core);
@@ -342,24 +316,24 @@ void myco_core_free(struct myco_core *core)
 {
     if (!core) return;
     core->env->on_datagram = NULL;
-    myco_timer_stop(&core->lifecycle->tick_timer);
-    myco_timer_stop(&core->lifecycle->reclaim_timer);
-    myco_defer_cancel(&core->lifecycle->deferred_refresh);
-    core->lifecycle->is_refresh_scheduled =
-        true; /* Stops core_schedule_state_refresh() from scheduling. */
-    CORE_NOTIFY_REVERSE(stop, core);
+    myco_timer_stop(&core->assembly->tick_timer);
+    myco_timer_stop(&core->assembly->reclaim_timer);
+    myco_defer_cancel(&core->refresh);
+    core->is_refresh_scheduled = true; /* Stops core_schedule_state_refresh() from scheduling. */
+    CORE_NOTIFY_REVERSE(core, stop);
     myco_commands_free(core->commands);
-    CORE_NOTIFY(close, core);
+    CORE_NOTIFY(core, close);
     myco_controller_free(core->controller);
-    myco_bootstrap_free(core->lifecycle->bootstrap);
+    myco_bootstrap_free(core->assembly->bootstrap);
     if (core->log) myco_raft_log_close(core->log);
     myco_lease_free(core->lease);
     myco_bus_free(core->bus);
     if (core->swim) myco_swim_free(core->swim);
-    CORE_NOTIFY_REVERSE(free, core);
+    CORE_NOTIFY_REVERSE(core, free);
     myco_state_free(core->state);
     if (!core->options.reads) core_reads_free(core->reads);
     myco_map_free_with_values(&core->peers);
-    myco_free(core->lifecycle);
+    myco_progress_free(&core->progress);
+    myco_free(core->assembly);
     myco_free(core);
 }

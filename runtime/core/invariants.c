@@ -113,7 +113,7 @@ static void check_sender(const struct core_sender *sender, const struct core_rep
     MYCO_ASSERT(sender->target_septum > replica->septum);
     MYCO_ASSERT(sender->backlog_bytes <= replica->core->reshard->backlog_bytes);
     MYCO_ASSERT_IF(sender->is_walk_done, sender->queued);
-    MYCO_ASSERT_IF(sender->pauses_reads, sender->pauses_writes);
+    MYCO_ASSERT_IF(sender->replica->pause.blocks_reads, sender->replica->pause.blocks_writes);
 }
 
 /* Checks that a serving replica is the primary that the replicated state names, in that epoch. */
@@ -135,7 +135,7 @@ static void check_replica(const struct core_replica *replica)
     const struct myco_core *core = replica->core;
     MYCO_ASSERT(myco_map_get(&core->replicas, replica->journal_stream) == replica);
     MYCO_ASSERT(!myco_state_septum_is_deleted(core->state, replica->septum) || !core->joined);
-    MYCO_ASSERT(replica->frozen_barrier <= core->shards->barriers_sent + 1);
+    MYCO_ASSERT(replica->frozen_barrier <= core->replication->barriers_sent + 1);
     /* A replica with unsynced records must be on the list that is notified after a sync. */
     MYCO_ASSERT_IF(replica->last_sequence > myco_journal_durable_sequence(core->journal),
         !myco_list_empty(&replica->dirty_link));
@@ -165,10 +165,11 @@ static void check_replicas(const struct myco_core *core)
 static void check_backup_invariants(const struct core_backup *backup)
 {
     MYCO_ASSERT(backup->queued_count <= BACKUP_QUEUED_REPORTS_MAX);
-    MYCO_ASSERT(myco_list_empty(&backup->pending_acks) == !backup->pending_ack_count);
-    MYCO_ASSERT_IF(backup->owns_chain || backup->writing_manifest, backup->chain && backup->epoch);
-    MYCO_ASSERT_IF(backup->is_reported, backup->report.section_count);
-    if (backup->chain) myco_chain_check_invariants(backup->chain);
+    MYCO_ASSERT(myco_list_empty(&backup->pending_acks) == !backup->uploads->pending_ack_count);
+    MYCO_ASSERT_IF(backup->uploads->owns_chain || backup->writing_manifest,
+        backup->uploads->chain && backup->uploads->epoch);
+    MYCO_ASSERT_IF(backup->uploads->is_reported, backup->report.section_count);
+    if (backup->uploads->chain) myco_chain_check_invariants(backup->uploads->chain);
 }
 
 void core_check_invariants(struct myco_core *core)
@@ -178,7 +179,7 @@ void core_check_invariants(struct myco_core *core)
     myco_route_check_invariants(core->route);
     myco_controller_check_invariants(core->controller);
     myco_bus_check_invariants(core->bus);
-    MYCO_ASSERT(core->shards->barriers_passed <= core->shards->barriers_sent);
+    MYCO_ASSERT(core->replication->barriers_passed <= core->replication->barriers_sent);
     /* The one file that is being fetched is written at once, even if others have used the limit. */
     MYCO_ASSERT(
         core->streams->storage.files.writes_in_flight <= CORE_CONCURRENT_FILE_WRITES_MAX + 1);

@@ -1,14 +1,18 @@
 /* Handles peers that connect or disconnect, and dispatches their messages to the components. */
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/command_submission.h"
+#include "core/assembly.h"
 #include "core/backup/backup.h"
 #include "core/client/client.h"
 #include "core/common/subsystem.h"
+#include "core/core.h"
 #include "core/inspect/event_sources.h"
-#include "core/lifecycle.h"
+#include "core/inspect/status.h"
 #include "core/lifecycle/idle_sleep.h"
+#include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/replication/replication.h"
 #include "core/serve/serve.h"
 #include "core/serve/trace.h"
 #include "core/shards/replicas.h"
@@ -22,7 +26,7 @@ void core_peer_lost(struct myco_core *core, uint64_t peer)
     myco_free(myco_map_del(&core->peers, peer));
     myco_raft_log_tail_peer_down(core->log, peer);
     myco_bus_peer_down(core->bus, peer);
-    CORE_NOTIFY(on_peer_down, core, peer);
+    CORE_NOTIFY(core, on_peer_down, peer);
 }
 
 static void on_peer_up(
@@ -34,7 +38,7 @@ static void on_peer_up(
     if (!slot) myco_map_put(&core->peers, peer, slot = myco_alloc(sizeof *slot));
     *slot = (struct core_peer){.generation = generation, .features = features};
     myco_bus_peer_up(core->bus, peer);
-    CORE_NOTIFY(on_peer_up, core, peer, generation);
+    CORE_NOTIFY(core, on_peer_up, peer, generation);
     myco_swim_report_connected(core->swim, peer, generation);
     core_schedule_state_refresh(core);
 }
@@ -72,7 +76,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_TAIL:
     case MYCO_MESSAGE_TAIL_BULK: myco_raft_log_tail_receive(core->log, peer, payload); return;
     case MYCO_MESSAGE_BOOTSTRAP:
-        myco_bootstrap_receive(core->lifecycle->bootstrap, peer, payload);
+        myco_bootstrap_receive(core->assembly->bootstrap, peer, payload);
         return;
     case MYCO_MESSAGE_SUBMIT:
     case MYCO_MESSAGE_SUBMIT_REFUSED:

@@ -8,8 +8,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "core/client/batch_routing.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 
 #define VALUE_SIZE_MAX 300
 

@@ -3,6 +3,10 @@
  * then what follows the number of the hypha in a REQUEST. Promises: each request is answered at
  * most once, and no other; one that can be read is answered within its time; and then the node
  * still keeps a message, and gives it back as it was. */
+#include "core/client/client.h"
+#include "core/core.h"
+#include "core/lifecycle/lifecycle.h"
+#include "core/member/member.h"
 #include "fuzz.h"
 
 #include <stdlib.h>
@@ -10,11 +14,11 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "core/client/batch_routing.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
 #include "core/stream/stream.h"

@@ -162,7 +162,7 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
         .disk_reserve_bytes =
             node->options.disk_reserve ? node->options.disk_reserve : DISK_RESERVE_BYTES_DEFAULT,
         .load_module = myco_module_symbol,
-        .lacks_redis_engine = !myco_module_exists(CORE_ENGINE_MODULE),
+        .lacks_engine = !myco_module_exists(CORE_ENGINE_MODULE),
         .memory_max = node->options.memory_max || !node->is_standalone
                           ? node->options.memory_max
                           : myco_os_available_memory() / 100 * DEFAULT_MEMORY_PERCENT,

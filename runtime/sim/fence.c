@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "core/stream/stream_internal.h"
 #include "sim/segments.h"
 #include "stream/pubsub/bus.h"

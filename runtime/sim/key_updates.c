@@ -9,7 +9,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "sim/ordered_writes.h"
 
 #define OBJECTS_PER_KIND  3

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "sim/shortcuts.h"
 #include "sim/threads.h"

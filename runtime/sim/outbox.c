@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/client/batch_routing.h"
 #include "core/outbox/item.h"
 #include "core/schedule/schedule.h"
+#include "core/serve/batch_codec.h"
 #include "core/stream/stream.h"
 
 #define THINK_TIME_MS_MAX  200

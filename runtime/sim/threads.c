@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "core/client/batch_routing.h"
 #include "core/client/direct_calls.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/direct_read_steps.h"
 #include "env/sim/calls.h"

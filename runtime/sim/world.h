@@ -18,7 +18,7 @@
 
 #include "base/map.h"
 #include "consensus/raft/log.h"
-#include "core/common/context.h"
+#include "core/core.h"
 #include "env/disk.h"
 #include "env/sim/sim.h"
 #include "platform/text.h"

@@ -45,3 +45,5 @@ typedef void (*myco_trie_cb)(void *value, void *data);
 size_t myco_trie_match(
     const struct myco_trie *trie, struct myco_slice subject, myco_trie_cb cb, void *data);
 size_t myco_trie_count(const struct myco_trie *trie);
+
+#define MYCO_KEY_EVENTS_SUBJECT "_redis.keys" /* The subject of keyspace events. */

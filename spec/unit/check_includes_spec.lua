@@ -5,16 +5,17 @@ local helper <const> = require "spec.support.helper"
 local TABLE <const> = "runtime/core/components.cmake"
 local VALID_TREE <const> = {
   [TABLE] = [[
-    component(core INTERFACE context.h)
     component(a INTERFACE a.h extra.h)
-    component(b USES a)
-    component(node DIRECTORY runtime/node USES a/a.h)
-    component(absent DIRECTORY modules USES a)]],
+    component(b INTERFACE b.h)
+    component(core INTERFACE core.h)
+    user(node DIRECTORY runtime/node USES a/a.h core.h)
+    user(absent DIRECTORY modules USES a)]],
   ["runtime/core/invariants.c"] = '#include "core/a/private.h"',
-  ["runtime/core/a/a.c"] = '#include "core/context.h"\n#include "core/a/private.h"',
+  ["runtime/core/a/a.c"] = '#include "core/a/private.h"',
+  ["runtime/core/core.h"] = '#include "core/b/b.h"',
   ["runtime/core/a/private.h"] = "",
   ["runtime/core/b/b.c"] = '#include "base/list.h" /* a; "b" */\n#include "core/a/extra.h"',
-  ["runtime/node/node.c"] = '#include "core/a/a.h"',
+  ["runtime/node/node.c"] = '#include "core/a/a.h"\n#include "core/core.h"',
 }
 
 --- Runs the check on the valid tree, in which the file `path` has been added or replaced.
@@ -39,11 +40,11 @@ describe("the check of includes", function()
   for _, case in ipairs {
     { "runtime/core/b/x.c", '#include "core/a/private.h"', "b/x.c: core/a/private.h is private to the component a" },
     { "runtime/core/b/y.c", '#include "../a/private.h"', "b/y.c: core/a/private.h is private" },
-    { "runtime/core/x.c", "#include <core/a/a.h>", "x.c: core may not include core/a/a.h" },
-    { "runtime/core/new/x.c", '#include "core/a/a.h"', "add a/a.h to the USES of new in " .. TABLE },
+    { "runtime/core/a/x.c", "#include <core/b/b.h>", "a/x.c: a may not include core/b/b.h" },
+    { "runtime/core/b/z.c", '#include "core/core.h"', "because core does not precede it in " .. TABLE },
+    { "runtime/core/new/x.c", '#include "core/a/a.h"', "new/x.c: new may not include core/a/a.h" },
     { "runtime/core/a/a.h", '#include "core/a/private.h"', "a/a.h: this interface header includes the private" },
     { "runtime/node/x.c", '#include "core/a/extra.h"', "node/x.c: node may not include core/a/extra.h" },
-    { "runtime/node/y.c", '#include "core/context.h"', "node/y.c: node may not include core/context.h" },
     { "runtime/node/node.c", "", "node does not use a/a.h. Remove it from USES" },
     { "runtime/core/b/b.c", '#include "core/a/a.h"', "no other component includes a/extra.h" },
   } do
@@ -54,4 +55,31 @@ describe("the check of includes", function()
       assert.matches(message, result.err, 1, true)
     end)
   end
+end)
+
+-- A header could declare a function of a later component, and so hide a call from the check of includes.
+describe("the compiled core", function()
+  it("has no reference from a component to a later one", function()
+    local file <close> = assert(io.open(TABLE))
+    local levels, count = {}, 0
+    for name in file:read "a":gmatch "\ncomponent%(([%w_]+)" do
+      count = count + 1
+      levels[name] = count
+    end
+    local script <const> = 'cd "$1/runtime/CMakeFiles/myco_core.dir" && for f in $2; do nm -APg "${f#*/}.o"; done'
+    local sources <const> = helper.run_program { "find", "runtime/core", "-name", "*.c" }.out
+    local result <const> = helper.run_program { "sh", "-c", script, "sh", helper.build, sources }
+    assert.equal(0, result.status, result.err)
+    local definers <const>, references <const>, upward <const> = {}, {}, {}
+    for path, symbol, kind in result.out:gmatch "(%S+)%.o: (%S+) (%a)" do
+      local level <const> = levels[path:match "^core/([^/]+)/" or "core"]
+      if kind == "U" then references[#references + 1] = { path, symbol, level } else definers[symbol] = level end
+    end
+    for _, reference in ipairs(references) do
+      local path, symbol, level = table.unpack(reference)
+      if (definers[symbol] or 0) > level then upward[#upward + 1] = path .. ": " .. symbol end
+    end
+    assert.is_true(#references > 1000)
+    assert.same({}, upward)
+  end)
 end)

@@ -99,7 +99,7 @@ void myco_node_gossip_metadata_encode(const struct myco_node_meta *meta, struct 
     write_optional_field(out, META_ADMIN, meta->admin_address);
     write_optional_field(out, META_VERSION, meta->version);
     write_features(out, meta->features);
-    if (meta->lacks_redis) write_optional_field(out, META_LACKS_ENGINE, myco_bytes("\1", 1));
+    if (meta->lacks_engine) write_optional_field(out, META_LACKS_ENGINE, myco_bytes("\1", 1));
     if (meta->seeks_segments) write_optional_field(out, META_SEEKS_SEGMENTS, myco_bytes("\1", 1));
     if (meta->is_drained) write_optional_field(out, META_DRAINED, myco_bytes("\1", 1));
     write_failure(out, meta->failure_text);
@@ -127,7 +127,7 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
         if (tag == META_ADMIN && size <= MYCO_ADMIN_ADDRESS_MAX) meta->admin_address = bytes;
         if (tag == META_VERSION && size <= MYCO_ADMIN_ADDRESS_MAX) meta->version = bytes;
         if (tag == META_FAILURE) meta->failure_text = bytes;
-        if (tag == META_LACKS_ENGINE) meta->lacks_redis = true;
+        if (tag == META_LACKS_ENGINE) meta->lacks_engine = true;
         if (tag == META_SEEKS_SEGMENTS) meta->seeks_segments = true;
         if (tag == META_DRAINED) meta->is_drained = true;
         struct myco_reader field = myco_reader(bytes.data, size);

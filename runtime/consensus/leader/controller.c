@@ -75,7 +75,7 @@ static uint64_t hash_members(const struct myco_controller *controller)
         const struct myco_controller_member *member = &controller->members[i];
         if (!member->is_present) continue;
         const char *labels = myco_member_labels(member->record);
-        bool lacks_engine = myco_member_lacks_redis(controller->options.swim, member->record->id);
+        bool lacks_engine = myco_member_lacks_engine(controller->options.swim, member->record->id);
         hash = myco_hash_mix(hash, member->record->id ^ member->is_transient);
         hash = myco_hash_mix(hash, member->can_hold_shards + 2u * lacks_engine);
         hash = myco_hash_mix(hash, myco_hash(labels, strlen(labels)));

@@ -79,9 +79,9 @@ bool myco_controller_is_transient(
 /* Both return whether the member cannot run Redis commands, and work on any node. The first is
  * false unless `septum` has one shard, and so may be a Redis database that needs another
  * primary. */
-bool myco_member_lacks_redis_for(
+bool myco_member_lacks_engine_for(
     const struct myco_swim *swim, uint64_t id, const struct myco_septum_record *septum);
-bool myco_member_lacks_redis(const struct myco_swim *swim, uint64_t id);
+bool myco_member_lacks_engine(const struct myco_swim *swim, uint64_t id);
 
 /* The rest of this header is private to leader/. */
 struct myco_controller_member {

@@ -20,7 +20,7 @@ static bool is_offered_to_policy(
     const struct myco_controller *controller, const struct myco_controller_member *member)
 {
     uint64_t id = member->record->id;
-    if (controller->offers_redis_only && myco_member_lacks_redis(controller->options.swim, id))
+    if (controller->offers_redis_only && myco_member_lacks_engine(controller->options.swim, id))
         return false;
     return member->can_hold_shards && !myco_map_get(&controller->overflow.full_nodes, id);
 }
@@ -409,7 +409,7 @@ static void choose_first_primary(const struct myco_controller *controller,
         unsigned rank = myco__controller_is_unfit(controller, targets[i])
                             ? 2
                             : myco__controller_is_slow(controller, targets[i]);
-        if (myco_member_lacks_redis_for(controller->options.swim, targets[i], septum)) rank += 3;
+        if (myco_member_lacks_engine_for(controller->options.swim, targets[i], septum)) rank += 3;
         if (rank < best_rank) best_index = i, best_rank = rank;
     }
     if (best_index == 0) return;
@@ -428,7 +428,7 @@ static void prefer_redis_nodes(struct myco_controller *controller,
     uint8_t preferred_count = 0;
     for (uint8_t i = 0; i < count; i++)
         controller->offers_redis_only |=
-            myco_member_lacks_redis_for(controller->options.swim, targets[i], septum);
+            myco_member_lacks_engine_for(controller->options.swim, targets[i], septum);
     bool can_choose = controller->offers_redis_only && has_candidate_members(controller);
     if (can_choose && !has_policy)
         preferred_count = place_by_rendezvous_hash(controller, septum, 0, preferred_ids);

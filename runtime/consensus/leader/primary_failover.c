@@ -31,7 +31,7 @@ static uint64_t choose_new_primary(const struct myco_controller *controller,
             if (!fallback_node) fallback_node = node;
             continue;
         }
-        if (!myco_member_lacks_redis_for(controller->options.swim, node, septum)) return node;
+        if (!myco_member_lacks_engine_for(controller->options.swim, node, septum)) return node;
         if (!node_without_redis) node_without_redis = node;
     }
     return node_without_redis ? node_without_redis : fallback_node;

@@ -63,16 +63,16 @@ bool myco__controller_should_skip_node(const struct myco_controller *controller,
     return usable_node_count >= wanted;
 }
 
-bool myco_member_lacks_redis(const struct myco_swim *swim, uint64_t id)
+bool myco_member_lacks_engine(const struct myco_swim *swim, uint64_t id)
 {
     const struct myco_member *member = myco_swim_get(swim, id);
     struct myco_node_meta meta;
-    return member && myco_node_meta_read(member, &meta) && meta.lacks_redis;
+    return member && myco_node_meta_read(member, &meta) && meta.lacks_engine;
 }
 
-bool myco_member_lacks_redis_for(
+bool myco_member_lacks_engine_for(
     const struct myco_swim *swim, uint64_t id, const struct myco_septum_record *septum)
 {
     return septum->options.shard_count == 1 && !septum->options.stream &&
-           myco_member_lacks_redis(swim, id);
+           myco_member_lacks_engine(swim, id);
 }

@@ -44,7 +44,7 @@ static uint64_t count_writes(const struct core_backup *backup)
 
 static bool is_still_leader(struct core_backup *backup)
 {
-    return backup_is_leader(backup) && backup->epoch == verification_of(backup)->epoch &&
+    return backup_is_leader(backup) && backup->uploads->epoch == verification_of(backup)->epoch &&
            core_store_is_usable(backup->core);
 }
 
@@ -100,7 +100,7 @@ static void collect_needed_objects(struct core_backup *backup)
     struct backup_needed_object *object;
     uint64_t hash;
     verify->has_segments = false;
-    if (verify->epoch) myco_chain_each_needed_object(backup->chain, add_manifest_object, backup);
+    if (verify->epoch) myco_chain_each_needed_object(backup->uploads->chain, add_manifest_object, backup);
     MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas)
         core_stream_each_uploaded_segment(replica, add_needed_segment);
     for (uint32_t cursor = 0; (object = myco_map_next(&verify->needed_objects, &cursor, &hash));)
@@ -120,7 +120,7 @@ static bool start_repair(struct core_backup *backup, const struct backup_needed_
     if (!is_still_leader(backup)) return false;
     if (object->key[0] != 'm')
         return backup_rewrite_mark(backup, object->key, BACKUP_REASON_CORRUPT);
-    myco_chain_request_checkpoint(backup->chain);
+    myco_chain_request_checkpoint(backup->uploads->chain);
     backup->manifest_dirty = true;
     return true;
 }
@@ -277,7 +277,7 @@ static void on_verify_read(int status, const char *message, struct myco_buf *byt
         corruption_text = missing_message;
     else if (status == MYCO_ECORRUPT)
         corruption_text = "is corrupted";
-    else if (status == MYCO_EDENIED && backup->store->ops->reencrypt)
+    else if (status == MYCO_EDENIED && backup->uploads->store->ops->reencrypt)
         corruption_text = "cannot be read with this node's store keys";
     else if (stop_if_failed(backup, status, "cannot read an object of the backup", message))
         return;
@@ -300,7 +300,7 @@ static void on_verify_read(int status, const char *message, struct myco_buf *byt
 static void read_next_object_piece(struct core_backup *backup)
 {
     const struct backup_object_read *reading = &verification_of(backup)->current_read;
-    backup->store->ops->get(backup->store, reading->object->key, reading->offset,
+    backup->uploads->store->ops->get(backup->uploads->store, reading->object->key, reading->offset,
         is_read_whole(reading->object) ? 0 : READ_PIECE_SIZE, on_verify_read, backup);
 }
 
@@ -363,7 +363,7 @@ static void on_segments_listed(
 static void list_stream_segment_objects(struct core_backup *backup)
 {
     if (verification_of(backup)->has_segments)
-        backup->store->ops->list(backup->store, "t/", on_segments_listed, backup);
+        backup->uploads->store->ops->list(backup->uploads->store, "t/", on_segments_listed, backup);
     else
         read_next_object(backup);
 }
@@ -395,7 +395,7 @@ static void on_data_listed(
         return;
     compare_with_listing(backup, 'd', infos, count);
     if (is_still_leader(backup))
-        myco_chain_check_dropped_objects_exist(backup->chain, "d/", infos, count);
+        myco_chain_check_dropped_objects_exist(backup->uploads->chain, "d/", infos, count);
     if (can_delete_garbage(backup))
         verification_of(backup)->pages += backup_delete_orphans(backup, infos, count);
     list_stream_segment_objects(backup);
@@ -423,7 +423,7 @@ static void on_claim(int status, const char *message, struct myco_manifest *repl
             "replaced the object store's ownership record, which was unreadable",
             "object=cluster/%llu", (unsigned long long)replaced->incarnation);
     }
-    backup->store->ops->list(backup->store, "d/", on_data_listed, backup);
+    backup->uploads->store->ops->list(backup->uploads->store, "d/", on_data_listed, backup);
 }
 
 static void check_claim_and_list_data(int status, const char *message, void *data)
@@ -437,9 +437,9 @@ static void check_claim_and_list_data(int status, const char *message, void *dat
                               myco_now_ms(backup->core->env) >= verify->ownership_check_due_ms;
     if (is_claim_check_due && is_still_leader(backup))
         myco_chain_repair_claim(
-            backup->chain, backup->core->identity.cluster_name_hash, on_claim, backup);
+            backup->uploads->chain, backup->core->identity.cluster_name_hash, on_claim, backup);
     else
-        backup->store->ops->list(backup->store, "d/", on_data_listed, backup);
+        backup->uploads->store->ops->list(backup->uploads->store, "d/", on_data_listed, backup);
 }
 
 static bool is_septum_deleted(uint64_t septum, void *data)
@@ -453,9 +453,9 @@ static bool has_lost_claim(
     char key[64];
     uint64_t epoch, sequence;
     for (size_t i = 0; i < count; i++)
-        if (myco_manifest_key_parse(infos[i].key, &epoch, &sequence) && epoch > backup->epoch)
+        if (myco_manifest_key_parse(infos[i].key, &epoch, &sequence) && epoch > backup->uploads->epoch)
             return false;
-    myco_manifest_key(key, backup->epoch, 0);
+    myco_manifest_key(key, backup->uploads->epoch, 0);
     return !myco_object_find(infos, count, key);
 }
 
@@ -486,10 +486,10 @@ static void on_manifests_listed(
     if (is_still_leader(backup) && !verify->has_reclaimed && has_lost_claim(backup, infos, count)) {
         verify->has_reclaimed = true;
         core_store_refresh_owner_marker(core);
-        myco_chain_recreate_claims(backup->chain, core->identity.cluster_name_hash,
+        myco_chain_recreate_claims(backup->uploads->chain, core->identity.cluster_name_hash,
             core->state->incarnation, on_ownership_restored, backup);
     } else if (can_delete_garbage(backup)) {
-        myco_chain_sweep(backup->chain, infos, count, &options, check_claim_and_list_data, backup);
+        myco_chain_sweep(backup->uploads->chain, infos, count, &options, check_claim_and_list_data, backup);
     } else {
         check_claim_and_list_data(0, "", backup);
     }
@@ -498,7 +498,7 @@ static void on_manifests_listed(
 static void list_manifests(struct core_backup *backup)
 {
     verification_of(backup)->list_began_ms = myco_now_ms(backup->core->env);
-    backup->store->ops->list(backup->store, "m/", on_manifests_listed, backup);
+    backup->uploads->store->ops->list(backup->uploads->store, "m/", on_manifests_listed, backup);
 }
 
 void backup_verify_tick(struct core_backup *backup)
@@ -520,8 +520,8 @@ void backup_verify_tick(struct core_backup *backup)
     verify->read_bytes = verify->needed_objects_cursor = 0;
     verify->has_reclaimed = false;
     verify->pass_error[0] = '\0';
-    verify->epoch = backup->epoch;
-    if (!is_still_leader(backup) || !myco_chain_last_committed(backup->chain)) verify->epoch = 0;
+    verify->epoch = backup->uploads->epoch;
+    if (!is_still_leader(backup) || !myco_chain_last_committed(backup->uploads->chain)) verify->epoch = 0;
     collect_needed_objects(backup);
     if (verify->epoch)
         list_manifests(backup);

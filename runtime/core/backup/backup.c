@@ -11,43 +11,18 @@
 
 #define TICK_MS          50
 #define REPORT_RESEND_MS 1000
-#define UPLOAD_DELAY_MS  1 /* Lets writes that commit together share an upload. */
 /* Makes a disk buffer chunk as large as a shard's in-memory log. */
 #define SPOOL_CHUNKS_PER_OBJECT 12
-
-uint64_t backup_shard_key(uint64_t septum, uint32_t shard)
-{
-    return septum << 32 | shard;
-}
-
-uint64_t backup_replica_map_key(const struct core_replica *replica)
-{
-    return backup_shard_key(replica->septum, replica->index);
-}
 
 uint64_t backup_hash_key(const char *key)
 {
     return myco_hash(key, strlen(key));
 }
 
-struct backup_shard_state *backup_find_shard_state(
-    const struct core_backup *backup, uint64_t septum, uint32_t shard)
-{
-    return myco_map_get(&backup->shard_states, backup_shard_key(septum, shard));
-}
-
 const char *backup_septum_name(const struct core_backup *backup, uint64_t id)
 {
     const struct myco_septum_record *septum = myco_state_septum(backup->core->state, id);
     return septum ? septum->name : "";
-}
-
-struct myco_buf backup_begin_message(uint8_t kind, uint64_t value)
-{
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, kind);
-    myco_buf_u64(&out, value);
-    return out;
 }
 
 static void encode_report(struct myco_buf *out, const struct upload_report *report)
@@ -114,16 +89,6 @@ void backup_report_free(struct upload_report *report)
     memset(report, 0, sizeof *report);
 }
 
-void backup_send(struct core_backup *backup, uint64_t to, struct myco_buf *payload)
-{
-    if (to != backup->core->identity.id) {
-        core_send(backup->core, to, MYCO_MESSAGE_BACKUP, payload);
-        return;
-    }
-    core_backup_receive(backup->core, to, myco_buf_as_slice(payload));
-    myco_buf_free(payload);
-}
-
 void backup_broadcast(struct core_backup *backup, struct myco_buf *payload)
 {
     uint32_t cursor = 0;
@@ -131,20 +96,14 @@ void backup_broadcast(struct core_backup *backup, struct myco_buf *payload)
     while (myco_map_next(&backup->core->peers, &cursor, &peer)) {
         struct myco_buf duplicate = {0};
         myco_buf_append(&duplicate, payload);
-        backup_send(backup, peer, &duplicate);
+        backup_send(backup->core, peer, &duplicate);
     }
-    backup_send(backup, backup->core->identity.id, payload);
+    backup_send(backup->core, backup->core->identity.id, payload);
 }
 
 void core_backup_request_manifest(struct myco_core *core)
 {
     if (core->backup) core->backup->manifest_dirty = true;
-}
-
-uint64_t backup_leader_id(const struct core_backup *backup)
-{
-    const struct myco_election_record *election = myco_state_election(backup->core->state, "mycel");
-    return election ? election->holder : 0;
 }
 
 static void encode_feature_gated_report_fields(
@@ -162,20 +121,20 @@ static void encode_feature_gated_report_fields(
 
 static void send_upload_report_to_leader(struct core_backup *backup)
 {
-    uint64_t leader = backup_leader_id(backup);
+    uint64_t leader = backup_leader_id(backup->core);
     struct myco_buf out = {0};
     backup->report_sent_ms = myco_now_ms(backup->core->env);
     if (!leader || !core_store_is_usable(backup->core)) return;
     myco_buf_u8(&out, BACKUP_MSG_REPORT);
     encode_report(&out, &backup->report);
     encode_feature_gated_report_fields(&out, &backup->report, backup->core->state);
-    backup_send(backup, leader, &out);
+    backup_send(backup->core, leader, &out);
 }
 
 /* Forgets each shard's series of small uploads to merge, as the manifest may lack its first one. */
 static void stop_merging_recent_uploads(struct core_backup *backup)
 {
-    MYCO_MAP_EACH (struct backup_shard_state, uploaded, &backup->shard_states)
+    MYCO_MAP_EACH (struct backup_shard_state, uploaded, &backup->uploads->shard_states)
         uploaded->mergeable_section_count = 0;
 }
 
@@ -207,7 +166,7 @@ static bool align_section_with_backup(struct core_backup *backup, struct backup_
     const struct backup_shard_state *uploaded = backup_get_shard_state(backup, replica);
     if (!section->is_snapshot &&
         (!backup_can_append_records(replica, uploaded) || section->from > uploaded->end_offset)) {
-        backup_upload_now(backup, added->septum);
+        backup_upload_now(backup->core, added->septum);
         return false;
     }
     if (!section->is_snapshot && !added->replaces_tail) {
@@ -232,7 +191,7 @@ static void drop_stale_sections(struct core_backup *backup)
         }
         if (!is_usable) continue;
         head_section.section.size = added->section.size;
-        count_section(backup_find_shard_state(backup, head_section.septum, head_section.shard),
+        count_section(backup_find_shard_state(backup->core, head_section.septum, head_section.shard),
             &head_section);
         report->sections[kept_count++] = *added;
     }
@@ -255,14 +214,9 @@ void backup_report_uploads(struct core_backup *backup)
         first->object_number = 0;
     }
     report->serial = ++backup->maintenance->serial;
-    backup->is_reported = true;
-    backup->reported_since_ms = myco_now_ms(backup->core->env);
+    backup->uploads->is_reported = true;
+    backup->uploads->reported_since_ms = myco_now_ms(backup->core->env);
     send_upload_report_to_leader(backup);
-}
-
-uint64_t core_backup_object_number_base(const struct myco_core *core)
-{
-    return core->identity.generation > 1 ? core_compare_random_run_id(core) >> 24 : 0;
 }
 
 static void upload_batch(struct core_backup *backup)
@@ -278,19 +232,12 @@ static void upload_batch(struct core_backup *backup)
 
 static void ask_leader_for_backup_state(struct core_backup *backup)
 {
-    uint64_t leader = backup_leader_id(backup), now_ms = myco_now_ms(backup->core->env);
+    uint64_t leader = backup_leader_id(backup->core), now_ms = myco_now_ms(backup->core->env);
     if (!leader || now_ms - backup->query_sent_ms < 200) return;
     struct myco_buf out = {0};
     backup->query_sent_ms = now_ms;
     myco_buf_u8(&out, BACKUP_MSG_QUERY);
-    backup_send(backup, leader, &out);
-}
-
-uint64_t core_backup_offset(struct myco_core *core, uint64_t septum, uint32_t shard)
-{
-    if (!core->backup) return 0;
-    struct backup_shard_state *uploaded = backup_find_shard_state(core->backup, septum, shard);
-    return uploaded ? uploaded->end_offset : 0;
+    backup_send(backup->core, leader, &out);
 }
 
 static bool is_report_in_manifest(struct core_backup *backup)
@@ -301,44 +248,25 @@ static bool is_report_in_manifest(struct core_backup *backup)
         const struct backup_section *section = &backup->report.sections[i];
         if (myco_state_septum_is_deleted(backup->core->state, section->septum)) continue;
         struct backup_shard_state *uploaded =
-            backup_find_shard_state(backup, section->septum, section->shard);
+            backup_find_shard_state(backup->core, section->septum, section->shard);
         if (!uploaded || uploaded->end_offset < section->section.to) return false;
     }
     return true;
 }
 
-struct myco_object_store *core_backup_store(struct myco_core *core)
-{
-    return core->backup ? core->backup->store : NULL;
-}
-
-void core_backup_report_unused_keys(struct myco_core *core, uint32_t count, struct myco_buf *names)
-{
-    uint64_t leader_id = backup_leader_id(core->backup);
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, BACKUP_MSG_UNUSED);
-    myco_buf_u32(&out, count);
-    myco_buf_append(&out, names);
-    myco_buf_free(names);
-    if (leader_id)
-        backup_send(core->backup, leader_id, &out);
-    else
-        myco_buf_free(&out); /* No leader is known. The caller reports the keys again later. */
-}
-
 static void clear_upload_report(struct core_backup *backup)
 {
     backup_report_free(&backup->report);
-    backup->is_reported = false;
+    backup->uploads->is_reported = false;
 }
 
 static void complete_report_and_flush(struct core_backup *backup)
 {
-    if (backup->is_reported && backup->report.section_count && is_report_in_manifest(backup)) {
+    if (backup->uploads->is_reported && backup->report.section_count && is_report_in_manifest(backup)) {
         for (uint32_t i = 0; i < backup->report.section_count; i++)
             backup_lag_on_stored(backup, &backup->report.sections[i]);
         clear_upload_report(backup);
-        backup_schedule_uploads(backup);
+        backup_schedule_uploads(backup->core);
     }
     if (backup->flush_cb) backup_flush_check(backup);
 }
@@ -351,11 +279,11 @@ static void start_due_uploads(struct core_backup *backup)
     if (myco_now_ms(backup->core->env) < backup->backoff_until_ms) return;
     if (!core_store_is_usable(backup->core)) return;
     backup_retry_uploads(backup);
-    if (backup_upload_parts(backup)) backup_schedule_uploads(backup);
-    if (backup->report.section_count || !backup->known_epoch) return;
+    if (backup_upload_parts(backup)) backup_schedule_uploads(backup->core);
+    if (backup->report.section_count || !backup->uploads->known_epoch) return;
     backup_send_upload_watermark(backup);
     if (!backup_batch_fill(backup)) {
-        backup_schedule_uploads(backup);
+        backup_schedule_uploads(backup->core);
         return;
     }
     bool has_batch = backup->batch.report.section_count > 0;
@@ -367,13 +295,7 @@ static void start_due_uploads(struct core_backup *backup)
 static void on_upload_timer(void *data)
 {
     struct core_backup *backup = data;
-    if (backup->core->joined && backup->store) start_due_uploads(backup);
-}
-
-void backup_schedule_uploads(struct core_backup *backup)
-{
-    if (!myco_timer_active(&backup->upload_timer))
-        myco_timer_start(&backup->upload_timer, UPLOAD_DELAY_MS, 0);
+    if (backup->core->joined && backup->uploads->store) start_due_uploads(backup);
 }
 
 static void on_tick(void *data)
@@ -394,9 +316,9 @@ static void on_tick(void *data)
     backup_upload_holds_tick(backup);
     backup_upload_queues_tick(backup);
     const struct myco_election_record *election = myco_state_election(core->state, "mycel");
-    if (!election || election->epoch != backup->known_epoch)
+    if (!election || election->epoch != backup->uploads->known_epoch)
         ask_leader_for_backup_state(backup); /* Learn what the new leader's manifest contains. */
-    if (backup->is_reported && now_ms - backup->report_sent_ms >= REPORT_RESEND_MS)
+    if (backup->uploads->is_reported && now_ms - backup->report_sent_ms >= REPORT_RESEND_MS)
         send_upload_report_to_leader(backup);
     start_due_uploads(backup);
     complete_report_and_flush(backup);
@@ -406,12 +328,12 @@ static void forget_uploaded_offsets(struct core_backup *backup)
 {
     struct backup_shard_state *entry;
     uint64_t key;
-    for (uint32_t cursor = 0; (entry = myco_map_next(&backup->shard_states, &cursor, &key));) {
+    for (uint32_t cursor = 0; (entry = myco_map_next(&backup->uploads->shard_states, &cursor, &key));) {
         entry->end_offset = entry->epoch = entry->section_count = 0;
         entry->rewrite = BACKUP_REWRITE_NO;
         entry->is_damaged = false;
         if (myco_state_septum_is_deleted(backup->core->state, key >> 32))
-            myco_free(myco_map_del(&backup->shard_states, key));
+            myco_free(myco_map_del(&backup->uploads->shard_states, key));
     }
 }
 
@@ -426,15 +348,15 @@ static void receive_upload_report(struct core_backup *backup, uint64_t from, str
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->failed; n--) {
         uint64_t septum = myco_read_u64(in);
         uint64_t key = backup_shard_key(septum, myco_read_u32(in));
-        struct backup_shard_state *uploaded = myco_map_get(&backup->shard_states, key);
+        struct backup_shard_state *uploaded = myco_map_get(&backup->uploads->shard_states, key);
         if (!uploaded)
-            myco_map_put(&backup->shard_states, key, uploaded = myco_alloc(sizeof *uploaded));
+            myco_map_put(&backup->uploads->shard_states, key, uploaded = myco_alloc(sizeof *uploaded));
         uploaded->end_offset = myco_read_u64(in);
         uploaded->section_count = myco_read_u32(in);
     }
     backup_rounds_decode_leader_state(backup, in);
-    if (epoch != backup->known_epoch) stop_merging_recent_uploads(backup);
-    if (!in->failed) backup->known_epoch = epoch;
+    if (epoch != backup->uploads->known_epoch) stop_merging_recent_uploads(backup);
+    if (!in->failed) backup->uploads->known_epoch = epoch;
     complete_report_and_flush(backup);
     backup_check_pending_acks(backup);
 }
@@ -444,18 +366,18 @@ void core_backup_receive(struct myco_core *core, uint64_t from, struct myco_slic
     struct core_backup *backup = core->backup;
     struct myco_reader in = myco_reader(payload.data, payload.size);
     uint8_t kind = myco_read_u8(&in);
-    if (!backup || !backup->store || in.failed) return;
+    if (!backup || !backup->uploads->store || in.failed) return;
     if (kind == BACKUP_MSG_REPORT) {
         struct upload_report report = {0};
         if (decode_report(&in, &report)) backup_leader_on_report(backup, from, &report);
         backup_report_free(&report);
     } else if (kind == BACKUP_MSG_REJECTED) {
-        if (backup->is_reported && myco_read_u64(&in) == backup->report.serial) {
+        if (backup->uploads->is_reported && myco_read_u64(&in) == backup->report.serial) {
             /* The leader rejected the upload, so export again from the manifest's offsets. */
             clear_upload_report(backup);
             for (uint32_t i = 0; i < backup->upload_plan_count; i++) backup->plans[i].due_ms = 0;
             backup_batch_free(backup);
-            backup->known_epoch = 0;
+            backup->uploads->known_epoch = 0;
         }
     } else if (kind == BACKUP_MSG_UPLOADED) {
         receive_upload_report(backup, from, &in);
@@ -478,7 +400,8 @@ void core_backup_open(struct myco_core *core)
 {
     struct core_backup *backup = core->backup = myco_alloc(sizeof *backup);
     backup->core = core;
-    backup->store = core->options.store;
+    backup->uploads = core->uploads;
+    backup->uploads->store = core->options.store;
     backup->are_plans_stale = true;
     backup->maintenance = myco_alloc(sizeof *backup->maintenance);
     myco_list_init(&backup->maintenance->requests);
@@ -490,8 +413,8 @@ void core_backup_open(struct myco_core *core)
     myco_list_init(&backup->shard_loads);
     myco_list_init(&backup->pending_acks);
     myco_timer_init(&backup->tick_timer, core->env, on_tick, backup);
-    myco_timer_init(&backup->upload_timer, core->env, on_upload_timer, backup);
-    if (backup->store) myco_timer_start_aligned(&backup->tick_timer, TICK_MS);
+    myco_timer_init(&backup->uploads->upload_timer, core->env, on_upload_timer, backup);
+    if (backup->uploads->store) myco_timer_start_aligned(&backup->tick_timer, TICK_MS);
 }
 
 static void free_retired_chains(void *data)
@@ -516,12 +439,12 @@ void core_backup_free_chain_later(struct myco_core *core, struct myco_chain *cha
 static void close_store(struct core_backup *backup)
 {
     myco_timer_stop(&backup->tick_timer);
-    myco_timer_stop(&backup->upload_timer);
+    myco_timer_stop(&backup->uploads->upload_timer);
     myco_defer_cancel(&backup->free_chains_work);
     free_retired_chains(backup);
     backup_leader_stop(backup);
-    struct myco_object_store *store = backup->store;
-    backup->store = NULL;
+    struct myco_object_store *store = backup->uploads->store;
+    backup->uploads->store = NULL;
     if (store) store->ops->close(store);
 }
 
@@ -535,7 +458,7 @@ void core_backup_close(struct myco_core *core)
     backup_upload_abandon(&backup->batch_upload);
     backup_batch_free(backup);
     backup_report_free(&backup->report);
-    myco_map_free_with_values(&backup->shard_states);
+    myco_map_free_with_values(&backup->uploads->shard_states);
     backup_plans_free(backup);
     backup_free_pending_acks(backup);
     backup_upload_holds_close(backup);

@@ -33,23 +33,6 @@ void core_backup_invalidate_plans(struct myco_core *core, uint64_t septum);
 /* Requests a new manifest after a change of policies or users, which manifests also store. */
 void core_backup_request_manifest(struct myco_core *core);
 
-enum {
-    BACKUP_MSG_REPORT = 1,
-    BACKUP_MSG_REJECTED,
-    BACKUP_MSG_UPLOADED,
-    BACKUP_MSG_QUERY,
-    BACKUP_MSG_UNUSED,
-    BACKUP_MSG_WATERMARK
-};
-enum {
-    BACKUP_MSG_START = 16,
-    BACKUP_MSG_OUTCOME,
-    BACKUP_MSG_FLUSH,
-    BACKUP_MSG_OFFSETS,
-    BACKUP_MSG_VERIFY
-};
-enum { BACKUP_MSG_TARGET_QUERY = 32, BACKUP_MSG_TARGET_OFFSET };
-
 #define BACKUP_THINNING_STEPS_MAX 8
 #define BACKUP_OBJECT_KEY_SIZE    96
 #define BACKUP_UPLOAD_PARTS_MAX   2
@@ -105,27 +88,6 @@ struct upload_report {
     bool is_confirmed_by_leader; /* The leader has confirmed this report's object key. */
 };
 
-/* What the manifest contains of one shard, and the uploader's bookkeeping for that shard. */
-struct backup_shard_state {
-    uint64_t end_offset;
-    uint64_t epoch; /* The epoch of the last record, or 0 if the leader does not send it. */
-    uint32_t section_count;
-    uint64_t appended_bytes;    /* The bytes that this node has uploaded since the last snapshot. */
-    uint64_t peak_memory_bytes; /* The shard's peak memory use since the last snapshot. */
-    /* The start offset and total size of the latest small uploads, which can be merged into one. */
-    uint64_t run_from, run_bytes;
-    uint32_t mergeable_section_count;
-    enum { BACKUP_REWRITE_NO, BACKUP_REWRITE_IF_CHEAP, BACKUP_REWRITE_REQUIRED } rewrite;
-    bool is_damaged; /* The rewrite replaces a corrupt object. */
-    /* The offset from which the shard is uploaded again (reupload.c). */
-    uint64_t reupload_from_offset;
-    /* The estimated memory of the records not yet copied to the upload queue. */
-    uint64_t unqueued_record_bytes;
-    uint64_t flush_target_offset; /* The offset that the last flush waited for. */
-};
-
-/* The store counts as unreachable after it has failed continuously for this long. */
-#define BACKUP_UNREACHABLE_MS     2000
 #define BACKUP_QUEUED_REPORTS_MAX 256
 /* A report that arrived during a manifest write, and goes into the next manifest. One per node. */
 struct backup_queued_report {
@@ -165,8 +127,8 @@ struct backup_upload {
 
 struct core_backup {
     struct myco_core *core;
-    struct myco_object_store *store;
-    struct myco_timer tick_timer, upload_timer;
+    struct core_backup_progress *uploads; /* The part of the state that lower components use. */
+    struct myco_timer tick_timer;
     /* The uploader's state. */
     struct backup_plan *plans;
     uint32_t upload_plan_count;
@@ -182,21 +144,13 @@ struct core_backup {
     struct myco_list exports;             /* struct backup_export, oldest first */
     struct backup_export *large_snapshot; /* The large snapshot that began last, or NULL. */
     struct backup_upload batch_upload, part_uploads[BACKUP_UPLOAD_PARTS_MAX];
-    bool prefer_snapshot, is_reported;
+    bool prefer_snapshot;
     /* The last promise to the leader to report no older object: its counter, epoch and time. */
     uint64_t watermark, watermark_epoch, watermark_sent_ms;
-    uint64_t reported_since_ms, report_sent_ms, object_counter, backoff_until_ms, query_sent_ms;
-    uint64_t known_epoch;            /* The epoch of the leader that supplied `shard_states`. */
+    uint64_t report_sent_ms, object_counter, backoff_until_ms, query_sent_ms;
     uint64_t inactive_checked_epoch; /* The `known_epoch` at the last check of inactive replicas. */
-    struct myco_map shard_states;    /* backup_shard_key() → struct backup_shard_state */
-    struct myco_map move_sources;    /* backup_shard_key() → struct move_source */
     struct myco_list pending_acks;   /* struct pending_ack (object_level_acks.c) */
-    uint32_t pending_ack_count;
-    uint64_t failing_since_ms; /* 0 if the last request to the store succeeded. */
-    char last_error[160];
-    bool outage_reported;
     uint64_t next_lag_measurement_ms;
-    uint64_t latency_ms, leader_latency_ms;
     uint64_t clock_offset_ms;     /* The leader's clock minus this node's clock, modulo 2^64. */
     bool leader_accepts_rewrites; /* The leader lets an upload replace earlier backup sections. */
     struct backup_maintenance_state *maintenance;
@@ -205,9 +159,7 @@ struct core_backup {
     uint32_t queued_count;
     /* The encoded keys of the unused stream segments that the next manifest drops. */
     struct myco_buf unused_segments;
-    struct myco_chain *chain;
-    uint64_t epoch; /* This node's epoch as the manifest writer, or 0. */
-    bool taking_over, owns_chain, writing_manifest, manifest_dirty, fenced;
+    bool taking_over, writing_manifest, manifest_dirty;
     uint64_t last_takeover_ms, write_retry_ms;
     struct myco_manifest manifest;
     /* The state of loads from the store (load_shard.c). */
@@ -231,26 +183,11 @@ struct core_backup {
 
 void backup_report_add_section(struct upload_report *report, const struct backup_section *section);
 void backup_report_free(struct upload_report *report);
-/* These send a backup message and free it. `to` may be this node. Broadcasts reach it too. */
-void backup_send(struct core_backup *backup, uint64_t to, struct myco_buf *payload);
 void backup_broadcast(struct core_backup *backup, struct myco_buf *payload);
-uint64_t backup_leader_id(const struct core_backup *backup); /* 0 if there is no leader. */
-/* Returns a message that begins with its kind and a u64. */
-struct myco_buf backup_begin_message(uint8_t kind, uint64_t value);
-uint64_t backup_shard_key(uint64_t septum, uint32_t shard);
-uint64_t backup_replica_map_key(const struct core_replica *replica);
 uint64_t backup_hash_key(const char *key);
-/* Returns NULL if nothing is known about the shard's backup. */
-struct backup_shard_state *backup_find_shard_state(
-    const struct core_backup *backup, uint64_t septum, uint32_t shard);
-/* Returns the shard's entry in the manifest, which may list no data, or NULL if it has none. */
-struct myco_manifest_shard *backup_find_manifest_shard(
-    const struct myco_manifest *manifest, uint64_t septum, uint32_t shard);
 bool backup_manifest_has_object(const struct myco_manifest *manifest, const char *key);
 /* Returns the septum's name, or "" if the septum does not exist. */
 const char *backup_septum_name(const struct core_backup *backup, uint64_t id);
-
-void backup_schedule_uploads(struct core_backup *backup); /* Schedules a check for due uploads. */
 
 /* Tells the leader about finished uploads, except those that are outdated or incomplete. */
 void backup_report_uploads(struct core_backup *backup);
@@ -278,6 +215,7 @@ void backup_batch_free(struct core_backup *backup);
 
 /* backup/upload_plan.c */
 void backup_plans_rebuild(struct core_backup *backup);
+void backup_upload_all_now(struct core_backup *backup);
 void backup_plans_free(struct core_backup *backup);
 struct backup_plan *backup_find_upload_plan(struct core_backup *backup, uint64_t septum);
 bool backup_plan_is_due(struct core_backup *backup, struct backup_plan *plan);
@@ -292,8 +230,6 @@ void backup_measure_lag(struct core_backup *backup); /* Updates the lag metrics 
 /* Completes the waiting writes that are backed up, have timed out, or have lost their primary. */
 void backup_check_pending_acks(struct core_backup *backup);
 void backup_free_pending_acks(struct core_backup *backup);
-/* Returns true if new data cannot reach the backup now, and writes the cause to `reason`. */
-bool backup_are_uploads_blocked(struct core_backup *backup, char *reason, size_t size);
 
 /* backup/manifest_writer.c */
 void backup_leader_tick(struct core_backup *backup);
@@ -317,7 +253,5 @@ unsigned backup_delete_orphans(
 /* Loading shards from the object store (load_shard.c). */
 void backup_loads_tick(struct core_backup *backup);
 void backup_loads_close(struct core_backup *backup);
-/* Returns the name of a septum that some node is still loading from the backup, or NULL. */
-const char *backup_name_of_septum_being_loaded(const struct myco_core *core);
 /* Packs the septum, shard and error of each load on this node whose last attempt failed. */
 void backup_pack_failing_loads(struct core_backup *backup, struct msgpack_packer *pack);

@@ -17,24 +17,6 @@
 /* After this wait, a shard that received moved data must upload. */
 #define FORCE_UPLOAD_AFTER_MS 12000
 #define UPLOAD_DELAY_MAX_MS   (5 * 60 * 1000) /* The longest wait for other shards. */
-#define UNKNOWN_OFFSET        UINT64_MAX
-
-struct move_target {
-    uint64_t offset; /* The log offset that this shard's backup must reach, or UNKNOWN_OFFSET. */
-    bool waits_for_source;
-};
-
-struct move_source {
-    /* Shard key → struct move_target: shards sent data since the upload was last held back. */
-    struct myco_map move_targets;
-    uint64_t uploadable_offset; /* The source shard can be backed up this far without waiting. */
-    /* Shard key → struct move_target: shards that must be uploaded before this source shard. */
-    struct myco_map awaited_targets;
-    bool is_upload_delayed;
-    /* The committed offset when its backup began to wait for theirs. */
-    uint64_t offset_at_delay_start;
-    uint64_t serial, since_ms, next_query_ms;
-};
 
 static uint64_t septum_of_key(uint64_t shard)
 {
@@ -49,19 +31,12 @@ static struct core_replica *find_serving_replica(struct core_backup *backup, uin
     return myco_shard_is_serving(replica->shard) ? replica : NULL;
 }
 
-static void add_move_target(struct myco_map *targets, uint64_t shard)
-{
-    struct move_target target = {.offset = UNKNOWN_OFFSET};
-    if (!myco_map_get(targets, shard))
-        myco_map_put(targets, shard, myco_memdup(&target, sizeof target));
-}
-
 /* Lets a shard's upload proceed. Its next upload waits for the moved data not backed up yet. */
 static void end_upload_hold(struct move_source *source)
 {
     uint64_t shard;
     for (uint32_t cursor = 0; myco_map_next(&source->awaited_targets, &cursor, &shard);)
-        add_move_target(&source->move_targets, shard);
+        backup_add_move_target(&source->move_targets, shard);
     myco_map_free_with_values(&source->awaited_targets);
     source->is_upload_delayed = false;
 }
@@ -71,24 +46,6 @@ static void free_source(struct move_source *source)
     end_upload_hold(source);
     myco_map_free_with_values(&source->move_targets);
     myco_free(source);
-}
-
-void core_backup_record_data_move(struct core_replica *replica, uint64_t septum, uint32_t shard)
-{
-    struct myco_core *core = replica->core;
-    const struct myco_septum_record *record = myco_state_septum(core->state, septum);
-    if (!core_backup_store(core) || !record || record->options.kind != MYCO_SEPTUM_DURABLE) return;
-    uint64_t key = backup_replica_map_key(replica);
-    struct move_source *source = myco_map_get(&core->backup->move_sources, key);
-    if (!source)
-        myco_map_put(&core->backup->move_sources, key, source = myco_alloc(sizeof *source));
-    if (!source->is_upload_delayed && !source->move_targets.count)
-        source->uploadable_offset = myco_shard_applied_offset(replica->shard);
-    for (uint32_t i = 0; i < record->options.shard_count; i++) {
-        uint64_t target = backup_shard_key(septum, i);
-        if ((shard == CORE_MOVE_ANY_SHARD || shard == i) && target != key)
-            add_move_target(&source->move_targets, target);
-    }
 }
 
 /* A new primary does not know which shards its predecessor moved data to, so records them all. */
@@ -124,7 +81,7 @@ static void query_move_targets(struct core_backup *backup, uint64_t key, struct 
         myco_buf_u64(&out, key);
         myco_buf_u64(&out, shard);
         myco_buf_u8(&out, is_overdue);
-        backup_send(backup, primary, &out);
+        backup_send(backup->core, primary, &out);
     }
 }
 
@@ -145,7 +102,7 @@ void backup_upload_holds_receive(
     bool is_overdue_or_waiting = myco_read_u8(in);
     if (in->failed) return;
     if (kind == BACKUP_MSG_TARGET_OFFSET) {
-        struct move_source *source = myco_map_get(&backup->move_sources, key);
+        struct move_source *source = myco_map_get(&backup->uploads->move_sources, key);
         if (!source || source->serial != serial) return;
         struct move_target *target = myco_map_get(&source->awaited_targets, shard);
         if (!target) return;
@@ -156,14 +113,14 @@ void backup_upload_holds_receive(
     core_note_activity(backup->core);
     const struct core_replica *replica = find_serving_replica(backup, shard);
     if (!replica) return;
-    if (is_overdue_or_waiting) backup_upload_now(backup, replica->septum);
+    if (is_overdue_or_waiting) backup_upload_now(backup->core, replica->septum);
     struct myco_buf out = backup_begin_message(BACKUP_MSG_TARGET_OFFSET, serial);
     myco_buf_u64(&out, key);
     myco_buf_u64(&out, shard);
     myco_buf_u64(&out, myco_shard_applied_offset(replica->shard));
-    myco_buf_u8(
-        &out, waits_for_septum(myco_map_get(&backup->move_sources, shard), septum_of_key(key)));
-    backup_send(backup, from, &out);
+    myco_buf_u8(&out,
+        waits_for_septum(myco_map_get(&backup->uploads->move_sources, shard), septum_of_key(key)));
+    backup_send(backup->core, from, &out);
 }
 
 /* Returns a shard that got data from shard `key` and must be backed up first, or 0. Forgets
@@ -208,13 +165,14 @@ void backup_upload_holds_tick(struct core_backup *backup)
 {
     struct move_source *source;
     uint64_t key;
-    for (uint32_t cursor = 0; (source = myco_map_next(&backup->move_sources, &cursor, &key));) {
+    for (uint32_t cursor = 0;
+         (source = myco_map_next(&backup->uploads->move_sources, &cursor, &key));) {
         const struct core_replica *replica =
             core_replica_find(backup->core, septum_of_key(key), (uint32_t)key);
         if (!replica ||
             myco_shard_replica_set(replica->shard)->primary != backup->core->identity.id ||
             (!source->is_upload_delayed && !source->move_targets.count))
-            free_source(myco_map_del(&backup->move_sources, key));
+            free_source(myco_map_del(&backup->uploads->move_sources, key));
         else if (source->is_upload_delayed)
             check_upload_hold(backup, key, source);
     }
@@ -245,7 +203,7 @@ bool backup_holds_allow_upload(
     struct core_backup *backup, struct core_replica *replica, uint64_t offset)
 {
     struct move_source *source =
-        myco_map_get(&backup->move_sources, backup_replica_map_key(replica));
+        myco_map_get(&backup->uploads->move_sources, backup_replica_map_key(replica));
     if (!source || (!source->is_upload_delayed && !source->move_targets.count) ||
         offset <= source->uploadable_offset || !can_hold_uploads(backup, core_septum_of(replica)))
         return true;
@@ -257,12 +215,12 @@ void backup_upload_holds_on_export(struct core_backup *backup, struct core_repli
 {
     const struct myco_septum_record *septum = core_septum_of(replica);
     const struct backup_shard_state *uploaded =
-        myco_map_get(&backup->shard_states, backup_replica_map_key(replica));
+        myco_map_get(&backup->uploads->shard_states, backup_replica_map_key(replica));
     if (!can_hold_uploads(backup, septum)) return;
     if (uploaded && uploaded->epoch && uploaded->epoch != myco_shard_last_epoch(replica->shard)) {
         record_possible_moves_of_old_primary(replica, septum);
         struct move_source *source =
-            myco_map_get(&backup->move_sources, backup_replica_map_key(replica));
+            myco_map_get(&backup->uploads->move_sources, backup_replica_map_key(replica));
         if (source) {
             end_upload_hold(source);
             source->uploadable_offset = 0;
@@ -273,6 +231,6 @@ void backup_upload_holds_on_export(struct core_backup *backup, struct core_repli
 
 void backup_upload_holds_close(struct core_backup *backup)
 {
-    MYCO_MAP_EACH (struct move_source, source, &backup->move_sources) free_source(source);
-    myco_map_free(&backup->move_sources);
+    MYCO_MAP_EACH (struct move_source, source, &backup->uploads->move_sources) free_source(source);
+    myco_map_free(&backup->uploads->move_sources);
 }

@@ -12,15 +12,15 @@ static void on_tick(struct myco_core *core)
 {
     core_store_proof_tick(core);
     struct core_backup *backup = core->backup;
-    if (!backup || backup->known_epoch == backup->inactive_checked_epoch) return;
-    backup->inactive_checked_epoch = backup->known_epoch;
+    if (!backup || backup->uploads->known_epoch == backup->inactive_checked_epoch) return;
+    backup->inactive_checked_epoch = backup->uploads->known_epoch;
     core_activate_all_replicas(core);
 }
 
 static bool is_backup_idle(struct myco_core *core)
 {
     const struct core_backup *backup = core->backup;
-    return !backup || !backup->store ||
+    return !backup || !backup->uploads->store ||
            (myco_list_empty(&backup->pending_acks) && myco_list_empty(&backup->shard_loads) &&
                !backup->report.section_count && myco_list_empty(&backup->exports) &&
                !backup->are_plans_stale && !backup->batch.in_progress &&
@@ -50,6 +50,7 @@ static void on_election_changed(struct myco_core *core, const struct myco_electi
 
 static void open_component(struct myco_core *core)
 {
+    core->uploads = myco_alloc(sizeof *core->uploads);
     core_backup_open(core);
     core_store_proof_open(core);
 }
@@ -60,6 +61,13 @@ static void stop_component(struct myco_core *core)
     core_backup_close(core);
 }
 
+static void free_component(struct myco_core *core)
+{
+    core_store_free(core);
+    myco_map_free(&core->uploads->expedited_septa);
+    myco_free(core->uploads);
+}
+
 const struct core_component core_backup_component = {.open = open_component,
     .on_election = on_election_changed,
     .on_tick = on_tick,
@@ -67,7 +75,5 @@ const struct core_component core_backup_component = {.open = open_component,
     .on_septum = on_septum_changed,
     .on_policy = on_policy_changed,
     .on_security = core_backup_request_manifest,
-    .on_commit = backup_upload_backlog_on_commit,
-    .on_internal_commit = backup_upload_backlog_on_commit,
     .stop = stop_component,
-    .free = core_store_free};
+    .free = free_component};

@@ -70,8 +70,8 @@ static void send_more_requests(struct backup_reencryption_state *reencrypt)
         reencrypt->keys_read_offset = reencrypt->keys.size - myco_read_left(&in);
         reencrypt->requests_in_flight++;
         reencrypt->in_flight_bytes += next.size;
-        backup->store->ops->reencrypt(
-            backup->store, next.key, on_reencrypted, myco_memdup(&next, sizeof next));
+        backup->uploads->store->ops->reencrypt(
+            backup->uploads->store, next.key, on_reencrypted, myco_memdup(&next, sizeof next));
     }
     if (reencrypt->requests_in_flight) return;
     myco_buf_free(&reencrypt->keys);
@@ -105,7 +105,7 @@ void backup_reencrypt_start(struct core_backup *backup)
 {
     struct backup_reencryption_state *reencrypt = &backup->maintenance->reencrypt;
     *reencrypt = (struct backup_reencryption_state){.backup = backup};
-    if (!backup->store->ops->reencrypt) return;
+    if (!backup->uploads->store->ops->reencrypt) return;
     reencrypt->is_running = true;
-    backup->store->ops->list(backup->store, "", on_objects_listed, reencrypt);
+    backup->uploads->store->ops->list(backup->uploads->store, "", on_objects_listed, reencrypt);
 }

@@ -433,7 +433,7 @@ static void request_piece(struct backup_load *load)
     backup->download_ranges_in_flight++;
     load->next_section += piece->size == bytes_left;
     load->next_offset = piece->size == bytes_left ? 0 : load->next_offset + piece->size;
-    backup->store->ops->get(backup->store, source->key, source->section.offset + piece->offset,
+    backup->uploads->store->ops->get(backup->uploads->store, source->key, source->section.offset + piece->offset,
         piece->size, on_section_piece, piece);
 }
 
@@ -530,7 +530,7 @@ void core_backup_load_shard(struct myco_core *core, struct core_replica *replica
     struct core_backup *backup = core->backup;
     const struct myco_septum_record *septum = core_septum_of(replica);
     uint64_t epoch = septum->shards[replica->index].set.epoch;
-    if (!backup->store) {
+    if (!backup->uploads->store) {
         MYCO_ERROR(core->env->log, "mycel",
             "this node has no object store to restore from: start it with --store", "septum=%s",
             septum->name);
@@ -578,16 +578,6 @@ void backup_pack_failing_loads(struct core_backup *backup, msgpack_packer *pack)
         myco_pack_key_str(pack, "error", load->failure_text);
         myco_pack_key_str(pack, "cause", load->failure_cause);
     }
-}
-
-const char *backup_name_of_septum_being_loaded(const struct myco_core *core)
-{
-    for (uint32_t s = 0; s < core->state->septum_count; s++) {
-        const struct myco_septum_record *septum = core->state->septa[s];
-        for (uint32_t h = 0; h < septum->options.shard_count; h++)
-            if (septum->shards[h].from_store) return septum->name;
-    }
-    return NULL;
 }
 
 void backup_loads_tick(struct core_backup *backup)

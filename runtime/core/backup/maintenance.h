@@ -117,7 +117,7 @@ struct backup_on_demand_job {
 /* The uploads of a shutdown (shutdown_upload.c). */
 struct backup_flush {
     bool is_last;
-    uint64_t progress_ms, deadline_ms; /* The last successful upload, and the time limit. */
+    uint64_t deadline_ms;
     uint64_t awaited_commits; /* The `manifests_written` at which the definitions are stored. */
     /* The verification pass that lists the store, or 0, and the `manifests_written` before it. */
     uint64_t listing_pass, listed_commits;
@@ -159,7 +159,7 @@ struct backup_maintenance_state {
 /* Returns whether this node currently writes the manifests. */
 static inline bool backup_is_leader(const struct core_backup *backup)
 {
-    return backup->owns_chain && !backup->fenced;
+    return backup->uploads->owns_chain && !backup->uploads->fenced;
 }
 
 /* Groups the nodes' upload reports into manifests (manifest_rounds.c). */
@@ -231,6 +231,3 @@ void backup_update_metrics(struct core_backup *backup);
 
 /* Returns the epoch of a shard's last record in the manifest, or 0. `shard` may be NULL. */
 uint64_t backup_stored_epoch(const struct myco_manifest_shard *shard);
-/* Returns whether a newer epoch's snapshot may replace a backup that reaches a higher offset. That
- * is allowed below level=disk, where a shard can lose records and resume at a lower offset. */
-bool backup_may_move_end_back(const struct core_backup *backup, uint64_t septum);

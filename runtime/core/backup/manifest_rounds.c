@@ -17,9 +17,6 @@
 /* A manifest defines all septa. One without an upload follows the previous one only after this time
  * for each septum, so that changing many septa does not take quadratic time. */
 #define DEFINITION_PAUSE_MS_PER_SEPTUM 1
-/* The store requests that a write at level=object may wait for: an upload and a manifest in flight,
- * its own upload, another manifest in flight, its own manifest, and one more as a margin. */
-#define STORE_ROUND_TRIPS_PER_WRITE 6
 
 struct uploader_round_state {
     uint64_t reported_ms, key_hash;
@@ -75,7 +72,7 @@ void backup_on_manifest_committed(struct core_backup *backup)
         else
             uploader->is_in_round = false;
     }
-    if (!myco_chain_has_deltas(backup->chain))
+    if (!myco_chain_has_deltas(backup->uploads->chain))
         maintenance->checkpoint_ms = maintenance->committed_ms;
     maintenance->small_objects = 0;
     for (uint32_t i = 0; i < backup->manifest.object_count; i++)
@@ -98,7 +95,7 @@ void backup_rounds_stop(struct core_backup *backup)
 
 static void request_checkpoint(struct core_backup *backup, uint64_t now_ms)
 {
-    myco_chain_request_checkpoint(backup->chain);
+    myco_chain_request_checkpoint(backup->uploads->chain);
     backup->maintenance->checkpoint_ms = now_ms;
     backup->manifest_dirty = true;
 }
@@ -107,7 +104,7 @@ static void request_checkpoint(struct core_backup *backup, uint64_t now_ms)
 static bool expiry_needs_manifest(const struct core_backup *backup, uint64_t now_ms)
 {
     return now_ms - backup->maintenance->committed_ms >= backup->maintenance->expiry_every_ms &&
-           myco_chain_history_stats(backup->chain).dropped_objects > 0;
+           myco_chain_history_stats(backup->uploads->chain).dropped_objects > 0;
 }
 
 void backup_rounds_tick(struct core_backup *backup)
@@ -124,7 +121,7 @@ void backup_rounds_tick(struct core_backup *backup)
         request_checkpoint(backup, now_ms);
         return;
     }
-    bool has_deltas = myco_chain_has_deltas(backup->chain);
+    bool has_deltas = myco_chain_has_deltas(backup->uploads->chain);
     bool is_due =
         has_deltas && now_ms - maintenance->checkpoint_ms >= maintenance->checkpoint_every_ms;
     uint64_t since_ms = now_ms - maintenance->compacted_ms;
@@ -157,7 +154,7 @@ static void read_uploaded_shard_epochs(struct core_backup *backup, struct myco_r
 {
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->failed; n--) {
         struct backup_shard_state *uploaded =
-            myco_map_get(&backup->shard_states, myco_read_u64(in));
+            myco_map_get(&backup->uploads->shard_states, myco_read_u64(in));
         uint64_t epoch = myco_read_u64(in);
         if (uploaded) uploaded->epoch = epoch;
     }
@@ -166,7 +163,7 @@ static void read_uploaded_shard_epochs(struct core_backup *backup, struct myco_r
 void backup_rounds_encode_leader_state(const struct core_backup *backup, struct myco_buf *out)
 {
     myco_buf_u64(out, myco_now_ms(backup->core->env));
-    myco_buf_u32(out, (uint32_t)backup->latency_ms);
+    myco_buf_u32(out, (uint32_t)backup->uploads->latency_ms);
     myco_buf_u32(out, backup->maintenance->uploaders.count);
     MYCO_MAP_EACH (struct uploader_round_state, uploader, &backup->maintenance->uploaders)
         myco_buf_u64(out, uploader->key_hash);
@@ -180,7 +177,7 @@ void backup_rounds_decode_leader_state(struct core_backup *backup, struct myco_r
     backup->leader_accepts_rewrites = myco_read_left(in) > 0;
     if (!backup->leader_accepts_rewrites) return;
     backup->clock_offset_ms = myco_read_u64(in) - myco_now_ms(backup->core->env);
-    backup->leader_latency_ms = myco_read_u32(in);
+    backup->uploads->leader_latency_ms = myco_read_u32(in);
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->failed; n--)
         backup->report.is_confirmed_by_leader |= myco_read_u64(in) == own_report_hash;
     read_uploaded_shard_epochs(backup, in);
@@ -193,14 +190,6 @@ void backup_record_store_latency(struct core_backup *backup, uint64_t began_ms)
 {
     uint64_t elapsed_ms = myco_now_ms(backup->core->env) - began_ms;
     if (elapsed_ms > STORE_LATENCY_SAMPLE_MS_MAX) elapsed_ms = STORE_LATENCY_SAMPLE_MS_MAX;
-    backup->latency_ms =
-        elapsed_ms > backup->latency_ms ? elapsed_ms : (3 * backup->latency_ms + elapsed_ms) / 4;
-}
-
-uint64_t core_backup_extra_timeout_ms(const struct myco_core *core)
-{
-    const struct core_backup *backup = core->backup;
-    if (!backup || backup->failing_since_ms) return 0;
-    uint64_t own_ms = backup->latency_ms, leader_ms = backup->leader_latency_ms;
-    return STORE_ROUND_TRIPS_PER_WRITE * (own_ms > leader_ms ? own_ms : leader_ms);
+    backup->uploads->latency_ms =
+        elapsed_ms > backup->uploads->latency_ms ? elapsed_ms : (3 * backup->uploads->latency_ms + elapsed_ms) / 4;
 }

@@ -5,21 +5,13 @@
 
 #include "core/backup/maintenance.h"
 #include "core/election/election.h"
+#include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
 #include "stream/segment.h"
 
 /* After this many failures to read the previous leader's manifests, corrupt ones are skipped. */
 #define FAILED_TAKEOVERS_MAX 3
 #define RETRY_DELAY_MS       1000 /* The delay before a failed takeover or write is retried. */
-
-struct myco_manifest_shard *backup_find_manifest_shard(
-    const struct myco_manifest *manifest, uint64_t septum, uint32_t shard)
-{
-    for (uint32_t i = 0; i < manifest->shard_count; i++)
-        if (manifest->shards[i].septum == septum && manifest->shards[i].shard == shard)
-            return &manifest->shards[i];
-    return NULL;
-}
 
 static uint64_t stored_end_offset(const struct myco_manifest_shard *shard)
 {
@@ -29,12 +21,6 @@ static uint64_t stored_end_offset(const struct myco_manifest_shard *shard)
 uint64_t backup_stored_epoch(const struct myco_manifest_shard *shard)
 {
     return shard && shard->section_count ? shard->sections[shard->section_count - 1].epoch : 0;
-}
-
-bool backup_may_move_end_back(const struct core_backup *backup, uint64_t septum)
-{
-    const struct myco_septum_record *record = myco_state_septum(backup->core->state, septum);
-    return record && record->options.level != MYCO_LEVEL_DISK;
 }
 
 static uint32_t count_exports(const struct myco_manifest_shard *shard)
@@ -47,8 +33,8 @@ static uint32_t count_exports(const struct myco_manifest_shard *shard)
 
 void backup_leader_announce_uploads(struct core_backup *backup, uint64_t to)
 {
-    if (!backup->owns_chain) return;
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_UPLOADED, backup->epoch);
+    if (!backup->uploads->owns_chain) return;
+    struct myco_buf out = backup_begin_message(BACKUP_MSG_UPLOADED, backup->uploads->epoch);
     const struct myco_manifest *manifest = &backup->manifest;
     myco_buf_u32(&out, manifest->shard_count);
     for (uint32_t i = 0; i < manifest->shard_count; i++) {
@@ -59,7 +45,7 @@ void backup_leader_announce_uploads(struct core_backup *backup, uint64_t to)
     }
     backup_rounds_encode_leader_state(backup, &out);
     if (to) {
-        backup_send(backup, to, &out);
+        backup_send(backup->core, to, &out);
         return;
     }
     backup->maintenance->rewrite_marks_changed = false;
@@ -106,7 +92,7 @@ static bool is_section_acceptable(
     bool is_wanted =
         shard && backup_shard_rewrite_reason(backup, shard, &rewrite_from) != BACKUP_REASON_NONE;
     if (section->section.is_snapshot && section->section.epoch > backup_stored_epoch(shard) &&
-        stored_end_offset(shard) && backup_may_move_end_back(backup, section->septum))
+        stored_end_offset(shard) && backup_may_move_end_back(backup->core, section->septum))
         return true;
     if (is_late_snapshot(shard, &section->section)) return true;
     if (section->section.to < stored_end_offset(shard) + !is_wanted) return false;
@@ -179,11 +165,13 @@ static void drop_deleted_septa(struct core_backup *backup)
 bool backup_leader_on_unused_segments(struct core_backup *backup, struct myco_reader *in)
 {
     char key[MYCO_SEGMENT_NAME_SIZE];
-    if (!backup->owns_chain || myco_chain_history_stats(backup->chain).is_full) return false;
+    if (!backup->uploads->owns_chain || myco_chain_history_stats(backup->uploads->chain).is_full)
+        return false;
     for (uint32_t n = myco_read_u32(in); n > 0; n--) {
         myco_read_str(in, key, sizeof key);
         if (in->failed || backup->unused_segments.size >= UNUSED_KEYS_SIZE_MAX) return false;
-        if (strncmp(key, "t/", 2) != 0 || myco_chain_is_dropped(backup->chain, key)) continue;
+        if (strncmp(key, "t/", 2) != 0 || myco_chain_is_dropped(backup->uploads->chain, key))
+            continue;
         backup->manifest_dirty = true;
         /* Reserve first: a key that is written in part would end up in the manifest. */
         if (!myco_buf_reserve(&backup->unused_segments, 4 + strlen(key))) return false;
@@ -209,7 +197,7 @@ static void drop_unused_segments(struct core_backup *backup)
 static void reject_upload_report(struct core_backup *backup, uint64_t to, uint64_t serial)
 {
     struct myco_buf out = backup_begin_message(BACKUP_MSG_REJECTED, serial);
-    backup_send(backup, to, &out);
+    backup_send(backup->core, to, &out);
 }
 
 bool backup_manifest_has_object(const struct myco_manifest *manifest, const char *key)
@@ -238,11 +226,13 @@ static bool is_report_valid(
     struct core_backup *backup, uint64_t from, const struct upload_report *report)
 {
     char key[BACKUP_OBJECT_KEY_SIZE];
-    if (!report->section_count || myco_chain_is_dropped(backup->chain, report->key)) return false;
+    if (!report->section_count || myco_chain_is_dropped(backup->uploads->chain, report->key))
+        return false;
     for (uint32_t i = 0; i < report->section_count; i++) {
         const struct backup_section *section = &report->sections[i];
         if (section->object_number) format_part_key(report, section->object_number, key);
-        if (section->object_number && myco_chain_is_dropped(backup->chain, key)) return false;
+        if (section->object_number && myco_chain_is_dropped(backup->uploads->chain, key))
+            return false;
         if (myco_section_is_continuation(&section->section)
                 ? i == 0 || !is_continuation_of(section, section - 1)
                 : !is_section_acceptable(backup, from, section))
@@ -288,7 +278,8 @@ static void merge_queued_reports(struct core_backup *backup)
 void backup_leader_on_report(
     struct core_backup *backup, uint64_t from, struct upload_report *report)
 {
-    if (!backup->owns_chain) return; /* Not the manifest writer yet. The sender will retry. */
+    if (!backup->uploads->owns_chain)
+        return; /* Not the manifest writer yet. The sender will retry. */
     if (backup_manifest_has_object(&backup->manifest, report->key)) {
         backup_round_add_report(backup, from, report, false);
         if (!backup->writing_manifest && !backup->manifest_dirty)
@@ -305,14 +296,15 @@ void backup_leader_on_report(
 
 void backup_leader_stop(struct core_backup *backup)
 {
-    struct myco_chain *chain = backup->chain;
+    struct myco_chain *chain = backup->uploads->chain;
     for (uint32_t i = 0; i < backup->queued_count; i++)
         backup_report_free(&backup->queued_reports[i].report);
     backup->queued_count = 0;
     myco_buf_free(&backup->unused_segments);
-    backup->chain = NULL;
-    backup->epoch = 0;
-    backup->taking_over = backup->owns_chain = backup->writing_manifest = backup->fenced = false;
+    backup->uploads->chain = NULL;
+    backup->uploads->epoch = 0;
+    backup->taking_over = backup->uploads->owns_chain = backup->writing_manifest =
+        backup->uploads->fenced = false;
     myco_manifest_free(&backup->manifest);
     backup_on_demand_job_stop(backup);
     backup_rounds_stop(backup);
@@ -347,7 +339,7 @@ static void add_missing_shards(struct myco_manifest *manifest, const struct myco
  * checks for an epoch counter of 0, with which only cluster_creation.c claims a store. */
 static bool is_first_cluster_backup(const struct core_backup *backup)
 {
-    uint64_t empty_since_epoch = myco_chain_empty_since_epoch(backup->chain);
+    uint64_t empty_since_epoch = myco_chain_empty_since_epoch(backup->uploads->chain);
     return empty_since_epoch && empty_since_epoch % MYCO_EPOCH(1, 0) == 0 &&
            !backup->core->state->store.claimed_incarnation;
 }
@@ -366,23 +358,23 @@ static void on_takeover(int status, const char *message, struct myco_manifest *m
     backup->taking_over = false;
     backup->last_takeover_ms = myco_now_ms(core->env);
     if (status) {
-        backup->fenced = status == MYCO_EFENCED;
+        backup->uploads->fenced = status == MYCO_EFENCED;
         if (status == MYCO_ECORRUPT &&
             ++backup->maintenance->unreadable_takeovers == FAILED_TAKEOVERS_MAX)
-            myco_chain_skip_unreadable_manifests(backup->chain);
-        if (backup->fenced)
+            myco_chain_skip_unreadable_manifests(backup->uploads->chain);
+        if (backup->uploads->fenced)
             MYCO_WARN(core->env->log, "mycel",
                 "backups have stopped: the object store belongs to a newer cluster", "error=\"%s\"",
                 message);
         else
-            backup_record_failure(
-                backup, "cannot take over as the node that coordinates backups; retrying", message);
+            backup_record_failure(backup->core,
+                "cannot take over as the node that coordinates backups; retrying", message);
         return;
     }
     myco_manifest_free(&backup->manifest);
     if (manifest && core_store_is_manifest_stale(core, manifest)) {
         myco_chain_cancel_drops_with_prefix(
-            backup->chain, "t/"); /* Keep stream segments: may be in use. */
+            backup->uploads->chain, "t/"); /* Keep stream segments: may be in use. */
         add_missing_shards(&backup->manifest, core->state);
     } else if (manifest) {
         backup->manifest = *manifest;
@@ -393,9 +385,9 @@ static void on_takeover(int status, const char *message, struct myco_manifest *m
         add_missing_shards(&backup->manifest, core->state);
     }
     clear_dropped_keys(&backup->manifest); /* `chain` now tracks the objects that await deletion. */
-    backup->owns_chain = backup->manifest_dirty = true;
+    backup->uploads->owns_chain = backup->manifest_dirty = true;
     MYCO_INFO(core->env->log, "mycel", "this node now coordinates backups", "epoch=%llx hyphae=%u",
-        (unsigned long long)backup->epoch, backup->manifest.shard_count);
+        (unsigned long long)backup->uploads->epoch, backup->manifest.shard_count);
 }
 
 static void on_manifest_written(int status, const char *message, void *data)
@@ -407,7 +399,7 @@ static void on_manifest_written(int status, const char *message, void *data)
     if (status == 0) {
         MYCO_METRIC_ADD(core->env->metrics, MANIFESTS, 1);
         clear_dropped_keys(&backup->manifest);
-        backup_record_success(backup);
+        backup_record_success(backup->core);
         core_store_on_upload_succeeded(core, true);
         backup_on_manifest_committed(backup);
         backup_leader_announce_uploads(backup, 0);
@@ -416,12 +408,12 @@ static void on_manifest_written(int status, const char *message, void *data)
         return;
     }
     if (status != MYCO_EFENCED)
-        backup_record_failure(backup, "cannot write the backup manifest; retrying", message);
+        backup_record_failure(backup->core, "cannot write the backup manifest; retrying", message);
     backup->manifest_dirty = true;
     backup->write_retry_ms = myco_now_ms(core->env) + RETRY_DELAY_MS;
     if (status != MYCO_EFENCED) return;
-    backup->fenced = true;
-    backup->owns_chain = false;
+    backup->uploads->fenced = true;
+    backup->uploads->owns_chain = false;
     MYCO_WARN(core->env->log, "mycel",
         "this node stopped coordinating backups: another node has taken over", "error=\"%s\"",
         message);
@@ -440,7 +432,7 @@ static bool has_all_reshard_shards(const struct myco_septum_record *septum, void
 bool backup_has_current_definitions(struct core_backup *backup)
 {
     const struct myco_manifest *stored =
-        backup->owns_chain ? myco_chain_last_committed(backup->chain) : NULL;
+        backup->uploads->owns_chain ? myco_chain_last_committed(backup->uploads->chain) : NULL;
     struct myco_buf current = {0};
     if (!stored) return false;
     myco_state_write_backup_definitions(
@@ -466,7 +458,7 @@ static void write_manifest(struct core_backup *backup)
     manifest->incarnation = core->state->incarnation;
     backup->manifest_dirty = false;
     backup->writing_manifest = true;
-    myco_chain_write_manifest(backup->chain, manifest, on_manifest_written, backup);
+    myco_chain_write_manifest(backup->uploads->chain, manifest, on_manifest_written, backup);
 }
 
 void backup_leader_tick(struct core_backup *backup)
@@ -476,23 +468,23 @@ void backup_leader_tick(struct core_backup *backup)
     if (!core_leadership_is_held(core, "mycel", &epoch)) {
         /* If only the lease expired, keep running: the object store rejects a former leader. */
         const struct myco_election_record *election = myco_state_election(core->state, "mycel");
-        if (backup->epoch && (!election || election->holder != core->identity.id ||
-                                 election->epoch != backup->epoch))
+        if (backup->uploads->epoch && (!election || election->holder != core->identity.id ||
+                                          election->epoch != backup->uploads->epoch))
             backup_leader_stop(backup);
         return;
     }
-    if (backup->epoch && backup->epoch != epoch) backup_leader_stop(backup);
-    if (!backup->epoch) {
-        backup->epoch = epoch;
-        backup->chain = myco_chain_new(backup->store);
+    if (backup->uploads->epoch && backup->uploads->epoch != epoch) backup_leader_stop(backup);
+    if (!backup->uploads->epoch) {
+        backup->uploads->epoch = epoch;
+        backup->uploads->chain = myco_chain_new(backup->uploads->store);
     }
-    if (backup->fenced || backup->taking_over || backup->writing_manifest) return;
+    if (backup->uploads->fenced || backup->taking_over || backup->writing_manifest) return;
     if (!core_store_is_usable(core)) return;
-    if (!backup->owns_chain) {
+    if (!backup->uploads->owns_chain) {
         if (backup->last_takeover_ms && now_ms - backup->last_takeover_ms < RETRY_DELAY_MS) return;
         if (!core_store_allows_manifest_writer(core, epoch)) return;
         backup->taking_over = true;
-        myco_chain_take_over(backup->chain, backup->epoch, on_takeover, backup);
+        myco_chain_take_over(backup->uploads->chain, backup->uploads->epoch, on_takeover, backup);
         return;
     }
     backup_update_retention(backup);

@@ -19,7 +19,6 @@
 #include "core/shards/replicas.h"
 #include "store/shard_compare.h"
 
-#define PENDING_ACKS_MAX 65536
 #define ACK_TIMEOUT_MS   4000 /* Below the default call timeout, so callers learn the reason. */
 
 struct pending_ack {
@@ -29,63 +28,6 @@ struct pending_ack {
     /* The septum is below level=object, so its upload must be requested. */
     bool needs_immediate_upload;
 };
-
-bool backup_are_uploads_blocked(struct core_backup *backup, char *reason, size_t size)
-{
-    uint64_t now_ms = myco_now_ms(backup->core->env);
-    if (!backup->store) {
-        snprintf(reason, size, "the primary has no object store: start it with --store");
-        return true;
-    }
-    if (backup->failing_since_ms && now_ms - backup->failing_since_ms >= BACKUP_UNREACHABLE_MS) {
-        snprintf(reason, size, "the object store has been unreachable for %llu s: %.90s",
-            (unsigned long long)(now_ms - backup->failing_since_ms) / 1000, backup->last_error);
-        return true;
-    }
-    if (core_store_describe_problem(backup->core, reason, size)) return true;
-    if (backup->is_reported &&
-        now_ms - backup->reported_since_ms >=
-            BACKUP_UNREACHABLE_MS + core_backup_extra_timeout_ms(backup->core)) {
-        snprintf(reason, size,
-            "the node that coordinates backups has not confirmed an upload for %llu s",
-            (unsigned long long)(now_ms - backup->reported_since_ms) / 1000);
-        return true;
-    }
-    return false;
-}
-
-int core_backup_check_writable(
-    struct myco_core *core, const struct myco_septum_record *septum, char *reason, size_t size)
-{
-    if (!septum->options.object_level) return 0;
-    if (backup_are_uploads_blocked(core->backup, reason, size)) return MYCO_EUNAVAILABLE;
-    if (core->backup->pending_ack_count < PENDING_ACKS_MAX) return 0;
-    snprintf(reason, size,
-        "%d writes are waiting for the object store, which is the limit; retry later",
-        PENDING_ACKS_MAX);
-    return MYCO_EFULL;
-}
-
-/* Returns whether the backup has the record that this node wrote at `offset` as the primary of
- * `epoch`. The backup may have reached that offset on a diverged log, so epochs are compared too,
- * unless the leader's release is too old to report them. `replica` is NULL if `epoch` is over. */
-static bool is_backed_up(const struct backup_shard_state *uploaded,
-    const struct core_replica *replica, uint64_t epoch, uint64_t offset)
-{
-    if (!uploaded || uploaded->end_offset < offset) return offset == 0;
-    if (!uploaded->epoch || uploaded->epoch == epoch) return true;
-    return replica && myco_shard_epoch_at(replica->shard, uploaded->end_offset) == uploaded->epoch;
-}
-
-uint64_t core_backup_backed_up_offset(const struct core_replica *replica)
-{
-    const struct backup_shard_state *uploaded =
-        backup_find_shard_state(replica->core->backup, replica->septum, replica->index);
-    uint64_t epoch = myco_shard_replica_set(replica->shard)->epoch;
-    return uploaded && is_backed_up(uploaded, replica, epoch, uploaded->end_offset)
-               ? uploaded->end_offset
-               : 0;
-}
 
 bool core_backup_delay_ack(struct core_replica *replica, uint64_t token_id, uint64_t offset)
 {
@@ -98,7 +40,7 @@ bool core_backup_delay_ack(struct core_replica *replica, uint64_t token_id, uint
     if (!must_wait || !token || !token->on_result) return false;
     if (token->reply && token->reply->is_read_only) return false;
     uint64_t epoch = myco_shard_replica_set(replica->shard)->epoch;
-    if (is_backed_up(backup_find_shard_state(backup, replica->septum, replica->index), replica,
+    if (backup_has_record(backup_find_shard_state(backup->core, replica->septum, replica->index), replica,
             epoch, offset))
         return false;
     struct pending_ack *ack = myco_alloc(sizeof *ack);
@@ -111,10 +53,10 @@ bool core_backup_delay_ack(struct core_replica *replica, uint64_t token_id, uint
         .needs_immediate_upload = !septum->options.object_level,
         .since_ms = myco_now_ms(core->env)};
     myco_list_append(&backup->pending_acks, &ack->link);
-    backup->pending_ack_count++;
-    MYCO_METRIC_SET(core->env->metrics, STORE_HELD, backup->pending_ack_count);
-    if (ack->needs_immediate_upload) backup_upload_now(backup, ack->septum);
-    backup_schedule_uploads(backup);
+    backup->uploads->pending_ack_count++;
+    MYCO_METRIC_SET(core->env->metrics, STORE_HELD, backup->uploads->pending_ack_count);
+    if (ack->needs_immediate_upload) backup_upload_now(backup->core, ack->septum);
+    backup_schedule_uploads(backup->core);
     return true;
 }
 
@@ -125,7 +67,7 @@ bool core_backup_has_pending_acks(const struct core_replica *replica)
     if (!backup) return false;
     MYCO_LIST_EACH (item, &backup->pending_acks)
         if (MYCO_CONTAINER(item, struct pending_ack, link)->replica_id == replica->journal_stream)
-            return !backup_are_uploads_blocked(backup, reason, sizeof reason);
+            return !backup_are_uploads_blocked(backup->core, reason, sizeof reason);
     return false;
 }
 
@@ -136,8 +78,8 @@ static void complete_ack(
     uint64_t token_id = ack->token_id, offset = ack->offset;
     myco_list_remove(&ack->link);
     myco_free(ack);
-    backup->pending_ack_count--;
-    MYCO_METRIC_SET(core->env->metrics, STORE_HELD, backup->pending_ack_count);
+    backup->uploads->pending_ack_count--;
+    MYCO_METRIC_SET(core->env->metrics, STORE_HELD, backup->uploads->pending_ack_count);
     core_serve_complete_with_reason(core, token_id, status, status ? 0 : offset, reason);
 }
 
@@ -159,7 +101,7 @@ void backup_check_pending_acks(struct core_backup *backup)
         struct pending_ack *ack = MYCO_CONTAINER(item, struct pending_ack, link);
         const struct core_replica *replica =
             is_still_primary(core, ack) ? myco_map_get(&core->replicas, ack->replica_id) : NULL;
-        if (is_backed_up(backup_find_shard_state(backup, ack->septum, ack->shard), replica,
+        if (backup_has_record(backup_find_shard_state(backup->core, ack->septum, ack->shard), replica,
                 ack->epoch, ack->offset)) {
             if (replica) core_outbox_wake(replica);
             complete_ack(backup, ack, 0, NULL);
@@ -167,13 +109,13 @@ void backup_check_pending_acks(struct core_backup *backup)
             complete_ack(backup, ack, MYCO_EUNKNOWN,
                 "the primary changed before the write reached the object store");
         } else if (now_ms - ack->since_ms >= ACK_TIMEOUT_MS + core_backup_extra_timeout_ms(core)) {
-            if (!backup_are_uploads_blocked(backup, reason, sizeof reason))
+            if (!backup_are_uploads_blocked(backup->core, reason, sizeof reason))
                 snprintf(reason, sizeof reason, "the object store is slow");
             snprintf(message, sizeof message,
                 "the write is on disk, but not in the object store yet: %s", reason);
             complete_ack(backup, ack, MYCO_EUNKNOWN, message);
         } else if (ack->needs_immediate_upload) {
-            backup_upload_now(backup, ack->septum);
+            backup_upload_now(backup->core, ack->septum);
         }
     }
 }
@@ -183,5 +125,5 @@ void backup_free_pending_acks(struct core_backup *backup)
     struct myco_list *item;
     while ((item = myco_list_pop(&backup->pending_acks)))
         myco_free(MYCO_CONTAINER(item, struct pending_ack, link));
-    backup->pending_ack_count = 0;
+    backup->uploads->pending_ack_count = 0;
 }

@@ -24,7 +24,6 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
-#include "core/common/failure.h"
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
@@ -55,8 +54,8 @@ static uint64_t backup_now_ms(const struct core_backup *backup)
 
 static bool is_store_failing(const struct core_backup *backup)
 {
-    return backup->failing_since_ms &&
-           backup_now_ms(backup) - backup->failing_since_ms >= STORE_FAILURE_TIMEOUT_MS;
+    return backup->uploads->failing_since_ms &&
+           backup_now_ms(backup) - backup->uploads->failing_since_ms >= STORE_FAILURE_TIMEOUT_MS;
 }
 
 static void answer_flush_request(
@@ -76,16 +75,16 @@ static void answer_flush_request(
     }
     bool is_busy = backup->batch_upload.object_key_counter || backup->batch.in_progress ||
                    backup_has_multipart_uploads(backup) || segments.is_busy;
-    myco_buf_u8(&out, is_busy && !backup->failing_since_ms);
-    myco_buf_str(&out, is_store_failing(backup) ? backup->last_error : "");
+    myco_buf_u8(&out, is_busy && !backup->uploads->failing_since_ms);
+    myco_buf_str(&out, is_store_failing(backup) ? backup->uploads->last_error : "");
     if (checks_segments) {
         myco_buf_u32(&out, (uint32_t)-segments.problem.code);
         myco_buf_str(&out, segments.problem.message);
     }
     myco_buf_append(&out, &offsets);
     myco_buf_free(&offsets);
-    backup_upload_now(backup, 0);
-    backup_send(backup, leader, &out);
+    backup_upload_all_now(backup);
+    backup_send(backup->core, leader, &out);
 }
 
 /* ── On the leader ── */
@@ -98,7 +97,7 @@ static void send_outcome(
     myco_buf_u32(&out, result ? (uint32_t)-result->status : 0);
     myco_buf_str(&out, result ? result->message : "");
     myco_buf_slice(&out, result ? result->value : myco_bytes(NULL, 0));
-    backup_send(backup, node, &out);
+    backup_send(backup->core, node, &out);
 }
 
 void backup_on_demand_job_stop(struct core_backup *backup)
@@ -129,7 +128,7 @@ static void fail_job(struct core_backup *backup, int status, const char *format,
 static void complete_job(struct core_backup *backup)
 {
     struct backup_maintenance_state *maintenance = backup->maintenance;
-    const struct myco_manifest *manifest = myco_chain_last_committed(backup->chain);
+    const struct myco_manifest *manifest = myco_chain_last_committed(backup->uploads->chain);
     struct myco_buf document = {0};
     msgpack_packer pack;
     uint64_t bytes = 0;
@@ -161,27 +160,27 @@ static void start_backup_job(struct core_backup *backup, uint64_t node, struct m
     struct backup_maintenance_state *maintenance = backup->maintenance;
     uint64_t request_id = myco_read_u64(in);
     bool is_full_backup = myco_read_u8(in);
-    if (in->failed || !backup->epoch) return;
+    if (in->failed || !backup->uploads->epoch) return;
     send_outcome(backup, node, request_id, NULL);
     if (maintenance->job.stage || maintenance->reencrypt.is_running) return;
     maintenance->job = (struct backup_on_demand_job){.stage = JOB_UPLOAD,
         .requester = node,
         .request_id = request_id,
-        .serial = myco_hash_mix(backup->epoch, ++maintenance->serial), /* Unique among leaders. */
+        .serial = myco_hash_mix(backup->uploads->epoch, ++maintenance->serial), /* Unique among leaders. */
         .checks_segments = myco_state_feature(backup->core->state, MYCO_FEATURE_INTACT_COPIES),
         .is_full = is_full_backup,
         .began_ms = backup_now_ms(backup),
         .progress_ms = backup_now_ms(backup)};
     core_store_refresh_owner_marker(backup->core);
-    if (is_full_backup && !backup->owns_chain && backup->failing_since_ms)
-        myco_chain_skip_unreadable_manifests(backup->chain);
+    if (is_full_backup && !backup->uploads->owns_chain && backup->uploads->failing_since_ms)
+        myco_chain_skip_unreadable_manifests(backup->uploads->chain);
 }
 
 /* Records a primary's offsets. A shard's first report covers all writes from before this backup. */
 static void receive_offsets(struct core_backup *backup, uint64_t node, struct myco_reader *in)
 {
     struct backup_on_demand_job *job = &backup->maintenance->job;
-    char failure[sizeof backup->last_error];
+    char failure[sizeof backup->uploads->last_error];
     if (myco_read_u64(in) != job->serial || job->stage != JOB_UPLOAD) return;
     if (myco_read_u8(in)) job->progress_ms = backup_now_ms(backup);
     myco_read_str(in, failure, sizeof failure);
@@ -252,8 +251,8 @@ static void run_upload_stage(struct core_backup *backup)
     if (pending_count != job->pending_shards)
         job->pending_shards = pending_count, job->progress_ms = backup_now_ms(backup);
     /* Wait for offsets from this leader: `pulse backup claim` makes earlier ones stale. */
-    if (!pending_count && !backup->writing_manifest && backup->known_epoch == backup->epoch) {
-        if (job->is_full) myco_chain_request_checkpoint(backup->chain);
+    if (!pending_count && !backup->writing_manifest && backup->uploads->known_epoch == backup->uploads->epoch) {
+        if (job->is_full) myco_chain_request_checkpoint(backup->uploads->chain);
         backup->manifest_dirty = true;
         enter_job_stage(backup, JOB_COMMIT);
         job->awaited_commits = backup->maintenance->manifests_written + 1 +
@@ -316,15 +315,15 @@ static void backup_job_tick(struct core_backup *backup)
     const struct backup_reencryption_state *reencrypt = &backup->maintenance->reencrypt;
     /* Wait before failing the job: a recent repair or `pulse backup claim` may still apply. */
     bool is_past_grace_period = backup_now_ms(backup) - job->began_ms >= STORE_FAILURE_TIMEOUT_MS;
-    if (backup->fenced && is_past_grace_period)
+    if (backup->uploads->fenced && is_past_grace_period)
         fail_job(backup, MYCO_EFENCED,
             "another cluster has taken over the object store: run pulse doctor");
     else if (is_store_failing(backup) && is_past_grace_period)
-        fail_job(backup, MYCO_EIO, "cannot write to the object store: %s", backup->last_error);
-    else if ((!backup->owns_chain || !core_store_is_usable(backup->core)) && is_job_stalled(backup))
+        fail_job(backup, MYCO_EIO, "cannot write to the object store: %s", backup->uploads->last_error);
+    else if ((!backup->uploads->owns_chain || !core_store_is_usable(backup->core)) && is_job_stalled(backup))
         fail_job(backup, MYCO_EUNAVAILABLE,
             "the node that coordinates backups cannot use the object store: run pulse doctor");
-    else if (!backup->owns_chain)
+    else if (!backup->uploads->owns_chain)
         return;
     else if (job->stage == JOB_UPLOAD)
         run_upload_stage(backup);
@@ -374,7 +373,7 @@ static void receive_on_demand_result(struct core_backup *backup, struct myco_rea
 
 static void request_tick(struct core_backup *backup, struct backup_request *request)
 {
-    uint64_t now_ms = backup_now_ms(backup), leader = backup_leader_id(backup);
+    uint64_t now_ms = backup_now_ms(backup), leader = backup_leader_id(backup->core);
     struct myco_err err;
     if (core_check_not_failed(backup->core, &err)) {
         end_request_with_status(backup, request, err.code, err.message);
@@ -391,13 +390,13 @@ static void request_tick(struct core_backup *backup, struct backup_request *requ
         struct myco_buf out = backup_begin_message(BACKUP_MSG_START, request->id);
         myco_buf_u8(&out, request->is_full_backup);
         request->sent_ms = now_ms;
-        backup_send(backup, leader, &out);
+        backup_send(backup->core, leader, &out);
     }
 }
 
 static int check_request_allowed(const struct myco_core *core, unsigned flags, const char **message)
 {
-    if (!core->backup || !core->backup->store) {
+    if (!core->backup || !core->uploads->store) {
         *message = "this node has no object store: start it with --store";
         return MYCO_ENOTSUP;
     }

@@ -28,7 +28,7 @@ struct upload_watermark {
 void backup_send_upload_watermark(struct core_backup *backup)
 {
     struct myco_core *core = backup->core;
-    uint64_t now_ms = myco_now_ms(core->env), leader = backup_leader_id(backup);
+    uint64_t now_ms = myco_now_ms(core->env), leader = backup_leader_id(backup->core);
     uint64_t lowest_counter = core_backup_object_number_base(core) + backup->object_counter + 1;
     if (!backup->object_counter || !leader ||
         now_ms < backup->watermark_sent_ms + WATERMARK_INTERVAL_MS)
@@ -38,14 +38,14 @@ void backup_send_upload_watermark(struct core_backup *backup)
         if (export->part_count && export->parts[0].object_number < lowest_counter)
             lowest_counter = export->parts[0].object_number;
     }
-    if (lowest_counter == backup->watermark && backup->known_epoch == backup->watermark_epoch)
+    if (lowest_counter == backup->watermark && backup->uploads->known_epoch == backup->watermark_epoch)
         return;
     backup->watermark = lowest_counter;
-    backup->watermark_epoch = backup->known_epoch;
+    backup->watermark_epoch = backup->uploads->known_epoch;
     backup->watermark_sent_ms = now_ms;
     struct myco_buf out = backup_begin_message(BACKUP_MSG_WATERMARK, core->identity.generation);
     myco_buf_u64(&out, lowest_counter);
-    backup_send(backup, leader, &out);
+    backup_send(backup->core, leader, &out);
 }
 
 void backup_receive_watermark(struct core_backup *backup, uint64_t from, struct myco_reader *in)
@@ -53,7 +53,7 @@ void backup_receive_watermark(struct core_backup *backup, uint64_t from, struct 
     struct upload_watermark watermark;
     watermark.generation = myco_read_u64(in);
     watermark.counter = myco_read_u64(in);
-    if (in->failed || !backup->epoch) return;
+    if (in->failed || !backup->uploads->epoch) return;
     myco_free(myco_map_put(
         &backup->maintenance->watermarks, from, myco_memdup(&watermark, sizeof watermark)));
 }
@@ -82,7 +82,7 @@ static bool is_orphan(
     unsigned long long node, generation, counter;
     int parsed_size = 0;
     if (myco_map_get(in_manifest, backup_hash_key(key)) ||
-        myco_chain_is_dropped(backup->chain, key))
+        myco_chain_is_dropped(backup->uploads->chain, key))
         return false;
     if (sscanf(key, "d/%16llx/%llu-%llu%n", &node, &generation, &counter, &parsed_size) != 3 ||
         key[parsed_size])
@@ -124,7 +124,7 @@ static void delete_orphans(
             !is_orphan(backup, &manifest_keys, infos[i].key))
             continue;
         orphan_count++;
-        backup->store->ops->del(backup->store, infos[i].key, on_orphan_deleted, backup);
+        backup->uploads->store->ops->del(backup->uploads->store, infos[i].key, on_orphan_deleted, backup);
     }
     myco_map_free(&manifest_keys);
 }
@@ -166,7 +166,7 @@ static bool list_deleted_stream_objects(struct core_backup *backup)
     backup->is_listing_segments = true;
     backup->scanned_stream_id = id;
     snprintf(object_key_prefix, sizeof object_key_prefix, "t/%llx/", (unsigned long long)id);
-    backup->store->ops->list(backup->store, object_key_prefix, on_segments_listed, backup);
+    backup->uploads->store->ops->list(backup->uploads->store, object_key_prefix, on_segments_listed, backup);
     return true;
 }
 

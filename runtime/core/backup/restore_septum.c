@@ -4,6 +4,7 @@
 #include "consensus/leader/controller.h"
 #include "core/backup/backup_internal.h"
 #include "core/capacity/free_space_report.h"
+#include "core/election/election.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
 

@@ -15,10 +15,10 @@ static uint64_t clamp(uint64_t value, uint64_t low, uint64_t high)
 static uint64_t effective_retention_ms(
     const struct core_backup *backup, const struct backup_plan *plan)
 {
-    uint64_t previous_ms = myco_chain_retention_ms(backup->chain, plan->septum);
+    uint64_t previous_ms = myco_chain_retention_ms(backup->uploads->chain, plan->septum);
     if ((plan->uses_fallback_defaults || plan->must_keep_history) && previous_ms > plan->retain_ms)
         return previous_ms;
-    if (plan->rule_count && !myco_chain_is_incremental(backup->chain))
+    if (plan->rule_count && !myco_chain_is_incremental(backup->uploads->chain))
         return clamp(plan->retain_ms, 0, FORMAT_1_RETAIN_MS);
     return plan->retain_ms;
 }
@@ -65,7 +65,7 @@ static uint64_t set_retention_thinning_rules(struct core_backup *backup)
         thinning_rules[step_count++] = (struct myco_thinning_rule){age_ms, every_ms};
         if (every_ms && every_ms < shortest_ms) shortest_ms = every_ms;
     }
-    myco_chain_set_history_thinning_rules(backup->chain, thinning_rules, step_count);
+    myco_chain_set_history_thinning_rules(backup->uploads->chain, thinning_rules, step_count);
     myco_free(thinning_rules);
     return shortest_ms;
 }
@@ -74,9 +74,9 @@ void backup_update_retention(struct core_backup *backup)
 {
     struct backup_maintenance_state *maintenance = backup->maintenance;
     uint64_t shortest_ms = UINT64_MAX, longest_ms = 0;
-    if (!myco_chain_is_incremental(backup->chain) &&
+    if (!myco_chain_is_incremental(backup->uploads->chain) &&
         myco_state_feature(backup->core->state, MYCO_FEATURE_BACKUP_HISTORY)) {
-        myco_chain_set_incremental(backup->chain);
+        myco_chain_set_incremental(backup->uploads->chain);
         maintenance->is_retention_set = false;
     }
     if (maintenance->is_retention_set || backup->are_plans_stale) return;
@@ -84,8 +84,8 @@ void backup_update_retention(struct core_backup *backup)
     for (uint32_t i = 0; i < backup->upload_plan_count; i++) {
         uint64_t retain_ms = effective_retention_ms(backup, &backup->plans[i]);
         backup->manifest_dirty |=
-            retain_ms != myco_chain_retention_ms(backup->chain, backup->plans[i].septum);
-        myco_chain_set_retention(backup->chain, backup->plans[i].septum, retain_ms);
+            retain_ms != myco_chain_retention_ms(backup->uploads->chain, backup->plans[i].septum);
+        myco_chain_set_retention(backup->uploads->chain, backup->plans[i].septum, retain_ms);
         if (retain_ms < shortest_ms) shortest_ms = retain_ms;
         if (retain_ms > longest_ms) longest_ms = retain_ms;
     }

@@ -146,12 +146,12 @@ void backup_rewrite_state_decode(struct core_backup *backup, struct myco_reader 
         uint64_t from = myco_read_u64(in);
         uint8_t need = myco_read_u8(in);
         bool is_required = need != NEED_OPTIONAL;
-        struct backup_shard_state *uploaded = backup_find_shard_state(backup, septum, shard);
+        struct backup_shard_state *uploaded = backup_find_shard_state(backup->core, septum, shard);
         if (!uploaded || in->failed) continue;
         uploaded->rewrite = is_required ? BACKUP_REWRITE_REQUIRED : BACKUP_REWRITE_IF_CHEAP;
         uploaded->is_damaged = need == NEED_REPAIR;
         uploaded->reupload_from_offset = from;
         if (is_required && septum != expedited_septum && can_start_rewrite(backup, septum, shard))
-            backup_upload_now(backup, expedited_septum = septum);
+            backup_upload_now(backup->core, expedited_septum = septum);
     }
 }

@@ -2,14 +2,15 @@
  * the node that writes the manifests knows about them, the data objects and the history. */
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
+#include "core/object_store/same_store_proof.h"
 
 #define LISTED_SEGMENTS_MAX  8
 #define WRITE_LATENCY_TTL_MS 60000 /* An older measurement says nothing about the store's speed. */
 
 static struct myco_backup_history_stats current_history(const struct core_backup *backup)
 {
-    return backup->owns_chain ? myco_chain_history_stats(backup->chain)
-                              : (struct myco_backup_history_stats){0};
+    return backup->uploads->owns_chain ? myco_chain_history_stats(backup->uploads->chain)
+                                       : (struct myco_backup_history_stats){0};
 }
 
 uint64_t backup_count_lost_items(const struct core_backup *backup)
@@ -37,7 +38,7 @@ static uint64_t slowest_store_request_ms(const struct core_backup *backup)
     const struct backup_verification *verify = &maintenance->verify;
     uint64_t now_ms = myco_now_ms(backup->core->env), slowest_ms = verify->list_latency_ms;
     uint64_t page_count = verify->manifest_pages ? verify->manifest_pages : 1;
-    if (!backup->owns_chain) return 0;
+    if (!backup->uploads->owns_chain) return 0;
     if (now_ms - maintenance->committed_ms < WRITE_LATENCY_TTL_MS &&
         maintenance->write_latency_ms > slowest_ms)
         slowest_ms = maintenance->write_latency_ms;
@@ -110,7 +111,7 @@ static void pack_lost_segments(const struct core_backup *backup, msgpack_packer 
 void core_backup_inspect(struct myco_core *core, msgpack_packer *pack)
 {
     struct core_backup *backup = core->backup;
-    if (!backup || !backup->store) {
+    if (!backup || !backup->uploads->store) {
         msgpack_pack_map(pack, 0);
         return;
     }
@@ -118,7 +119,7 @@ void core_backup_inspect(struct myco_core *core, msgpack_packer *pack)
     struct myco_backup_history_stats history = current_history(backup);
     backup_update_metrics(backup);
     msgpack_pack_map(pack, 14);
-    myco_pack_key_bool(pack, "leader", backup->owns_chain);
+    myco_pack_key_bool(pack, "leader", backup->uploads->owns_chain);
     myco_pack_key_u64(pack, "request_ms", slowest_store_request_ms(backup));
     myco_pack_key_str(pack, "check_error", maintenance->verify.error);
     myco_pack_key_str(pack, "delete_error", history.delete_error);
@@ -132,4 +133,11 @@ void core_backup_inspect(struct myco_core *core, msgpack_packer *pack)
     myco_pack_key_str(pack, "last_damage", maintenance->last_corruption);
     pack_corrupt_shards(backup, pack);
     pack_lost_segments(backup, pack);
+}
+
+void core_backup_pack_store_status(struct myco_core *core, msgpack_packer *pack)
+{
+    core_store_pack_status(core, 1, pack);
+    myco_pack_str(pack, "failing_loads");
+    backup_pack_failing_loads(core->backup, pack);
 }

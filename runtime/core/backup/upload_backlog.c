@@ -50,9 +50,9 @@ struct backup_shard_state *backup_get_shard_state(
     struct core_backup *backup, const struct core_replica *replica)
 {
     uint64_t key = backup_replica_map_key(replica);
-    struct backup_shard_state *shard_state = myco_map_get(&backup->shard_states, key);
+    struct backup_shard_state *shard_state = myco_map_get(&backup->uploads->shard_states, key);
     if (!shard_state)
-        myco_map_put(&backup->shard_states, key, shard_state = myco_alloc(sizeof *shard_state));
+        myco_map_put(&backup->uploads->shard_states, key, shard_state = myco_alloc(sizeof *shard_state));
     return shard_state;
 }
 
@@ -166,7 +166,7 @@ static void speed_up_snapshot_after_write(
     export->bytes_to_read += write->key.size + write->value.size + ITEM_OVERHEAD;
     if (write->op == MYCO_OP_EDIT && export->bytes_to_read < MYCO_TIME_SLICE_BYTES)
         export->bytes_to_read = MYCO_TIME_SLICE_BYTES;
-    backup_schedule_uploads(backup);
+    backup_schedule_uploads(backup->core);
 }
 
 /* Copies committed records to the upload queue once they fill half of the shard's in-memory log,
@@ -176,9 +176,9 @@ void backup_upload_backlog_on_commit(
 {
     struct core_backup *backup = replica->core->backup;
     (void)time_ms;
-    if (!backup || !backup->store) return;
+    if (!backup || !backup->uploads->store) return;
     struct backup_shard_state *uploaded =
-        myco_map_get(&backup->shard_states, backup_replica_map_key(replica));
+        myco_map_get(&backup->uploads->shard_states, backup_replica_map_key(replica));
     if (!uploaded || myco_shard_replica_set(replica->shard)->primary != replica->core->identity.id)
         return;
     struct shard_backlog *outbox =
@@ -255,7 +255,7 @@ static void start_export(struct core_backup *backup, struct backup_export *expor
     export->state = needs_multipart(backup, size) ? EXPORT_LARGE : EXPORT_SMALL;
     export->head.section.to = myco_shard_applied_offset(replica->shard);
     note_shard_size(&export->head.section, replica);
-    if (export->state == EXPORT_LARGE) backup_schedule_uploads(backup);
+    if (export->state == EXPORT_LARGE) backup_schedule_uploads(backup->core);
     backup_upload_holds_on_export(backup, replica);
 }
 
@@ -295,7 +295,7 @@ static int fail_export(struct core_backup *backup, struct backup_export *export,
             "septum=%llu hypha=%u error=\"%s\"", (unsigned long long)replica->septum,
             replica->index, myco_strerror(status));
     backup->backoff_until_ms = myco_now_ms(backup->core->env) + BACKOFF_MS;
-    backup_upload_now(backup, export->head.septum);
+    backup_upload_now(backup->core, export->head.septum);
     backup_export_free(backup, export);
     return status;
 }
@@ -481,7 +481,7 @@ static void export_shard_changes(
     struct backup_shard_state *uploaded = backup_get_shard_state(backup, replica);
     uint64_t from_offset = uploaded->end_offset, to = myco_shard_applied_offset(replica->shard);
     bool must_replace =
-        backup_has_diverged(replica, uploaded) && backup_may_move_end_back(backup, replica->septum);
+        backup_has_diverged(replica, uploaded) && backup_may_move_end_back(backup->core, replica->septum);
     if (!must_replace && (to < from_offset || (to == from_offset && !uploaded->rewrite))) return;
     core_activate(replica);
     struct shard_backlog *backlog = get_or_create_shard_backlog(backup, replica);
@@ -516,13 +516,13 @@ static void tick_export(struct core_backup *backup, struct backup_export *export
     if (export->state == EXPORT_WAITING) {
         if (start_snapshot(backup, export, backlog_replica(backup, export->backlog)) &&
             export->state == EXPORT_SMALL)
-            backup_upload_now(backup, septum);
+            backup_upload_now(backup->core, septum);
     } else if (export->state == EXPORT_SMALL && export->missed_upload &&
                backup_export_may_be_listed(backup, export)) {
         const struct backup_plan *plan = backup_find_upload_plan(backup, septum);
         export->missed_upload = false;
         if (plan && plan->due_ms > myco_now_ms(backup->core->env) + SCHEDULED_UPLOAD_WAIT_MS_MAX)
-            backup_upload_now(backup, septum);
+            backup_upload_now(backup->core, septum);
     }
 }
 

@@ -28,8 +28,6 @@ struct backup_time_slice {
     size_t bytes_done;
 };
 
-void backup_upload_backlog_on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
 /* Prepares an export (a snapshot or record range) of what the shard's backup lacks, unless one is
  * pending. Returns an export small enough for the next multi-shard object, or NULL. */
 struct backup_export *backup_prepare_shard_export(

@@ -10,31 +10,6 @@
 
 #define MEASURE_INTERVAL_MS 1000
 
-void backup_record_failure(struct core_backup *backup, const char *log_message, const char *message)
-{
-    struct myco_core *core = backup->core;
-    MYCO_METRIC_ADD(core->env->metrics, STORE_ERRORS, 1);
-    myco_text_copy(backup->last_error, sizeof backup->last_error, message ? message : "");
-    if (backup->failing_since_ms) return;
-    backup->failing_since_ms = myco_now_ms(core->env);
-    MYCO_WARN(core->env->log, "mycel", log_message, "error=\"%s\"", backup->last_error);
-}
-
-void backup_record_success(struct core_backup *backup)
-{
-    struct myco_core *core = backup->core;
-    uint64_t since_ms = backup->failing_since_ms;
-    backup->failing_since_ms = 0;
-    backup->maintenance->flush.progress_ms = myco_now_ms(core->env);
-    if (!backup->outage_reported) return;
-    uint64_t outage_seconds = (myco_now_ms(core->env) - since_ms) / 1000;
-    backup->outage_reported = false;
-    struct event_builder event = event_builder(MYCO_EVENT_STORE_BACK, core->name);
-    event_add_number(&event, "seconds", outage_seconds);
-    event_log_emit(core->event_log, &event, "the object store is reachable again after %llu s",
-        (unsigned long long)outage_seconds);
-}
-
 void backup_lag_on_stored(struct core_backup *backup, const struct backup_section *section)
 {
     struct core_replica *replica = core_replica_find(backup->core, section->septum, section->shard);
@@ -53,22 +28,22 @@ static void report_outage(struct core_backup *backup, uint64_t bytes)
 {
     struct myco_core *core = backup->core;
     struct event_builder event = event_builder(MYCO_EVENT_STORE_AWAY, core->name);
-    backup->outage_reported = true;
+    backup->uploads->outage_reported = true;
     event_add_number(&event, "behind_bytes", bytes);
-    event_add_text(&event, "reason", backup->last_error);
+    event_add_text(&event, "reason", backup->uploads->last_error);
     event_log_emit(core->event_log, &event,
         "the object store is unreachable, so new data is stored only on the nodes: %.140s",
-        backup->last_error);
+        backup->uploads->last_error);
 }
 
 bool core_backup_has_pending_work(struct myco_core *core)
 {
     const struct core_backup *backup = core->backup;
-    if (!backup || !backup->store) return false;
+    if (!backup || !backup->uploads->store) return false;
     if (backup->maintenance->request_count || backup->maintenance->job.stage) return true;
     if (!myco_list_empty(&backup->exports)) return true;
-    if (backup->epoch &&
-        (backup->manifest_dirty || backup->writing_manifest || !backup->owns_chain))
+    if (backup->uploads->epoch &&
+        (backup->manifest_dirty || backup->writing_manifest || !backup->uploads->owns_chain))
         return true;
     CORE_EACH_ACTIVE (replica, core) {
         const struct myco_septum_record *septum = core_septum_of(replica);
@@ -149,6 +124,6 @@ void backup_measure_lag(struct core_backup *backup)
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now_ms + 1 - oldest_ms);
     backup_update_metrics(backup);
     bool is_unreachable =
-        backup->failing_since_ms && now_ms - backup->failing_since_ms >= BACKUP_UNREACHABLE_MS;
-    if (is_unreachable && !backup->outage_reported) report_outage(backup, bytes);
+        backup->uploads->failing_since_ms && now_ms - backup->uploads->failing_since_ms >= BACKUP_UNREACHABLE_MS;
+    if (is_unreachable && !backup->uploads->outage_reported) report_outage(backup, bytes);
 }

@@ -31,24 +31,24 @@ static void on_put(int status, const char *message, void *data)
     upload->is_in_flight = false;
     if (status == MYCO_ECANCELED) return; /* The node is closing. */
     if (status) {
-        backup_record_failure(backup, "an upload to the object store failed; retrying", message);
+        backup_record_failure(backup->core, "an upload to the object store failed; retrying", message);
         backup->backoff_until_ms = myco_now_ms(core->env) + BACKOFF_MS;
         if (upload->bytes.size) return;
     } else {
         MYCO_METRIC_ADD(core->env->metrics, STORE_PUTS, 1);
-        backup_record_success(backup);
+        backup_record_success(backup->core);
         core_store_on_upload_succeeded(core, false);
         backup_record_store_latency(backup, upload->sent_ms);
         if (upload->export) upload->export->stored_count++;
     }
     backup_upload_abandon(upload);
     if (upload != &backup->batch_upload) {
-        backup_schedule_uploads(backup);
+        backup_schedule_uploads(backup->core);
     } else if (status == 0) {
         backup_report_uploads(backup);
     } else {
         backup_report_free(&backup->report);
-        backup_upload_now(backup, 0);
+        backup_upload_all_now(backup);
     }
 }
 
@@ -57,7 +57,7 @@ static void on_put(int status, const char *message, void *data)
 static void send_upload(struct backup_upload *upload)
 {
     struct core_backup *backup = upload->backup;
-    struct myco_object_store *store = backup->store;
+    struct myco_object_store *store = backup->uploads->store;
     char key[BACKUP_OBJECT_KEY_SIZE];
     backup_format_object_key(backup->core, upload->object_key_counter, key);
     upload->is_in_flight = true;

@@ -159,8 +159,9 @@ static bool has_enough_new_data(struct core_backup *backup, const struct backup_
 
 bool backup_plan_is_due(struct core_backup *backup, struct backup_plan *plan)
 {
+    plan->is_expedited |= myco_map_del(&backup->uploads->expedited_septa, plan->septum) != NULL;
     if (plan->is_expedited || myco_now_ms(backup->core->env) >= plan->due_ms) return true;
-    if (plan->is_object_level && backup->pending_ack_count) return true;
+    if (plan->is_object_level && backup->uploads->pending_ack_count) return true;
     if (is_cron_due(backup, plan)) return true;
     return has_enough_new_data(backup, plan);
 }
@@ -172,18 +173,18 @@ struct backup_plan *backup_find_upload_plan(struct core_backup *backup, uint64_t
     return NULL;
 }
 
-void backup_upload_now(struct core_backup *backup, uint64_t septum)
+void backup_upload_all_now(struct core_backup *backup)
 {
-    for (uint32_t i = 0; i < backup->upload_plan_count; i++)
-        backup->plans[i].is_expedited |= !septum || backup->plans[i].septum == septum;
+    for (uint32_t i = 0; i < backup->upload_plan_count; i++) backup->plans[i].is_expedited = true;
     core_note_activity(backup->core);
-    backup_schedule_uploads(backup);
+    backup_schedule_uploads(backup->core);
 }
 
 void core_backup_invalidate_plans(struct myco_core *core, uint64_t septum)
 {
     struct core_backup *backup = core->backup;
-    if (!backup || !backup->store) return;
+    if (!backup || !backup->uploads->store) return;
+    myco_map_del(&core->uploads->expedited_septa, septum);
     bool are_all_stale = backup->are_plans_stale && !backup->changed_septa.count;
     if (!septum || are_all_stale || backup->has_policy_failed)
         myco_map_free(&backup->changed_septa);
@@ -241,9 +242,9 @@ void backup_plans_rebuild(struct core_backup *backup)
     myco_map_free(&backup->changed_septa);
     backup_batch_free(backup); /* The batch's position refers to the old plans. */
     backup->maintenance->is_retention_set = false;
-    MYCO_MAP_EACH (struct backup_shard_state, uploaded, &backup->shard_states) {
+    MYCO_MAP_EACH (struct backup_shard_state, uploaded, &backup->uploads->shard_states) {
         if (uploaded->rewrite != BACKUP_REWRITE_REQUIRED) continue;
-        backup_upload_now(backup, 0);
+        backup_upload_all_now(backup);
         break;
     }
 }

@@ -2,7 +2,7 @@
  * waits in its subject's queue until the bus reports free capacity or its deadline passes. Later
  * messages on that subject join the queue, which preserves their order. Other subjects do not
  * wait. */
-#include "base/hash.h"
+#include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
 #include "core/common/publish.h"
 #include "core/stream/stream.h"
@@ -10,72 +10,9 @@
 
 #define TIMEOUT_CHECK_MS 50
 
-static uint64_t subject_hash(struct myco_slice subject)
-{
-    return myco_hash(subject.data, subject.size);
-}
-
-static struct myco_list *subject_queue(const struct myco_core *core, const struct myco_msg *msg)
-{
-    const struct myco_map *queues = &core->messages->publish_queues;
-    return queues->count ? myco_map_get(queues, subject_hash(msg->subject)) : NULL;
-}
-
-static int check_subjects(
-    const struct myco_core *core, const struct myco_msg *msg, struct myco_err *err)
-{
-    int rc = core_subject_check(core, msg->subject, err);
-    return rc || !msg->reply.size ? rc : core_subject_check(core, msg->reply, err);
-}
-
-static int check_headers_and_fence_supported(
-    const struct myco_core *core, const struct myco_msg *msg, struct myco_err *err)
-{
-    if (msg->headers.size && !myco_state_feature(core->state, MYCO_FEATURE_HEADERS))
-        return myco_err(err, MYCO_EVERSION,
-            "message headers are not available yet: a member runs an older version that cannot "
-            "read them");
-    if (msg->fence.name && !myco_state_feature(core->state, MYCO_FEATURE_TOPIC_FENCES))
-        return myco_err(err, MYCO_EVERSION,
-            "fencing tokens on messages are not available yet: a member runs an older version that "
-            "does not check them");
-    if (msg->id && !myco_state_feature(core->state, MYCO_FEATURE_TIMED))
-        return myco_err(err, MYCO_EVERSION,
-            "message IDs are not available yet: a member runs an older version that does not "
-            "support them");
-    return 0;
-}
-
-enum { DELIVER_NOW = 1, RELAYED = 2 }; /* See myco_core_publish_now() and myco_core_relay_now(). */
-
 static unsigned flags_of(const struct myco_pending_publish *pending)
 {
-    return pending->is_relayed ? RELAYED : 0;
-}
-
-static int publish_message(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
-    size_t *receivers, struct myco_err *err)
-{
-    int rc = check_headers_and_fence_supported(core, msg, err);
-    if (rc) return rc;
-    if (flags & RELAYED && myco_state_feature(core->state, MYCO_FEATURE_WIDE_SUBJECTS))
-        rc = myco_bus_relay(core->bus, msg, flags & DELIVER_NOW, receivers, err);
-    else if (flags & DELIVER_NOW)
-        rc = myco_bus_publish_now(core->bus, msg, receivers, err);
-    else
-        rc = myco_bus_publish_message(core->bus, msg, receivers, err);
-    if (rc == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
-    return rc;
-}
-
-int myco_core_publish(
-    struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
-{
-    if (subject_queue(core, msg))
-        return myco_err(err, MYCO_EFULL,
-            "other publishers are already waiting for buffer space on this subject; retry later");
-    int rc = check_subjects(core, msg, err);
-    return rc ? rc : publish_message(core, 0, msg, receivers, err);
+    return pending->is_relayed ? CORE_PUBLISH_RELAYED : 0;
 }
 
 static void finish_publish(struct myco_pending_publish *pending, int status, const char *message)
@@ -87,7 +24,7 @@ static void finish_publish(struct myco_pending_publish *pending, int status, con
 static void free_queue_if_empty(struct myco_core *core, uint64_t key, struct myco_list *queue)
 {
     if (!myco_list_empty(queue)) return;
-    myco_map_del(&core->messages->publish_queues, key);
+    myco_map_del(&core->publish_queues, key);
     myco_free(queue);
 }
 
@@ -95,35 +32,36 @@ static void free_queue_if_empty(struct myco_core *core, uint64_t key, struct myc
 static bool try_publish(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
     size_t *receivers, int *status, struct myco_err *err)
 {
-    *status = check_subjects(core, msg, err);
+    *status = core_check_subjects(core, msg, err);
     if (*status) return true;
-    if (!(flags & RELAYED) && core_stream_id_for_subject(core, msg->subject)) return false;
-    if (subject_queue(core, msg)) return false;
-    *status = publish_message(core, flags, msg, receivers, err);
+    if (!(flags & CORE_PUBLISH_RELAYED) && core_stream_id_for_subject(core, msg->subject))
+        return false;
+    if (core_subject_queue(core, msg)) return false;
+    *status = core_publish_message(core, flags, msg, receivers, err);
     return *status != MYCO_EFULL;
 }
 
 bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err)
 {
-    return try_publish(core, DELIVER_NOW, msg, receivers, status, err);
+    return try_publish(core, CORE_PUBLISH_NOW, msg, receivers, status, err);
 }
 
 bool myco_core_relay_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err)
 {
-    return try_publish(core, DELIVER_NOW | RELAYED, msg, receivers, status, err);
+    return try_publish(core, CORE_PUBLISH_NOW | CORE_PUBLISH_RELAYED, msg, receivers, status, err);
 }
 
 void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending)
 {
     myco_list_init(&pending->link);
     if (!pending->is_relayed && core_stream_store_and_publish(core, pending)) return;
-    struct myco_list *queue = subject_queue(core, &pending->msg);
+    struct myco_list *queue = core_subject_queue(core, &pending->msg);
     if (!queue) {
         queue = myco_alloc(sizeof *queue);
         myco_list_init(queue);
-        myco_map_put(&core->messages->publish_queues, subject_hash(pending->msg.subject), queue);
+        myco_map_put(&core->publish_queues, core_subject_hash(pending->msg.subject), queue);
     }
     pending->deadline_ms = myco_now_ms(core->env) + core->options.timeout_ms;
     myco_list_append(queue, &pending->link);
@@ -143,13 +81,39 @@ void myco_core_publish_or_enqueue(struct myco_core *core, struct myco_pending_pu
         myco_core_publish_enqueue(core, pending);
 }
 
+struct pending_message {
+    struct myco_pending_publish publishing;
+    char bytes[];
+};
+
+/* Ignores failures: delivery is at most once, and the bus already counts dropped messages. */
+static void on_published(struct myco_pending_publish *publishing, int status, const char *message)
+{
+    (void)status, (void)message;
+    myco_free(MYCO_CONTAINER(publishing, struct pending_message, publishing));
+}
+
+void core_publish_committed(struct myco_core *core, const struct myco_msg *msg)
+{
+    struct pending_message *pending = myco_try_alloc(sizeof *pending + myco_msg_size(msg));
+    if (!pending) {
+        MYCO_WARN(core->env->log, "cytoplasm", "dropped a message: out of memory", "bytes=%zu",
+            msg->data.size);
+        return;
+    }
+    *pending = (struct pending_message){0};
+    myco_msg_copy(&pending->publishing.msg, msg, pending->bytes);
+    pending->publishing.on_done = on_published;
+    myco_core_publish_or_enqueue(core, &pending->publishing);
+}
+
 static void retry_blocked_publishes(struct myco_core *core, struct myco_list *queue)
 {
     while (!myco_list_empty(queue)) {
         struct myco_pending_publish *next =
             MYCO_CONTAINER(queue->next, struct myco_pending_publish, link);
         struct myco_err err = {0};
-        int rc = publish_message(core, flags_of(next), &next->msg, NULL, &err);
+        int rc = core_publish_message(core, flags_of(next), &next->msg, NULL, &err);
         if (rc == MYCO_EFULL) return;
         finish_publish(next, rc, err.message);
     }
@@ -161,7 +125,7 @@ void core_publish_on_capacity_available(void *data)
     uint32_t cursor = 0;
     uint64_t key;
     struct myco_list *queue;
-    while ((queue = myco_map_next(&core->messages->publish_queues, &cursor, &key))) {
+    while ((queue = myco_map_next(&core->publish_queues, &cursor, &key))) {
         retry_blocked_publishes(core, queue);
         free_queue_if_empty(core, key, queue);
     }
@@ -175,7 +139,7 @@ static void fail_publishes(
     uint32_t cursor = 0;
     uint64_t key;
     struct myco_list *queue;
-    while ((queue = myco_map_next(&core->messages->publish_queues, &cursor, &key))) {
+    while ((queue = myco_map_next(&core->publish_queues, &cursor, &key))) {
         while (!myco_list_empty(queue)) {
             struct myco_pending_publish *next =
                 MYCO_CONTAINER(queue->next, struct myco_pending_publish, link);
@@ -191,7 +155,7 @@ static void expire_publishes(void *data)
     struct myco_core *core = data;
     fail_publishes(core, myco_now_ms(core->env), MYCO_ETIMEDOUT,
         "timed out waiting for space in a subscriber's buffer");
-    if (core->messages->publish_queues.count)
+    if (core->publish_queues.count)
         myco_timer_start(&core->messages->blocked_publish_timer, TIMEOUT_CHECK_MS, 0);
 }
 
@@ -204,5 +168,5 @@ void core_publish_backpressure_close(struct myco_core *core)
 {
     myco_timer_stop(&core->messages->blocked_publish_timer);
     fail_publishes(core, UINT64_MAX, MYCO_ECLOSED, "the node is closing");
-    myco_map_free(&core->messages->publish_queues);
+    myco_map_free(&core->publish_queues);
 }

@@ -8,9 +8,7 @@ struct core_messaging_state {
     struct myco_map inbox_requests; /* request number → struct inbox_request */
     uint64_t next_inbox_number;
     struct myco_bus_sub *inbox_sub;
-    struct myco_map publish_queues; /* subject hash → list of struct myco_pending_publish */
     struct myco_timer blocked_publish_timer;
-    bool has_warned_subject_truncation;
     struct myco_map queue_groups; /* name hash → struct core_queue_group */
     struct myco_deferred queue_groups_refresh;
     struct core_topics_rollout *topics; /* The `topics` policy result being applied. */
@@ -46,3 +44,5 @@ void core_publish_on_capacity_available(void *core);
 
 void core_reply_inbox_close(struct myco_core *core);
 void core_inbox_on_no_responders(struct myco_slice reply, void *core);
+/* Publishes a copy of a message that a committed write has produced. */
+void core_publish_committed(struct myco_core *core, const struct myco_msg *msg);

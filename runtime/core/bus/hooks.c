@@ -1,6 +1,7 @@
 /* The hooks of the bus component (core/common/subsystem.h). */
 #include "core/common/subsystem.h"
 
+#include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
 #include "core/bus/service_registration.h"
 #include "stream/pubsub/bus.h"
@@ -53,6 +54,8 @@ const struct core_component core_bus_component = {.open = open_bus,
     .on_members = core_queue_groups_invalidate,
     .on_election = core_topics_on_election,
     .on_policy = on_policy_changed,
+    .on_committed_message = core_publish_committed,
+    .on_failed = core_inbox_on_node_failed,
     .stop = stop_bus,
     .close = close_bus,
     .free = free_bus_state};

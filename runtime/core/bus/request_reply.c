@@ -10,7 +10,6 @@
 
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
-#include "core/common/failure.h"
 #include "stream/pubsub/bus.h"
 
 #define INBOX_PREFIX_SIZE      24 /* "_inbox.<16 hex>." */

@@ -14,6 +14,7 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/bus/bus_internal.h"
 #include "core/bus/service_registration.h"
+#include "core/client/client.h"
 #include "store/key_range.h"
 #include "stream/pubsub/bus.h"
 

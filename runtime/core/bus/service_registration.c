@@ -12,6 +12,7 @@
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/bus/bus_internal.h"
+#include "core/client/client.h"
 
 #define SERVICES_SPEC     "kind=cache hyphae=1 replicas=1"
 #define SERVICE_TTL_MS    10000

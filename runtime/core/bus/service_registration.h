@@ -1,7 +1,7 @@
 /* The service registry: a node offers services, and any node can look them up. */
 #pragma once
 
-#include "core/core.h"
+#include "core/common/context.h"
 
 #define CORE_SERVICES_SEPTUM            "_services"
 #define CORE_SERVICE_ADDRESS_MAX        255

@@ -8,6 +8,7 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
+#include "core/client/client.h"
 #include "core/election/election.h"
 #include "core/stream/stream.h"
 

@@ -18,8 +18,9 @@
 
 #include "base/hash.h"
 #include "base/parse_units.h"
+#include "core/cache/cache_internal.h"
 #include "core/client/cache_request_builders.h"
-#include "core/client/client_internal.h"
+#include "core/client/client.h"
 #include "core/client/op.h"
 
 #define CLAIMS_SEPTUM         "_loads"
@@ -31,7 +32,7 @@
 #define LOADER_REFCOUNT_MAX   65536 /* Limits the waiters and loads of one loader. */
 
 struct core_loader {
-    struct myco_list link; /* In core->client->loaders. */
+    struct myco_list link; /* In core->cache->loaders. */
     struct myco_core *core;
     uint64_t septum;
     struct myco_loader_options options;
@@ -298,7 +299,7 @@ static void read_at_primary(struct key_load *load)
     load->stage = READING;
     op->is_keyed = op->primary_only = true;
     op->is_idempotent = load->uses_leases; /* A lease request writes, but is safe to repeat. */
-    if (load->uses_leases) op->options.ttl_ms = loader->options.ttl_ms;
+    if (load->uses_leases) op->fields.backing.ttl_ms = loader->options.ttl_ms;
     myco_buf_append(&op->key, &load->key);
     core_op_start(op);
 }
@@ -330,7 +331,7 @@ static void store_with_load_lease(struct key_load *load, uint64_t ttl_ms)
             loader->septum, load->lease_version, step_timeout_ms(load), on_loaded_value_put, load);
     load->stage = STORING;
     load->joined_count_at_send = load->joined_caller_count;
-    op->options.ttl_ms = ttl_ms ? ttl_ms : loader->options.ttl_ms;
+    op->fields.backing.ttl_ms = ttl_ms ? ttl_ms : loader->options.ttl_ms;
     myco_buf_append(&op->key, &load->key);
     myco_buf_append(&op->value, &load->value);
     core_op_start(op);
@@ -483,7 +484,7 @@ void core_loaders_cancel_gets_of_caller(struct myco_core *core, const void *call
     struct myco_list reading, waiting, *item;
     myco_list_init(&reading);
     myco_list_init(&waiting);
-    MYCO_LIST_EACH (link, &core->client->loaders) {
+    MYCO_LIST_EACH (link, &core->cache->loaders) {
         struct core_loader *loader = MYCO_CONTAINER(link, struct core_loader, link);
         move_caller_waiters(&loader->waiters, caller, &reading);
         MYCO_MAP_EACH (struct key_load, load, &loader->loads_by_hash)
@@ -510,7 +511,7 @@ struct core_loader *core_loader_new(struct myco_core *core, uint64_t septum,
     myco_list_init(&loader->waiters);
     myco_list_init(&loader->loads);
     myco_list_init(&loader->queue);
-    myco_list_append(&core->client->loaders, &loader->link);
+    myco_list_append(&core->cache->loaders, &loader->link);
     return loader;
 }
 
@@ -554,6 +555,6 @@ static void close_loader(struct core_loader *loader)
 
 void core_loaders_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->client->loaders)
+    MYCO_LIST_EACH (link, &core->cache->loaders)
         close_loader(MYCO_CONTAINER(link, struct core_loader, link));
 }

@@ -1,7 +1,7 @@
 /* The core's implementation of loaders (read-through caching). See mycorrizal_backing.h. */
 #pragma once
 
-#include "core/core.h"
+#include "core/common/context.h"
 
 struct core_loader;
 

@@ -19,8 +19,10 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "core/cache/cache_internal.h"
 #include "core/client/cache_request_builders.h"
-#include "core/client/client_internal.h"
+#include "core/client/client.h"
+#include "core/election/election.h"
 
 #define POSITIONS_SEPTUM "write-behind"
 #define POSITIONS_SPEC   "kind=durable hyphae=1"
@@ -35,7 +37,7 @@
 #define QUEUED_CHANGE_BYTES_MAX (4 * 1024 * 1024)
 
 struct core_writer {
-    struct myco_list link; /* core->client->writers */
+    struct myco_list link; /* core->cache->writers */
     bool is_closed;        /* If set, the writer is freed once `leader_terms` is empty. */
     struct myco_core *core;
     uint64_t septum;
@@ -580,7 +582,7 @@ int core_writer_check_prefix(struct myco_core *core, uint64_t septum_id, const c
     bool has_conflict = registered &&
                         !prefixes_overlap(prefix, myco_buf_as_slice(&registered->prefix)) &&
                         is_led_elsewhere(core, election);
-    MYCO_LIST_EACH (link, &core->client->writers) {
+    MYCO_LIST_EACH (link, &core->cache->writers) {
         const struct core_writer *other = MYCO_CONTAINER(link, struct core_writer, link);
         has_conflict |= other->registration && strcmp(other->election, election) == 0 &&
                         myco_state_visible_septum(core->state, other->septum) == record &&
@@ -608,7 +610,7 @@ struct core_writer *core_writer_new(struct myco_core *core, uint64_t septum_id, 
     writer->cb = cb;
     writer->data = data;
     myco_list_init(&writer->leader_terms);
-    myco_list_append(&core->client->writers, &writer->link);
+    myco_list_append(&core->cache->writers, &writer->link);
     writer->registration = core_registration_new(core, septum_id, name, writer->options.prefix);
     writer->campaign = myco_core_campaign(core, writer->election, on_election, writer);
     return writer;
@@ -626,7 +628,7 @@ void core_writer_free(struct core_writer *writer)
 
 bool core_has_open_writer(const struct myco_core *core, const struct myco_septum_record *septum)
 {
-    MYCO_LIST_EACH (link, &core->client->writers) {
+    MYCO_LIST_EACH (link, &core->cache->writers) {
         const struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
         if (writer->registration &&
             myco_state_visible_septum(core->state, writer->septum) == septum)
@@ -638,7 +640,7 @@ bool core_has_open_writer(const struct myco_core *core, const struct myco_septum
 bool core_writers_deliver_now(struct myco_core *core, uint64_t septum_id, uint64_t since_ms)
 {
     bool has_unwritten_changes = false;
-    MYCO_LIST_EACH (link, &core->client->writers) {
+    MYCO_LIST_EACH (link, &core->cache->writers) {
         struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
         const struct myco_septum_record *septum =
             myco_state_visible_septum(core->state, writer->septum);
@@ -654,7 +656,7 @@ bool core_writers_deliver_now(struct myco_core *core, uint64_t septum_id, uint64
 
 void core_writers_stop(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->client->writers) {
+    MYCO_LIST_EACH (link, &core->cache->writers) {
         struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
         core_registration_free(writer->registration);
         writer->registration = NULL;
@@ -665,7 +667,7 @@ void core_writers_stop(struct myco_core *core)
 /* Closes all writers. Also frees state that awaits a batch, as the host completes no more. */
 void core_writers_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->client->writers) {
+    MYCO_LIST_EACH (link, &core->cache->writers) {
         struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
         struct myco_list *terms = &writer->leader_terms;
         writer->is_closed = false;

@@ -1,7 +1,7 @@
 /* The core's implementation of write-behind writers. See mycorrizal_backing.h. */
 #pragma once
 
-#include "core/core.h"
+#include "core/common/context.h"
 
 struct core_writer;
 struct myco_septum_record;

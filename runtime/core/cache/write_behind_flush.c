@@ -1,8 +1,7 @@
 #include "core/cache/write_behind_flush.h"
 
 #include "core/cache/write_behind.h"
-#include "core/client/client_internal.h"
-#include "core/common/failure.h"
+#include "core/cache/cache_internal.h"
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
@@ -14,7 +13,7 @@
 #define NO_WAIT_AFTER_TIMEOUT_MS 1000
 
 struct writer_flush {
-    struct myco_list link; /* In core->client->writer_flushes. */
+    struct myco_list link; /* In core->cache->writer_flushes. */
     struct myco_core *core;
     uint64_t septum, started_ms;
     struct myco_map shard_cutoffs; /* journal stream → struct flush_cutoff */
@@ -94,8 +93,8 @@ static void poll_flush(void *data)
     } else if (!has_unflushed_writes(flush)) {
         finish_flush(flush, 0, "");
     } else if (now_ms - flush->started_ms >= FLUSH_TIMEOUT_MS ||
-               now_ms < core->client->no_flush_until_ms) {
-        core->client->no_flush_until_ms = now_ms + NO_WAIT_AFTER_TIMEOUT_MS;
+               now_ms < core->cache->no_flush_until_ms) {
+        core->cache->no_flush_until_ms = now_ms + NO_WAIT_AFTER_TIMEOUT_MS;
         finish_flush(flush, MYCO_ETIMEDOUT, myco_strerror(MYCO_ETIMEDOUT));
     }
 }
@@ -108,7 +107,7 @@ void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb 
         .started_ms = myco_now_ms(core->env),
         .cb = cb,
         .data = data};
-    myco_list_append(&core->client->writer_flushes, &flush->link);
+    myco_list_append(&core->cache->writer_flushes, &flush->link);
     myco_timer_init(&flush->poll_timer, core->env, poll_flush, flush);
     myco_timer_start(&flush->poll_timer, FLUSH_POLL_INTERVAL_MS, FLUSH_POLL_INTERVAL_MS);
     poll_flush(flush);
@@ -116,7 +115,7 @@ void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb 
 
 void core_writers_flush_stop(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->client->writer_flushes)
+    MYCO_LIST_EACH (link, &core->cache->writer_flushes)
         finish_flush(
             MYCO_CONTAINER(link, struct writer_flush, link), MYCO_ECLOSED, "the node is closing");
 }

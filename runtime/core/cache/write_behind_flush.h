@@ -2,7 +2,7 @@
  * this: the unwritten changes of a durable septum survive a restart. */
 #pragma once
 
-#include "core/core.h"
+#include "core/common/context.h"
 
 /* Waits until this node's write-behind writers have saved the changes made so far, and its
  * primaries have no unsaved ones. `septum` 0 means all caches. It gives up after five seconds. `cb`

@@ -5,8 +5,9 @@
  * A keys-only watch signals which shards have changes. A shard is also read if the watch missed
  * changes, or the shard has a new primary. A failed read is repeated later, and a failed
  * acknowledgement makes the changes be delivered again. */
+#include "core/cache/cache_internal.h"
 #include "core/client/cache_request_builders.h"
-#include "core/client/client_internal.h"
+#include "core/client/client.h"
 #include "core/client/op.h"
 
 #define BATCH_SIZE_MAX    (4u * 1024 * 1024)

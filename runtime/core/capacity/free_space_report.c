@@ -5,7 +5,6 @@
 
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/controller.h"
-#include "core/replication/replication_internal.h"
 #include "core/serve/memory_pressure.h"
 #include "core/serve/serve.h"
 #include "core/shards/active_replicas.h"
@@ -58,7 +57,7 @@ static struct myco_space sum_replica_sizes(struct myco_core *core)
 
 static struct myco_headroom measure_headroom(struct myco_core *core)
 {
-    struct myco_space replicas = core->shards->capacity.local_replicas_size;
+    struct myco_space replicas = core->capacity->local_replicas_size;
     uint64_t free_disk = myco_disk_free_space(core->options.disk),
              reserve = core->options.disk_reserve_bytes;
     struct myco_headroom headroom = {
@@ -124,13 +123,13 @@ static void send_report(struct myco_core *core, uint64_t node, const struct myco
     if (report->failed || payload.failed ||
         core->transport->ops->send(
             core->transport, node, MYCO_LANE_DATA, MYCO_MESSAGE_SHARD_LOAD, &payload) != 0)
-        core->shards->capacity.was_report_missed = true;
+        core->capacity->was_report_missed = true;
     myco_buf_free(&payload);
 }
 
 static void report_capacity(struct myco_core *core)
 {
-    struct core_capacity_report_state *state = &core->shards->capacity;
+    struct core_capacity_report_state *state = core->capacity;
     struct myco_capacity *capacity = &core->controller->capacity;
     struct myco_headroom reported_headroom = myco_capacity_headroom(capacity, core->identity.id);
     struct myco_buf report = {0};
@@ -155,7 +154,7 @@ static void report_capacity(struct myco_core *core)
 
 static void report_capacity_now(struct myco_core *core)
 {
-    core->shards->capacity.sizes_may_have_changed = true;
+    core->capacity->sizes_may_have_changed = true;
     report_capacity(core);
 }
 
@@ -169,14 +168,14 @@ static void send_full_report(struct myco_core *core, uint64_t node)
     size_t head_size = report.size;
     write_shard_sizes(core, true, &report);
     if (report.size > head_size || headroom.hard.memory != UINT64_MAX ||
-        headroom.hard.disk != UINT64_MAX || node == core->shards->capacity.informed_leader)
+        headroom.hard.disk != UINT64_MAX || node == core->capacity->informed_leader)
         send_report(core, node, &report);
     myco_buf_free(&report);
 }
 
 void core_capacity_tick(struct myco_core *core)
 {
-    struct core_capacity_report_state *capacity = &core->shards->capacity;
+    struct core_capacity_report_state *capacity = core->capacity;
     uint64_t leader = myco_commands_leader(core->commands);
     capacity->sizes_may_have_changed |= !myco_list_empty(&core->active_replicas);
     if (myco_now_ms(core->env) - capacity->reported_ms >= REPORT_INTERVAL_MS ||

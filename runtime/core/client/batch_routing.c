@@ -1,12 +1,13 @@
 /* The client side of a batch. Sends one request per primary, and resends the changes that certainly
  * had no effect, until all have a result or the deadline passes. Each change has its own place in
  * the order of its key's writes, and is settled by itself if its outcome is unknown. */
-#include "core/client/batch_routing.h"
 #include "base/hash.h"
+#include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/client/write_attempts.h"
 #include "core/client/write_order.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/name_binding.h"
 
 #define BATCH_REQUEST_BYTES_MAX (2u * 1024 * 1024) /* A larger change is sent alone. */

@@ -8,9 +8,9 @@ struct core_op *core_backing_op_new(struct myco_core *core, enum core_backing_db
     uint64_t septum, uint64_t id, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct core_op *op = core_op_new(core, MYCO_REQUEST_BACKING, septum, timeout_ms, cb, data);
-    op->required_feature = MYCO_FEATURE_BACKING;
-    op->limit = action;
-    op->options.if_version = id;
+    op->fields.backing.action = action;
+    op->fields.backing.id = action == CORE_BACKING_INVALIDATE ? op->name_tag : id;
+    op->runs_alone = true;
     op->is_keyed = action <= CORE_BACKING_INVALIDATE;
     op->is_write = action == CORE_BACKING_FILL || action == CORE_BACKING_INVALIDATE;
     op->is_unordered = action == CORE_BACKING_FILL; /* Any write cancels the lease of a load. */

@@ -3,22 +3,16 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/backup/backup.h"
-#include "core/client/batch_routing.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
 #include "core/client/op.h"
 #include "core/client/write_attempts.h"
 #include "core/client/write_order.h"
-#include "core/common/failure.h"
-#include "core/engine/commands.h"
-#include "core/engine/engine.h"
 #include "core/member/member.h"
-#include "core/outbox/outbox.h"
-#include "core/reshard/reshard.h"
-#include "core/schedule/schedule.h"
+#include "core/object_store/uploads.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/name_binding.h"
@@ -27,11 +21,8 @@
 #include "core/serve/trace.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_receipts.h"
-#include "core/stream/append_order.h"
-#include "core/stream/stream.h"
 
 #define RETRY_INTERVAL_MS      10    /* The interval between attempts. */
-#define BUSY_DATABASE_WAIT_MS  10000 /* A Redis command's minimum wait for a busy database. */
 #define OPS_MAX                65536 /* The most operations in flight, and the most waiting ones. */
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
@@ -42,6 +33,12 @@ void core_result_copy_value(struct myco_result *result, struct myco_buf *copy, b
     myco_buf_bytes(copy, result->value.data, result->value.size);
     myco_result_set_value(result, copy);
     if (copy->failed && has_taken_effect) result->status = MYCO_EUNKNOWN;
+}
+
+static const struct core_retry_rule *rule_of(const struct core_op *op)
+{
+    static const struct core_retry_rule usual_rule;
+    return op->row->retry ? op->row->retry : &usual_rule;
 }
 
 static void count_op_in_ordered_gates(struct core_op *op, struct core_gates *gates)
@@ -63,7 +60,7 @@ static void deliver_result(void *data)
     myco_buf_free(&op->value);
     myco_buf_free(&op->result_value);
     myco_buf_free(&op->decoded_value);
-    myco_free((char *)op->options.fence.name);
+    myco_free((char *)op->fence.name);
     myco_free(op);
 }
 
@@ -75,23 +72,29 @@ static bool blocks_direct_writes(const struct core_op *op)
     if (op->kind == MYCO_REQUEST_WATCH)
         return !op->is_internal && op->value.size >= sizeof no_position &&
                memcmp(op->value.data, no_position, sizeof no_position) == 0;
-    return core_op_is_write(op) && !op->is_awaited;
+    return op->is_write && !op->is_awaited;
 }
 
-void core_count_ordered_ops(struct myco_core *core, uint64_t origin, struct core_gates *gates)
+struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
 {
+    const struct myco_septum_record *record = myco_state_visible_septum(core->state, septum);
+    struct core_gates *gates = core_gates_find(core, record ? record->id : septum);
+    if (gates || !record) return gates;
+    gates = core_gates_new(core, record);
     MYCO_LIST_EACH (item, &core->client->pending_ops) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
-        if (op->original_septum_id == origin && !op->result.message && blocks_direct_writes(op))
+        if (op->original_septum_id == record->origin_id && !op->result.message &&
+            blocks_direct_writes(op))
             count_op_in_ordered_gates(op, gates);
     }
+    return gates;
 }
 
 /* Lets later writes go ahead. The callback of a batch's request or of a settlement may continue
  * the write, so such an operation keeps its place until the callback has run. */
 static void end_write(struct core_op *op, int status)
 {
-    if (op->order.number) core_append_order_remove(op);
+    if (rule_of(op)->on_end) rule_of(op)->on_end(op);
     if (op->marks)
         core_abandoned_attempt_on_settled(op);
     else if (status == MYCO_EUNKNOWN && op->write_id.client && op->kind != MYCO_REQUEST_BATCH)
@@ -113,12 +116,8 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
     struct core_token *token = op->token_id ? core_token_find(op->core, op->token_id) : NULL;
     /* A submitted write still completes in the shard, so drop its result callback. */
     if (token) token->on_result = NULL;
-    if (op->batch) core_batch_discard_response(op->batch);
-    op->batch = NULL;
-    if (op->parked_watch) core_parked_watch_cancel(op->parked_watch);
-    if (op->parked_stream_request) core_parked_request_free(op->parked_stream_request);
-    op->parked_watch = NULL;
-    op->parked_stream_request = NULL;
+    if (op->wait.cancel) op->wait.cancel(op->wait.waiter);
+    op->wait.cancel = NULL;
     op->request_id = op->token_id = 0;
     op->result = *result;
     if (!op->hold_count) {
@@ -127,11 +126,11 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
     }
     snprintf(op->message, sizeof op->message, "%s", result->message ? result->message : "");
     op->result.message = op->message;
-    core_result_copy_value(&op->result, &op->result_value, core_op_is_write(op));
+    core_result_copy_value(&op->result, &op->result_value, op->is_write);
     myco_defer(op->core->env, &op->deferred, deliver_result, op);
 }
 
-static void fail_op(struct core_op *op, int status, const char *message)
+void core_op_fail(struct core_op *op, int status, const char *message)
 {
     struct myco_result result = {.status = status, .message = message};
     if (status == MYCO_EUNKNOWN) core_local_reads_on_result(op, &result, myco_bytes(NULL, 0));
@@ -169,26 +168,10 @@ static bool recover_from_unknown_outcome(struct core_op *op)
     return true;
 }
 
-static void extend_deadline(struct core_op *op, uint64_t ms)
+void core_op_extend_deadline(struct core_op *op, uint64_t ms)
 {
     uint64_t deadline_ns = myco_now_ns(op->core->env) + ms * 1000000;
     if (op->deadline_ns && op->deadline_ns < deadline_ns) op->deadline_ns = deadline_ns;
-}
-
-/* Returns true, and keeps `op` waiting, if the reply says that a long Redis command is running. */
-static bool handle_redis_busy(struct core_op *op, const struct myco_result *result)
-{
-    op->is_busy = false;
-    if (op->kind != MYCO_REQUEST_REDIS || result->status != MYCO_EBUSY) return false;
-    if (result->count == REDIS_STATUS_IN_PROGRESS) {
-        extend_deadline(op, op->core->options.timeout_ms);
-        return true;
-    }
-    if (!op->was_busy) extend_deadline(op, BUSY_DATABASE_WAIT_MS);
-    op->was_busy = op->is_busy = true;
-    if (op->is_last_try && op->deadline_ns) op->deadline_ns = 1;
-    core_op_requeue(op);
-    return true;
 }
 
 /* Keeps the reason for another attempt, to report it if the operation times out. */
@@ -213,11 +196,7 @@ static void wait_after_refusal(struct core_op *op, const struct myco_result *res
 /* Returns true if the operation goes on after this result of an attempt. May change `*result`. */
 static bool continues_after(struct core_op *op, struct myco_result *result)
 {
-    if (handle_redis_busy(op, result)) return true;
-    /* This refusal comes after a change of a consumer group, which may yet commit. */
-    bool has_changed_group = op->kind == MYCO_REQUEST_STREAM && op->is_write &&
-                             result->status == MYCO_EUNAVAILABLE && result->count;
-    if (has_changed_group) *result = (struct myco_result){MYCO_EUNKNOWN, ""};
+    if (rule_of(op)->on_result && rule_of(op)->on_result(op, result)) return true;
     if (result->status == MYCO_EUNKNOWN) {
         keep_reason(op, result);
         return recover_from_unknown_outcome(op);
@@ -253,7 +232,7 @@ void core_op_finish_get(struct core_op *op, const struct myco_result *result)
         rc = core_decompress_value(
             &septum->options, result->value, &op->decoded_value, &decoded.value);
     if (rc)
-        fail_op(op, rc, rc == MYCO_ECORRUPT ? core_corrupt_value_message : myco_strerror(rc));
+        core_op_fail(op, rc, rc == MYCO_ECORRUPT ? core_corrupt_value_message : myco_strerror(rc));
     else
         finish_op(op, &decoded);
 }
@@ -286,13 +265,41 @@ void core_ops_expire(struct myco_core *core)
     }
 }
 
+struct core_request core_op_request(const struct core_op *op)
+{
+    struct core_request request = {
+        .id = op->request_id, .septum = op->septum, .shard = op->shard, .write_id = op->write_id};
+    if (op->is_settling) {
+        request.kind = MYCO_REQUEST_SETTLE;
+        request.fields.settle.wants_result = !op->marks;
+        return request;
+    }
+    request.kind = op->kind;
+    request.key = myco_buf_unchecked_slice(&op->key);
+    request.value = myco_buf_unchecked_slice(&op->value);
+    request.fields = op->fields;
+    request.has_orders = core_op_has_trait(op, CORE_KIND_HAS_ORDERS);
+    request.orders = myco_buf_unchecked_slice(&op->orders);
+    request.fence = op->fence;
+    if (core_op_has_trait(op, CORE_KIND_TAG_IN_FIRST)) request.fields.wire.first = op->name_tag;
+    if (core_op_has_trait(op, CORE_KIND_TAG_IN_THIRD)) request.fields.wire.third = op->name_tag;
+    return request;
+}
+
+void core_op_write_request(const struct core_op *op, struct myco_buf *out)
+{
+    struct core_request request = core_op_request(op);
+    core_request_write(out, &request);
+    out->failed |= !op->is_settling && (op->key.failed || op->value.failed || op->orders.failed);
+}
+
 static void send_to_primary(struct core_op *op, uint64_t primary)
 {
     struct myco_core *core = op->core;
     struct myco_buf out = {0};
     op->request_id = ++core->client->next_request_id;
     core_attempt_begin(op);
-    core_request_write(&out, op);
+    core_op_write_request(op, &out);
     if (core->transport->ops->send(
             core->transport, primary, MYCO_LANE_DATA, MYCO_MESSAGE_REQUEST, &out)) {
         core_op_requeue(op);
@@ -300,7 +307,6 @@ static void send_to_primary(struct core_op *op, uint64_t primary)
     }
     op->state = CORE_OP_SENT;
     op->sent_to = primary;
-    if (op->kind == MYCO_REQUEST_TRACE) core_trace_on_sent(op);
     myco_map_put(&core->client->sent_requests, op->request_id, op);
 }
 
@@ -316,8 +322,11 @@ static void count_local_read(const struct core_op *op, const struct myco_result 
 static bool try_local_read(struct core_op *op)
 {
     struct myco_result result = {.message = ""};
+    struct core_replica *replica = core_replica_find(op->core, op->septum, op->shard);
     bool needs_name_check = op->name_tag && core_can_be_renamed(op->core, op->septum);
-    if (!needs_name_check && core_replica_try_get(op, &result)) {
+    if (op->fence.name || op->primary_only) return false;
+    if (replica && !needs_name_check &&
+        core_replica_try_get(replica, myco_buf_as_slice(&op->key), &result)) {
         count_local_read(op, &result);
         core_op_finish_get(op, &result);
         return true;
@@ -334,33 +343,30 @@ static bool compress_value(struct core_op *op, const struct myco_septum_options 
 {
     struct myco_buf buffer = {0};
     struct myco_slice stored_value;
-    bool is_fill = op->kind == MYCO_REQUEST_BACKING && op->limit == CORE_BACKING_FILL;
+    bool is_fill =
+        op->kind == MYCO_REQUEST_BACKING && op->fields.backing.action == CORE_BACKING_FILL;
     if ((op->kind != MYCO_REQUEST_PUT && !is_fill) || op->is_encoded || !options->is_compressed)
         return true;
     int rc = core_compress_value(options, myco_buf_as_slice(&op->value), &buffer, &stored_value);
     op->is_encoded = true;
     myco_buf_move(&op->value, &buffer);
-    if (rc) fail_op(op, rc, myco_strerror(rc));
+    if (rc) core_op_fail(op, rc, myco_strerror(rc));
     return rc == 0;
 }
 
-/* Redirects an operation after a resharding, to its key's new shard. A Redis operation goes to the
- * septum's only shard. An operation that names an old shard fails with ECOMPACTED, except a watch
- * while that shard still exists. Returns false if the operation failed. */
+/* Redirects an operation after a resharding, to its key's new shard. An operation that names an old
+ * shard fails with ECOMPACTED, except a watch while that shard still exists. Returns false if the
+ * operation failed. */
 static bool follow_resharding(struct core_op *op)
 {
     const struct myco_state *state = op->core->state;
     const struct myco_septum_record *current =
         myco_state_visible_septum(state, op->original_septum_id);
-    if (!current || current->id == op->septum || op->kind == MYCO_REQUEST_IMPORT) return true;
+    if (!current || current->id == op->septum || core_op_has_trait(op, CORE_KIND_KEEPS_SEPTUM))
+        return true;
     if (op->kind == MYCO_REQUEST_WATCH && myco_state_septum(state, op->septum)) return true;
-    if (op->kind == MYCO_REQUEST_REDIS && current->options.shard_count != 1) {
-        fail_op(op, MYCO_EINVAL,
-            "a Redis database needs one shard: run pulse septum reshard with --hyphae 1");
-        return false;
-    }
-    if (!op->is_keyed && op->kind != MYCO_REQUEST_REDIS) {
-        fail_op(op, MYCO_ECOMPACTED, "the septum was resharded during the operation: retry");
+    if (!op->is_keyed) {
+        core_op_fail(op, MYCO_ECOMPACTED, "the septum was resharded during the operation: retry");
         return false;
     }
     op->septum = current->id;
@@ -376,9 +382,9 @@ static void attempt_settlement(struct core_op *op)
     struct myco_core *core = op->core;
     const struct myco_septum_record *septum =
         op->original_septum_id ? myco_state_visible_septum(core->state, op->original_septum_id)
-                               : myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
+                               : myco_state_septum(core->state, op->septum);
     if (!septum || (op->marks && septum->id != op->septum)) {
-        fail_op(op, MYCO_ECLOSED, "the septum was deleted: open it again");
+        core_op_fail(op, MYCO_ECLOSED, "the septum was deleted: open it again");
         return;
     }
     if (septum->id != op->septum) {
@@ -402,40 +408,34 @@ static void attempt_op(struct core_op *op)
         attempt_settlement(op);
         return;
     }
-    if (op->kind == MYCO_REQUEST_TIMED && !core_timed_route_request(op)) return;
+    const struct core_retry_rule *rule = rule_of(op);
+    if (rule->prepare && !rule->prepare(op)) return;
     if (op->original_septum_id && !follow_resharding(op)) return;
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
     if (!septum) {
         if (myco_state_septum_is_deleted(core->state, op->septum))
-            fail_op(op, MYCO_ECLOSED, "the septum was deleted: open it again");
+            core_op_fail(op, MYCO_ECLOSED, "the septum was deleted: open it again");
         else
-            fail_op(op, MYCO_EINVAL, "no such septum");
+            core_op_fail(op, MYCO_EINVAL, "no such septum");
         return;
     }
-    if (septum->options.stream && core_op_is_write(op) && op->kind != MYCO_REQUEST_STREAM &&
-        op->kind != MYCO_REQUEST_TRACE && op->kind != MYCO_REQUEST_OUTBOX) {
-        fail_op(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
+    if (septum->options.stream && op->is_write &&
+        !core_op_has_trait(op, CORE_KIND_WRITES_STREAMS)) {
+        core_op_fail(op, MYCO_ENOTSUP, "key-value operations are not supported on a stream");
         return;
     }
     if (core_is_renamed(core, op->septum, op->name_tag)) {
-        fail_op(op, MYCO_ECLOSED, REDIS_RENAMED_MESSAGE);
-        return;
-    }
-    if (op->kind == MYCO_REQUEST_REDIS &&
-        !core_redis_name_is_current(core, op->septum, op->options.if_version)) {
-        fail_op(op, MYCO_EFENCED, REDIS_RENAMED_MESSAGE);
+        core_op_fail(op, MYCO_ECLOSED, CORE_RENAMED_MESSAGE);
         return;
     }
     if (core_op_needs_inactive_feature(op))
         return; /* Retry: features activate soon after bootstrap. */
     char reason[160];
-    int rc = op->options.fence.name
-                 ? core_fence_check(core, &op->options.fence, septum, reason, sizeof reason)
-                 : 0;
+    int rc = op->fence.name ? core_fence_check(core, &op->fence, septum, reason, sizeof reason) : 0;
     /* Retry later: a needed feature is not active yet, or this node's Raft log is behind. */
     if (rc == MYCO_EVERSION || rc == MYCO_EUNAVAILABLE) return;
     if (rc) {
-        fail_op(op, rc, reason);
+        core_op_fail(op, rc, reason);
         return;
     }
     if (!compress_value(op, &septum->options)) return;
@@ -443,12 +443,11 @@ static void attempt_op(struct core_op *op)
     const struct myco_shard_record *shard_record = &septum->shards[op->shard];
     uint64_t primary = shard_record->set.primary;
     if (!primary || shard_record->from_store) return;
-    /* Only the primary knows which requests to a stream need `min_in_sync` replicas. */
-    if (core_op_is_write(op) && op->kind != MYCO_REQUEST_STREAM &&
+    if (op->is_write && !core_op_has_trait(op, CORE_KIND_IS_PARTITIONED) &&
         shard_record->set.in_sync_count < septum->options.min_in_sync)
         return;
     if (!myco_list_empty(&core->client->registrations) && core_registrations_must_delay(op)) return;
-    if (op->order.number && !core_append_order_prepare_send(op)) return;
+    if (rule->may_send && !rule->may_send(op, primary)) return;
     op->waits_for_write = core_order_must_wait(op) || core_op_meets_unsettled_write(op);
     if (op->waits_for_write) return;
     if (primary == core->identity.id) {
@@ -480,8 +479,7 @@ static bool extend_deadline_for_object_store(struct core_op *op)
     const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
     uint64_t allowance_ms = core_backup_extra_timeout_ms(op->core);
     if (!op->has_default_timeout || !op->deadline_ns || op->state == CORE_OP_WAITING || !septum ||
-        !septum->options.object_level || !core_op_is_write(op) ||
-        allowance_ms <= op->timeout_extension_ms)
+        !septum->options.object_level || !op->is_write || allowance_ms <= op->timeout_extension_ms)
         return false;
     op->deadline_ns += (allowance_ms - op->timeout_extension_ms) * 1000000;
     op->timeout_extension_ms = allowance_ms;
@@ -497,21 +495,11 @@ static void on_deadline(struct core_op *op)
         return;
     }
     if (extend_deadline_for_object_store(op)) return;
-    if (op->is_busy && op->deadline_ns && op->state == CORE_OP_WAITING) {
-        fail_op(
-            op, MYCO_EBUSY, "the database is busy running a script or a long command; retry later");
-        return;
-    }
-    if (op->is_busy && op->deadline_ns) { /* A retry is in flight, so wait for its response. */
-        op->is_busy = false;
-        op->deadline_ns = myco_now_ns(op->core->env) + UINT64_C(1000000000);
-        op->is_last_try = true;
-        return;
-    }
+    if (rule_of(op)->on_deadline && rule_of(op)->on_deadline(op)) return;
     int status = core_op_timeout_reason(op, message, sizeof message);
     /* A stopped node keeps the status, because ECLOSED would mean that the septum was deleted. */
     struct myco_err cause;
-    fail_op(op, status, core_check_not_failed(op->core, &cause) ? cause.message : message);
+    core_op_fail(op, status, core_check_not_failed(op->core, &cause) ? cause.message : message);
 }
 
 /* If nothing awaits a retry, delays the timer until the next deadline, which may be far off. */
@@ -538,7 +526,7 @@ static void extend_after_process_pause(struct core_op *op, uint64_t started_ns, 
         op->deadline_ns >= now_ns + PROCESS_PAUSE_GRACE_MS * UINT64_C(1000000))
         return;
     op->extended_for_pause = true;
-    extend_deadline(op, PROCESS_PAUSE_GRACE_MS);
+    core_op_extend_deadline(op, PROCESS_PAUSE_GRACE_MS);
 }
 
 /* A write with an unknown outcome must go on, and a watch would repeat its poll at once. */
@@ -549,7 +537,7 @@ static bool is_limited(const struct core_op *op)
 
 static void fail_at_limit(struct core_op *op)
 {
-    fail_op(op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
+    core_op_fail(op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
 }
 
 /* Also limits the waiting operations. That is done here, not at their start, so that a shard that
@@ -579,9 +567,23 @@ bool core_ops_has_pending_write_to(struct myco_core *core, uint64_t node)
 {
     MYCO_LIST_EACH (item, &core->client->pending_ops) {
         const struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
-        if (op->state == CORE_OP_SENT && op->sent_to == node && core_op_is_write(op)) return true;
+        if (op->state == CORE_OP_SENT && op->sent_to == node && op->is_write) return true;
     }
     return false;
+}
+
+void core_ack_leaving_peers(struct myco_core *core)
+{
+    uint32_t cursor = 0;
+    uint64_t id;
+    struct core_peer *peer;
+    while ((peer = myco_map_next(&core->peers, &cursor, &id))) {
+        if (!peer->is_leaving || peer->has_no_requests_left) continue;
+        if (core->events.stop_calls && core->events.stop_calls(id, core->events.data)) continue;
+        if (core_ops_has_pending_write_to(core, id)) continue;
+        peer->has_no_requests_left = true;
+        core_send_farewell(core, id, CORE_FAREWELL_DRAINED);
+    }
 }
 
 void core_ops_peer_down(struct myco_core *core, uint64_t node)
@@ -591,8 +593,8 @@ void core_ops_peer_down(struct myco_core *core, uint64_t node)
         if (op->state != CORE_OP_SENT || op->sent_to != node) continue;
         if (!op->is_settling) op->message[0] = 0;
         if (recover_from_unknown_outcome(op)) continue;
-        if (core_op_is_write(op))
-            fail_op(op, MYCO_EUNKNOWN,
+        if (op->is_write)
+            core_op_fail(op, MYCO_EUNKNOWN,
                 "the connection to the primary was lost; the write may have been applied");
         else
             core_op_requeue(op);
@@ -611,8 +613,8 @@ void core_ops_close(struct myco_core *core)
         if (op->result.message)
             deliver_result(op);
         else
-            fail_op(op, was_sent && core_op_is_write(op) ? MYCO_EUNKNOWN : MYCO_ECLOSED,
-                "the node is closing");
+            core_op_fail(
+                op, was_sent && op->is_write ? MYCO_EUNKNOWN : MYCO_ECLOSED, "the node is closing");
     }
     myco_map_free(&core->client->sent_requests);
     core_tokens_clear_result_callbacks(core);
@@ -639,6 +641,8 @@ struct core_op *core_op_new(struct myco_core *core, enum myco_request kind, uint
     struct core_op *op = myco_alloc(sizeof *op);
     op->core = core;
     op->kind = kind;
+    op->row = &core->request_kinds[kind];
+    op->is_write = core_op_has_trait(op, CORE_KIND_WRITES);
     op->septum = core_reference_id(septum);
     op->name_tag = core_reference_tag(septum);
     const struct myco_septum_record *record = myco_state_septum(core->state, op->septum);
@@ -675,9 +679,9 @@ void core_op_start(struct core_op *op)
     else if (op->core->client->sent_requests.count >= OPS_MAX && is_limited(op))
         fail_at_limit(op);
     else if (op->key.failed || op->value.failed)
-        fail_op(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
-    else if (op->core->leaving && !core_leave_is_pending(op->core))
-        fail_op(op, MYCO_ECLOSED, "the node is closing");
+        core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
+    else if (op->core->leaving && !op->core->is_leave_pending)
+        core_op_fail(op, MYCO_ECLOSED, "the node is closing");
     else
         attempt_op(op);
     op->hold_count--;
@@ -686,12 +690,12 @@ void core_op_start(struct core_op *op)
 void core_op_reject(struct core_op *op, int status, const char *message)
 {
     op->hold_count++;
-    fail_op(op, status, message);
+    core_op_fail(op, status, message);
     op->hold_count--;
 }
 
 void core_op_set_fence(struct core_op *op, const struct myco_fence *fence)
 {
-    op->options.fence = *fence;
-    if (fence->name) op->options.fence.name = myco_strdup(fence->name);
+    op->fence = *fence;
+    if (fence->name) op->fence.name = myco_strdup(fence->name);
 }

@@ -20,10 +20,6 @@ struct core_client_component_state {
     uint64_t last_retry_check_ns;    /* when the operations were last checked */
     struct myco_list watches;        /* watch.c */
     struct myco_list local_septa;    /* local_reads.c */
-    struct myco_list loaders;        /* the registered loaders (read_through.c) */
-    struct myco_list writers;        /* write_behind.c */
-    struct myco_list writer_flushes; /* write_behind_flush.c */
-    uint64_t no_flush_until_ms;
     struct myco_list registrations;           /* write_behind_registration.c */
     struct myco_list septum_requests;         /* septa.c: pending opens and deletions */
     struct myco_map logged_option_mismatches; /* septa.c: option mismatches already logged */
@@ -40,15 +36,3 @@ struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, 
     struct core_shard_position from, unsigned wait_ms, myco_result_cb cb, void *data);
 /* Sets where a poll starts, and how long it waits for changes. Epoch 0 means now. */
 void core_poll_set_position(struct core_op *op, struct core_shard_position from, unsigned wait_ms);
-/* Returns whether some shard had more changes than its last page. Another page then follows. */
-bool core_watch_is_behind(const struct core_watch *watch);
-
-/* The response to MYCO_REQUEST_WATCH. */
-struct core_watch_reply {
-    struct core_shard_position position; /* Where the next poll starts. */
-    struct myco_change_event *events;    /* Their slices point into the response. */
-    uint32_t count;
-};
-/* The caller frees `events`. Fails with MYCO_EPROTO or MYCO_ENOMEM, and then leaves `reply` as it
- * is. */
-int core_watch_decode(struct myco_slice response, struct core_watch_reply *reply);

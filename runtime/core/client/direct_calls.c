@@ -190,11 +190,6 @@ static enum core_direct_step route(struct core_direct_call *call)
     return call->peer && fits ? CORE_DIRECT_SEND : CORE_DIRECT_USE_LOOP;
 }
 
-static struct myco_buf borrow_as_buf(struct myco_slice bytes)
-{
-    return (struct myco_buf){.data = (uint8_t *)(uintptr_t)bytes.data, .size = bytes.size};
-}
-
 /* A plain put or delete costs the primary less than a general change, and its value is compressed
  * here. */
 void core_direct_call_write_request(struct core_direct_call *call, uint64_t tag,
@@ -203,30 +198,31 @@ void core_direct_call_write_request(struct core_direct_call *call, uint64_t tag,
     const struct myco_change *change = call->change;
     const struct core_gates *gates = call->gates;
     struct myco_buf value = {0};
-    struct core_op op = {.request_id = tag,
+    struct core_request request = {.id = tag,
         .septum = gates->septum,
         .shard = (uint32_t)(call->gate - gates->gates),
-        .key = borrow_as_buf(change->key)};
+        .key = change->key};
     if (!call->is_write) {
-        op.kind = MYCO_REQUEST_GET;
+        request.kind = MYCO_REQUEST_GET;
     } else if (call->is_plain) {
-        op.kind = change->kind == MYCO_CHANGE_PUT ? MYCO_REQUEST_PUT : MYCO_REQUEST_DEL;
-        op.options = (struct myco_put_options){.ttl_ms = change->ttl_ms,
-            .if_version = change->if_version,
-            .if_absent = change->if_absent};
-        op.value = borrow_as_buf(change->value);
-        if (op.kind == MYCO_REQUEST_PUT && core_reads_compress_value(gates, change->value, &value))
-            op.value = value;
+        request.kind = change->kind == MYCO_CHANGE_PUT ? MYCO_REQUEST_PUT : MYCO_REQUEST_DEL;
+        request.fields.write.if_version = change->if_version;
+        request.fields.write.ttl_ms = change->ttl_ms;
+        request.fields.write.if_absent = change->if_absent;
+        request.value = change->value;
+        if (request.kind == MYCO_REQUEST_PUT &&
+            core_reads_compress_value(gates, change->value, &value))
+            request.value = myco_buf_unchecked_slice(&value);
     } else {
-        op.kind = MYCO_REQUEST_CHANGE;
+        request.kind = MYCO_REQUEST_CHANGE;
         core_change_write(change, &value);
-        op.value = value;
+        request.value = myco_buf_unchecked_slice(&value);
     }
     /* A connection has one write at a time, so it is a client of its own, whose floor is that. */
     uint64_t sequence = call->is_write ? core_sequences_take(gates->reads, 1) : 0;
-    if (sequence) op.write_id = (struct core_write_id){tag, sequence, sequence};
-    call->write_id = op.write_id;
-    core_request_write(out, &op);
+    if (sequence) request.write_id = (struct core_write_id){tag, sequence, sequence};
+    call->write_id = request.write_id;
+    core_request_write(out, &request);
     out->failed |= value.failed;
     myco_buf_free(&value);
     if (!timeout_ms) timeout_ms = LOAD_RELAXED(&gates->reads->timeout_ms);

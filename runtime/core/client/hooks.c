@@ -2,9 +2,6 @@
 #include "core/common/subsystem.h"
 
 #include "base/hash.h"
-#include "core/cache/read_through.h"
-#include "core/cache/write_behind.h"
-#include "core/cache/write_behind_flush.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
 #include "core/client/write_attempts.h"
@@ -21,9 +18,6 @@ static void open_client(struct myco_core *core)
     myco_list_init(&core->client->open_attempts);
     myco_list_init(&core->client->watches);
     myco_list_init(&core->client->local_septa);
-    myco_list_init(&core->client->loaders);
-    myco_list_init(&core->client->writers);
-    myco_list_init(&core->client->writer_flushes);
     myco_list_init(&core->client->registrations);
     myco_list_init(&core->client->septum_requests);
     myco_timer_init(&core->client->retry_timer, core->env, on_retry_timer, core);
@@ -55,14 +49,11 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
     core_local_reads_drop(core, septum->id);
 }
 
-/* Closes the users of operations (writers, watches, caches) before the operations themselves. */
+/* Closes the users of operations (watches, near caches) before the operations themselves. */
 static void stop_client(struct myco_core *core)
 {
-    core_writers_flush_stop(core);
-    core_writers_stop(core);
     core_watches_close(core);
     core_local_reads_close(core);
-    core_loaders_close(core);
     core_septa_close(core);
     core_ops_close(core);
 }
@@ -70,7 +61,6 @@ static void stop_client(struct myco_core *core)
 static void close_client(struct myco_core *core)
 {
     myco_timer_stop(&core->client->retry_timer);
-    core_writers_close(core);
 }
 
 static void free_client_state(struct myco_core *core)
@@ -87,6 +77,7 @@ const struct core_component core_client_component = {.open = open_client,
     .on_peer_down = core_ops_peer_down,
     .on_lease = on_lease_changed,
     .on_septum = on_septum_changed,
+    .on_failed = core_ops_expire,
     .stop = stop_client,
     .close = close_client,
     .free = free_client_state};

@@ -1,7 +1,8 @@
 /* Starts the operations that read or write a single key. */
-#include "core/client/batch_routing.h"
+#include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 
 static void start_keyed_op(struct core_op *op, struct myco_slice key)
 {
@@ -40,7 +41,12 @@ void myco_core_write(struct myco_core *core, uint64_t septum, struct myco_slice 
         core_op_new(core, kind, septum, options ? options->timeout_ms : 0, cb, data);
     op->is_encoded = flags & MYCO_WRITE_STORED;
     op->is_awaited = flags & MYCO_WRITE_AWAITED;
-    if (options) op->options = *options, core_op_set_fence(op, &options->fence);
+    if (options) {
+        op->fields.write.if_version = options->if_version;
+        op->fields.write.ttl_ms = options->ttl_ms;
+        op->fields.write.if_absent = options->if_absent;
+        core_op_set_fence(op, &options->fence);
+    }
     myco_buf_bytes(&op->value, value.data, value.size);
     start_keyed_op(op, key);
 }

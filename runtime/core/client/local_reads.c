@@ -13,11 +13,11 @@
  * Until then, gets go to the primary. docs/internals/replica-reads.md has more. */
 #include "core/client/local_reads.h"
 
-#include "core/client/batch_routing.h"
 #include "core/client/client_internal.h"
 #include "core/client/near_cache.h"
 #include "core/client/op.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/scan.h"
 #include "core/serve/serve.h"
@@ -317,7 +317,7 @@ bool core_local_reads_try_get(struct core_op *op, struct myco_result *result)
     struct myco_core *core = op->core;
     const struct myco_septum_record *record = myco_state_septum(core->state, op->septum);
     enum myco_read_mode mode = record->options.read_mode;
-    if (mode == MYCO_READ_PRIMARY || op->options.fence.name || op->primary_only) return false;
+    if (mode == MYCO_READ_PRIMARY) return false;
     if (mode == MYCO_READ_LOCAL && !core_replica_find(core, op->septum, op->shard)) return false;
     struct local_shard *shard = use_shard(core, record, op->shard);
     bool may_answer = update_shard(shard);

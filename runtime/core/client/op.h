@@ -1,7 +1,7 @@
 /* An operation that this node has started as a client, from its creation to its callback. */
 #pragma once
 
-#include "core/common/context.h"
+#include "core/serve/request.h"
 
 enum core_op_state { CORE_OP_WAITING, CORE_OP_SENT, CORE_OP_LOCAL };
 
@@ -22,29 +22,33 @@ struct core_op {
     struct myco_core *core;
     enum core_op_state state;
     enum myco_request kind;
+    const struct core_request_kind *row;
     uint64_t septum;
     uint64_t original_septum_id; /* The septum's ID before any resharding. */
     uint32_t name_tag;           /* The name that the septum must have, or 0. See name_binding.h. */
     uint32_t shard;
     struct myco_buf key, value; /* For SCAN: the prefix and the last key read. */
-    struct myco_put_options options;
-    uint32_t limit;
-    bool keys_only, is_keyed;
+    union core_request_fields fields;
+    struct myco_fence fence;
+    bool is_keyed;
     bool primary_only; /* GET: bypass local replicas and the near cache. */
     bool is_internal;  /* WATCH: no caller sees its result. */
-    bool is_write;     /* Marks a write, for request kinds that can either read or write. */
-    enum myco_feature required_feature;     /* A feature needed besides that of `kind`, or 0. */
-    struct core_batch *batch;               /* For a BATCH that is served locally. */
-    struct core_parked_watch *parked_watch; /* For a WATCH that is served locally. */
-    struct core_parked_request *parked_stream_request; /* A stream request waiting on this node. */
+    bool is_write;
+    enum myco_feature required_feature; /* A feature needed besides that of `kind`, or 0. */
+    struct core_wait wait;              /* Set while it waits on this node's primary. */
     bool is_awaited; /* Its caller is blocked, so cannot make a later call that overtakes it. */
     struct core_gates
         /* The gates in which this write is counted, so that direct writes cannot overtake it. */
         *counted_in_gates;
-    bool is_idempotent;   /* After an unknown outcome, it may be repeated even without a receipt. */
-    bool maybe_applied;   /* An earlier attempt had an unknown outcome. */
-    bool is_repeatable;   /* Another attempt can change neither data nor result, so it has no ID. */
-    bool is_unordered;    /* It neither waits for other writes to its key, nor delays them. */
+    bool is_idempotent; /* After an unknown outcome, it may be repeated even without a receipt. */
+    bool maybe_applied; /* An earlier attempt had an unknown outcome. */
+    bool is_repeatable; /* Another attempt can change neither data nor result, so it has no ID. */
+    bool is_unordered;  /* It neither waits for other writes to its key, nor delays them. */
+    /* The primary evaluates it on committed data only. It waits until its predecessor has finished,
+     * and never counts as in flight, so its successor waits too. */
+    bool runs_alone;
+    bool
+        makes_room; /* It passes predecessors that wait for room, which only it may be able to make. */
     bool is_settling;     /* Its requests settle the attempt `write_id` (write_attempts.h). */
     bool waits_for_write; /* An earlier write of this node has prevented its last attempt. */
     struct core_write_id write_id;
@@ -62,8 +66,8 @@ struct core_op {
     bool has_default_timeout; /* A default timeout is extended if the object store is slow. */
     bool extended_for_pause;  /* Its default timeout was extended after a pause of this process. */
     uint64_t timeout_extension_ms;
-    bool was_busy, is_busy;      /* REDIS: the database was busy on some attempt; on the last. */
-    bool is_last_try;            /* REDIS: if the database is busy again, fail and do not retry. */
+    bool was_busy, is_busy;      /* COMMANDS: the database was busy on some attempt; on the last. */
+    bool is_last_try;            /* COMMANDS: fail if the database is busy again. */
     void (*on_lost)(void *data); /* Called when the operation is requeued. May be NULL. */
     uint64_t near_sequence; /* GET: the near cache's change count + 1 when sent. 0: don't cache. */
     uint64_t version_min;   /* GET: the lowest version that a replica or cache may return. */
@@ -79,6 +83,23 @@ struct core_op {
     bool is_encoded; /* PUT: `value` is in its stored form (serve/value_compression.h). */
     struct myco_buf decoded_value; /* GET: the decompressed value. */
 };
+
+/* How a kind of request differs from the usual rule, which retries an attempt that certainly had no
+ * effect until the deadline. Each function may be NULL. */
+struct core_retry_rule {
+    /* Runs first in each attempt. Returns false if the operation must wait, or has ended. */
+    bool (*prepare)(struct core_op *op);
+    bool (*may_send)(struct core_op *op, uint64_t primary); /* Runs once the primary is known. */
+    /* These return true if they have dealt with the result, which they may change, or the deadline. */
+    bool (*on_result)(struct core_op *op, struct myco_result *result);
+    bool (*on_deadline)(struct core_op *op);
+    void (*on_end)(struct core_op *op);
+};
+
+static inline bool core_op_has_trait(const struct core_op *op, unsigned trait)
+{
+    return op->row->traits & trait;
+}
 
 /* Creates an operation. Fill it in, and then start it.
  * `septum` is an ID or a reference (name_binding.h). */
@@ -98,6 +119,8 @@ void core_op_cancel(struct core_op *op); /* Its callback will not run. */
 void core_op_requeue(struct core_op *op); /* Queues the operation for another attempt. */
 /* Finishes or requeues the operation, depending on the status. The message may be empty. */
 void core_op_on_result(struct core_op *op, const struct myco_result *result);
+void core_op_fail(struct core_op *op, int status, const char *message);
+void core_op_extend_deadline(struct core_op *op, uint64_t ms); /* To at least `ms` from now. */
 void core_op_finish_or_retry(struct core_op *op, int status, const char *message, uint64_t version);
 /* Finishes a get, after decoding the value from its stored form. */
 void core_op_finish_get(struct core_op *op, const struct myco_result *result);
@@ -105,21 +128,12 @@ void core_op_finish_get(struct core_op *op, const struct myco_result *result);
 /* local_primary.c: serves the operation on this node. It may have been freed on return. */
 void core_op_serve_locally(struct core_op *op);
 
-bool core_op_is_write(const struct core_op *op);
+/* Returns the request for the operation's current attempt, which borrows from the operation. */
+struct core_request core_op_request(const struct core_op *op);
+void core_op_write_request(const struct core_op *op, struct myco_buf *out);
 /* Makes `result` refer to a copy of its value. If memory is short, the result fails, and a
  * successful write becomes EUNKNOWN, so that the caller does not take it for rejected. */
 void core_result_copy_value(struct myco_result *result, struct myco_buf *copy, bool is_write);
 bool core_op_needs_inactive_feature(const struct core_op *op);
 /* Returns the status of an operation whose deadline has passed, and writes the error message. */
 int core_op_timeout_reason(const struct core_op *op, char *message, size_t size);
-
-/* The wire format (request_codec.c). Any thread may call these functions. */
-#define CORE_ERROR_MESSAGE_SIZE 160
-void core_request_write(struct myco_buf *out, const struct core_op *op);
-/* Returns the request ID, or 0 if malformed. `result` points into `*payload` and `message`.
- * Advances `*payload` to what follows the result (serve/shard_positions.h). */
-uint64_t core_response_read(
-    struct myco_slice *payload, struct myco_result *result, char message[CORE_ERROR_MESSAGE_SIZE]);
-
-/* Returns whether the status means that the operation had no effect, and a retry may succeed. */
-bool core_status_is_retryable(int status);

@@ -4,41 +4,16 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
-#include "core/engine/commands.h"
 #include "core/serve/direct_read_gate.h"
-
-static const uint64_t bounds_us[CORE_LATENCY_BOUND_COUNT] = {100, 250, 500, 1000, 2500, 5000, 10000,
-    25000, 50000, 100000, 250000, 1000000, 2500000, 10000000};
-
-/* Watches and stream reads are long polls, so their duration is not a latency. */
-static bool has_measured_latency(const struct core_op *op)
-{
-    if (op->is_cancelled || op->kind == MYCO_REQUEST_WATCH) return false;
-    return op->kind <= MYCO_REQUEST_LAST || op->kind == MYCO_REQUEST_REDIS;
-}
-
-static size_t bucket_of(uint64_t duration_ns)
-{
-    size_t bucket = 0;
-    while (bucket < CORE_LATENCY_BOUND_COUNT && duration_ns > bounds_us[bucket] * 1000) bucket++;
-    return bucket;
-}
-
-void core_operation_latency_add(
-    struct core_operation_latency *latency, uint64_t duration_ns, uint64_t count)
-{
-    __atomic_fetch_add(&latency->counts[bucket_of(duration_ns)], count, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&latency->sum_ns, duration_ns * count, __ATOMIC_RELAXED);
-}
 
 void core_operation_latency_record(const struct core_op *op)
 {
-    if (!has_measured_latency(op)) return;
+    if (op->is_cancelled || !core_op_has_trait(op, CORE_KIND_IS_MEASURED)) return;
     struct core_client_component_state *client = op->core->client;
     struct core_operation_latency *latency =
-        core_op_is_write(op) ? &client->write_latency : &client->read_latency;
+        op->is_write ? &client->write_latency : &client->read_latency;
     uint64_t duration_ns = myco_now_ns(op->core->env) - op->started_ns;
-    latency->counts[bucket_of(duration_ns)]++;
+    latency->counts[core_latency_bucket(duration_ns)]++;
     latency->sum_ns += duration_ns;
 }
 
@@ -59,7 +34,7 @@ static void pack_histogram(msgpack_packer *pack, const char *kind,
     msgpack_pack_map(pack, 4);
     myco_pack_key_str(pack, "kind", kind);
     myco_pack_key_u64(pack, "sum_us", total.sum_ns / 1000);
-    pack_numbers(pack, "bounds_us", bounds_us, CORE_LATENCY_BOUND_COUNT);
+    pack_numbers(pack, "core_latency_bounds_us", core_latency_bounds_us, CORE_LATENCY_BOUND_COUNT);
     pack_numbers(pack, "counts", total.counts, CORE_LATENCY_BOUND_COUNT + 1);
 }
 

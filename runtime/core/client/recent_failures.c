@@ -123,7 +123,7 @@ void core_recent_failures_record(const struct core_op *op, const struct myco_res
     if (!failures->entry_count && !is_cluster_fault(result->status)) return;
     /* Ignore cancelled operations (no deadline), and watches, which their owners restart. */
     if (!op->deadline_ns || op->is_cancelled || op->kind == MYCO_REQUEST_WATCH) return;
-    bool is_write = core_op_is_write(op);
+    bool is_write = op->is_write;
     struct core_recent_shard_failure *entry = find_entry(failures, op->septum, op->shard, is_write);
     if (entry && !is_lack_of_space(entry->status)) remove_entry(failures, entry);
     core_failures_add(op->core, op->septum, op->shard, is_write, result->status, result->message);

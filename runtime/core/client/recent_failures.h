@@ -3,20 +3,7 @@
 #pragma once
 
 #include "core/common/context.h"
-
-#define CORE_RECENT_FAILURES_MAX 16
-
-struct core_gate;
-struct core_gates;
-
-/* The last failed read, or the last failed write, of one shard. */
-struct core_recent_shard_failure {
-    uint64_t septum, epoch, time_ms;
-    uint32_t shard;
-    int status;
-    bool is_write;
-    char message[160];
-};
+#include "core/serve/direct_read_gate.h"
 
 struct core_recent_failures {
     struct core_recent_shard_failure entries[CORE_RECENT_FAILURES_MAX]; /* oldest first */

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/serve/name_binding.h"
 #include "core/serve/scan.h"
@@ -270,8 +271,7 @@ static void write_range(const struct scan_request *request, struct core_op *op)
     size_t shard_count =
         request->shard_indexes.size ? request->shard_indexes.size / sizeof(uint16_t) : 1;
     size_t item_quota = 2 * shard_count * scan->item_limit / scan->selected_count + QUOTA_SLACK;
-    op->required_feature = MYCO_FEATURE_DIRECT_ACCESS;
-    if (item_quota < op->limit) op->limit = (uint32_t)item_quota;
+    if (item_quota < op->fields.scan.limit) op->fields.scan.limit = (uint32_t)item_quota;
     myco_buf_append(&op->key, &scan->range.low);
     myco_buf_u8(&op->value, scan->mode == COUNT   ? CORE_RANGE_COUNT
                             : scan->mode == PROBE ? CORE_RANGE_NO_WAIT
@@ -305,9 +305,9 @@ static void send_request(struct scan_request *request)
     op->name_tag = scan->name_tag;
     op->shard = request->first_shard;
     op->cancel_key = scan->data;
-    op->limit = scan->item_limit - (scan->mode == BY_SHARD ? (uint32_t)scan->count : 0);
-    op->keys_only = scan->keys_only;
-    op->options.if_absent = true; /* Scans reuse this flag to request the keys' TTLs. */
+    op->fields.scan.limit = scan->item_limit - (scan->mode == BY_SHARD ? (uint32_t)scan->count : 0);
+    op->fields.scan.keys_only = scan->keys_only;
+    op->fields.scan.with_expiry = true;
     if (op->kind == MYCO_REQUEST_RANGE_SCAN) {
         write_range(request, op);
     } else {

@@ -8,7 +8,9 @@
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/client_internal.h"
-#include "core/inspect/event_sources.h"
+#include "core/common/event_log.h"
+#include "core/election/election.h"
+#include "core/member/member.h"
 
 #define ALTER_ATTEMPTS_MAX 8 /* Other nodes may change the options concurrently. */
 
@@ -40,6 +42,15 @@ static void finish_request(struct septum_request *request, const struct myco_res
     myco_free(request);
 }
 
+static void emit_option_mismatch(struct myco_core *core, const char *name, const char *differences)
+{
+    struct event_builder event = event_builder(MYCO_EVENT_SEPTUM_DIFFERS, name);
+    event_add_text(&event, "differences", differences);
+    event_log_emit(core->event_log, &event,
+        "%s was opened with different options, which are ignored: its options remain %s", name,
+        differences);
+}
+
 /* Reports that a septum was opened with options it does not have. Logs each difference once. */
 static void report_option_mismatch(struct myco_core *core, const char *name, const char *text)
 {
@@ -48,7 +59,7 @@ static void report_option_mismatch(struct myco_core *core, const char *name, con
     if (name[0] == '_' || myco_map_get(reported, key)) return;
     if (reported->count >= REPORTED_OPTION_MISMATCHES_MAX) myco_map_free(reported);
     myco_map_put(reported, key, core);
-    events_on_option_mismatch(core, name, text);
+    emit_option_mismatch(core, name, text);
 }
 
 /* Compares an existing septum's options with the requested ones. Weaker options are an error. */

@@ -1,27 +1,16 @@
 /* Explains why an operation timed out, and whether it may have taken effect. */
 #include <stdio.h>
 
-#include "core/backup/backup.h"
 #include "core/client/op.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 
-bool core_op_is_write(const struct core_op *op)
-{
-    return op->kind == MYCO_REQUEST_PUT || op->kind == MYCO_REQUEST_DEL ||
-           op->kind == MYCO_REQUEST_CHANGE || op->kind == MYCO_REQUEST_COMMIT || op->is_write;
-}
-
 bool core_op_needs_inactive_feature(const struct core_op *op)
 {
     const struct myco_state *state = op->core->state;
-    if (op->required_feature && !myco_state_feature(state, op->required_feature)) return true;
-    if (op->kind == MYCO_REQUEST_TIMED) return !myco_state_feature(state, MYCO_FEATURE_TIMED);
-    if (op->kind == MYCO_REQUEST_STREAM) return !myco_state_feature(state, MYCO_FEATURE_STREAMS);
-    return (op->kind >= MYCO_REQUEST_CHANGE &&
-               !myco_state_feature(state, MYCO_FEATURE_OPERATIONS)) ||
-           (op->kind >= MYCO_REQUEST_COMMIT && !myco_state_feature(state, MYCO_FEATURE_GROUPS));
+    return (op->required_feature && !myco_state_feature(state, op->required_feature)) ||
+           (op->row->feature && !myco_state_feature(state, op->row->feature));
 }
 
 static int set_message(char *message, size_t size, int status, const char *reason)
@@ -32,7 +21,7 @@ static int set_message(char *message, size_t size, int status, const char *reaso
 
 static int explain_cancelled_op(const struct core_op *op, char *message, size_t size)
 {
-    if (core_op_is_write(op) && (op->state != CORE_OP_WAITING || op->maybe_applied))
+    if (op->is_write && (op->state != CORE_OP_WAITING || op->maybe_applied))
         return set_message(message, size, MYCO_EUNKNOWN,
             "the write was cancelled after it was sent; it may have been applied");
     return set_message(message, size, MYCO_ECANCELED, myco_strerror(MYCO_ECANCELED));
@@ -40,7 +29,7 @@ static int explain_cancelled_op(const struct core_op *op, char *message, size_t 
 
 static int explain_no_response(const struct core_op *op, char *message, size_t size)
 {
-    if (!core_op_is_write(op))
+    if (!op->is_write)
         return set_message(
             message, size, MYCO_ETIMEDOUT, "timed out waiting for the primary to reply");
     int disk_error = op->state == CORE_OP_LOCAL ? core_disk_space(op->core)->journal_error : 0;
@@ -80,19 +69,18 @@ int core_op_timeout_reason(const struct core_op *op, char *message, size_t size)
     if (op->state != CORE_OP_WAITING || op->maybe_applied)
         return explain_no_response(op, message, size);
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
-    if ((septum || op->kind == MYCO_REQUEST_TIMED) && core_op_needs_inactive_feature(op))
+    if ((septum || !op->original_septum_id) && core_op_needs_inactive_feature(op))
         return set_message(message, size, MYCO_EVERSION,
             "a member runs an older version that does not support this operation");
-    int rc = septum && op->options.fence.name
-                 ? core_fence_check(core, &op->options.fence, septum, message, size)
-                 : 0;
+    int rc =
+        septum && op->fence.name ? core_fence_check(core, &op->fence, septum, message, size) : 0;
     if (rc) return rc;
     snprintf(message, size, "%s", op->message); /* The reason for the last rejection. */
     bool is_primary = septum && septum->shards[op->shard].set.primary == core->identity.id;
-    if (is_primary && core_op_is_write(op)) core_backup_check_writable(core, septum, message, size);
-    if (is_primary && core_op_is_write(op))
-        core_limits_explain(core, op->septum, op->shard, MYCO_EFULL, message, size);
-    bool is_invalidate = op->kind == MYCO_REQUEST_BACKING && op->limit == CORE_BACKING_INVALIDATE;
+    if (is_primary && op->is_write)
+        core_explain_rejected_write(core, op->septum, op->shard, MYCO_EFULL, message);
+    bool is_invalidate =
+        op->kind == MYCO_REQUEST_BACKING && op->fields.backing.action == CORE_BACKING_INVALIDATE;
     if (!*message && is_invalidate && septum && septum->writer_count)
         snprintf(message, size,
             "the key's last change has not reached the database yet (write-behind), or its shard "

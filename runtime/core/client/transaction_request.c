@@ -3,10 +3,11 @@
 
 #include "base/assert.h"
 #include "consensus/raft/log.h"
-#include "core/client/batch_routing.h"
+#include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/client/write_order.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 
 struct transaction {
     uint32_t change_count;

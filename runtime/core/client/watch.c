@@ -53,7 +53,7 @@ struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, 
     struct core_op *op =
         core_op_new(core, MYCO_REQUEST_WATCH, septum, wait_ms + core->options.timeout_ms, cb, data);
     op->shard = shard;
-    op->keys_only = op->is_internal = true;
+    op->fields.watch.keys_only = op->is_internal = true;
     core_poll_set_position(op, from, wait_ms);
     return op;
 }
@@ -65,7 +65,8 @@ static void poll_shard(struct shard_watch *shard)
         LONG_POLL_MS + watch->core->options.timeout_ms, on_response, shard);
     op->shard = (uint32_t)(shard - watch->shards);
     op->name_tag = watch->name_tag;
-    op->keys_only = watch->keys_only && shard->epoch; /* Else it would be taken for a probe. */
+    op->fields.watch.keys_only =
+        watch->keys_only && shard->epoch; /* Else it would be taken for a probe. */
     myco_buf_append(&op->key, &watch->prefix);
     const struct myco_septum_record *current =
         myco_state_visible_septum(watch->core->state, watch->origin_id);

@@ -4,11 +4,9 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "core/client/batch_routing.h"
 #include "core/client/client_internal.h"
 #include "core/client/write_order.h"
-#include "core/outbox/outbox.h"
-#include "core/reshard/reshard.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/scan.h"
@@ -18,11 +16,9 @@
 
 /* ── IDs ── */
 
-/* Imports and the outbox have their own protocols, and a trace writes nothing. */
 bool core_op_needs_receipt(const struct core_op *op)
 {
-    return core_op_is_write(op) && !op->is_repeatable && op->kind != MYCO_REQUEST_IMPORT &&
-           op->kind != MYCO_REQUEST_OUTBOX && op->kind != MYCO_REQUEST_TRACE;
+    return op->is_write && !op->is_repeatable && !core_op_has_trait(op, CORE_KIND_NEEDS_NO_RECEIPT);
 }
 
 static void skip_sequences(struct core_reads *reads, uint64_t next)
@@ -130,7 +126,7 @@ bool core_attempt_on_settled(struct core_op *op, struct myco_result *result)
 
 /* ── Unsettled writes ──
  *
- * Each is counted in client->unsettled under several marks, which its settlement keeps.
+ * Each is counted in client->unsettled under its marks, which its settlement keeps.
  * Marks use the septum's current ID, because no write to an old shard can still take effect. */
 
 static uint64_t key_mark(uint64_t septum, uint64_t turn_key)
@@ -138,33 +134,28 @@ static uint64_t key_mark(uint64_t septum, uint64_t turn_key)
     return myco_hash_mix(septum, turn_key);
 }
 
-/* The mark for any write to the shard, or for one whose keys the client does not know. */
-static uint64_t shard_mark(uint64_t septum, uint32_t shard, bool has_unknown_keys)
+/* The mark for a write whose keys the client does not know. */
+static uint64_t unknown_keys_mark(uint64_t septum, uint32_t shard)
 {
-    return myco_hash_mix(septum, 2 * (uint64_t)shard + has_unknown_keys);
+    return myco_hash_mix(septum, shard);
 }
 
 static void count_marks(const struct core_op *settlement, int delta)
 {
-    struct myco_map *unsettled = &settlement->core->client->unsettled;
-    for (size_t i = 0; i < settlement->mark_count; i++) {
-        uint64_t mark = settlement->marks[i];
-        uint64_t count = myco_map_get_u64(unsettled, mark) + (uint64_t)delta;
-        if (count)
-            myco_map_put_u64(unsettled, mark, count);
-        else
-            myco_map_del_u64(unsettled, mark);
-    }
+    struct myco_core *core = settlement->core;
+    core_count_unsettled_write(core, settlement->septum, settlement->shard, delta);
+    for (size_t i = 0; i < settlement->mark_count; i++)
+        myco_map_add_u64(&core->client->unsettled, settlement->marks[i], delta);
 }
 
 static void set_marks(struct core_op *settlement, const struct core_op *op)
 {
-    const struct core_write_turn *turns = op->kind == MYCO_REQUEST_STREAM ? NULL : op->turns;
-    size_t capacity = 2;
+    const struct core_write_turn *turns =
+        core_op_has_trait(op, CORE_KIND_IS_PARTITIONED) ? NULL : op->turns;
+    size_t capacity = 1;
     for (const struct core_write_turn *turn = turns; turn; turn = turn->next_of_op) capacity++;
     uint64_t *mark = settlement->marks = myco_alloc(capacity * sizeof *mark);
-    *mark++ = shard_mark(op->septum, op->shard, false);
-    if (!turns) *mark++ = shard_mark(op->septum, op->shard, true);
+    if (!turns) *mark++ = unknown_keys_mark(op->septum, op->shard);
     for (const struct core_write_turn *turn = turns; turn; turn = turn->next_of_op)
         *mark++ = key_mark(op->septum, turn->key);
     settlement->mark_count = (uint32_t)(mark - settlement->marks);
@@ -204,11 +195,6 @@ static bool has_mark(const struct myco_core *core, uint64_t mark)
     return myco_map_get_u64(&core->client->unsettled, mark) != 0;
 }
 
-bool core_has_unsettled_write(const struct myco_core *core, uint64_t septum, uint32_t shard)
-{
-    return core->client->unsettled.count && has_mark(core, shard_mark(septum, shard, false));
-}
-
 static bool is_key_unsettled(const struct core_op *op, struct myco_slice key)
 {
     uint64_t turn_key = core_turn_key(op->original_septum_id, myco_hash(key.data, key.size));
@@ -241,19 +227,20 @@ static bool is_any_key_unsettled(const struct core_op *op)
 /* A put without conditions always logs its floor, which revokes the attempts below it. */
 static bool settles_earlier_writes(const struct core_op *op)
 {
-    return op->kind == MYCO_REQUEST_PUT && !op->options.if_version && !op->options.if_absent &&
-           !op->options.fence.name && current_floor(op->core) >= op->core->client->settling_floor;
+    return op->kind == MYCO_REQUEST_PUT && !op->fields.write.if_version &&
+           !op->fields.write.if_absent && !op->fence.name &&
+           current_floor(op->core) >= op->core->client->settling_floor;
 }
 
 bool core_op_meets_unsettled_write(const struct core_op *op)
 {
     enum myco_request kind = op->kind;
     if (!op->core->client->unsettled.count || settles_earlier_writes(op)) return false;
-    if (kind == MYCO_REQUEST_WATCH || kind == MYCO_REQUEST_IMPORT || kind == MYCO_REQUEST_OUTBOX ||
+    if (core_op_has_trait(op, CORE_KIND_PASSES_UNSETTLED) ||
         (kind == MYCO_REQUEST_BACKING && !op->is_keyed))
         return false;
-    if (has_mark(op->core, shard_mark(op->septum, op->shard, true))) return true;
-    if (kind == MYCO_REQUEST_BATCH || kind == MYCO_REQUEST_COMMIT) return is_any_key_unsettled(op);
+    if (has_mark(op->core, unknown_keys_mark(op->septum, op->shard))) return true;
+    if (core_op_has_trait(op, CORE_KIND_HAS_ORDERS)) return is_any_key_unsettled(op);
     if (kind == MYCO_REQUEST_RANGE_SCAN) return is_any_shard_unsettled(op);
     if (op->is_keyed) return is_key_unsettled(op, myco_buf_as_slice(&op->key));
     return core_has_unsettled_write(op->core, op->septum, op->shard);

@@ -41,6 +41,5 @@ bool core_attempt_on_settled(struct core_op *op, struct myco_result *result);
 /* Leaves the write of an operation that ends with EUNKNOWN to a settlement without a deadline. */
 void core_attempt_abandon(struct core_op *op);
 void core_abandoned_attempt_on_settled(const struct core_op *settlement);
-bool core_has_unsettled_write(const struct myco_core *core, uint64_t septum, uint32_t shard);
 /* Returns whether the operation could read or write a key that has an unsettled write. */
 bool core_op_meets_unsettled_write(const struct core_op *op);

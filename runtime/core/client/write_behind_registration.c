@@ -6,6 +6,7 @@
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
+#include "core/election/election.h"
 #include "core/serve/direct_reads.h"
 
 #define STARTUP_POLL_MS   20
@@ -71,7 +72,7 @@ bool core_registration_covers_change(
 
 bool core_registrations_must_delay(const struct core_op *op)
 {
-    if (!core_op_is_write(op)) return false;
+    if (!op->is_write) return false;
     MYCO_LIST_EACH (link, &op->core->client->registrations) {
         const struct core_registration *registration =
             MYCO_CONTAINER(link, struct core_registration, link);
@@ -82,13 +83,6 @@ bool core_registrations_must_delay(const struct core_op *op)
         if (op->shard >= registration->shard_count || !registration->shards[op->shard].cursor)
             return true;
     }
-    return false;
-}
-
-bool core_has_write_behind_registrations(const struct myco_core *core, uint64_t origin)
-{
-    MYCO_LIST_EACH (link, &core->client->registrations)
-        if (MYCO_CONTAINER(link, struct core_registration, link)->septum == origin) return true;
     return false;
 }
 
@@ -207,6 +201,7 @@ struct core_registration *core_registration_new(
     myco_text_copy(registration->name, sizeof registration->name, name);
     myco_buf_bytes(&registration->prefix, prefix.data, prefix.size);
     myco_list_append(&core->client->registrations, &registration->link);
+    core_count_writer_registration(core, septum, 1);
     if (septum_of(registration)) core_gates_on_options_changed(core, septum_of(registration));
     myco_timer_init(&registration->check_timer, core->env, check_registration, registration);
     myco_timer_start(&registration->check_timer, 0, 0);
@@ -217,6 +212,7 @@ void core_registration_free(struct core_registration *registration)
 {
     if (!registration) return;
     myco_list_remove(&registration->link);
+    core_count_writer_registration(registration->core, registration->septum, -1);
     myco_timer_stop(&registration->check_timer);
     clear_registration(registration);
     myco_buf_free(&registration->prefix);

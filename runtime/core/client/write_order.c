@@ -4,10 +4,8 @@
 #include "base/hash.h"
 #include "core/client/client_internal.h"
 #include "core/client/write_attempts.h"
-#include "core/engine/commands.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/write_receipts.h"
-#include "core/stream/stream.h"
 #include "store/container.h"
 
 #define CORE_EACH_TURN(turn, op)                                                                   \
@@ -49,8 +47,9 @@ void core_turn_end(struct myco_core *core, struct core_write_turn *turn)
 static uint64_t key_of(const struct core_op *op)
 {
     struct myco_slice key = myco_buf_unchecked_slice(&op->key);
-    const struct myco_septum_record *stream =
-        op->kind == MYCO_REQUEST_STREAM ? myco_state_septum(op->core->state, op->septum) : NULL;
+    const struct myco_septum_record *stream = core_op_has_trait(op, CORE_KIND_IS_PARTITIONED)
+                                                  ? myco_state_septum(op->core->state, op->septum)
+                                                  : NULL;
     if (!op->is_keyed) return core_turn_key(op->original_septum_id, op->shard);
     return core_turn_key(op->original_septum_id,
         stream ? myco_shard_for_key(stream, key) : myco_hash(key.data, key.size));
@@ -58,7 +57,7 @@ static uint64_t key_of(const struct core_op *op)
 
 void core_order_add(struct core_op *op)
 {
-    bool has_queue = op->is_keyed || op->kind == MYCO_REQUEST_STREAM;
+    bool has_queue = op->is_keyed || core_op_has_trait(op, CORE_KIND_IS_PARTITIONED);
     if (op->turns || !has_queue || !core_op_needs_receipt(op)) return;
     op->turns = &op->turn;
     op->turn.op = op;
@@ -87,29 +86,18 @@ bool core_order_add_transaction(
     return true;
 }
 
-/* Returns whether the primary evaluates the request on committed data only. Such a request waits
- * until its predecessor has finished, and never counts as in flight, so its successor waits too. */
-static bool runs_alone(const struct core_op *op)
-{
-    if (op->kind != MYCO_REQUEST_STREAM) return op->kind == MYCO_REQUEST_BACKING;
-    return !op->is_keyed && op->value.size && op->value.data[0] != CORE_VERB_APPEND_SEQUENCED;
-}
-
-/* A trim or purge passes appends that wait for room, because only it may be able to make room. */
 static bool makes_room_for_predecessors(const struct core_op *op)
 {
     const struct core_write_turn *first = &op->turn;
-    if (op->kind != MYCO_REQUEST_STREAM ||
-        (op->value.data[0] != CORE_VERB_TRIM && op->value.data[0] != CORE_VERB_PURGE))
-        return false;
+    if (!op->makes_room) return false;
     while (first->previous) first = first->previous;
-    return first->lacks_room && !runs_alone(first->op);
+    return first->lacks_room && !first->op->runs_alone;
 }
 
 bool core_order_must_wait(const struct core_op *op)
 {
     if (op->kind == MYCO_REQUEST_BATCH) return false;
-    if (runs_alone(op)) return core_order_has_predecessor(op) && !makes_room_for_predecessors(op);
+    if (op->runs_alone) return core_order_has_predecessor(op) && !makes_room_for_predecessors(op);
     CORE_EACH_TURN (turn, op)
         if (turn->previous && !turn->previous->is_in_flight) return true;
     return false;
@@ -137,7 +125,7 @@ static uint64_t begin_turn(struct core_write_turn *turn, uint64_t sequence)
 void core_order_begin_attempt(struct core_op *op)
 {
     uint64_t sequence = op->write_id.sequence;
-    if (runs_alone(op)) return;
+    if (op->runs_alone) return;
     myco_buf_clear(&op->orders);
     CORE_EACH_TURN (turn, op) {
         uint64_t order = begin_turn(turn, sequence);
@@ -164,8 +152,8 @@ void core_order_on_refusal(struct core_op *op, const struct myco_result *refusal
     /* An invalidation that knows which version it waits for cannot remove a later write. It gives
      * up its turn, because write-behind may itself be waiting for such a write. */
     bool waits_for_write_behind = op->kind == MYCO_REQUEST_BACKING &&
-                                  op->limit == CORE_BACKING_INVALIDATE && op->turn.lacks_room &&
-                                  refusal->count;
+                                  op->fields.backing.action == CORE_BACKING_INVALIDATE &&
+                                  op->turn.lacks_room && refusal->count;
     if (!waits_for_write_behind || op->value.size) return;
     myco_buf_u64(&op->value, refusal->count);
     core_turn_end(op->core, &op->turn);

@@ -5,20 +5,20 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "consensus/leader/control_loop_backoff.h"
 #include "consensus/state/state.h"
-#include "core/core.h"
+#include "core/common/options.h"
 #include "env/env.h"
+#include "env/transport.h"
 #include "wire/message.h"
 
 #define CORE_TICK_MS 50
 
 /* Components pass these types to each other. Each is defined in the file named beside it. */
-struct core_replica;        /* shards/replicas.h */
-struct core_token;          /* serve/serve.h */
-struct core_batch;          /* serve/batch.c */
-struct core_parked_watch;   /* serve/watch.c */
-struct core_op;             /* client/op.h */
-struct core_parked_request; /* stream/stream_internal.h */
+struct core_replica;      /* shards/replicas.h */
+struct core_token;        /* serve/serve.h */
+struct core_op;           /* client/op.h */
+struct core_request_kind; /* serve/request.h */
 struct msgpack_packer;
 
 /* Identifies one attempt to write (serve/write_receipts.h). `client` is 0 if there is no ID. */
@@ -37,6 +37,17 @@ struct core_peer {
     /* Set during a graceful shutdown. If the peer is leaving, it has replied to all our requests.
      * If this node is leaving, the peer will send no more requests. */
     bool has_no_requests_left;
+};
+
+/* The stages of a graceful shutdown, in order. */
+enum core_leave_stage {
+    LEAVE_NONE,
+    LEAVE_FLUSH,
+    LEAVE_WAIT,
+    LEAVE_DEPART,
+    LEAVE_HAND_OVER,
+    LEAVE_DRAIN_REQUESTS,
+    LEAVE_CLOSE
 };
 
 struct myco_core {
@@ -62,13 +73,25 @@ struct myco_core {
     struct core_reads *reads;
     struct myco_reclaim_domain *domain; /* Frees memory once no lock-free reader can see it. */
     struct myco_event_log *event_log;
+    struct myco_progress progress;  /* Detects stalled control loops. */
+    struct myco_map publish_queues; /* Messages that wait for buffer space, by subject (bus/). */
+
+    /* The files directly in core/ assemble the node, and register these tables and handlers. */
+    const struct core_component *const *components; /* subsystem.h */
+    const struct core_request_kind *request_kinds;  /* serve/request.h */
+    struct myco_transport_events peer_events;
+    struct myco_deferred refresh, wake_up; /* Any component may schedule them. See below. */
 
     /* The state of each component. Only that component can see the definition. */
+    struct core_assembly *assembly;
     struct core_lifecycle *lifecycle;
     struct core_membership_state *member;
     struct core_shards_component_state *shards;
+    struct core_replication *replication;
+    struct core_capacity_report_state *capacity;
     struct core_serve_component_state *serve;
     struct core_client_component_state *client;
+    struct core_cache *cache;
     struct core_streams *streams;
     struct core_messaging_state *messages;
     struct core_election_component_state *election;
@@ -76,7 +99,8 @@ struct myco_core {
     struct core_scheduler *scheduler;
     struct core_backup *backup;
     struct core_store *store_check;
-    struct core_redis_engine_state *engine;
+    struct core_backup_progress *uploads;
+    struct core_engine_state *engine;
     struct core_idle_sleep *idle_sleep;
     struct core_latency *latency;
     struct core_reshard *reshard;
@@ -85,25 +109,46 @@ struct myco_core {
     struct myco_map replicas; /* journal stream ID → struct core_replica (shards/replicas.h) */
     struct myco_list active_replicas; /* Replicas with work to do (shards/active_replicas.h). */
     bool joined, ready, leaving, failed;
+    bool is_cluster_id_committed; /* The Raft log has confirmed the ID of this node's cluster. */
+    char unformed_message[256];   /* The error of core_check_formed(). */
+    enum core_leave_stage leave_stage;
+    bool is_leave_pending;     /* myco_core_leave() has yet to call back. */
+    bool is_asleep, is_waking; /* It is in idle mode, or has woken and has no new lease yet. */
+    bool wakes_peers;          /* The scheduled `wake_up` must wake the other nodes too. */
+    bool is_refresh_scheduled, has_warned_subject_truncation;
     bool had_activity, wakes_on_activity; /* Activity: was any seen; does it end idle mode? */
     uint8_t ticks_to_skip;                /* Ticks to skip, because the node is idle. */
     uint8_t applying_command_kind;        /* The kind of command being applied, or 0. */
-    uint64_t started_ms;
+    uint64_t started_ms, joined_ms;
+    uint64_t run_id;         /* Random. Tells apart two runs with the same generation. */
     struct myco_err failure; /* The reason, if `failed` is set. */
 };
 
 /* Fails the node permanently: it applies no more commands, and the host is notified. */
 void core_fail_node_permanently(struct myco_core *core, int status, const char *message);
+/* Fails with ECLOSED if the node has failed permanently, and names the cause in `err`. */
+int core_check_not_failed(const struct myco_core *core, struct myco_err *err);
+/* Fails with EUNAVAILABLE while a new cluster may still be loading its septa, policies and users
+ * from the object store, because "not found" could then be wrong. `err` may be NULL. */
+int core_check_formed(const struct myco_core *core, struct myco_err *err);
+/* Schedules an update of what depends on several components, such as readiness. */
 void core_schedule_state_refresh(struct myco_core *core);
 void core_ignore_result(const struct myco_result *result, void *data);
 void core_call_back_with_error(int status, const char *message, myco_result_cb cb, void *data);
-/* Returns whether this node is a primary or a leader, or holds or waits for a lock. */
-bool core_needs_lease(struct myco_core *core);
 
 /* Takes ownership of the payload, and drops it if it cannot be sent. */
 void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload);
 /* Returns whether the peer is connected, and supports the feature that the message type needs. */
 bool core_peer_supports_message(uint64_t node, uint8_t type, void *core);
+/* The messages of a graceful shutdown (lifecycle/shutdown_request_drain.c). */
+enum core_farewell {
+    CORE_FAREWELL_LEAVING = 1,
+    CORE_FAREWELL_DRAINED,
+    CORE_FAREWELL_STOPPING,
+    CORE_FAREWELL_FLUSHING
+};
+void core_send_farewell(struct myco_core *core, uint64_t to, enum core_farewell kind);
+bool core_peer_accepts_requests(struct myco_core *core, uint64_t node); /* Up, not leaving. */
 bool core_peer_is_up(struct myco_core *core, uint64_t node);
 /* Returns true if the replica set has in-sync members, but all are other, unconnected nodes. */
 bool core_replica_set_is_unreachable(struct myco_core *core, const struct myco_replica_set *set);
@@ -115,9 +160,6 @@ struct myco_features core_member_features(
     struct myco_core *core, const struct myco_member_record *member);
 /* Returns the features from the peer's handshake, or none if that generation is not connected. */
 struct myco_features core_peer_features(uint64_t node, uint64_t generation, void *core);
-
-/* Returns the handlers for messages and connection events of peers (message_dispatch.c). */
-struct myco_transport_events core_peer_events(struct myco_core *core);
 
 /* Returns the deadline `ms` after `now_ns`. If `ms` is 0, uses the node's default timeout. */
 static inline uint64_t core_deadline_ns(const struct myco_core *core, uint64_t now_ns, unsigned ms)
@@ -133,3 +175,5 @@ static inline void core_note_activity(struct myco_core *core)
     core->had_activity = true;
     if (core->wakes_on_activity) core_idle_wake_soon(core);
 }
+struct myco_features myco_core_features(
+    const struct myco_core *core); /* The features that it announces. */

@@ -63,7 +63,7 @@ struct myco_env;
  * - septum.deleted: A septum was deleted.
  * - septum.differs: A program opened an existing septum and requested different options. The septum
  *   keeps its existing options, except that the subjects of a stream are replaced.
- * - septum.renamed: The Redis command SWAPDB gave a septum the name of another one.
+ * - septum.renamed: The command SWAPDB gave a septum the name of another one.
  * - policy.applied: A new version of a policy became active.
  * - policy.rolled_back: A policy was rolled back to an earlier version.
  * - policy.failed: An active policy failed when it was evaluated, and the cluster rolled it back

@@ -79,3 +79,16 @@ void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_bu
         MYCO_TRACE(core->env->log, "net", "could not send a message to a peer", "type=%u error=%s",
             type, myco_errname(rc));
 }
+
+bool core_peer_accepts_requests(struct myco_core *core, uint64_t node)
+{
+    const struct core_peer *peer = myco_map_get(&core->peers, node);
+    return peer && !peer->is_leaving;
+}
+
+void core_send_farewell(struct myco_core *core, uint64_t to, enum core_farewell kind)
+{
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, (uint8_t)kind);
+    core_send(core, to, MYCO_MESSAGE_FAREWELL, &out);
+}

@@ -1,20 +1,9 @@
 /* The hooks through which a core notifies its components. Each component is a directory of core/,
  * whose hooks.c sets the hooks that it needs. subsystems.c lists all components, so that the
- * sources of events (core.c, apply_log.c, shards/) need not know them. */
+ * sources of events need not know them. */
 #pragma once
 
-#include <stdbool.h>
-#include <stdint.h>
-
-#include "base/feature_set.h"
-
-struct core_replica;
-struct myco_core;
-struct myco_election_record;
-struct myco_member;
-struct myco_policy_version;
-struct myco_septum_record;
-struct myco_write;
+#include "core/common/context.h"
 
 struct core_component {
     void (*open)(struct myco_core *core);       /* Runs before anything is read from disk. */
@@ -37,13 +26,10 @@ struct core_component {
     void (*on_features)(struct myco_core *core, struct myco_features active);
     void (*on_security)(struct myco_core *core); /* Access control or gossip keys changed. */
 
-    /* A write was committed in a local replica. */
-    void (*on_commit)(
-        struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
-    /* A write to a library-private key was committed locally (store/shard_internal_table.h). */
-    void (*on_internal_commit)(
-        struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
     void (*on_replica_free)(struct core_replica *replica); /* Runs before the replica is freed. */
+    /* A committed write has messages to publish (serve/post_commit_events.h). */
+    void (*on_committed_message)(struct myco_core *core, const struct myco_msg *msg);
+    void (*on_failed)(struct myco_core *core); /* The node has failed permanently. */
 
     /* The three shutdown hooks, in order. `stop` runs in reverse component order, so that each
      * operation is ended once, by the component that started it. `close` runs after pending Raft
@@ -54,19 +40,19 @@ struct core_component {
     void (*free)(struct myco_core *core);
 };
 
-#define CORE_COMPONENT_COUNT 15
-extern const struct core_component *const core_components[CORE_COMPONENT_COUNT];
+#define CORE_COMPONENT_COUNT 19
 
-/* Calls a hook of every component that sets it, in order. Example: CORE_NOTIFY(on_tick, core). */
-#define CORE_NOTIFY(event, ...)                                                                    \
+/* Calls a hook of every component that sets it, in order. Example: CORE_NOTIFY(core, on_tick). */
+#define CORE_NOTIFY(core, event, ...)                                                              \
     do {                                                                                           \
         for (int index_ = 0; index_ < CORE_COMPONENT_COUNT; index_++)                              \
-            if (core_components[index_]->event) core_components[index_]->event(__VA_ARGS__);       \
+            CORE_CALL_HOOK(core, index_, event, ##__VA_ARGS__);                                    \
     } while (0)
 
-/* Calls a hook of every component that sets it, in reverse order. */
-#define CORE_NOTIFY_REVERSE(event, ...)                                                            \
+#define CORE_NOTIFY_REVERSE(core, event)                                                           \
     do {                                                                                           \
-        for (int index_ = CORE_COMPONENT_COUNT; index_-- > 0;)                                     \
-            if (core_components[index_]->event) core_components[index_]->event(__VA_ARGS__);       \
+        for (int index_ = CORE_COMPONENT_COUNT; index_-- > 0;) CORE_CALL_HOOK(core, index_, event); \
     } while (0)
+
+#define CORE_CALL_HOOK(core, index, event, ...)                                                    \
+    if ((core)->components[index]->event) (core)->components[index]->event(core, ##__VA_ARGS__)

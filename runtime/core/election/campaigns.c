@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "consensus/leader/lease.h"
 #include "core/election/election_internal.h"
 
 struct myco_campaign {

@@ -3,6 +3,8 @@
 
 #include "core/common/context.h"
 
+struct myco_core_lock;
+
 void core_locks_on_entry_changed(struct myco_core *core, const struct myco_lock_record *lock,
     const struct myco_lock_entry *entry);
 void core_locks_on_lease_change(struct myco_core *core); /* The lease was gained or lost. */
@@ -18,3 +20,34 @@ uint32_t core_leadership_count(struct myco_core *core);
 bool core_leadership_is_granted(struct myco_core *core, const char *name, uint64_t *epoch);
 bool core_leadership_is_held(struct myco_core *core, const char *name, uint64_t *epoch);
 bool core_is_campaigning(const struct myco_core *core);
+
+/* ── The operations of coordination (Nodosum) ── */
+
+struct myco_campaign;
+struct myco_campaign *myco_core_campaign(
+    struct myco_core *core, const char *name, myco_election_cb cb, void *data);
+/* `options` is NULL, or has been checked by myco_campaign_with(). */
+struct myco_campaign *myco_core_campaign_with_options(struct myco_core *core, const char *name,
+    const struct myco_campaign_options *options, myco_election_cb cb, void *data);
+void myco_core_resign(struct myco_campaign *campaign); /* No callback runs afterwards. */
+/* Submits a Raft command. The callback gets the new ID, version or epoch in result->version. */
+void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *body,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+struct myco_core_observer;
+struct myco_core_observer *myco_core_observe_elections(
+    struct myco_core *core, const char *pattern, myco_leadership_cb cb, void *data);
+void myco_core_unobserve(struct myco_core_observer *observer); /* Never call from its callback. */
+void myco_core_transfer_leadership(struct myco_core *core, const char *name, const char *to,
+    unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Acquires a lock, or waits at a barrier. `cb` gets the outcome in a later loop iteration, and runs
+ * again if a held lock is lost. Always free the handle with myco_core_unlock(), after which `cb`
+ * does not run. A `wait_ms` of 0 selects the default timeout. */
+struct myco_core_lock *myco_core_lock(struct myco_core *core, enum myco_lock_kind kind,
+    const char *name, uint32_t permits, bool no_wait, unsigned wait_ms, myco_lock_cb cb,
+    void *data);
+void myco_core_unlock(struct myco_core_lock *lock);
+bool myco_core_lock_is_held(const struct myco_core_lock *lock);
+/* Completes when this node has applied all commands that were committed before the call. */
+void myco_core_catch_up(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);

@@ -4,7 +4,6 @@
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "core/election/election.h"
-#include "core/member/member.h"
 
 struct core_election_component_state {
     struct myco_list campaigns;

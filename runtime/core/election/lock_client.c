@@ -7,7 +7,7 @@
  * the entry would stay. A lost lock is released, and stays lost even if the lease is regained. */
 #include <stdio.h>
 
-#include "core/common/failure.h"
+#include "consensus/leader/lease.h"
 #include "core/election/election_internal.h"
 
 enum lock_stage { REQUESTED, WAITING, HELD, ENDED };

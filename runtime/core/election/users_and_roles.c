@@ -6,6 +6,7 @@
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/context.h"
+#include "core/election/election.h"
 
 uint64_t core_access_now_s(const struct myco_core *core)
 {

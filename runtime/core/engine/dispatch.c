@@ -22,7 +22,7 @@
 
 #define RELOAD_RETRY_MS 5000 /* A failure may be temporary, such as a lack of descriptors. */
 
-struct core_redis_engine_state {
+struct core_engine_state {
     const struct core_engine_ops *engine; /* NULL until it is loaded */
     void *instance;
     uint64_t retry_load_at_ms; /* 0 unless the last load has failed */
@@ -194,7 +194,7 @@ static const struct core_engine_ops *find_engine(const struct myco_core *core, s
 
 static void load_redis_engine(struct myco_core *core)
 {
-    struct core_redis_engine_state *self = core->engine;
+    struct core_engine_state *self = core->engine;
     struct myco_err err = {0};
     if (self->is_stopped || myco_now_ms(core->env) < self->retry_load_at_ms) return;
     self->engine = find_engine(core, &err);
@@ -228,7 +228,7 @@ const struct core_engine_ops *core_redis_engine_load(struct myco_core *core)
     return core->engine->engine;
 }
 
-const char *core_redis_engine_error(const struct myco_core *core)
+const char *core_engine_error(const struct myco_core *core)
 {
     return core->engine->error;
 }
@@ -248,12 +248,12 @@ int core_serve_redis(struct myco_core *core, struct core_replica *replica,
 static void open_engine_state(struct myco_core *core)
 {
     core->engine = myco_alloc(sizeof *core->engine);
-    if (core->options.lacks_redis_engine) set_engine_load_error(core, MYCO_ENOTFOUND);
+    if (core->options.lacks_engine) set_engine_load_error(core, MYCO_ENOTFOUND);
 }
 
 static void on_tick(struct myco_core *core)
 {
-    struct core_redis_engine_state *self = core->engine;
+    struct core_engine_state *self = core->engine;
     if (self->engine)
         self->engine->tick(self->instance);
     else if (self->retry_load_at_ms)
@@ -268,7 +268,7 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
 
 static void on_replica_free(struct core_replica *replica)
 {
-    const struct core_redis_engine_state *self = replica->core->engine;
+    const struct core_engine_state *self = replica->core->engine;
     struct core_shard shard = engine_shard_of(replica);
     if (self->engine) self->engine->shard_gone(self->instance, &shard);
 }

@@ -6,8 +6,11 @@
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
 #include "core/serve/expiry_barrier.h"
+#include "core/serve/name_binding.h"
 #include "core/shards/replicas.h"
 #include "store/table_lookup.h"
+
+#define BUSY_DATABASE_WAIT_MS 10000 /* A command's minimum wait for a busy database. */
 
 struct local_read_callback {
     struct core_token token;
@@ -42,10 +45,75 @@ static uint64_t septum_name_hash(const struct myco_core *core, uint64_t id)
     return septum ? myco_hash(septum->name, strlen(septum->name)) | 1 : 0;
 }
 
-bool core_redis_name_is_current(const struct myco_core *core, uint64_t septum, uint64_t name_hash)
+/* Detects a rename by SWAPDB. Only a MYCO_REDIS_BY_NAME request has a `name_hash`. */
+static bool is_name_current(const struct myco_core *core, uint64_t septum, uint64_t name_hash)
 {
     return !name_hash || name_hash == septum_name_hash(core, septum);
 }
+
+int core_serve_commands(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
+{
+    /* The nodes disagree on the septum's name if only one has applied a SWAPDB. Retry later. */
+    if (token->node &&
+        !is_name_current(replica->core, replica->septum, request->fields.commands.name_hash))
+        return MYCO_EUNAVAILABLE;
+    return core_serve_redis(
+        replica->core, replica, request->value, request->fields.commands.flags, token);
+}
+
+/* Follows a resharding to the septum's only shard, and checks the name of the database. */
+static bool find_database(struct core_op *op)
+{
+    struct myco_core *core = op->core;
+    const struct myco_septum_record *septum =
+        myco_state_visible_septum(core->state, op->original_septum_id);
+    if (!septum) return true; /* The client reports that. */
+    if (septum->id != op->septum && septum->options.shard_count != 1) {
+        core_op_fail(op, MYCO_EINVAL,
+            "a Redis database needs one shard: run pulse septum reshard with --hyphae 1");
+        return false;
+    }
+    op->septum = septum->id;
+    if (is_name_current(core, op->septum, op->fields.commands.name_hash) ||
+        core_is_renamed(core, op->septum, op->name_tag))
+        return true;
+    core_op_fail(op, MYCO_EFENCED, CORE_RENAMED_MESSAGE);
+    return false;
+}
+
+/* Returns true, and keeps `op` waiting, if the reply says that a long command is running. */
+static bool wait_if_busy(struct core_op *op, struct myco_result *result)
+{
+    op->is_busy = false;
+    if (result->status != MYCO_EBUSY) return false;
+    if (result->count == REDIS_STATUS_IN_PROGRESS) {
+        core_op_extend_deadline(op, op->core->options.timeout_ms);
+        return true;
+    }
+    if (!op->was_busy) core_op_extend_deadline(op, BUSY_DATABASE_WAIT_MS);
+    op->was_busy = op->is_busy = true;
+    if (op->is_last_try && op->deadline_ns) op->deadline_ns = 1;
+    core_op_requeue(op);
+    return true;
+}
+
+static bool end_busy_wait(struct core_op *op)
+{
+    if (!op->is_busy || !op->deadline_ns) return false;
+    if (op->state == CORE_OP_WAITING) {
+        core_op_fail(
+            op, MYCO_EBUSY, "the database is busy running a script or a long command; retry later");
+    } else { /* A retry is in flight, so wait for its response. */
+        op->is_busy = false;
+        op->deadline_ns = myco_now_ns(op->core->env) + UINT64_C(1000000000);
+        op->is_last_try = true;
+    }
+    return true;
+}
+
+const struct core_retry_rule core_commands_retry_rule = {
+    .prepare = find_database, .on_result = wait_if_busy, .on_deadline = end_busy_wait};
 
 void myco_core_run_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
@@ -53,11 +121,11 @@ void myco_core_run_redis(struct myco_core *core, uint64_t septum, struct myco_sl
     bool is_read_only = flags & MYCO_REDIS_READS, is_inline = flags & MYCO_REDIS_INLINE;
     flags &= ~MYCO_REDIS_INLINE;
     if (is_read_only && try_read_locally(core, septum, commands, flags, cb, data)) return;
-    struct core_op *op = core_op_new(core, MYCO_REQUEST_REDIS, septum, timeout_ms, cb, data);
+    struct core_op *op = core_op_new(core, MYCO_REQUEST_COMMANDS, septum, timeout_ms, cb, data);
     op->is_write = !is_read_only;
     op->required_feature = MYCO_FEATURE_REDIS;
-    op->limit = flags | REDIS_CALLER_HANDLES_EBUSY;
-    if (flags & MYCO_REDIS_BY_NAME) op->options.if_version = septum_name_hash(core, septum);
+    op->fields.commands.flags = flags | REDIS_CALLER_HANDLES_EBUSY;
+    if (flags & MYCO_REDIS_BY_NAME) op->fields.commands.name_hash = septum_name_hash(core, septum);
     myco_buf_bytes(&op->value, commands.data, commands.size);
     struct core_replica *replica;
     is_inline = is_inline && core_serve_acquire(core, septum, 0, &replica) == 0;

@@ -12,6 +12,7 @@
 #include "core/election/election.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
+#include "core/inspect/status.h"
 #include "core/member/loop_lag_and_slow_node.h"
 #include "core/member/member.h"
 #include "core/shards/replicas.h"

@@ -9,8 +9,6 @@ void events_on_member(
     struct myco_core *core, const struct myco_member *member, const struct myco_member *previous);
 void events_on_election(struct myco_core *core, const struct myco_election_record *election);
 void events_on_septum_changed(struct myco_core *core, const struct myco_septum_record *septum);
-/* Reports that a septum was opened with options that it does not have: "ttl=30d, not 1d". */
-void events_on_option_mismatch(struct myco_core *core, const char *name, const char *differences);
 void events_on_septum_deleted(struct myco_core *core, const struct myco_septum_record *septum);
 void events_on_shard(
     struct myco_core *core, const struct myco_septum_record *septum, uint32_t index);

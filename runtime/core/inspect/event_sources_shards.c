@@ -6,6 +6,7 @@
 #include "core/inspect/event_sources.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
+#include "core/inspect/status.h"
 #include "core/member/member.h"
 
 static struct observed_septum *get_or_add_septum(
@@ -52,15 +53,6 @@ void events_on_septum_deleted(struct myco_core *core, const struct myco_septum_r
     if (!core->joined || septum->is_hidden) return;
     struct event_builder event = event_builder(MYCO_EVENT_SEPTUM_DELETED, septum->name);
     event_log_emit(core->event_log, &event, "septum %s was deleted", septum->name);
-}
-
-void events_on_option_mismatch(struct myco_core *core, const char *name, const char *differences)
-{
-    struct event_builder event = event_builder(MYCO_EVENT_SEPTUM_DIFFERS, name);
-    event_add_text(&event, "differences", differences);
-    event_log_emit(core->event_log, &event,
-        "%s was opened with different options, which are ignored: its options remain %s", name,
-        differences);
 }
 
 static void emit_move(struct myco_core *core, const struct observed_primary_moves *move)

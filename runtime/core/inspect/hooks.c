@@ -10,7 +10,6 @@
 static void open_component(struct myco_core *core)
 {
     core->inspect = myco_alloc(sizeof *core->inspect);
-    myco_list_init(&core->inspect->traces);
     myco_list_init(&core->inspect->subject_traces);
     core->event_log = event_log_new(core->env, core->options.events_max);
     core->inspect->observed = myco_alloc(sizeof *core->inspect->observed);

@@ -10,11 +10,15 @@
 #include "core/election/users_and_roles.h"
 #include "core/inspect/event_sources.h"
 #include "core/inspect/inspect.h"
+#include "core/inspect/status.h"
 #include "core/lifecycle/idle_sleep.h"
+#include "core/lifecycle/lifecycle.h"
 #include "core/member/gossip_key_rotation.h"
 #include "core/member/loop_lag_and_slow_node.h"
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
+#include "core/replication/replication.h"
 #include "core/reshard/reshard.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/hot_keys.h"
@@ -521,7 +525,7 @@ int myco_core_write_status_topic(struct myco_core *core, const char *topic, stru
         {"discovery", core_pack_discovery}, {"subscriptions", core_subscriptions_pack},
         {"hot", core_hot_keys_pack}, {"access", core_access_pack},
         {"septum_names", pack_septum_names}, {"health", inspect_health},
-        {"backup", core_backup_inspect}, {"store", core_store_pack_status},
+        {"backup", core_backup_inspect}, {"store", core_backup_pack_store_status},
         {"comparison", core_compare_pack_status}, {"timing", core_pack_lease_and_latency_status},
         {"operation_latency", core_operation_latency_pack},
         {"consumer_lag", core_consumer_lag_pack}, {"topics_policy", core_topics_pack_status}};

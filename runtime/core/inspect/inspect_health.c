@@ -5,8 +5,10 @@
 #include "core/client/recent_failures.h"
 #include "core/inspect/inspect.h"
 #include "core/lifecycle/idle_sleep.h"
+#include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
 #include "core/outbox/outbox.h"
+#include "core/replication/replication.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
 

@@ -5,7 +5,11 @@
 
 struct core_inspect {
     struct last_observed_cluster_state *observed;
-    /* The traces in progress (trace.c, trace_subscriptions.c). */
-    struct myco_list traces, subject_traces;
+    struct myco_list subject_traces; /* Those in progress (trace_subscriptions.c). */
     uint64_t last_trace_id;
 };
+void core_subject_trace_on_reply(
+    struct myco_core *core, uint64_t from, uint64_t trace_id, struct myco_reader *in);
+void core_subject_trace_on_query(
+    struct myco_core *core, uint64_t to, uint64_t trace_id, struct myco_reader *in);
+void core_subject_traces_close(struct myco_core *core);

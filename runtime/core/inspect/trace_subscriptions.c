@@ -4,6 +4,7 @@
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/inspect/inspect_internal.h"
+#include "core/inspect/status.h"
 #include "core/member/member.h"
 #include "core/serve/trace.h"
 #include "core/stream/stream.h"

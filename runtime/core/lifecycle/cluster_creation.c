@@ -7,7 +7,7 @@
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
-#include "core/member/member_internal.h"
+#include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/same_store_proof.h"
 #include "object/chain.h"
 
@@ -27,20 +27,20 @@ struct core_bootstrap {
 static void end_bootstrap(struct core_bootstrap *bootstrap, bool retry)
 {
     struct myco_core *core = bootstrap->core;
-    core->member->bootstrap_requested = !retry;
-    core->member->bootstrap_attempt_ms = myco_now_ms(core->env);
-    core->member->bootstrap = NULL;
+    core->lifecycle->bootstrap_requested = !retry;
+    core->lifecycle->bootstrap_attempt_ms = myco_now_ms(core->env);
+    core->lifecycle->bootstrap = NULL;
     core_backup_free_chain_later(core, bootstrap->chain); /* Its callback may be running. */
     myco_free(bootstrap);
 }
 
 void core_bootstrap_close(struct myco_core *core)
 {
-    struct core_bootstrap *bootstrap = core->member->bootstrap;
+    struct core_bootstrap *bootstrap = core->lifecycle->bootstrap;
     if (!bootstrap) return;
     myco_chain_free(bootstrap->chain);
     myco_free(bootstrap);
-    core->member->bootstrap = NULL;
+    core->lifecycle->bootstrap = NULL;
 }
 
 static void submit_cluster_init(
@@ -63,7 +63,7 @@ static void on_store_probed(int status, const char *message, void *data)
     struct myco_core *core = bootstrap->core;
     /* The node is closing, and core_bootstrap_close() frees `bootstrap`. */
     if (status == MYCO_ECANCELED) return;
-    core->member->bootstrap = NULL;
+    core->lifecycle->bootstrap = NULL;
     core_backup_free_chain_later(core, bootstrap->chain);
     myco_free(bootstrap);
     if (status == MYCO_ENOTSUP) core_fail_node_permanently(core, status, message);
@@ -73,12 +73,12 @@ static void on_store_probed(int status, const char *message, void *data)
 /* Starts checking the object store, once, on a node's first start. Returns whether it did. */
 static bool start_object_store_check(struct myco_core *core)
 {
-    if (core->member->store_probed || !core->options.store || core->identity.generation > 1)
+    if (core->lifecycle->store_probed || !core->options.store || core->identity.generation > 1)
         return false;
     struct core_bootstrap *bootstrap = myco_alloc(sizeof *bootstrap);
-    core->member->store_probed = true;
+    core->lifecycle->store_probed = true;
     bootstrap->core = core;
-    core->member->bootstrap = bootstrap;
+    core->lifecycle->bootstrap = bootstrap;
     bootstrap->chain = myco_chain_new(core->options.store);
     myco_chain_check_put_if_absent(bootstrap->chain, on_store_probed, bootstrap);
     return true;
@@ -86,8 +86,8 @@ static bool start_object_store_check(struct myco_core *core)
 
 static void report_problem(struct myco_core *core, const char *cause, const char *remedy)
 {
-    char *last_problem = core->member->bootstrap_problem,
-         problem[sizeof core->member->bootstrap_problem];
+    char *last_problem = core->lifecycle->bootstrap_problem,
+         problem[sizeof core->lifecycle->bootstrap_problem];
     snprintf(problem, sizeof problem, "cannot form a cluster from the object store: %.160s. %s",
         cause, remedy);
     if (strcmp(problem, last_problem) != 0) MYCO_WARN(core->env->log, "mycel", problem, NULL);
@@ -125,7 +125,7 @@ static void on_backup_chain_taken_over(
                 "restoring from the object store: the new cluster starts from the backup",
                 "manifest=%llx/%llx incarnation=%llu", (unsigned long long)manifest->epoch,
                 (unsigned long long)manifest->sequence, (unsigned long long)bootstrap->incarnation);
-        core->member->bootstrap_problem[0] = 0;
+        core->lifecycle->bootstrap_problem[0] = 0;
         submit_cluster_init(core, bootstrap->incarnation, manifest);
     }
     end_bootstrap(bootstrap, status != 0);
@@ -139,7 +139,7 @@ static bool is_still_leader(const struct core_bootstrap *bootstrap)
 
 static void on_leadership_confirmed(const struct myco_command_result *result, void *data)
 {
-    struct core_bootstrap *bootstrap = ((struct myco_core *)data)->member->bootstrap;
+    struct core_bootstrap *bootstrap = ((struct myco_core *)data)->lifecycle->bootstrap;
     if (!bootstrap) return; /* The node has closed meanwhile. */
     if (result->status || !is_still_leader(bootstrap))
         end_bootstrap(bootstrap, true);
@@ -185,7 +185,7 @@ static void on_owner_read(int status, const char *message, struct myco_manifest 
     } else if (status) {
         on_backup_chain_taken_over(status, message, NULL, bootstrap);
     } else if (bootstrap->inspects_only || !is_still_leader(bootstrap)) {
-        bootstrap->core->member->bootstrap_problem[0] = 0;
+        bootstrap->core->lifecycle->bootstrap_problem[0] = 0;
         end_bootstrap(bootstrap, true);
     } else {
         core_store_claim_if_unchanged(
@@ -232,7 +232,7 @@ static void on_latest_manifest(
 
 static void inspect_object_store(struct myco_core *core, bool inspects_only)
 {
-    struct core_bootstrap *bootstrap = core->member->bootstrap = myco_alloc(sizeof *bootstrap);
+    struct core_bootstrap *bootstrap = core->lifecycle->bootstrap = myco_alloc(sizeof *bootstrap);
     bootstrap->core = core;
     bootstrap->term = myco_raft_log_term(core->log);
     bootstrap->inspects_only = inspects_only;
@@ -243,9 +243,9 @@ static void inspect_object_store(struct myco_core *core, bool inspects_only)
 void core_bootstrap_advance(struct myco_core *core)
 {
     if (core->failed || core->state->cluster || start_object_store_check(core)) return;
-    struct core_membership_state *membership = core->member;
-    uint64_t now_ms = myco_now_ms(core->env), attempt_ms = membership->bootstrap_attempt_ms;
-    if (membership->bootstrap) return;
+    struct core_lifecycle *lifecycle = core->lifecycle;
+    uint64_t now_ms = myco_now_ms(core->env), attempt_ms = lifecycle->bootstrap_attempt_ms;
+    if (lifecycle->bootstrap) return;
     if (!myco_raft_log_can_grant_leases(core->log)) {
         if (core->options.store && myco_commands_leader(core->commands) &&
             now_ms >= core->started_ms + FOLLOWER_STORE_CHECK_DELAY_MS &&
@@ -253,11 +253,11 @@ void core_bootstrap_advance(struct myco_core *core)
             inspect_object_store(core, true);
         return;
     }
-    if (membership->bootstrap_requested && now_ms - attempt_ms < 3000) return;
-    if (!membership->bootstrap_requested && attempt_ms && now_ms - attempt_ms < 1000) return;
+    if (lifecycle->bootstrap_requested && now_ms - attempt_ms < 3000) return;
+    if (!lifecycle->bootstrap_requested && attempt_ms && now_ms - attempt_ms < 1000) return;
     if (!core_store_has_no_live_owner(core)) return;
-    membership->bootstrap_requested = true;
-    membership->bootstrap_attempt_ms = now_ms;
+    lifecycle->bootstrap_requested = true;
+    lifecycle->bootstrap_attempt_ms = now_ms;
     if (core->options.store)
         inspect_object_store(core, false);
     else

@@ -4,8 +4,9 @@
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/event_log.h"
+#include "core/lifecycle/lifecycle_internal.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/member_internal.h"
+#include "core/replication/replication.h"
 #include "core/shards/replicas.h"
 #include "store/shard_read_lease.h"
 
@@ -32,22 +33,17 @@ void core_controller_start(struct myco_core *core)
         .lease_rtt_ms = &core->latency->lease_rtt_ms,
         .own_data_load_duration_ms = (unsigned)(myco_now_ms(core->env) - core->started_ms),
         .old_read_leases_end_ms = core->started_ms + MYCO_READ_LEASE_MS * 103 / 100,
-        .progress = &core->member->loops.progress,
+        .progress = &core->progress,
         .peer_features = core_peer_features,
         .fitness = core_member_placement_fitness,
         .data = core};
     core->controller = myco_controller_new(&options);
 }
 
-struct myco_progress *core_progress(struct myco_core *core)
-{
-    return &core->member->loops.progress;
-}
-
 static void describe_control_loop_stall(
     struct myco_core *core, enum myco_control_loop loop, char *text, size_t size)
 {
-    const struct myco_control_loop_stall *stall = &core_progress(core)->stalls[loop];
+    const struct myco_control_loop_stall *stall = &core->progress.stalls[loop];
     unsigned long long seconds = (myco_now_ms(core->env) - stall->since_ms) / 1000;
     const char *separator = *stall->subject ? " for " : "";
     if (stall->repeat_count)
@@ -75,14 +71,14 @@ static void report_stall_change(
 
 void core_control_loops_tick(struct myco_core *core)
 {
-    struct core_control_loop_stall_tracker *loops = &core->member->loops;
+    struct core_control_loop_stall_tracker *loops = &core->lifecycle->loops;
     uint64_t now_ms = myco_now_ms(core->env), count = 0;
     if (now_ms < loops->check_at_ms) return;
     loops->check_at_ms = now_ms + CHECK_INTERVAL_MS;
     core_moves_record_progress(core);
-    myco_progress_free_expired(&loops->progress);
+    myco_progress_free_expired(&core->progress);
     for (enum myco_control_loop loop = 0; loop < MYCO_LOOP_COUNT; loop++) {
-        bool is_stalled = myco_progress_get_stall(&loops->progress, loop) != NULL;
+        bool is_stalled = myco_progress_get_stall(&core->progress, loop) != NULL;
         if (is_stalled != loops->reported_stalled[loop])
             report_stall_change(core, loop, is_stalled);
         loops->reported_stalled[loop] = is_stalled;
@@ -93,7 +89,7 @@ void core_control_loops_tick(struct myco_core *core)
 
 void core_control_loops_pack(struct myco_core *core, msgpack_packer *pack)
 {
-    const bool *is_stalled = core->member->loops.reported_stalled;
+    const bool *is_stalled = core->lifecycle->loops.reported_stalled;
     char text[EVENT_TEXT_MAX + 1];
     uint32_t stalled_count = 0;
     for (enum myco_control_loop loop = 0; loop < MYCO_LOOP_COUNT; loop++)

@@ -5,6 +5,8 @@
 
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/command_submission.h"
+#include "core/election/election.h"
+#include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
 #include "core/shards/replicas.h"
 #include "core/stream/segment_handover.h"

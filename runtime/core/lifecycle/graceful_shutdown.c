@@ -22,8 +22,10 @@
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
 #include "core/election/election.h"
-#include "core/member/member_internal.h"
+#include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
+#include "core/replication/replication.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
@@ -41,27 +43,28 @@
 
 static void enter_stage(struct myco_core *core, enum core_leave_stage stage)
 {
-    core->member->leave_stage = stage;
-    core->member->leave.stage_started_ms = myco_now_ms(core->env);
+    core->leave_stage = stage;
+    core->lifecycle->leave.stage_started_ms = myco_now_ms(core->env);
 }
 
 static uint64_t stage_elapsed_ms(struct myco_core *core)
 {
-    return myco_now_ms(core->env) - core->member->leave.stage_started_ms;
+    return myco_now_ms(core->env) - core->lifecycle->leave.stage_started_ms;
 }
 
 static bool is_past_deadline(struct myco_core *core)
 {
-    return myco_now_ms(core->env) >= core->member->leave.deadline_ms;
+    return myco_now_ms(core->env) >= core->lifecycle->leave.deadline_ms;
 }
 
 static void on_journal_closed(void *data)
 {
     struct myco_core *core = data;
-    void (*on_left)(void *) = core->member->on_left;
-    core->member->closing_journal = NULL;
-    core->member->on_left = NULL;
-    if (on_left) on_left(core->member->on_left_data);
+    void (*on_left)(void *) = core->lifecycle->on_left;
+    core->lifecycle->closing_journal = NULL;
+    core->lifecycle->on_left = NULL;
+    core->is_leave_pending = false;
+    if (on_left) on_left(core->lifecycle->on_left_data);
 }
 
 static void close_journal(struct myco_core *core)
@@ -69,7 +72,7 @@ static void close_journal(struct myco_core *core)
     struct myco_journal *journal = core->journal;
     core_snapshots_stop(core);
     core->journal = NULL;
-    core->member->closing_journal = journal;
+    core->lifecycle->closing_journal = journal;
     if (journal)
         myco_journal_close(journal, on_journal_closed, core);
     else
@@ -82,7 +85,7 @@ static void close_journal(struct myco_core *core)
 void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation)
 {
     myco_free(myco_map_put(
-        &core->member->leave.stopping_peers, id, myco_memdup(&generation, sizeof generation)));
+        &core->lifecycle->leave.stopping_peers, id, myco_memdup(&generation, sizeof generation)));
 }
 
 /* Returns whether the member is shutting down or has shut down, and has not restarted since. */
@@ -90,7 +93,7 @@ static bool has_stopped(struct myco_core *core, uint64_t id)
 {
     const struct myco_member_record *record = myco_state_member(core->state, id);
     const struct myco_member *member = myco_swim_get(core->swim, id);
-    const uint64_t *stop_generation = myco_map_get(&core->member->leave.stopping_peers, id);
+    const uint64_t *stop_generation = myco_map_get(&core->lifecycle->leave.stopping_peers, id);
     const struct core_peer *peer = myco_map_get(&core->peers, id);
     uint64_t generation = member ? member->generation : 0;
     if (id == core->identity.id) return true;
@@ -223,7 +226,7 @@ static struct remaining_shards count_remaining_shards(struct myco_core *core)
  * A transfer that restarts forever therefore cannot keep the node from stopping. */
 static void extend_leave_deadline(struct myco_core *core, const struct remaining_shards *remaining)
 {
-    struct core_graceful_leave *leave = &core->member->leave;
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
     if (remaining->replicas < leave->lowest_held_replica_count)
         leave->lowest_held_replica_count = remaining->replicas;
     else if (remaining->bytes_sent <= leave->peak_bytes_sent)
@@ -243,7 +246,7 @@ static const char *handover_failure_reason(struct myco_core *core)
  * failed node, which may have failed after its host requested the stop. */
 static void record_handover_error(struct myco_core *core)
 {
-    struct myco_err *result = &core->member->leave.result;
+    struct myco_err *result = &core->lifecycle->leave.result;
     if (!core->joined) return;
     struct remaining_shards remaining = count_remaining_shards(core);
     if (!remaining.durable_count) return;
@@ -270,7 +273,7 @@ static void record_handover_error(struct myco_core *core)
 
 static void report_unverified_segments(struct myco_core *core)
 {
-    struct myco_err *result = &core->member->leave.result;
+    struct myco_err *result = &core->lifecycle->leave.result;
     if (result->code || !core_handover_is_incomplete(core) || is_cluster_stopping(core)) return;
     myco_err(result, MYCO_EUNAVAILABLE,
         "leave: the other copies of some stream segments failed verification, and were not "
@@ -282,7 +285,7 @@ static void report_unverified_segments(struct myco_core *core)
 
 static void report_damaged_logs(struct myco_core *core)
 {
-    struct myco_err *result = &core->member->leave.result;
+    struct myco_err *result = &core->lifecycle->leave.result;
     struct myco_err err;
     if (!core_scrub_damaged_log_files(core)) return;
     myco_err(&err, MYCO_EIO,
@@ -319,7 +322,7 @@ static void record_lost_files_error(struct myco_core *core)
 {
     const char *path = core->member->lost_file_detector.path;
     if (!*path) return;
-    myco_err(&core->member->leave.result, MYCO_EIO,
+    myco_err(&core->lifecycle->leave.result, MYCO_EIO,
         "leave: %s was deleted or replaced while the node was running, and %u shards were not "
         "handed over. Start the node again, and run pulse doctor",
         path, core->joined ? count_remaining_shards(core).durable_count : 0);
@@ -328,7 +331,7 @@ static void record_lost_files_error(struct myco_core *core)
 /* Reports write-behind changes that are lost because no other node holds their cache shard. */
 static void report_lost_write_behind(struct myco_core *core)
 {
-    struct myco_err *result = &core->member->leave.result;
+    struct myco_err *result = &core->lifecycle->leave.result;
     if (!core->joined) return;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
@@ -359,7 +362,7 @@ static bool is_last_uploader(struct myco_core *core, const struct myco_replica_s
 
 static void report_incomplete_backup(struct myco_core *core)
 {
-    struct core_graceful_leave *leave = &core->member->leave;
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
     const char *example = NULL;
     uint32_t shard_count = 0;
     const char *gap = core_backup_describe_gap(core);
@@ -395,7 +398,7 @@ static void report_incomplete_backup(struct myco_core *core)
 static void finish_leave(struct myco_core *core)
 {
     enter_stage(core, LEAVE_CLOSE);
-    myco_timer_stop(&core->member->leave.step_timer);
+    myco_timer_stop(&core->lifecycle->leave.step_timer);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
         core_watch_send_positions(replica);
     record_handover_error(core);
@@ -441,7 +444,7 @@ static void on_leave_applied(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
     if (result->status == MYCO_ECLOSED) return;
-    core->member->leave.is_leave_in_flight = false;
+    core->lifecycle->leave.is_leave_in_flight = false;
     if (result->status == 0) core_leave_tick(core);
 }
 
@@ -449,8 +452,8 @@ static void on_leave_applied(const struct myco_result *result, void *data)
 static void submit_leave(struct myco_core *core)
 {
     struct myco_buf body = {0};
-    if (core->member->leave.is_leave_in_flight || has_departed(core)) return;
-    core->member->leave.is_leave_in_flight = true;
+    if (core->lifecycle->leave.is_leave_in_flight || has_departed(core)) return;
+    core->lifecycle->leave.is_leave_in_flight = true;
     myco_core_submit(core, MYCO_COMMAND_LEAVE, &body, LEAVE_TIMEOUT_MS, on_leave_applied, core);
 }
 
@@ -460,7 +463,7 @@ static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
 {
     const struct core_peer *peer;
     uint64_t id;
-    if (myco_now_ms(core->env) >= core->member->leave.upload_deadline_ms) return false;
+    if (myco_now_ms(core->env) >= core->lifecycle->leave.upload_deadline_ms) return false;
     for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));)
         if (has_stopped(core, id) ? is_last && !peer->is_leaving : peer->is_flushing) return true;
     return false;
@@ -485,11 +488,16 @@ static bool has_remote_writers(struct myco_core *core, bool tells_them)
 static void on_last_upload_ended(void *data)
 {
     struct myco_core *core = data;
-    struct core_graceful_leave *leave = &core->member->leave;
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
     bool must_repeat =
         has_remote_writers(core, false) && myco_now_ms(core->env) < leave->upload_deadline_ms;
     leave->last_upload = must_repeat ? LAST_UPLOAD_NONE : LAST_UPLOAD_ENDED;
     if (!must_repeat) core_announce_leaving(core);
+}
+
+static void on_last_flush_ended(void *core)
+{
+    core_store_record_stop(core, on_last_upload_ended, core);
 }
 
 /* Once no node remains to take over, only transient members can write. Stops their requests, and
@@ -497,7 +505,7 @@ static void on_last_upload_ended(void *data)
  * or others' uploads. */
 static bool awaits_uploads(struct myco_core *core)
 {
-    struct core_graceful_leave *leave = &core->member->leave;
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
     uint64_t now_ms = myco_now_ms(core->env);
     bool is_last = !has_successor(core);
     if (!core_backup_store(core) || !core->joined) return false;
@@ -510,7 +518,7 @@ static bool awaits_uploads(struct myco_core *core)
     if (leave->last_upload == LAST_UPLOAD_DRAINING &&
         (now_ms >= leave->drain_deadline_ms || !has_remote_writers(core, false))) {
         leave->last_upload = LAST_UPLOAD_RUNNING;
-        core_store_flush_backup(core, leave->upload_deadline_ms, on_last_upload_ended, core);
+        core_backup_begin_flush(core, true, leave->upload_deadline_ms, on_last_flush_ended, core);
     }
     if (leave->last_upload != (is_last ? LAST_UPLOAD_ENDED : LAST_UPLOAD_NONE)) return true;
     return !core->failed && (is_last || !core->leaving) && awaits_uploads_of_peers(core, is_last);
@@ -518,7 +526,7 @@ static bool awaits_uploads(struct myco_core *core)
 
 static void advance_shutdown_handover_stage(struct myco_core *core)
 {
-    struct core_graceful_leave *leave = &core->member->leave;
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
     struct remaining_shards remaining = count_remaining_shards(core);
     uint64_t now_ms = myco_now_ms(core->env);
     extend_leave_deadline(core, &remaining);
@@ -532,7 +540,9 @@ static void advance_shutdown_handover_stage(struct myco_core *core)
         return;
     }
     submit_leave(core);
-    bool has_handovers = core_hand_over_primaries(core, true), is_voter = is_giving_up_vote(core);
+    bool has_handovers =
+             core_hand_over_primaries(core, true, &core->lifecycle->leave.handover_timer),
+         is_voter = is_giving_up_vote(core);
     bool has_work_left = has_handovers || is_voter || remaining.needed_count || !has_departed(core);
     if (has_work_left && !must_give_up) return;
     if (!remaining.durable_count && core_handover_awaits_verification(core, leave->timeout_ms))
@@ -550,7 +560,7 @@ static void advance_shutdown_departure_stage(struct myco_core *core)
     if (!has_departed(core) && stage_elapsed_ms(core) < LEAVE_TIMEOUT_MS && has_successor(core))
         return;
     enter_stage(core, LEAVE_HAND_OVER);
-    core->member->leave.leader_seen_ms = myco_now_ms(core->env);
+    core->lifecycle->leave.leader_seen_ms = myco_now_ms(core->env);
     advance_shutdown_handover_stage(core);
 }
 
@@ -594,7 +604,7 @@ static bool must_delay_departure(struct myco_core *core)
 
 void core_leave_tick(struct myco_core *core)
 {
-    switch (core->member->leave_stage) {
+    switch (core->leave_stage) {
     case LEAVE_WAIT:
         if (!must_delay_departure(core)) begin_departure(core);
         break;
@@ -616,9 +626,9 @@ static void on_store_flushed(void *data)
 {
     struct myco_core *core = data;
     enter_stage(core, LEAVE_WAIT);
-    core->member->leave.deadline_ms = myco_now_ms(core->env) + core->member->leave.timeout_ms;
+    core->lifecycle->leave.deadline_ms = myco_now_ms(core->env) + core->lifecycle->leave.timeout_ms;
     core_farewell_announce_stop(core);
-    myco_timer_start(&core->member->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
+    myco_timer_start(&core->lifecycle->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
     core_leave_tick(core);
 }
 
@@ -630,16 +640,17 @@ static void flush_backup(void *data)
         return;
     }
     core_backup_begin_flush(
-        core, false, core->member->leave.upload_deadline_ms, on_store_flushed, core);
-    if (core_leave_stage(core) == LEAVE_FLUSH) core_farewell_announce_flush(core);
+        core, false, core->lifecycle->leave.upload_deadline_ms, on_store_flushed, core);
+    if (core->leave_stage == LEAVE_FLUSH) core_farewell_announce_flush(core);
 }
 
 void myco_core_leave(
     struct myco_core *core, unsigned timeout_ms, void (*on_left)(void *data), void *data)
 {
-    struct core_graceful_leave *leave = &core->member->leave;
-    core->member->on_left = on_left;
-    core->member->on_left_data = data;
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
+    core->lifecycle->on_left = on_left;
+    core->is_leave_pending = on_left != NULL;
+    core->lifecycle->on_left_data = data;
     if (!core->transport) { /* The core was never started, so it has no peers. */
         close_journal(core);
         return;
@@ -656,27 +667,19 @@ void myco_core_leave(
 
 const struct myco_err *myco_core_leave_result(const struct myco_core *core)
 {
-    return &core->member->leave.result;
+    return &core->lifecycle->leave.result;
 }
 
 void core_leave_open(struct myco_core *core)
 {
-    myco_timer_init(&core->member->leave.step_timer, core->env, on_leave_step_timer, core);
+    myco_timer_init(&core->lifecycle->leave.step_timer, core->env, on_leave_step_timer, core);
+    myco_timer_init(&core->lifecycle->leave.handover_timer, core->env, on_leave_step_timer, core);
 }
 
 void core_leave_close(struct myco_core *core)
 {
-    myco_timer_stop(&core->member->leave.step_timer);
-    if (core->member->closing_journal)
-        myco_journal_cancel_close_callback(core->member->closing_journal);
-}
-
-enum core_leave_stage core_leave_stage(const struct myco_core *core)
-{
-    return core->member->leave_stage;
-}
-
-bool core_leave_is_pending(const struct myco_core *core)
-{
-    return core->member->on_left != NULL;
+    myco_timer_stop(&core->lifecycle->leave.step_timer);
+    myco_timer_stop(&core->lifecycle->leave.handover_timer);
+    if (core->lifecycle->closing_journal)
+        myco_journal_cancel_close_callback(core->lifecycle->closing_journal);
 }

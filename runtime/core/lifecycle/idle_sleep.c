@@ -22,7 +22,8 @@
 #include "core/backup/backup.h"
 #include "core/common/subsystem.h"
 #include "core/election/election.h"
-#include "core/member/member_internal.h"
+#include "core/lifecycle/lifecycle_internal.h"
+#include "core/serve/request.h"
 #include "core/serve/serve.h"
 
 enum { SLEEP_READY = 16, SLEEP_START, WAKE_UP }; /* A message is one u8. */
@@ -36,11 +37,8 @@ struct core_idle_sleep {
     uint64_t other_voters[SLEEP_VOTERS_MAX]; /* Their IDs; set while this node agrees to idle. */
     uint64_t ready_at_ms[SLEEP_VOTERS_MAX]; /* When each other voter last sent SLEEP_READY, or 0. */
     unsigned other_voter_count;
-    bool is_asleep;
-    bool is_waking;               /* It has woken from idle mode, and has no new lease yet. */
     struct myco_timer wake_timer; /* Ends the sleep; then limits the wait for a new lease. */
-    struct myco_deferred deferred_wake, deferred_sleep;
-    bool needs_to_wake_peers;          /* The pending wake-up must send WAKE_UP. */
+    struct myco_deferred deferred_sleep;
     struct myco_buf buffered_requests; /* For each request: u64 sender, slice. */
 };
 
@@ -74,8 +72,8 @@ static void serve_buffered_requests(struct myco_core *core)
 
 static void finish_wake_up(struct myco_core *core)
 {
-    if (!core->idle_sleep->is_waking) return;
-    core->idle_sleep->is_waking = false;
+    if (!core->is_waking) return;
+    core->is_waking = false;
     myco_timer_stop(&core->idle_sleep->wake_timer);
     serve_buffered_requests(core);
 }
@@ -83,7 +81,7 @@ static void finish_wake_up(struct myco_core *core)
 bool core_idle_buffer_request(struct myco_core *core, uint64_t from, struct myco_slice request)
 {
     struct core_idle_sleep *idle = core->idle_sleep;
-    if (!idle->is_asleep && !idle->is_waking) return false;
+    if (!core->is_asleep && !core->is_waking) return false;
     if (idle->buffered_requests.size >= BUFFERED_REQUEST_BYTES_MAX) {
         serve_buffered_requests(core);
         return false;
@@ -95,7 +93,7 @@ bool core_idle_buffer_request(struct myco_core *core, uint64_t from, struct myco
 
 static void set_idle_sleep_ms(struct myco_core *core, unsigned ms)
 {
-    core->idle_sleep->is_asleep = ms > 0;
+    core->is_asleep = ms > 0;
     myco_env_reschedule_ticks(core->env, ms + CORE_TICK_MS);
     myco_raft_log_set_idle_sleep_ms(core->log, ms);
     if (core->transport->ops->idle_sleep) core->transport->ops->idle_sleep(core->transport, ms);
@@ -117,7 +115,7 @@ static void wake_up(struct myco_core *core)
     set_idle_sleep_ms(core, 0);
     core->ticks_to_skip = 0;
     core_loop_lag_start_probe(core);
-    core->idle_sleep->is_waking = true;
+    core->is_waking = true;
     myco_timer_start(&core->idle_sleep->wake_timer, core->state->lease_ms, 0);
     if (core_needs_lease(core))
         myco_lease_set_holds_role(core->lease, true);
@@ -128,7 +126,7 @@ static void wake_up(struct myco_core *core)
 static void on_timer(void *data)
 {
     struct myco_core *core = data;
-    if (core->idle_sleep->is_asleep)
+    if (core->is_asleep)
         wake_up(core);
     else
         finish_wake_up(core);
@@ -137,31 +135,8 @@ static void on_timer(void *data)
 static void on_deferred_wake(void *data)
 {
     struct myco_core *core = data;
-    if (core->idle_sleep->needs_to_wake_peers) send_to_voters(core, WAKE_UP);
-    if (core->idle_sleep->is_asleep) wake_up(core);
-}
-
-static void schedule_wake(struct myco_core *core, bool wake_peers)
-{
-    core->wakes_on_activity = false;
-    core->idle_sleep->needs_to_wake_peers = wake_peers;
-    myco_defer(core->env, &core->idle_sleep->deferred_wake, on_deferred_wake, core);
-}
-
-void core_idle_wake_soon(struct myco_core *core)
-{
-    schedule_wake(core, true);
-}
-
-bool core_is_in_idle_mode(const struct myco_core *core)
-{
-    return core->idle_sleep->is_asleep;
-}
-
-bool core_has_lease_or_sleeps(struct myco_core *core)
-{
-    return myco_lease_is_valid(core->lease) ||
-           ((core->idle_sleep->is_asleep || core->idle_sleep->is_waking) && core_needs_lease(core));
+    if (core->wakes_peers) send_to_voters(core, WAKE_UP);
+    if (core->is_asleep) wake_up(core);
 }
 
 /* Lists the other voters. Returns false if a peer is not a voter, or a voter is unreachable. */
@@ -185,7 +160,7 @@ static bool collect_connected_voters(struct myco_core *core)
 
 static bool may_sleep(struct myco_core *core)
 {
-    return !core->options.disables_idle_mode && core->member->leave_stage == LEAVE_NONE &&
+    return !core->options.disables_idle_mode && core->leave_stage == LEAVE_NONE &&
            !core_is_campaigning(core) && !core_backup_has_pending_work(core) &&
            myco_raft_log_leader(core->log) &&
            myco_raft_log_applied_index(core->log) == myco_raft_log_last_index(core->log) &&
@@ -194,7 +169,7 @@ static bool may_sleep(struct myco_core *core)
 
 static bool is_willing_to_sleep(const struct myco_core *core)
 {
-    return core->wakes_on_activity && !core->idle_sleep->is_asleep && !core->idle_sleep->is_waking;
+    return core->wakes_on_activity && !core->is_asleep && !core->is_waking;
 }
 
 /* Returns whether the node is idle, and has run a full tick with a valid lease since it woke. */
@@ -230,8 +205,7 @@ void core_idle_tick(struct myco_core *core, bool has_no_work)
     }
     if (now_ms < idle_sleep->idle_since_ms + CORE_IDLE_AFTER_MS) return;
     core->wakes_on_activity = true;
-    if (idle_sleep->is_waking)
-        core->ticks_to_skip = 0;            /* This tick had no lease yet, so run another. */
+    if (core->is_waking) core->ticks_to_skip = 0; /* This tick had no lease yet, so run another. */
     if (myco_raft_log_is_leader(core->log)) /* Deferred, so that other due timers run first. */
         myco_defer(core->env, &idle_sleep->deferred_sleep, try_start_sleep, core);
     else if (is_ready_to_sleep(core))
@@ -241,7 +215,7 @@ void core_idle_tick(struct myco_core *core, bool has_no_work)
 static void on_voter_ready_to_sleep(struct myco_core *core, uint64_t from)
 {
     struct core_idle_sleep *idle_sleep = core->idle_sleep;
-    if (!core->wakes_on_activity || core->idle_sleep->is_asleep) return;
+    if (!core->wakes_on_activity || core->is_asleep) return;
     for (unsigned i = 0; i < idle_sleep->other_voter_count; i++)
         if (idle_sleep->other_voters[i] == from)
             idle_sleep->ready_at_ms[i] = myco_now_ms(core->env);
@@ -257,7 +231,9 @@ bool core_idle_handle_message(struct myco_core *core, uint64_t from, struct myco
         return true;
     case WAKE_UP:
         core->had_activity = true;
-        if (core->wakes_on_activity) schedule_wake(core, false);
+        if (!core->wakes_on_activity) return true;
+        core_idle_wake_soon(core);
+        core->wakes_peers = false; /* The sender has told them. */
         return true;
     default: return false;
     }
@@ -266,6 +242,7 @@ bool core_idle_handle_message(struct myco_core *core, uint64_t from, struct myco
 static void open_idle_sleep(struct myco_core *core)
 {
     core->idle_sleep = myco_alloc(sizeof *core->idle_sleep);
+    core->wake_up.cb = on_deferred_wake;
     myco_timer_init(&core->idle_sleep->wake_timer, core->env, on_timer, core);
 }
 
@@ -286,7 +263,7 @@ static void stop_idle_sleep(struct myco_core *core)
 {
     core->wakes_on_activity = false;
     myco_timer_stop(&core->idle_sleep->wake_timer);
-    myco_defer_cancel(&core->idle_sleep->deferred_wake);
+    myco_defer_cancel(&core->wake_up);
     myco_defer_cancel(&core->idle_sleep->deferred_sleep);
 }
 

@@ -12,6 +12,3 @@ void core_idle_tick(struct myco_core *core, bool has_no_work);
 bool core_idle_handle_message(struct myco_core *core, uint64_t from, struct myco_slice payload);
 /* In idle mode, queues a peer's request until this node has a lease again. True if queued. */
 bool core_idle_buffer_request(struct myco_core *core, uint64_t from, struct myco_slice request);
-bool core_is_in_idle_mode(const struct myco_core *core); /* The node is in idle mode now. */
-/* Returns whether the lease is valid, or only suspended for idle mode. For status reports only. */
-bool core_has_lease_or_sleeps(struct myco_core *core);

@@ -2,8 +2,10 @@
  * again later if the node may have been removed from the cluster without being told. */
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
-#include "core/member/member_internal.h"
+#include "core/election/election.h"
+#include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/replication/replication.h"
 #include "core/shards/replicas.h"
 
 #define REPEAT_JOIN_AFTER_MS 3000
@@ -22,7 +24,7 @@ static void on_joined(const struct myco_result *result, void *data)
     struct myco_core *core = data;
     if (!handle_join_result(core, result) || core->failed) return;
     core->joined = true;
-    myco_timer_stop(&core->member->join_timer);
+    myco_timer_stop(&core->lifecycle->join_timer);
     if (core->events.on_joined) core->events.on_joined(core->events.data);
     core_topology_changed(core);
     core_replicas_reconcile(core);
@@ -42,7 +44,7 @@ static void submit_join(struct myco_core *core, myco_result_cb cb)
     struct myco_buf body = {0};
     myco_text_copy(member.name, sizeof member.name, core->name);
     myco_text_copy(member.version, sizeof member.version, myco_version());
-    myco_command_join(&body, &member, core->member->has_clean_journal);
+    myco_command_join(&body, &member, core->lifecycle->has_clean_journal);
     core_compare_add_join_fields(core, &body);
     myco_features_write_extension(&body, member.features);
     core->member->join_sent = true;
@@ -71,12 +73,12 @@ static void try_join(void *data)
 
 void core_join_subsystem_open(struct myco_core *core)
 {
-    myco_timer_init(&core->member->join_timer, core->env, try_join, core);
+    myco_timer_init(&core->lifecycle->join_timer, core->env, try_join, core);
 }
 
 void core_join_start(struct myco_core *core)
 {
-    myco_timer_start(&core->member->join_timer, 1, 20);
+    myco_timer_start(&core->lifecycle->join_timer, 1, 20);
 }
 
 static void on_repeated_join(const struct myco_result *result, void *data)
@@ -96,10 +98,11 @@ void core_join_check_membership(struct myco_core *core)
     bool leader_ok = !core->member->leader_hint || core->member->leader_hint == core->identity.id ||
                      myco_raft_log_leader(core->log);
     uint64_t now_ms = myco_now_ms(core->env);
-    if (leader_ok || !core->joined || !core->member->repeat_join_at_ms)
-        core->member->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
-    if (now_ms < core->member->repeat_join_at_ms || core->member->join_sent || core->failed) return;
+    if (leader_ok || !core->joined || !core->lifecycle->repeat_join_at_ms)
+        core->lifecycle->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
+    if (now_ms < core->lifecycle->repeat_join_at_ms || core->member->join_sent || core->failed)
+        return;
     if (core->leaving) return; /* A JOIN would undo this node's LEAVE command. */
-    core->member->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
+    core->lifecycle->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
     submit_join(core, on_repeated_join);
 }

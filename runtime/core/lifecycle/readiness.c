@@ -4,9 +4,10 @@
  * cannot restore it. Readiness is reported once, and later failures do not revoke it. */
 #include <stdio.h>
 
+#include "core/lifecycle/lifecycle_internal.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/member_internal.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/replication/replication.h"
 #include "core/serve/maintenance.h"
 #include "core/shards/replicas.h"
 
@@ -83,8 +84,8 @@ static void find_unready_reason(struct myco_core *core, char *reason, size_t siz
     *reason = 0;
     if (core_voters_missing(core, reason, size) || log_is_stalled(core, reason, size)) return;
     if (!core->joined || !core->state->cluster) {
-        if (!core->state->cluster && core->member->bootstrap_problem[0])
-            snprintf(reason, size, "%s", core->member->bootstrap_problem);
+        if (!core->state->cluster && core->lifecycle->bootstrap_problem[0])
+            snprintf(reason, size, "%s", core->lifecycle->bootstrap_problem);
         else if (!core_store_describe_problem(core, reason, size))
             snprintf(reason, size, "this node has not joined a cluster yet");
     } else if (core->member->is_founder && members < core->options.expected_nodes) {
@@ -120,18 +121,15 @@ void core_not_ready_reason(struct myco_core *core, char *reason, size_t size)
         find_unready_reason(core, reason, size);
 }
 
-int core_check_formed(struct myco_core *core, struct myco_err *err)
+static void update_unformed_message(struct myco_core *core)
 {
     char reason[400];
-    /* Also pass a restarted member that has yet to replay the cluster's creation (INIT): its
-     * commands are logged after INIT anyway. */
-    if (!core->options.store || core->state->cluster || core->member->own_cluster.is_id_committed)
-        return 0;
-    if (!err) return MYCO_EUNAVAILABLE;
     core_not_ready_reason(core, reason, sizeof reason);
-    if (core->member->bootstrap_problem[0])
-        return myco_err(err, MYCO_EUNAVAILABLE, "%.250s", reason);
-    return myco_err(err, MYCO_EUNAVAILABLE, "the cluster has not formed yet: %.210s", reason);
+    if (core->lifecycle->bootstrap_problem[0])
+        snprintf(core->unformed_message, sizeof core->unformed_message, "%.250s", reason);
+    else
+        snprintf(core->unformed_message, sizeof core->unformed_message,
+            "the cluster has not formed yet: %.210s", reason);
 }
 
 void core_update_readiness(struct myco_core *core)
@@ -141,6 +139,7 @@ void core_update_readiness(struct myco_core *core)
         core_fail_node_permanently(core, MYCO_EBUSY,
             "cannot form a new cluster: another cluster has taken the object store meanwhile. "
             "Delete this node's data directory, then start it with --join or another --store");
+    if (core_check_formed(core, NULL)) update_unformed_message(core);
     if (core->ready || core->failed) return;
     find_unready_reason(core, reason, sizeof reason);
     bool is_worth_logging = core->joined || core_voters_missing(core, reason, sizeof reason) ||
@@ -155,10 +154,10 @@ void core_update_readiness(struct myco_core *core)
         return;
     }
     if (core->events.on_not_ready) core->events.on_not_ready(reason, core->events.data);
-    if (!is_worth_logging || now_ms - core->member->unready_logged_ms < LOG_INTERVAL_MS) return;
-    if (core->member->unready_logged_ms)
+    if (!is_worth_logging || now_ms - core->lifecycle->unready_logged_ms < LOG_INTERVAL_MS) return;
+    if (core->lifecycle->unready_logged_ms)
         MYCO_INFO(core->env->log, "hypha", "not ready yet", "reason=\"%s\"", reason);
-    core->member->unready_logged_ms = now_ms;
+    core->lifecycle->unready_logged_ms = now_ms;
 }
 
 bool myco_core_is_ready(const struct myco_core *core)
@@ -170,7 +169,7 @@ bool myco_core_is_ready(const struct myco_core *core)
 
 struct ready_waiter {
     struct myco_core *core;
-    struct myco_list link; /* core->member->readiness_waiters */
+    struct myco_list link; /* core->lifecycle->readiness_waiters */
     struct myco_timer timer;
     unsigned timeout_ms;
     myco_result_cb cb;
@@ -205,7 +204,7 @@ static void on_wait_timer(void *data)
 
 void core_wake_readiness_waiters(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->member->readiness_waiters)
+    MYCO_LIST_EACH (item, &core->lifecycle->readiness_waiters)
         myco_timer_start(&MYCO_CONTAINER(item, struct ready_waiter, link)->timer, 0, 0);
 }
 
@@ -215,14 +214,14 @@ void myco_core_wait_ready(
     struct ready_waiter *waiter = myco_alloc(sizeof *waiter);
     *waiter = (struct ready_waiter){.core = core, .timeout_ms = timeout_ms, .cb = cb, .data = data};
     myco_timer_init(&waiter->timer, core->env, on_wait_timer, waiter);
-    myco_list_append(&core->member->readiness_waiters, &waiter->link);
+    myco_list_append(&core->lifecycle->readiness_waiters, &waiter->link);
     bool is_decided = core->ready || core->failed;
     if (is_decided || timeout_ms) myco_timer_start(&waiter->timer, is_decided ? 0 : timeout_ms, 0);
 }
 
 void core_readiness_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->member->readiness_waiters)
+    MYCO_LIST_EACH (item, &core->lifecycle->readiness_waiters)
         finish_readiness_wait(
             MYCO_CONTAINER(item, struct ready_waiter, link), MYCO_ECLOSED, "the node is closing");
 }

@@ -5,6 +5,7 @@
 
 #include "core/common/context.h"
 #include "core/common/event_log.h"
+#include "core/lifecycle/lifecycle.h"
 
 /* True if this node's former ID (found by name) is in sync, and no other in-sync node runs. */
 static bool held_only_replica(const struct myco_core *core, const struct myco_replica_set *set)

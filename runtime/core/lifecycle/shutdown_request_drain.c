@@ -8,46 +8,31 @@
  * without a quorum, when all nodes are stopping. If it has to upload data before that, it sends
  * FLUSHING, so that other stopping nodes remain available meanwhile. */
 #include "core/client/client.h"
-#include "core/member/member_internal.h"
-
-enum { LEAVING = 1, DRAINED = 2, STOPPING = 3, FLUSHING = 4 };
-
-bool core_peer_accepts_requests(struct myco_core *core, uint64_t node)
-{
-    const struct core_peer *peer = myco_map_get(&core->peers, node);
-    return peer && !peer->is_leaving;
-}
-
-static void send_leave_notice(struct myco_core *core, uint64_t to, uint8_t kind)
-{
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, kind);
-    core_send(core, to, MYCO_MESSAGE_FAREWELL, &out);
-}
+#include "core/lifecycle/lifecycle_internal.h"
 
 static void broadcast_leave_notice(struct myco_core *core, uint8_t kind, enum myco_feature feature)
 {
     uint32_t cursor = 0;
     uint64_t peer;
     while (myco_map_next(&core->peers, &cursor, &peer))
-        if (core_peer_supports(core, peer, feature)) send_leave_notice(core, peer, kind);
+        if (core_peer_supports(core, peer, feature)) core_send_farewell(core, peer, kind);
 }
 
 void core_farewell_announce_stop(struct myco_core *core)
 {
-    broadcast_leave_notice(core, STOPPING, MYCO_FEATURE_DRAIN);
+    broadcast_leave_notice(core, CORE_FAREWELL_STOPPING, MYCO_FEATURE_DRAIN);
 }
 
 void core_farewell_announce_flush(struct myco_core *core)
 {
-    broadcast_leave_notice(core, FLUSHING, MYCO_FEATURE_INTACT_COPIES);
+    broadcast_leave_notice(core, CORE_FAREWELL_FLUSHING, MYCO_FEATURE_INTACT_COPIES);
 }
 
 void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer)
 {
     peer->has_no_requests_left =
         peer->is_leaving || !core_peer_supports(core, id, MYCO_FEATURE_ROLLING);
-    if (!peer->has_no_requests_left) send_leave_notice(core, id, LEAVING);
+    if (!peer->has_no_requests_left) core_send_farewell(core, id, CORE_FAREWELL_LEAVING);
 }
 
 void core_announce_leaving(struct myco_core *core)
@@ -66,36 +51,22 @@ bool core_peers_stopped_requests(struct myco_core *core)
     return true;
 }
 
-void core_ack_leaving_peers(struct myco_core *core)
-{
-    uint32_t cursor = 0;
-    uint64_t id;
-    struct core_peer *peer;
-    while ((peer = myco_map_next(&core->peers, &cursor, &id))) {
-        if (!peer->is_leaving || peer->has_no_requests_left) continue;
-        if (core->events.stop_calls && core->events.stop_calls(id, core->events.data)) continue;
-        if (core_ops_has_pending_write_to(core, id)) continue;
-        peer->has_no_requests_left = true;
-        send_leave_notice(core, id, DRAINED);
-    }
-}
-
 void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
 {
     struct myco_reader in = myco_reader(payload.data, payload.size);
     uint8_t kind = myco_read_u8(&in);
     struct core_peer *peer = myco_map_get(&core->peers, from);
-    if (!myco_read_done(&in) || !peer || kind < LEAVING || kind > FLUSHING) {
+    if (!myco_read_done(&in) || !peer || kind < CORE_FAREWELL_LEAVING || kind > CORE_FAREWELL_FLUSHING) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
-    } else if (kind == FLUSHING) {
+    } else if (kind == CORE_FAREWELL_FLUSHING) {
         peer->is_flushing = true;
-    } else if (kind == STOPPING) {
+    } else if (kind == CORE_FAREWELL_STOPPING) {
         core_leave_on_peer_stopping(core, from, peer->generation);
-    } else if (kind == LEAVING) {
+    } else if (kind == CORE_FAREWELL_LEAVING) {
         peer->is_leaving = true;
         peer->has_no_requests_left = false;
         core_ack_leaving_peers(core);
-    } else if (core_leave_is_pending(core)) {
+    } else if (core->is_leave_pending) {
         peer->has_no_requests_left = true;
         core_leave_tick(core);
     }

@@ -13,8 +13,7 @@
 
 #include "consensus/leader/command_submission.h"
 #include "core/common/subsystem.h"
-#include "core/lifecycle/idle_sleep.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "route/route.h"
 
 enum { PING = 1, PONG };

@@ -16,7 +16,7 @@
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 
 #define CLUSTER_FILE_MAGIC   0x31454d4f484d594eull /* "NYMHOME1" */
 #define PRE_INIT_ENTRIES_MAX 8 /* The most Raft log entries before the INIT command. */
@@ -31,7 +31,7 @@ static void save_cluster_id(struct myco_core *core)
     struct myco_buf out = {0};
     myco_buf_u64(&out, CLUSTER_FILE_MAGIC);
     myco_buf_u64(&out, core->member->own_cluster.id);
-    myco_buf_u8(&out, core->member->own_cluster.is_id_committed);
+    myco_buf_u8(&out, core->is_cluster_id_committed);
     myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
     core_small_file_save(core, &file, myco_buf_as_slice(&out));
     myco_buf_free(&out);
@@ -83,7 +83,7 @@ int core_cluster_id_open(struct myco_core *core, struct myco_err *err)
     if (core->state->cluster || myco_raft_log_is_empty(core->log)) return 0;
     if (!has_file || (core->member->own_cluster.is_bootstrapped && !is_committed)) return 0;
     core->member->own_cluster.id = id;
-    core->member->own_cluster.is_id_committed = is_committed;
+    core->is_cluster_id_committed = is_committed;
     return 0;
 }
 
@@ -112,7 +112,7 @@ static bool is_cluster_abandoned(struct myco_core *core)
 static void adopt_cluster_id(struct myco_core *core, uint64_t id)
 {
     core->member->own_cluster.id = id;
-    core->member->own_cluster.is_id_committed = false;
+    core->is_cluster_id_committed = false;
     MYCO_INFO(core->env->log, "nodosum", "this node has joined a cluster", "cluster_id=%016llx",
         (unsigned long long)id);
     save_cluster_id(core);
@@ -217,9 +217,9 @@ void core_cluster_id_refresh(struct myco_core *core)
 {
     struct core_cluster_id_state *own_cluster = &core->member->own_cluster;
     if (core->state->cluster &&
-        (core->state->cluster != own_cluster->id || !own_cluster->is_id_committed)) {
+        (core->state->cluster != own_cluster->id || !core->is_cluster_id_committed)) {
         own_cluster->id = core->state->cluster;
-        own_cluster->is_id_committed = true;
+        core->is_cluster_id_committed = true;
         own_cluster->must_drop_foreign_nodes = true;
         save_cluster_id(core);
     }

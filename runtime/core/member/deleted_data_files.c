@@ -7,7 +7,7 @@
 
 #include "base/parse_units.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 
 #define CHECK_INTERVAL_MS 1000
 

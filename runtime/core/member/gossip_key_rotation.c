@@ -21,7 +21,7 @@
 
 #include "consensus/leader/command_submission.h"
 #include "core/common/event_log.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "platform/text.h"
 
 #define KEY_FILE_NAME             "keys"

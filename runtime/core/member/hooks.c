@@ -2,21 +2,16 @@
 #include "core/common/subsystem.h"
 
 #include "core/member/gossip_key_rotation.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "route/route.h"
 
 static void open_membership(struct myco_core *core)
 {
     core->member = myco_alloc(sizeof *core->member);
-    core->member->has_clean_journal = true;
-    core->member->loops.progress.env = core->env;
-    myco_list_init(&core->member->readiness_waiters);
     myco_list_init(&core->member->unsaved_files);
     core_policy_open(core);
     core_topology_open(core);
     myco_timer_init(&core->member->lag_probe_timer, core->env, core_loop_lag_start_probe, core);
-    core_join_subsystem_open(core);
-    core_leave_open(core);
 }
 
 static void on_members_changed(struct myco_core *core)
@@ -50,30 +45,21 @@ static void after_tick(struct myco_core *core)
 {
     core_keys_tick(core);
     core_small_files_tick(core);
-    core_labels_tick(core);
-    core_control_loops_tick(core);
-    core_ack_leaving_peers(core); /* Polled: direct calls by host threads end silently. */
 }
 
 static void stop_membership(struct myco_core *core)
 {
     myco_timer_stop(&core->member->lag_probe_timer);
-    myco_timer_stop(&core->member->join_timer);
-    core_bootstrap_close(core); /* Must precede the closing of the object store. */
-    core_leave_close(core);
-    core_readiness_close(core);
 }
 
 static void free_member_state(struct myco_core *core)
 {
     core_lost_files_close(core);
-    myco_map_free_with_values(&core->member->leave.stopping_peers);
     core_keys_close(core);
     core_small_files_close(core);
     core_topology_close(core);
     myco_map_free_with_values(&core->member->own_cluster.other_cluster_nodes);
     core_policy_close(core);
-    myco_progress_free(core_progress(core));
     myco_free(core->member);
 }
 

@@ -4,8 +4,10 @@
 
 #include "base/err.h"
 #include "base/hash.h"
-#include "core/core.h"
+#include "core/common/options.h"
+#include "core/member/member.h"
 #include "env/disk.h"
+#include "env/env.h"
 
 #define IDENTITY_MAGIC 0x314f43594d444e49ull /* "INDMYCO1" */
 

@@ -1,6 +1,6 @@
 /* Finds the shards of which a member holds the last replica, and updates the metrics about dead and
  * draining members. */
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 
 /* The minimum time between counts of last replicas, as each reads all shards. */
 #define RECOUNT_INTERVAL_MS 1000
@@ -98,4 +98,21 @@ void core_member_metrics_tick(struct myco_core *core)
 void core_member_metrics_invalidate(struct myco_core *core)
 {
     core->member->metrics.is_stale = true;
+}
+
+/* Returns whether the node discarded its corrupt data, and rejoined under the same name. */
+static bool has_rejoined_with_new_id(struct myco_core *core, const struct myco_member_record *old)
+{
+    MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
+        if (member->id != old->id && !member->has_left && strcmp(member->name, old->name) == 0 &&
+            (member->id == core->identity.id || core_peer_is_up(core, member->id)))
+            return true;
+    return false;
+}
+
+bool core_node_may_hold_data(struct myco_core *core, uint64_t node)
+{
+    const struct myco_member_record *member = myco_state_member(core->state, node);
+    if (!member || myco_state_is_removed(core->state, node)) return false;
+    return core_peer_is_up(core, node) || !has_rejoined_with_new_id(core, member);
 }

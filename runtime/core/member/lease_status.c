@@ -3,13 +3,24 @@
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/event_log.h"
-#include "core/lifecycle/idle_sleep.h"
+#include "core/election/election.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core/shards/replicas.h"
 
 #define RECENT_LEASE_LOSS_MS 600000
 #define LEASE_GAP_MIN_MS     1000 /* A shorter time without a lease is not reported as a fault. */
+
+bool core_needs_lease(struct myco_core *core)
+{
+    return core_primary_count(core) + core_leadership_count(core) > 0 || core_has_locks(core);
+}
+
+bool core_has_lease_or_sleeps(struct myco_core *core)
+{
+    return myco_lease_is_valid(core->lease) ||
+           ((core->is_asleep || core->is_waking) && core_needs_lease(core));
+}
 
 void core_apply_lease_duration(struct myco_core *core)
 {

@@ -13,7 +13,7 @@
 #include "core/common/event_log.h"
 #include "core/election/election.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core/shards/replicas.h"
 
 #define SLOW_NODE_LATE_TICKS_MIN 3
@@ -162,7 +162,7 @@ static bool may_transfer_raft_leadership(struct myco_core *core, uint64_t now_ms
 static void transfer_raft_leadership(struct myco_core *core, uint64_t now_ms)
 {
     if (!may_transfer_raft_leadership(core, now_ms) ||
-        myco_progress_backoff_ms(core_progress(core), MYCO_LOOP_RAFT_LEADER, 0))
+        myco_progress_backoff_ms(&core->progress, MYCO_LOOP_RAFT_LEADER, 0))
         return;
     struct myco_raft_server servers[64];
     size_t server_count = myco_raft_log_servers(core->log, servers, 64);
@@ -171,7 +171,7 @@ static void transfer_raft_leadership(struct myco_core *core, uint64_t now_ms)
         if (servers[i].role != MYCO_ROLE_VOTER || !is_healthy_peer(core, servers[i].id)) continue;
         if (core->env->is_disk_hung) myco_lease_extend_before_leader_transfer(core->lease);
         if (myco_raft_log_transfer_leadership(core->log, servers[i].id)) continue;
-        myco_progress_record_action(core_progress(core), MYCO_LOOP_RAFT_LEADER, 0, "");
+        myco_progress_record_action(&core->progress, MYCO_LOOP_RAFT_LEADER, 0, "");
         return;
     }
 }

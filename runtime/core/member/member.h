@@ -7,26 +7,19 @@
 
 struct core_lag; /* loop_lag_and_slow_node.h */
 
-/* The stages of a graceful shutdown, in order. */
-enum core_leave_stage {
-    LEAVE_NONE,
-    LEAVE_FLUSH,
-    LEAVE_WAIT,
-    LEAVE_DEPART,
-    LEAVE_HAND_OVER,
-    LEAVE_DRAIN_REQUESTS,
-    LEAVE_CLOSE
+/* How close the node is to its memory limit. Each level includes the actions of earlier ones. */
+enum core_pressure {
+    CORE_PRESSURE_NONE,
+    CORE_PRESSURE_TRACK,   /* Caches record how their entries are used. */
+    CORE_PRESSURE_EVICT,   /* Caches evict entries to free memory. */
+    CORE_PRESSURE_FULL,    /* Writes that add data are rejected, unless they can evict. */
+    CORE_PRESSURE_CRITICAL /* Even consumers' state may not grow, and transfers pause. */
 };
 
 void core_topology_multicast(const uint64_t *nodes, size_t count, uint8_t type,
     struct myco_buf *payload, int *results, void *data);
 /* Schedules recomputing the topology. Call it when members, voters, labels or its policy change. */
 void core_topology_changed(struct myco_core *core);
-
-void core_bootstrap_advance(struct myco_core *core); /* Advances the creation of a new cluster. */
-
-void core_join_start(struct myco_core *core);
-void core_join_check_membership(struct myco_core *core); /* Checks if this node was removed. */
 
 /* Describes the temporary error that stalls the journal or the Raft log. Returns false if none. */
 bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t size);
@@ -49,16 +42,6 @@ bool core_cluster_admits_member(const struct myco_member *member, void *core);
 bool core_is_foreign_node(const struct myco_core *core, uint64_t node); /* In another cluster. */
 void core_pack_discovery(struct myco_core *core, struct msgpack_packer *pack);
 
-bool core_peer_accepts_requests(struct myco_core *core, uint64_t node); /* Up, not leaving. */
-/* Tells leaving peers once our writes to them end. */
-void core_ack_leaving_peers(struct myco_core *core);
-void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
-
-void core_update_readiness(struct myco_core *core);
-/* Writes why the node is not ready, or "" if it is. */
-void core_not_ready_reason(struct myco_core *core, char *reason, size_t size);
-void core_wake_readiness_waiters(struct myco_core *core); /* Call it once ready, or on failure. */
-
 enum myco_placement_fitness core_member_placement_fitness(uint64_t node, void *core);
 void core_pack_broken_links(struct myco_core *core, struct msgpack_packer *pack);
 
@@ -66,8 +49,6 @@ bool core_member_addr(const struct myco_core *core, uint64_t id, struct myco_add
 /* Names the voters missing for a quorum in `text`. Returns false if a leader exists or can win. */
 bool core_voters_missing(struct myco_core *core, char *text, size_t size);
 
-void core_gossip_update_meta(struct myco_core *core);      /* Publishes changed metadata. */
-void core_gossip_announce_failure(struct myco_core *core); /* Reports a fatal error to the peers. */
 void core_gossip_on_member(
     struct myco_core *core, const struct myco_member *current, const struct myco_member *previous);
 bool core_gossip_send_via_transport(uint64_t peer, struct myco_slice bytes, void *core);
@@ -103,22 +84,6 @@ bool core_is_last_replica(struct myco_core *core, const struct myco_septum_recor
 uint32_t core_count_last_replicas(struct myco_core *core, uint64_t id, const char **septum);
 void core_member_metrics_invalidate(struct myco_core *core);
 
-/* Starts the control loop that runs while this node leads the Raft group. */
-void core_controller_start(struct myco_core *core);
-struct myco_progress *core_progress(struct myco_core *core); /* Detects stalled control loops. */
-void core_control_loops_pack(struct myco_core *core, struct msgpack_packer *pack);
-
-void core_leave_tick(struct myco_core *core);
-enum core_leave_stage core_leave_stage(const struct myco_core *core);
-bool core_leave_is_pending(
-    const struct myco_core *core); /* myco_core_leave() has yet to call back. */
-
-/* Fails with EUNAVAILABLE while a new cluster may still be loading its septa, policies and users
- * from the object store, because "not found" could then be wrong. `err` may be NULL. */
-int core_check_formed(struct myco_core *core, struct myco_err *err);
-/* Sets this node's labels (at most MYCO_LABELS_SIZE_MAX bytes). They spread once there is a
- * leader. */
-void core_labels_set(struct myco_core *core, const char *labels);
 const char *core_node_name(const struct myco_core *core, uint64_t id); /* "?" if it is unknown. */
 uint64_t core_cluster_id(const struct myco_core *core); /* 0 if the node has no cluster yet. */
 const char *core_admin_address(const struct myco_core *core); /* See myco_core_set_admin_addr(). */
@@ -127,3 +92,43 @@ const struct core_lag *core_loop_lag(const struct myco_core *core);
 bool core_gossip_port_refused(const struct myco_core *core, uint64_t node);
 /* Returns how often the placement policy wants reports of the shards' load, or 0 for never. */
 uint32_t core_load_report_interval_ms(const struct myco_core *core);
+/* Returns whether this node is a primary or a leader, or holds or waits for a lock. */
+bool core_needs_lease(struct myco_core *core);
+
+/* Reads the stored identity, whose ID is 0 if there is none. Blocks. Can fail with ECORRUPT. */
+int myco_identity_read(
+    struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err);
+/* Loads or creates the identity, with a new generation. Blocks. Errors: EWRONGCLUSTER, ECORRUPT. */
+int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
+    struct myco_identity *identity, struct myco_err *err);
+/* Reads the ID of the cluster that the data directory belongs to, which is 0 if unknown. Blocks. */
+int myco_cluster_id_read(struct myco_disk *disk, uint64_t *id, struct myco_err *err);
+
+void myco_core_add_seed_address(struct myco_core *core, const struct myco_addr *addr);
+/* Replaces the list of addresses to join through. `count` is at most MYCO_JOINS_MAX. */
+void myco_core_set_join_addrs(
+    struct myco_core *core, const struct myco_addr *addrs, unsigned count);
+/* The members that this node saw before its restart, shown in status until the Raft log loads. */
+#define MYCO_KNOWN_MEMBERS_MAX 16
+struct myco_last_run_member {
+    uint64_t id;
+    struct myco_addr addr;
+    char name[MYCO_NAME_SIZE_MAX + 1];
+};
+void myco_core_set_known_members(
+    struct myco_core *core, const struct myco_last_run_member *known, unsigned count);
+bool myco_core_is_alone(const struct myco_core *core); /* Gossip knows no other live node. */
+
+/* Changes the length of node leases. See myco_set_lease_async(). */
+void myco_core_set_lease(
+    struct myco_core *core, uint32_t lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* Announces the address at which `pulse` reaches this node, or "" if there is none. */
+void myco_core_set_admin_addr(struct myco_core *core, const char *admin);
+/* Evaluates the active policy of this kind. consensus/state/policy.h describes the input and the
+ * result. A policy that fails is rolled back. */
+int myco_core_evaluate_policy(struct myco_core *core, const char *kind, struct myco_slice input,
+    struct myco_buf *result, struct myco_err *err);
+/* Returns whether the lease is valid, or only suspended for idle mode. For status reports only. */
+bool core_has_lease_or_sleeps(struct myco_core *core);
+/* Returns whether the node is a member that is running, or that may return with its data. */
+bool core_node_may_hold_data(struct myco_core *core, uint64_t node);

@@ -3,7 +3,7 @@
  * which remembers the members of the last run. */
 #include <stdio.h>
 
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 
 #define NAMES_LISTED_MAX 5
 

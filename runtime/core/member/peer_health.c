@@ -4,8 +4,7 @@
 #include "consensus/leader/command_submission.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/member/adaptive_latency.h"
-#include "core/member/member_internal.h"
-#include "core/serve/memory_pressure.h"
+#include "core/member/member_state.h"
 #include "route/route.h"
 
 static bool is_alive(const struct myco_core *core, uint64_t node)

@@ -7,7 +7,8 @@
  * policies, as an older one could shorten stream retention; and placement policies with
  * fail_closed. */
 #include "core/common/event_log.h"
-#include "core/member/member_internal.h"
+#include "core/election/election.h"
+#include "core/member/member_state.h"
 
 #define ROLLBACK_RETRY_MS       300 /* The rollback is retried while the failed policy is active. */
 #define ROLLBACK_TIMEOUT_MS     300

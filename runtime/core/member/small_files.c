@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 
 #define RETRY_DELAY_MS 1000
 

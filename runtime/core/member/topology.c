@@ -13,7 +13,7 @@
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
 #include "core/common/policy_call.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "route/route.h"
 
 #define DEBOUNCE_MS           100 /* Combines several changes into one evaluation. */
@@ -245,7 +245,7 @@ static void update_routes(struct core_topology *topology)
     if (ok) {
         /* Records the action, but never backs off: all nodes must switch routes together. */
         if (is_policy_active(core))
-            myco_progress_record_action(core_progress(core), MYCO_LOOP_TOPOLOGY, hash, "");
+            myco_progress_record_action(&core->progress, MYCO_LOOP_TOPOLOGY, hash, "");
         topology->input_hash = hash;
         myco_route_set_topology(core->route, &routes);
         MYCO_DEBUG(core->env->log, "hypha", "topology", "members=%zu placed=%zu", member_count,
@@ -321,7 +321,7 @@ static void on_peer_relayed(uint64_t peer, void *data)
 
 void core_topology_open(struct myco_core *core)
 {
-    struct myco_transport_events events = core_peer_events(core);
+    struct myco_transport_events events = core->peer_events;
     struct myco_route_options options = {.env = core->env,
         .self = core->identity.id,
         .generation = core->identity.generation,

@@ -1,7 +1,7 @@
 #include "core/object_store/manifest_source.h"
 
 #include "consensus/leader/placement_space_check.h"
-#include "core/backup/backup_internal.h"
+#include "core/object_store/uploads.h"
 #include "core/object_store/store_internal.h"
 
 void backup_fetch_manifest(
@@ -55,4 +55,13 @@ struct myco_space backup_shard_space(const struct myco_manifest_shard *shard)
         if (disk > space.disk) space.disk = disk;
     }
     return space;
+}
+
+struct myco_manifest_shard *backup_find_manifest_shard(
+    const struct myco_manifest *manifest, uint64_t septum, uint32_t shard)
+{
+    for (uint32_t i = 0; i < manifest->shard_count; i++)
+        if (manifest->shards[i].septum == septum && manifest->shards[i].shard == shard)
+            return &manifest->shards[i];
+    return NULL;
 }

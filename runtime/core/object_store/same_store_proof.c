@@ -8,7 +8,7 @@
  * A failed request ends the check without a verdict, and the check is repeated. */
 #include <inttypes.h>
 
-#include "core/backup/backup_internal.h"
+#include "core/object_store/uploads.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
@@ -138,7 +138,7 @@ static void finish_store_check(struct core_store *store, enum store_check_result
     set_verdict(store, verdict, store->run.facts.store.claimed_incarnation);
     store->verdict_epoch = store->run.manifest_writer_epoch;
     if (core->joined)
-        backup_schedule_uploads(core->backup);
+        backup_schedule_uploads(core);
     else
         store_admission_decide(store);
 }
@@ -304,7 +304,7 @@ void store_start_identity_check(
 static bool is_store_probe_due(const struct core_store *store, uint64_t now_ms)
 {
     bool suspicious =
-        store->read_failure.since_ms || store->core->backup->fenced || store->taken_over_by;
+        store->read_failure.since_ms || store->core->uploads->fenced || store->taken_over_by;
     return now_ms >= store->last_contact_ms + (suspicious ? STORE_RECHECK_MS : PROBE_INTERVAL_MS);
 }
 

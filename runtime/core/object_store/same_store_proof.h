@@ -40,9 +40,8 @@ void core_store_refresh_owner_marker(struct myco_core *core);
 /* Returns whether the manifest predates `pulse backup claim`, and so must not be continued. */
 bool core_store_is_manifest_stale(
     const struct myco_core *core, const struct myco_manifest *manifest);
-/* Runs the last flush (backup.h). The cluster's only member then records that it has stopped. */
-void core_store_flush_backup(
-    struct myco_core *core, uint64_t deadline_ms, void (*done)(void *data), void *data);
+/* Call it after the last flush. The cluster's only member records that it has stopped. */
+void core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data);
 
 /* These return whether a restarted primary may serve, and whether the elected backup leader may
  * start writing manifests. Call them repeatedly until they do. Both stop the node with an error if
@@ -74,8 +73,7 @@ void core_store_on_bootstrap(struct myco_core *core, uint64_t cluster);
 /* These implement myco_store_claim_async(), _release_async() and myco_restore_septum_async(). */
 void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_store_release(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
-void core_restore_septum(struct myco_core *core, const char *manifest, const char *septum,
-    const char *name, bool replace, unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* Writes the MessagePack result of myco_core_write_status_topic() for the topic "store". */
-void core_store_pack_status(struct myco_core *core, struct msgpack_packer *pack);
+/* Packs the status topic "store", as a map to which the caller adds `extra_fields` fields. */
+void core_store_pack_status(
+    struct myco_core *core, unsigned extra_fields, struct msgpack_packer *pack);

@@ -8,11 +8,11 @@
  *
  * After `mycorrizal recover`, the node may well be behind the backup, so it does not fail. Shards
  * that are behind wait for an operator, who can load them from the backup. */
-#include "core/backup/maintenance.h"
-#include "core/lifecycle/idle_sleep.h"
+#include "core/member/member.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 #include "core/shards/replicas.h"
 #include "store/journal_loss_check.h"
 #include "store/shard_compare.h"
@@ -150,7 +150,7 @@ bool core_store_has_newer_backup(const struct core_replica *replica)
 static bool lacks_backup_before_recovery(const struct core_replica *replica)
 {
     const struct store_shard *shard = backup_before_recovery(replica);
-    if (!shard || backup_may_move_end_back(replica->core->backup, replica->septum)) return false;
+    if (!shard || backup_may_move_end_back(replica->core, replica->septum)) return false;
     uint64_t epoch = myco_shard_epoch_at(replica->shard, shard->offset);
     return epoch ? epoch != shard->epoch : myco_shard_last_offset(replica->shard) < shard->offset;
 }
@@ -175,7 +175,7 @@ bool core_store_allows_serving(struct core_replica *replica, bool replica_is_off
     struct store_rollback_check *rollback = &core->store_check->rollback;
     if (!needs_rollback_check(core)) return true;
     if (!rollback->is_read) {
-        uint64_t waited_ms = myco_now_ms(core->env) - core_compare_joined_ms(core);
+        uint64_t waited_ms = myco_now_ms(core->env) - core->joined_ms;
         if (!rollback->read_failure.since_ms && waited_ms < MANIFEST_WAIT_MS) return false;
         struct store_shard *shard = get_or_add_shard(rollback, replica->septum, replica->index);
         if (!shard->epoch_before_manifest_read)
@@ -226,7 +226,7 @@ bool core_store_is_rollback_checked(const struct myco_core *core)
 /* Returns whether a shard is behind its backup, and still waits for its replicas to be compared. */
 static bool awaits_replica_comparison(struct myco_core *core)
 {
-    if (myco_now_ms(core->env) - core_compare_joined_ms(core) > CORE_REPLICA_COMPARE_WAIT_MS ||
+    if (myco_now_ms(core->env) - core->joined_ms > CORE_REPLICA_COMPARE_WAIT_MS ||
         myco_journal_is_incomplete(core->journal))
         return false;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)

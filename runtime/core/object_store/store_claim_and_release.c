@@ -2,9 +2,10 @@
  * owns. A claim reserves a new incarnation in this node's store, writes an object that names the
  * owner, and logs both in Raft. The manifest writer then fences the store's previous writer, and
  * all data is uploaded again. A claim that fails half way can be repeated. */
-#include "core/backup/backup_internal.h"
+#include "core/election/election.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 struct store_claim {
     struct core_store *store;

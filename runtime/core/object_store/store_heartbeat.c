@@ -2,7 +2,7 @@
  * new manifest counts as one, so a busy cluster needs almost no extra requests. An idle cluster
  * rewrites its ownership marker object, which also detects an unreachable or read-only store. */
 #include "consensus/leader/command_submission.h"
-#include "core/backup/backup_internal.h"
+#include "core/object_store/uploads.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
 
@@ -63,7 +63,7 @@ static void write_marker(struct core_store *store)
     myco_marker_key(key, core->state->incarnation, core->state->cluster);
     myco_marker_encode(heartbeat->stopping, &bytes);
     const struct myco_manifest *newest =
-        core->backup->owns_chain ? myco_chain_last_committed(core->backup->chain) : NULL;
+        core->uploads->owns_chain ? myco_chain_last_committed(core->uploads->chain) : NULL;
     if (newest)
         myco_marker_add_position(
             (struct myco_chain_position){newest->epoch, newest->sequence}, &bytes);
@@ -110,10 +110,11 @@ void core_store_refresh_owner_marker(struct myco_core *core)
     core->store_check->heartbeat.epoch = 0;
 }
 
-static void on_uploads_flushed(void *data)
+void core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data)
 {
-    struct core_store *store = data;
-    struct myco_core *core = store->core;
+    struct core_store *store = core->store_check;
+    store->heartbeat.flush_cb = done;
+    store->heartbeat.flush_data = data;
     if (!store_check_is_enabled(core) || !store_is_manifest_writer(core) ||
         !core_store_is_usable(core) ||
         !store_cluster_info_for(core, core->identity.id).is_only_member) {
@@ -123,15 +124,6 @@ static void on_uploads_flushed(void *data)
     store->heartbeat.stopping = true;
     myco_timer_start(&store->heartbeat.deadline_timer, STOP_TIMEOUT_MS, 0);
     if (!store->heartbeat.writing) write_marker(store);
-}
-
-void core_store_flush_backup(
-    struct myco_core *core, uint64_t deadline_ms, void (*done)(void *data), void *data)
-{
-    struct core_store *store = core->store_check;
-    store->heartbeat.flush_cb = done;
-    store->heartbeat.flush_data = data;
-    core_backup_begin_flush(core, true, deadline_ms, on_uploads_flushed, store);
 }
 
 void store_heartbeat_open(struct core_store *store)

@@ -11,7 +11,7 @@
 
 #include "base/parse_units.h"
 #include "consensus/raft/log.h"
-#include "core/backup/backup_internal.h"
+#include "core/object_store/uploads.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
 

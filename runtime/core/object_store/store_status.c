@@ -3,9 +3,9 @@
 
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
-#include "core/backup/backup_internal.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 #define REPLY_TIMEOUT_MS 5000  /* A small request without a reply for this long counts as failed. */
 #define PROOF_OVERDUE_MS 10000 /* After this long, an unverified store is reported. */
@@ -56,7 +56,7 @@ void store_record_success(struct core_store *store, struct store_failure_streak 
 /* Returns the store's last error if requests have been failing for a while, otherwise NULL. */
 static const char *persistent_error(const struct core_store *store)
 {
-    const struct core_backup *backup = store->core->backup;
+    const struct core_backup_progress *uploads = store->core->uploads;
     const struct store_identity_check *run = &store->run;
     uint64_t now_ms = myco_now_ms(store->core->env);
     const struct store_failure_streak *failures[] = {
@@ -64,8 +64,8 @@ static const char *persistent_error(const struct core_store *store)
     for (size_t i = 0; i < sizeof failures / sizeof *failures; i++)
         if (failures[i]->since_ms && now_ms >= failures[i]->since_ms + BACKUP_UNREACHABLE_MS)
             return failures[i]->message;
-    if (backup->failing_since_ms && now_ms >= backup->failing_since_ms + BACKUP_UNREACHABLE_MS)
-        return backup->last_error;
+    if (uploads->failing_since_ms && now_ms >= uploads->failing_since_ms + BACKUP_UNREACHABLE_MS)
+        return uploads->last_error;
     bool timed_out =
         (run->active && !run->awaits_verdict && now_ms >= run->last_step_ms + REPLY_TIMEOUT_MS) ||
         (store->heartbeat.writing && now_ms >= store->heartbeat.began_ms + REPLY_TIMEOUT_MS) ||
@@ -84,8 +84,8 @@ static enum store_check_result store_check_verdict(const struct core_store *stor
 
 static bool is_manifest_writer_fenced(const struct myco_core *core)
 {
-    return core->backup->fenced && store_is_manifest_writer(core) &&
-           core->backup->epoch == store_writer_election(core)->epoch;
+    return core->uploads->fenced && store_is_manifest_writer(core) &&
+           core->uploads->epoch == store_writer_election(core)->epoch;
 }
 
 static enum store_status current_status(struct core_store *store)
@@ -165,20 +165,18 @@ static const char *store_status_name(struct core_store *store)
     return names[status];
 }
 
-void core_store_pack_status(struct myco_core *core, msgpack_packer *pack)
+void core_store_pack_status(struct myco_core *core, unsigned extra_fields, msgpack_packer *pack)
 {
     struct core_store *store = core->store_check;
     char reason[200] = "";
     if (!core_store_describe_problem(core, reason, sizeof reason) && core_backup_store(core))
-        backup_are_uploads_blocked(core->backup, reason, sizeof reason);
-    msgpack_pack_map(pack, 7);
+        backup_are_uploads_blocked(core, reason, sizeof reason);
+    msgpack_pack_map(pack, 6 + extra_fields);
     myco_pack_key_str(pack, "state", store_status_name(store));
     myco_pack_key_str(pack, "reason", reason);
     myco_pack_key_bool(pack, "bound", core->state->store.bound_incarnation != 0);
     myco_pack_key_bool(pack, "released", core->state->store.is_detached);
     myco_pack_key_bool(pack, "writer", store_is_manifest_writer(core));
-    myco_pack_str(pack, "failing_loads");
-    backup_pack_failing_loads(core->backup, pack);
     myco_pack_str(pack, "rejected");
     msgpack_pack_array(pack, store->rejected_count);
     for (uint32_t i = 0; i < store->rejected_count; i++) {

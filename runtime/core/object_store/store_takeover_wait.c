@@ -15,7 +15,7 @@
 
 #include "base/hash.h"
 #include "consensus/raft/log.h"
-#include "core/backup/backup_internal.h"
+#include "core/object_store/uploads.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
 
@@ -224,7 +224,7 @@ bool core_store_is_taken_over(const struct myco_core *core)
 
 bool core_store_awaits_first_writer(const struct myco_core *core)
 {
-    return store_is_confirmed(core->store_check) && !core->backup->known_epoch;
+    return store_is_confirmed(core->store_check) && !core->uploads->known_epoch;
 }
 
 bool core_store_had_newer_manifest(

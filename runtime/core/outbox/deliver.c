@@ -5,8 +5,9 @@
 
 #include "base/assert.h"
 #include "base/parse_units.h"
-#include "core/backup/backup.h"
 #include "core/client/op.h"
+#include "core/common/publish.h"
+#include "core/object_store/uploads.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
 #include "core/schedule/schedule.h"
@@ -122,7 +123,6 @@ static void send_delivery(struct core_lane *lane, bool awaits_backup, uint64_t f
         replica->core, MYCO_REQUEST_OUTBOX, lane->target_septum, timeout_ms, on_delivered, lane);
     op->shard = lane->shard;
     op->is_write = true;
-    op->required_feature = MYCO_FEATURE_OUTBOX;
     myco_buf_u8(&op->value, CORE_OUTBOX_DELIVER);
     myco_buf_u64(&op->value, replica->septum);
     myco_buf_u8(&op->value, awaits_backup);
@@ -181,7 +181,7 @@ static void start_deliveries(void *data)
                 "the transactions have not reached the object store yet");
         }
     }
-    if (needs_upload) backup_upload_now(core->backup, replica->septum);
+    if (needs_upload) backup_upload_now(core, replica->septum);
 }
 
 void core_outbox_wake(const struct core_replica *replica)

@@ -92,7 +92,6 @@ void core_outbox_discard(struct myco_core *core, uint64_t septum, bool is_queue,
             core, MYCO_REQUEST_OUTBOX, record ? record->id : septum, 0, on_discarded, request);
         op->shard = i;
         op->is_write = true;
-        op->required_feature = MYCO_FEATURE_OUTBOX;
         myco_buf_u8(&op->value, CORE_OUTBOX_DISCARD);
         myco_buf_u8(&op->value, is_queue ? CORE_OUTBOX_JOB : CORE_OUTBOX_MESSAGE);
         myco_buf_str(&op->value, name);

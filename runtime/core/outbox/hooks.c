@@ -53,13 +53,6 @@ static bool is_outbox_idle(struct myco_core *core)
     return true;
 }
 
-static void on_internal_key_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
-{
-    (void)time_ms;
-    if (write->op == MYCO_OP_PUT) core_outbox_wake(replica);
-}
-
 static void on_replica_free(struct core_replica *replica)
 {
     const struct core_outbox *outbox = replica->outbox;
@@ -80,7 +73,6 @@ static void stop_outboxes(struct myco_core *core)
 
 const struct core_component core_outbox_component = {.on_tick = on_tick,
     .is_idle = is_outbox_idle,
-    .on_internal_commit = on_internal_key_commit,
     .on_replica_free = on_replica_free,
     .stop = stop_outboxes};
 

@@ -10,13 +10,13 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/serve/request.h"
 
 /* The value of an outbox request begins with one of these verbs:
  *
  *     DELIVER   u64 sending septum, u8 awaits_backup, producer, u64 floor, u32 count, and for each
  *               item: u64 number, item. Messages get the reply u64 highest number stored before.
  *     DISCARD   u8 kind, str name. The reply's count is the number of discarded entries. */
-#define MYCO_REQUEST_OUTBOX ((enum myco_request)110) /* Needs the feature `outbox`. */
 enum { CORE_OUTBOX_DELIVER = 1, CORE_OUTBOX_DISCARD };
 
 /* A transaction's outbox entries before it is logged. A zeroed struct holds no entries. */
@@ -51,8 +51,7 @@ bool core_outbox_is_stalled(const struct core_replica *replica);
 void core_outbox_wake(const struct core_replica *replica);
 
 /* receive.c: handles a request to store or discard outbox items. */
-int core_serve_outbox_request(
-    struct core_replica *replica, struct myco_slice request, const struct core_token *token);
+core_request_handler core_serve_outbox_request;
 
 /* See myco_outbox_discard(). `name` is that of a queue if `is_queue`, and otherwise of a stream. */
 void core_outbox_discard(struct myco_core *core, uint64_t septum, bool is_queue, const char *name,
@@ -61,3 +60,6 @@ void core_outbox_discard(struct myco_core *core, uint64_t septum, bool is_queue,
 /* hooks.c */
 /* Packs [{septum, kind, target, items, age_ms, full, deleted, error}] for stuck deliveries. */
 void core_outbox_pack_stuck_deliveries(struct myco_core *core, struct msgpack_packer *pack);
+
+/* Applies the encoded changes atomically, and stages the messages and jobs that follow them. */
+core_request_handler core_serve_transaction;

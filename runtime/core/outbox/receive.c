@@ -257,10 +257,10 @@ static int store_delivery(struct delivery *delivery, struct myco_err *err)
                                                         : MYCO_EPROTO;
 }
 
-int core_serve_outbox_request(
-    struct core_replica *replica, struct myco_slice request, const struct core_token *token)
+int core_serve_outbox_request(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
-    struct myco_reader in = myco_reader(request.data, request.size);
+    struct myco_reader in = myco_reader(request->value.data, request->value.size);
     struct delivery delivery = {.replica = replica, .token = *token};
     struct myco_err err = {0};
     uint8_t verb = myco_read_u8(&in);

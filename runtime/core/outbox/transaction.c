@@ -4,11 +4,11 @@
  * the writes, and the writes become visible together. If a condition fails, nothing is written. A
  * transaction that writes nothing replies only once the values that it read are committed (see
  * serve/atomic_update_apply.c). */
-#include "core/client/batch_routing.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/load_leases_and_invalidation.h"
-#include "core/serve/serve_internal.h"
+#include "core/serve/request.h"
 #include "core/serve/write_receipts.h"
 #include "store/shard_time.h"
 
@@ -156,9 +156,11 @@ static void touch_read_keys(struct core_replica *replica, const struct transacti
             core_limits_record_key_access(replica, transaction->changes[i].key);
 }
 
-int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
-    struct myco_slice bytes, const struct myco_fence *fence, const struct core_token *token)
+int core_serve_transaction(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
+    struct myco_core *core = replica->core;
+    const struct myco_fence *fence = &request->fence;
     const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
     if (!septum) return MYCO_ENOTFOUND;
     if (fence->name && septum->options.kind != MYCO_SEPTUM_DURABLE) return MYCO_ENOTSUP;
@@ -166,8 +168,8 @@ int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
     struct transaction transaction = {0};
     struct myco_slice outbox;
     struct myco_err err = {0};
-    int rc =
-        core_changes_read(bytes, MYCO_GROUP_MAX, &transaction.changes, &transaction.count, &outbox);
+    int rc = core_changes_read(
+        request->value, MYCO_GROUP_MAX, &transaction.changes, &transaction.count, &outbox);
     if (rc) return rc;
     transaction.steps = myco_try_array(transaction.count, sizeof *transaction.steps);
     myco_shard_freeze_time(replica->shard);

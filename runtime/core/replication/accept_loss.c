@@ -15,9 +15,11 @@
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/backup.h"
+#include "core/election/election.h"
 #include "core/member/member.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
 #include "core/replication/replication_internal.h"
 
 #define POLL_MS             100 /* How often to check that nodes yet to reply are connected. */
@@ -186,7 +188,7 @@ void core_accept_loss_receive(struct myco_core *core, uint64_t from, struct myco
         send_response(core, from, request_id, &in);
         return;
     }
-    MYCO_LIST_EACH (item, &core->shards->loss_requests) {
+    MYCO_LIST_EACH (item, &core->replication->loss_requests) {
         struct core_loss_request *loss = MYCO_CONTAINER(item, struct core_loss_request, link);
         if (loss->request_id != request_id || !myco_map_get(&loss->awaited_nodes, from)) continue;
         read_replica_positions(loss, from, &in);
@@ -249,7 +251,7 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
     struct manifest_read_context read = *(struct manifest_read_context *)data;
     myco_free(data);
     if (status == MYCO_ECANCELED) return;
-    MYCO_LIST_EACH (item, &read.core->shards->loss_requests) {
+    MYCO_LIST_EACH (item, &read.core->replication->loss_requests) {
         struct core_loss_request *loss = MYCO_CONTAINER(item, struct core_loss_request, link);
         if (loss->request_id != read.request_id) continue;
         loss->is_reading_store = false;
@@ -545,14 +547,14 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     struct core_loss_request *loss = myco_alloc(sizeof *loss);
     loss->core = core;
     loss->septum = septum->id;
-    loss->request_id = ++core->shards->next_loss_request_id;
+    loss->request_id = ++core->replication->next_loss_request_id;
     loss->flags = flags;
     loss->timeout_ms = timeout_ms;
     loss->deadline_ms = myco_now_ms(core->env) + RESPONSE_TIMEOUT_MS;
     loss->cb = cb;
     loss->data = data;
     myco_text_copy(loss->reason, sizeof loss->reason, reason ? reason : "");
-    myco_list_append(&core->shards->loss_requests, &loss->link);
+    myco_list_append(&core->replication->loss_requests, &loss->link);
     myco_timer_init(&loss->poll_timer, core->env, poll_responses, loss);
     select_shards(loss, septum, shards, count);
     read_backup(loss, septum);
@@ -563,7 +565,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
 /* Fails the pending requests. Those that submitted a Raft command have already ended with it. */
 void core_accept_loss_close(struct myco_core *core)
 {
-    struct myco_list *requests = &core->shards->loss_requests;
+    struct myco_list *requests = &core->replication->loss_requests;
     while (!myco_list_empty(requests))
         finish_request(MYCO_CONTAINER(requests->next, struct core_loss_request, link), MYCO_ECLOSED,
             "the node is closing");

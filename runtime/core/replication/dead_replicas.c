@@ -1,5 +1,6 @@
 /* Removes dead members from replica sets, and finds shards whose only reachable replica is here. */
 #include "consensus/leader/command_submission.h"
+#include "core/replication/replication.h"
 #include "core/shards/active_replicas.h"
 #include "store/shard_compare.h"
 

@@ -1,4 +1,4 @@
-/* Connects shard management to the core's events, such as its tick (core/common/subsystem.h). */
+/* The hooks of the replication component (core/common/subsystem.h). */
 #include "core/common/subsystem.h"
 
 #include "core/capacity/free_space_report.h"
@@ -7,25 +7,25 @@
 #include "core/replication/rebalance_throttle.h"
 #include "core/replication/replica_compare.h"
 #include "core/replication/replication_internal.h"
+#include "core/serve/maintenance.h"
 #include "core/shards/active_replicas.h"
 
-/* Advances handovers of primary roles. Runs more often than the tick, as they block writes. */
-static void on_handover_timer(void *data)
+/* Runs at each tick, and more often during a handover, which blocks writes. */
+static void advance_handovers(void *data)
 {
     struct myco_core *core = data;
-    if (core->leaving)
-        core_leave_tick(core);
-    else
-        core_hand_over_primaries(core, core_loop_lag(core)->is_slow);
+    if (core->leaving) return; /* The shutdown advances them. */
+    core_hand_over_primaries(
+        core, core_loop_lag(core)->is_slow, &core->replication->handover_timer);
 }
 
-static void open_shards_component(struct myco_core *core)
+static void open_replication(struct myco_core *core)
 {
-    core->shards = myco_alloc(sizeof *core->shards);
-    myco_list_init(&core->shards->dirty_replicas);
-    myco_list_init(&core->active_replicas);
-    myco_list_init(&core->shards->loss_requests);
-    myco_timer_init(&core->shards->handover_timer, core->env, on_handover_timer, core);
+    core->replication = myco_alloc(sizeof *core->replication);
+    core->capacity = myco_alloc(sizeof *core->capacity);
+    myco_list_init(&core->replication->dirty_replicas);
+    myco_list_init(&core->replication->loss_requests);
+    myco_timer_init(&core->replication->handover_timer, core->env, advance_handovers, core);
     core_moves_open(core);
     core_snapshots_open(core);
     core_compare_open(core);
@@ -38,7 +38,7 @@ static void on_tick(struct myco_core *core)
     core_disk_space_tick(core);
     core_load_report_tick(core);
     core_capacity_tick(core);
-    if (!core->leaving) core_hand_over_primaries(core, core_loop_lag(core)->is_slow);
+    advance_handovers(core);
 }
 
 static bool all_replicas_idle(struct myco_core *core)
@@ -58,7 +58,6 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
         core_activate(replica);
         core_expire_on_options(replica, &septum->options);
     }
-    core_moves_invalidate_policy(core);
 }
 
 /* Wakes all replicas when a member dies, so that primaries remove it from their replica sets. */
@@ -82,28 +81,22 @@ static void on_features_changed(struct myco_core *core, struct myco_features act
     core_activate_all_replicas(core);
 }
 
-static void on_policy_changed(
-    struct myco_core *core, int kind, const struct myco_policy_version *version)
+static void stop_replication(struct myco_core *core)
 {
-    (void)version;
-    if (kind == MYCO_POLICY_BALANCE) core_moves_invalidate_policy(core);
-}
-
-static void stop_shards(struct myco_core *core)
-{
-    myco_timer_stop(&core->shards->handover_timer);
+    myco_timer_stop(&core->replication->handover_timer);
     core_replicas_close(core);
     core_moves_close(core);
     core_snapshots_close(core);
 }
 
-static void free_shards_component(struct myco_core *core)
+static void free_replication(struct myco_core *core)
 {
     core_compare_close(core);
-    myco_free(core->shards);
+    myco_free(core->capacity);
+    myco_free(core->replication);
 }
 
-const struct core_component core_shards_component = {.open = open_shards_component,
+const struct core_component core_replication_component = {.open = open_replication,
     .on_tick = on_tick,
     .is_idle = all_replicas_idle,
     .on_gossip_member = on_member_changed,
@@ -112,7 +105,6 @@ const struct core_component core_shards_component = {.open = open_shards_compone
     .on_peer_up = core_replicas_on_peer_up,
     .on_peer_down = core_replicas_on_peer_down,
     .on_septum = on_septum_changed,
-    .on_policy = on_policy_changed,
-    .stop = stop_shards,
+    .stop = stop_replication,
     .close = core_accept_loss_close,
-    .free = free_shards_component};
+    .free = free_replication};

@@ -20,14 +20,14 @@ static void send_report(struct myco_core *core, struct myco_buf *report)
 void core_load_report_tick(struct myco_core *core)
 {
     uint32_t interval_ms = core_load_report_interval_ms(core);
-    uint64_t period_start_ms = core->shards->load_since_ms;
+    uint64_t period_start_ms = core->replication->load_since_ms;
     if (!interval_ms) {
-        core->shards->load_since_ms = 0;
+        core->replication->load_since_ms = 0;
         return;
     }
     uint64_t now_ms = myco_now_ms(core->env);
     if (period_start_ms && now_ms - period_start_ms < interval_ms) return;
-    core->shards->load_since_ms = now_ms;
+    core->replication->load_since_ms = now_ms;
     struct myco_buf report = {0};
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         bool primary = myco_shard_replica_set(replica->shard)->primary == core->identity.id;

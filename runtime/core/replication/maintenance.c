@@ -1,24 +1,26 @@
 /* The periodic maintenance visit to each active replica. It runs the replica's background work, and
  * deactivates a replica that has had none for a while (shards/active_replicas.h). */
-#include "core/serve/maintenance.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "core/backup/backup.h"
+#include "core/common/subsystem.h"
+#include "core/object_store/uploads.h"
 #include "core/outbox/outbox.h"
+#include "core/replication/replication_internal.h"
 #include "core/schedule/schedule.h"
-#include "core/serve/serve_internal.h"
+#include "core/serve/direct_reads.h"
+#include "core/serve/direct_writes.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/table_scan.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/stream.h"
 #include "store/shard_log_holds.h"
 
-#define VISIT_TICKS              5 /* Each active replica is maintained once per this many ticks. */
-#define ACTIVE_AFTER_LAST_USE_MS 2000 /* An unused replica is still maintained for this long. */
-#define CLOCK_JUMP_MS            1000
-#define BACKLOG_INDEX_WORK_MAX   8192 /* Work budget per tick for all write-behind indexes. */
+#define VISIT_TICKS            5 /* Each active replica is maintained once per this many ticks. */
+#define CLOCK_JUMP_MS          1000
+#define BACKLOG_INDEX_WORK_MAX 8192 /* Work budget per tick for all write-behind indexes. */
 
 static bool is_indexed(struct core_replica *replica, const struct myco_septum_record *septum)
 {
@@ -38,39 +40,6 @@ bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t
         return true;
     }
     return false;
-}
-
-void core_maintenance_open(struct myco_core *core)
-{
-    myco_list_init(&core->serve->maintenance.sweep_queue);
-    myco_list_init(&core->serve->maintenance.table_scans);
-    core_defragment_open(core);
-}
-
-void core_maintenance_stop(struct myco_core *core)
-{
-    core_table_scans_close(core);
-    myco_defer_cancel(&core->serve->maintenance.deferred_expiry_sweep);
-    myco_timer_stop(&core->serve->maintenance.compaction.step_timer);
-}
-
-static void update_key_count(struct core_replica *replica, uint64_t keys)
-{
-    replica->core->serve->swept_keys += keys - replica->reported_keys;
-    replica->reported_keys = keys;
-}
-
-void core_maintenance_on_replica_free(struct core_replica *replica)
-{
-    update_key_count(replica, 0);
-    core_expire_reset(replica);
-}
-
-bool core_needs_full_maintenance(const struct core_replica *replica)
-{
-    return replica->partition || myco_shard_has_holds(replica->shard) ||
-           myco_table_tracks_usage(myco_shard_table(replica->shard)) ||
-           core_expire_delay_ms(replica) <= ACTIVE_AFTER_LAST_USE_MS;
 }
 
 /* Returns whether the primary role must move, or the backup lacks some of the shard's writes. */
@@ -100,12 +69,15 @@ static void deactivate_if_idle(struct core_replica *replica, uint64_t now_ms)
 {
     if (replica->was_used) replica->touched_ms = now_ms;
     replica->was_used = false;
-    if (now_ms - replica->touched_ms < ACTIVE_AFTER_LAST_USE_MS || is_replica_busy(replica)) return;
+    if (now_ms - replica->touched_ms < CORE_ACTIVE_AFTER_LAST_USE_MS || is_replica_busy(replica))
+        return;
     uint64_t expiry_ms = core_expire_delay_ms(replica),
              stream_ms = core_partition_maintenance_delay_ms(replica);
     uint64_t next_work_delay_ms = expiry_ms < stream_ms ? expiry_ms : stream_ms;
     if (next_work_delay_ms == 0 || !core_write_buffer_close(replica) || replica->was_used) return;
     core_write_buffer_discard(replica);
+    /* Direct reads would record stale last-use times, so the next read must reactivate it. */
+    if (myco_table_tracks_usage(myco_shard_table(replica->shard))) core_gate_close(replica);
     core_deactivate_replica(replica, next_work_delay_ms);
 }
 
@@ -117,22 +89,24 @@ static void maintain_replica(struct core_replica *replica)
     core_partition_tick(replica);
     core_partition_update_metrics(replica);
     bool is_serving = !replica->loading_epoch && myco_shard_is_serving(replica->shard);
-    update_key_count(replica, is_serving ? myco_table_count(myco_shard_table(replica->shard)) : 0);
+    core_update_key_count(
+        replica, is_serving ? myco_table_count(myco_shard_table(replica->shard)) : 0);
 }
 
 /* Wakes all replicas if the wall clock jumps: expiry follows that clock, but timers do not. */
 static void wake_replicas_on_clock_jump(struct myco_core *core, uint64_t now_ms)
 {
-    struct core_table_maintenance *state = &core->serve->maintenance;
+    struct core_replication *state = core->replication;
     int64_t wall_offset_ms = (int64_t)(core->env->ops->wall_ms(core->env) - now_ms);
     if (llabs(wall_offset_ms - state->wall_offset_ms) < CLOCK_JUMP_MS) return;
     state->wall_offset_ms = wall_offset_ms;
     core_activate_all_replicas(core);
 }
 
-void core_maintain_active_replicas(struct myco_core *core)
+static void maintain_active_replicas(struct myco_core *core)
 {
-    uint64_t visit_slot = core->serve->sweep_count++ % VISIT_TICKS, now_ms = myco_now_ms(core->env);
+    uint64_t visit_slot = core->replication->visit_count++ % VISIT_TICKS,
+             now_ms = myco_now_ms(core->env);
     struct core_backlog_size backlog = {0};
     size_t index_budget = BACKLOG_INDEX_WORK_MAX;
     wake_replicas_on_clock_jump(core, now_ms);
@@ -146,8 +120,9 @@ void core_maintain_active_replicas(struct myco_core *core)
         if ((replica->index + 1) % VISIT_TICKS == visit_slot) deactivate_if_idle(replica, now_ms);
     }
     core_defragment_tick(core);
-    MYCO_METRIC_SET(core->env->metrics, KEYS, core->serve->swept_keys);
     MYCO_METRIC_SET(core->env->metrics, WRITE_BEHIND_CHANGES, backlog.change_count);
     MYCO_METRIC_SET(core->env->metrics, WRITE_BEHIND_AGE_MS, backlog.age_ms);
     if (visit_slot == VISIT_TICKS - 1) core_streams_tick(core);
 }
+
+const struct core_component core_maintenance_component = {.on_tick = maintain_active_replicas};

@@ -17,6 +17,7 @@
 #include "core/member/member.h"
 #include "core/replication/replication_internal.h"
 #include "core/serve/direct_reads.h"
+#include "core/serve/direct_writes.h"
 #include "core/serve/serve.h"
 #include "core/shards/active_replicas.h"
 #include "store/shard_read_lease.h"
@@ -39,12 +40,6 @@ enum handover_urgency {
     RELIEF,   /* This node is slow, but can go on serving. */
     EMERGENCY /* This node is leaving, or its disk takes no writes. */
 };
-
-bool core_handover_is_proposed(const struct core_replica *replica)
-{
-    return replica->handover_version &&
-           replica->handover_version == myco_shard_replica_set(replica->shard)->version;
-}
 
 static bool is_candidate(struct myco_core *core, const struct myco_replica_set *set, uint64_t node)
 {
@@ -92,25 +87,25 @@ static uint64_t choose_successor(struct myco_core *core, const struct myco_shard
     return 0;
 }
 
-/* Like choose_successor(), but prefers nodes that can execute Redis commands. A primary that is
- * merely slow, and can execute them, never hands a Redis database to a node that cannot. */
-static uint64_t choose_for_redis(struct myco_core *core, const struct myco_septum_record *septum,
+/* Like choose_successor(), but prefers nodes that have the command engine. A primary that is
+ * merely slow, and has it, never hands a database of the engine to a node that lacks it. */
+static uint64_t choose_with_engine(struct myco_core *core, const struct myco_septum_record *septum,
     const struct myco_shard_record *record, const struct myco_replica_set *set,
     enum handover_urgency urgency)
 {
     uint64_t successor = choose_successor(core, record, set, urgency);
     if (!successor || urgency == BALANCE ||
-        !myco_member_lacks_redis_for(core->swim, successor, septum))
+        !myco_member_lacks_engine_for(core->swim, successor, septum))
         return successor;
-    struct myco_replica_set redis_capable_set = *set;
-    redis_capable_set.in_sync_count = 0;
+    struct myco_replica_set capable_set = *set;
+    capable_set.in_sync_count = 0;
     for (uint8_t i = 0; i < set->in_sync_count; i++)
-        if (!myco_member_lacks_redis(core->swim, set->in_sync[i].node))
-            redis_capable_set.in_sync[redis_capable_set.in_sync_count++] = set->in_sync[i];
-    uint64_t capable_successor = choose_successor(core, record, &redis_capable_set, urgency);
+        if (!myco_member_lacks_engine(core->swim, set->in_sync[i].node))
+            capable_set.in_sync[capable_set.in_sync_count++] = set->in_sync[i];
+    uint64_t capable_successor = choose_successor(core, record, &capable_set, urgency);
     if (capable_successor) return capable_successor;
     bool must_move = urgency == EMERGENCY || !is_assigned(record, core->identity.id);
-    return must_move || myco_member_lacks_redis(core->swim, core->identity.id) ? successor : 0;
+    return must_move || myco_member_lacks_engine(core->swim, core->identity.id) ? successor : 0;
 }
 
 static uint64_t handover_key(const struct core_replica *replica, uint64_t successor)
@@ -129,11 +124,11 @@ static uint64_t find_successor(
     const struct myco_reshard *reshard =
         myco_state_visible_septum(core->state, septum->id)->reshard;
     if (urgency != EMERGENCY && reshard && reshard->phase != MYCO_RESHARD_RETIRE) return 0;
-    uint64_t successor = choose_for_redis(core, septum, record, set, urgency);
+    uint64_t successor = choose_with_engine(core, septum, record, set, urgency);
     if (!successor || urgency != BALANCE) return successor;
     uint64_t key = handover_key(replica, successor);
     bool must_wait = myco_now_ms(core->env) - replica->primary_since_ms < PRIMARY_TENURE_MS_MIN ||
-                     myco_progress_backoff_ms(core_progress(core), MYCO_LOOP_HANDOVER, key);
+                     myco_progress_backoff_ms(&core->progress, MYCO_LOOP_HANDOVER, key);
     return must_wait ? 0 : successor;
 }
 
@@ -157,14 +152,14 @@ static void on_handovers_applied(const struct myco_command_result *result, void 
 {
     struct myco_core *core = data;
     if (result->status == MYCO_ECLOSED) return;
-    core->shards->handover_in_flight = false;
+    core->replication->handover_in_flight = false;
     CORE_EACH_ACTIVE (replica, core) replica->handover_version = 0;
 }
 
 static void submit_handovers(struct myco_core *core, struct myco_buf *body)
 {
     struct myco_command_result error = {.status = MYCO_EFULL};
-    core->shards->handover_in_flight = true;
+    core->replication->handover_in_flight = true;
     /* There is no timeout, as this node must not serve these shards until it knows the outcome. */
     if (myco_commands_submit(
             core->commands, MYCO_COMMAND_SETS, body, UINT32_MAX, on_handovers_applied, core))
@@ -183,14 +178,14 @@ static void activate_primaries_to_move(struct myco_core *core, bool move_all)
 {
     if (core->shards->inactive_primary_count == 0 || core->peers.count == 0) return;
     uint64_t now_ms = myco_now_ms(core->env);
-    if (!core->leaving && now_ms < core->shards->handover_scan_at_ms) return;
-    core->shards->handover_scan_at_ms = now_ms + core->replicas.count / REPLICAS_PER_PAUSE_MS;
+    if (!core->leaving && now_ms < core->replication->handover_scan_at_ms) return;
+    core->replication->handover_scan_at_ms = now_ms + core->replicas.count / REPLICAS_PER_PAUSE_MS;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
         if (find_successor(core, replica, urgency_of(core, replica, move_all)))
             core_activate(replica);
 }
 
-bool core_hand_over_primaries(struct myco_core *core, bool move_all)
+bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco_timer *retry)
 {
     if (!core->joined || myco_commands_pending_count(core->commands) > 64)
         return move_all && core->joined;
@@ -214,7 +209,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
         sealed_count++;
         const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
         const char *name = myco_state_septum(core->state, replica->septum)->name;
-        myco_progress_record_wait(core_progress(core), MYCO_LOOP_HANDOVER,
+        myco_progress_record_wait(&core->progress, MYCO_LOOP_HANDOVER,
             myco_hash_mix(replica->journal_stream, set->epoch), name, 1);
         bool is_flushed = core_write_buffer_close(replica);
         if (!myco_shard_is_sealed(replica->shard)) {
@@ -224,13 +219,13 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
         if (!myco_shard_revoke_read_leases(replica->shard) || !is_flushed) continue;
         bool is_disk_stuck = (core->shards->space.journal_error || core_disk_is_hung(core)) &&
                              core_replica_uses_journal(replica);
-        if (core->shards->handover_in_flight ||
+        if (core->replication->handover_in_flight ||
             !(is_disk_stuck || myco_shard_is_sealed_and_drained(replica->shard)))
             continue;
         if (!is_disk_stuck && core_backup_has_pending_acks(replica)) continue;
         if (core_watch_delays_handover(replica)) continue;
         myco_progress_record_action(
-            core_progress(core), MYCO_LOOP_HANDOVER, handover_key(replica, successor), name);
+            &core->progress, MYCO_LOOP_HANDOVER, handover_key(replica, successor), name);
         myco_command_change_set(&body, is_disk_stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY,
             replica->septum, replica->index, set->epoch, set->version, successor, 0);
         core_watch_send_positions(replica);
@@ -238,8 +233,8 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all)
         core_gate_close(replica);
     }
     if (body.size) submit_handovers(core, &body);
-    bool is_leaving = core_leave_stage(core) == LEAVE_HAND_OVER;
+    bool is_leaving = core->leave_stage == LEAVE_HAND_OVER;
     if (sealed_count || is_leaving)
-        myco_timer_start(&core->shards->handover_timer, POLL_MS + visited_count / VISITS_PER_MS, 0);
+        myco_timer_start(retry, POLL_MS + visited_count / VISITS_PER_MS, 0);
     return sealed_count > 0 || has_more;
 }

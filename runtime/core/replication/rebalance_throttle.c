@@ -8,112 +8,31 @@
  * (store/shard_streaming_snapshot.c), count as replication and are not paced. */
 #include <string.h>
 
-#include "core/common/policy_call.h"
+#include "consensus/state/policy_msgpack.h"
 #include "core/member/member.h"
 #include "core/replication/rebalance_throttle.h"
 #include "core/replication/replication_internal.h"
 #include "core/serve/memory_pressure.h"
 #include "core/shards/active_replicas.h"
 
-#define DEFAULT_CONCURRENT_TRANSFERS 4 /* The defaults apply if the policy gives no result. */
-#define DEFAULT_TRANSFER_BYTES_PER_S (32u * 1024 * 1024)
-#define DEFAULT_LOOP_TIME_PERCENT    2 /* The share of the event loop's time for transfers. */
-#define URGENT_LOOP_SHARE_FACTOR     5 /* Multiplies the loop time for an under-replicated shard. */
-#define LOOP_TIME_PERCENT_MAX        50
-#define STEP_BUDGET_NS_MIN           100000 /* The smallest time budget of one transfer step. */
-#define IDLE_PAUSE_MS                5      /* The pause after a step that took no time. */
-#define PAUSE_MS_MAX                 1000 /* The duration of a step includes any stall of the machine. */
-#define STEP_BYTES_MAX               (256u * 1024)
-#define CHUNK_BYTES_MIN              (8u * 1024)
-#define UNTHROTTLED_TABLE_BYTES_MAX  (32u * 1024) /* Smaller tables bypass the concurrency limit. */
+#define URGENT_LOOP_SHARE_FACTOR    5 /* Multiplies the loop time for an under-replicated shard. */
+#define LOOP_TIME_PERCENT_MAX       50
+#define STEP_BUDGET_NS_MIN          100000 /* The smallest time budget of one transfer step. */
+#define IDLE_PAUSE_MS               5      /* The pause after a step that took no time. */
+#define PAUSE_MS_MAX                1000 /* The duration of a step includes any stall of the machine. */
+#define STEP_BYTES_MAX              (256u * 1024)
+#define CHUNK_BYTES_MIN             (8u * 1024)
+#define UNTHROTTLED_TABLE_BYTES_MAX (32u * 1024) /* Smaller tables bypass the concurrency limit. */
 
 struct core_moves {
     struct myco_core *core;
+    const struct core_transfer_limits *limits; /* Brought up to date at each step. */
     struct myco_timer pacing_timer;
     struct myco_list queue, active; /* Replicas to transfer, linked by `transfer_link`. */
-    uint32_t active_count, concurrency;
-    uint64_t bytes_per_s, budget_bytes, refilled_ns;
-    uint32_t loop_time_percent_max;
+    uint32_t active_count;
+    uint64_t budget_bytes, refilled_ns;
     uint64_t slice_bytes, slice_ns; /* The most bytes per step, and the time they should take. */
-    bool is_policy_evaluated;       /* Cleared when the policy or the septa change. */
-    uint64_t septum_ids_by_priority[MYCO_SEPTA_MAX]; /* Septum IDs, the highest priority first. */
-    uint32_t ordered_septum_count;
 };
-
-/* Encodes the input of the policy `balance`: {septa = {{name, kind, hyphae, copies}, …}}. The
- * policy returns {at_once, bytes_per_s}, and optionally `share` and `order`. */
-
-static void write_policy_input(const struct myco_state *state, struct myco_buf *input)
-{
-    msgpack_packer pack;
-    myco_pack_init(&pack, input);
-    msgpack_pack_map(&pack, 1);
-    myco_pack_str(&pack, "septa");
-    msgpack_pack_array(&pack, state->septum_count);
-    for (uint32_t i = 0; i < state->septum_count; i++) {
-        const struct myco_septum_record *septum = state->septa[i];
-        bool durable = septum->options.kind == MYCO_SEPTUM_DURABLE;
-        msgpack_pack_map(&pack, 4);
-        myco_pack_key_str(&pack, "name", septum->name);
-        myco_pack_key_str(&pack, "kind", durable ? "durable" : "cache");
-        myco_pack_key_u64(&pack, "hyphae", septum->options.shard_count);
-        myco_pack_key_u64(&pack, "copies", septum->options.replica_count);
-    }
-}
-
-static void read_septum_move_order(struct core_moves *moves, const msgpack_object *list)
-{
-    char name[MYCO_STATE_NAME_MAX + 1];
-    for (uint32_t i = 0; list && list->type == MSGPACK_OBJECT_ARRAY && i < list->via.array.size;
-         i++) {
-        const msgpack_object *item = &list->via.array.ptr[i];
-        if (item->type != MSGPACK_OBJECT_STR || item->via.str.size >= sizeof name) continue;
-        memcpy(name, item->via.str.ptr, item->via.str.size);
-        name[item->via.str.size] = 0;
-        const struct myco_septum_record *septum = myco_state_septum_named(moves->core->state, name);
-        if (septum && moves->ordered_septum_count < MYCO_SEPTA_MAX)
-            moves->septum_ids_by_priority[moves->ordered_septum_count++] = septum->id;
-    }
-}
-
-static void evaluate_transfer_policy(struct core_moves *moves)
-{
-    struct core_policy_call call = {0};
-    moves->is_policy_evaluated = true;
-    moves->concurrency = DEFAULT_CONCURRENT_TRANSFERS;
-    moves->bytes_per_s = DEFAULT_TRANSFER_BYTES_PER_S;
-    moves->loop_time_percent_max = DEFAULT_LOOP_TIME_PERCENT;
-    moves->ordered_septum_count = 0;
-    if (!moves->core->options.policy.evaluate) return;
-    write_policy_input(moves->core->state, &call.input);
-    const msgpack_object *result = core_policy_call_run(&call, moves->core, MYCO_POLICY_BALANCE);
-    if (result) {
-        uint64_t number;
-        if (myco_doc_to_u64(myco_doc_get(result, "at_once"), &number) && number)
-            moves->concurrency = (uint32_t)number;
-        if (myco_doc_to_u64(myco_doc_get(result, "bytes_per_s"), &number) && number)
-            moves->bytes_per_s = number;
-        if (myco_doc_to_u64(myco_doc_get(result, "share"), &number) && number)
-            moves->loop_time_percent_max = (uint32_t)number;
-        read_septum_move_order(moves, myco_doc_get(result, "order"));
-    } else {
-        MYCO_WARN(moves->core->env->log, "policy",
-            "the balance policy failed; using the built-in rule", "reason=\"%s\"",
-            call.err.message);
-    }
-    core_policy_call_free(&call);
-}
-
-void core_moves_invalidate_policy(struct myco_core *core)
-{
-    if (core->shards->moves) core->shards->moves->is_policy_evaluated = false;
-}
-
-uint64_t core_moves_bytes_per_s(struct myco_core *core)
-{
-    if (!core->shards->moves->is_policy_evaluated) evaluate_transfer_policy(core->shards->moves);
-    return core->shards->moves->bytes_per_s;
-}
 
 static struct core_replica *replica_at(struct myco_list *link)
 {
@@ -132,8 +51,8 @@ static struct move_rank rank_of(const struct core_moves *moves, const struct cor
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     struct move_rank rank = {.table_bytes = myco_table_bytes(myco_shard_table(replica->shard))};
     rank.is_rebalance = septum && set->in_sync_count >= septum->options.replica_count;
-    while (rank.septum_rank < moves->ordered_septum_count &&
-           moves->septum_ids_by_priority[rank.septum_rank] != replica->septum)
+    while (rank.septum_rank < moves->limits->ordered_septum_count &&
+           moves->limits->septum_ids_by_priority[rank.septum_rank] != replica->septum)
         rank.septum_rank++;
     return rank;
 }
@@ -175,7 +94,7 @@ static void refill_transfer_budget(struct core_moves *moves)
 {
     uint64_t now_ns = myco_now_ns(moves->core->env), elapsed_ns = now_ns - moves->refilled_ns;
     if (elapsed_ns > 1000000000) elapsed_ns = 1000000000;
-    moves->budget_bytes += moves->bytes_per_s * (elapsed_ns / 1000) / 1000000;
+    moves->budget_bytes += moves->limits->bytes_per_s * (elapsed_ns / 1000) / 1000000;
     if (moves->budget_bytes > moves->slice_bytes) moves->budget_bytes = moves->slice_bytes;
     moves->refilled_ns = now_ns;
 }
@@ -193,13 +112,15 @@ static void adapt_step_size(struct core_moves *moves, uint64_t spent, uint64_t d
 
 static uint64_t transfer_loop_time_percent(const struct core_moves *moves)
 {
-    uint64_t urgent_percent = (uint64_t)moves->loop_time_percent_max * URGENT_LOOP_SHARE_FACTOR;
-    if (moves->loop_time_percent_max >= LOOP_TIME_PERCENT_MAX) return moves->loop_time_percent_max;
+    uint64_t urgent_percent =
+        (uint64_t)moves->limits->loop_time_percent_max * URGENT_LOOP_SHARE_FACTOR;
+    if (moves->limits->loop_time_percent_max >= LOOP_TIME_PERCENT_MAX)
+        return moves->limits->loop_time_percent_max;
     if (moves->core->leaving) return LOOP_TIME_PERCENT_MAX; /* Full speed: shutdown is waiting. */
     MYCO_LIST_EACH (item, &moves->active)
         if (!rank_of(moves, replica_at(item)).is_rebalance)
             return urgent_percent < LOOP_TIME_PERCENT_MAX ? urgent_percent : LOOP_TIME_PERCENT_MAX;
-    return moves->loop_time_percent_max;
+    return moves->limits->loop_time_percent_max;
 }
 
 static void start_transfer(struct core_moves *moves, struct core_replica *replica)
@@ -215,9 +136,9 @@ static void pace_moves(void *data)
     struct core_moves *moves = data;
     struct core_replica *replica;
     uint64_t started_ns = myco_now_ns(moves->core->env);
-    if (!moves->is_policy_evaluated) evaluate_transfer_policy(moves);
+    moves->limits = core_transfer_limits(moves->core);
     release_idle_transfer_slots(moves);
-    while (moves->active_count < moves->concurrency && (replica = pick_next_move(moves)))
+    while (moves->active_count < moves->limits->concurrency && (replica = pick_next_move(moves)))
         start_transfer(moves, replica);
     refill_transfer_budget(moves);
     MYCO_METRIC_SET(moves->core->env->metrics, MOVES, moves->active_count);
@@ -244,10 +165,10 @@ static void pace_moves(void *data)
 size_t core_move_allowance_bytes(void *data)
 {
     struct core_replica *replica = data;
-    struct core_moves *moves = replica->core->shards->moves;
+    struct core_moves *moves = replica->core->replication->moves;
     /* A leaving node does not copy a shard if an existing replica can take it over. */
     if (replica->core->leaving && core_replica_has_successor(replica->core, replica)) return 0;
-    if (!replica->core->leaving && myco_progress_backoff_ms(core_progress(replica->core),
+    if (!replica->core->leaving && myco_progress_backoff_ms(&replica->core->progress,
                                        MYCO_LOOP_MOVES, replica->journal_stream)) {
         core_move_release_slot(
             replica); /* Frees its transfer slot for others while it backs off. */
@@ -325,7 +246,7 @@ void core_transfer_on_lag(const struct myco_full_sync_status *move, void *data)
     const struct core_replica *replica = data;
     const struct myco_septum_record *septum = core_septum_of(replica);
     if (!move->is_throttling_writes)
-        myco_progress_record_action(core_progress(replica->core), MYCO_LOOP_MOVES,
+        myco_progress_record_action(&replica->core->progress, MYCO_LOOP_MOVES,
             replica->journal_stream, septum ? septum->name : "");
     MYCO_WARN(replica->core->env->log, "mycel",
         move->is_throttling_writes
@@ -356,30 +277,32 @@ void core_moves_record_progress(struct myco_core *core)
     CORE_EACH_ACTIVE (replica, core)
         if (!septum && awaits_joining_replica(replica))
             septum = myco_state_septum(core->state, replica->septum);
-    myco_progress_record_wait(core_progress(core), MYCO_LOOP_MOVES, 0, septum ? septum->name : "",
+    myco_progress_record_wait(&core->progress, MYCO_LOOP_MOVES, 0, septum ? septum->name : "",
         septum ? UINT64_MAX - sent : 0);
 }
 
 void core_move_release_slot(struct core_replica *replica)
 {
-    if (replica->has_transfer_slot) replica->core->shards->moves->active_count--;
+    if (replica->has_transfer_slot) replica->core->replication->moves->active_count--;
     replica->has_transfer_slot = false;
     myco_list_remove(&replica->transfer_link);
 }
 
 void core_moves_open(struct myco_core *core)
 {
-    core->shards->moves = myco_alloc(sizeof *core->shards->moves);
-    core->shards->moves->core = core;
-    core->shards->moves->slice_bytes = CHUNK_BYTES_MIN;
-    myco_list_init(&core->shards->moves->queue);
-    myco_list_init(&core->shards->moves->active);
-    myco_timer_init(&core->shards->moves->pacing_timer, core->env, pace_moves, core->shards->moves);
+    core->replication->moves = myco_alloc(sizeof *core->replication->moves);
+    core->replication->moves->core = core;
+    core->replication->moves->limits = &core->shards->transfer_limits;
+    core->replication->moves->slice_bytes = CHUNK_BYTES_MIN;
+    myco_list_init(&core->replication->moves->queue);
+    myco_list_init(&core->replication->moves->active);
+    myco_timer_init(
+        &core->replication->moves->pacing_timer, core->env, pace_moves, core->replication->moves);
 }
 
 void core_moves_close(struct myco_core *core)
 {
-    if (core->shards->moves) myco_timer_stop(&core->shards->moves->pacing_timer);
-    myco_free(core->shards->moves);
-    core->shards->moves = NULL;
+    if (core->replication->moves) myco_timer_stop(&core->replication->moves->pacing_timer);
+    myco_free(core->replication->moves);
+    core->replication->moves = NULL;
 }

@@ -32,6 +32,7 @@
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/lease.h"
 #include "consensus/state/replica_sets.h"
+#include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/replication/replication_internal.h"
 #include "core/shards/active_replicas.h"
@@ -75,7 +76,7 @@ static bool is_checked_for_loss(const struct core_replica *replica)
 
 static void schedule_comparison_round(struct myco_core *core)
 {
-    myco_timer_start(&core->shards->compare->round_timer, 0, COMPARE_ROUND_INTERVAL_MS);
+    myco_timer_start(&core->replication->compare->round_timer, 0, COMPARE_ROUND_INTERVAL_MS);
 }
 
 static struct core_comparison *get_comparison(struct core_replica *replica)
@@ -83,7 +84,7 @@ static struct core_comparison *get_comparison(struct core_replica *replica)
     if (replica->comparison) return replica->comparison;
     replica->comparison = myco_alloc(sizeof *replica->comparison);
     replica->comparison->replica = replica;
-    myco_list_append(&replica->core->shards->compare->comparisons, &replica->comparison->link);
+    myco_list_append(&replica->core->replication->compare->comparisons, &replica->comparison->link);
     schedule_comparison_round(replica->core);
     return replica->comparison;
 }
@@ -94,16 +95,6 @@ void core_compare_end_comparison(struct core_replica *replica)
     myco_list_remove(&replica->comparison->link);
     myco_free(replica->comparison);
     replica->comparison = NULL;
-}
-
-void core_mark_journal_incomplete(struct myco_core *core)
-{
-    int rc = core->journal ? myco_journal_mark_incomplete(core->journal) : 0;
-    if (rc)
-        MYCO_ERROR(core->env->log, "mycel",
-            "cannot record on disk that the journal is incomplete: if this node restarts, it will "
-            "not know that writes are missing",
-            "error=\"%s\"", myco_strerror(rc));
 }
 
 static void start_round(struct core_comparison *comparison, const struct myco_replica_set *set)
@@ -122,7 +113,7 @@ void core_compare_configure_shard(struct core_replica *replica, const struct myc
 {
     struct myco_core *core = replica->core;
     const struct myco_replica_set *previous_set = myco_shard_replica_set(replica->shard);
-    bool is_first_config = !core->shards->compare->are_replicas_configured,
+    bool is_first_config = !core->replication->compare->are_replicas_configured,
          is_guarded = is_checked_for_loss(replica);
     bool is_local_primary = set->primary == core->identity.id && is_in_sync(replica, set);
     bool incomplete =
@@ -159,10 +150,10 @@ void core_compare_enable_if_active(struct myco_core *core)
 
 void core_compare_on_synced(struct myco_core *core)
 {
-    struct core_replica_comparisons *compare = core->shards->compare;
+    struct core_replica_comparisons *compare = core->replication->compare;
     if (compare->are_replicas_configured) return;
     compare->are_replicas_configured = true;
-    compare->joined_ms = myco_now_ms(core->env);
+    core->joined_ms = myco_now_ms(core->env);
     core_compare_enable_if_active(core);
     schedule_comparison_round(core);
 }
@@ -259,23 +250,6 @@ bool core_compare_may_discard(struct core_replica *replica)
     return comparison->may_delete && core_stream_save_unsealed(replica);
 }
 
-/* Returns whether the node discarded its corrupt data, and rejoined under the same name. */
-static bool has_rejoined_with_new_id(struct myco_core *core, const struct myco_member_record *old)
-{
-    MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
-        if (member->id != old->id && !member->has_left && strcmp(member->name, old->name) == 0 &&
-            (member->id == core->identity.id || core_peer_is_up(core, member->id)))
-            return true;
-    return false;
-}
-
-bool core_node_may_hold_data(struct myco_core *core, uint64_t node)
-{
-    const struct myco_member_record *member = myco_state_member(core->state, node);
-    if (!member || myco_state_is_removed(core->state, node)) return false;
-    return core_peer_is_up(core, node) || !has_rejoined_with_new_id(core, member);
-}
-
 bool core_compare_awaits_node(const struct core_comparison *comparison, uint64_t node)
 {
     struct myco_core *core = comparison->replica->core;
@@ -345,7 +319,7 @@ static enum compare_decision decide_outcome(
     if (*successor != core->identity.id) return HAND_OVER;
     if (summary.has_verified_report) return SERVE;
     if (summary.awaited_count) {
-        uint64_t waited_ms = myco_now_ms(core->env) - core->shards->compare->joined_ms;
+        uint64_t waited_ms = myco_now_ms(core->env) - core->joined_ms;
         if (waited_ms < CORE_REPLICA_COMPARE_WAIT_MS) return WAIT;
         if (summary.intact_count < core_septum_of(comparison->replica)->options.min_in_sync)
             return WAIT;
@@ -472,7 +446,7 @@ static void step_comparison(struct compare_round *round, struct core_comparison 
  * once every replica here is checked for data loss, and one shard can delay that forever. */
 static void drop_surplus_replicas(struct compare_round *round, struct myco_core *core)
 {
-    struct core_replica_comparisons *compare = core->shards->compare;
+    struct core_replica_comparisons *compare = core->replication->compare;
     if (round->now_ms < compare->last_surplus_check_ms + PROPOSE_RETRY_MS) return;
     if (core->leaving || !myco_lease_is_valid(core->lease)) return;
     compare->last_surplus_check_ms = round->now_ms;
@@ -492,13 +466,13 @@ static void drop_surplus_replicas(struct compare_round *round, struct myco_core 
 static void on_verified_announced(const struct myco_command_result *result, void *data)
 {
     struct myco_core *core = data;
-    if (result->status != MYCO_ECLOSED) core->shards->compare->is_announcing = false;
+    if (result->status != MYCO_ECLOSED) core->replication->compare->is_announcing = false;
 }
 
 /* Logs in Raft that this node's replicas lack no writes. Returns true once that is applied. */
 static bool announce_no_lost_writes(struct myco_core *core)
 {
-    struct core_replica_comparisons *compare = core->shards->compare;
+    struct core_replica_comparisons *compare = core->replication->compare;
     struct myco_buf body = {0};
     myco_journal_clear_incomplete_mark(core->journal);
     if (!myco_state_is_unverified(core->state, core->identity.id)) return true;
@@ -511,7 +485,7 @@ static bool announce_no_lost_writes(struct myco_core *core)
 static void run_comparison_round(void *data)
 {
     struct myco_core *core = data;
-    struct core_replica_comparisons *compare = core->shards->compare;
+    struct core_replica_comparisons *compare = core->replication->compare;
     struct compare_round round = {.now_ms = myco_now_ms(core->env)};
     if (core->failed || !compare->are_replicas_configured || !core->journal) return;
     MYCO_LIST_EACH (link, &compare->comparisons)
@@ -540,17 +514,7 @@ void core_compare_add_join_fields(struct myco_core *core, struct myco_buf *join)
             newest_epoch = myco_shard_last_epoch(replica->shard);
         if (floor > newest_epoch) newest_epoch = floor;
     }
-    myco_command_join_add_start_id(join, core->shards->compare->random_run_id, newest_epoch);
-}
-
-uint64_t core_compare_random_run_id(const struct myco_core *core)
-{
-    return core->shards->compare->random_run_id;
-}
-
-uint64_t core_compare_joined_ms(const struct myco_core *core)
-{
-    return core->shards->compare->joined_ms;
+    myco_command_join_add_start_id(join, core->run_id, newest_epoch);
 }
 
 /* Fails the node if its data directory is an old copy, which reuses a generation. It would mistake
@@ -560,21 +524,22 @@ void core_compare_check_reused_generation(struct myco_core *core)
     const struct myco_member_record *self = myco_state_member(core->state, core->identity.id);
     if (self && self->generation > core->identity.generation) core_mark_journal_incomplete(core);
     if (!self || self->generation != core->identity.generation || !self->process_start_id) return;
-    if (self->process_start_id == core->shards->compare->random_run_id || core->failed) return;
+    if (self->process_start_id == core->run_id || core->failed) return;
     core_mark_journal_incomplete(core);
     core_fail_node_permanently(core, MYCO_EDENIED, myco_rolled_back_message);
 }
 
 void core_compare_open(struct myco_core *core)
 {
-    struct core_replica_comparisons *compare = core->shards->compare = myco_alloc(sizeof *compare);
-    compare->random_run_id = myco_random_u64(core->env) | 1;
+    struct core_replica_comparisons *compare = core->replication->compare =
+        myco_alloc(sizeof *compare);
+    core->run_id = myco_random_u64(core->env) | 1;
     myco_list_init(&compare->comparisons);
     myco_timer_init(&compare->round_timer, core->env, run_comparison_round, core);
 }
 
 void core_compare_close(struct myco_core *core)
 {
-    myco_timer_stop(&core->shards->compare->round_timer);
-    myco_free(core->shards->compare);
+    myco_timer_stop(&core->replication->compare->round_timer);
+    myco_free(core->replication->compare);
 }

@@ -39,8 +39,6 @@ struct core_comparison {
 struct core_replica_comparisons {
     struct myco_list comparisons;
     struct myco_timer round_timer;
-    uint64_t random_run_id; /* Random. Tells apart two runs with the same node generation. */
-    uint64_t joined_ms;
     uint64_t last_surplus_check_ms; /* When surplus replicas were last looked for. */
     bool are_replicas_configured;   /* All replicas have been configured since startup. */
     bool is_announcing; /* The Raft command VERIFIED (all replicas here are checked) is pending. */

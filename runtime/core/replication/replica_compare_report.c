@@ -27,7 +27,7 @@ static bool needs_operator_report(const struct core_comparison *comparison)
 
 void core_compare_update_metrics(struct myco_core *core)
 {
-    struct core_replica_comparisons *compare = core->shards->compare;
+    struct core_replica_comparisons *compare = core->replication->compare;
     uint32_t waiting_count = 0, incomplete = 0;
     MYCO_LIST_EACH (link, &compare->comparisons) {
         const struct core_comparison *comparison =
@@ -78,7 +78,7 @@ static void pack_shard(msgpack_packer *pack, const struct core_comparison *compa
 
 void core_compare_pack_status(struct myco_core *core, msgpack_packer *pack)
 {
-    struct myco_list *comparisons = &core->shards->compare->comparisons;
+    struct myco_list *comparisons = &core->replication->compare->comparisons;
     uint32_t reported_count = 0;
     MYCO_LIST_EACH (link, comparisons)
         reported_count += needs_operator_report(MYCO_CONTAINER(link, struct core_comparison, link));
@@ -97,9 +97,9 @@ void core_compare_pack_status(struct myco_core *core, msgpack_packer *pack)
  * not stop the next node too early. Ignores shards that only an operator can repair. */
 bool core_compare_blocks_readiness(struct myco_core *core, char *reason, size_t size)
 {
-    const struct core_replica_comparisons *compare = core->shards->compare;
+    const struct core_replica_comparisons *compare = core->replication->compare;
     uint32_t unverified_count = 0;
-    if (myco_now_ms(core->env) - compare->joined_ms > CORE_REPLICA_COMPARE_WAIT_MS) return false;
+    if (myco_now_ms(core->env) - core->joined_ms > CORE_REPLICA_COMPARE_WAIT_MS) return false;
     MYCO_LIST_EACH (link, &compare->comparisons) {
         const struct core_comparison *comparison =
             MYCO_CONTAINER(link, struct core_comparison, link);

@@ -6,14 +6,19 @@
 #include "core/capacity/free_space_report.h"
 #include "core/client/client.h"
 #include "core/common/subsystem.h"
+#include "core/election/election.h"
 #include "core/member/member.h"
+#include "core/outbox/outbox.h"
 #include "core/replication/rebalance_throttle.h"
 #include "core/replication/replica_compare.h"
 #include "core/replication/replication_internal.h"
+#include "core/reshard/reshard.h"
+#include "core/schedule/schedule.h"
+#include "core/serve/conditions.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/expiry_barrier.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/memory_pressure.h"
-#include "core/serve/min_in_sync.h"
 #include "core/serve/name_binding.h"
 #include "core/serve/replica_reads.h"
 #include "core/serve/serve.h"
@@ -27,28 +32,6 @@
 
 #define REPLICATION_DELAY_MS 4    /* The delay that lets a cache replicate writes in batches. */
 #define WATCH_RETURN_MS      1000 /* A new primary retains its log until watches have found it. */
-
-/* Identifies a shard in the journal: septum (32 bits), durability level (8), shard index (24). */
-
-static uint64_t journal_stream_id(uint64_t septum, enum myco_durability_level level, uint32_t index)
-{
-    return septum << 32 | (uint64_t)level << 24 | index;
-}
-
-struct core_replica *core_replica_find(struct myco_core *core, uint64_t septum, uint32_t index)
-{
-    for (int level = MYCO_LEVEL_MEMORY; level <= MYCO_LEVEL_DISK; level++) {
-        struct core_replica *replica = myco_map_get(
-            &core->replicas, journal_stream_id(septum, (enum myco_durability_level)level, index));
-        if (replica) return replica;
-    }
-    return NULL;
-}
-
-bool core_replica_uses_journal(const struct core_replica *replica)
-{
-    return (replica->journal_stream >> 24 & 0xff) != MYCO_LEVEL_MEMORY;
-}
 
 static int send_shard_message(uint64_t node, bool bulk, struct myco_buf *payload, void *data)
 {
@@ -86,7 +69,7 @@ static int append_to_journal(
     if (rc) return rc;
     replica->last_sequence = *sequence;
     if (myco_list_empty(&replica->dirty_link))
-        myco_list_append(&core->shards->dirty_replicas, &replica->dirty_link);
+        myco_list_append(&core->replication->dirty_replicas, &replica->dirty_link);
     return 0;
 }
 
@@ -145,7 +128,7 @@ static bool may_rejoin(uint64_t node, uint64_t generation, void *data)
     const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
     return !septum || core->leaving || core_has_too_few_in_sync_replicas(replica, septum) ||
            !myco_progress_backoff_ms(
-               core_progress(core), MYCO_LOOP_IN_SYNC, replica_key(replica, node, generation));
+               &core->progress, MYCO_LOOP_IN_SYNC, replica_key(replica, node, generation));
 }
 
 static void on_barrier_reject_replica_removal(const struct myco_command_result *result, void *data)
@@ -179,7 +162,7 @@ static void propose_in_sync_set_change(
         replica->septum, replica->index, set->epoch, set->version, node, generation);
     const struct myco_member_record *member = myco_state_member(core->state, node);
     if (kind == MYCO_PROPOSE_SHRINK && member)
-        myco_progress_record_action(core_progress(core), MYCO_LOOP_IN_SYNC,
+        myco_progress_record_action(&core->progress, MYCO_LOOP_IN_SYNC,
             replica_key(replica, node, generation), member->name);
     MYCO_DEBUG(core->env->log, "mycel",
         kind == MYCO_PROPOSE_SHRINK
@@ -214,11 +197,17 @@ static void on_commit(
     replica->backup_lag_bytes += write->key.size + write->value.size;
     if (!replica->backup_lag_since_ms) replica->backup_lag_since_ms = myco_now_ms(core->env) + 1;
     if (write->is_internal) {
-        CORE_NOTIFY(on_internal_commit, replica, write, time_ms);
+        core_memory_count_write(replica->core, write);
+        if (write->op == MYCO_OP_PUT) core_outbox_wake(replica);
     } else {
         if (replica->backlog) core_backlog_on_commit(replica, write, offset, time_ms);
-        CORE_NOTIFY(on_commit, replica, write, time_ms);
+        core_serve_on_commit(replica, write);
+        if (replica->due_index) core_timed_on_commit(replica, write);
+        core_partition_on_commit(replica, write, time_ms);
     }
+    backup_upload_backlog_on_commit(replica, write, time_ms);
+    if (replica->sender && !write->is_internal && write->key.size)
+        core_sender_on_commit(replica->sender, write, time_ms);
     if (core->events.on_trace)
         core->events.on_trace("commit", replica->journal_stream, epoch, offset, core->events.data);
 }
@@ -290,12 +279,13 @@ static void free_replica(struct myco_core *core, struct core_replica *replica)
         (unsigned long long)replica->journal_stream,
         (unsigned long long)myco_shard_last_offset(replica->shard));
     myco_map_del(&core->replicas, replica->journal_stream);
-    core->shards->capacity.sizes_may_have_changed = true;
+    core->capacity->sizes_may_have_changed = true;
     myco_list_remove(&replica->dirty_link);
     core_move_release_slot(replica);
     core_snapshot_cancel(replica);
     core_compare_end_comparison(replica);
-    CORE_NOTIFY(on_replica_free, replica);
+    for (int i = 0; i < CORE_COMPONENT_COUNT; i++)
+        if (core->components[i]->on_replica_free) core->components[i]->on_replica_free(replica);
     core_activate(replica);
     myco_shard_free(replica->shard);
     myco_list_remove(&replica->active_link);
@@ -320,9 +310,9 @@ static void on_barrier_applied(const struct myco_result *result, void *data);
 
 static void send_raft_read_barrier(struct myco_core *core)
 {
-    if (core->shards->is_raft_barrier_in_flight || core->leaving) return;
-    core->shards->is_raft_barrier_in_flight = true;
-    core->shards->barriers_sent++;
+    if (core->replication->is_raft_barrier_in_flight || core->leaving) return;
+    core->replication->is_raft_barrier_in_flight = true;
+    core->replication->barriers_sent++;
     myco_core_catch_up(core, 10000, on_barrier_applied, core);
 }
 
@@ -338,9 +328,9 @@ static bool may_be_last_surviving_copy(struct myco_core *core, const struct core
 static void on_barrier_applied(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
-    core->shards->is_raft_barrier_in_flight = false;
+    core->replication->is_raft_barrier_in_flight = false;
     if (result->status == MYCO_ECLOSED) return;
-    if (result->status == 0) core->shards->barriers_passed = core->shards->barriers_sent;
+    if (result->status == 0) core->replication->barriers_passed = core->replication->barriers_sent;
     core_replicas_discard_unwanted(core);
 }
 
@@ -349,7 +339,7 @@ void core_replicas_discard_unwanted(struct myco_core *core)
     bool needs_barrier = false;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         if (!replica->frozen_barrier) continue;
-        if (replica->frozen_barrier > core->shards->barriers_passed) {
+        if (replica->frozen_barrier > core->replication->barriers_passed) {
             needs_barrier = true;
             continue;
         }
@@ -374,11 +364,12 @@ static void freeze_replica(
     struct myco_core *core, struct core_replica *replica, const struct myco_replica_set *set)
 {
     if (replica->frozen_barrier) {
-        if (replica->frozen_barrier <= core->shards->barriers_passed) send_raft_read_barrier(core);
+        if (replica->frozen_barrier <= core->replication->barriers_passed)
+            send_raft_read_barrier(core);
         return;
     }
     configure_replica(replica, set);
-    replica->frozen_barrier = core->shards->barriers_sent + 1; /* A Raft no-op, sent below. */
+    replica->frozen_barrier = core->replication->barriers_sent + 1; /* A Raft no-op, sent below. */
     send_raft_read_barrier(core);
 }
 
@@ -403,7 +394,7 @@ void core_replica_reconcile(
     struct myco_core *core, struct myco_septum_record *septum, uint32_t index)
 {
     const struct myco_shard_record *record = &septum->shards[index];
-    uint64_t stream = journal_stream_id(septum->id, septum->options.level, index);
+    uint64_t stream = core_journal_stream_id(septum->id, septum->options.level, index);
     struct core_replica *replica = myco_map_get(&core->replicas, stream);
     uint64_t self = core->identity.id;
     bool is_member = myco_set_has_in_sync(&record->set, self, core->identity.generation) ||
@@ -515,7 +506,7 @@ static void on_journal_synced(uint64_t sequence, void *data)
 {
     struct myco_core *core = data;
     core->shards->space.journal_error = 0;
-    MYCO_LIST_EACH (item, &core->shards->dirty_replicas) {
+    MYCO_LIST_EACH (item, &core->replication->dirty_replicas) {
         struct core_replica *replica = MYCO_CONTAINER(item, struct core_replica, dirty_link);
         if (replica->last_sequence <= sequence) myco_list_remove(&replica->dirty_link);
         myco_shard_on_durable(replica->shard, sequence);
@@ -624,8 +615,8 @@ void core_replicas_on_peer_up(struct myco_core *core, uint64_t node, uint64_t ge
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         myco_shard_peer_up(replica->shard, node, generation);
         activate_if_busy_or_stream(replica);
-        has_retained |=
-            replica->frozen_barrier && replica->frozen_barrier <= core->shards->barriers_passed;
+        has_retained |= replica->frozen_barrier &&
+                        replica->frozen_barrier <= core->replication->barriers_passed;
     }
     if (has_retained) send_raft_read_barrier(core);
     core_capacity_on_peer_up(core, node);

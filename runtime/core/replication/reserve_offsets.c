@@ -10,7 +10,7 @@
 static void on_reservation(const struct myco_command_result *result, void *data)
 {
     struct myco_core *core = data;
-    if (result->status != MYCO_ECLOSED) core->shards->reserve_in_flight = false;
+    if (result->status != MYCO_ECLOSED) core->replication->reserve_in_flight = false;
 }
 
 void core_reserve_shard_log_offsets(struct myco_core *core)
@@ -22,12 +22,12 @@ void core_reserve_shard_log_offsets(struct myco_core *core)
         uint64_t limit = myco_shard_wanted_offset_limit(replica->shard);
         if (!limit) continue;
         core_activate(replica); /* Keep visiting it until its reservation is submitted. */
-        if (core->shards->reserve_in_flight || shard_count == SHARDS_PER_COMMAND_MAX) continue;
+        if (core->replication->reserve_in_flight || shard_count == SHARDS_PER_COMMAND_MAX) continue;
         myco_command_reserve_offsets(&body, replica->septum, replica->index,
             myco_shard_replica_set(replica->shard)->epoch, limit);
         shard_count++;
     }
     if (shard_count)
-        core->shards->reserve_in_flight = myco_commands_submit(core->commands, MYCO_COMMAND_RESERVE,
+        core->replication->reserve_in_flight = myco_commands_submit(core->commands, MYCO_COMMAND_RESERVE,
                                               &body, SUBMIT_TIMEOUT_MS, on_reservation, core) == 0;
 }

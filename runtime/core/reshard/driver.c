@@ -5,6 +5,7 @@
 #include "core/backup/backup.h"
 #include "core/common/subsystem.h"
 #include "core/member/member.h"
+#include "core/object_store/uploads.h"
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/direct_reads.h"
@@ -34,15 +35,6 @@ struct driver_run {
     struct myco_buf reports;
 };
 
-bool core_reshard_is_blocking(const struct core_replica *replica, bool is_write)
-{
-    const struct myco_septum_record *septum = core_septum_of(replica);
-    const struct core_sender *sender = replica->sender;
-    if (!septum || septum->is_hidden) return septum != NULL;
-    if (!sender || !septum->reshard || sender->seal_step != septum->reshard->step_id) return false;
-    return is_write ? sender->pauses_writes : sender->pauses_reads;
-}
-
 /* ── Steps ── Each function returns whether the shard has completed its step. */
 
 /* Pauses writes, then reads, for the switch to the new shards. The pause may time out only until
@@ -51,27 +43,28 @@ bool core_reshard_is_blocking(const struct core_replica *replica, bool is_write)
 static bool run_pause_for_switch_step(struct driver_run *run, struct core_sender *sender)
 {
     struct myco_core *core = run->core;
-    if (sender->seal_step != run->septum->reshard->step_id) {
-        sender->seal_step = run->septum->reshard->step_id;
+    struct core_pause *pause = &sender->replica->pause;
+    if (pause->step_id != run->septum->reshard->step_id) {
+        pause->step_id = run->septum->reshard->step_id;
         sender->seal_deadline_ms =
             run->now_ms + WRITE_PAUSE_MS_MAX + 4 * myco_latency_write_ms(core->env->latency);
         if (run->septum->options.object_level)
             sender->seal_deadline_ms += OBJECT_LEVEL_PAUSE_MS + core_backup_extra_timeout_ms(core);
-        sender->pauses_writes = true;
-        sender->pauses_reads = false;
+        pause->blocks_writes = true;
+        pause->blocks_reads = false;
     }
     if (run->now_ms >= sender->seal_deadline_ms) {
         run->needs_resume = true;
-        sender->pauses_writes = sender->pauses_reads;
+        pause->blocks_writes = pause->blocks_reads;
     }
-    if (sender->pauses_writes && !sender->pauses_reads &&
+    if (pause->blocks_writes && !pause->blocks_reads &&
         myco_shard_is_serving(sender->replica->shard) &&
         myco_shard_revoke_read_leases(sender->replica->shard) && core_sender_is_done(sender) &&
         !core_outbox_has_entries(sender->replica)) {
-        sender->pauses_reads = true;
+        pause->blocks_reads = true;
         core_gate_close(sender->replica);
     }
-    return sender->pauses_reads;
+    return pause->blocks_reads;
 }
 
 static bool run_copy_step(struct driver_run *run, struct core_replica *replica)
@@ -89,7 +82,8 @@ static bool run_copy_step(struct driver_run *run, struct core_replica *replica)
     if (sender->failure_reason) run->failure_reason = sender->failure_reason;
     if (sender->has_lost_round && !run->core->leaving) run->needs_restart = true;
     if (reshard->phase == MYCO_RESHARD_SEAL) return run_pause_for_switch_step(run, sender);
-    bool is_gap_over = !sender->seal_step || run->now_ms >= sender->seal_deadline_ms + PAUSE_GAP_MS;
+    bool is_gap_over =
+        !sender->replica->pause.step_id || run->now_ms >= sender->seal_deadline_ms + PAUSE_GAP_MS;
     return is_gap_over && !run->is_backing_off && core_sender_is_nearly_done(sender) &&
            !core_outbox_is_stalled(replica);
 }
@@ -153,7 +147,7 @@ static void submit_action(struct driver_run *run, enum myco_reshard_action actio
     }
     if (action == MYCO_RESHARD_RESTART || action == MYCO_RESHARD_RESUME)
         myco_progress_record_action(
-            core_progress(run->core), MYCO_LOOP_RESHARDING, run->septum->id, run->septum->name);
+            &run->core->progress, MYCO_LOOP_RESHARDING, run->septum->id, run->septum->name);
     *in_flight = true;
     if (myco_commands_submit(run->core->commands, MYCO_COMMAND_RESHARD, &body, SUBMIT_TIMEOUT_MS,
             on_applied, in_flight))
@@ -196,7 +190,7 @@ static void record_progress(struct myco_core *core, const struct myco_septum_rec
     uint64_t work_left = MYCO_RESHARD_RETIRE + 1 - reshard->phase;
     for (uint32_t i = 0; i < septum->options.shard_count; i++)
         work_left += 100 - reshard->reports[i].percent_done;
-    myco_progress_record_wait(core_progress(core), MYCO_LOOP_RESHARDING,
+    myco_progress_record_wait(&core->progress, MYCO_LOOP_RESHARDING,
         myco_hash_mix(septum->id, reshard->hidden_septum), septum->name, work_left);
 }
 
@@ -208,7 +202,7 @@ static void advance_resharding(struct myco_core *core, const struct myco_septum_
     bool is_stale = myco_reshard_is_stale(core->state, septum);
     if (myco_raft_log_is_leader(core->log)) record_progress(core, septum);
     run.is_backing_off =
-        myco_progress_backoff_ms(core_progress(core), MYCO_LOOP_RESHARDING, septum->id);
+        myco_progress_backoff_ms(&core->progress, MYCO_LOOP_RESHARDING, septum->id);
     run.target = myco_state_septum(core->state, septum->reshard->hidden_septum);
     run.is_placed = septum->reshard->phase == MYCO_RESHARD_PLACE && has_all_primaries(run.target);
     for (uint32_t i = 0; i < septum->options.shard_count; i++) {
@@ -225,7 +219,7 @@ static void advance_resharding(struct myco_core *core, const struct myco_septum_
     }
     if (run.wants_upload && run.now_ms >= reshard_state->next_upload_request_ms) {
         reshard_state->next_upload_request_ms = run.now_ms + SUBMIT_TIMEOUT_MS;
-        backup_upload_now(core->backup, septum->id);
+        backup_upload_now(core, septum->id);
     }
     if (run.failure_reason || check_new_shards_fit(&run, &err))
         core_reshard_cancel(core, septum, run.failure_reason ? run.failure_reason : err.message);
@@ -275,12 +269,6 @@ static void on_tick(struct myco_core *core)
         myco_timer_start(timer, 0, RUN_INTERVAL_MS);
 }
 
-static void on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
-{
-    if (replica->sender && write->key.size) core_sender_on_commit(replica->sender, write, time_ms);
-}
-
 static void on_replica_removed(struct core_replica *replica)
 {
     core_reshard_sender_free(replica);
@@ -309,7 +297,6 @@ static void free_reshard(struct myco_core *core)
 const struct core_component core_reshard_component = {.open = open_reshard_component,
     .on_tick = on_tick,
     .is_idle = is_no_reshard_active,
-    .on_commit = on_commit,
     .on_replica_free = on_replica_removed,
     .stop = stop_reshard_component,
     .free = free_reshard};

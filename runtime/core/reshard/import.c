@@ -115,9 +115,10 @@ static int import_batch(struct core_replica *replica, const struct myco_septum_r
     return rc;
 }
 
-int core_serve_reshard_import(struct core_replica *replica, struct myco_slice header,
-    struct myco_slice entries, const struct core_token *token)
+int core_serve_reshard_import(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
+    struct myco_slice header = request->key, entries = request->value;
     struct myco_core *core = replica->core;
     const struct myco_septum_record *old_septum =
         myco_state_visible_septum(core->state, replica->septum);

@@ -9,19 +9,19 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/serve/request.h"
 
-/* The request that imports keys into a new shard. Key: u32 old shard, u64 batch number, u64 log
+/* MYCO_REQUEST_IMPORT imports keys into a new shard. Key: u32 old shard, u64 batch number, u64 log
  * time. Value: entries of (u8 op, u64 version, u64 expires_ms, slice key, slice value). A NOOP
  * entry is a fencing token, with its name as the key and its epoch as the version. A request has
  * either fencing tokens or keys, never both. A NOOP with a value has the old shard's receipts. */
-#define MYCO_REQUEST_IMPORT ((enum myco_request)107)
 
 /* Starts or cancels a resharding. If `shards` is 0, the shard count stays the same. The result's
  * version is the septum's number of reshardings, including this one. */
 void core_reshard_start(struct myco_core *core, const char *name, uint32_t shards, bool cancel,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_reshard_pack_status(struct msgpack_packer *pack, const struct myco_septum_record *septum);
-/* Returns whether a resharding currently blocks clients' reads or writes on this replica. */
-bool core_reshard_is_blocking(const struct core_replica *replica, bool is_write);
-int core_serve_reshard_import(struct core_replica *replica, struct myco_slice header,
-    struct myco_slice entries, const struct core_token *token);
+core_request_handler core_serve_reshard_import;
+struct core_sender;
+void core_sender_on_commit(
+    struct core_sender *sender, const struct myco_write *write, uint64_t time_ms);

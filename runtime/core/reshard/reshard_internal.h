@@ -49,8 +49,7 @@ struct core_sender {
     const char *failure_reason; /* Why to cancel the resharding (a static string), or NULL. */
     bool has_lost_round;        /* An import request was abandoned, so this copy cannot complete. */
     /* The ID and deadline of the last SEAL step, the pause before switching to the new shards. */
-    uint64_t seal_step, seal_deadline_ms;
-    bool pauses_writes, pauses_reads; /* Whether the SEAL step blocks writes and reads. */
+    uint64_t seal_deadline_ms;
 };
 
 /* A batch of import requests that is being built, with one request per new shard. */
@@ -76,8 +75,6 @@ void core_reshard_cancel(
 
 struct core_sender *core_sender_new(struct core_replica *replica, uint64_t target);
 void core_reshard_sender_free(struct core_replica *replica);
-void core_sender_on_commit(
-    struct core_sender *sender, const struct myco_write *write, uint64_t time_ms);
 /* Sends the next batch of keys, unless one is in flight. Returns the number of bytes in it. */
 size_t core_sender_start_round(struct core_sender *sender, const struct myco_septum_record *target);
 /* Returns whether one more batch can send everything that remains. */

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard_internal.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
 #include "store/container.h"
 #include "store/shard_cursor.h"
@@ -56,6 +57,7 @@ void core_reshard_sender_free(struct core_replica *replica)
     core_sender_reduce_backlog(sender, sender->backlog_bytes);
     myco_buf_free(&sender->oversized_key);
     replica->sender = NULL;
+    replica->pause = (struct core_pause){0};
     sender->replica = NULL;
     if (!sender->in_flight_count) myco_free(sender);
 }
@@ -335,7 +337,7 @@ static void send_fences_to_new_shards(struct core_sender *sender, struct core_ro
 static bool has_unsent_time(const struct core_sender *sender)
 {
     const struct core_replica *replica = sender->replica;
-    return core_reshard_is_blocking(replica, true) && core_expire_is_due(replica) &&
+    return core_writes_are_paused(replica) && core_expire_is_due(replica) &&
            myco_shard_applied_time_ms(replica->shard) > sender->sent_time_ms;
 }
 
@@ -356,7 +358,7 @@ static bool has_unsent_receipts(const struct core_sender *sender)
 static bool is_log_final(const struct core_sender *sender)
 {
     const struct myco_shard *shard = sender->replica->shard;
-    return core_reshard_is_blocking(sender->replica, true) &&
+    return core_writes_are_paused(sender->replica) &&
            myco_shard_applied_offset(shard) == myco_shard_last_offset(shard);
 }
 

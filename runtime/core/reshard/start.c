@@ -2,6 +2,7 @@
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/client.h"
+#include "core/election/election.h"
 #include "core/reshard/reshard.h"
 
 struct reshard_request {

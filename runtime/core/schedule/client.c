@@ -3,6 +3,7 @@
 #include <msgpack.h>
 
 #include "consensus/state/policy_msgpack.h"
+#include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/member/member.h"
 #include "core/schedule/schedule.h"
@@ -24,13 +25,13 @@ void core_timed_create_septum(struct myco_core *core)
         core, CORE_TIMED_SEPTUM, CORE_TIMED_SEPTUM_OPTIONS, 2000, on_septum_created, core);
 }
 
-bool core_timed_route_request(struct core_op *op)
+static bool route_request(struct core_op *op)
 {
     struct myco_core *core = op->core;
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
     bool is_take_job = op->value.size && ((const uint8_t *)op->value.data)[0] == MYCO_TIMED_TAKE;
-    if (is_take_job && core_leave_stage(core) != LEAVE_NONE) {
+    if (is_take_job && core->leave_stage != LEAVE_NONE) {
         core_op_finish_or_retry(op, MYCO_ECLOSED, "cannot take a job: the node is closing", 0);
         return false;
     }
@@ -46,6 +47,8 @@ bool core_timed_route_request(struct core_op *op)
     core_timed_create_septum(core);
     return false;
 }
+
+const struct core_retry_rule core_timed_retry_rule = {.prepare = route_request};
 
 void myco_core_send_schedule_request(struct myco_core *core, struct myco_slice routing_key,
     const struct myco_timed_request *request, unsigned timeout_ms, const struct myco_fence *fence,

@@ -1,4 +1,5 @@
 /* The primary's side of the scheduler, which serves requests and processes due items. */
+#include "core/object_store/uploads.h"
 #include "core/schedule/schedule_internal.h"
 
 #include <stdio.h>
@@ -6,7 +7,6 @@
 
 #include "base/hash.h"
 #include "base/system_files.h"
-#include "core/backup/backup.h"
 #include "core/member/member.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/atomic_update.h"
@@ -340,14 +340,16 @@ void core_timed_prepare_add(struct core_replica *replica, const struct myco_time
         read_latest_record(replica, request->key, &item, &timed) ? &timed : NULL, added, outcome);
 }
 
-int core_serve_timed_request(struct myco_core *core, struct core_replica *replica,
-    struct myco_slice bytes, const struct myco_fence *fence, const struct core_token *token)
+int core_serve_timed_request(struct core_replica *replica, const struct core_request *encoded,
+    const struct core_token *token)
 {
+    struct myco_core *core = replica->core;
+    const struct myco_fence *fence = &encoded->fence;
     struct myco_timed_request request;
     struct myco_timed_outcome outcome;
     struct myco_table_item item;
     struct myco_timed_record timed;
-    if (!myco_timed_request_read(bytes, &request)) return MYCO_EPROTO;
+    if (!myco_timed_request_read(encoded->value, &request)) return MYCO_EPROTO;
     if (request.record.size > CORE_TIMED_PAYLOAD_BYTES_MAX + 4096) return MYCO_ETOOBIG;
     if (fence->name && core_fence_newer_epoch(core, fence)) return MYCO_EFENCED;
     if (!core_timed_items_are_loaded(replica)) return MYCO_EUNAVAILABLE;
@@ -565,7 +567,7 @@ static bool awaits_subscriber(
     struct myco_core *core = replica->core;
     bool is_starting = timed->created_ms < replica->due_index->serving_since_ms &&
                        myco_now_ms(core->env) < replica->due_index->subscribe_grace_end_ms;
-    if (timed->pushes_job || (!is_starting && core_leave_stage(core) == LEAVE_NONE)) return false;
+    if (timed->pushes_job || (!is_starting && core->leave_stage == LEAVE_NONE)) return false;
     return !core_stream_id_for_subject(core, timed->subject) &&
            !myco_bus_count_receivers(core->bus, timed->subject);
 }
@@ -616,7 +618,7 @@ void core_timed_tick(struct myco_core *core)
             continue;
         }
         const struct myco_due_index *items = get_due_time_index(replica)->items;
-        if (!replica->due_index->is_loaded || !myco_core_is_ready(core))
+        if (!replica->due_index->is_loaded || !core->ready)
             replica->due_index->subscribe_grace_end_ms =
                 myco_now_ms(core->env) + SUBSCRIBE_GRACE_MS;
         if (replica->due_index->is_loaded) process_due_items(core, replica);

@@ -26,13 +26,6 @@ static void open_component(struct myco_core *core)
     core_attempts_open(core);
 }
 
-static void on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
-{
-    (void)time_ms;
-    if (replica->due_index) core_timed_on_commit(replica, write);
-}
-
 static void close_component(struct myco_core *core)
 {
     core_attempts_close(core);
@@ -48,7 +41,6 @@ static void free_component(struct myco_core *core)
 const struct core_component core_scheduler_component = {.open = open_component,
     .on_tick = core_timed_tick,
     .on_lease = on_lease_changed,
-    .on_commit = on_commit,
     .on_replica_free = core_timed_drop_index,
     .close = close_component,
     .free = free_component};

@@ -2,7 +2,7 @@
  * return those jobs to their queues. Loop thread only. */
 #pragma once
 
-#include "core/core.h"
+#include "core/common/context.h"
 
 void core_attempts_open(struct myco_core *core);
 /* Cancels the callback of core_attempts_release_all(). */

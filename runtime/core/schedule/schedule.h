@@ -3,6 +3,9 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/serve/request.h"
+
+struct myco_timed_request;
 
 struct myco_timed_outcome;
 
@@ -16,8 +19,7 @@ void myco_core_schedule(
 
 #define CORE_TIMED_SEPTUM "_timed"
 
-int core_serve_timed_request(struct myco_core *core, struct core_replica *replica,
-    struct myco_slice request, const struct myco_fence *fence, const struct core_token *token);
+core_request_handler core_serve_timed_request;
 /* Returns whether the primary has loaded the shard's scheduled items, and so may change them. */
 bool core_timed_items_are_loaded(struct core_replica *replica);
 /* Computes the outcome of an ADD request without logging it. `added` is the number of entries that
@@ -25,7 +27,7 @@ bool core_timed_items_are_loaded(struct core_replica *replica);
 void core_timed_prepare_add(struct core_replica *replica, const struct myco_timed_request *request,
     uint32_t added, struct myco_timed_outcome *outcome);
 /* Routes an operation to the septum _timed. Returns false if it must wait, or has ended. */
-bool core_timed_route_request(struct core_op *op);
+extern const struct core_retry_rule core_timed_retry_rule;
 /* Creates the septum _timed. Call it repeatedly until the septum exists. */
 void core_timed_create_septum(struct myco_core *core);
 
@@ -33,3 +35,14 @@ void core_timed_create_septum(struct myco_core *core);
  * immediately if there are none. If the queues are unavailable, it gives up after two seconds, and
  * the jobs time out as usual. */
 void core_attempts_release_all(struct myco_core *core, void (*done)(void *core));
+/* schedule/due_items.c: the primary's side. */
+void core_timed_on_commit(struct core_replica *replica, const struct myco_write *write);
+
+/* Sends a request about timed items: delayed messages, schedules or jobs (stream/scheduler/).
+ * Items with the same `routing_key` are in one shard. Copies the request and the fence. */
+void myco_core_send_schedule_request(struct myco_core *core, struct myco_slice routing_key,
+    const struct myco_timed_request *request, unsigned timeout_ms, const struct myco_fence *fence,
+    myco_result_cb cb, void *data);
+/* Lists the delayed messages, schedules or jobs of all shards, as an array of maps. */
+void myco_core_timed_list(struct myco_core *core, const struct myco_timed_request *request,
+    unsigned timeout_ms, myco_result_cb cb, void *data);

@@ -7,7 +7,7 @@
  * ID. */
 #pragma once
 
-#include "core/common/context.h"
+#include "core/schedule/schedule.h"
 
 struct myco_due_index;
 struct myco_timed_record;
@@ -37,8 +37,6 @@ struct core_scheduler {
 
 struct core_due_index; /* A shard's index of items by due time, kept while this node serves it. */
 
-/* schedule/due_items.c: the primary's side. */
-void core_timed_on_commit(struct core_replica *replica, const struct myco_write *write);
 /* Returns the queue name of a schedule that pushes jobs. The result points into `timed`. */
 struct myco_slice core_timed_schedule_queue_name(const struct myco_timed_record *timed);
 void core_timed_notify_workers(struct myco_core *core, const char *queue, const char *cancelled_id);

@@ -94,3 +94,14 @@ enum myco_feature core_change_required_feature(const struct myco_change *change)
 
 /* Validates a change without reading the key. On EINVAL or ETOOBIG, sets a static `*reason`. */
 int core_change_check(const struct myco_change *change, size_t value_size_max, const char **reason);
+
+struct core_replica;
+/* If the outcome edits a collection, computes the new one, so that the reply has its size before
+ * the write is logged. Call core_outcome_free() afterwards. Can fail with ENOMEM. */
+int core_outcome_apply_edits(struct core_replica *replica, const struct core_change_input *input,
+    struct core_outcome *outcome);
+void core_outcome_free(struct core_replica *replica, struct core_outcome *outcome);
+struct myco_write core_outcome_write(struct myco_slice key, const struct core_outcome *outcome);
+/* Call it just before the writes are logged, so that the shard need not apply their edits again. */
+int core_outcome_writes_set_view(struct core_replica *replica, struct myco_write *writes,
+    size_t count, struct myco_read_view *view);

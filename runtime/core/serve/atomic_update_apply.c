@@ -6,6 +6,7 @@
 #include "core/serve/atomic_update.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/maintenance.h"
+#include "core/serve/request.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/trace.h"
 #include "core/serve/value_compression.h"
@@ -171,12 +172,12 @@ int core_serve_decoded_change(struct myco_core *core, struct core_replica *repli
     return rc;
 }
 
-int core_serve_change(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
-    struct myco_slice bytes, const struct myco_fence *fence, const struct core_token *token)
+int core_serve_change(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
-    struct myco_reader in = myco_reader(bytes.data, bytes.size);
+    struct myco_reader in = myco_reader(request->value.data, request->value.size);
     struct myco_change change;
     if (!core_change_read(&in, &change) || !myco_read_done(&in)) return MYCO_EPROTO;
-    change.key = key;
-    return core_serve_decoded_change(core, replica, &change, fence, token);
+    change.key = request->key;
+    return core_serve_decoded_change(replica->core, replica, &change, &request->fence, token);
 }

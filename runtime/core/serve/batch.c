@@ -2,10 +2,11 @@
  * independently, and the response is sent when the last one has finished. */
 #include <string.h>
 
-#include "core/client/batch_routing.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/expiry_barrier.h"
+#include "core/serve/request.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_receipts.h"
 #include "core/shards/replicas.h"
@@ -63,11 +64,6 @@ static void set_result(struct core_batch *batch, uint32_t index, const struct my
 static void on_change_result(const struct core_token *token, const struct myco_result *result)
 {
     set_result(token->batch, token->batch_index, result);
-}
-
-void core_batch_discard_response(struct core_batch *batch)
-{
-    batch->caller.on_result = NULL;
 }
 
 /* The result's value may point into `scratch`. */
@@ -154,15 +150,22 @@ static bool serve_change(struct core_batch *batch, const struct myco_septum_reco
     return result->status != 0;
 }
 
-int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_slice bytes,
-    struct myco_slice orders, const struct myco_fence *fence, const struct core_token *caller_token,
-    struct core_batch **batch_out)
+static void discard_response(void *data)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, septum_id);
+    struct core_batch *batch = data;
+    batch->caller.on_result = NULL;
+}
+
+int core_serve_batch(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
+{
+    (void)replica;
+    struct myco_core *core = token->core;
+    const struct myco_septum_record *septum = myco_state_septum(core->state, request->septum);
     uint32_t change_count;
     if (!septum) return MYCO_EUNAVAILABLE; /* This node does not know the new septum yet. */
     struct myco_change *changes;
-    int rc = core_changes_read(bytes, MYCO_BATCH_COUNT_MAX, &changes, &change_count, NULL);
+    int rc = core_changes_read(request->value, MYCO_BATCH_COUNT_MAX, &changes, &change_count, NULL);
     if (rc) return rc;
     size_t size = sizeof(struct core_batch) + change_count * sizeof(struct batch_result);
     struct core_batch *batch = myco_try_alloc(size);
@@ -172,17 +175,19 @@ int core_serve_batch(struct myco_core *core, uint64_t septum_id, struct myco_sli
     }
     memset(batch, 0, size);
     batch->core = core;
-    batch->caller = *caller_token;
+    batch->caller = *token;
+    batch->caller.id_out = NULL;
     batch->count = change_count;
     /* One extra count keeps the batch from being freed during the loop below. */
     batch->unfinished_count = change_count + 1;
-    if (batch_out) *batch_out = batch;
+    if (token->wait) *token->wait = (struct core_wait){discard_response, batch};
     struct myco_buf scratch = {0};
-    struct myco_reader order_reader = myco_reader(orders.data, orders.size);
+    struct myco_reader order_reader = myco_reader(request->orders.data, request->orders.size);
     for (uint32_t i = 0; i < change_count; i++) {
         struct myco_result result = {.message = ""};
-        uint64_t order = orders.size ? myco_varint_read(&order_reader) : 0;
-        if (!serve_change(batch, septum, i, order, &changes[i], fence, &scratch, &result)) continue;
+        uint64_t order = request->orders.size ? myco_varint_read(&order_reader) : 0;
+        if (!serve_change(batch, septum, i, order, &changes[i], &request->fence, &scratch, &result))
+            continue;
         if (result.status && !*result.message) result.message = myco_strerror(result.status);
         set_result(batch, i, &result);
     }

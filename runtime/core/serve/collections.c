@@ -21,7 +21,7 @@ const char *core_wrong_type_message(const struct myco_container *container)
         [MYCO_TYPE_LIST] = "the key holds a list: read it with the list operations",
         [MYCO_TYPE_SET] = "the key holds a set: read it with the set operations",
         [MYCO_TYPE_SORTED] = "the key holds a sorted set: read it with the sorted set operations",
-        [MYCO_TYPE_STREAM] = "the key holds a Redis stream: read it with the stream commands",
+        [MYCO_TYPE_STREAM] = "the key holds a stream value: read it with XRANGE or XREAD",
     };
     return messages[container->type];
 }

@@ -3,9 +3,8 @@
 #pragma once
 
 #include "consensus/state/key_to_shard.h"
-#include "core/client/operation_latency.h"
-#include "core/client/recent_failures.h"
 #include "core/serve/direct_reads.h"
+#include "core/serve/latency_histogram.h"
 #include "env/quick_clock.h"
 #include "store/btree.h"
 #include "store/write_buffer.h"
@@ -71,6 +70,17 @@ struct core_gates {
     _Alignas(64) uint64_t is_unreachable;
     uint32_t pin_count; /* Atomic. The users of these gates outside a read section. */
     struct core_gate gates[];
+};
+
+#define CORE_RECENT_FAILURES_MAX 16
+
+/* The last failed read, or the last failed write, of one shard. */
+struct core_recent_shard_failure {
+    uint64_t septum, epoch, time_ms;
+    uint32_t shard;
+    int status;
+    bool is_write;
+    char message[160];
 };
 
 /* A slot passes one item from any thread to the loop. An item is dropped if its slot is in use. */
@@ -168,6 +178,7 @@ bool core_gate_take_unrecorded_reply(struct core_gate *gate);
 /* Closes the gate if core_gate_open_for_stale_reads() has opened it. */
 void core_gate_close_for_stale_reads(struct core_gate *gate);
 
+struct core_gates *core_gates_new(struct myco_core *core, const struct myco_septum_record *record);
 /* Each returns NULL if no thread has used the septum directly (bypassing the event loop). */
 
 struct core_gates *core_gates_find(const struct myco_core *core, uint64_t septum);

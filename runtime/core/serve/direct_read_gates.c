@@ -1,6 +1,4 @@
 /* Controls which shards other threads may read directly, and until when. */
-#include "core/client/client.h"
-#include "core/client/write_attempts.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/direct_writes.h"
 #include "core/serve/replica_reads.h"
@@ -62,22 +60,18 @@ static void copy_compression(struct core_gates *gates, const struct myco_septum_
     if (gates->compress_min_bytes) STORE_RELAXED(&gates->has_fast_path, false);
 }
 
-struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
+struct core_gates *core_gates_new(struct myco_core *core, const struct myco_septum_record *record)
 {
-    const struct myco_septum_record *record = myco_state_visible_septum(core->state, septum);
-    if (record) septum = record->id;
-    struct core_gates *gates = core_gates_find(core, septum);
-    if (gates || !record) return gates;
     uint32_t shard_count = record->options.shard_count;
-    gates = myco_alloc_cache_aligned(sizeof *gates + shard_count * sizeof gates->gates[0]);
+    struct core_gates *gates =
+        myco_alloc_cache_aligned(sizeof *gates + shard_count * sizeof gates->gates[0]);
     gates->reads = core->reads;
-    gates->septum = septum;
+    gates->septum = record->id;
     gates->shard_count = shard_count;
     gates->sharding = myco_sharding_copy(record->sharding);
     copy_compression(gates, &record->options);
-    core_count_ordered_ops(core, record->origin_id, gates);
     gates->next = core->reads->septum_gates_list;
-    myco_map_put(&core->reads->gates_by_septum, septum, gates);
+    myco_map_put(&core->reads->gates_by_septum, record->id, gates);
     return core->reads->septum_gates_list = gates;
 }
 

@@ -65,8 +65,6 @@ bool core_reads_take_key_sample(
     struct core_reads *reads, unsigned slot, struct core_key_sample *sample);
 
 struct myco_reclaim_domain *core_reads_domain(struct core_reads *reads);
-/* Returns the septum's state for direct access (created if needed), or NULL if it is unknown. */
-struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum);
 /* Returns whether their septum was deleted, as the old shards are after a resharding. */
 bool core_gates_are_obsolete(const struct myco_core *core, const struct core_gates *gates);
 /* Begins to free all obsolete gates. The host must first clear its pointers to them. */

@@ -3,7 +3,6 @@
 #include "core/serve/direct_writes.h"
 
 #include "base/assert.h"
-#include "core/client/client.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/hot_keys.h"
 #include "core/serve/serve_internal.h"
@@ -15,9 +14,6 @@
 #define BUFFERED_WRITES_MAX          (MYCO_BUFFER_SLOTS - 2)
 #define LARGE_WRITES_TOTAL_BYTES_MAX (64u * 1024)
 #define BUFFER_LIMIT_DIVISOR         8 /* A buffer may add 1/8 of the shard's size and entry limits. */
-/* Threads can fill the buffer twice between two checks of the reserved offsets: before the loop
- * applies it, and again as soon as that frees its slots. */
-#define OFFSETS_BETWEEN_CHECKS (2 * MYCO_BUFFER_SLOTS)
 
 /* ── Opening and closing ── */
 
@@ -27,21 +23,6 @@ static void maintain_write_blocks(struct myco_core *core)
         &core->reads->blocks, core->domain, core->serve->buffers.buffer_count > 0);
 }
 
-/* Returns whether writes may be acked before they are logged, as no check can reject small ones. */
-static bool may_buffer_writes(struct core_replica *replica, const struct myco_septum_record *septum)
-{
-    struct myco_core *core = replica->core;
-    if (!septum || core->leaving || core->failed || septum->is_hidden || septum->reshard)
-        return false;
-    const struct myco_septum_options *options = &septum->options;
-    if (options->stream || options->idle_ms || septum->writer_count) return false;
-    return myco_shard_replica_set(replica->shard)->in_sync_count >= options->min_in_sync &&
-           !core_handover_is_proposed(replica) &&
-           !core_has_write_behind_registrations(core, septum->origin_id) &&
-           core_limits_can_defer_enforcement(replica) &&
-           myco_shard_can_reserve_offsets(replica->shard, OFFSETS_BETWEEN_CHECKS);
-}
-
 static void open_write_buffer(struct core_replica *replica)
 {
     const struct myco_septum_record *septum = core_septum_of(replica);
@@ -49,7 +30,7 @@ static void open_write_buffer(struct core_replica *replica)
     if (buffer->is_open || !core_write_buffer_move_to_table(replica)) return;
     if (myco_shard_applied_offset(replica->shard) < myco_shard_last_offset(replica->shard))
         myco_shard_flush(replica->shard);
-    if (!may_buffer_writes(replica, septum)) {
+    if (!core_may_buffer_writes(replica)) {
         core_write_buffer_discard(replica);
         return;
     }
@@ -190,7 +171,7 @@ static bool apply_write_buffer(struct core_replica *replica, bool must_close)
     if (buffer->is_open && !must_close) {
         bool is_complete = apply_buffered_writes(replica, &has_applied);
         if (!has_applied) return true;
-        if (is_complete && may_buffer_writes(replica, core_septum_of(replica))) return true;
+        if (is_complete && core_may_buffer_writes(replica)) return true;
     }
     if (buffer->is_open) schedule_buffer_open(replica);
     stop_buffering_writes(replica);

@@ -14,13 +14,6 @@
 struct core_replica;
 struct myco_core;
 
-struct core_write_buffer {
-    struct myco_write_buffer *writes; /* NULL if the shard has no buffer. */
-    struct myco_list opening_link;    /* In core_write_buffers.opening_buffers, until it opens. */
-    size_t logged_write_count;        /* This many of the oldest writes are in the log. */
-    bool is_open, is_applying;
-};
-
 struct core_write_buffers {
     struct myco_list opening_buffers;
     struct myco_deferred deferred_open;

@@ -13,7 +13,6 @@
  * cache may lose any write in a failover, so it waits only for writes in flight. */
 #include "core/serve/expiry_barrier.h"
 
-#include "core/reshard/reshard.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/serve_internal.h"
 #include "store/hash_expiry.h"
@@ -79,9 +78,8 @@ void core_expiry_barrier_add(struct core_replica *replica, uint64_t token_id, ui
     struct core_token *token = core_token_find(replica->core, token_id);
     if (!core_replica_uses_journal(replica)) return;
     myco_shard_advance_time(replica->shard, now_ms); /* The wall clock may have been set back. */
-    int rc = core_reshard_is_blocking(replica, true)
-                 ? MYCO_EUNAVAILABLE
-                 : myco_shard_write(replica->shard, &noop, token_id | CORE_TOKEN_EXPIRY_BARRIER);
+    int rc = core_check_write(replica, core_septum_of(replica), CORE_WRITE_INTERNAL, NULL);
+    if (!rc) rc = myco_shard_write(replica->shard, &noop, token_id | CORE_TOKEN_EXPIRY_BARRIER);
     if (rc)
         token->barriers.error = rc;
     else

@@ -152,20 +152,3 @@ void core_fence_explain_rejection(const struct myco_core *core, const struct myc
         core_fence_describe_status(
             &rejected, status, core_fence_newer_epoch(core, fence), message, size);
 }
-
-int core_fence_read(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
-    const struct myco_fence *fence, const struct core_token *token)
-{
-    struct core_token read_token = *token;
-    struct myco_write write = {
-        .op = MYCO_OP_NOOP, .fence_name = myco_str(fence->name), .fence_epoch = fence->epoch};
-    if (core_fence_newer_epoch(core, fence)) return MYCO_EFENCED;
-    read_token.fence = core_fence_new(replica, fence);
-    myco_buf_bytes(&read_token.fence->key, key.data, key.size);
-    int rc = read_token.fence->key.failed ? MYCO_ENOMEM
-                                          : core_log_write(core, replica, &write, &read_token);
-    if (rc == 0) return 0;
-    myco_buf_free(&read_token.fence->key);
-    myco_free(read_token.fence);
-    return rc;
-}

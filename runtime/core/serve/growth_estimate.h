@@ -8,7 +8,7 @@ struct core_growth {
     int entry_delta;
     int64_t bytes;          /* Memory, as myco_table_bytes() counts it. */
     int64_t content_bytes;  /* Only values and elements, not keys, so a rename counts as 0. */
-    int64_t consumer_bytes; /* The content bytes that only track Redis stream consumers. */
+    int64_t consumer_bytes; /* The content bytes that only track the consumers of stream values. */
 };
 
 /* Fills in `growth`, ignoring writes whose condition will fail. Returns 0 or ENOMEM. */

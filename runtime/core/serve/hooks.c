@@ -13,6 +13,7 @@
 static void open_serve_component(struct myco_core *core)
 {
     core->serve = myco_alloc(sizeof *core->serve);
+    myco_list_init(&core->serve->traces);
     core_maintenance_open(core);
     core_write_buffers_init(core);
     core->reads->timeout_ms = core->options.timeout_ms;
@@ -49,7 +50,6 @@ static void on_tick(struct myco_core *core)
     core_hot_keys_add_samples(core, call_count);
     core_watch_trim_logs(core);
     core_memory_tick(core);
-    core_maintain_active_replicas(core);
 }
 
 /* The node cannot idle while expiry, size limits or waiting watches need regular ticks. */
@@ -69,21 +69,12 @@ static void on_policy_changed(
     core_activate_all_replicas(core);
 }
 
-static void on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
+void core_serve_on_commit(struct core_replica *replica, const struct myco_write *write)
 {
-    (void)time_ms;
     core_memory_count_write(replica->core, write);
     core_gate_update_clock_floor(replica);
     core_expire_on_commit(replica, write);
     core_watch_on_commit(replica, write);
-}
-
-static void on_internal_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
-{
-    (void)time_ms;
-    core_memory_count_write(replica->core, write);
 }
 
 static void on_replica_free(struct core_replica *replica)
@@ -118,6 +109,8 @@ static void on_septum(struct myco_core *core, const struct myco_septum_record *s
 
 static void free_state(struct myco_core *core)
 {
+    myco_map_free(&core->serve->unsettled_writes);
+    myco_map_free(&core->serve->writer_registrations);
     myco_free(core->serve);
 }
 
@@ -127,8 +120,6 @@ const struct core_component core_serve_component = {.open = open_serve_component
     .on_gossip_member = core_memory_record_member_pressure,
     .on_septum = on_septum,
     .on_policy = on_policy_changed,
-    .on_commit = on_commit,
-    .on_internal_commit = on_internal_commit,
     .on_replica_free = on_replica_free,
     .close = close_serve_component,
     .free = free_state};

@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/expiry_barrier.h"
+#include "core/serve/name_binding.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
@@ -225,15 +226,15 @@ static int serve_load_lease(struct core_replica *replica, const struct myco_sept
 }
 
 static int store_loaded_value(struct core_replica *replica, const struct myco_septum_record *septum,
-    struct myco_slice key, struct myco_slice value, const struct myco_put_options *options,
+    struct myco_slice key, struct myco_slice value, uint64_t lease, uint64_t ttl_ms,
     const struct core_token *token)
 {
-    struct myco_put_options put = {.if_absent = true, .ttl_ms = options->ttl_ms};
+    struct myco_put_options put = {.if_absent = true, .ttl_ms = ttl_ms};
     struct core_token fill = *token;
-    if (!has_load_lease(replica, key, options->if_version)) return MYCO_ECONFLICT;
+    if (!has_load_lease(replica, key, lease)) return MYCO_ECONFLICT;
     /* Writers skip loaded values. A durable septum flags them even before it has a writer. */
     fill.is_loaded_value = septum->writer_count > 0 || septum->options.kind == MYCO_SEPTUM_DURABLE;
-    int rc = core_serve_write(replica->core, replica, MYCO_REQUEST_PUT, key, value, &put, &fill);
+    int rc = core_serve_write(replica->core, replica, MYCO_OP_PUT, key, value, &put, &fill);
     if (!rc) cancel_load_lease(replica, key); /* After a failure, a retry needs the lease. */
     return rc == MYCO_EFULL ? MYCO_ECONFLICT : rc;
 }
@@ -259,21 +260,25 @@ static int serve_invalidate(struct core_replica *replica, struct myco_slice key,
     return core_log_write(replica->core, replica, &write, token);
 }
 
-int core_serve_backing_db_op(struct core_replica *replica, uint32_t action, struct myco_slice key,
-    struct myco_slice value, const struct myco_put_options *options, const struct core_token *token)
+int core_serve_backing_db_op(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
+    struct myco_slice key = request->key, value = request->value;
     const struct myco_septum_record *septum = core_septum_of(replica);
-    uint64_t id = options->if_version;
+    uint64_t id = request->fields.backing.id, ttl_ms = request->fields.backing.ttl_ms;
     if (!septum) return MYCO_EUNAVAILABLE;
-    switch (action) {
-    case CORE_BACKING_LEASE: return serve_load_lease(replica, septum, key, options->ttl_ms, token);
-    case CORE_BACKING_FILL: return store_loaded_value(replica, septum, key, value, options, token);
+    switch (request->fields.backing.action) {
+    case CORE_BACKING_LEASE: return serve_load_lease(replica, septum, key, ttl_ms, token);
+    case CORE_BACKING_FILL:
+        return store_loaded_value(replica, septum, key, value, id, ttl_ms, token);
     case CORE_BACKING_RELEASE:
         if (!has_load_lease(replica, key, id)) return MYCO_ECONFLICT;
         cancel_load_lease(replica, key);
         token->on_result(token, &(struct myco_result){.message = ""});
         return 0;
-    case CORE_BACKING_INVALIDATE: return serve_invalidate(replica, key, value, token);
+    case CORE_BACKING_INVALIDATE:
+        if (core_is_renamed(replica->core, replica->septum, (uint32_t)id)) return MYCO_EUNAVAILABLE;
+        return serve_invalidate(replica, key, value, token);
     case CORE_BACKING_OPEN: return core_backlog_open(replica, id, token);
     case CORE_BACKING_READ: return core_backlog_read(replica, id, value, token);
     case CORE_BACKING_ACKNOWLEDGE: return core_backlog_acknowledge(replica, id, value, token);

@@ -3,12 +3,11 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/serve/request.h"
 
 struct core_outcome;
 
-#define MYCO_REQUEST_BACKING ((enum myco_request)109)
-
-/* A MYCO_REQUEST_BACKING has its action in `limit`, and a lease or writer ID in `if_version`. */
+/* The actions of MYCO_REQUEST_BACKING. */
 enum core_backing_db_action {
     /* Returns the key's uncompressed value, or ENOTFOUND. If the database may have the key, `count`
      * is 1 and `version` is a lease ID for CORE_BACKING_FILL. The request has the loader's TTL. */
@@ -39,9 +38,7 @@ enum core_backlog_read_status {
 };
 
 /* Serves a loader or write-behind request. Returns 0 if the caller (`token`) will get a result. */
-int core_serve_backing_db_op(struct core_replica *replica, uint32_t action, struct myco_slice key,
-    struct myco_slice value, const struct myco_put_options *options,
-    const struct core_token *token);
+core_request_handler core_serve_backing_db_op;
 
 /* Returns whether an entry only caches its database row: a loader stored it, or a cache has written
  * it back. Changing its TTL must not rewrite the row, which may be newer. */

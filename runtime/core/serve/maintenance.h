@@ -1,32 +1,23 @@
-/* Background work on a node's replicas: expiry, compaction and the periodic maintenance visit. */
+/* Background work on a node's replicas: expiry and compaction. replication/maintenance.c
+ * visits the replicas. */
 #pragma once
 
 #include "core/common/context.h"
-#include "core/serve/expiry_index.h"
+#include "core/shards/expiry_index.h"
 
-/* A primary's incremental scan for expired keys. Times use the clock of the shard's log. */
-struct core_expiry_sweep {
-    struct myco_list link;  /* In core_table_maintenance.sweep_queue. */
-    uint64_t primary_epoch; /* The primary's epoch when the sweep began. 0 restarts the sweep. */
-    uint64_t idle_ms;       /* The septum's idle timeout. */
-    struct core_expiry_index index;
-    uint64_t horizon_ms; /* The sweep scans the ranges that were due at this time. */
-    uint64_t retry_ms;   /* Until this time, the index omits some keys that have already expired. */
-    /* Expiring keys written since the last batch of deletions began. */
-    uint64_t expiring_keys_written;
-    uint64_t batch_deletions_left; /* Expired keys that may be deleted before awaiting a commit. */
-    uint64_t batch_offset;         /* The log offset of the latest deletion of expired keys. */
-};
+#define CORE_ACTIVE_AFTER_LAST_USE_MS                                                              \
+    2000 /* An unused replica is still maintained for this long. */
 
 /* maintenance.c */
 void core_maintenance_open(struct myco_core *core);
 void core_maintenance_stop(struct myco_core *core);
+void core_update_key_count(struct core_replica *replica, uint64_t keys); /* For the metrics. */
+void core_watch_advance_parked(struct core_replica *replica);
+/* The periodic work for a replica: a cache's primary evicts whatever exceeds its limits. */
+void core_limits_tick(struct myco_core *core, struct core_replica *replica);
 void core_maintenance_on_replica_free(struct core_replica *replica);
 /* Returns whether the replica needs its periodic maintenance (such as expiry) at the full rate. */
 bool core_needs_full_maintenance(const struct core_replica *replica);
-/* Returns whether a stream or job shard that this node serves still rejects requests, because its
- * table is being indexed. If so, writes which. */
-bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t size);
 
 /* ttl_expiry.c */
 void core_expire_tick(struct core_replica *replica);

@@ -81,7 +81,7 @@ static void set_pressure(struct myco_core *core, enum core_pressure level)
     memory->pressure = level;
     MYCO_METRIC_SET(core->env->metrics, MEMORY_FULL, level >= CORE_PRESSURE_FULL);
     if (level == previous_level || !core->swim) return;
-    core_gossip_update_meta(core); /* Tell primaries now: they write here until they learn of it. */
+    core_schedule_state_refresh(core); /* Primaries write here until gossip tells them the level. */
     if (level > previous_level) core_activate_all_replicas(core);
 }
 

@@ -2,19 +2,11 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/member/member.h"
 
 #include "platform/memory.h"
 
 struct myco_journal_options;
-
-/* How close the node is to its memory limit. Each level includes the actions of earlier ones. */
-enum core_pressure {
-    CORE_PRESSURE_NONE,
-    CORE_PRESSURE_TRACK,   /* Caches record how their entries are used. */
-    CORE_PRESSURE_EVICT,   /* Caches evict entries to free memory. */
-    CORE_PRESSURE_FULL,    /* Writes that add data are rejected, unless they can evict. */
-    CORE_PRESSURE_CRITICAL /* Even Redis consumers' state may not grow, and transfers pause. */
-};
 
 struct core_memory_pressure_state {
     struct myco_memory_usage usage; /* `used` excludes free space in slabs. */

@@ -10,6 +10,8 @@
 
 #include "core/common/context.h"
 
+#define CORE_RENAMED_MESSAGE "the septum was renamed by SWAPDB: open it again"
+
 uint32_t core_name_tag(const char *name); /* Never 0. */
 
 static inline uint64_t core_reference(uint64_t id, uint32_t name_tag)
@@ -33,9 +35,3 @@ uint32_t core_current_name_tag(const struct myco_core *core, uint64_t id);
 bool core_is_renamed(const struct myco_core *core, uint64_t id, uint32_t name_tag);
 /* Returns whether SWAPDB could rename the septum. Only its primary can then vouch for its name. */
 bool core_can_be_renamed(const struct myco_core *core, uint64_t id);
-
-/* A request carries the tag in a field that its kind does not use, and that older nodes therefore
- * ignore. These functions store and extract it. */
-void core_name_tag_pack(
-    enum myco_request kind, uint32_t name_tag, uint32_t *limit, uint64_t *if_version);
-uint32_t core_name_tag_unpack(enum myco_request kind, uint32_t limit, uint64_t if_version);

@@ -7,19 +7,20 @@
 #include "store/hash_expiry.h"
 #include "store/shard_time.h"
 #include "store/table_internal.h"
+#include "core/common/subsystem.h"
 #include "stream/pubsub/bus.h"
 
 bool core_has_key_listeners(const struct myco_core *core, const struct myco_septum_record *septum)
 {
     return septum->options.shard_count == 1 && !septum->options.stream &&
-           myco_bus_count_receivers(core->bus, myco_str(CORE_KEY_EVENTS_SUBJECT));
+           myco_bus_count_receivers(core->bus, myco_str(MYCO_KEY_EVENTS_SUBJECT));
 }
 
 void core_add_key_event(struct myco_buf *effects, const struct myco_septum_record *septum,
     char class, const char *event, struct myco_slice key)
 {
     size_t event_size = 2 * sizeof(uint32_t) + strlen(septum->name) + 1 + strlen(event) + key.size;
-    myco_buf_str(effects, CORE_KEY_EVENTS_SUBJECT);
+    myco_buf_str(effects, MYCO_KEY_EVENTS_SUBJECT);
     myco_buf_u32(effects, (uint32_t)event_size);
     myco_buf_str(effects, septum->name);
     myco_buf_u8(effects, (uint8_t) class);
@@ -82,18 +83,6 @@ static void apply_queued_key_usage(struct myco_core *core, struct myco_slice que
         myco__usage_hint_set(table, &item, idle_s, frequency);
 }
 
-struct pending_message {
-    struct myco_pending_publish publishing;
-    char bytes[];
-};
-
-/* Ignores failures: delivery is at most once, and the bus already counts dropped messages. */
-static void on_published(struct myco_pending_publish *publishing, int status, const char *message)
-{
-    (void)status, (void)message;
-    myco_free(MYCO_CONTAINER(publishing, struct pending_message, publishing));
-}
-
 void core_apply_keyspace_effects(struct myco_core *core, struct myco_slice effects)
 {
     if (!effects.size) return;
@@ -105,15 +94,6 @@ void core_apply_keyspace_effects(struct myco_core *core, struct myco_slice effec
             continue;
         }
         struct myco_msg msg = {.subject = subject, .data = data};
-        struct pending_message *pending = myco_try_alloc(sizeof *pending + myco_msg_size(&msg));
-        if (!pending) {
-            MYCO_WARN(core->env->log, "cytoplasm", "dropped a message: out of memory", "bytes=%zu",
-                data.size);
-            continue;
-        }
-        *pending = (struct pending_message){0};
-        myco_msg_copy(&pending->publishing.msg, &msg, pending->bytes);
-        pending->publishing.on_done = on_published;
-        myco_core_publish_or_enqueue(core, &pending->publishing);
+        CORE_NOTIFY(core, on_committed_message, &msg);
     }
 }

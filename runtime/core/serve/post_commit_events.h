@@ -1,16 +1,15 @@
-/* Publishes Redis keyspace events and other messages ("effects") after a write to a single-shard
+/* Publishes keyspace events and other messages ("effects") after a write to a single-shard
  * septum commits. The primary publishes them, so they arrive in log order. Expiry and eviction
- * events are published even by a node that has not loaded the Redis command engine.
+ * events are published even by a node that has not loaded the command engine.
  *
  * A list of effects is a sequence of `slice subject │ slice data`, each of which is published. The
  * data of an event is `slice septum │ u8 class │ slice event │ key`. */
 #pragma once
 
 #include "mycorrizal.h"
+#include "stream/subjects.h"
 
 struct myco_buf;
-
-#define CORE_KEY_EVENTS_SUBJECT "_redis.keys" /* The subject of the events. */
 
 struct core_replica;
 struct myco_core;

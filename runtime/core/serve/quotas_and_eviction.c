@@ -2,7 +2,7 @@
  *
  * Each shard gets an equal share of the limits, against which in-flight writes count too. If a
  * shard is full, or one of its nodes is near its memory limit (memory_pressure.c), a durable septum
- * rejects the write. A cache first evicts keys, each chosen from a sample as in Redis 3.0, through
+ * rejects the write. A cache first evicts keys, each chosen from a sample, through
  * logged deletes so that all replicas agree. A group of writes is checked as a whole, and always
  * passes if it adds nothing.
  *
@@ -19,7 +19,6 @@
 #include "core/serve/value_compression.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/active_replicas.h"
-#include "core/stream/stream.h"
 #include "store/hash_expiry.h"
 
 /* The most evictions for one attempt at a write, so that the event loop is not blocked for long.
@@ -566,13 +565,13 @@ void core_limits_explain(const struct myco_core *core, uint64_t id, uint32_t sha
         snprintf(message, size,
             "cannot append to %s: free disk space on its primary is below disk_reserve",
             septum->name);
-    else if (status == MYCO_ENOSPC && replica && replica->partition &&
+    else if (status == MYCO_ENOSPC && replica && replica->exceeded_limit &&
              (options->size_max || options->entries_max))
         /* NATS clients look for the words in parentheses. */
         snprintf(message, size,
             "the stream %s is full and rejects new messages (maximum %s exceeded): consume or trim "
             "it",
-            septum->name, core_partition_exceeded_limit(replica->partition));
+            septum->name, replica->exceeded_limit);
     else if (status == MYCO_EUNAVAILABLE && replica && core_disk_space(core)->journal_error)
         snprintf(message, size, "the shard's primary cannot write its journal: %s",
             myco_strerror(core_disk_space(core)->journal_error));

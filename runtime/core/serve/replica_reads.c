@@ -3,8 +3,6 @@
 
 #include "base/hash.h"
 #include "consensus/leader/lease.h"
-#include "core/client/op.h"
-#include "core/reshard/reshard.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/serve_internal.h"
 #include "store/shard_read_lease.h"
@@ -12,30 +10,16 @@
 /* Keep well below 100 ms: a read lease ends with the primary's lease, maybe only 100 ms away. */
 #define READ_LEASE_RENEW_INTERVAL_MS 40
 
-static bool allows_replica_reads(
-    const struct myco_core *core, const struct myco_septum_record *septum)
-{
-    const struct myco_septum_options *options = &septum->options;
-    return options->kind == MYCO_SEPTUM_DURABLE && options->read_mode == MYCO_READ_PRIMARY &&
-           !options->disables_replica_reads && !options->idle_ms && !options->stream &&
-           myco_state_feature(core->state, MYCO_FEATURE_DIRECT_ACCESS);
-}
-
 /* ── The primary ── */
 
 uint64_t core_read_lease_duration_ns(uint64_t node, uint64_t reads, void *data)
 {
     struct core_replica *replica = data;
     struct myco_core *core = replica->core;
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
     uint64_t now_ns = myco_now_ns(core->env), lease_ns = myco_lease_deadline_ns(core->lease);
     uint64_t window_ns = MYCO_READ_LEASE_MS * UINT64_C(1000000);
     replica->operation_count += reads;
-    if (!septum || !allows_replica_reads(core, septum) ||
-        myco_state_is_unverified(core->state, node))
-        return 0;
-    if (core_handover_is_proposed(replica) || core_reshard_is_blocking(replica, true)) return 0;
-    if (!myco_lease_is_valid(core->lease) || lease_ns <= now_ns) return 0;
+    if (!core_may_grant_read_lease(replica, node) || lease_ns <= now_ns) return 0;
     return lease_ns - now_ns < window_ns ? lease_ns - now_ns : window_ns;
 }
 
@@ -101,15 +85,11 @@ void core_read_leases_init(struct myco_core *core)
     myco_timer_init(&core->serve->read_leases.renewal_timer, core->env, renew_read_leases, core);
 }
 
-static void request_first_lease(
-    struct core_replica *replica, const struct myco_septum_record *septum)
+static void request_first_lease(struct core_replica *replica)
 {
     struct myco_core *core = replica->core;
     struct core_read_leases *leases = &core->serve->read_leases;
-    const struct myco_replica_set *set = &septum->shards[replica->index].set;
-    if (!allows_replica_reads(core, septum) || replica->frozen_barrier || replica->loading_epoch ||
-        !myco_set_has_in_sync(set, core->identity.id, core->identity.generation))
-        return;
+    if (!core_may_request_read_lease(replica)) return;
     request_read_lease(replica);
     if (!myco_shard_unapplied_keys(replica->shard)) return;
     myco_list_append(&leases->replicas, &replica->read_lease_link);
@@ -120,15 +100,13 @@ static void request_first_lease(
 
 /* Serves a get from the local replica. Keys with a TTL and collections are left to the primary,
  * whose clock decides expiry, and which rejects a get of a collection. */
-bool core_replica_try_get(const struct core_op *op, struct myco_result *result)
+bool core_replica_try_get(
+    struct core_replica *replica, struct myco_slice key, struct myco_result *result)
 {
-    struct myco_core *core = op->core;
-    struct core_replica *replica = core_replica_find(core, op->septum, op->shard);
-    struct myco_slice key = myco_buf_as_slice(&op->key);
+    struct myco_core *core = replica->core;
     struct myco_table_item item;
-    if (!replica || op->options.fence.name || op->primary_only) return false;
     struct myco_unapplied_keys *unapplied = myco_shard_unapplied_keys(replica->shard);
-    if (!unapplied) request_first_lease(replica, myco_state_septum(core->state, op->septum));
+    if (!unapplied) request_first_lease(replica);
     if (!unapplied || myco_key_may_be_unapplied(unapplied, myco_hash(key.data, key.size)))
         return false;
     bool is_present = myco_table_find(myco_shard_table(replica->shard), key, &item);

@@ -1,51 +1,82 @@
-/* The wire format of a request to a primary, which core_serve_request() reads: u64 request ID, u8
- * kind, u64 septum, u32 shard, slice key, slice value, the options, a write's ID if it has one
- * (serve/write_receipts.h), and with a fence, str name and u64 epoch.
- * In a scan, `if_absent` requests each key's expiry; older versions ignore it. */
-#include "core/client/batch_routing.h"
-#include "core/client/op.h"
-#include "core/serve/name_binding.h"
-#include "core/serve/write_receipts.h"
+/* Encodes, decodes and admits requests. The wire format is: u64 request ID, u8 kind, u64 septum, u32
+ * shard, slice key, slice value, the five slots of the fields, a write's ID if it has one
+ * (write_receipts.h), and with a fence, str name and u64 epoch. */
+#include <stdio.h>
 
-static void write_request(struct myco_buf *out, const struct core_op *op)
+#include "core/serve/batch_codec.h"
+#include "core/serve/name_binding.h"
+#include "core/serve/request.h"
+#include "core/serve/shard_positions.h"
+#include "core/serve/write_receipts.h"
+#include "route/route.h"
+
+#define HAS_WRITE_ID 2 /* A flag in the byte of the fifth slot. */
+
+void core_request_write(struct myco_buf *out, const struct core_request *request)
 {
-    uint32_t limit = op->limit;
-    uint64_t if_version = op->options.if_version;
-    if (op->name_tag) core_name_tag_pack(op->kind, op->name_tag, &limit, &if_version);
-    myco_buf_u64(out, op->request_id);
-    myco_buf_u8(out, (uint8_t)op->kind);
-    myco_buf_u64(out, op->septum);
-    myco_buf_u32(out, op->shard);
-    myco_buf_nest(out, &op->key);
-    myco_buf_nest(out, &op->value);
-    myco_buf_u64(out, if_version);
-    myco_buf_u64(out, op->options.ttl_ms);
-    myco_buf_u8(out, op->options.if_absent);
-    myco_buf_u32(out, limit);
-    myco_buf_u8(out, op->keys_only | (op->write_id.client ? CORE_REQUEST_HAS_ID : 0));
-    if (op->write_id.client) core_write_id_write(&op->write_id, out);
-    if (op->write_id.client && core_request_has_orders(op->kind)) myco_buf_nest(out, &op->orders);
-    if (op->options.fence.name) {
-        myco_buf_str(out, op->options.fence.name);
-        myco_buf_u64(out, op->options.fence.epoch);
+    bool has_write_id = request->write_id.client;
+    myco_buf_u64(out, request->id);
+    myco_buf_u8(out, (uint8_t)request->kind);
+    myco_buf_u64(out, request->septum);
+    myco_buf_u32(out, request->shard);
+    myco_buf_slice(out, request->key);
+    myco_buf_slice(out, request->value);
+    myco_buf_u64(out, request->fields.wire.first);
+    myco_buf_u64(out, request->fields.wire.second);
+    myco_buf_u8(out, request->fields.wire.fourth);
+    myco_buf_u32(out, request->fields.wire.third);
+    myco_buf_u8(out, request->fields.wire.fifth | (has_write_id ? HAS_WRITE_ID : 0));
+    if (has_write_id) core_write_id_write(&request->write_id, out);
+    if (has_write_id && request->has_orders) myco_buf_slice(out, request->orders);
+    if (request->fence.name) {
+        myco_buf_str(out, request->fence.name);
+        myco_buf_u64(out, request->fence.epoch);
     }
 }
 
-/* A settlement has only an ID. Its `limit` is 1 if a caller waits for the result. */
-static void write_settlement(struct myco_buf *out, const struct core_op *op)
+/* Returns the request's row, or NULL if the request is malformed or of an unknown kind. */
+static const struct core_request_kind *read_request(const struct myco_core *core,
+    struct myco_slice payload, struct core_request *request,
+    char fence[MYCO_FENCE_NAME_SIZE_MAX + 1])
 {
-    struct core_op settlement = {.request_id = op->request_id,
-        .kind = MYCO_REQUEST_SETTLE,
-        .septum = op->septum,
-        .shard = op->shard,
-        .limit = !op->marks,
-        .write_id = op->write_id};
-    write_request(out, &settlement);
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    request->id = myco_read_u64(&in);
+    uint8_t number = myco_read_u8(&in);
+    if (number >= CORE_REQUEST_LIMIT || !core->request_kinds[number].serve) return NULL;
+    const struct core_request_kind *kind = &core->request_kinds[number];
+    request->kind = (enum myco_request)number;
+    request->septum = myco_read_u64(&in);
+    request->shard = myco_read_u32(&in);
+    request->key = myco_read_slice(&in);
+    request->value = myco_read_slice(&in);
+    request->fields.wire.first = myco_read_u64(&in);
+    request->fields.wire.second = myco_read_u64(&in);
+    request->fields.wire.fourth = myco_read_u8(&in);
+    request->fields.wire.third = myco_read_u32(&in);
+    unsigned flags = myco_read_u8(&in);
+    request->fields.wire.fifth = flags & ~(unsigned)HAS_WRITE_ID;
+    if (flags & HAS_WRITE_ID) request->write_id = core_write_id_read(&in);
+    request->has_orders = kind->traits & CORE_KIND_HAS_ORDERS;
+    if (request->write_id.client && request->has_orders) request->orders = myco_read_slice(&in);
+    if (myco_read_left(&in)) {
+        myco_read_str(&in, fence, MYCO_FENCE_NAME_SIZE_MAX + 1);
+        request->fence = (struct myco_fence){fence, myco_read_u64(&in)};
+        if (!*fence || !request->fence.epoch) return NULL;
+    }
+    return myco_read_done(&in) ? kind : NULL;
 }
 
-void core_request_write(struct myco_buf *out, const struct core_op *op)
+static void send_result(const struct core_token *token, const struct myco_result *result)
 {
-    (op->is_settling ? write_settlement : write_request)(out, op);
+    struct myco_buf out = {0};
+    myco_buf_reserve(&out, 64 + result->value.size);
+    myco_buf_u64(&out, token->request_id);
+    core_change_result_write(result, &out);
+    core_shard_positions_write(token, &out);
+    if (token->request_id & MYCO_DIRECT_CALL_ID_BIT)
+        myco_route_reply(token->core->route, token->node, MYCO_MESSAGE_RESPONSE, &out);
+    else
+        core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE, &out);
 }
 
 /* A response is the u64 request ID, followed by a result (core_change_result_write()). */
@@ -63,4 +94,58 @@ bool core_status_is_retryable(int status)
 {
     return status == MYCO_EUNAVAILABLE || status == MYCO_ENOTLEADER || status == MYCO_EFULL ||
            status == MYCO_ENOTCONN;
+}
+
+int core_request_run(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
+{
+    bool is_attempt = replica && request->kind != MYCO_REQUEST_SETTLE;
+    if (is_attempt && !core_receipts_admit(replica, token, request->orders)) return 0;
+    int rc = token->core->request_kinds[request->kind].serve(replica, request, token);
+    if (rc && is_attempt) core_receipts_on_rejection(replica, token, rc);
+    return rc;
+}
+
+void core_request_reject(
+    const struct core_request *request, const struct core_token *token, int status)
+{
+    struct myco_core *core = token->core;
+    const struct myco_fence *fence = &request->fence;
+    char message[CORE_REASON_SIZE];
+    struct myco_result result = {.status = status, .message = message};
+    snprintf(message, sizeof message, "%s", myco_strerror(status));
+    if (core->request_kinds[request->kind].access == CORE_ACCESS_WRITE)
+        core_explain_rejected_write(core, request->septum, request->shard, status, message);
+    if (fence->name) core_fence_explain_rejection(core, fence, status, message, sizeof message);
+    if (status == MYCO_EFENCED) result.version = core_fence_newer_epoch(core, fence);
+    token->on_result(token, &result);
+}
+
+void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice payload)
+{
+    char fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
+    struct core_request request = {0};
+    const struct core_request_kind *kind = read_request(core, payload, &request, fence);
+    if (!kind) {
+        MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
+        return;
+    }
+    struct core_token token = {.on_result = send_result,
+        .core = core,
+        .node = from,
+        .request_id = request.id,
+        .septum = request.septum,
+        .shard = kind->traits & CORE_KIND_SPANS_SHARDS ? CORE_EVERY_SHARD : request.shard,
+        .write_id = request.write_id};
+    uint32_t name_tag = kind->traits & CORE_KIND_TAG_IN_THIRD ? request.fields.wire.third
+                        : kind->traits & CORE_KIND_TAG_IN_FIRST
+                            ? (uint32_t)request.fields.wire.first
+                            : 0;
+    struct core_replica *replica;
+    int rc =
+        core_is_renamed(core, request.septum, name_tag)
+            ? MYCO_EUNAVAILABLE
+            : core_serve_acquire_for(core, kind->access, request.septum, request.shard, &replica);
+    if (!rc) rc = core_request_run(replica, &request, &token);
+    if (rc) core_request_reject(&request, &token, rc);
 }

@@ -106,22 +106,24 @@ static bool read_range(
     return true;
 }
 
-int core_serve_scan(struct core_replica *replica, enum myco_request kind, struct myco_slice key,
-    struct myco_slice value, uint32_t limit, bool keys_only, bool expiries,
+int core_serve_scan(struct core_replica *replica, const struct core_request *request,
     const struct core_token *token)
 {
+    enum myco_request kind = request->kind;
+    uint32_t limit = request->fields.scan.limit;
     const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum) return MYCO_EUNAVAILABLE;
     struct core_scan_query query = {
         .limit = limit < CORE_SCAN_LIMIT_MAX ? limit : CORE_SCAN_LIMIT_MAX,
-        .flags = (keys_only ? SCAN_FLAG_KEYS_ONLY : 0) | (expiries ? CORE_SCAN_EXPIRIES : 0) |
+        .flags = (request->fields.scan.keys_only ? SCAN_FLAG_KEYS_ONLY : 0) |
+                 (request->fields.scan.with_expiry ? CORE_SCAN_EXPIRIES : 0) |
                  (septum->options.has_collections ? CORE_SCAN_TYPES : 0)};
     if (kind != MYCO_REQUEST_RANGE_SCAN)
-        myco_key_range_limit_to_prefix(&query.range, key);
-    else if (!read_range(key, value, &query))
+        myco_key_range_limit_to_prefix(&query.range, request->key);
+    else if (!read_range(request->key, request->value, &query))
         return MYCO_EPROTO;
     if (kind == MYCO_REQUEST_SCAN) {
-        myco_key_range_limit_after(&query.range, value);
+        myco_key_range_limit_after(&query.range, request->value);
         query.visit = add_to_page;
     }
     if (query.visit) query.finish = finish_page;

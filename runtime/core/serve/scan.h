@@ -9,8 +9,7 @@
 #pragma once
 
 #include "core/common/context.h"
-
-#define MYCO_REQUEST_RANGE_SCAN ((enum myco_request)105) /* Needs the feature `direct_access`. */
+#include "core/serve/request.h"
 
 #define CORE_SCAN_LIMIT_MAX 10000
 
@@ -29,6 +28,4 @@ enum {
 };
 
 /* Serves a scan, count or range request. Returns 0 if `token` gets a result, now or later. */
-int core_serve_scan(struct core_replica *replica, enum myco_request kind, struct myco_slice key,
-    struct myco_slice value, uint32_t limit, bool keys_only, bool expiries,
-    const struct core_token *token);
+core_request_handler core_serve_scan;

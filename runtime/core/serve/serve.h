@@ -2,7 +2,12 @@
  * operation has a token, which identifies the caller that receives its result. */
 #pragma once
 
-#include "core/common/context.h"
+#include "core/serve/conditions.h"
+#include "store/shard.h"
+
+/* Set in a token's ID if the response confirms that a write is stored, so that min_in_sync must be
+ * checked. This also applies to a write that changes nothing, and so logs nothing. */
+#define CORE_TOKEN_CONFIRMS_WRITE (UINT64_C(1) << 63)
 
 /* The space that an in-flight write will add to its shard, reserved until the write is applied. */
 struct core_space_reservation {
@@ -34,6 +39,12 @@ struct core_expiry_barriers {
     uint64_t held_version;
 };
 
+/* Lets a local caller withdraw a request that waits on the primary, and not for the log. */
+struct core_wait {
+    void (*cancel)(void *waiter);
+    void *waiter;
+};
+
 /* An operation in progress on a primary, and the caller that receives its result. */
 struct core_token {
     /* Receives the result. NULL if nobody waits. The token is freed afterwards. */
@@ -45,8 +56,9 @@ struct core_token {
     uint64_t *id_out; /* If not NULL, receives the token's ID before the operation can complete. */
     struct core_batch *batch; /* The batch that it is part of, or NULL. */
     uint32_t batch_index;
-    struct myco_core *core;                          /* Set if the caller is remote. */
-    struct core_fence *fence;                        /* Owned by the token. May be NULL. */
+    struct myco_core *core;
+    struct core_wait *wait;   /* If not NULL, receives the means to cancel a request that waits. */
+    struct core_fence *fence; /* Owned by the token. May be NULL. */
     struct core_space_reservation space_reservation; /* Space reserved for the write. */
     struct core_expiry_barriers barriers;
     struct core_write_id write_id;
@@ -90,7 +102,6 @@ struct core_token *core_token_find(struct myco_core *core, uint64_t token_id);
 struct core_token *core_token_detach(struct myco_core *core, uint64_t token_id);
 /* Call it after freeing this node's client operations, so that no result is passed to them. */
 void core_tokens_clear_result_callbacks(struct myco_core *core);
-void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice payload);
 void core_serve_complete(struct myco_core *core, uint64_t token, int status, uint64_t version);
 /* Like core_serve_complete(), with an error message for the caller. NULL selects the default. */
 void core_serve_complete_with_reason(
@@ -99,20 +110,10 @@ void core_serve_complete_with_reason(
  * reporting ENOTFOUND, call core_retry_miss_in_log(). */
 struct myco_result core_serve_get(
     struct core_replica *replica, struct myco_slice key, struct myco_buf *scratch);
-/* Serves a put or delete. Returns 0 if the token will get a result, and otherwise an error. */
-int core_serve_write(struct myco_core *core, struct core_replica *replica, enum myco_request kind,
+/* Writes a key. Returns 0 if the token will get a result, and otherwise an error. */
+int core_serve_write(struct myco_core *core, struct core_replica *replica, enum myco_op op,
     struct myco_slice key, struct myco_slice value, const struct myco_put_options *options,
     const struct core_token *token);
-/* Returns 0 and the replica if this node may read and write the shard in this loop iteration. */
-int core_serve_acquire(
-    struct myco_core *core, uint64_t septum, uint32_t index, struct core_replica **replica);
-/* Like core_serve_acquire(), but less strict for some kinds of request: a read does not close the
- * cache's write buffer, and watches and imports may use a shard that resharding has blocked. */
-int core_serve_acquire_for_request(struct myco_core *core, enum myco_request kind, uint64_t septum,
-    uint32_t index, struct core_replica **replica);
-/* Checks that this node may read the shard, for background work. Does not wake an idle node. */
-int core_serve_peek(
-    struct myco_core *core, uint64_t septum, uint32_t index, struct core_replica **replica);
 uint64_t core_expiry_now(const struct core_replica *replica);
 int core_log_write(struct myco_core *core, struct core_replica *replica,
     const struct myco_write *write, const struct core_token *token);
@@ -121,9 +122,6 @@ int core_log_group(struct myco_core *core, struct core_replica *replica,
     const struct myco_write *writes, size_t count, const struct core_token *token);
 
 /* Implemented in atomic_update_apply.c. */
-/* Like core_serve_write(), for an encoded change (serve/atomic_update.h). */
-int core_serve_change(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
-    struct myco_slice change, const struct myco_fence *fence, const struct core_token *token);
 int core_serve_decoded_change(struct myco_core *core, struct core_replica *replica,
     const struct myco_change *change, const struct myco_fence *fence,
     const struct core_token *token);
@@ -132,31 +130,11 @@ int core_log_outcome(struct myco_core *core, struct core_replica *replica, struc
     const struct core_token *token);
 void core_reply_free(struct core_reply *reply);
 
-/* batch.c */
-/* Serves changes encoded by core_change_list_encode(), and responds when all have finished. The
- * optional `*batch_out` receives the batch, which is already freed if it finished during this
- * call. If the token has a write ID, `orders` has the order of each change (write_receipts.h). */
-int core_serve_batch(struct myco_core *core, uint64_t septum, struct myco_slice changes,
-    struct myco_slice orders, const struct myco_fence *fence, const struct core_token *token,
-    struct core_batch **batch_out);
-void core_batch_discard_response(struct core_batch *batch); /* Discards the batch's response. */
-
-/* Implemented in transaction.c. */
-/* Serves a transaction: the encoded changes are applied atomically. */
-int core_serve_transaction(struct myco_core *core, struct core_replica *replica,
-    struct myco_slice changes, const struct myco_fence *fence, const struct core_token *token);
-
 /* watch.c */
-/* Serves a watch's long poll. `from` encodes u64 epoch, u64 offset (0: now), u32 wait_ms. If the
- * poll must wait for changes, the optional `*parked_out` receives a handle to cancel it. */
-int core_serve_watch(struct myco_core *core, struct core_replica *replica, struct myco_slice prefix,
-    struct myco_slice from, bool keys_only, uint32_t name_tag, const struct core_token *token,
-    struct core_parked_watch **parked_out);
 /* Answers all waiting polls with their position. Call it just before the shard stops serving. */
 void core_watch_send_positions(struct core_replica *replica);
 /* Returns whether a sealed shard waits for a watch to read records that its successor may lack. */
 bool core_watch_delays_handover(const struct core_replica *replica);
-void core_parked_watch_cancel(struct core_parked_watch *parked);
 /* Returns whether a watch recently needed values. If so, log whole strings instead of patches. */
 bool core_watch_wants_values(const struct core_replica *replica);
 
@@ -176,9 +154,6 @@ uint64_t core_fence_newer_epoch(const struct myco_core *core, const struct myco_
 /* Copies a fencing token for a request in progress. Returns NULL if the token has no name. */
 struct core_fence *core_fence_new(
     const struct core_replica *replica, const struct myco_fence *fence);
-/* Checks a read's fence in the shard, then replies to the caller, `token`. Copies arguments. */
-int core_fence_read(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
-    const struct myco_fence *fence, const struct core_token *token);
 /* Formats the error for an operation whose fencing token was rejected before reaching the shard. */
 void core_fence_explain_rejection(const struct myco_core *core, const struct myco_fence *fence,
     int status, char *message, size_t size);
@@ -206,3 +181,6 @@ bool core_is_evicting_cache(const struct core_replica *replica); /* It is a cach
 /* If a limit caused `status`, replaces `message` with an explanation. */
 void core_limits_explain(const struct myco_core *core, uint64_t septum, uint32_t shard, int status,
     char *message, size_t size);
+
+/* Updates expiry, watches and the count of memory after a replica has committed a write. */
+void core_serve_on_commit(struct core_replica *replica, const struct myco_write *write);

@@ -26,15 +26,15 @@ struct core_table_maintenance {
     struct myco_list table_scans; /* Requests that read a whole table (table_scan.h). */
     struct myco_deferred deferred_scan_step;
     uint32_t table_scan_count;
-    int64_t wall_offset_ms; /* The wall clock minus the monotonic clock. */
 };
 
-/* An operation's fencing token, and for a read, the key to read once the token is accepted. */
+/* An operation's fencing token, and for a read, its key and its caller. */
 struct core_fence {
     char name[MYCO_FENCE_NAME_SIZE_MAX + 1];
     uint64_t epoch, septum;
     uint32_t index;
     struct myco_buf key;
+    struct core_token reader;
 };
 
 struct core_serve_component_state {
@@ -51,7 +51,10 @@ struct core_serve_component_state {
     struct core_table_maintenance maintenance;
     struct core_write_buffers buffers;
     struct core_read_leases read_leases;
-    uint64_t sweep_count, swept_keys;
+    uint64_t swept_keys;
+    struct myco_list traces; /* The traced writes in flight. */
+    uint64_t last_trace_id;
+    struct myco_map unsettled_writes, writer_registrations; /* Counts. See conditions.c. */
 };
 
 static inline uint64_t min_u64(uint64_t a, uint64_t b)
@@ -59,7 +62,6 @@ static inline uint64_t min_u64(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-void core_maintain_active_replicas(struct myco_core *core);
 /* Updates statistics and cancels pending loads of the keys just written. `septum` may be NULL. */
 void core_on_writes_logged(struct core_replica *replica, const struct myco_septum_record *septum,
     const struct myco_write *writes, size_t count);
@@ -67,22 +69,12 @@ void core_on_writes_logged(struct core_replica *replica, const struct myco_septu
 /* Returns the result of a get that found `item`, or NULL. Its value may point into `scratch`. */
 struct myco_result core_get_result(
     struct myco_table_item *item, uint64_t now_ms, struct myco_buf *scratch);
-/* If the outcome edits a collection, computes the new one, so that the reply has its size before
- * the write is logged. Call core_outcome_free() afterwards. Can fail with ENOMEM. */
-int core_outcome_apply_edits(struct core_replica *replica, const struct core_change_input *input,
-    struct core_outcome *outcome);
-void core_outcome_free(struct core_replica *replica, struct core_outcome *outcome);
-struct myco_write core_outcome_write(struct myco_slice key, const struct core_outcome *outcome);
-/* Call it just before the writes are logged, so that the shard need not apply their edits again. */
-int core_outcome_writes_set_view(struct core_replica *replica, struct myco_write *writes,
-    size_t count, struct myco_read_view *view);
 
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write);
 /* After a rename, ends the polls that are bound to the old name. */
 void core_watch_on_septum(struct myco_core *core, const struct myco_septum_record *septum);
 /* Frees the log records that no watch needs, or that exceed the node's limit for watches. */
 void core_watch_trim_logs(struct myco_core *core);
-void core_watch_advance_parked(struct core_replica *replica);
 void core_watch_on_replica_free(struct core_replica *replica);
 
 void core_token_free(struct core_token *token);
@@ -101,8 +93,6 @@ void core_limits_release_space(struct myco_core *core, const struct core_space_r
 bool core_limits_can_defer_enforcement(const struct core_replica *replica);
 /* Evicts entries, but not the latest write, until the shard is within its limits again. */
 void core_evict_down_to_limits(struct core_replica *replica);
-/* The periodic work for a replica: a cache's primary evicts whatever exceeds its limits. */
-void core_limits_tick(struct myco_core *core, struct core_replica *replica);
 
 void core_eviction_use_default_policy(struct core_eviction_rule *eviction);
 /* Evaluates the eviction policy, if the septum's options have changed since the last time. */

@@ -202,8 +202,8 @@ static bool acquire_replicas(struct scan_step *step)
     for (uint32_t i = 0; i < shard_count(scan); i++) {
         uint32_t index = shard_at(scan, i);
         if (index >= scan->septum->options.shard_count ||
-            core_serve_acquire_for_request(scan->core, MYCO_REQUEST_SCAN, scan->septum_id, index,
-                &step->shards[index].replica))
+            core_serve_acquire_for(
+                scan->core, CORE_ACCESS_READ, scan->septum_id, index, &step->shards[index].replica))
             return false;
     }
     return true;

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/serve/request.h"
 
 struct core_reply;
 
@@ -28,7 +29,7 @@ enum core_trace_step {
 
 /* The trace of a write that is in flight on its primary. */
 struct core_trace {
-    struct myco_list link; /* In core->inspect->traces. */
+    struct myco_list link; /* In core->serve->traces. */
     struct myco_core *core;
     uint64_t trace_id, replica_id, offset, began_ns;
     uint64_t stored_on[MYCO_REPLICAS_MAX + 1]; /* The nodes that have stored the write. */
@@ -36,23 +37,15 @@ struct core_trace {
     struct myco_buf encoded_steps; /* For each step: u8 step, u64 node, u64 ns since `began_ns`. */
 };
 
-/* Serves a trace request on the primary. Returns the same results as core_serve_write(). */
-int core_serve_trace(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
-    bool is_read, const struct core_token *token);
+core_request_handler core_serve_trace;
 /* Updates the open traces, after a replica or the journal has acknowledged a record. */
 void core_trace_on_record_acked(struct myco_core *core);
 void core_trace_move_steps_to_reply(
     struct core_reply *reply); /* Moves the trace's steps into the reply. */
 void core_trace_free(struct core_trace *trace);
-void core_trace_on_sent(struct core_op *op); /* Records that the request was sent to op->sent_to. */
-void core_trace_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
-/* Implemented in inspect/trace_subscriptions.c. */
-void core_subject_trace_on_reply(
-    struct myco_core *core, uint64_t from, uint64_t trace_id, struct myco_reader *in);
-void core_subject_trace_on_query(
-    struct myco_core *core, uint64_t to, uint64_t trace_id, struct myco_reader *in);
-void core_subject_traces_close(struct myco_core *core);
+void core_trace_send(struct myco_core *core, uint64_t to, uint8_t kind, uint64_t trace_id);
+void core_trace_on_echo_reply(struct myco_core *core, uint64_t from, uint64_t trace_id);
 
 /* A MYCO_MESSAGE_TRACE message begins with one of these as a u8, and the u64 trace ID. */
 enum {

@@ -28,7 +28,7 @@ int core_decompress_value(const struct myco_septum_options *options, struct myco
 int core_uncompressed_size(
     const struct myco_septum_options *options, struct myco_slice stored, size_t *size);
 
-/* Returns whether the item is a large string that is split into pages, because Redis commands
+/* Returns whether the item is a large string that is split into pages, because commands
  * updated parts of it. Other code sees an ordinary value. Never true in a compressed septum. */
 bool core_is_paged_string(const struct myco_table_item *item);
 /* If the item is a large string stored in pages, copies it into `scratch` and points the item

@@ -11,8 +11,9 @@
  * page before a planned change of primary, and before its own position leaves the replicas' logs. */
 #include <string.h>
 
-#include "core/reshard/reshard.h"
+#include "core/serve/maintenance.h"
 #include "core/serve/name_binding.h"
+#include "core/serve/request.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/shard_positions.h"
 #include "core/serve/value_compression.h"
@@ -198,11 +199,21 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
     return out->failed ? MYCO_ENOMEM : rc;
 }
 
+static void cancel_parked_watch(void *data)
+{
+    struct core_parked_watch *parked = data;
+    if (parked->hold) myco_shard_release_hold(parked->shard, parked->hold);
+    myco_list_remove(&parked->link);
+    parked->core->serve->parked_watch_count--;
+    myco_buf_free(&parked->prefix);
+    myco_free(parked);
+}
+
 static void send_result(struct core_parked_watch *parked, int status, struct myco_slice value)
 {
     struct myco_result result = {.status = status, .message = "", .value = value};
-    if (!status && core_reshard_is_blocking(
-                       core_replica_find(parked->core, parked->septum, parked->index), false))
+    if (!status &&
+        core_reads_are_paused(core_replica_find(parked->core, parked->septum, parked->index)))
         result.count = CORE_WATCH_SHARD_REPLACED;
     if (!status && parked->is_page_full) result.count |= CORE_WATCH_PAGE_FULL;
     if (status) result.message = myco_strerror(status);
@@ -219,15 +230,6 @@ static void await_next_poll(struct core_parked_watch *parked)
     parked->hold = NULL;
 }
 
-void core_parked_watch_cancel(struct core_parked_watch *parked)
-{
-    if (parked->hold) myco_shard_release_hold(parked->shard, parked->hold);
-    myco_list_remove(&parked->link);
-    parked->core->serve->parked_watch_count--;
-    myco_buf_free(&parked->prefix);
-    myco_free(parked);
-}
-
 /* Responds to a long poll and returns true, or returns false if the poll must keep waiting. */
 static bool try_respond(struct core_parked_watch *parked, bool is_due)
 {
@@ -235,8 +237,8 @@ static bool try_respond(struct core_parked_watch *parked, bool is_due)
     struct myco_buf out = {0};
     uint32_t event_count = 0;
     bool is_initial = parked->epoch == 0;
-    int rc = core_serve_acquire_for_request(
-        parked->core, MYCO_REQUEST_WATCH, parked->septum, parked->index, &replica);
+    int rc = core_serve_acquire_for(
+        parked->core, CORE_ACCESS_LOG, parked->septum, parked->index, &replica);
     if (core_is_renamed(parked->core, parked->septum, parked->name_tag)) rc = MYCO_EUNAVAILABLE;
     if (rc == 0) rc = read_page(replica, parked, &out, &event_count);
     parked->has_changes = false;
@@ -252,17 +254,19 @@ static bool try_respond(struct core_parked_watch *parked, bool is_due)
     return must_respond;
 }
 
-int core_serve_watch(struct myco_core *core, struct core_replica *replica, struct myco_slice prefix,
-    struct myco_slice from, bool keys_only, uint32_t name_tag,
-    const struct core_token *caller_token, struct core_parked_watch **parked_out)
+int core_serve_watch(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
-    struct myco_reader in = myco_reader(from.data, from.size);
+    struct myco_core *core = replica->core;
+    bool keys_only = request->fields.watch.keys_only;
+    struct myco_reader in = myco_reader(request->value.data, request->value.size);
     struct core_parked_watch *parked = myco_alloc(sizeof *parked);
     parked->core = core;
-    parked->caller = *caller_token;
+    parked->caller = *token;
+    parked->caller.id_out = NULL;
     parked->shard = replica->shard;
     parked->keys_only = keys_only;
-    parked->name_tag = name_tag;
+    parked->name_tag = request->fields.watch.name_tag;
     parked->septum = replica->septum;
     parked->index = replica->index;
     parked->epoch = myco_read_u64(&in);
@@ -270,7 +274,7 @@ int core_serve_watch(struct myco_core *core, struct core_replica *replica, struc
     uint32_t wait_ms = myco_read_u32(&in);
     parked->deadline_ms = myco_now_ms(core->env) + (wait_ms > WAIT_MS_MAX ? WAIT_MS_MAX : wait_ms);
     bool is_valid = myco_read_done(&in);
-    myco_buf_bytes(&parked->prefix, prefix.data, prefix.size);
+    myco_buf_bytes(&parked->prefix, request->key.data, request->key.size);
     int rc = !is_valid                                               ? MYCO_EPROTO
              : parked->prefix.failed                                 ? MYCO_ENOMEM
              : core->serve->parked_watch_count >= PARKED_WATCHES_MAX ? MYCO_EFULL
@@ -285,7 +289,7 @@ int core_serve_watch(struct myco_core *core, struct core_replica *replica, struc
     if (rc == 0 && !try_respond(parked, wait_ms == 0)) {
         myco_list_append(&replica->parked_watches, &parked->link);
         core->serve->parked_watch_count++;
-        if (parked_out) *parked_out = parked;
+        if (token->wait) *token->wait = (struct core_wait){cancel_parked_watch, parked};
         return 0;
     }
     myco_buf_free(&parked->prefix);
@@ -319,7 +323,7 @@ static void respond_to_parked_watches(struct core_replica *replica, enum poll_se
         bool is_due = selection == ALL_POLLS || now_ms >= parked->deadline_ms ||
                       parked->skipped_bytes >= SKIPPED_BYTES_MAX;
         if (is_disconnected) await_next_poll(parked);
-        if (is_disconnected || try_respond(parked, is_due)) core_parked_watch_cancel(parked);
+        if (is_disconnected || try_respond(parked, is_due)) cancel_parked_watch(parked);
     }
 }
 
@@ -420,6 +424,6 @@ void core_watch_on_replica_free(struct core_replica *replica)
     MYCO_LIST_EACH (item, &replica->parked_watches) {
         struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
         send_result(parked, MYCO_EUNAVAILABLE, myco_bytes(NULL, 0));
-        core_parked_watch_cancel(parked);
+        cancel_parked_watch(parked);
     }
 }

@@ -6,8 +6,6 @@
 
 #include <string.h>
 
-#include "core/client/op.h"
-#include "core/reshard/reshard.h"
 #include "core/shards/replicas.h"
 #include "store/btree.h"
 #include "store/container.h"
@@ -82,7 +80,8 @@ void core_receipts_on_rejection(
     struct core_replica *replica, const struct core_token *token, int status)
 {
     if (!(token->write_id.order & CORE_ORDER_KEEPS_REJECTION) || !status ||
-        core_status_is_retryable(status) || core_reshard_is_blocking(replica, true))
+        core_status_is_retryable(status) ||
+        core_check_write(replica, core_septum_of(replica), CORE_WRITE_INTERNAL, NULL))
         return;
     struct myco_receipt receipt = receipt_without_result(&token->write_id, status);
     /* Without this record, the successor is refused until the client has the rejection. */
@@ -142,9 +141,10 @@ const struct myco_receipt *core_receipt_build(
     return stored;
 }
 
-int core_serve_settlement(
-    struct core_replica *replica, bool wants_result, const struct core_token *token)
+int core_serve_settlement(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
+    bool wants_result = request->fields.settle.wants_result;
     struct core_token settlement = *token;
     struct core_write_id *id = &settlement.write_id;
     struct myco_receipt receipt;

@@ -12,17 +12,13 @@
  * repeated after a failover. If it may have a successor, its rejection is therefore logged too. */
 #pragma once
 
+#include "core/serve/request.h"
 #include "core/serve/serve.h"
 #include "store/shard_receipts.h"
 
-/* Settles the attempt with the request's ID. Needs the cluster feature `receipts`. */
-#define MYCO_REQUEST_SETTLE ((enum myco_request)111)
 /* Besides the attempt's own result or a retryable status, a settlement has these results. */
 #define CORE_SETTLED_REVOKED   MYCO_ECANCELED  /* The attempt has had no effect. */
 #define CORE_SETTLED_FORGOTTEN MYCO_ECOMPACTED /* It can have no further effect. */
-
-/* In a request, this bit of the byte `keys_only` means that an ID follows that byte. */
-#define CORE_REQUEST_HAS_ID 2
 
 /* The `order` of an ID is the distance to the predecessor's sequence number (0: it has none),
  * shifted left by one, plus this flag. */
@@ -33,13 +29,6 @@
 void core_write_id_write(const struct core_write_id *id, struct myco_buf *out);
 struct core_write_id core_write_id_read(struct myco_reader *in);
 
-/* Returns whether a slice of further orders follows the request's ID. A batch has one for each
- * change, and a transaction one for each predecessor after the first. */
-static inline bool core_request_has_orders(enum myco_request kind)
-{
-    return kind == MYCO_REQUEST_BATCH || kind == MYCO_REQUEST_COMMIT;
-}
-
 /* Checks a write's ID and orders. Returns false if it has refused the write through `token`. If the
  * sequence number is too low, the refusal's version is the lowest that the shard accepts. */
 bool core_receipts_admit(
@@ -49,8 +38,7 @@ void core_receipts_on_rejection(
     struct core_replica *replica, const struct core_token *token, int status);
 /* Serves MYCO_REQUEST_SETTLE. Unless `wants_result` is set, a write that has taken effect is
  * reported as forgotten, without waiting for min_in_sync or the object store. */
-int core_serve_settlement(
-    struct core_replica *replica, bool wants_result, const struct core_token *token);
+core_request_handler core_serve_settlement;
 
 struct core_receipt {
     struct myco_receipt stored;

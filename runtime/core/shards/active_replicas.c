@@ -1,9 +1,6 @@
 /* Tracks which replicas may have work, so that periodic maintenance can skip the others. */
 #include "core/shards/active_replicas.h"
 
-#include "core/replication/replication_internal.h"
-#include "core/serve/direct_reads.h"
-
 #define WAKE_DELAY_MS_MAX                                                                          \
     (UINT64_C(30) * 24 * 3600 * 1000) /* Longer delays could overflow a timer. */
 
@@ -47,11 +44,8 @@ void core_activate_all_replicas(struct myco_core *core)
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) core_activate(replica);
 }
 
-/* Pauses a replica's periodic work. Direct reads by other threads would then record stale last-use
- * times, so the next read goes through the event loop, which reactivates the replica. */
 void core_deactivate_replica(struct core_replica *replica, uint64_t delay_ms)
 {
-    if (myco_table_tracks_usage(myco_shard_table(replica->shard))) core_gate_close(replica);
     myco_list_remove(&replica->active_link);
     replica->was_primary_when_deactivated = is_primary(replica);
     replica->core->shards->inactive_primary_count += replica->was_primary_when_deactivated;

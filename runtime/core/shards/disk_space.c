@@ -12,7 +12,8 @@
  * The disk stops counting as full after ten seconds with free space. That delay doubles whenever it
  * soon fills again, because space that comes and goes would otherwise fail writes each time. */
 #include "consensus/leader/bootstrap_expected_nodes.h"
-#include "core/replication/replication_internal.h"
+#include "core/common/context.h"
+#include "core/shards/replicas.h"
 
 #define FREE_BYTES_MIN                      (UINT64_C(16) << 20) /* The size of a journal segment. */
 #define CHECK_INTERVAL_MS                   500

@@ -1,9 +1,35 @@
-/* The interface of the shards component, which manages this node's replicas: their creation,
- * transfers, snapshots, handovers of the primary role, and recovery from data loss. */
+/* This node's replicas, and the disk that holds them. replication/ creates and deletes them. */
 #pragma once
 
-#include "core/serve/direct_writes.h"
-#include "core/serve/maintenance.h"
+#include "core/common/context.h"
+#include "core/shards/expiry_index.h"
+
+/* A primary's incremental scan for expired keys. Times use the clock of the shard's log. */
+struct core_expiry_sweep {
+    struct myco_list link;  /* In core_table_maintenance.sweep_queue. */
+    uint64_t primary_epoch; /* The primary's epoch when the sweep began. 0 restarts the sweep. */
+    uint64_t idle_ms;       /* The septum's idle timeout. */
+    struct core_expiry_index index;
+    uint64_t horizon_ms; /* The sweep scans the ranges that were due at this time. */
+    uint64_t retry_ms;   /* Until this time, the index omits some keys that have already expired. */
+    /* Expiring keys written since the last batch of deletions began. */
+    uint64_t expiring_keys_written;
+    uint64_t batch_deletions_left; /* Expired keys that may be deleted before awaiting a commit. */
+    uint64_t batch_offset;         /* The log offset of the latest deletion of expired keys. */
+};
+
+struct core_write_buffer {
+    struct myco_write_buffer *writes; /* NULL if the shard has no buffer. */
+    struct myco_list opening_link;    /* In core_write_buffers.opening_buffers, until it opens. */
+    size_t logged_write_count;        /* This many of the oldest writes are in the log. */
+    bool is_open, is_applying;
+};
+
+/* A step of a resharding pauses writes, and then reads. The pause ends with that step. */
+struct core_pause {
+    uint64_t step_id;
+    bool blocks_writes, blocks_reads;
+};
 
 /* This node's replica of a shard. The primary is a replica too. */
 struct core_replica {
@@ -48,6 +74,7 @@ struct core_replica {
     uint64_t backup_lag_since_ms; /* When the oldest write not backed up was committed, or 0. */
     uint64_t uploading_bytes, uploading_since_ms; /* The backup lag that is being uploaded. */
     uint64_t loaded_epoch;         /* The epoch in which it was loaded from a backup, or 0. */
+    const char *exceeded_limit;    /* The limit for which a stream last rejected a message. */
     bool rejected_write_for_space; /* The last write that needed space was rejected. */
     int64_t reserved_write_bytes;  /* Reserved by in-flight writes. */
     int64_t claimed_entry_count;
@@ -60,7 +87,8 @@ struct core_replica {
     /* When jobs and schedules are due. Only on a `_timed` primary. */
     struct core_due_index *due_index;
     struct core_comparison *comparison; /* NULL unless it is being compared (replica_compare.h). */
-    struct core_sender *sender;         /* Set while resharding copies its keys (core/reshard/). */
+    struct core_pause pause;
+    struct core_sender *sender; /* Set while resharding copies its keys (core/reshard/). */
     /* Resharding: the last copy attempt seen from each old shard. */
     uint64_t *import_round_by_shard;
     uint64_t retire_at_ms;  /* Resharding: when watches no longer need the old shards. */
@@ -88,62 +116,51 @@ struct core_disk_space {
     bool is_below_reserve; /* Less than options.disk_reserve is free. */
 };
 
-int core_replicas_open(struct myco_core *core, struct myco_err *err);
+/* The limits for copying shards between nodes, from the policy `balance`. */
+struct core_transfer_limits {
+    bool is_evaluated; /* Cleared when the policy or the septa change. */
+    uint32_t concurrency, loop_time_percent_max;
+    uint64_t bytes_per_s;
+    uint64_t septum_ids_by_priority[MYCO_SEPTA_MAX]; /* The highest priority first. */
+    uint32_t ordered_septum_count;
+};
+
+struct core_shards_component_state {
+    uint32_t inactive_primary_count;
+    struct core_snapshot_queue *snapshots;
+    struct core_disk_space space;
+    struct core_transfer_limits transfer_limits;
+};
+
+/* Identifies a shard in the journal: septum (32 bits), durability level (8), shard index (24). */
+uint64_t core_journal_stream_id(uint64_t septum, enum myco_durability_level level, uint32_t index);
+/* Evaluates the policy `balance`, unless its last result is still valid (transfer_limits.c). */
+const struct core_transfer_limits *core_transfer_limits(struct myco_core *core);
 struct core_replica *core_replica_find(struct myco_core *core, uint64_t septum, uint32_t index);
 bool core_replica_uses_journal(const struct core_replica *replica); /* True unless memory-only. */
-/* Creates, configures or deletes the local replica to match the shard's replica set. */
-void core_replica_reconcile(
-    struct myco_core *core, struct myco_septum_record *septum, uint32_t index);
-void core_replicas_reconcile(struct myco_core *core);
-void core_replicas_drop_deleted(struct myco_core *core); /* Drops the replicas of deleted septa. */
-void core_replicas_on_drain(struct myco_core *core, uint64_t node);
-void core_replicas_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 uint32_t core_primary_count(struct myco_core *core);
-
-/* dead_replicas.c */
-void core_replicas_remove_dead(struct myco_core *core); /* Only where this node is primary. */
-/* Returns whether a durable shard has several in-sync replicas, but only this one is reachable. */
-bool core_holds_last_reachable_replica(struct myco_core *core);
 
 /* Returns whether a primary handover is proposed. The successor may then already be serving. */
 bool core_handover_is_proposed(const struct core_replica *replica);
-bool core_hand_over_primaries(struct myco_core *core, bool move_all); /* True if some remain. */
 
 /* disk_space.c */
 void core_disk_space_on_full(struct myco_core *core); /* Call it when the journal has no space. */
 const struct core_disk_space *core_disk_space(const struct myco_core *core);
+void core_disk_space_tick(struct myco_core *core);
+bool core_disk_is_exhausted(struct myco_core *core); /* If so, durable shards should move away. */
+bool core_member_disk_is_full(struct myco_core *core, uint64_t node); /* According to gossip. */
 bool core_disk_below_reserve(const struct myco_core *core); /* If so, streams reject messages. */
-
-/* Implemented in load_report.c. */
-void core_load_report_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
-
-/* accept_loss.c */
-void core_accept_loss_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
-
-/* ── Comparing replicas after a restart: see replica_compare.h ── */
 
 /* How long after joining a restarted node waits to compare with every in-sync replica. */
 #define CORE_REPLICA_COMPARE_WAIT_MS 10000
-/* Adds this process's random start ID and the newest epoch on disk to the node's JOIN command. */
-void core_compare_add_join_fields(struct myco_core *core, struct myco_buf *join);
-/* Returns whether the node is a member that is running, or that may return with its data. */
-bool core_node_may_hold_data(struct myco_core *core, uint64_t node);
 /* Writes a note to disk that the journal may have lost acknowledged writes. */
 void core_mark_journal_incomplete(struct myco_core *core);
-void core_compare_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
-void core_compare_pack_status(struct myco_core *core, struct msgpack_packer *pack);
-/* Returns whether the node is unready until its replicas are compared, and if so, writes why. */
-bool core_compare_blocks_readiness(struct myco_core *core, char *reason, size_t size);
-uint64_t core_compare_random_run_id(const struct myco_core *core);
-uint64_t core_compare_joined_ms(const struct myco_core *core);
 
-/* Copying shards between nodes (rebalance_throttle.c), and journal snapshots
- * (journal_snapshot_writer.c). */
-/* Returns the bytes per second that the policy `balance` allows for transfers. */
-uint64_t core_moves_bytes_per_s(struct myco_core *core);
-/* Packs, as MessagePack, why this node's primary shards lack replicas or copy to them slowly. */
-void core_moves_pack_delay_reasons(struct myco_core *core, struct msgpack_packer *pack);
-void core_moves_record_progress(struct myco_core *core); /* Call it every second. */
+/* journal_snapshot_writer.c */
 /* Cancels all snapshots. Call it before the journal is closed. */
 void core_snapshots_stop(struct myco_core *core);
 void core_snapshot_schedule(struct core_replica *replica); /* Queues a snapshot for the journal. */
+void core_snapshots_open(struct myco_core *core);
+void core_snapshots_close(struct myco_core *core);
+bool core_snapshot_is_due(const struct core_replica *replica);
+void core_snapshot_cancel(struct core_replica *replica);

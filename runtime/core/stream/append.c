@@ -385,7 +385,7 @@ static int check_limits(const struct core_partition *partition,
                                                                             : MYCO_EFULL;
 }
 
-const char *core_partition_exceeded_limit(const struct core_partition *partition)
+static const char *exceeded_limit(const struct core_partition *partition)
 {
     const struct myco_septum_options *options = core_partition_options(partition);
     uint64_t size_max = core_partition_share(options->size_max, options);
@@ -404,6 +404,7 @@ static int check_capacity(const struct core_partition *partition,
         return MYCO_ENOSPC;
     }
     int rc = myco_septum_rejects_when_full(options) ? check_limits(partition, request, options) : 0;
+    if (rc == MYCO_ENOSPC) partition->replica->exceeded_limit = exceeded_limit(partition);
     if (rc) return rc;
     if (core_sealing_blocks_appends(partition, options)) return MYCO_EFULL;
     return core_retention_blocks_appends(partition) ? MYCO_EFULL : 0;

@@ -26,8 +26,10 @@ void core_append_order_enqueue(struct core_op *op)
     myco_buf_u64(&op->value, op->order.number);
 }
 
-bool core_append_order_prepare_send(struct core_op *op)
+bool core_append_order_prepare_send(struct core_op *op, uint64_t primary)
 {
+    (void)primary;
+    if (!op->order.number) return true;
     const struct core_op *previous = op->order.previous;
     uint64_t previous_number = previous ? previous->order.number : 0;
     for (int i = 0; i < 8; i++) op->value.data[1 + i] = (uint8_t)(previous_number >> 8 * i);
@@ -36,6 +38,7 @@ bool core_append_order_prepare_send(struct core_op *op)
 
 void core_append_order_remove(struct core_op *op)
 {
+    if (!op->order.number) return;
     struct myco_map *last_appends = &op->core->streams->last_append_by_partition;
     struct core_op *previous = op->order.previous, *next = op->order.next;
     op->order.number = 0;

@@ -16,7 +16,7 @@ struct core_partition;
  * CORE_VERB_IN_ORDER. Set op->key first. A no-op without the cluster feature `subject_index`. */
 void core_append_order_enqueue(struct core_op *op);
 /* Prepares an append for (re)sending. Returns false if the previous append must be sent first. */
-bool core_append_order_prepare_send(struct core_op *op);
+bool core_append_order_prepare_send(struct core_op *op, uint64_t primary);
 void core_append_order_remove(struct core_op *op);
 
 /* Like core_partition_append(), for an append that must keep its order (CORE_VERB_IN_ORDER). */

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/parse_units.h"
-#include "core/backup/backup.h"
+#include "core/object_store/uploads.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/stream_internal.h"
 #include "stream/consumer_group.h"

@@ -4,6 +4,8 @@
 
 #include "core/stream/stream.h"
 
+struct core_parked_request;
+
 struct core_query;
 
 /* ── query.c ── */

@@ -28,6 +28,11 @@ void core_parked_request_free(struct core_parked_request *request)
     myco_free(request);
 }
 
+static void cancel_parked_request(void *request)
+{
+    core_parked_request_free(request);
+}
+
 static void send_reply(struct core_parked_request *request, int status, struct myco_slice value)
 {
     struct myco_result result = {
@@ -198,7 +203,7 @@ void core_partition_schedule_pending_work(struct core_partition *partition)
 }
 
 static int park_request(struct core_partition *partition, const struct core_token *token,
-    struct core_parked_request *prototype, uint32_t wait_ms, struct core_parked_request **parked)
+    struct core_parked_request *prototype, uint32_t wait_ms)
 {
     if (partition->parked_count >= PARKED_REQUESTS_MAX) return MYCO_EFULL;
     struct myco_slice filter = prototype->query.filter;
@@ -222,7 +227,7 @@ static int park_request(struct core_partition *partition, const struct core_toke
         core_group_schedule_save_and_delivery(group);
     }
     core_waiter_enqueue(&partition->wakeups, &request->waiter);
-    if (parked) *parked = request;
+    if (token->wait) *token->wait = (struct core_wait){cancel_parked_request, request};
     core_partition_schedule_pending_work(partition);
     return 0;
 }
@@ -236,8 +241,8 @@ static bool is_segment_lost_at(const struct core_partition *partition, uint64_t 
            core_partition_check_segment_lost(partition, offset, &err);
 }
 
-static int serve_read(struct core_partition *partition, struct myco_reader *in,
-    const struct core_token *token, struct core_parked_request **parked)
+static int serve_read(
+    struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
 {
     enum myco_from from = (enum myco_from)myco_read_u8(in);
     uint64_t start_value = myco_read_u64(in);
@@ -250,16 +255,16 @@ static int serve_read(struct core_partition *partition, struct myco_reader *in,
     if (!request.query.first) return MYCO_EUNAVAILABLE; /* Retried once the segment has loaded. */
     if (from == MYCO_FROM_TIME && request.query.first > partition->last)
         request.start_ms = start_value;
-    return park_request(partition, token, &request, wait_ms, parked);
+    return park_request(partition, token, &request, wait_ms);
 }
 
 static int serve_query(struct core_partition *partition, enum core_stream_verb verb,
-    struct myco_reader *in, struct core_token *token, struct core_parked_request **parked)
+    struct myco_reader *in, struct core_token *token)
 {
     struct core_parked_request request = {0};
     if (!core_query_read(in, &request.query)) return MYCO_EPROTO;
     if (verb == CORE_VERB_SELECT)
-        return park_request(partition, token, &request, request.query.wait_ms, parked);
+        return park_request(partition, token, &request, request.query.wait_ms);
     if (verb == CORE_VERB_PURGE) return core_query_purge(partition, &request.query, token);
     return core_query_serve_counts(partition, verb, &request.query, token);
 }
@@ -277,8 +282,8 @@ static bool group_has_other_owner(const struct core_group *group, uint64_t owner
     return owner && current_owner && owner != current_owner;
 }
 
-static int serve_fetch(struct core_partition *partition, struct myco_reader *in,
-    const struct core_token *token, struct core_parked_request **parked)
+static int serve_fetch(
+    struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     struct myco_group_options options;
@@ -315,11 +320,11 @@ static int serve_fetch(struct core_partition *partition, struct myco_reader *in,
     if (!max_count) request.awaited_change = myco_group_change_count(request.group->state);
     if (max_count) drop_previous_fetch(request.group, request.member);
     if (max_count) core_group_on_fetch(request.group, request.member, fetch_number);
-    return park_request(partition, token, &request, wait_ms, parked);
+    return park_request(partition, token, &request, wait_ms);
 }
 
-static int serve_ack(struct core_partition *partition, struct myco_reader *in,
-    const struct core_token *token, struct core_parked_request **parked)
+static int serve_ack(
+    struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     struct core_parked_request request = {0};
@@ -331,11 +336,11 @@ static int serve_ack(struct core_partition *partition, struct myco_reader *in,
     core_group_apply_acks(request.group, member, in);
     if (in->failed) return MYCO_EPROTO;
     request.awaited_change = myco_group_change_count(request.group->state);
-    return park_request(partition, token, &request, 0, parked);
+    return park_request(partition, token, &request, 0);
 }
 
-static int serve_seek(struct core_partition *partition, struct myco_reader *in,
-    const struct core_token *token, struct core_parked_request **parked)
+static int serve_seek(
+    struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     struct core_parked_request request = {0};
@@ -348,12 +353,12 @@ static int serve_seek(struct core_partition *partition, struct myco_reader *in,
     rc = core_group_seek(request.group, offset, &token->write_id);
     if (rc) return rc;
     request.awaited_change = myco_group_change_count(request.group->state);
-    return park_request(partition, token, &request, 0, parked);
+    return park_request(partition, token, &request, 0);
 }
 
 /* Acknowledges all messages up to an offset. A reader's first commit creates its group. */
-static int serve_ack_up_to(struct core_partition *partition, struct myco_reader *in,
-    const struct core_token *token, struct core_parked_request **parked)
+static int serve_ack_up_to(
+    struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     struct myco_group_options options = {0};
@@ -374,7 +379,7 @@ static int serve_ack_up_to(struct core_partition *partition, struct myco_reader 
         myco_group_on_messages_trimmed(request.group->state, last_offset);
     core_release_queue_unneeded(partition, request.group->ack_floor + 1, last_offset);
     request.awaited_change = myco_group_change_count(request.group->state);
-    return park_request(partition, token, &request, 0, parked);
+    return park_request(partition, token, &request, 0);
 }
 
 static void reply_now(const struct core_token *token, struct myco_slice value)
@@ -454,12 +459,13 @@ static int serve_delete_message(
     return core_partition_delete_message(partition, offset, erases, token);
 }
 
-int core_serve_stream(struct core_replica *replica, struct myco_slice key, struct myco_slice value,
-    const struct myco_fence *fence, const struct core_token *token,
-    struct core_parked_request **parked)
+int core_serve_stream(struct core_replica *replica, const struct core_request *request,
+    const struct core_token *token)
 {
+    struct myco_slice key = request->key;
+    const struct myco_fence *fence = &request->fence;
     struct core_partition *partition = core_partition_get(replica);
-    struct myco_reader in = myco_reader(value.data, value.size);
+    struct myco_reader in = myco_reader(request->value.data, request->value.size);
     struct core_token own_token = *token;
     /* EUNAVAILABLE: the partition's state is still being rebuilt. */
     if (!partition) return replica->partition ? MYCO_EUNAVAILABLE : MYCO_EINVAL;
@@ -473,19 +479,19 @@ int core_serve_stream(struct core_replica *replica, struct myco_slice key, struc
     case CORE_VERB_APPEND_SEQUENCED:
         return core_partition_append(partition, key, verb, &in, fence, &own_token);
     case CORE_VERB_IN_ORDER: return core_append_order_serve(partition, key, &in, fence, &own_token);
-    case CORE_VERB_READ: return serve_read(partition, &in, token, parked);
+    case CORE_VERB_READ: return serve_read(partition, &in, token);
     case CORE_VERB_SELECT:
     case CORE_VERB_COUNT:
     case CORE_VERB_SUBJECTS:
-    case CORE_VERB_PURGE: return serve_query(partition, verb, &in, &own_token, parked);
-    case CORE_VERB_FETCH: return serve_fetch(partition, &in, token, parked);
-    case CORE_VERB_ACK: return serve_ack(partition, &in, token, parked);
+    case CORE_VERB_PURGE: return serve_query(partition, verb, &in, &own_token);
+    case CORE_VERB_FETCH: return serve_fetch(partition, &in, token);
+    case CORE_VERB_ACK: return serve_ack(partition, &in, token);
     case CORE_VERB_LEAVE: return serve_leave_consumer_group(partition, &in, token);
-    case CORE_VERB_SEEK: return serve_seek(partition, &in, token, parked);
+    case CORE_VERB_SEEK: return serve_seek(partition, &in, token);
     case CORE_VERB_INSPECT: return serve_inspect_partition(partition, &in, token);
     case CORE_VERB_GET_MARK:
     case CORE_VERB_DELETE_MARK: return serve_producer_sequence(partition, verb, &in, &own_token);
-    case CORE_VERB_ACK_UP_TO: return serve_ack_up_to(partition, &in, token, parked);
+    case CORE_VERB_ACK_UP_TO: return serve_ack_up_to(partition, &in, token);
     case CORE_VERB_TRIM: return core_partition_trim(partition, myco_read_u64(&in), &own_token);
     case CORE_VERB_DROP: return serve_delete_message(partition, &in, &own_token);
     default: return MYCO_EPROTO;

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/backup/backup.h"
+#include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/record_builder.h"

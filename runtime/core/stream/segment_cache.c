@@ -5,7 +5,7 @@
  * and cost money. Failures are cached too, so that reads are retried with a backoff. */
 #include "base/assert.h"
 #include "base/fixed_sizeof.h"
-#include "core/backup/backup.h"
+#include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"

@@ -17,9 +17,9 @@
  *     reply     u8 4 │ u64 request ID │ u8 CORE_COPY_* */
 #include "base/hash.h"
 #include "base/parse_units.h"
-#include "core/backup/backup.h"
 #include "core/common/deletion_rule.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"

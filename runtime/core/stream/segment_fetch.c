@@ -17,8 +17,9 @@
 #include <stdio.h>
 
 #include "base/parse_units.h"
-#include "core/backup/backup.h"
+#include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
 #include "core/stream/segments.h"
 #include "env/transport.h"
 #include "object/object.h"
@@ -244,7 +245,7 @@ static void store_fetched_file(struct core_segment *segment, struct myco_buf *fi
     uint64_t now_ms = myco_now_ms(core->env);
     if (fetcher->next_us / 1000 + RATE_LIMIT_BURST_MS < now_ms)
         fetcher->next_us = (now_ms - RATE_LIMIT_BURST_MS) * 1000;
-    fetcher->next_us += file->size * 1000000 / core_moves_bytes_per_s(core);
+    fetcher->next_us += file->size * 1000000 / core_transfer_limits(core)->bytes_per_s;
     MYCO_METRIC_ADD(core->env->metrics, MOVED_BYTES, file->size);
     if (segment->partition->storage.awaited_segment_first_offset == segment->record.first) {
         segment->partition->storage.awaited_segment_first_offset = 0;

@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/backup/backup.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"
@@ -117,8 +117,7 @@ static void on_segment_objects_listed(
     struct core_uploads *uploads = &partition->storage.uploads;
     uploads->listing_in_flight = 0;
     if (status) {
-        backup_record_failure(
-            core->backup, "cannot list the segments of a stream; retrying", message);
+        backup_record_failure(core, "cannot list the segments of a stream; retrying", message);
         schedule_store_listing(partition, uploads->is_listed ? LIST_INTERVAL_MS : LIST_RETRY_MS);
         return;
     }
@@ -185,11 +184,10 @@ static void on_uploaded(int status, const char *message, void *data)
 {
     struct core_segment_io *io = data;
     if (io->core && !status) {
-        backup_record_success(io->core->backup);
+        backup_record_success(io->core);
         MYCO_METRIC_ADD(io->core->env->metrics, STREAM_SEGMENTS, 1);
     } else if (io->core && status != MYCO_ECANCELED) {
-        backup_record_failure(
-            io->core->backup, "cannot upload a segment of a stream; retrying", message);
+        backup_record_failure(io->core, "cannot upload a segment of a stream; retrying", message);
     }
     end_upload(io, status);
 }

@@ -34,6 +34,8 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/common/publish.h"
+#include "core/serve/request.h"
 
 struct core_partition;
 struct myco_segment;
@@ -194,18 +196,14 @@ void core_stream_query(struct myco_core *core, uint64_t septum, enum core_stream
 void core_partition_tick(struct core_replica *replica); /* Runs periodic work, such as retention. */
 /* Frees the partition state that was built from the replica's table. */
 void core_partition_free(struct core_replica *replica);
-/* Serves a partition request. `value` starts with a CORE_VERB_*. Sets *parked if it must wait. */
-int core_serve_stream(struct core_replica *replica, struct myco_slice key, struct myco_slice value,
-    const struct myco_fence *fence, const struct core_token *token,
-    struct core_parked_request **parked);
-void core_parked_request_free(struct core_parked_request *request);
+/* Serves a partition request. `value` starts with a CORE_VERB_*. */
+core_request_handler core_serve_stream;
+extern const struct core_retry_rule core_stream_retry_rule;
 /* Returns the replica's partition state, which the first call builds from the table. Returns NULL
  * if the septum is not a stream, or while a large table is still being read. */
 struct core_partition *core_partition_get(struct core_replica *replica);
 /* Initialises the primary's state once per epoch. Call this only on a serving replica. */
 void core_partition_init_primary(struct core_partition *partition);
-/* Returns the unit of the limit for which a full partition rejects appends: "messages" or "bytes". */
-const char *core_partition_exceeded_limit(const struct core_partition *partition);
 /* Returns whether the replica lacks segment files. It is the shard's `lacks_files` callback. */
 bool core_stream_lacks_files(void *replica);
 /* Returns whether the replica's table may be replaced or deleted. For a stream, that requires its
@@ -261,3 +259,10 @@ bool core_stream_awaits_reupload(const struct core_replica *replica);
  * and uploads it again if possible. Returns true if it is still needed but no node has a copy. */
 bool core_stream_on_corrupt_object(
     const struct core_replica *replica, uint64_t last, const char *key);
+/* ── core/stream/partition.c ── */
+void core_partition_on_commit(
+    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
+
+/* Creates or opens a stream. The callback receives the ID of its septum in result->version. */
+void myco_core_stream_open(struct myco_core *core, const char *name, const char *spec,
+    unsigned timeout_ms, myco_result_cb cb, void *data);

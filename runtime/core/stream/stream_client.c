@@ -17,6 +17,28 @@ static bool changes_partition(enum core_stream_verb verb)
            verb == CORE_VERB_PURGE || verb == CORE_VERB_DELETE_MARK;
 }
 
+static bool prepare_request(struct core_op *op)
+{
+    if (op->is_keyed || !op->value.size) return true;
+    uint8_t verb = op->value.data[0];
+    op->runs_alone = verb != CORE_VERB_APPEND_SEQUENCED;
+    op->makes_room = verb == CORE_VERB_TRIM || verb == CORE_VERB_PURGE;
+    return true;
+}
+
+/* A refusal with a count comes after a change of a consumer group, which may yet commit. */
+static bool on_request_result(struct core_op *op, struct myco_result *result)
+{
+    if (op->is_write && result->status == MYCO_EUNAVAILABLE && result->count)
+        *result = (struct myco_result){MYCO_EUNKNOWN, ""};
+    return false;
+}
+
+const struct core_retry_rule core_stream_retry_rule = {.prepare = prepare_request,
+    .may_send = core_append_order_prepare_send,
+    .on_result = on_request_result,
+    .on_end = core_append_order_remove};
+
 struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uint32_t partition,
     struct myco_buf *request, unsigned timeout_ms, myco_result_cb cb, void *data)
 {

@@ -179,9 +179,6 @@ struct core_parked_request {
     bool is_loading;    /* The next message is being read from a segment. */
 };
 
-/* ── core/stream/partition.c ── */
-void core_partition_on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
 bool core_is_stream(const struct core_replica *replica);
 /* Returns the options of the partition's stream, or NULL if the stream was deleted. */
 const struct myco_septum_options *core_partition_options(const struct core_partition *partition);
@@ -359,3 +356,4 @@ bool core_unsealed_copy_is_current(const struct core_partition *partition);
 
 /* ── core/stream/consumer.c ── */
 void core_consumers_close(struct myco_core *core);
+void core_parked_request_free(struct core_parked_request *request);

@@ -3,6 +3,7 @@
  * change. */
 #include <string.h>
 
+#include "core/election/election.h"
 #include "core/stream/stream_internal.h"
 #include "stream/subjects.h"
 

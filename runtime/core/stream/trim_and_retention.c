@@ -6,7 +6,7 @@
  * stream may begin within a segment. seal_and_offload.c drops the segments that become empty. */
 #include <stdio.h>
 
-#include "core/backup/backup.h"
+#include "core/object_store/uploads.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/erasure.h"
 #include "core/stream/message_ttl.h"

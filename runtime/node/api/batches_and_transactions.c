@@ -3,9 +3,9 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "core/client/batch_routing.h"
 #include "core/outbox/item.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_reads.h"
 #include "node/api/blocking.h"
 #include "store/table.h"

@@ -3,6 +3,7 @@
 
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
+#include "core/serve/name_binding.h"
 #include "node/call.h"
 
 static inline int check_on_open_node_loop(struct myco *node)
@@ -21,7 +22,7 @@ int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned 
     int rc = check_on_open_node_loop(node);
     if (rc) return rc;
     if (flags & MYCO_REDIS_BY_NAME && myco_redis_swapped(septum))
-        return node_fail(MYCO_EFENCED, REDIS_RENAMED_MESSAGE);
+        return node_fail(MYCO_EFENCED, CORE_RENAMED_MESSAGE);
     myco_core_run_redis(
         node->core, septum->id, commands, flags, timeout_ms, cb ? cb : node_ignore_result, data);
     return 0;
@@ -77,7 +78,7 @@ static int run_pubsub(struct myco *node, bool is_local, const struct myco_slice 
     if (rc) return rc;
     if (count < 2) return node_fail(MYCO_EINVAL, "PUBSUB requires a subcommand");
     const struct core_engine_ops *engine = core_redis_engine_load(node->core);
-    if (!engine) return node_fail(MYCO_EUNAVAILABLE, "%s", core_redis_engine_error(node->core));
+    if (!engine) return node_fail(MYCO_EUNAVAILABLE, "%s", core_engine_error(node->core));
     engine->describe_subscribers(myco_core_bus(node->core), is_local, arguments, count, &reply);
     rc = reply.failed ? node_fail(MYCO_ENOMEM, "not enough memory for the reply") : 0;
     if (!rc && cb)

@@ -16,7 +16,7 @@
 #include "base/err.h"
 #include "consensus/leader/command_submission.h"
 #include "core/client/client.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core/reshard/reshard.h"
 #include "sim/lasting/faults.h"
 

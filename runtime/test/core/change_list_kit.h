@@ -1,7 +1,7 @@
 /* Batches and transactions on the nodes of scenario_kit.h. */
 #pragma once
 
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "scenario_kit.h"
 
 #define KIT_CHANGES_MAX 16

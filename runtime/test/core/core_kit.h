@@ -2,7 +2,7 @@
 #pragma once
 
 #include "consensus/raft/log.h"
-#include "core/common/context.h"
+#include "core/core.h"
 #include "core/engine/engine.h"
 #include "core/serve/serve.h"
 #include "env/sim/sim.h"

@@ -2,12 +2,12 @@
 #pragma once
 
 #include "consensus/state/policy_msgpack.h"
-#include "core/client/batch_routing.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/op.h"
 #include "core/outbox/item.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/atomic_update.h"
+#include "core/serve/batch_codec.h"
 #include "data_kit.h"
 
 /* The operations only read the keys and messages that create_fixture() stores. */

@@ -3,9 +3,9 @@
 #pragma once
 
 #include "backup_kit.h"
-#include "core/client/batch_routing.h"
 #include "core/outbox/item.h"
 #include "core/schedule/schedule.h"
+#include "core/serve/batch_codec.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
 #include "store/shard_internal_table.h"

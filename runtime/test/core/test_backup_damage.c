@@ -215,7 +215,7 @@ static void test_orphans(void)
     delete_septum(0, "brief");
     run_for(9 * MINUTE_MS);
     is_int(count_objects("d/00000000000000aa/"), 120, "young orphans stay");
-    ok(myco_chain_is_dropped(core_of(0)->backup->chain, key),
+    ok(myco_chain_is_dropped(core_of(0)->backup->uploads->chain, key),
         "a deleted stream's segment is dropped");
     fail_next(5, 'd', MYCO_EIO);
     run_for(5 * MINUTE_MS);

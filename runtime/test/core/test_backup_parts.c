@@ -109,7 +109,8 @@ static void start_full_backup(struct backup_reply *reply)
 
 static const struct myco_manifest_shard *stored_shard(void)
 {
-    const struct myco_manifest *manifest = myco_chain_last_committed(core()->backup->chain);
+    const struct myco_manifest *manifest =
+        myco_chain_last_committed(core()->backup->uploads->chain);
     for (uint32_t i = 0; i < manifest->shard_count; i++)
         if (manifest->shards[i].septum == septum) return &manifest->shards[i];
     bail_out("the manifest lacks the shard");
@@ -277,7 +278,8 @@ static void test_corrupt_section(void)
     begin();
     const struct myco_backup_section *section = &stored_shard()->sections[0];
     uint64_t at = section->offset + VALUE_SIZE / 2;
-    strcpy(key, myco_chain_last_committed(core()->backup->chain)->objects[section->object].key);
+    strcpy(key,
+        myco_chain_last_committed(core()->backup->uploads->chain)->objects[section->object].key);
     myco_sim_disk_flip_bit(store = myco_sim_shared_disk(kit.sim, 0), key, at, 1);
     backup_kit_restart(true);
     myco_sim_run_for(kit.sim, 3000);

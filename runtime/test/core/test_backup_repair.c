@@ -174,7 +174,7 @@ static void test_rotation(void)
 static struct core_backup *leader(void)
 {
     for (unsigned i = 0; i < kit.count; i++)
-        if (kit.nodes[i].core->backup->owns_chain) return kit.nodes[i].core->backup;
+        if (kit.nodes[i].core->uploads->owns_chain) return kit.nodes[i].core->backup;
     bail_out("nobody leads");
     return NULL;
 }
@@ -200,13 +200,14 @@ static void test_upgrade(void)
 {
     kit.masked[0] = FEATURE_MASK(MYCO_FEATURE_BACKUP_HISTORY);
     begin("kind=durable hyphae=8");
-    ok(!myco_chain_is_incremental(leader()->chain), "format 1 is written while a node is older");
+    ok(!myco_chain_is_incremental(leader()->uploads->chain),
+        "format 1 is written while a node is older");
     is_int(backup(0).status, MYCO_EVERSION, "and a backup on demand is refused");
     kit.masked[0] = 0;
     backup_kit_restart(false);
     fill("second");
     myco_sim_run_for(kit.sim, 15000);
-    ok(myco_chain_is_incremental(leader()->chain) && restores("second"),
+    ok(myco_chain_is_incremental(leader()->uploads->chain) && restores("second"),
         "after the upgrade, format 2 continues the chain");
     backup_kit_stop();
 }

@@ -1,7 +1,7 @@
 /* The birth of a cluster: catches a pledge that is answered before it is on disk, after which two
  * could be born. */
 #include "consensus/leader/bootstrap_expected_nodes.h"
-#include "core/lifecycle.h"
+#include "core/assembly.h"
 #include "core_kit.h"
 
 #define PROPOSE 1
@@ -28,7 +28,7 @@ static void propose(uint64_t self)
     myco_buf_u64(&ask, 77);
     myco_buf_u32(&ask, 3);
     for (uint64_t i = 0; i < 3; i++) myco_buf_u64(&ask, self + i);
-    myco_bootstrap_receive(kit.core->lifecycle->bootstrap, self + 1, myco_buf_as_slice(&ask));
+    myco_bootstrap_receive(kit.core->assembly->bootstrap, self + 1, myco_buf_as_slice(&ask));
     myco_buf_free(&ask);
 }
 

@@ -2,7 +2,7 @@
  * three whole nodes in the simulator. Catches: a cancelled one that waits for its deadline, or
  * calls back twice; one of several steps or parts that goes on; a change said not to have happened
  * though it was sent; and one of somebody else that ends with them. */
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "core_kit.h"
 #include "stream/pubsub/bus.h"
 

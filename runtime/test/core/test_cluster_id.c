@@ -6,7 +6,7 @@
  * crash and links break: neither takes the other's members in, a node that is of one stays with it
  * through crashes, and fresh nodes that hear of both are of exactly one. It would catch two logs
  * that mix, a member that is listed in both, and a cluster that stops because it met another. */
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core_kit.h"
 
 #define HOSTS 8 /* 0 … 2: one cluster; 3 … 5: the other; 6, 7: fresh */

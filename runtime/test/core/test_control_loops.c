@@ -2,7 +2,7 @@
  * a slow node restarts without end, and loops that repeat themselves without backoff or a
  * report. */
 #include "consensus/state/policy_msgpack.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core/reshard/reshard.h"
 #include "core_kit.h"
 
@@ -101,7 +101,7 @@ static void test_resharding(bool is_slow_before)
 static bool is_reported(enum myco_control_loop loop)
 {
     for (unsigned i = 0; i < CORE_TRIO; i++)
-        if (myco_progress_get_stall(core_progress(core(i)), loop) &&
+        if (myco_progress_get_stall(&core(i)->progress, loop) &&
             core(i)->env->metrics->values[MYCO_METRIC_CONTROL_LOOPS_STALLED] > 0)
             return true;
     return false;

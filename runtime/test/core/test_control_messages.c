@@ -172,8 +172,9 @@ static void test_unused_segments(void)
         mangle(host, peer, MYCO_MESSAGE_BACKUP, myco_buf_as_slice(&message));
     }
     run_for(1000);
-    ok(myco_chain_is_dropped(backup->chain, "t/99/0/segment"), "an unused segment is dropped");
-    ok(!myco_chain_is_dropped(backup->chain, data_key), "a data object is not");
+    ok(myco_chain_is_dropped(backup->uploads->chain, "t/99/0/segment"),
+        "an unused segment is dropped");
+    ok(!myco_chain_is_dropped(backup->uploads->chain, data_key), "a data object is not");
     myco_buf_clear(&message);
     myco_buf_u8(&message, BACKUP_MSG_UNUSED);
     myco_buf_u32(&message, 8);
@@ -186,9 +187,10 @@ static void test_unused_segments(void)
         core_backup_receive(core_of(writer), 1, myco_buf_as_slice(&message));
         run_for(1000);
     }
-    ok(myco_chain_is_dropped(backup->chain, data_key),
+    ok(myco_chain_is_dropped(backup->uploads->chain, data_key),
         "a report that lacks memory can be repeated");
-    ok(!myco_chain_is_dropped(backup->chain, ""), "and leaves no partial key in the manifest");
+    ok(!myco_chain_is_dropped(backup->uploads->chain, ""),
+        "and leaves no partial key in the manifest");
     myco_buf_free(&message);
     myco_buf_free(&message_log);
     cluster_stop();

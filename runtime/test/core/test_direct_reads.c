@@ -1,7 +1,7 @@
 /* When threads may read a primary's table: catches an old value after the hypha was offered to
  * another node, and half of a transaction. */
-#include "core/client/batch_routing.h"
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_reads.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"

@@ -68,7 +68,7 @@ static void test_redis_successor(unsigned lacking)
     for (unsigned i = 0; i < 2; i++) {
         unsigned host = (primary + 1 + i) % 3;
         if (!(lacking >> i & 1)) continue;
-        cluster.nodes[host].options.lacks_redis_engine = true;
+        cluster.nodes[host].options.lacks_engine = true;
         kill_node(host);
         start_node(host);
         await_ready();
@@ -79,7 +79,7 @@ static void test_redis_successor(unsigned lacking)
     unsigned other = (primary + 1) % 3;
     run_for(20);
     unsigned successor = host_of(septum_named(other, "rows")->shards[0].set.primary);
-    is_int(cluster.nodes[successor].options.lacks_redis_engine, lacking == 3,
+    is_int(cluster.nodes[successor].options.lacks_engine, lacking == 3,
         "to a node with the engine, if there is one");
     cluster_stop();
 }

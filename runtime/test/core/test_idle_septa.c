@@ -374,12 +374,12 @@ static void handover_scans_are_spaced(void)
     struct myco_core *core = trio.nodes[0].core;
     create("wide", "kind=cache hyphae=512 replicas=0");
     myco_sim_run_for(trio.sim, 10000);
-    core_hand_over_primaries(core, true);
+    core_hand_over_primaries(core, true, &core->replication->handover_timer);
     ok(active_on(core) > 0, "a slow node activates the primaries that it can hand over");
-    uint64_t next_scan_ms = core->shards->handover_scan_at_ms;
+    uint64_t next_scan_ms = core->replication->handover_scan_at_ms;
     myco_sim_run_for(trio.sim, 5);
-    core_hand_over_primaries(core, true);
-    is_int(core->shards->handover_scan_at_ms, next_scan_ms,
+    core_hand_over_primaries(core, true, &core->replication->handover_timer);
+    is_int(core->replication->handover_scan_at_ms, next_scan_ms,
         "it does not scan all copies on each pass");
 }
 

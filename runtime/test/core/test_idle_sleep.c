@@ -47,7 +47,7 @@ static bool all_nap(void *data)
 {
     (void)data;
     for (unsigned i = 0; i < CORE_TRIO; i++)
-        if (!node(i) || !core_is_in_idle_mode(node(i))) return false;
+        if (!node(i) || !node(i)->is_asleep) return false;
     return true;
 }
 
@@ -146,8 +146,8 @@ static void test_idle(void)
 static bool one_naps(void *data)
 {
     (void)data;
-    return core_is_in_idle_mode(node(0)) || core_is_in_idle_mode(node(1)) ||
-           core_is_in_idle_mode(node(2));
+    return node(0)->is_asleep || node(1)->is_asleep ||
+           node(2)->is_asleep;
 }
 
 /* Who stayed awake would miss the heartbeats, and stand for leader. */
@@ -354,7 +354,7 @@ static unsigned run_seed(uint64_t seed, unsigned *met)
         unsigned host = (unsigned)myco_sim_random_below(random, CORE_TRIO);
         uint8_t key = (uint8_t)myco_sim_random_below(random, 4);
         if (!node(host) || myco_sim_is_paused(trio.sim, host)) continue;
-        *met += core_is_in_idle_mode(node(host));
+        *met += node(host)->is_asleep;
         struct said said = get(host, key);
         if (said.status == 0 || said.status == MYCO_ENOTFOUND) wrong += said.value < least[key];
         if (node(host) && put(host, key, ++value) != UINT64_MAX) least[key] = value;

@@ -1,6 +1,6 @@
 /* Keys in less common states: expired in a near cache, in a cancelled batch, patched while a watch
  * was away, and in a snapshot that is loaded in parts. */
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "scenario_kit.h"
 
 #define LARGE_VALUE_SIZE (200 * 1024)

@@ -1,8 +1,8 @@
 /* Requests for keys that meet corrupt or unexpected values, a lack of memory for an index, a
  * resharding, or a septum that is renamed or altered. */
 #include "base/zstd_value.h"
-#include "core/client/batch_routing.h"
 #include "core/reshard/reshard.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/lua_value.h"
 #include "core/serve/name_binding.h"
 #include "operation_kit.h"

@@ -290,7 +290,8 @@ static void test_reshard_fills_disk(void)
 
 static int restore(const char *name, struct backup_reply *reply)
 {
-    const struct myco_manifest *manifest = myco_chain_last_committed(core()->backup->chain);
+    const struct myco_manifest *manifest =
+        myco_chain_last_committed(core()->backup->uploads->chain);
     char key[64];
     myco_manifest_key(key, manifest->epoch, manifest->sequence);
     *reply = (struct backup_reply){0};

@@ -37,7 +37,7 @@ static unsigned count_snapshots_after_first(void)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < STREAMS; i++)
-        count += backup_find_shard_state(any_node()->backup, streams[i], 0)->section_count < 2;
+        count += backup_find_shard_state(any_node(), streams[i], 0)->section_count < 2;
     return count;
 }
 

@@ -1,7 +1,7 @@
 /* A septum is written to in the very callback that says it is there, on three whole nodes in the
  * simulator: two of them hear of it a moment later. Catches: a primary that refuses for good what
  * it does not know yet. */
-#include "core/client/batch_routing.h"
+#include "core/serve/batch_codec.h"
 #include "core_kit.h"
 
 #define SEEDS 400

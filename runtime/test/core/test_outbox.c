@@ -63,8 +63,8 @@ static void test_rejections(void)
 static bool is_asleep(void *data)
 {
     (void)data;
-    return core_is_in_idle_mode(kit.nodes[0].core) && core_is_in_idle_mode(kit.nodes[1].core) &&
-           core_is_in_idle_mode(kit.nodes[2].core);
+    return kit.nodes[0].core->is_asleep && kit.nodes[1].core->is_asleep &&
+           kit.nodes[2].core->is_asleep;
 }
 
 static void test_full_stream(void)

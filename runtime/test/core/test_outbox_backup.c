@@ -90,7 +90,8 @@ static void test_one_septum(void)
     publish("s", "a", "1");
     publish("s", "a", "2");
     back_up();
-    const struct myco_manifest *manifest = myco_chain_last_committed(core()->backup->chain);
+    const struct myco_manifest *manifest =
+        myco_chain_last_committed(core()->backup->uploads->chain);
     myco_manifest_key(key, manifest->epoch, manifest->sequence);
     alter("a", "entries=2");
     settle();

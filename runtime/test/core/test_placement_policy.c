@@ -250,7 +250,7 @@ static void test_load(void)
     find_hot_keys(keys);
     evaluations = 0;
     read_keys(keys, 12);
-    ok(evaluations == 0 && most_on_one_node(keys) == HOT && !first()->shards->load_since_ms,
+    ok(evaluations == 0 && most_on_one_node(keys) == HOT && !first()->replication->load_since_ms,
         "the default policy is not evaluated under load, and nothing is reported");
     apply_balanced();
     read_keys(keys, 45);
@@ -279,7 +279,7 @@ static void test_size(void)
     uint64_t before = sum_of_versions();
     myco_sim_run_for(trio.sim, 60000);
     ok(sum_of_versions() == before, "then no shard moves");
-    ok(core_is_in_idle_mode(first()), "reports do not end idle mode");
+    ok(first()->is_asleep, "reports do not end idle mode");
     stop_cluster();
 }
 

@@ -1,7 +1,7 @@
 /* Marks of producers, on three whole nodes in the simulator. Catches: a batch that is kept twice
  * because its answer was lost, however long ago; one that is kept behind a gap; a mark that a new
  * primary does not know; one that runs ahead of the partitions. */
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core/stream/stream.h"
 #include "core_kit.h"
 

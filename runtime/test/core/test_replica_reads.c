@@ -245,7 +245,7 @@ static bool reshard(void)
     myco_buf_u32(&body, 2);
     myco_buf_slice(&body, myco_bytes(NULL, 0));
     myco_core_submit(third, MYCO_COMMAND_RESHARD, &body, 5000, on_reply, NULL);
-    AWAIT((read_directly("k"), core_reshard_is_blocking(copy_at(world.primary), true)));
+    AWAIT((read_directly("k"), core_writes_are_paused(copy_at(world.primary))));
     myco_sim_isolate(world.sim, world.holder);
     remove_holder();
     AWAIT(myco_state_visible_septum(third->state, world.septum)->id != world.septum);

@@ -153,8 +153,8 @@ static int import(struct myco_slice header, struct myco_slice entries, uint64_t 
     struct core_token token = {0};
     const struct myco_septum_record *record = myco_state_septum(core_of(0)->state, target);
     struct myco_core *primary = core_of(host_of(record->shards[0].set.primary));
-    return core_serve_reshard_import(
-        core_replica_find(primary, target, 0), header, entries, &token);
+    struct core_request request = {.key = header, .value = entries};
+    return core_serve_reshard_import(core_replica_find(primary, target, 0), &request, &token);
 }
 
 static void check_malformed_imports(void)

@@ -1,7 +1,7 @@
 /* Scale-in of a cluster of five. Catches: last copies that stay on a node that has left, a failed
  * hand-over that is reported as a success, a slow shutdown of the whole cluster, and a drain or a
  * removal that loses data. */
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core_kit.h"
 
 #define NODES       5

@@ -1,7 +1,7 @@
 /* A slow node lets others stand first for the consensus group, if there are any that are well; on
  * three whole nodes in the simulator, whose machine stands still now and then. Catches: all of them
  * waiting for each other, so that leases end before anybody leads. */
-#include "core/member/member_internal.h"
+#include "core/member/member_state.h"
 #include "core_kit.h"
 
 #define SEEDS 10

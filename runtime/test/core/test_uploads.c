@@ -134,7 +134,7 @@ static void test_amount(const char *name, uint64_t amount, unsigned count)
 static bool naps(void *data)
 {
     (void)data;
-    return core_is_in_idle_mode(kit.core);
+    return kit.core->is_asleep;
 }
 
 /* Naps would make it late. */
@@ -187,7 +187,8 @@ static bool is_taken(uint64_t node, uint64_t from)
         .septum = septum, .section = {.epoch = set->epoch, .from = from, .to = from + 1}};
     struct upload_report vouch = {.key = "new", .sections = &section, .section_count = 1};
     uint32_t before = persist->manifest.object_count;
-    if (!persist->owns_chain || persist->writing_manifest) bail_out("the manifest is not at rest");
+    if (!persist->uploads->owns_chain || persist->writing_manifest)
+        bail_out("the manifest is not at rest");
     backup_leader_on_report(persist, node, &vouch);
     return persist->manifest.object_count > before;
 }

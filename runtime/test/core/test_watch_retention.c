@@ -1,8 +1,8 @@
 /* A shard retains the log that its watches need, whatever the size of the writes, and no more than
  * the limits of time and memory allow. */
-#include "core/client/batch_routing.h"
 #include "core/client/client_internal.h"
 #include "core/reshard/reshard.h"
+#include "core/serve/batch_codec.h"
 #include "scenario_kit.h"
 
 #define KIB           1024u

@@ -2,10 +2,10 @@
  * next operation on its key, and a node's writes to a key keep their order. */
 #include <time.h>
 
-#include "core/client/batch_routing.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
+#include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/write_receipts.h"
 #include "store/btree.h"
@@ -267,7 +267,7 @@ static void test_late_request(const char *name, const char *spec)
     use_septum(open_septum(name, spec, NULL));
     myco_sim_cut_link(trio.sim, client, primary);
     start_increment(client, 50, &answer);
-    core_request_write(&request, newest_op());
+    core_op_write_request(newest_op(), &request);
     is_int(await(&answer), MYCO_EUNKNOWN, "%s: a delayed write times out", name);
     lose_replies();
     is_int(get(client, septum, KEY).status, MYCO_ENOTFOUND, "a read shows no effect");
@@ -286,7 +286,7 @@ static void test_put_revokes_late_request(void)
     for (unsigned i = 0; i < 2; i++) {
         myco_core_put(core_of(client), septum, KEY, zeros(1 + i),
             &(struct myco_put_options){.timeout_ms = 50}, on_answer, &answer);
-        core_request_write(&requests[i], newest_op());
+        core_op_write_request(newest_op(), &requests[i]);
         is_int(await(&answer), MYCO_EUNKNOWN, "put %u is sent, and times out", i + 1);
     }
     for (unsigned i = 2; i-- > 0; myco_buf_free(&requests[i]))
@@ -376,7 +376,7 @@ static void test_transaction_follows_all_keys(unsigned lost_index)
                 &answers[i]);
         else
             start_transfer(keys[0], keys[1], &answers[i]);
-        core_request_write(&request, newest_op());
+        core_op_write_request(newest_op(), &request);
         if (i != lost_index)
             core_serve_request(
                 core_of(primary), core_of(client)->identity.id, myco_buf_as_slice(&request));

@@ -1,8 +1,8 @@
 /* Starts writes of each kind from one client node of a simulated cluster. */
 #pragma once
 
-#include "core/client/batch_routing.h"
 #include "core/schedule/schedule.h"
+#include "core/serve/batch_codec.h"
 #include "data_kit.h"
 
 #define DURABLE    "kind=durable hyphae=1 replicas=1"

@@ -1,7 +1,7 @@
 /* Batches of independent changes. The changes for one primary travel in one request. */
 #pragma once
 
-#include "core/core.h"
+#include "core/common/context.h"
 
 #define MYCO_BATCH_COUNT_MAX 65536u              /* The changes in one call. */
 #define MYCO_BATCH_SIZE_MAX  (64u * 1024 * 1024) /* The total key and value bytes in one call. */

@@ -1,5 +1,5 @@
 /* A tree of the earliest expiry in each range of a table. See expiry_index.h. */
-#include "core/serve/expiry_index.h"
+#include "core/shards/expiry_index.h"
 
 #include "base/mem.h"
 

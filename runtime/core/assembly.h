@@ -1,15 +1,19 @@
 /* State and event handlers that are private to the files directly in runtime/core. */
 #pragma once
 
-#include "core/common/context.h"
+#include "core/common/subsystem.h"
+#include "core/serve/request.h"
 
-struct core_lifecycle {
+struct core_assembly {
     struct myco_bootstrap *bootstrap;
     struct myco_timer tick_timer, reclaim_timer;
-    struct myco_deferred deferred_refresh;
-    bool is_refresh_scheduled;
 };
 
+extern const struct core_component *const core_components[]; /* subsystems.c */
+extern const struct core_request_kind core_request_kinds[CORE_REQUEST_LIMIT]; /* request_kinds.c */
+
+/* Returns the handlers for messages and connection events of peers (message_dispatch.c). */
+struct myco_transport_events core_peer_events(struct myco_core *core);
 /* Removes a disconnected peer, and ends the work in flight on its link (message_dispatch.c). */
 void core_peer_lost(struct myco_core *core, uint64_t peer);
 

@@ -1,0 +1,46 @@
+/* The hooks of the lifecycle component (core/common/subsystem.h). */
+#include "core/client/client.h"
+#include "core/common/subsystem.h"
+#include "core/lifecycle/lifecycle_internal.h"
+
+static void open_lifecycle(struct myco_core *core)
+{
+    core->lifecycle = myco_alloc(sizeof *core->lifecycle);
+    core->lifecycle->has_clean_journal = true;
+    myco_list_init(&core->lifecycle->readiness_waiters);
+    core_join_subsystem_open(core);
+    core_leave_open(core);
+}
+
+static void after_tick(struct myco_core *core)
+{
+    core_labels_tick(core);
+    core_control_loops_tick(core);
+    core_ack_leaving_peers(core); /* Polled: direct calls by host threads end silently. */
+}
+
+static void on_failed(struct myco_core *core)
+{
+    core_gossip_announce_failure(core);
+    core_wake_readiness_waiters(core);
+}
+
+static void stop_lifecycle(struct myco_core *core)
+{
+    myco_timer_stop(&core->lifecycle->join_timer);
+    core_bootstrap_close(core); /* Must precede the closing of the object store. */
+    core_leave_close(core);
+    core_readiness_close(core);
+}
+
+static void free_lifecycle(struct myco_core *core)
+{
+    myco_map_free_with_values(&core->lifecycle->leave.stopping_peers);
+    myco_free(core->lifecycle);
+}
+
+const struct core_component core_lifecycle_component = {.open = open_lifecycle,
+    .after_tick = after_tick,
+    .on_failed = on_failed,
+    .stop = stop_lifecycle,
+    .free = free_lifecycle};

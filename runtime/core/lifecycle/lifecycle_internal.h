@@ -1,0 +1,68 @@
+/* The private state and functions of the lifecycle component. */
+#pragma once
+
+#include "core/lifecycle/lifecycle.h"
+#include "core/member/member_state.h"
+
+struct core_control_loop_stall_tracker {
+    bool reported_stalled[MYCO_LOOP_COUNT];
+    uint64_t check_at_ms;
+};
+
+struct core_graceful_leave {
+    struct myco_timer step_timer, handover_timer;
+    unsigned timeout_ms; /* The node gives up after this long without progress. */
+    uint64_t deadline_ms, stage_started_ms, leader_seen_ms;
+    uint64_t upload_deadline_ms, drain_deadline_ms;
+    enum {
+        LAST_UPLOAD_NONE,
+        LAST_UPLOAD_DRAINING,
+        LAST_UPLOAD_RUNNING,
+        LAST_UPLOAD_ENDED
+    } last_upload;
+    bool is_leave_in_flight; /* A LEAVE command is in flight. */
+    /* The lowest number of replicas that this node has held so far. */
+    uint32_t lowest_held_replica_count;
+    uint64_t peak_bytes_sent; /* Transfer progress: the most bytes sent at that replica count. */
+    struct myco_map stopping_peers; /* peer ID → the generation (uint64_t) that is stopping */
+    struct myco_err result;
+};
+
+struct core_lifecycle {
+    bool labels_changed; /* The replicated state may not have the new labels yet. */
+    struct core_control_loop_stall_tracker loops;
+    uint64_t unready_logged_ms;
+    struct myco_list readiness_waiters; /* Callers waiting for readiness (readiness.c). */
+    struct core_bootstrap *bootstrap;   /* The attempt in progress, or NULL. */
+    uint64_t bootstrap_attempt_ms;
+    bool bootstrap_requested, store_probed;
+    char bootstrap_problem[400]; /* Why no cluster can be formed from the object store, or "". */
+    struct myco_timer join_timer;
+    bool has_clean_journal;
+    uint64_t repeat_join_at_ms; /* When to repeat the JOIN, unless a leader is known by then. */
+    struct core_graceful_leave leave;
+    struct myco_journal *closing_journal; /* Shutdown ends once this journal has closed. */
+    void (*on_left)(void *data);
+    void *on_left_data;
+    uint64_t meta_hash; /* The hash of the metadata that was last gossiped. */
+};
+void core_wake_readiness_waiters(struct myco_core *core);  /* Call it once ready, or on failure. */
+void core_gossip_announce_failure(struct myco_core *core); /* Reports a fatal error to the peers. */
+void core_leave_tick(struct myco_core *core);
+void core_bootstrap_close(struct myco_core *core);
+void core_join_subsystem_open(struct myco_core *core);
+void core_join_update(struct myco_core *core); /* Submits this node's member record again. */
+void core_farewell_announce_stop(
+    struct myco_core *core); /* Announces this node's shutdown to peers. */
+void core_farewell_announce_flush(struct myco_core *core);
+void core_announce_leaving(struct myco_core *core);
+void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer);
+bool core_peers_stopped_requests(struct myco_core *core); /* No peer will send further requests. */
+void core_readiness_close(struct myco_core *core);
+/* Returns whether a fatal error stopped this node while the cluster still counts it as a member. */
+bool core_member_has_failed(const struct myco_core *core);
+void core_leave_open(struct myco_core *core);
+void core_leave_close(struct myco_core *core); /* The callback of myco_core_leave() will not run. */
+void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation);
+void core_labels_tick(struct myco_core *core);
+void core_control_loops_tick(struct myco_core *core);

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "core/cache/cache_internal.h"
 #include "core/client/cache_request_builders.h"
@@ -353,8 +354,7 @@ void core_writer_complete_batch(struct myco_batch *batch, int status, const char
             "name=%s changes=%zu after_ms=%u reason=\"%s\"", writer_name(term->writer),
             batch->count, term->backoff_ms, message);
         myco_timer_start(&term->timer, term->backoff_ms, 0);
-        term->backoff_ms =
-            term->backoff_ms * 2 < RETRY_MS_MAX ? term->backoff_ms * 2 : RETRY_MS_MAX;
+        term->backoff_ms = myco_backoff(term->backoff_ms, RETRY_MS_MAX, 1);
         return;
     }
     term->backoff_ms = RETRY_MS;

@@ -8,10 +8,11 @@
  * A failed request ends the check without a verdict, and the check is repeated. */
 #include <inttypes.h>
 
-#include "core/object_store/uploads.h"
+#include "base/backoff.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 /* Without any contact with the store for this long, a node probes it. */
 #define PROBE_INTERVAL_MS  20000
@@ -127,8 +128,7 @@ static void finish_store_check(struct core_store *store, enum store_check_result
     store->last_contact_ms = myco_now_ms(core->env);
     store_record_success(store, &store->read_failure);
     if (verdict == STORE_UNVERIFIED) {
-        store->backoff_ms = store->backoff_ms ? 2 * store->backoff_ms : BACKOFF_MIN_MS;
-        if (store->backoff_ms > BACKOFF_MAX_MS) store->backoff_ms = BACKOFF_MAX_MS;
+        store->backoff_ms = myco_backoff_next(BACKOFF_MIN_MS, BACKOFF_MAX_MS, store->backoff_ms);
         end_store_check(store, store->backoff_ms);
         return;
     }

@@ -11,6 +11,7 @@
  *
  * The disk stops counting as full after ten seconds with free space. That delay doubles whenever it
  * soon fills again, because space that comes and goes would otherwise fail writes each time. */
+#include "base/backoff.h"
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "core/common/context.h"
 #include "core/shards/replicas.h"
@@ -27,10 +28,8 @@ static void mark_disk_full(struct myco_core *core, uint64_t now_ms)
 {
     struct core_disk_space *space = &core->shards->space;
     bool is_full_again = space->recovery_ms && now_ms < space->full_until_ms + DISK_FULL_AGAIN_MS;
-    if (!is_full_again)
-        space->recovery_ms = INITIAL_DISK_FULL_RECOVERY_DELAY_MS;
-    else if (space->recovery_ms < RECOVERY_DELAY_MS_MAX)
-        space->recovery_ms *= 2;
+    space->recovery_ms = myco_backoff_next(INITIAL_DISK_FULL_RECOVERY_DELAY_MS,
+        RECOVERY_DELAY_MS_MAX, is_full_again ? space->recovery_ms : 0);
     space->is_full = true;
     core_schedule_state_refresh(core); /* Publishes the change in gossip. */
 }

@@ -4,6 +4,7 @@
  * in larger steps for sequential reads. An object is read whole, because store requests are slow
  * and cost money. Failures are cached too, so that reads are retried with a backoff. */
 #include "base/assert.h"
+#include "base/backoff.h"
 #include "base/fixed_sizeof.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
@@ -39,9 +40,7 @@ struct cached_extent {
 static uint64_t retry_delay_ms(const struct cached_extent *extent)
 {
     if (!extent->failure_count) return 0;
-    uint64_t delay_ms = (uint64_t)RETRY_BASE_DELAY_MS
-                        << (extent->failure_count < 8 ? extent->failure_count - 1 : 7);
-    return delay_ms < RETRY_MS_MAX ? delay_ms : RETRY_MS_MAX;
+    return myco_backoff(RETRY_BASE_DELAY_MS, RETRY_MS_MAX, extent->failure_count - 1);
 }
 
 static size_t extent_memory(const struct cached_extent *extent)

@@ -11,6 +11,7 @@
  * bound. */
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/parse_units.h"
 #include "core/backup/maintenance.h"
@@ -100,7 +101,8 @@ static void collect_needed_objects(struct core_backup *backup)
     struct backup_needed_object *object;
     uint64_t hash;
     verify->has_segments = false;
-    if (verify->epoch) myco_chain_each_needed_object(backup->uploads->chain, add_manifest_object, backup);
+    if (verify->epoch)
+        myco_chain_each_needed_object(backup->uploads->chain, add_manifest_object, backup);
     MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas)
         core_stream_each_uploaded_segment(replica, add_needed_segment);
     for (uint32_t cursor = 0; (object = myco_map_next(&verify->needed_objects, &cursor, &hash));)
@@ -205,9 +207,8 @@ static void read_next_object_piece(struct core_backup *backup);
 static void add_checksum_range(
     struct backup_object_read *reading, uint64_t offset, uint64_t size, uint32_t crc)
 {
-    reading->ranges =
-        myco_realloc(reading->ranges, (reading->range_count + 1) * sizeof *reading->ranges);
-    reading->ranges[reading->range_count++] = (struct backup_checksum_range){offset, size, crc, 0};
+    MYCO_ARRAY_APPEND(reading->ranges, reading->range_count,
+        (struct backup_checksum_range){offset, size, crc, 0});
 }
 
 static void find_checksummed_ranges(struct core_backup *backup, struct backup_object_read *reading)
@@ -453,7 +454,8 @@ static bool has_lost_claim(
     char key[64];
     uint64_t epoch, sequence;
     for (size_t i = 0; i < count; i++)
-        if (myco_manifest_key_parse(infos[i].key, &epoch, &sequence) && epoch > backup->uploads->epoch)
+        if (myco_manifest_key_parse(infos[i].key, &epoch, &sequence) &&
+            epoch > backup->uploads->epoch)
             return false;
     myco_manifest_key(key, backup->uploads->epoch, 0);
     return !myco_object_find(infos, count, key);
@@ -489,7 +491,8 @@ static void on_manifests_listed(
         myco_chain_recreate_claims(backup->uploads->chain, core->identity.cluster_name_hash,
             core->state->incarnation, on_ownership_restored, backup);
     } else if (can_delete_garbage(backup)) {
-        myco_chain_sweep(backup->uploads->chain, infos, count, &options, check_claim_and_list_data, backup);
+        myco_chain_sweep(
+            backup->uploads->chain, infos, count, &options, check_claim_and_list_data, backup);
     } else {
         check_claim_and_list_data(0, "", backup);
     }
@@ -521,7 +524,8 @@ void backup_verify_tick(struct core_backup *backup)
     verify->has_reclaimed = false;
     verify->pass_error[0] = '\0';
     verify->epoch = backup->uploads->epoch;
-    if (!is_still_leader(backup) || !myco_chain_last_committed(backup->uploads->chain)) verify->epoch = 0;
+    if (!is_still_leader(backup) || !myco_chain_last_committed(backup->uploads->chain))
+        verify->epoch = 0;
     collect_needed_objects(backup);
     if (verify->epoch)
         list_manifests(backup);

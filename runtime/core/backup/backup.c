@@ -2,6 +2,7 @@
  * policy, and reports the uploads to the node that writes the manifest. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
@@ -78,9 +79,7 @@ static bool decode_report(struct myco_reader *in, struct upload_report *report)
 
 void backup_report_add_section(struct upload_report *report, const struct backup_section *section)
 {
-    report->sections =
-        myco_realloc(report->sections, (report->section_count + 1) * sizeof *report->sections);
-    report->sections[report->section_count++] = *section;
+    MYCO_ARRAY_APPEND(report->sections, report->section_count, *section);
 }
 
 void backup_report_free(struct upload_report *report)
@@ -191,7 +190,8 @@ static void drop_stale_sections(struct core_backup *backup)
         }
         if (!is_usable) continue;
         head_section.section.size = added->section.size;
-        count_section(backup_find_shard_state(backup->core, head_section.septum, head_section.shard),
+        count_section(
+            backup_find_shard_state(backup->core, head_section.septum, head_section.shard),
             &head_section);
         report->sections[kept_count++] = *added;
     }
@@ -262,7 +262,8 @@ static void clear_upload_report(struct core_backup *backup)
 
 static void complete_report_and_flush(struct core_backup *backup)
 {
-    if (backup->uploads->is_reported && backup->report.section_count && is_report_in_manifest(backup)) {
+    if (backup->uploads->is_reported && backup->report.section_count &&
+        is_report_in_manifest(backup)) {
         for (uint32_t i = 0; i < backup->report.section_count; i++)
             backup_lag_on_stored(backup, &backup->report.sections[i]);
         clear_upload_report(backup);
@@ -328,7 +329,8 @@ static void forget_uploaded_offsets(struct core_backup *backup)
 {
     struct backup_shard_state *entry;
     uint64_t key;
-    for (uint32_t cursor = 0; (entry = myco_map_next(&backup->uploads->shard_states, &cursor, &key));) {
+    for (uint32_t cursor = 0;
+         (entry = myco_map_next(&backup->uploads->shard_states, &cursor, &key));) {
         entry->end_offset = entry->epoch = entry->section_count = 0;
         entry->rewrite = BACKUP_REWRITE_NO;
         entry->is_damaged = false;
@@ -350,7 +352,8 @@ static void receive_upload_report(struct core_backup *backup, uint64_t from, str
         uint64_t key = backup_shard_key(septum, myco_read_u32(in));
         struct backup_shard_state *uploaded = myco_map_get(&backup->uploads->shard_states, key);
         if (!uploaded)
-            myco_map_put(&backup->uploads->shard_states, key, uploaded = myco_alloc(sizeof *uploaded));
+            myco_map_put(
+                &backup->uploads->shard_states, key, uploaded = myco_alloc(sizeof *uploaded));
         uploaded->end_offset = myco_read_u64(in);
         uploaded->section_count = myco_read_u32(in);
     }

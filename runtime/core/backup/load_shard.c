@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/placement_space_check.h"
@@ -306,11 +307,6 @@ static void journal_restored_slice(struct backup_load *load, struct core_replica
     backup->window_sequence = replica->last_sequence;
 }
 
-static size_t min_size(size_t size, size_t limit)
-{
-    return size < limit ? size : limit;
-}
-
 static void import_piece(
     struct backup_load *load, struct core_replica *replica, struct section_piece *piece)
 {
@@ -319,7 +315,7 @@ static void import_piece(
     struct myco_err err = {0};
     if (piece->offset == 0 && piece->checksummed == 0) load->crc = load->export_kind = 0;
     if (piece->checksummed < piece->size) {
-        size_t size = min_size(piece->size - piece->checksummed, MYCO_TIME_SLICE_BYTES);
+        size_t size = min_u64(piece->size - piece->checksummed, MYCO_TIME_SLICE_BYTES);
         load->crc = myco_crc32c(load->crc, piece->bytes.data + piece->checksummed, size);
         piece->checksummed += size;
         return;
@@ -335,7 +331,7 @@ static void import_piece(
         return;
     }
     struct myco_slice bytes = myco_bytes(piece->bytes.data + piece->imported,
-        min_size(piece->size - piece->imported, MYCO_TIME_SLICE_CHUNK));
+        min_u64(piece->size - piece->imported, MYCO_TIME_SLICE_CHUNK));
     piece->imported += bytes.size;
     bool is_imported = piece->imported == piece->size;
     if (myco_shard_import_piece(
@@ -433,8 +429,8 @@ static void request_piece(struct backup_load *load)
     backup->download_ranges_in_flight++;
     load->next_section += piece->size == bytes_left;
     load->next_offset = piece->size == bytes_left ? 0 : load->next_offset + piece->size;
-    backup->uploads->store->ops->get(backup->uploads->store, source->key, source->section.offset + piece->offset,
-        piece->size, on_section_piece, piece);
+    backup->uploads->store->ops->get(backup->uploads->store, source->key,
+        source->section.offset + piece->offset, piece->size, on_section_piece, piece);
 }
 
 static void request_pieces(struct core_backup *backup)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "core/backup/maintenance.h"
 #include "core/election/election.h"
 #include "core/object_store/manifest_source.h"
@@ -185,10 +186,8 @@ static void drop_unused_segments(struct core_backup *backup)
     struct myco_manifest *manifest = &backup->manifest;
     struct myco_reader in = myco_reader(backup->unused_segments.data, backup->unused_segments.size);
     while (myco_read_left(&in)) {
-        manifest->dropped_keys = myco_realloc(
-            manifest->dropped_keys, (manifest->dropped_count + 1) * sizeof *manifest->dropped_keys);
-        manifest->dropped_keys[manifest->dropped_count++] =
-            myco_read_strdup(&in, MYCO_SEGMENT_NAME_SIZE);
+        MYCO_ARRAY_APPEND(manifest->dropped_keys, manifest->dropped_count,
+            myco_read_strdup(&in, MYCO_SEGMENT_NAME_SIZE));
         backup->maintenance->dropped_segment_count++;
     }
     myco_buf_clear(&backup->unused_segments);

@@ -1,5 +1,6 @@
 /* Combines all septa's retention rules into the settings that decide which backup manifests are
  * kept. It runs only when a septum or the policy changes, to avoid running Lua per object. */
+#include "base/array.h"
 #include "core/backup/maintenance.h"
 
 #define MINUTE_MS UINT64_C(60000)
@@ -61,8 +62,8 @@ static uint64_t set_retention_thinning_rules(struct core_backup *backup)
     uint64_t shortest_ms = UINT64_MAX, every_ms;
     for (uint64_t age_ms = 0; (every_ms = thinning_interval_at(backup, age_ms)) != UINT64_MAX;
          age_ms = next_retention_change_age_ms(backup, age_ms)) {
-        thinning_rules = myco_realloc(thinning_rules, (step_count + 1) * sizeof *thinning_rules);
-        thinning_rules[step_count++] = (struct myco_thinning_rule){age_ms, every_ms};
+        MYCO_ARRAY_APPEND(
+            thinning_rules, step_count, (struct myco_thinning_rule){age_ms, every_ms});
         if (every_ms && every_ms < shortest_ms) shortest_ms = every_ms;
     }
     myco_chain_set_history_thinning_rules(backup->uploads->chain, thinning_rules, step_count);

@@ -2,6 +2,7 @@
  * BACKUP_UPLOAD_PARTS_MAX, until it is stored. The leader learns of an export only once all parts
  * are stored, so a manifest lists all or none. Abandoned parts become orphans
  * (orphan_cleanup.c). */
+#include "base/array.h"
 #include "base/hash.h"
 #include "core/backup/upload_backlog.h"
 
@@ -57,8 +58,7 @@ static void send_part(struct core_backup *backup, struct backup_upload *part)
     section.section.size = part->bytes.size;
     section.section.crc = myco_crc32c(0, part->bytes.data, part->bytes.size);
     section.object_number = backup_upload_start(backup, part);
-    export->parts = myco_realloc(export->parts, (export->part_count + 1) * sizeof section);
-    export->parts[export->part_count++] = section;
+    MYCO_ARRAY_APPEND(export->parts, export->part_count, section);
 }
 
 bool backup_upload_parts(struct core_backup *backup)

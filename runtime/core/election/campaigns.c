@@ -110,24 +110,14 @@ static void add_to_name_index(struct myco_campaign *campaign)
 {
     struct myco_map *index = &campaign->core->election->campaigns_by_name;
     uint64_t key = myco_hash(campaign->name, strlen(campaign->name));
-    campaign->next_in_bucket = myco_map_get(index, key);
-    myco_map_put(index, key, campaign);
+    campaign->next_in_bucket = myco_map_put(index, key, campaign);
 }
 
 static void remove_from_name_index(struct myco_campaign *campaign)
 {
     struct myco_map *index = &campaign->core->election->campaigns_by_name;
     uint64_t key = myco_hash(campaign->name, strlen(campaign->name));
-    struct myco_campaign *entry = myco_map_get(index, key);
-    if (entry == campaign) {
-        if (campaign->next_in_bucket)
-            myco_map_put(index, key, campaign->next_in_bucket);
-        else
-            myco_map_del(index, key);
-        return;
-    }
-    while (entry->next_in_bucket != campaign) entry = entry->next_in_bucket;
-    entry->next_in_bucket = campaign->next_in_bucket;
+    MYCO_MAP_UNCHAIN(index, key, campaign, next_in_bucket);
 }
 
 /* Returns the campaign that represents this node in an election, or NULL: the newest of those with

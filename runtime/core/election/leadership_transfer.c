@@ -3,6 +3,8 @@
 
 #include "core/election/election_internal.h"
 
+#include "base/array.h"
+
 static uint64_t find_member_id_by_name(const struct myco_core *core, const char *name)
 {
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
@@ -12,9 +14,7 @@ static uint64_t find_member_id_by_name(const struct myco_core *core, const char 
 
 bool core_is_candidate(const struct myco_election_record *election, uint64_t node)
 {
-    for (uint32_t i = 0; i < election->candidate_count; i++)
-        if (election->candidate_ids[i] == node) return true;
-    return false;
+    return myco_array_has_u64(election->candidate_ids, election->candidate_count, node);
 }
 
 void myco_core_transfer_leadership(struct myco_core *core, const char *name, const char *to,

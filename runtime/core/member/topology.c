@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
 #include "core/common/policy_call.h"
@@ -74,13 +75,6 @@ static struct live_member *list_live_members(const struct myco_core *core, size_
     return list;
 }
 
-static bool contains_id(const uint64_t *ids, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++)
-        if (ids[i] == id) return true;
-    return false;
-}
-
 /* Lists the nodes that connect without a hub: the Raft group, and the `mycel` and `cytoplasm`
  * leaders. A node that is joining connects to the Raft leader, as hubs may not know it yet. */
 static size_t list_direct_links(const struct core_topology *topology, uint64_t *ids)
@@ -91,9 +85,9 @@ static size_t list_direct_links(const struct core_topology *topology, uint64_t *
                    ? 0
                    : myco_raft_log_server_ids(core->log, ids, RAFT_GROUP_MAX);
     for (int i = 0; i < SYSTEM_ELECTION_COUNT && !core->options.disables_voter_links; i++)
-        if (topology->leader_ids[i] && !contains_id(ids, n, topology->leader_ids[i]))
+        if (topology->leader_ids[i] && !myco_array_has_u64(ids, n, topology->leader_ids[i]))
             ids[n++] = topology->leader_ids[i];
-    if (core->joined || !leader || contains_id(ids, n, self)) return n;
+    if (core->joined || !leader || myco_array_has_u64(ids, n, self)) return n;
     ids[0] = leader;
     ids[1] = self;
     return 2;
@@ -196,7 +190,7 @@ static size_t list_initial_peers(
     const struct myco_core *core, const struct live_member *list, size_t count, uint64_t *ids)
 {
     size_t n = myco_raft_log_server_ids(core->log, ids, RAFT_GROUP_MAX);
-    if (!contains_id(ids, n, core->identity.id)) n = 0;
+    if (!myco_array_has_u64(ids, n, core->identity.id)) n = 0;
     for (size_t i = 0; i < INITIAL_LINKS_MAX && i < count; i++) ids[n++] = list[i].id;
     for (uint64_t i = 0; i < RANDOM_LINKS_MAX; i++)
         ids[n++] = list[myco_hash_mix(core->identity.id, i) % count].id;

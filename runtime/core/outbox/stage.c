@@ -13,6 +13,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
+#include "platform/bytes.h"
 #include "store/shard_internal_table.h"
 #include "stream/message_codec.h"
 #include "stream/scheduler/jobs_and_schedules.h"
@@ -116,19 +117,14 @@ static int check_outbox_space(struct core_lane *lane, struct myco_err *err)
         lane->name, is_stalled ? "; run pulse doctor" : " fast enough");
 }
 
-static void put_little_endian(uint8_t *to, uint64_t number, unsigned size)
-{
-    for (unsigned i = 0; i < size; i++) to[i] = (uint8_t)(number >> 8 * i);
-}
-
 /* Builds an outbox entry's key, which names the sender by its origin ID (unchanged by resharding)
  * and by the incarnation, so that entries after a restore do not look like duplicates. */
 static void build_outbox_key(const struct core_replica *replica, uint32_t position, uint8_t *key)
 {
-    put_little_endian(key, core_septum_of(replica)->origin_id, 8);
-    put_little_endian(key + 8, replica->index, 2);
-    put_little_endian(key + 10, myco_shard_replica_set(replica->shard)->epoch >> 48, 2);
-    put_little_endian(key + CORE_OUTBOX_PRODUCER_SIZE, myco_shard_last_offset(replica->shard), 8);
+    myco_store_le(key, core_septum_of(replica)->origin_id, 8);
+    myco_store_le(key + 8, replica->index, 2);
+    myco_store_le(key + 10, myco_shard_replica_set(replica->shard)->epoch >> 48, 2);
+    myco_store_le(key + CORE_OUTBOX_PRODUCER_SIZE, myco_shard_last_offset(replica->shard), 8);
     key[CORE_OUTBOX_KEY_SIZE - 2] = (uint8_t)(position >> 8);
     key[CORE_OUTBOX_KEY_SIZE - 1] = (uint8_t)position;
 }

@@ -13,6 +13,7 @@
  * A new primary restarts a resharding, so during resharding a primary moves only if it must. */
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
+#include "consensus/state/replica_sets.h"
 #include "core/backup/backup.h"
 #include "core/member/member.h"
 #include "core/replication/replication_internal.h"
@@ -55,13 +56,6 @@ static bool can_take_over(struct myco_core *core, const struct myco_replica_set 
                (core_member_is_healthier(core, node) && !core_member_disk_is_full(core, node)));
 }
 
-static bool is_assigned(const struct myco_shard_record *record, uint64_t node)
-{
-    for (uint8_t i = 0; i < record->target_count; i++)
-        if (record->target_nodes[i] == node) return true;
-    return false;
-}
-
 /* Returns the next primary, or 0. Only an EMERGENCY allows a node that is not a target (one that
  * placement assigns). If this node is not a target itself, it accepts even a slow target. */
 static uint64_t choose_successor(struct myco_core *core, const struct myco_shard_record *record,
@@ -70,12 +64,13 @@ static uint64_t choose_successor(struct myco_core *core, const struct myco_shard
     uint64_t first_target = record->target_count ? record->target_nodes[0] : 0;
     if (first_target != core->identity.id && can_take_over(core, set, first_target))
         return first_target;
-    bool is_surplus =
-        !is_assigned(record, core->identity.id) && myco_set_has_in_sync(set, first_target, 0);
+    bool is_surplus = !myco_shard_has_target_node(record, core->identity.id) &&
+                      myco_set_has_in_sync(set, first_target, 0);
     if (urgency == BALANCE && !is_surplus) return 0;
     for (uint8_t i = 0; i < set->in_sync_count; i++) {
         uint64_t node = set->in_sync[i].node;
-        if ((urgency == EMERGENCY || is_assigned(record, node)) && can_take_over(core, set, node))
+        if ((urgency == EMERGENCY || myco_shard_has_target_node(record, node)) &&
+            can_take_over(core, set, node))
             return node;
     }
     for (uint8_t i = 0; is_surplus && i < record->target_count; i++) {
@@ -104,7 +99,7 @@ static uint64_t choose_with_engine(struct myco_core *core, const struct myco_sep
             capable_set.in_sync[capable_set.in_sync_count++] = set->in_sync[i];
     uint64_t capable_successor = choose_successor(core, record, &capable_set, urgency);
     if (capable_successor) return capable_successor;
-    bool must_move = urgency == EMERGENCY || !is_assigned(record, core->identity.id);
+    bool must_move = urgency == EMERGENCY || !myco_shard_has_target_node(record, core->identity.id);
     return must_move || myco_member_lacks_engine(core->swim, core->identity.id) ? successor : 0;
 }
 

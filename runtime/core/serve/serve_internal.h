@@ -1,6 +1,7 @@
 /* The private state and functions of the serve component. */
 #pragma once
 
+#include "base/numbers.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/direct_writes.h"
 #include "core/serve/memory_pressure.h"
@@ -56,11 +57,6 @@ struct core_serve_component_state {
     uint64_t last_trace_id;
     struct myco_map unsettled_writes, writer_registrations; /* Counts. See conditions.c. */
 };
-
-static inline uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 /* Updates statistics and cancels pending loads of the keys just written. `septum` may be NULL. */
 void core_on_writes_logged(struct core_replica *replica, const struct myco_septum_record *septum,

@@ -11,6 +11,7 @@
  * page before a planned change of primary, and before its own position leaves the replicas' logs. */
 #include <string.h>
 
+#include "base/slice.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/name_binding.h"
 #include "core/serve/request.h"
@@ -71,12 +72,6 @@ struct watch_page {
     bool keys_only, is_full;
 };
 
-static bool has_prefix(struct myco_slice key, struct myco_slice prefix)
-{
-    return key.size >= prefix.size &&
-           (!prefix.size || memcmp(key.data, prefix.data, prefix.size) == 0);
-}
-
 static bool is_string_patch(const struct myco_write *write)
 {
     return write->op == MYCO_OP_EDIT && myco_edits_type(write->value) == MYCO_TYPE_STRING;
@@ -107,7 +102,7 @@ static bool add_write_to_watch_page(
     if (page->status || page->is_full) return false;
     bool removes_tombstone = write->op == MYCO_OP_DEL && core_is_tombstone(write->expires_ms);
     bool is_wanted = write->op != MYCO_OP_NOOP && !write->is_internal && !removes_tombstone &&
-                     has_prefix(write->key, page->prefix);
+                     myco__bytes_start_with(write->key, page->prefix);
     bool is_same_record = offset == page->event_offset; /* One record's writes stay in one page. */
     struct myco_slice value = {NULL, 0};
     size_t value_size = 0;
@@ -381,7 +376,7 @@ void core_watch_on_commit(struct core_replica *replica, const struct myco_write 
         if (offset != parked->notified_offset) skip_to(replica, parked, parked->notified_offset);
         parked->notified_offset = offset;
         parked->skipped_bytes += record_size;
-        if (has_prefix(write->key, myco_buf_as_slice(&parked->prefix)))
+        if (myco__bytes_start_with(write->key, myco_buf_as_slice(&parked->prefix)))
             parked->has_changes = replica->has_watch_changes = true;
     }
     if (replica->has_watch_changes || serve->newly_held_bytes >= BYTES_BETWEEN_TRIMS)

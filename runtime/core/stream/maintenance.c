@@ -1,5 +1,6 @@
 /* Computes when an unused stream partition next needs its periodic work. Each task of
  * core_partition_tick() must have a deadline here, or it will not run on an idle stream. */
+#include "base/numbers.h"
 #include "consensus/leader/lease.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/message_ttl.h"
@@ -10,11 +11,6 @@
 
 /* Old message IDs and silent group members are dropped this often. */
 #define CLEANUP_INTERVAL_MS 60000
-
-static uint64_t min_ms(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 static uint64_t ms_until(uint64_t due_ms, uint64_t now_ms)
 {
@@ -28,7 +24,7 @@ static uint64_t group_wakeup_delay_ms(const struct core_group *group, uint64_t n
         return 0;
     uint32_t idle_ms = myco_group_options(group->state)->idle_ms;
     uint64_t delay_ms = myco_list_empty(&group->members) ? UINT64_MAX : CLEANUP_INTERVAL_MS;
-    return idle_ms ? min_ms(delay_ms, ms_until(group->last_request_ms + idle_ms, now_ms))
+    return idle_ms ? min_u64(delay_ms, ms_until(group->last_request_ms + idle_ms, now_ms))
                    : delay_ms;
 }
 
@@ -62,17 +58,17 @@ static uint64_t next_primary_work_in_ms(
     if (!has_run_in_this_epoch || storage_has_work(partition, options)) return 0;
     uint64_t delay_ms = core_deadlines_delay_ms(partition, options);
     if (!core_expires_ttl_per_message(partition, options))
-        delay_ms = min_ms(delay_ms, ms_until_oldest_expires(partition, options->ttl_ms));
-    delay_ms = min_ms(delay_ms, core_uploads_delay_ms(partition));
+        delay_ms = min_u64(delay_ms, ms_until_oldest_expires(partition, options->ttl_ms));
+    delay_ms = min_u64(delay_ms, core_uploads_delay_ms(partition));
     MYCO_LIST_EACH (item, &partition->groups) {
         const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
-        delay_ms = min_ms(delay_ms, group_wakeup_delay_ms(group, now_ms));
+        delay_ms = min_u64(delay_ms, group_wakeup_delay_ms(group, now_ms));
     }
     MYCO_LIST_EACH (item, &partition->parked) {
         const struct core_parked_request *request =
             MYCO_CONTAINER(item, struct core_parked_request, link);
         if (request->is_loading || request->awaited_change) return 0;
-        delay_ms = min_ms(delay_ms, ms_until(request->deadline_ms, now_ms));
+        delay_ms = min_u64(delay_ms, ms_until(request->deadline_ms, now_ms));
     }
     return delay_ms;
 }
@@ -88,5 +84,5 @@ uint64_t core_partition_maintenance_delay_ms(const struct core_replica *replica)
     uint64_t delay_ms =
         partition->ids.count_bound || partition->index.subjects ? CLEANUP_INTERVAL_MS : UINT64_MAX;
     if (!myco_shard_is_serving(replica->shard)) return delay_ms;
-    return min_ms(delay_ms, next_primary_work_in_ms(partition, &septum->options));
+    return min_u64(delay_ms, next_primary_work_in_ms(partition, &septum->options));
 }

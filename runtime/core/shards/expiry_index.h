@@ -3,7 +3,8 @@
  * The index divides the positions of myco_table_walk_position() into equal ranges of a few buckets.
  * For each range, it keeps a time before which no key in the range expires. A write can only lower
  * that time, and a scan of the range sets it anew. The times are the leaves of a binary tree, whose
- * other nodes hold the minimum of their children. This takes at most one byte per key. */
+ * other nodes hold the minimum of their children. This takes at most one byte per key, whereas
+ * base/heap.h would take 24 bytes for each key with a TTL. */
 #pragma once
 
 #include <stdint.h>

@@ -2,8 +2,9 @@
 # before it. ../../cmake/check_includes.cmake enforces that. INTERFACE lists the headers that others may include; the
 # other headers are private.
 #
-# A component that must affect an earlier one sets data that the earlier one reads, or registers a hook
-# (common/subsystem.h). New kinds of request: serve/request.h. New conditions on reads and writes: serve/conditions.h.
+# A component affects an earlier one by setting data that the earlier one reads. It learns of events anywhere in the node
+# through the hooks of common/subsystem.h.
+# To add a kind of request, see serve/request.h. To add a condition on reads or writes, see serve/conditions.h.
 
 # ── What every component needs ──
 component(common # The shared context, peers, the event log, and publishing without a wait

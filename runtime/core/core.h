@@ -2,7 +2,7 @@
  * and no Lua or threads, so the same code runs on libuv (node/node.c) and in the simulator
  * (sim/sim.c). Call it only on the loop thread.
  *
- * This header includes the operations of all components. components.cmake shows their order.
+ * This header includes the headers of the node's main operations. components.cmake shows their order.
  *
  * A peer's message is dispatched to a component, which may then send, write to disk or run a
  * callback. A put goes to the shard's primary, which journals and replicates it, and then

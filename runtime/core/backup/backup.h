@@ -42,5 +42,6 @@ void core_backup_pack_store_status(struct myco_core *core, struct msgpack_packer
 /* See myco_backup_async(). */
 void myco_core_backup(
     struct myco_core *core, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* See myco_restore_septum_async(). */
 void core_restore_septum(struct myco_core *core, const char *manifest, const char *septum,
     const char *name, bool replace, unsigned timeout_ms, myco_result_cb cb, void *data);

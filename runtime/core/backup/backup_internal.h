@@ -205,6 +205,7 @@ uint64_t backup_upload_start(struct core_backup *backup, struct backup_upload *u
 void backup_upload_abandon(struct backup_upload *upload);
 void backup_retry_uploads(struct core_backup *backup);
 
+/* backup/upload_batch.c */
 /* Call it before freeing a shard's export. If the upload batch was copying it, skips the shard. */
 void backup_batch_remove_export(struct core_backup *backup, const struct backup_export *export);
 /* Frees the upload batch. The next one starts at the shard where this one ran out of room. */

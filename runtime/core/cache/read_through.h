@@ -5,7 +5,7 @@
 
 struct core_loader;
 
-void core_loaders_close(struct myco_core *core); /* Call it before core_ops_close(). */
+void core_loaders_close(struct myco_core *core); /* Call it before the client stops. */
 /* Fails the gets whose callback data is `caller` with ECANCELED. Their loads continue. */
 void core_loaders_cancel_gets_of_caller(struct myco_core *core, const void *caller);
 

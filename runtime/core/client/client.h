@@ -23,6 +23,10 @@ int core_sharding_evaluate(struct myco_core *core, const char *name,
 void core_ops_retry(struct myco_core *core);
 /* Returns whether a write to `node` still awaits its reply. */
 bool core_ops_has_pending_write_to(struct myco_core *core, uint64_t node);
+/* Tells leaving peers once our writes to them end. */
+void core_ack_leaving_peers(struct myco_core *core);
+/* Returns the septum's state for direct access (created if needed), or NULL if it is unknown. */
+struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum);
 void core_ops_on_response(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
 /* Makes the watch omit values, starting with its next poll. */
@@ -104,7 +108,3 @@ void myco_core_count_keys(struct myco_core *core, uint64_t septum, struct myco_s
 /* Scans one page of keys. `options` is copied, and its field `size` is ignored. */
 void myco_core_scan(struct myco_core *core, uint64_t septum,
     const struct myco_scan_options *options, myco_page_cb cb, void *data);
-/* Tells leaving peers once our writes to them end. */
-void core_ack_leaving_peers(struct myco_core *core);
-/* Returns the septum's state for direct access (created if needed), or NULL if it is unknown. */
-struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum);

@@ -125,7 +125,7 @@ void core_op_finish_or_retry(struct core_op *op, int status, const char *message
 /* Finishes a get, after decoding the value from its stored form. */
 void core_op_finish_get(struct core_op *op, const struct myco_result *result);
 
-/* local_primary.c: serves the operation on this node. It may have been freed on return. */
+/* Serves the operation on this node. It may have been freed on return. */
 void core_op_serve_locally(struct core_op *op);
 
 /* Returns the request for the operation's current attempt, which borrows from the operation. */

@@ -1,5 +1,5 @@
 /* The state that all components of a core share: environment, identity, options, replicated state
- * and peer connections. components.cmake lists what else each component may use. */
+ * and peer connections. components.cmake lists the components. */
 #pragma once
 
 #include "base/list.h"
@@ -80,9 +80,10 @@ struct myco_core {
     const struct core_component *const *components; /* subsystem.h */
     const struct core_request_kind *request_kinds;  /* serve/request.h */
     struct myco_transport_events peer_events;
-    struct myco_deferred refresh, wake_up; /* Any component may schedule them. See below. */
+    struct myco_deferred refresh, wake_up; /* Run by the state refresh, and by activity. */
 
-    /* The state of each component. Only that component can see the definition. */
+    /* The state of each component. Only that component can see the definition, except for `member`,
+     * `shards` and `uploads`, which later components use too. */
     struct core_assembly *assembly;
     struct core_lifecycle *lifecycle;
     struct core_membership_state *member;

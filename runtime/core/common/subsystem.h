@@ -40,7 +40,8 @@ struct core_component {
     void (*free)(struct myco_core *core);
 };
 
-#define CORE_COMPONENT_COUNT 19
+#define CORE_COMPONENT_COUNT                                                                       \
+    19 /* The rows of subsystems.c. A directory has none, one or several. */
 
 /* Calls a hook of every component that sets it, in order. Example: CORE_NOTIFY(core, on_tick). */
 #define CORE_NOTIFY(core, event, ...)                                                              \
@@ -51,7 +52,8 @@ struct core_component {
 
 #define CORE_NOTIFY_REVERSE(core, event)                                                           \
     do {                                                                                           \
-        for (int index_ = CORE_COMPONENT_COUNT; index_-- > 0;) CORE_CALL_HOOK(core, index_, event); \
+        for (int index_ = CORE_COMPONENT_COUNT; index_-- > 0;)                                     \
+            CORE_CALL_HOOK(core, index_, event);                                                   \
     } while (0)
 
 #define CORE_CALL_HOOK(core, index, event, ...)                                                    \

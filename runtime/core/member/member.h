@@ -1,4 +1,4 @@
-/* The member component: this node's cluster, links to peers, health, joining and leaving. */
+/* The member component: this node's cluster, links to peers, and its own health and theirs. */
 #pragma once
 
 #include "consensus/leader/controller.h"
@@ -20,9 +20,6 @@ void core_topology_multicast(const uint64_t *nodes, size_t count, uint8_t type,
     struct myco_buf *payload, int *results, void *data);
 /* Schedules recomputing the topology. Call it when members, voters, labels or its policy change. */
 void core_topology_changed(struct myco_core *core);
-
-/* Describes the temporary error that stalls the journal or the Raft log. Returns false if none. */
-bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t size);
 
 /* A file of the data directory that is replaced as a whole, and read only at startup. */
 struct core_small_file {
@@ -49,6 +46,8 @@ bool core_member_addr(const struct myco_core *core, uint64_t id, struct myco_add
 /* Names the voters missing for a quorum in `text`. Returns false if a leader exists or can win. */
 bool core_voters_missing(struct myco_core *core, char *text, size_t size);
 
+/* Returns whether the node is being declared dead because its port refused a connection. */
+bool core_gossip_port_refused(const struct myco_core *core, uint64_t node);
 void core_gossip_on_member(
     struct myco_core *core, const struct myco_member *current, const struct myco_member *previous);
 bool core_gossip_send_via_transport(uint64_t peer, struct myco_slice bytes, void *core);
@@ -63,20 +62,23 @@ int core_change_gossip_keys(
 
 void core_loop_lag_start_probe(void *core); /* Starts the timer that measures the lag. */
 void core_loop_lag_tick(struct myco_core *core);
+const struct core_lag *core_loop_lag(const struct myco_core *core);
 /* Returns whether the loop has recently lagged enough to endanger a short lease. */
 bool core_lag_is_elevated(const struct myco_core *core);
 /* Returns whether `node` is healthy enough to take over this node's leader roles. */
 bool core_member_is_healthier(struct myco_core *core, uint64_t node);
 
 void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
+/* Describes the temporary error that stalls the journal or the Raft log. Returns false if none. */
+bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t size);
 /* Returns whether a disk write has been waiting for so long that this node's shards must move.
  * env->disk_hung stays set for a while after that. */
 bool core_disk_is_hung(const struct myco_core *core);
-void core_apply_lease_duration(struct myco_core *core); /* Applies the replicated lease duration. */
-void core_pack_lease_and_latency_status(struct myco_core *core, struct msgpack_packer *pack);
 
 /* Returns true for this node, and for members that gossip considers alive or suspect. */
 bool core_member_is_running(struct myco_core *core, uint64_t id);
+/* Returns whether the node is a member that is running, or that may return with its data. */
+bool core_node_may_hold_data(struct myco_core *core, uint64_t node);
 /* Returns whether `id` is in sync for a durable shard, and no other in-sync member is running. */
 bool core_is_last_replica(struct myco_core *core, const struct myco_septum_record *septum,
     const struct myco_shard_record *shard, uint64_t id);
@@ -85,24 +87,9 @@ uint32_t core_count_last_replicas(struct myco_core *core, uint64_t id, const cha
 void core_member_metrics_invalidate(struct myco_core *core);
 
 const char *core_node_name(const struct myco_core *core, uint64_t id); /* "?" if it is unknown. */
-uint64_t core_cluster_id(const struct myco_core *core); /* 0 if the node has no cluster yet. */
 const char *core_admin_address(const struct myco_core *core); /* See myco_core_set_admin_addr(). */
-const struct core_lag *core_loop_lag(const struct myco_core *core);
-/* Returns whether the node is being declared dead because its port refused a connection. */
-bool core_gossip_port_refused(const struct myco_core *core, uint64_t node);
 /* Returns how often the placement policy wants reports of the shards' load, or 0 for never. */
 uint32_t core_load_report_interval_ms(const struct myco_core *core);
-/* Returns whether this node is a primary or a leader, or holds or waits for a lock. */
-bool core_needs_lease(struct myco_core *core);
-
-/* Reads the stored identity, whose ID is 0 if there is none. Blocks. Can fail with ECORRUPT. */
-int myco_identity_read(
-    struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err);
-/* Loads or creates the identity, with a new generation. Blocks. Errors: EWRONGCLUSTER, ECORRUPT. */
-int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
-    struct myco_identity *identity, struct myco_err *err);
-/* Reads the ID of the cluster that the data directory belongs to, which is 0 if unknown. Blocks. */
-int myco_cluster_id_read(struct myco_disk *disk, uint64_t *id, struct myco_err *err);
 
 void myco_core_add_seed_address(struct myco_core *core, const struct myco_addr *addr);
 /* Replaces the list of addresses to join through. `count` is at most MYCO_JOINS_MAX. */
@@ -119,16 +106,33 @@ void myco_core_set_known_members(
     struct myco_core *core, const struct myco_last_run_member *known, unsigned count);
 bool myco_core_is_alone(const struct myco_core *core); /* Gossip knows no other live node. */
 
-/* Changes the length of node leases. See myco_set_lease_async(). */
-void myco_core_set_lease(
-    struct myco_core *core, uint32_t lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
 /* Announces the address at which `pulse` reaches this node, or "" if there is none. */
 void myco_core_set_admin_addr(struct myco_core *core, const char *admin);
 /* Evaluates the active policy of this kind. consensus/state/policy.h describes the input and the
  * result. A policy that fails is rolled back. */
 int myco_core_evaluate_policy(struct myco_core *core, const char *kind, struct myco_slice input,
     struct myco_buf *result, struct myco_err *err);
+
+/* ── Identity and cluster ── */
+
+/* Reads the stored identity, whose ID is 0 if there is none. Blocks. Can fail with ECORRUPT. */
+int myco_identity_read(
+    struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err);
+/* Loads or creates the identity, with a new generation. Blocks. Errors: EWRONGCLUSTER, ECORRUPT. */
+int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
+    struct myco_identity *identity, struct myco_err *err);
+/* Reads the ID of the cluster that the data directory belongs to, which is 0 if unknown. Blocks. */
+int myco_cluster_id_read(struct myco_disk *disk, uint64_t *id, struct myco_err *err);
+uint64_t core_cluster_id(const struct myco_core *core); /* 0 if the node has no cluster yet. */
+
+/* ── Leases ── */
+
+void core_apply_lease_duration(struct myco_core *core); /* Applies the replicated lease duration. */
+/* Returns whether this node is a primary or a leader, or holds or waits for a lock. */
+bool core_needs_lease(struct myco_core *core);
 /* Returns whether the lease is valid, or only suspended for idle mode. For status reports only. */
 bool core_has_lease_or_sleeps(struct myco_core *core);
-/* Returns whether the node is a member that is running, or that may return with its data. */
-bool core_node_may_hold_data(struct myco_core *core, uint64_t node);
+/* Changes the length of node leases. See myco_set_lease_async(). */
+void myco_core_set_lease(
+    struct myco_core *core, uint32_t lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data);
+void core_pack_lease_and_latency_status(struct myco_core *core, struct msgpack_packer *pack);

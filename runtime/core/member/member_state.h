@@ -36,10 +36,6 @@ struct core_lost_file_detector {
     char path[64];           /* The first file that was lost, or "". */
 };
 
-/* small_files.c */
-void core_small_files_tick(struct myco_core *core);
-void core_small_files_close(struct myco_core *core);
-
 struct core_membership_state {
     struct myco_list unsaved_files; /* Defined in small_files.c. */
     struct core_cluster_id_state own_cluster;
@@ -75,12 +71,13 @@ void core_topology_on_election(struct myco_core *core, const struct myco_electio
 /* Returns whether this node lacks a route that it needs to serve, and if so, writes why. */
 bool core_is_cut_off(struct myco_core *core, char *reason, size_t size);
 
+void core_small_files_tick(struct myco_core *core);
+void core_small_files_close(struct myco_core *core);
 void core_keys_close(struct myco_core *core);
 
 bool core_member_is_slow(struct myco_core *core, uint64_t node); /* Lagging loop or disk. */
 
 /* policy_auto_rollback.c: wraps options.policy, so that a policy that fails is rolled back. */
-
 void core_policy_open(struct myco_core *core);
 void core_policy_close(struct myco_core *core);
 

@@ -70,7 +70,7 @@ bool core_store_had_newer_manifest(
 /* Records that this node proposes the new cluster, so its object store needs no verification. */
 void core_store_on_bootstrap(struct myco_core *core, uint64_t cluster);
 
-/* These implement myco_store_claim_async(), _release_async() and myco_restore_septum_async(). */
+/* These implement myco_store_claim_async() and myco_store_release_async(). */
 void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
 void core_store_release(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
 

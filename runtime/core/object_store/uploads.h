@@ -85,48 +85,57 @@ struct core_backup_progress {
     struct myco_chain *chain;
     bool owns_chain, fenced;
 };
-/* Returns whether the backup has the record that this node wrote at `offset` as the primary of
- * `epoch`. `replica` is NULL if that epoch is over. */
-bool backup_has_record(const struct backup_shard_state *uploaded,
-    const struct core_replica *replica, uint64_t epoch, uint64_t offset);
-/* Returns the log offset up to which the shard is backed up, as far as this node knows. */
-uint64_t core_backup_offset(struct myco_core *core, uint64_t septum, uint32_t shard);
-struct myco_object_store *core_backup_store(struct myco_core *core); /* NULL without a store. */
-/* Tells the manifest's writer that `count` objects are unused. Frees `names`, their keys. */
-void core_backup_report_unused_keys(struct myco_core *core, uint32_t count, struct myco_buf *names);
-/* Returns the first value of the counter that this process puts in object keys. It differs in each
- * run, so that a node restored from an old data directory does not overwrite earlier objects. */
-uint64_t core_backup_object_number_base(const struct myco_core *core);
-/* Returns the extra time that a write at level=object may take, given the store's latency. */
-uint64_t core_backup_extra_timeout_ms(const struct myco_core *core);
-/* Returns EUNAVAILABLE or EFULL, with a `reason`, if a level=object septum cannot take writes. */
-int core_backup_check_writable(struct myco_core *core, char *reason, size_t size);
-/* Returns the offset up to which the backup contains this primary's log. */
-uint64_t core_backup_backed_up_offset(const struct core_replica *replica);
-/* Makes the septum's upload due immediately. */
-void backup_upload_now(struct myco_core *core, uint64_t septum);
-/* These record the outcome of an object store request. A run of failures is logged only once. */
-void backup_record_failure(struct myco_core *core, const char *log_message, const char *message);
-void backup_record_success(struct myco_core *core);
-/* Records that data moves from `source` to another shard (see cross_shard_upload_holds.h). Call
- * this after the target has committed the write, and before the source removes the data. */
-void core_backup_record_data_move(struct core_replica *source, uint64_t septum, uint32_t shard);
-/* These send a backup message and free it. `to` may be this node. Broadcasts reach it too. */
-void backup_send(struct myco_core *core, uint64_t to, struct myco_buf *payload);
-uint64_t backup_leader_id(const struct myco_core *core); /* 0 if there is no leader. */
-/* Returns a message that begins with its kind and a u64. */
-struct myco_buf backup_begin_message(uint8_t kind, uint64_t value);
+
+/* ── What is backed up ── */
+
 uint64_t backup_shard_key(uint64_t septum, uint32_t shard);
 uint64_t backup_replica_map_key(const struct core_replica *replica);
 /* Returns NULL if nothing is known about the shard's backup. */
 struct backup_shard_state *backup_find_shard_state(
     const struct myco_core *core, uint64_t septum, uint32_t shard);
-void backup_schedule_uploads(struct myco_core *core); /* Schedules a check for due uploads. */
-/* Returns true if new data cannot reach the backup now, and writes the cause to `reason`. */
-bool backup_are_uploads_blocked(struct myco_core *core, char *reason, size_t size);
-/* Returns the name of a septum that some node is still loading from the backup, or NULL. */
-const char *backup_name_of_septum_being_loaded(const struct myco_core *core);
+/* Returns the log offset up to which the shard is backed up, as far as this node knows. */
+uint64_t core_backup_offset(struct myco_core *core, uint64_t septum, uint32_t shard);
+/* Returns the offset up to which the backup contains this primary's log. */
+uint64_t core_backup_backed_up_offset(const struct core_replica *replica);
+/* Returns whether the backup has the record that this node wrote at `offset` as the primary of
+ * `epoch`. `replica` is NULL if that epoch is over. */
+bool backup_has_record(const struct backup_shard_state *uploaded,
+    const struct core_replica *replica, uint64_t epoch, uint64_t offset);
 /* Returns whether a newer epoch's snapshot may replace a backup that reaches a higher offset. That
  * is allowed below level=disk, where a shard can lose records and resume at a lower offset. */
 bool backup_may_move_end_back(const struct myco_core *core, uint64_t septum);
+/* Returns the name of a septum that some node is still loading from the backup, or NULL. */
+const char *backup_name_of_septum_being_loaded(const struct myco_core *core);
+
+/* ── The store and its health ── */
+
+struct myco_object_store *core_backup_store(struct myco_core *core); /* NULL without a store. */
+/* Returns the first value of the counter that this process puts in object keys. It differs in each
+ * run, so that a node restored from an old data directory does not overwrite earlier objects. */
+uint64_t core_backup_object_number_base(const struct myco_core *core);
+/* Returns the extra time that a write at level=object may take, given the store's latency. */
+uint64_t core_backup_extra_timeout_ms(const struct myco_core *core);
+/* Returns true if new data cannot reach the backup now, and writes the cause to `reason`. */
+bool backup_are_uploads_blocked(struct myco_core *core, char *reason, size_t size);
+/* Returns EUNAVAILABLE or EFULL, with a `reason`, if a level=object septum cannot take writes. */
+int core_backup_check_writable(struct myco_core *core, char *reason, size_t size);
+/* These record the outcome of an object store request. A run of failures is logged only once. */
+void backup_record_failure(struct myco_core *core, const char *log_message, const char *message);
+void backup_record_success(struct myco_core *core);
+
+/* ── Requests to the backup ── */
+
+void backup_schedule_uploads(struct myco_core *core); /* Schedules a check for due uploads. */
+/* Makes the septum's upload due immediately. */
+void backup_upload_now(struct myco_core *core, uint64_t septum);
+/* Records that data moves from `source` to another shard (see backup/cross_shard_upload_holds.h). Call
+ * this after the target has committed the write, and before the source removes the data. */
+void core_backup_record_data_move(struct core_replica *source, uint64_t septum, uint32_t shard);
 void backup_add_move_target(struct myco_map *targets, uint64_t shard);
+/* Tells the manifest's writer that `count` objects are unused. Frees `names`, their keys. */
+void core_backup_report_unused_keys(struct myco_core *core, uint32_t count, struct myco_buf *names);
+uint64_t backup_leader_id(const struct myco_core *core); /* 0 if there is no leader. */
+/* Returns a message that begins with its kind and a u64. */
+struct myco_buf backup_begin_message(uint8_t kind, uint64_t value);
+/* Sends a backup message and frees it. `to` may be this node. */
+void backup_send(struct myco_core *core, uint64_t to, struct myco_buf *payload);

@@ -2,8 +2,13 @@
  * application threads (direct_read_gate.h) both get their answers here.
  *
  * A new condition on writes belongs in core_check_write(), which core_may_buffer_writes() includes.
- * If a higher component decides it, that component keeps its decision in the replica, like `pause`.
- * When a condition begins to hold, call core_gate_close(), because other threads do not poll it. */
+ * Use EUNAVAILABLE or EFULL if the client should retry. If a later component decides the condition,
+ * it keeps its decision in the replica, like `pause`, or in the replicated state if all nodes and
+ * future replicas need it.
+ *
+ * Other threads do not poll the conditions, so call core_gate_close() (direct_reads.h) when one
+ * begins to hold. That logs the writes that they have had acknowledged, and sends their next calls
+ * to the event loop, which reopens the gate once the conditions allow it. */
 #pragma once
 
 #include "core/shards/replicas.h"

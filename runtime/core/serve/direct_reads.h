@@ -90,18 +90,20 @@ void core_gate_open(struct core_replica *replica);
 /* Lets other threads read a replica until its read lease ends. Call again after each renewal. */
 void core_gate_open_replica(struct core_replica *replica);
 /* What other threads read directly: a primary, a replica (stale or leased) or a near cache (hits
- * only). For `time_floor_ms` in the function below, see myco_shard_clock_offset_ms(). */
+ * only). */
 enum core_direct_read_source {
     CORE_GATE_PRIMARY,
     CORE_GATE_STALE_REPLICA,
     CORE_GATE_NEAR,
     CORE_GATE_REPLICA
 };
-/* Call it on every tick until the gate is closed, because `until_ns` is converted to CPU cycles. */
+/* Call it on every tick until the gate is closed, because `until_ns` is converted to CPU cycles.
+ * For `time_floor_ms`, see myco_shard_clock_offset_ms(). */
 void core_gate_open_for_stale_reads(struct myco_core *core, uint64_t septum, uint32_t shard,
     struct myco_table *table, enum core_direct_read_source kind, uint64_t time_floor_ms,
     uint64_t until_ns);
-/* Stops reads by other threads. Call it before the table is freed or another node can write. */
+/* Stops reads and writes by other threads. Call it before the table is freed or another node can
+ * write. */
 void core_gate_close(struct core_replica *replica);
 void core_gate_close_by_index(struct myco_core *core, uint64_t septum, uint32_t shard);
 /* Like core_gate_close(), but never calls the shard, so the shard's `closed` callback can use

@@ -1,14 +1,13 @@
-/* Background work on a node's replicas: expiry and compaction. replication/maintenance.c
+/* Background work on a node's replicas: expiry, eviction and defragmentation. replication/maintenance.c
  * visits the replicas. */
 #pragma once
 
 #include "core/common/context.h"
 #include "core/shards/expiry_index.h"
 
-#define CORE_ACTIVE_AFTER_LAST_USE_MS                                                              \
-    2000 /* An unused replica is still maintained for this long. */
+/* An unused replica is still maintained for this long. */
+#define CORE_ACTIVE_AFTER_LAST_USE_MS 2000
 
-/* maintenance.c */
 void core_maintenance_open(struct myco_core *core);
 void core_maintenance_stop(struct myco_core *core);
 void core_update_key_count(struct core_replica *replica, uint64_t keys); /* For the metrics. */

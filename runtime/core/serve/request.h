@@ -2,8 +2,10 @@
  *
  * To add a kind of request:
  * 1. Give it a number in `enum myco_request`, and if needed a struct in `union core_request_fields`.
- * 2. Write its handler in the component that owns the feature, and send it with core_op_new().
- * 3. Add its row to the table in core/request_kinds.c. */
+ * 2. In the component that owns the feature, write its handler, and its sender with core_op_new().
+ *    A handler writes with core_log_write() or core_log_group(), which check the conditions of
+ *    conditions.h. If the usual retries do not fit, also write a `struct core_retry_rule`.
+ * 3. Add its row to core/request_kinds.c, with a new cluster feature (wire/feature.h). */
 #pragma once
 
 #include "core/serve/serve.h"
@@ -95,8 +97,8 @@ typedef int core_request_handler(struct core_replica *replica, const struct core
 
 enum {
     CORE_KIND_WRITES = 1 << 0, /* It always writes. For other kinds, the sender sets `is_write`. */
-    CORE_KIND_SPANS_SHARDS = 1 << 1, /* It uses several shards of one primary. */
-    CORE_KIND_HAS_ORDERS = 1 << 2,   /* Further orders follow its write ID (write_receipts.h). */
+    CORE_KIND_SPANS_SHARDS = 1 << 1,     /* It uses several shards of one primary. */
+    CORE_KIND_HAS_ORDERS = 1 << 2,       /* It orders several keys (write_receipts.h). */
     CORE_KIND_NEEDS_NO_RECEIPT = 1 << 3, /* It can be repeated, or has a protocol of its own. */
     CORE_KIND_PASSES_UNSETTLED = 1 << 4, /* It does not wait for writes with an unknown outcome. */
     CORE_KIND_WRITES_STREAMS = 1 << 5,   /* It may write to a septum that is a stream. */
@@ -138,7 +140,7 @@ void core_request_reject(
 /* Serves the request of a peer. */
 void core_serve_request(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
-/* The handlers of this component. */
+/* Handlers of this component. The others are declared beside the formats of their requests. */
 core_request_handler core_serve_get_request, core_serve_put_or_delete; /* serve.c */
 core_request_handler core_serve_change; /* Its value is a change (atomic_update.h). */
 /* Its value is a list of independent changes (batch_codec.h), each of which has an order. */

@@ -140,6 +140,8 @@ struct core_replica *core_replica_find(struct myco_core *core, uint64_t septum, 
 bool core_replica_uses_journal(const struct core_replica *replica); /* True unless memory-only. */
 uint32_t core_primary_count(struct myco_core *core);
 
+/* Writes a note to disk that the journal may have lost acknowledged writes. */
+void core_mark_journal_incomplete(struct myco_core *core);
 /* Returns whether a primary handover is proposed. The successor may then already be serving. */
 bool core_handover_is_proposed(const struct core_replica *replica);
 
@@ -153,14 +155,12 @@ bool core_disk_below_reserve(const struct myco_core *core); /* If so, streams re
 
 /* How long after joining a restarted node waits to compare with every in-sync replica. */
 #define CORE_REPLICA_COMPARE_WAIT_MS 10000
-/* Writes a note to disk that the journal may have lost acknowledged writes. */
-void core_mark_journal_incomplete(struct myco_core *core);
 
 /* journal_snapshot_writer.c */
+void core_snapshots_open(struct myco_core *core);
+void core_snapshots_close(struct myco_core *core);
 /* Cancels all snapshots. Call it before the journal is closed. */
 void core_snapshots_stop(struct myco_core *core);
 void core_snapshot_schedule(struct core_replica *replica); /* Queues a snapshot for the journal. */
-void core_snapshots_open(struct myco_core *core);
-void core_snapshots_close(struct myco_core *core);
 bool core_snapshot_is_due(const struct core_replica *replica);
 void core_snapshot_cancel(struct core_replica *replica);

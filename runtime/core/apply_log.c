@@ -10,7 +10,6 @@
 #include "core/inspect/event_sources.h"
 #include "core/member/member.h"
 #include "core/replication/replication.h"
-#include "core/shards/replicas.h"
 #include "route/route.h"
 
 static void send_raft(uint64_t to, bool bulk, struct myco_buf *payload, void *data)

@@ -9,7 +9,6 @@
 #include "core/cache/read_through.h"
 #include "core/client/client.h"
 #include "core/common/subsystem.h"
-#include "core/election/election.h"
 #include "core/invariants.h"
 #include "core/lifecycle/idle_sleep.h"
 #include "core/lifecycle/lifecycle.h"

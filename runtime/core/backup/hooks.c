@@ -2,7 +2,6 @@
 #include "core/common/subsystem.h"
 
 #include "core/backup/maintenance.h"
-#include "core/backup/upload_backlog.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/shards/active_replicas.h"
 

@@ -13,11 +13,9 @@
 #include <stdio.h>
 
 #include "core/backup/backup_internal.h"
-#include "core/object_store/same_store_proof.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
-#include "store/shard_compare.h"
 
 #define ACK_TIMEOUT_MS   4000 /* Below the default call timeout, so callers learn the reason. */
 

@@ -24,7 +24,6 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
-#include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 #include "platform/text.h"

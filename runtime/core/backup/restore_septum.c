@@ -6,7 +6,6 @@
 #include "core/capacity/free_space_report.h"
 #include "core/election/election.h"
 #include "core/object_store/manifest_source.h"
-#include "core/object_store/same_store_proof.h"
 
 #define MIB (1024.0 * 1024.0)
 

@@ -15,7 +15,6 @@
 #include "core/bus/bus_internal.h"
 #include "core/bus/service_registration.h"
 #include "core/client/client.h"
-#include "store/key_range.h"
 #include "stream/pubsub/bus.h"
 
 #define SERVICE_OFFERS_MAX 10000

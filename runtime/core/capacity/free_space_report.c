@@ -4,7 +4,6 @@
 #include "core/capacity/free_space_report.h"
 
 #include "consensus/leader/command_submission.h"
-#include "consensus/leader/controller.h"
 #include "core/serve/memory_pressure.h"
 #include "core/serve/serve.h"
 #include "core/shards/active_replicas.h"

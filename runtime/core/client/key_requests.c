@@ -2,7 +2,6 @@
 #include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/serve/atomic_update.h"
-#include "core/serve/batch_codec.h"
 
 static void start_keyed_op(struct core_op *op, struct myco_slice key)
 {

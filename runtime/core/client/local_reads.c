@@ -19,7 +19,6 @@
 #include "core/serve/atomic_update.h"
 #include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
-#include "core/serve/scan.h"
 #include "core/serve/serve.h"
 #include "core/serve/value_compression.h"
 #include "core/shards/active_replicas.h"

@@ -8,8 +8,6 @@
 #include "core/client/write_order.h"
 #include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
-#include "core/serve/load_leases_and_invalidation.h"
-#include "core/serve/scan.h"
 #include "core/serve/write_receipts.h"
 
 #define SEQUENCE_SKIP_MAX (UINT64_C(1) << 60) /* No clock or peer may use up the numbers. */

@@ -6,7 +6,6 @@
 #include "core/client/write_attempts.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/write_receipts.h"
-#include "store/container.h"
 
 #define CORE_EACH_TURN(turn, op)                                                                   \
     for (struct core_write_turn *turn = (op)->turns; turn; turn = turn->next_of_op)

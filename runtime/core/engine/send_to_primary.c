@@ -2,7 +2,6 @@
  * primary, read-only commands are served immediately, without creating an operation. */
 #include "base/hash.h"
 #include "core/client/op.h"
-#include "core/client/write_attempts.h"
 #include "core/engine/commands.h"
 #include "core/engine/engine.h"
 #include "core/serve/expiry_barrier.h"

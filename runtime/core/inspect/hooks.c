@@ -5,7 +5,6 @@
 #include "core/inspect/event_sources.h"
 #include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
-#include "core/serve/trace.h"
 
 static void open_component(struct myco_core *core)
 {

@@ -4,7 +4,6 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/recent_failures.h"
 #include "core/inspect/inspect.h"
-#include "core/lifecycle/idle_sleep.h"
 #include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
 #include "core/outbox/outbox.h"

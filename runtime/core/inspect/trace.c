@@ -7,8 +7,6 @@
 #include "core/inspect/inspect_internal.h"
 #include "core/inspect/status.h"
 #include "core/member/member.h"
-#include "core/serve/serve.h"
-#include "core/shards/replicas.h"
 
 void core_trace_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
 {

@@ -7,7 +7,6 @@
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/member/adaptive_latency.h"
 #include "core/replication/replication.h"
-#include "core/shards/replicas.h"
 #include "store/shard_read_lease.h"
 
 #define CHECK_INTERVAL_MS 1000

@@ -8,7 +8,6 @@
 #include "core/election/election.h"
 #include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
-#include "core/shards/replicas.h"
 #include "core/stream/segment_handover.h"
 
 /* Finds a member by ID (16 hex digits) or by name. Among several with one name, it prefers a

@@ -24,7 +24,6 @@
 #include "core/election/election.h"
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/serve/request.h"
-#include "core/serve/serve.h"
 
 enum { SLEEP_READY = 16, SLEEP_START, WAKE_UP }; /* A message is one u8. */
 

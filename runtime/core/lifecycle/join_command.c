@@ -6,7 +6,6 @@
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/replication/replication.h"
-#include "core/shards/replicas.h"
 
 #define REPEAT_JOIN_AFTER_MS 3000
 

@@ -8,8 +8,6 @@
 #include "core/member/adaptive_latency.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/replication/replication.h"
-#include "core/serve/maintenance.h"
-#include "core/shards/replicas.h"
 
 #define STALLED_AFTER_MS 3000 /* A leader of this version resends missing entries sooner. */
 #define LOG_INTERVAL_MS  5000 /* Between log messages about why the node is not ready. */

@@ -3,7 +3,6 @@
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "core/member/member_state.h"
-#include "core/shards/replicas.h"
 
 bool core_gossip_send_via_transport(uint64_t peer, struct myco_slice bytes, void *data)
 {

@@ -14,7 +14,6 @@
 
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
-#include "core/backup/backup.h"
 #include "core/election/election.h"
 #include "core/member/member.h"
 #include "core/object_store/manifest_source.h"

@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/backup/backup.h"
 #include "core/common/subsystem.h"
 #include "core/object_store/uploads.h"
 #include "core/outbox/outbox.h"
@@ -12,7 +11,6 @@
 #include "core/serve/direct_reads.h"
 #include "core/serve/direct_writes.h"
 #include "core/serve/maintenance.h"
-#include "core/serve/table_scan.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/stream.h"

@@ -13,7 +13,6 @@
  * A new primary restarts a resharding, so during resharding a primary moves only if it must. */
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
-#include "consensus/state/replica_sets.h"
 #include "core/backup/backup.h"
 #include "core/member/member.h"
 #include "core/replication/replication_internal.h"

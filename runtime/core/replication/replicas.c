@@ -7,7 +7,6 @@
 #include "core/client/client.h"
 #include "core/common/subsystem.h"
 #include "core/election/election.h"
-#include "core/member/member.h"
 #include "core/outbox/outbox.h"
 #include "core/replication/rebalance_throttle.h"
 #include "core/replication/replica_compare.h"

@@ -7,7 +7,6 @@
 
 #include "base/hash.h"
 #include "base/system_files.h"
-#include "core/member/member.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/serve.h"

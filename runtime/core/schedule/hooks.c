@@ -3,7 +3,6 @@
 
 #include "core/schedule/requeue_at_shutdown.h"
 #include "core/schedule/schedule_internal.h"
-#include "core/shards/replicas.h"
 
 static void on_timer(void *data)
 {

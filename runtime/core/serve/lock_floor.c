@@ -1,6 +1,5 @@
 #include "core/serve/lock_floor.h"
 
-#include "core/common/context.h"
 #include "core/shards/replicas.h"
 #include "store/shard_lock_floor.h"
 

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "core/shards/replicas.h"
-#include "store/btree.h"
 #include "store/container.h"
 
 enum { IS_READ_ONLY = 1, HAS_OFFSET = 2, DELETES_ABSENT = 4 };

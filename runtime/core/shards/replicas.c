@@ -1,7 +1,6 @@
 /* Finds this node's replicas, and holds what they share. */
 #include "core/shards/replicas.h"
 #include "core/common/subsystem.h"
-#include "store/journal.h"
 #include "store/journal_loss_check.h"
 
 uint64_t core_journal_stream_id(uint64_t septum, enum myco_durability_level level, uint32_t index)

@@ -49,6 +49,9 @@ typedef void (*chain_step_fn)(struct chain_task *task);
 /* One asynchronous operation on the sequence of manifests (the chain). Each step sends one request
  * to the store and names the next step; the last calls myco__chain_finish(). If the chain is freed
  * first, the task only waits for the store's response. */
+/* How a cleanup deletes a batch of keys. After a failed batch, it falls back to the next method. */
+enum chain_delete_method { DELETE_IN_ONE_REQUEST, DELETE_CONCURRENTLY, DELETE_ONE_AT_A_TIME };
+
 struct chain_task {
     struct myco_list link;
     struct myco_chain *chain; /* NULL once the chain is freed. */
@@ -83,8 +86,8 @@ struct chain_task {
     struct myco_backup_object_provenance *origins; /* For a write: one per object of `manifest`. */
     uint64_t checkpoint_seq; /* write: the sequence of the last full manifest */
     char **keys_to_delete;   /* Cleanup: the keys to delete. The already deleted ones come first. */
-    size_t delete_count, deleted_count, batch_size;
-    bool deletes_one_at_a_time;
+    size_t delete_count, deleted_count, batch_size, deletes_in_flight;
+    enum chain_delete_method delete_method;
 };
 
 /* chain_task.c */

@@ -168,16 +168,26 @@ static void on_done(int status, const char *message, void *data)
     if (record_store_response(task, status, message)) task->next(task);
 }
 
+static void on_object_deleted(int status, const char *message, void *data)
+{
+    struct chain_task *task = data;
+    if (status) task->status = status;
+    if (--task->deletes_in_flight == 0) on_done(task->status, message, task);
+}
+
 void myco__chain_delete_objects(
     struct chain_task *task, const char *const *keys, size_t count, chain_step_fn next)
 {
     struct myco_object_store *store = task->chain->store;
     task->next = next;
     task->request_in_flight = true;
-    if (count == 1)
-        store->ops->del(store, keys[0], on_done, task);
-    else
+    if (count > 1 && task->delete_method == DELETE_IN_ONE_REQUEST) {
         store->ops->del_many(store, keys, count, on_done, task);
+        return;
+    }
+    task->status = 0;
+    task->deletes_in_flight = count;
+    for (size_t i = 0; i < count; i++) store->ops->del(store, keys[i], on_object_deleted, task);
 }
 
 static void add_listed_key(struct chain_task *task, const struct myco_object_info *info)

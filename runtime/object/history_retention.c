@@ -13,6 +13,7 @@
 #include "object/chain_private.h"
 
 #define DELETE_FAILURES_MAX         8 /* A cleanup stops after this many refused deletes. */
+#define CONCURRENT_DELETES_MAX      8
 #define WINDOW_MIN_MS               (60 * 1000)
 #define FORCED_THINNING_INTERVAL_MS (10 * 60 * 1000)
 
@@ -362,14 +363,24 @@ static void on_batch_deleted(struct chain_task *task)
             task->keys_to_delete[task->deleted_count++] = key;
         }
     } else if (task->batch_size > 1) {
-        task->deletes_one_at_a_time =
-            true; /* The store lacks batch deletes, or refused some keys. */
+        task->delete_method++; /* The store lacks batch deletes, or refused some keys. */
     } else {
         myco_text_copy(task->put_error_message, sizeof task->put_error_message, task->message);
         task->retry_count++;
         task->index++;
     }
     delete_next_batch(task);
+}
+
+/* Nodes upload objects concurrently, so deleting one at a time would fall behind without bound.
+ * Manifests are written one at a time, and the order of their deletion matters. */
+static size_t next_batch_size_max(const struct chain_task *task)
+{
+    uint64_t epoch, sequence;
+    if (task->delete_method == DELETE_IN_ONE_REQUEST) return MYCO_OBJECT_BATCH_MAX;
+    bool is_manifest =
+        myco_manifest_key_parse(task->keys_to_delete[task->index], &epoch, &sequence);
+    return is_manifest || task->delete_method == DELETE_ONE_AT_A_TIME ? 1 : CONCURRENT_DELETES_MAX;
 }
 
 static void delete_next_batch(struct chain_task *task)
@@ -379,8 +390,8 @@ static void delete_next_batch(struct chain_task *task)
         forget_deleted_objects(task);
         return;
     }
-    task->batch_size = deletes_left < MYCO_OBJECT_BATCH_MAX ? deletes_left : MYCO_OBJECT_BATCH_MAX;
-    if (task->deletes_one_at_a_time || !task->chain->store->ops->del_many) task->batch_size = 1;
+    size_t size_max = next_batch_size_max(task);
+    task->batch_size = deletes_left < size_max ? deletes_left : size_max;
     myco__chain_delete_objects(task, (const char *const *)task->keys_to_delete + task->index,
         task->batch_size, on_batch_deleted);
 }
@@ -404,6 +415,7 @@ void myco_chain_sweep(struct myco_chain *chain, const struct myco_object_info *i
     myco_free(sweep.manifests);
     myco_free(sweep.groups);
     if (task->delete_count) {
+        if (!chain->store->ops->del_many) task->delete_method = DELETE_CONCURRENTLY;
         delete_next_batch(task);
         return;
     }

@@ -147,24 +147,39 @@ static void on_listed(
     pending--;
 }
 
-/* Writes about one segment per publish, without a pause long enough for the list to settle. */
-static void old_segments_are_deleted(unsigned seconds, unsigned pause_ms)
+/* Lists the segment objects into `object_count`. Returns how many of them the stream uses. */
+static size_t list_segment_objects(void)
 {
     size_t kept = 0;
-    start(true, "size=256KiB memory=64KiB", true);
-    struct myco_env *env = myco_sim_env(sim, 0);
-    for (uint64_t end_ms = myco_now_ms(env) + seconds * 1000; myco_now_ms(env) < end_ms;) {
-        publish(1, 1, 33000);
-        myco_sim_run_for(sim, pause_ms);
-    }
-    myco_sim_run_for(sim, 1000);
     struct myco_object_store *store = core_backup_store(kit.core);
+    myco_sim_run_for(sim, 1000);
     pending++;
     store->ops->list(store, "t/", on_listed, &kept);
     await_answers();
-    uint64_t written = kit.core->streams->storage.segment_counter;
-    ok(object_count < written / 2, "old segments are deleted during writes: %zu of %llu are left",
-        object_count, (unsigned long long)written);
+    return kept;
+}
+
+/* Writes about 20 segments per second, which leaves more garbage than the store can delete with one
+ * request at a time. A segment waits up to 60 s for the primary's listing, and then for two of the
+ * leader's checks, so the store holds the segments of up to 190 s, however long the load lasts. */
+static void old_segments_are_deleted(void)
+{
+    const unsigned round_count = 12, round_s = 100, lag_max_s = 360;
+    size_t kept = 0, peak = 0;
+    start(true, "size=256KiB memory=64KiB", true);
+    struct myco_env *env = myco_sim_env(sim, 0);
+    for (unsigned round = 0; round < round_count; round++) {
+        for (uint64_t end_ms = myco_now_ms(env) + round_s * 1000; myco_now_ms(env) < end_ms;) {
+            publish(1, 1, 33000);
+            myco_sim_run_for(sim, 50);
+        }
+        kept = list_segment_objects();
+        printf("# %zu segment objects after %u s\n", object_count, (round + 1) * round_s);
+        if (object_count > peak) peak = object_count;
+    }
+    uint64_t lag_s = peak * round_count * round_s / kit.core->streams->storage.segment_counter;
+    ok(lag_s <= lag_max_s, "deletion of old segments keeps pace with writes: %llu s behind",
+        (unsigned long long)lag_s);
     ok(kept > 0 && kept == shard(0)->partition->storage.segments.run_count,
         "the stream's own segments stay");
     myco_sim_free(sim);
@@ -226,7 +241,7 @@ static void uploads_reach_every_shard(void)
 int main(void)
 {
     retention_keeps_pace();
-    old_segments_are_deleted(800, 50); /* Deletion follows about 200 s behind. */
+    old_segments_are_deleted();
     snapshot_keeps_pace();
     uploads_reach_every_shard();
     return plan_done();

@@ -138,7 +138,9 @@
         "Lets writes return their real result after a failover, and keeps the writes to a key "    \
         "in order when they are retried")                                                          \
     X(INTACT_COPIES, 65, 1, "intact_copies",                                                       \
-        "Lets nodes keep and repair the last copies of stream segments, and erase messages")
+        "Lets nodes keep and repair the last copies of stream segments, and erase messages")       \
+    X(CLIENT_NODES, 66, 1, "client_nodes",                                                         \
+        "Adds client nodes, which use the cluster without storing data or voting")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -125,6 +125,19 @@ struct myco_core {
     struct myco_err failure; /* The reason, if `failed` is set. */
 };
 
+/* Returns whether this is a client node, which has no data, vote or directory. */
+static inline bool core_is_client_node(const struct myco_core *core)
+{
+    return myco_generation_is_client(core->identity.generation);
+}
+
+/* Returns whether the cluster has an object store. A client node has no access to it. */
+static inline bool core_cluster_has_store(const struct myco_core *core)
+{
+    return core_is_client_node(core) ? core->state->store.bound_incarnation != 0
+                                     : core->options.store != NULL;
+}
+
 /* Fails the node permanently: it applies no more commands, and the host is notified. */
 void core_fail_node_permanently(struct myco_core *core, int status, const char *message);
 /* Fails with ECLOSED if the node has failed permanently, and names the cause in `err`. */

@@ -121,5 +121,7 @@ int myco_bus_publish_deduplicated(struct myco_bus *bus, const struct myco_msg *m
 void myco_bus_receive(struct myco_bus *bus, uint64_t from, uint8_t type, struct myco_slice payload);
 void myco_bus_peer_up(struct myco_bus *bus, uint64_t node);
 void myco_bus_peer_down(struct myco_bus *bus, uint64_t node); /* Forgets its subscriptions. */
+void myco_bus_forget_peer(
+    struct myco_bus *bus, uint64_t node); /* It is down, and will not return. */
 /* Calls `done` once each connected peer has acknowledged our subscriptions, or disconnected. */
 void myco_bus_flush_subscriptions(struct myco_bus *bus, void (*done)(void *data), void *data);

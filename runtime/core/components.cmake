@@ -28,8 +28,7 @@ component(serve # The primary admits and executes a request
             memory_pressure.h name_binding.h post_commit_events.h producer_marks.h replica_reads.h request.h scan.h
             serve.h shard_positions.h table_scan.h trace.h value_compression.h write_behind_backlog.h write_receipts.h)
 component(client # Any node routes a request, and retries it
-  INTERFACE cache_request_builders.h client.h direct_calls.h op.h operation_latency.h recent_failures.h
-            write_attempts.h)
+  INTERFACE cache_request_builders.h client.h direct_calls.h op.h operation_latency.h recent_failures.h)
 
 # ── Services that are built on shards ──
 component(cache # Read-through and write-behind

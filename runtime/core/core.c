@@ -261,6 +261,7 @@ static void start_gossip(struct myco_core *core)
             .on_duplicate_id = on_duplicate_identity,
             .send_tcp = core_gossip_send_via_transport,
             .accepts_member = core_cluster_admits_member,
+            .shares_cluster = core_cluster_is_shared_with,
             .data = core});
     core->env->on_datagram_data = core;
     core->env->on_datagram = on_datagram;

@@ -14,7 +14,8 @@
  * the other as dead, and members need time to refute.
  *
  * Dead and departed members are kept as tombstones for `forget_ms`, so that late messages do not
- * revive them. Records carry their age, so that two nodes do not trade a tombstone forever. */
+ * revive them. Records carry their age, so that two nodes do not trade a tombstone forever. When
+ * there are many, the table stops growing: a new live member displaces the oldest tombstone. */
 #include "gossip/swim_private.h"
 
 #include <string.h>
@@ -207,11 +208,27 @@ static void apply_update(struct myco_swim *swim, struct myco__member *member,
     myco_free(old_details);
 }
 
-/* Returns whether to add an unknown member. Skips a long-dead one, which is soon forgotten. */
-static bool should_add_member(struct myco_swim *swim, const struct myco__member_update *record)
+static struct myco__member *oldest_tombstone(const struct myco_swim *swim)
 {
+    struct myco__member *oldest = NULL;
+    MYCO_MAP_EACH (struct myco__member, member, &swim->members) {
+        if (myco__member_is_live(member)) continue;
+        if (!oldest || member->pub.changed_ms < oldest->pub.changed_ms) oldest = member;
+    }
+    return oldest;
+}
+
+/* Returns whether to add an unknown member, and makes room for it. Skips a long-dead one, which is
+ * soon forgotten. */
+static bool admit_new_member(struct myco_swim *swim, const struct myco__member_update *record)
+{
+    size_t tombstones = swim->state_counts[MYCO_MEMBER_DEAD] + swim->state_counts[MYCO_MEMBER_LEFT];
+    bool is_crowded = tombstones >= MYCO__TOMBSTONES_MAX ||
+                      (tombstones && swim->members.count == MYCO__MEMBERS_MAX);
     if (!record->has_member_details) return false;
-    if (record->state >= MYCO_MEMBER_DEAD && record->age_ms >= swim->forget_ms / 2) return false;
+    if (record->state >= MYCO_MEMBER_DEAD && (is_crowded || record->age_ms >= swim->forget_ms / 2))
+        return false;
+    if (is_crowded) myco__members_drop(swim, oldest_tombstone(swim));
     if (swim->members.count < MYCO__MEMBERS_MAX) return true;
     MYCO_ERROR(swim->env->log, "gossip", "ignoring a new member: the cluster has too many members",
         "name=%s max=%d", record->name, MYCO__MEMBERS_MAX);
@@ -222,7 +239,7 @@ static bool should_add_member(struct myco_swim *swim, const struct myco__member_
 static void add_member(
     struct myco_swim *swim, const struct myco__member_update *record, bool should_gossip)
 {
-    if (!should_add_member(swim, record)) return;
+    if (!admit_new_member(swim, record)) return;
     struct myco__member *member = myco_alloc(sizeof(*member));
     member->pub.id = record->id;
     member->pub.state = MYCO_MEMBER_ALIVE;
@@ -321,12 +338,9 @@ static void confirm_suspicion(
     if (has_new_accuser) myco__queue_add(swim, member);
 }
 
-/* Asks accepts_member whether the member is in this cluster. Partial records are always
- * accepted. */
-static bool is_member_accepted(struct myco_swim *swim, const struct myco__member_update *record)
+struct myco_member myco__member_of_update(const struct myco__member_update *record)
 {
-    if (!swim->events.accepts_member || !record->has_member_details) return true;
-    struct myco_member candidate = {.id = record->id,
+    return (struct myco_member){.id = record->id,
         .generation = record->generation,
         .incarnation = record->incarnation,
         .state = record->state,
@@ -334,6 +348,14 @@ static bool is_member_accepted(struct myco_swim *swim, const struct myco__member
         .name = record->name,
         .meta = record->meta.data,
         .meta_size = (uint16_t)record->meta.size};
+}
+
+/* Asks accepts_member whether the member is in this cluster. Partial records are always
+ * accepted. */
+static bool is_member_accepted(struct myco_swim *swim, const struct myco__member_update *record)
+{
+    if (!swim->events.accepts_member || !record->has_member_details) return true;
+    struct myco_member candidate = myco__member_of_update(record);
     return swim->events.accepts_member(&candidate, swim->events.data);
 }
 

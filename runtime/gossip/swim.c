@@ -12,6 +12,7 @@
  *   network partition               dead members are contacted again, one per second (sync.c)
  *   all nodes restarted             generations (members.c)
  *   copied data directory           on_duplicate_id
+ *   this node's address was reused  datagrams for its former owner are ignored (addressing.c)
  *   ping from an unknown peer       its member list is requested
  *   forged or replayed datagram     encryption (datagram_encryption.c); without a key, there is no defence
  *   UDP blocked, but TCP open       probes and lists use the TCP connection (failure_detection.c) */
@@ -285,6 +286,11 @@ static void receive_decrypted(struct myco_swim *swim, const struct myco__swim_pa
             "the gossip datagram was encrypted by a node other than its stated sender");
     } else if (header.id == swim->self.pub.id) {
         handle_datagram_from_own_id(swim, from, &header, reader);
+    } else if (!from->tcp_peer && !myco__is_datagram_welcome(swim, header.id, reader)) {
+        char text[MYCO_ADDR_TEXT_MAX];
+        MYCO_DEBUG(swim->env->log, "gossip",
+            "ignored a gossip datagram for a former owner of this node's address", "from=%s",
+            myco_addr_text(&from->addr, text));
     } else {
         const struct myco__member *sender = myco__member_get(swim, header.id);
         if (sender && sender->pub.generation > header.generation) {
@@ -384,6 +390,12 @@ void myco_swim_set_seeds(struct myco_swim *swim, const struct myco_addr *addrs, 
     if (!has_new_seed) return;
     swim->join_due_ms = myco_now_ms(swim->env);
     myco__swim_schedule_timer(swim);
+}
+
+void myco_swim_set_seed_owner(struct myco_swim *swim, const struct myco_addr *addr, uint64_t id)
+{
+    for (unsigned i = 0; i < swim->seed_count; i++)
+        if (myco_addr_equal(&swim->seeds[i].addr, addr)) swim->seeds[i].owner_id = id;
 }
 
 void myco_swim_drop_member(struct myco_swim *swim, uint64_t id)

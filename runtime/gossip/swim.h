@@ -36,8 +36,8 @@ struct myco_member {
 
 struct myco_swim_events {
     /* Another member appeared, or its state, generation, address or metadata changed. `previous` is
-     * NULL for a new member. `current` is NULL when a dead or departed member is forgotten, after
-     * `forget_ms`. It is called synchronously, and may call SWIM functions. */
+     * NULL for a new member. `current` is NULL when a dead or departed member is forgotten.
+     * It is called synchronously, and may call SWIM functions. */
     void (*on_member)(
         const struct myco_member *current, const struct myco_member *previous, void *data);
     /* Reports that another process has this node's ID (the data directory was copied or opened
@@ -51,6 +51,9 @@ struct myco_swim_events {
      * the record is merged. A rejected member is not added, or is removed. `candidate` is borrowed.
      * It must not call SWIM functions. May be NULL. */
     bool (*accepts_member)(const struct myco_member *candidate, void *data);
+    /* Returns whether this node is in a cluster, to which `sender` may belong unless it is NULL.
+     * See addressing.c. It must not call SWIM functions. If NULL, all datagrams are handled. */
+    bool (*shares_cluster)(const struct myco_member *sender, void *data);
     void *data;
 };
 
@@ -93,6 +96,9 @@ struct myco_swim_rejected_datagram {
 const struct myco_swim_rejected_datagram *myco_swim_rejected_datagram(const struct myco_swim *swim);
 /* Replaces all seed addresses with up to MYCO_SWIM_SEEDS_MAX others. New ones are contacted now. */
 void myco_swim_set_seeds(struct myco_swim *swim, const struct myco_addr *addrs, unsigned count);
+/* Marks a seed as the last known address of member `id`, so that an unrelated node there does not
+ * respond. With 0, any node is welcome again. */
+void myco_swim_set_seed_owner(struct myco_swim *swim, const struct myco_addr *addr, uint64_t id);
 /* Returns whether a seed node may still respond. Each seed is tried four times, a second apart. */
 bool myco_swim_awaits_seeds(const struct myco_swim *swim);
 /* While a lookup of seed addresses is pending, myco_swim_awaits_seeds() is true. */

@@ -6,6 +6,7 @@
  *   failure_detection.c            direct and indirect probes, and the local health score
  *   broadcast_queue.c  updates that are piggybacked on other datagrams
  *   sync.c             full-state sync: joining, anti-entropy, reconnecting to dead members
+ *   addressing.c       datagrams that are meant for a former owner of this node's address
  *   codec.c            the wire format
  *
  * All memory that a peer can cause to be allocated is bounded by the constants below. */
@@ -20,7 +21,8 @@
 /* After this many TCP-only acks in a row, UDP counts as blocked. */
 #define MYCO__TCP_ONLY_ACKS_MAX      3
 #define MYCO__MEMBERS_MAX            4096 /* Further members are rejected and logged. */
-#define MYCO__ACCUSERS_MAX           4    /* Nodes recorded per suspicion: the first, and 3 more. */
+#define MYCO__TOMBSTONES_MAX         256 /* From this many on, each new member displaces the oldest. */
+#define MYCO__ACCUSERS_MAX           4 /* Nodes recorded per suspicion: the first, and 3 more. */
 #define MYCO__TRANSMITS_MAX          32
 #define MYCO__PROBES_MAX             8
 #define MYCO__INDIRECT_PROBES_MAX    64
@@ -101,7 +103,8 @@ struct myco__indirect_probe { /* A probe that another node has asked this node t
 
 struct myco__seed {
     struct myco_addr addr;
-    bool is_self; /* This address turned out to be the node's own, so it is not tried again. */
+    bool is_self;      /* This address turned out to be the node's own, so it is not tried again. */
+    uint64_t owner_id; /* If not 0, the address is only remembered as that of this member. */
     uint8_t attempt_count; /* Counts up to MYCO__SEED_JOIN_ATTEMPTS_MAX. */
 };
 
@@ -154,6 +157,9 @@ struct myco_swim {
     struct myco_keyring *keyring; /* May be NULL. */
 };
 
+/* Returns whether to handle a well-formed datagram, whose messages `reader` has (addressing.c). */
+bool myco__is_datagram_welcome(struct myco_swim *swim, uint64_t sender, struct myco_reader reader);
+
 /* codec.c */
 
 #define MYCO__SWIM_MAGIC   0x4743594du /* "MYCG" */
@@ -202,6 +208,8 @@ bool myco__encode_member(struct myco_swim *swim, const struct myco__member *memb
 
 /* Returns the member with this ID, or NULL if the ID is unknown or is this node's own. */
 struct myco__member *myco__member_get(const struct myco_swim *swim, uint64_t id);
+/* Returns the member that a full record describes. It borrows from the record. */
+struct myco_member myco__member_of_update(const struct myco__member_update *record);
 bool myco__member_is_live(const struct myco__member *member); /* Alive or suspect. */
 size_t myco__live_member_count(const struct myco_swim *swim); /* Includes this node. */
 /* If `record` is from another process with this node's ID, reports that and returns true. */

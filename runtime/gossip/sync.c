@@ -1,6 +1,6 @@
 /* Full-state sync, which lets a node join, repairs lost gossip, and heals partitions.
  *
- *   A → B   SYNC request, with the digest of A's list and A's own record
+ *   A → B   SYNC request, with the digest of A's list, A's own record, and B's unless B is a seed
  *   B → A   equal digests:  SYNC reply, and nothing more
  *           otherwise:      SYNC reply + want, B's list      in as many datagrams as needed,
  *   A → B                   SYNC reply, A's list             each complete in itself
@@ -46,7 +46,7 @@ void myco__sync_request_members(
 {
     begin_sync(swim, MYCO__SYNC_REQUEST, myco__members_digest(swim));
     myco__encode_member(swim, &swim->self, true);
-    if (member && member->pub.state != MYCO_MEMBER_ALIVE) myco__encode_member(swim, member, false);
+    if (member) myco__encode_member(swim, member, false); /* Names the target (addressing.c). */
     if (member && !to->tcp_peer && myco__send_tcp(swim, member->pub.id)) return;
     myco__send_via_udp_or_tcp(swim, to);
 }
@@ -141,8 +141,20 @@ static void contact_seeds(struct myco_swim *swim)
         if (seed->is_self || (seed->attempt_count >= 2 && has_live_member_at(swim, &seed->addr)))
             continue;
         if (seed->attempt_count < MYCO__SEED_JOIN_ATTEMPTS_MAX) seed->attempt_count++;
-        myco__sync_request_members(swim, &(struct myco__swim_path){.addr = seed->addr}, NULL);
+        struct myco__member owner = {.pub.id = seed->owner_id}; /* Generation 0 changes nothing. */
+        myco__sync_request_members(
+            swim, &(struct myco__swim_path){.addr = seed->addr}, seed->owner_id ? &owner : NULL);
     }
+}
+
+/* Contacts a dead member. At a seed's address any node is welcome, as the seed may have a new ID. */
+static void retry_dead_member(struct myco_swim *swim, const struct myco__member *member)
+{
+    struct myco__swim_path path = {.addr = member->pub.addr};
+    for (unsigned i = 0; i < swim->seed_count; i++)
+        if (!swim->seeds[i].owner_id && myco_addr_equal(&swim->seeds[i].addr, &path.addr))
+            member = NULL;
+    myco__sync_request_members(swim, &path, member);
 }
 
 static bool is_known_address(const struct myco_swim *swim, const struct myco_addr *addr)
@@ -220,6 +232,6 @@ void myco__sync_tick(struct myco_swim *swim, uint64_t now_ms)
     if (now_ms >= swim->dead_retry_ms && swim->state_counts[MYCO_MEMBER_DEAD] > 0) {
         swim->dead_retry_ms = now_ms + DEAD_MEMBER_RETRY_MS;
         struct myco__member *member = next_dead_member(swim);
-        if (member) request_member_list(swim, member);
+        if (member) retry_dead_member(swim, member);
     }
 }

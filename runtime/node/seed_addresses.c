@@ -29,6 +29,7 @@ struct dns_seed {
 struct node_seed_discovery {
     struct myco_addr configured[MYCO_JOINS_MAX], discovered[MYCO_JOINS_MAX];
     struct myco_addr known_member_addrs[MYCO_KNOWN_MEMBERS_MAX];
+    uint64_t known_member_ids[MYCO_KNOWN_MEMBERS_MAX];
     unsigned configured_count, discovered_count, known_count;
     struct dns_seed *dns_seeds;
     struct myco_timer lookup_timer, peer_check_timer;
@@ -51,6 +52,7 @@ static bool is_own_address(const struct myco *node, const struct myco_addr *addr
 struct address_list {
     struct myco_addr addrs[MYCO_JOINS_MAX];
     unsigned addr_count;
+    unsigned seed_count; /* The addresses after these are only remembered from the last run. */
 };
 
 static void add_addresses(const struct myco *node, struct address_list *addresses,
@@ -67,6 +69,7 @@ static void collect_addresses(const struct myco *node, struct address_list *addr
     for (const struct dns_seed *seed = join->dns_seeds; seed; seed = seed->next)
         add_addresses(node, addresses, seed->found, seed->found_count);
     add_addresses(node, addresses, join->discovered, join->discovered_count);
+    addresses->seed_count = addresses->addr_count;
     add_addresses(node, addresses, join->known_member_addrs, join->known_count);
 }
 
@@ -78,6 +81,11 @@ static void update_core_join_addresses(struct myco *node)
     bool needs_lookup = node->discovery->dns_seeds || node->lua_join_entries;
     myco_swim_set_lookup_pending(node->core->swim, needs_lookup && !node->discovery->has_looked_up);
     myco_core_set_join_addrs(node->core, addresses.addrs, addresses.addr_count);
+    for (unsigned i = 0; i < node->discovery->known_count; i++)
+        myco_swim_set_seed_owner(node->core->swim, &node->discovery->known_member_addrs[i],
+            node->discovery->known_member_ids[i]);
+    for (unsigned i = 0; i < addresses.seed_count; i++)
+        myco_swim_set_seed_owner(node->core->swim, &addresses.addrs[i], 0);
 }
 
 static void warn_no_peers_found(struct myco *node)
@@ -271,7 +279,11 @@ void node_join_start(
     struct node_seed_discovery *join = node->discovery;
     join->is_started = true;
     join->known_count = known_count;
-    for (unsigned i = 0; i < join->known_count; i++) join->known_member_addrs[i] = known[i].addr;
+    for (unsigned i = 0; i < join->known_count; i++) {
+        join->known_member_addrs[i] = known[i].addr;
+        /* Some files have no IDs. Then only a node that is already in this cluster responds. */
+        join->known_member_ids[i] = known[i].id ? known[i].id : UINT64_MAX;
+    }
     myco_core_set_known_members(node->core, known, join->known_count);
     myco_timer_init(&join->lookup_timer, myco_uv_env(node->env), resolve_seeds, node);
     myco_timer_init(&join->peer_check_timer, myco_uv_env(node->env), on_peer_check, node);

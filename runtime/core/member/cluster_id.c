@@ -186,6 +186,15 @@ bool core_cluster_admits_member(const struct myco_member *member, void *data)
     return true;
 }
 
+bool core_cluster_is_shared_with(const struct myco_member *sender, void *core)
+{
+    struct myco_node_meta meta;
+    uint64_t own_id = core_cluster_id(core);
+    if (!own_id || !sender) return own_id != 0;
+    if (!myco_node_meta_read(sender, &meta) || meta.has_no_cluster) return false;
+    return !meta.cluster || meta.cluster == own_id; /* After a restart, it may announce no ID. */
+}
+
 bool core_is_foreign_node(const struct myco_core *core, uint64_t node)
 {
     return core->member->own_cluster.other_cluster_nodes.count &&

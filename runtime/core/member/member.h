@@ -36,6 +36,7 @@ int core_cluster_id_open(struct myco_core *core, struct myco_err *err);
 void core_cluster_id_on_formed(struct myco_core *core);
 void core_cluster_id_refresh(struct myco_core *core);
 bool core_cluster_admits_member(const struct myco_member *member, void *core);
+bool core_cluster_is_shared_with(const struct myco_member *sender, void *core);
 bool core_is_foreign_node(const struct myco_core *core, uint64_t node); /* In another cluster. */
 void core_pack_discovery(struct myco_core *core, struct msgpack_packer *pack);
 

@@ -341,6 +341,24 @@ static void test_dropped_member(void)
     hand_close(&hand);
 }
 
+/* More nodes come and go than the member table can hold. */
+static void test_many_departures(void)
+{
+    static struct hand hand;
+    const uint64_t last = 4200;
+    hand_open(&hand);
+    for (uint64_t id = 2; id < last; id++) {
+        introduce(&hand, id);
+        myco_swim_report_connection_refused(hand.swim, id, 1);
+        hand.now_ns += MS;
+    }
+    introduce(&hand, last);
+    ok(myco_swim_get(hand.swim, last) != NULL, "departed members leave room for a new one");
+    ok(myco_swim_count(hand.swim, MYCO_MEMBER_DEAD) <= 256, "their number is bounded");
+    ok(myco_swim_get(hand.swim, last - 1) && !myco_swim_get(hand.swim, 2), "the oldest go first");
+    hand_close(&hand);
+}
+
 int main(void)
 {
     test_pause();
@@ -351,5 +369,6 @@ int main(void)
     test_early_lists();
     test_known_join();
     test_dropped_member();
+    test_many_departures();
     return plan_done();
 }

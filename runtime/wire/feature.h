@@ -140,7 +140,9 @@
     X(INTACT_COPIES, 65, 1, "intact_copies",                                                       \
         "Lets nodes keep and repair the last copies of stream segments, and erase messages")       \
     X(CLIENT_NODES, 66, 1, "client_nodes",                                                         \
-        "Adds client nodes, which use the cluster without storing data or voting")
+        "Adds client nodes, which use the cluster without storing data or voting")                 \
+    X(FORGET_MEMBERS, 67, 1, "forget_members",                                                     \
+        "Lets the cluster forget departed members, so that any number of nodes can come and go")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -14,10 +14,12 @@
 struct pending_command {
     struct myco_list link;
     uint64_t sequence, deadline_ns, sent_ns;
-    struct myco_buf bytes;
+    uint8_t kind;
+    bool may_be_logged; /* It has been sent, or this node has appended it. */
+    struct myco_buf body;
     myco_command_cb cb;
     void *data;
-    struct myco_command_result rejection; /* Set if this node, as leader, rejected it. */
+    struct myco_command_result rejection; /* If set, the next tick reports it. */
 };
 
 struct myco_commands {
@@ -52,7 +54,7 @@ static void complete_command(struct myco_commands *commands, struct pending_comm
     myco_list_remove(&pending->link);
     commands->pending_count--;
     if (pending->cb) pending->cb(result, pending->data);
-    myco_buf_free(&pending->bytes);
+    myco_buf_free(&pending->body);
     myco_free(pending);
 }
 
@@ -109,9 +111,9 @@ static bool sender_join_is_pending(
 }
 
 /* On the leader: appends its own command to the log. A rejection is reported at the next tick. */
-static void submit_locally(struct myco_commands *commands, struct pending_command *pending)
+static void submit_locally(
+    struct myco_commands *commands, struct pending_command *pending, struct myco_slice command)
 {
-    struct myco_slice command = myco_buf_as_slice(&pending->bytes);
     struct myco_command_header head;
     struct myco_err err = {0};
     if (myco_command_read_header(command, &head) && sender_join_is_pending(commands, &head)) {
@@ -126,18 +128,58 @@ static void submit_locally(struct myco_commands *commands, struct pending_comman
     myco_text_copy(pending->rejection.message, sizeof pending->rejection.message, err.message);
 }
 
+/* Returns the record of this run of the node, or NULL if it has not joined or was forgotten. */
+static const struct myco_member_record *own_record(const struct myco_commands *commands)
+{
+    const struct myco_state *state = commands->events.state;
+    const struct myco_member_record *record =
+        state ? myco_state_member(state, commands->self) : NULL;
+    return record && record->generation == commands->generation ? record : NULL;
+}
+
+static bool awaits_join(const struct myco_commands *commands, const struct pending_command *pending)
+{
+    return commands->events.state && !own_record(commands) &&
+           !myco_command_precedes_join(pending->kind);
+}
+
+static const struct myco_command_result dropped_result = {.status = MYCO_EUNKNOWN,
+    .message = "the cluster dropped this node as unreachable; the change may have been applied "
+               "before that"};
+
+/* A JOIN may skip sequence numbers (state/forgotten_members.c), so the pending commands need new
+ * ones. A command that may be logged under its old number fails instead, or it could apply twice. */
+static void skip_retired_sequences(struct myco_commands *commands)
+{
+    const struct myco_member_record *record = own_record(commands);
+    if (!record || record->max_sequence <= commands->sequence) return;
+    commands->sequence = record->max_sequence;
+    MYCO_LIST_EACH (item, &commands->pending) {
+        struct pending_command *pending = MYCO_CONTAINER(item, struct pending_command, link);
+        pending->sequence = ++commands->sequence;
+        pending->sent_ns = 0;
+        if (pending->may_be_logged && !myco_command_precedes_join(pending->kind))
+            pending->rejection = dropped_result;
+    }
+}
+
 static void send_to_leader(struct myco_commands *commands, struct pending_command *pending)
 {
     uint64_t leader = myco_commands_leader(commands);
-    if (!leader) return;
+    struct myco_buf command = {0};
+    skip_retired_sequences(commands);
+    if (!leader || pending->rejection.status || awaits_join(commands, pending)) return;
+    myco_command_begin(
+        &command, pending->kind, commands->self, commands->generation, pending->sequence);
+    myco_buf_append(&command, &pending->body);
     pending->sent_ns = myco_now_ns(commands->env);
-    if (leader == commands->self) {
-        submit_locally(commands, pending);
+    pending->may_be_logged = true;
+    if (leader != commands->self) {
+        commands->events.send(leader, MYCO_MESSAGE_SUBMIT, &command, commands->events.data);
         return;
     }
-    struct myco_buf command_copy = {0};
-    myco_buf_append(&command_copy, &pending->bytes);
-    commands->events.send(leader, MYCO_MESSAGE_SUBMIT, &command_copy, commands->events.data);
+    if (!command.failed) submit_locally(commands, pending, myco_buf_as_slice(&command));
+    myco_buf_free(&command);
 }
 
 int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct myco_buf *body,
@@ -161,10 +203,8 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
     pending->deadline_ns = myco_now_ns(commands->env) + timeout_ms * 1000000;
     pending->cb = cb;
     pending->data = data;
-    myco_command_begin(
-        &pending->bytes, kind, commands->self, commands->generation, pending->sequence);
-    myco_buf_append(&pending->bytes, body);
-    myco_buf_free(body);
+    pending->kind = kind;
+    myco_buf_move(&pending->body, body);
     myco_list_append(&commands->pending, &pending->link);
     commands->pending_count++;
     if (!myco_timer_active(&commands->tick_timer) && commands->log)
@@ -187,7 +227,16 @@ void myco_commands_on_applied(struct myco_commands *commands,
 {
     if (head->node != commands->self || head->generation != commands->generation) return;
     struct pending_command *pending = find_pending(commands, head->sequence);
-    if (pending) complete_command(commands, pending, result);
+    skip_retired_sequences(commands);
+    if (!pending || (result->is_duplicate && pending->rejection.status)) return;
+    /* A snapshot may have hidden that an earlier copy of a rejected command was applied. */
+    bool was_dropped = result->status == MYCO_EDENIED && awaits_join(commands, pending);
+    complete_command(commands, pending, was_dropped ? &dropped_result : result);
+    if (head->kind != MYCO_COMMAND_JOIN) return;
+    MYCO_LIST_EACH (item, &commands->pending) {
+        pending = MYCO_CONTAINER(item, struct pending_command, link);
+        if (!pending->sent_ns) send_to_leader(commands, pending);
+    }
 }
 
 void myco_commands_leader_changed(struct myco_commands *commands)
@@ -205,14 +254,17 @@ static void on_tick(void *data)
     struct myco_command_result unconfirmed = {.status = MYCO_EUNKNOWN,
         .message =
             "the consensus leader did not confirm the change in time; it may still be applied"};
-    struct myco_command_result no_leader = {
+    struct myco_command_result unsent = {
         .status = MYCO_ETIMEDOUT, .message = "timed out waiting for a consensus leader"};
+    if (myco_commands_leader(commands) && commands->events.state && !own_record(commands))
+        myco_text_copy(unsent.message, sizeof unsent.message,
+            "timed out waiting for this node to join the cluster; see pulse doctor");
     MYCO_LIST_EACH (item, &commands->pending) {
         struct pending_command *pending = MYCO_CONTAINER(item, struct pending_command, link);
         if (pending->rejection.status)
             complete_command(commands, pending, &pending->rejection);
         else if (now_ns >= pending->deadline_ns)
-            complete_command(commands, pending, pending->sent_ns ? &unconfirmed : &no_leader);
+            complete_command(commands, pending, pending->sent_ns ? &unconfirmed : &unsent);
         else if (now_ns - pending->sent_ns >= resend_ms * 1000000)
             send_to_leader(commands, pending);
     }

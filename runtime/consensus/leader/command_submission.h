@@ -1,6 +1,7 @@
 /* Submits this node's commands to the Raft log. A command is sent to the leader, and sent again
  * when the leader changes or does not respond, until this node has applied it. The replicated state
- * deduplicates commands that were logged twice. */
+ * deduplicates commands that were logged twice. It can do so only for members, so commands wait
+ * until this node has applied its JOIN. */
 #pragma once
 
 #include "consensus/raft/log.h"

@@ -28,6 +28,7 @@ struct myco_controller *myco_controller_new(const struct myco_controller_options
     if (!controller->options.dead_server_ms) controller->options.dead_server_ms = 30000;
     if (!controller->options.dead_voter_ms) controller->options.dead_voter_ms = 5000;
     if (!controller->options.voters_stable_ms) controller->options.voters_stable_ms = 5000;
+    if (!controller->options.departed_members_max) controller->options.departed_members_max = 64;
     myco_timer_init(&controller->timer, options->env, run_round, controller);
     myco_timer_init(&controller->lease_timer, options->env, on_lease_expired, controller);
     myco_timer_start_aligned(&controller->timer, CONTROL_LOOP_INTERVAL_MS);
@@ -240,6 +241,15 @@ void myco__controller_propose(
     myco_buf_free(body);
 }
 
+static void drop_forgotten_members(struct myco_controller *controller)
+{
+    const struct myco_state *state = controller->options.state;
+    myco_state_prune_node_map(state, &controller->dead_since);
+    myco_state_prune_node_map(state, &controller->successors);
+    myco_state_prune_node_map(state, &controller->role_holders);
+    if (controller->member_count) refresh_members(controller); /* It points to freed records. */
+}
+
 void myco_controller_on_applied(
     struct myco_controller *controller, const struct myco_command_header *head)
 {
@@ -248,6 +258,7 @@ void myco_controller_on_applied(
     is_own_proposal |= head->kind == MYCO_COMMAND_LEAVE; /* Proposed on behalf of a dead member. */
     myco__controller_invalidate_summary(controller, head->kind);
     if (head->kind == MYCO_COMMAND_JOIN) myco__controller_on_join(controller, head);
+    if (head->kind == MYCO_COMMAND_FORGET) drop_forgotten_members(controller);
     /* A deletion moves the later septa forward, and a placement pass must not skip one of them. */
     if (head->kind == MYCO_COMMAND_SEPTUM_DELETE && controller->septa_placed &&
         controller->septa_placed < controller->options.state->septum_count)
@@ -335,6 +346,7 @@ static void run_round(void *data)
     proposed_urgent |= myco__controller_run_elections(controller);
     proposed_urgent |= myco__controller_release_locks(controller);
     if (proposed_urgent) return;
+    myco__controller_forget_members(controller); /* Constant placement must not starve it. */
     if (myco__controller_place_shards(controller)) return;
     if (myco__controller_retire_dead_members(controller) ||
         myco__controller_activate_features(controller))

@@ -46,6 +46,7 @@ struct myco_controller_options {
     uint64_t old_read_leases_end_ms;
     /* A live voter is replaced only after the desired set is stable this long. Default: 5,000. */
     unsigned voters_stable_ms;
+    unsigned departed_members_max; /* Departed members that are remembered. Default: 64. */
     /* Returns the features from the peer's handshake, or none if unknown. May be NULL. */
     struct myco_features (*peer_features)(uint64_t node, uint64_t generation, void *data);
     enum myco_placement_fitness (*fitness)(
@@ -147,6 +148,7 @@ struct myco_controller {
     uint64_t term_start_ms;
     uint64_t lease_last_needed_at_ms; /* When the network last needed the current lease length. */
     uint64_t lease_proposed_ms;       /* When a lease change was proposed; 0 once applied. */
+    uint64_t next_forget_ms;          /* When to look again for members to forget. */
     struct myco_shard_summary summary;
     struct myco_shard_load_stats load;
     struct myco_capacity capacity; /* Maintained on every node, not only on the leader. */
@@ -219,6 +221,7 @@ void myco__controller_mark_transient(struct myco_controller *controller);
 void myco__controller_exclude_draining_members(struct myco_controller *controller);
 void myco__controller_on_join(
     struct myco_controller *controller, const struct myco_command_header *join);
+void myco__controller_forget_members(struct myco_controller *controller); /* member_forgetting.c */
 /* Returns whether a live member cannot receive replicas, e.g. for a hung disk (unfit_members.c). */
 bool myco__controller_is_unfit(const struct myco_controller *controller, uint64_t id);
 /* Returns whether any member's ability to receive replicas has changed since the last call. */

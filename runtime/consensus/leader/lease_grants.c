@@ -19,6 +19,9 @@
 #define LAG_FREE_PERIOD_MAX_NS 640000000000
 #define LAG_HISTORY_WINDOW_NS  3600000000000 /* New lag within this time doubles stable_period_ns. */
 
+/* Much longer than a node may be unresponsive, which is measured from its last grant. */
+#define EXPIRED_GRANT_RETENTION_NS 60000000000
+
 /* Returns how long this node's clock must run before a lease of `ns` has expired on another node,
  * if each clock drifts by up to ρ = 1 %. */
 static uint64_t add_clock_drift(uint64_t ns)
@@ -164,8 +167,22 @@ bool myco__grants_denies_renewal(const struct myco_lease *lease, uint64_t node)
     return until_ns && myco_now_ns(lease->env) < *until_ns;
 }
 
+/* Deletes what no longer affects any decision, so that departed nodes leave nothing behind. */
+static void drop_expired_records(struct myco_lease *lease)
+{
+    uint64_t now_ns = myco_now_ns(lease->env), node;
+    const struct lease_grant_record *granted;
+    for (uint32_t cursor = 0; (granted = myco_map_next(&lease->grants, &cursor, &node));)
+        if (granted->expiry_ns + EXPIRED_GRANT_RETENTION_NS < now_ns)
+            myco_free(myco_map_del(&lease->grants, node));
+    for (uint32_t cursor = 0; myco_map_next(&lease->denied_until_ns, &cursor, &node);)
+        if (!myco__grants_denies_renewal(lease, node))
+            myco_free(myco_map_del(&lease->denied_until_ns, node));
+}
+
 void myco_lease_deny_renewals(struct myco_lease *lease, uint64_t node)
 {
+    drop_expired_records(lease);
     uint64_t *until_ns = myco_map_get(&lease->denied_until_ns, node);
     if (!until_ns)
         myco_map_put(&lease->denied_until_ns, node, until_ns = myco_alloc(sizeof *until_ns));
@@ -176,8 +193,10 @@ static void send_grant(struct myco_lease *lease, const struct renewal *renewal)
 {
     if (myco__grants_denies_renewal(lease, renewal->node)) return;
     struct lease_grant_record *granted = myco_map_get(&lease->grants, renewal->node);
-    if (!granted)
+    if (!granted) {
+        drop_expired_records(lease);
         myco_map_put(&lease->grants, renewal->node, granted = myco_alloc(sizeof *granted));
+    }
     uint64_t expiry_ns = renewal->received_ns + add_clock_drift(renewal->length_ns);
     if (expiry_ns > granted->expiry_ns) granted->expiry_ns = expiry_ns;
     if (renewal->received_ns > granted->renewed_ns) {

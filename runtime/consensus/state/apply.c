@@ -125,6 +125,7 @@ static int apply_join(struct myco__apply_context *apply)
     }
     record.is_draining = member->is_draining;
     bool has_restarted = member->generation < record.generation;
+    if (has_restarted) record.max_sequence = myco__member_start_run(state, member);
     myco__member_clear(member);
     *member = record;
     myco__member_set_labels(member, labels);
@@ -239,6 +240,10 @@ int myco_state_apply(
     if (!myco__command_is_known(state, apply.head.kind)) return MYCO_EVERSION;
     myco_read_bytes(&apply.in, MYCO_COMMAND_HEADER_SIZE);
     apply.sender = myco_map_get(&state->members, apply.head.node);
+    if (!apply.sender && apply.head.sequence && !myco_command_precedes_join(apply.head.kind) &&
+        myco_state_feature(state, MYCO_FEATURE_FORGET_MEMBERS))
+        return myco__reject(&apply, MYCO_EDENIED,
+            "the command was rejected: the node that sent it is no longer a member of the cluster");
     if (apply.sender && apply.head.kind != MYCO_COMMAND_JOIN && apply.head.sequence) {
         if (apply.sender->generation != apply.head.generation)
             return myco__reject(&apply, MYCO_EDENIED,
@@ -288,6 +293,7 @@ int myco_state_apply(
     case MYCO_COMMAND_MORE_FEATURES: return myco__apply_feature_activation(&apply);
     case MYCO_COMMAND_REMOVE: return myco__apply_member_removal(&apply);
     case MYCO_COMMAND_REPLACED: return myco__apply_member_replaced(&apply);
+    case MYCO_COMMAND_FORGET: return myco__apply_forget(&apply);
     case MYCO_COMMAND_DRAIN: return myco__apply_drain(&apply);
     case MYCO_COMMAND_ACCEPT_LOSS: return myco__apply_accept_loss(&apply);
     case MYCO_COMMAND_VERIFIED: return myco__apply_replicas_verified(&apply);

@@ -40,6 +40,7 @@ static const struct snapshot_section sections[] = {
     {MYCO_FEATURE_RESERVED_OFFSETS, myco__offset_reservations_save, myco__offset_reservations_load},
     {MYCO_FEATURE_BACKING, myco__writers_save, myco__writers_load},
     {MYCO_FEATURE_SUBJECT_INDEX, myco__relay_settings_save, myco__relay_settings_load},
+    {MYCO_FEATURE_FORGET_MEMBERS, myco__forgotten_members_save, myco__forgotten_members_load},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)

@@ -58,6 +58,14 @@ int myco__apply_member_removal(struct myco__apply_context *apply);
 void myco__removed_members_save(const struct myco_state *state, struct myco_buf *out);
 void myco__removed_members_load(struct myco_state *state, struct myco_reader *in);
 
+/* state/forgotten_members.c */
+int myco__apply_forget(struct myco__apply_context *apply);
+/* Returns the initial `max_sequence` of a run that replaces `previous`, which may be zeroed. */
+uint64_t myco__member_start_run(
+    struct myco_state *state, const struct myco_member_record *previous);
+void myco__forgotten_members_save(const struct myco_state *state, struct myco_buf *out);
+void myco__forgotten_members_load(struct myco_state *state, struct myco_reader *in);
+
 int myco__apply_drain(struct myco__apply_context *apply);
 int myco__apply_member_replaced(struct myco__apply_context *apply);
 void myco__drain_save(const struct myco_state *state, struct myco_buf *out);

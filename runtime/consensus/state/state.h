@@ -81,6 +81,7 @@
     X(REMOVE, 24, REMOVAL)                 /* Removes a member permanently. */                     \
     X(DRAIN, 100, DRAIN)                   /* Starts or cancels the drain of a member. */          \
     X(REPLACED, 101, DRAIN)                /* Marks a dead member as replaced by a new node. */    \
+    X(FORGET, 125, FORGET_MEMBERS)         /* Deletes the records of departed members. */          \
     X(POLICY_WITH, 92, POLICY_HISTORY)     /* Like POLICY, and also records a reason. */           \
     X(POLICY_BACK, 93, POLICY_HISTORY)     /* Restores an older policy as a new version. */        \
     X(POLICY_IF, 94, POLICY_IF)            /* POLICY_WITH or POLICY_BACK, by compare-and-set. */   \
@@ -254,6 +255,7 @@ struct myco_state {
     uint64_t next_septum_id;
     uint64_t removed_ids[MYCO_REMOVED_IDS_MAX]; /* Member IDs, in the order of removal. */
     uint32_t removed_id_count;
+    uint64_t retired_sequence_max; /* The highest of all ended runs: see forgotten_members.c. */
     struct myco_features features_active;    /* A feature is never deactivated. */
     struct myco_features features_supported; /* What this node supports. Not replicated. */
     struct myco_features
@@ -301,6 +303,16 @@ bool myco_state_feature(const struct myco_state *state, enum myco_feature featur
 enum myco_feature myco_command_feature(uint8_t kind);
 /* Returns whether an operator has removed this node permanently. */
 bool myco_state_is_removed(const struct myco_state *state, uint64_t id);
+/* Returns whether the node has an in-sync replica of any shard, or is assigned one. */
+bool myco_state_has_shard_on(const struct myco_state *state, uint64_t node);
+/* Deletes and frees the entries of `map`, whose keys are node IDs, that belong to no member. */
+void myco_state_prune_node_map(const struct myco_state *state, struct myco_map *map);
+/* Returns whether a node may submit this kind of command before it has joined. Applying such a
+ * command twice is harmless. */
+static inline bool myco_command_precedes_join(uint8_t kind)
+{
+    return kind == MYCO_COMMAND_INIT || kind == MYCO_COMMAND_JOIN || kind == MYCO_COMMAND_BARRIER;
+}
 /* Checks whether a command may be logged now. Fails with EVERSION if its feature is not active. A
  * JOIN fails with EVERSION if the node lacks an active feature, and EDENIED if it was removed. */
 int myco_state_check_command(
@@ -340,7 +352,7 @@ void myco__replica_sets_on_leave(struct myco_state *state, uint64_t node);
 
 /* Lookups. Their results are valid until the next command is applied. */
 const char *myco_member_labels(const struct myco_member_record *member); /* "" if it has none. */
-/* Returns a member's record, including that of a member that has left the cluster. */
+/* Returns a member's record, including that of one that has left but is not forgotten yet. */
 const struct myco_member_record *myco_state_member(const struct myco_state *state, uint64_t id);
 const struct myco_election_record *myco_state_election(
     const struct myco_state *state, const char *name);
@@ -381,6 +393,8 @@ void myco_command_init(struct myco_buf *out, uint64_t cluster, const char *name,
  * the log. */
 void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t count);
 void myco_command_remove_member(struct myco_buf *out, uint64_t id);
+/* Adds a member to a FORGET command, which skips it if it has restarted or has a shard. */
+void myco_command_forget_member(struct myco_buf *out, uint64_t id, uint64_t generation);
 void myco_command_drain(struct myco_buf *out, uint64_t id, bool draining);
 void myco_command_replaced(struct myco_buf *out, uint64_t id, uint64_t generation, bool replaced);
 /* Activates `wanted`. Follow it with myco_command_append_member_features() for each member. */

@@ -38,7 +38,8 @@ void backup_send_upload_watermark(struct core_backup *backup)
         if (export->part_count && export->parts[0].object_number < lowest_counter)
             lowest_counter = export->parts[0].object_number;
     }
-    if (lowest_counter == backup->watermark && backup->uploads->known_epoch == backup->watermark_epoch)
+    if (lowest_counter == backup->watermark &&
+        backup->uploads->known_epoch == backup->watermark_epoch)
         return;
     backup->watermark = lowest_counter;
     backup->watermark_epoch = backup->uploads->known_epoch;
@@ -54,6 +55,8 @@ void backup_receive_watermark(struct core_backup *backup, uint64_t from, struct 
     watermark.generation = myco_read_u64(in);
     watermark.counter = myco_read_u64(in);
     if (in->failed || !backup->uploads->epoch) return;
+    if (!myco_map_get(&backup->maintenance->watermarks, from))
+        myco_state_prune_node_map(backup->core->state, &backup->maintenance->watermarks);
     myco_free(myco_map_put(
         &backup->maintenance->watermarks, from, myco_memdup(&watermark, sizeof watermark)));
 }
@@ -124,7 +127,8 @@ static void delete_orphans(
             !is_orphan(backup, &manifest_keys, infos[i].key))
             continue;
         orphan_count++;
-        backup->uploads->store->ops->del(backup->uploads->store, infos[i].key, on_orphan_deleted, backup);
+        backup->uploads->store->ops->del(
+            backup->uploads->store, infos[i].key, on_orphan_deleted, backup);
     }
     myco_map_free(&manifest_keys);
 }
@@ -166,7 +170,8 @@ static bool list_deleted_stream_objects(struct core_backup *backup)
     backup->is_listing_segments = true;
     backup->scanned_stream_id = id;
     snprintf(object_key_prefix, sizeof object_key_prefix, "t/%llx/", (unsigned long long)id);
-    backup->uploads->store->ops->list(backup->uploads->store, object_key_prefix, on_segments_listed, backup);
+    backup->uploads->store->ops->list(
+        backup->uploads->store, object_key_prefix, on_segments_listed, backup);
     return true;
 }
 

@@ -195,6 +195,12 @@ void core_campaigns_on_features(struct myco_core *core)
     }
 }
 
+void core_campaigns_resubmit(struct myco_core *core)
+{
+    MYCO_LIST_EACH (item, &core->election->campaigns)
+        submit_candidacy(core, MYCO_CONTAINER(item, struct myco_campaign, link)->name);
+}
+
 static void submit_unsent_candidacies(struct myco_core *core)
 {
     MYCO_LIST_EACH (item, &core->election->campaigns) {

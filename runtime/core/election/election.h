@@ -19,6 +19,7 @@ uint32_t core_leadership_count(struct myco_core *core);
 /* Return whether the Raft state names this node as leader of `name`. "Held" also needs a lease. */
 bool core_leadership_is_granted(struct myco_core *core, const char *name, uint64_t *epoch);
 bool core_leadership_is_held(struct myco_core *core, const char *name, uint64_t *epoch);
+void core_campaigns_resubmit(struct myco_core *core); /* The cluster may have dropped them. */
 bool core_is_campaigning(const struct myco_core *core);
 
 /* ── The operations of coordination (Nodosum) ── */

@@ -99,14 +99,16 @@ static void pack_member(
     inspect_feature_names(pack, view->features);
 }
 
-/* A removed or replaced member counts as having left, although gossip shows it dead. */
+/* A removed, replaced or forgotten member counts as having left, although gossip shows it dead. */
 static const char *member_state_name(const struct myco_state *state,
     const struct myco_member *member, const struct myco_member_record *record)
 {
+    bool may_be_forgotten = !record && state->retired_sequence_max;
     bool retired =
-        member->state == MYCO_MEMBER_DEAD && record && (record->has_left || record->is_replaced) &&
+        record && (record->has_left || record->is_replaced) &&
         (record->generation >= member->generation || myco_state_is_removed(state, record->id));
-    return myco_member_state_name(retired ? MYCO_MEMBER_LEFT : member->state);
+    bool has_left = member->state == MYCO_MEMBER_DEAD && (retired || may_be_forgotten);
+    return myco_member_state_name(has_left ? MYCO_MEMBER_LEFT : member->state);
 }
 
 /* Packs all members, including those that only the Raft log knows, as gossip never saw them. */

@@ -99,11 +99,17 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
             "remove: the consensus leader did not answer in time", removal.cb, removal.data);
         return;
     }
+    const struct myco_member_record *record = myco_state_member(core->state, removal.id);
     if (result->status) {
         removal.cb(result, removal.data);
         return;
     }
-    const struct myco_member_record *record = myco_state_member(core->state, removal.id);
+    if (!record) {
+        core_call_back_with_error(MYCO_ENOTFOUND,
+            "remove: the cluster has already forgotten this departed member", removal.cb,
+            removal.data);
+        return;
+    }
     uint32_t last_replica_count = core_count_last_replicas(core, removal.id, &septum);
     uint64_t now_ms = myco_now_ms(core->env);
     const char *seeker =

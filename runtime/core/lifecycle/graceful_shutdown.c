@@ -84,6 +84,8 @@ static void close_journal(struct myco_core *core)
 
 void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation)
 {
+    if (core->joined)
+        myco_state_prune_node_map(core->state, &core->lifecycle->leave.stopping_peers);
     myco_free(myco_map_put(
         &core->lifecycle->leave.stopping_peers, id, myco_memdup(&generation, sizeof generation)));
 }
@@ -179,7 +181,7 @@ struct remaining_shards {
 static bool has_departed(const struct myco_core *core)
 {
     const struct myco_member_record *self = myco_state_member(core->state, core->identity.id);
-    return self && self->has_left;
+    return self ? self->has_left : core->joined; /* A joined node without a record was forgotten. */
 }
 
 static bool has_staying_replica(struct myco_core *core, const struct myco_replica_set *set)

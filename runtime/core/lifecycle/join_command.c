@@ -1,5 +1,5 @@
 /* Joins the cluster, by submitting the Raft command JOIN until this node has applied it. Submits it
- * again later if the node may have been removed from the cluster without being told. */
+ * again later if the node may have been removed or forgotten without being told. */
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "core/election/election.h"
@@ -18,6 +18,16 @@ static bool handle_join_result(struct myco_core *core, const struct myco_result 
     return false;
 }
 
+static void campaign_in_system_elections(struct myco_core *core)
+{
+    static const char *const subsystems[] = {"mycel", "cytoplasm"};
+    for (int i = 0; i < 2; i++) {
+        struct myco_buf body = {0};
+        myco_command_write_election_name(&body, subsystems[i]);
+        myco_commands_submit(core->commands, MYCO_COMMAND_CAMPAIGN, &body, 60000, NULL, NULL);
+    }
+}
+
 static void on_joined(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
@@ -27,12 +37,7 @@ static void on_joined(const struct myco_result *result, void *data)
     if (core->events.on_joined) core->events.on_joined(core->events.data);
     core_topology_changed(core);
     core_replicas_reconcile(core);
-    static const char *const subsystems[] = {"mycel", "cytoplasm"};
-    for (int i = 0; i < 2; i++) {
-        struct myco_buf body = {0};
-        myco_command_write_election_name(&body, subsystems[i]);
-        myco_commands_submit(core->commands, MYCO_COMMAND_CAMPAIGN, &body, 60000, NULL, NULL);
-    }
+    campaign_in_system_elections(core);
     core_schedule_state_refresh(core);
 }
 
@@ -90,8 +95,17 @@ void core_join_update(struct myco_core *core)
     submit_join(core, on_repeated_join);
 }
 
+static void on_rejoined(const struct myco_result *result, void *data)
+{
+    struct myco_core *core = data;
+    if (!handle_join_result(core, result) || core->failed) return;
+    core->lifecycle->must_repeat_join = false;
+    campaign_in_system_elections(core);
+    core_campaigns_resubmit(core);
+}
+
 /* If gossip names a leader that has not contacted this node for long, the node may have been
- * removed while it was cut off. It then submits another JOIN, whose result tells. */
+ * removed or forgotten while it was cut off. It then submits another JOIN, whose result tells. */
 void core_join_check_membership(struct myco_core *core)
 {
     bool leader_ok = !core->member->leader_hint || core->member->leader_hint == core->identity.id ||
@@ -99,9 +113,11 @@ void core_join_check_membership(struct myco_core *core)
     uint64_t now_ms = myco_now_ms(core->env);
     if (leader_ok || !core->joined || !core->lifecycle->repeat_join_at_ms)
         core->lifecycle->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
-    if (now_ms < core->lifecycle->repeat_join_at_ms || core->member->join_sent || core->failed)
-        return;
+    bool is_forgotten = core->joined && !myco_state_member(core->state, core->identity.id);
+    if (is_forgotten || now_ms >= core->lifecycle->repeat_join_at_ms)
+        core->lifecycle->must_repeat_join = true;
+    if (!core->lifecycle->must_repeat_join || core->member->join_sent || core->failed) return;
     if (core->leaving) return; /* A JOIN would undo this node's LEAVE command. */
     core->lifecycle->repeat_join_at_ms = now_ms + REPEAT_JOIN_AFTER_MS;
-    submit_join(core, on_repeated_join);
+    submit_join(core, on_rejoined);
 }

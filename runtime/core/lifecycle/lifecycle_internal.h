@@ -39,6 +39,7 @@ struct core_lifecycle {
     char bootstrap_problem[400]; /* Why no cluster can be formed from the object store, or "". */
     struct myco_timer join_timer;
     bool has_clean_journal;
+    bool must_repeat_join;      /* The cluster may have removed or forgotten this node. */
     uint64_t repeat_join_at_ms; /* When to repeat the JOIN, unless a leader is known by then. */
     struct core_graceful_leave leave;
     struct myco_journal *closing_journal; /* Shutdown ends once this journal has closed. */

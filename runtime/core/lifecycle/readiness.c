@@ -130,6 +130,14 @@ static void update_unformed_message(struct myco_core *core)
             "the cluster has not formed yet: %.210s", reason);
 }
 
+static unsigned count_current_members(const struct myco_core *core)
+{
+    unsigned count = 0;
+    MYCO_MAP_EACH (const struct myco_member_record, member, &core->state->members)
+        count += !member->has_left && !member->is_replaced;
+    return count;
+}
+
 void core_update_readiness(struct myco_core *core)
 {
     char reason[400];
@@ -146,7 +154,7 @@ void core_update_readiness(struct myco_core *core)
     if (!*reason) {
         core->ready = true;
         MYCO_INFO(core->env->log, "hypha", "ready", "cluster=%s members=%u", core->cluster,
-            core->state->members.count);
+            count_current_members(core));
         if (core->events.on_ready) core->events.on_ready(core->events.data);
         core_wake_readiness_waiters(core);
         return;

@@ -387,6 +387,7 @@ static void test_new_kinds(void)
     struct myco_buf saved = {0}, body = {0};
     open_world(&world);
     init(&world);
+    join(&world, 1, 1, true);
     world.state->features_supported = myco_features_supported();
     world.state->features_active = myco_features_without(
         world.state->features_supported, FEATURES_OF(FEATURE_MASK(MYCO_FEATURE_FLEET)));

@@ -238,6 +238,9 @@ static void change_members(void)
     APPLY(REPLACED, myco_command_replaced, 2, 2, true);
     apply_from(2, 2, MYCO_COMMAND_LEAVE);
     APPLY(REMOVE, myco_command_remove_member, 2);
+    join(3, 1);
+    is_int(
+        APPLY(FORGET, myco_command_forget_member, 3, 1), 1, "a member without shards is forgotten");
 }
 
 /* ── Snapshots and backups ── */

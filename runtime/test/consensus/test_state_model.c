@@ -1,7 +1,8 @@
 /* Applies random commands of every kind to two replicated states. One of them is often replaced by
  * its own snapshot, so any data that a snapshot loses or rejects makes the two differ. Some commands
  * are outdated or truncated, and none may break an invariant. A backup's definitions must restore
- * the same septa. Usage: test_state_model [first seed] [count] */
+ * the same septa. Old commands are replayed, and none may apply twice, even after its sender was
+ * forgotten. Usage: test_state_model [first seed] [count] */
 #include <stdlib.h>
 
 #include "base/hash.h"
@@ -318,6 +319,7 @@ static void write_body(uint8_t kind, struct command *command)
     case MYCO_COMMAND_REMOVE:
         myco_command_remove_member(body, draw(8) ? NODE_COUNT + 1 : NODE_COUNT);
         break;
+    case MYCO_COMMAND_FORGET: myco_command_forget_member(body, node, generation); break;
     case MYCO_COMMAND_DRAIN: myco_command_drain(body, node, draw(2)); break;
     case MYCO_COMMAND_REPLACED: myco_command_replaced(body, node, generation, draw(2)); break;
     case MYCO_COMMAND_PLACED: myco_command_member_placed(body, node, generation); break;
@@ -336,12 +338,14 @@ static size_t any_kind(void)
     return index;
 }
 
-static struct myco_buf make_command(uint8_t kind, uint64_t sender, uint64_t sequence)
+static struct myco_buf make_command(uint8_t kind, uint64_t sender)
 {
     struct command command = {.sender = sender};
     struct myco_buf bytes = {0};
     write_body(kind, &command);
     uint64_t generation = generation_of(command.sender) + (kind == MYCO_COMMAND_JOIN && draw(2));
+    const struct myco_member_record *member = myco_state_member(state, command.sender);
+    uint64_t sequence = maybe_outdated(member ? member->max_sequence + 1 : 1);
     myco_command_begin(&bytes, kind, command.sender, generation, sequence);
     myco_buf_bytes(&bytes, command.body.data, command.body.size);
     myco_buf_free(&command.body);
@@ -389,9 +393,17 @@ static bool backup_restores_septa(void)
     return is_same;
 }
 
+struct logged_command {
+    struct myco_buf bytes;
+    unsigned apply_count;
+};
+
 /* Applies one command to both states. Returns what went wrong, or NULL. */
-static const char *run_step(struct myco_state *twin, uint8_t kind, struct myco_slice command)
+static const char *run_step(struct myco_state *twin, struct logged_command *logged)
 {
+    struct myco_slice command = myco_buf_as_slice(&logged->bytes);
+    struct myco_command_header head = {0};
+    myco_command_read_header(command, &head);
     struct myco_command_result result, twin_result;
     struct myco_buf saved = {0}, twin_saved = {0};
     struct myco_err err = {0};
@@ -400,7 +412,10 @@ static const char *run_step(struct myco_state *twin, uint8_t kind, struct myco_s
         return "a node halts";
     if (result.status != twin_result.status || result.value != twin_result.value)
         return "the result differs after a snapshot";
-    accepted_counts[kind] += result.status == 0;
+    if (result.status == 0 && head.sequence && !myco_command_precedes_join(head.kind) &&
+        logged->apply_count++)
+        return "a command is applied twice";
+    accepted_counts[head.kind] += result.status == 0;
     myco_state_check_invariants(state);
     if (draw(4)) return NULL;
     myco_state_save(state, &saved);
@@ -416,23 +431,26 @@ static void run_seed(uint64_t seed)
     static const uint8_t first_kinds[] = {
         MYCO_COMMAND_INIT, MYCO_COMMAND_JOIN, MYCO_COMMAND_FEATURES};
     struct myco_state *twin = myco_state_new(&(struct myco_state_events){0});
+    static struct logged_command log[STEP_COUNT];
     const char *failure = NULL;
+    memset(log, 0, sizeof log);
     state = myco_state_new(&(struct myco_state_events){0});
     random_state = seed << 32;
     for (unsigned step = 0; step < STEP_COUNT && !failure; step++) {
         size_t index = any_kind();
         bool is_setup = step < COUNT_OF(first_kinds);
         uint8_t kind = is_setup ? first_kinds[step] : kinds[index].kind;
-        struct myco_buf command = make_command(kind, any_node(), maybe_outdated(step + 1));
-        if (!is_setup && draw(16) == 0) command.size = draw(command.size);
-        failure = run_step(twin, kind, myco_buf_as_slice(&command));
+        log[step].bytes = make_command(kind, any_node());
+        if (!is_setup && draw(16) == 0) log[step].bytes.size = draw(log[step].bytes.size);
+        failure = run_step(twin, &log[step]);
+        if (!failure && !is_setup && draw(4) == 0) failure = run_step(twin, &log[draw(step)]);
         if (failure) note("step %u, after %s: %s", step, kinds[index].name, failure);
-        myco_buf_free(&command);
         for (uint32_t i = 0; i < state->septum_count; i++)
             finished_reshard_count +=
                 state->septa[i]->reshard && state->septa[i]->reshard->phase == MYCO_RESHARD_RETIRE;
     }
     ok(!failure, "seed %u", (unsigned)seed);
+    for (unsigned step = 0; step < STEP_COUNT; step++) myco_buf_free(&log[step].bytes);
     myco_state_free(state);
     myco_state_free(twin);
 }

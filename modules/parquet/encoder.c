@@ -1,4 +1,4 @@
-/* See encoder.h. parquet_spool.lua is its only user. */
+/* See encoder.h. parquet_spool.lua and parquet_named_rows.lua are its users. */
 #include "encoder.h"
 
 #include <errno.h>
@@ -236,6 +236,33 @@ static int encode_batch(lua_State *L)
     return out->failed || batch->failed ? luaL_error(L, "out of memory while encoding records") : 0;
 }
 
+/* columns:name_rows(buffer) returns the rows that encode() has put into the buffer as named rows. */
+static int name_rows(lua_State *L)
+{
+    struct encoder *encoder = check_encoder(L);
+    const struct myco_buf *rows = luaL_checkudata(L, 2, BUFFER_TYPE);
+    struct myco_buf *out = &encoder->out;
+    struct pq_field field;
+    uint32_t size;
+    for (size_t at = 0; at < rows->size; at += PQ_ENTRY_PREFIX_SIZE + size) {
+        memcpy(&size, rows->data + at + 1, sizeof size);
+        size = myco_le32(size);
+        struct pq_entry row = {
+            PQ_ENTRY_ROW, myco_reader(rows->data + at + PQ_ENTRY_PREFIX_SIZE, size)};
+        size_t start = pq_entry_begin(out, PQ_ENTRY_NAMED_ROW);
+        while (pq_row_next_field(&row, &field)) {
+            if (field.column != PQ_NO_COLUMN)
+                field.name = pq_type_name(&encoder->set.types.children[field.column]);
+            myco_buf_slice(out, field.name);
+            myco_buf_u8(out, field.value.type);
+            myco_buf_slice(out, field.value.text);
+        }
+        pq_entry_end(out, start);
+    }
+    push_buffer(L, out);
+    return 1;
+}
+
 /* columns:adapt() returns warnings, or an error if the encoded rows need a forbidden change. */
 static int adapt_columns(lua_State *L)
 {
@@ -293,7 +320,7 @@ void pq_encoder_register(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"select", select_columns}, {"declare", declare_columns},
         {"encode", encode_batch}, {"adapt", adapt_columns}, {"publish", publish_columns},
-        {"save", save_columns}, {"__gc", free_encoder}, {NULL, NULL}};
+        {"name_rows", name_rows}, {"save", save_columns}, {"__gc", free_encoder}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"columns", new_encoder}, {"buffer", new_buffer}, {"tables", list_tables}, {NULL, NULL}};
     static const luaL_Reg buffer_methods[] = {

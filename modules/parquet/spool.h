@@ -9,8 +9,8 @@
  *
  * The size takes one byte, or else the byte 255 and four bytes. A complete spool ends with the
  * packed pq_column_set, to which the column numbers refer, and a trailer that holds the size of
- * that entry (4 bytes). Earlier releases wrote named rows instead, whose fields have a name, a
- * rec_type and a text, and declarations (packed pq_type). */
+ * that entry (4 bytes). Earlier releases and parquet_named_rows.lua write named rows instead, whose
+ * fields have a name, a rec_type and a text, and declarations (packed pq_type). */
 #pragma once
 
 #include <stdatomic.h>

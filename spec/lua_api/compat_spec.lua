@@ -28,6 +28,7 @@ describe("old Lua names", function()
       ["delivery:"] = assert(stream:read())[1], ["nodosum:"] = node.nodosum, ["kit."] = kit,
       ["policy:"] = assert(kit.load(package.searchpath("mycorrizal.policy.placement.range", package.path))),
       ["election."] = election, ["service."] = service, ["file."] = require "mycorrizal.io.file",
+      ["traces."] = require "mycorrizal.traces",
     }
     for owner, renamed in pairs(compat.RENAMED) do
       for old, new in pairs(owner:find("[.:]$") and renamed or {}) do

@@ -1,23 +1,19 @@
 -- Catches: a module of the Lua layer that moved, and that programs written for an earlier version no longer find.
 
--- As released; below mycorrizal.
+-- Released modules, below mycorrizal, that no manual listed. spec/released/lua_exports_spec.lua checks the others.
 local RELEASED <const> = [[
-  access audit behind changes channel cytoplasm declare diff discovery discovery.kit discovery.source dns fence hypha
-  intake io.admin io.dns io.files io.frame io.http io.lines io.loop io.process io.stream io.tty io.udp jobs json later
-  loader lock many module modules mycel node nodosum options placement policy.kit program reference requests rights
-  services session show start stream subscription task text topology transaction tunnel value watch
-  belongings daemon.outbox follow http.socket io.host io.inbox io.input io.machine io.packed io.room io.secured
-  io.watch io.workbook io.workbook_writer io.zip known listing native same workflow.ahead workflow.beside
-  workflow.by_key workflow.callers workflow.catalog workflow.conformance workflow.fit workflow.form workflow.grown
-  workflow.inside workflow.items workflow.keeper workflow.kept workflow.lookup workflow.partner workflow.password
-  workflow.piped workflow.rows workflow.tables
-  access.protocol_rights apply_config base64 byte_reader call_site compat consumer containers containers.hash
-  containers.list containers.set containers.shared containers.sorted containers.stream cron decimal deep_equal glob
-  handler health_probes http iterators list_argument native_module number outbox policy.leaders prefix_follower
-  pretty_print protobuf record redact septum_spec session_resources shard_listing stream_partitions stream_queries
-  unknown_options worker
-  access.right admin.locals command.overwrite_rights workflow.engine.progress workflow.supervisor.stall_memory
-  workflow.failures.transient_errors
+  access audit changes declare diff discovery discovery.kit discovery.source dns fence intake io.admin io.dns io.files
+  io.frame io.http io.lines io.tty many module modules options placement program reference requests rights session
+  show start topology tunnel value belongings daemon.outbox follow http.socket io.inbox io.input io.machine io.packed
+  io.room io.watch io.workbook io.workbook_writer io.zip known listing native same workflow.beside workflow.by_key
+  workflow.callers workflow.catalog workflow.conformance workflow.fit workflow.form workflow.grown workflow.inside
+  workflow.items workflow.keeper workflow.kept workflow.lookup workflow.partner workflow.password workflow.piped
+  workflow.rows workflow.tables access.protocol_rights apply_config base64 byte_reader call_site compat containers
+  containers.hash containers.list containers.set containers.shared containers.sorted containers.stream cron decimal
+  deep_equal glob handler health_probes iterators list_argument native_module number outbox policy.leaders
+  prefix_follower pretty_print protobuf redact septum_spec session_resources shard_listing stream_partitions
+  stream_queries unknown_options access.right admin.locals command.overwrite_rights workflow.engine.progress
+  workflow.supervisor.stall_memory workflow.failures.transient_errors
 ]]
 
 describe("a module of the Lua layer", function()

@@ -152,4 +152,6 @@ function M.check_files(tls_files, host)
   return true
 end
 
+M.check = M.check_files -- Its name in version 0.1.0.
+
 return M

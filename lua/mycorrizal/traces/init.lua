@@ -2,6 +2,7 @@
 -- module creates and exports the spans. It is not loaded until export() is called, so while tracing is off,
 -- instrumented code only pays for checking the field `on`.
 
+local compat <const> = require "mycorrizal.compat"
 local manifests <const> = require "mycorrizal.modules.manifests"
 local task <const> = require "mycorrizal.task"
 
@@ -80,5 +81,7 @@ end
 function M.new(node)
   return setmetatable({ node = node, on = false }, Traces)
 end
+
+compat.add_function_aliases("traces.", M)
 
 return M

@@ -397,4 +397,7 @@ function M.destination(protocol)
   }
 end
 
+BulkSender.apply, BulkSender.clean = BulkSender.apply_results, BulkSender.sanitize -- The names in version 0.2.0.
+BulkSender.handle = BulkSender.handle_response
+
 return M

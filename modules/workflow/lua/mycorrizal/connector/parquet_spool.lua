@@ -5,6 +5,7 @@
 
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local parquet <const> = require "mycorrizal.io.parquet"
+local parquet_named_rows <const> = require "mycorrizal.connector.parquet_named_rows"
 local parquet_types <const> = require "mycorrizal.connector.parquet_types"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
@@ -246,5 +247,10 @@ function SpoolEncoder:finish()
   log_warnings(self.series, warnings)
   return bytes
 end
+
+--- Returns the encoder of a spool that belongs to no series, and needs no finish().
+---@param columns string[]? The only fields to write, in this order.
+---@return myco.parquet_named_rows
+function M.encoder(columns) return parquet_named_rows.new(M.HEADER, columns) end
 
 return M

@@ -17,6 +17,19 @@ M.GUARD_OPTION = {
   doc = "in CSV output, put an apostrophe before text that a spreadsheet would run as a formula (default: false)",
 }
 
+--- Iterates over a batch. Each step returns a record's fields, its row number, and the value to store or send.
+---@param batch myco.record.batch
+---@param value_format "table"|"json"
+---@return fun(): table?, integer?, any
+function M.each(batch, value_format)
+  local rows <const> = batch:rows()
+  local lines <const> = value_format ~= "table" and batch:json():gmatch "[^\n]+"
+  return function()
+    local fields <const>, row <const> = rows()
+    return fields, row, fields and (lines and lines() or fields)
+  end
+end
+
 --- Converts a value to a record. A table with named keys, or a string with a JSON object, becomes the record itself.
 --- Any other value becomes the field `value`.
 ---@param value any

@@ -138,4 +138,34 @@ function M.only(description, column_set)
   return result
 end
 
+local IS_FILTER <const> = { filter = true, route = true, sample = true, deduplicate = true }
+
+-- Returns "all" or "some" if a source's records reach a step unchanged, "changed" if a transform may change their
+-- fields, and nil if they do not reach it.
+local function arrival(step, source)
+  if step.name == source then return "all" end
+  local found
+  for _, previous in ipairs(step.after) do
+    local how = arrival(previous, source)
+    if how and how ~= "changed" and previous.role == "transform" then
+      how = IS_FILTER[previous.kind] and "some" or "changed"
+    end
+    if how == "changed" then return how end
+    if found ~= "all" then found = how or found end
+  end
+  return found
+end
+
+--- Returns a source's descriptions if no step between the source and a destination changes the records' fields.
+---@param destination myco.workflow.step
+---@param source string? The name of the source's step.
+---@param schemas table<string, myco.table_schema>?
+---@return table<string, myco.table_schema>? schemas
+---@return boolean? is_filtered The records of some tables may never arrive.
+function M.reaching(destination, source, schemas)
+  local how <const> = schemas and arrival(destination, source)
+  if not how or how == "changed" then return nil end
+  return schemas, how == "some"
+end
+
 return M

@@ -151,4 +151,7 @@ function Reader:restore_types(batch) assert(native.load "parquet").restore_types
 
 function Reader:close() self.job:close() end
 
+-- The names in version 0.2.0, which the users of parquet_spool.encoder() call.
+M.load, M.convert, M.reader = M.load_native_module, M.convert_spool, M.open_reader
+
 return M

@@ -5,6 +5,7 @@
 -- `at` table (the batch's position). The sender then continues with the records that are not delivered yet.
 
 local base64 <const> = require "mycorrizal.util.base64"
+local common_options <const> = require "mycorrizal.connector.bulk_sender_options"
 local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
 local http_client <const> = require "mycorrizal.io.http_client"
@@ -24,26 +25,6 @@ local RESPONSE_BYTES_MAX <const> = 32 << 20 -- Large, because a response can con
 local REASON_LENGTH_MAX <const> = 500
 
 local RECORD_ERROR_STATUSES <const> = { [400] = true, [409] = true, [413] = true, [422] = true }
-
-local COMMON_OPTIONS <const> = {
-  url = {
-    type = "string", required = true, address = true, doc = "URL of the server, starting with http:// or https://",
-  },
-  user = { type = "string", address = true, doc = "user name for Basic authentication" },
-  password = { type = "string", secret = true, address = true, doc = "password for Basic authentication" },
-  token = { type = "string", secret = true, address = true, doc = "bearer token for the Authorization header" },
-  headers = { type = "table", default = {}, address = true, doc = "additional request headers" },
-  ca = {
-    type = "string", address = true, doc = "file of CA certificates to trust (default: the system's CA certificates)",
-  },
-  many = { type = "integer", default = 1000, min = 1, max = 10000, doc = "maximum number of records per request" },
-  request_size = {
-    type = "size", default = "1MiB", min = 1,
-    doc = "maximum size of the records in a request, before compression; a larger record is sent alone",
-  },
-  compression = { type = "string", default = "gzip", choices = { "gzip", "none" }, doc = "compression of requests" },
-  timeout = { type = "duration", default = "30s", min = 0.001, doc = "maximum time to wait for a response" },
-}
 
 ---@class myco.bulk_sender.entry An encoded record.
 ---@field row integer
@@ -386,7 +367,7 @@ end
 ---@param protocol myco.bulk_sender.protocol
 ---@return table
 function M.destination(protocol)
-  local options <const> = merge_tables(COMMON_OPTIONS, protocol.options)
+  local options <const> = merge_tables(common_options, protocol.options)
   return {
     name = protocol.name, title = protocol.title, doc = protocol.doc, kind = "destination", options = options,
     native = "curl", batch = "1MiB", write = BulkSender.write, close = BulkSender.close,
@@ -397,7 +378,8 @@ function M.destination(protocol)
   }
 end
 
-BulkSender.apply, BulkSender.clean = BulkSender.apply_results, BulkSender.sanitize -- The names in version 0.2.0.
+-- The names in version 0.2.0.
+BulkSender.apply, BulkSender.clean = BulkSender.apply_results, BulkSender.sanitize
 BulkSender.handle = BulkSender.handle_response
 
 return M

@@ -18,8 +18,8 @@
 #include "core/serve/value_compression.h"
 #include "core/serve/write_receipts.h"
 
-#define RETRY_INTERVAL_MS      10        /* The interval between attempts. */
-#define OPS_MAX                65536     /* The most operations in flight. */
+#define RETRY_INTERVAL_MS      10    /* The interval between attempts. */
+#define OPS_MAX                65536 /* The most operations in flight, and the most waiting ones. */
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
 
@@ -399,6 +399,7 @@ static void attempt_settlement(struct core_op *op)
 static void attempt_op(struct core_op *op)
 {
     struct myco_core *core = op->core;
+    op->waits_for_write = false;
     if (!core->joined) return; /* Its copy of the replicated state may be incomplete. */
     if (op->is_settling) {
         attempt_settlement(op);
@@ -444,13 +445,13 @@ static void attempt_op(struct core_op *op)
         return;
     if (!myco_list_empty(&core->client->registrations) && core_registrations_must_delay(op)) return;
     if (rule->may_send && !rule->may_send(op, primary)) return;
+    if (primary != core->identity.id && !core_peer_accepts_requests(core, primary)) return;
     op->waits_for_write = core_order_must_wait(op) || core_op_meets_unsettled_write(op);
     if (op->waits_for_write) return;
     if (primary == core->identity.id) {
         core_op_serve_locally(op);
         return;
     }
-    if (!core_peer_accepts_requests(core, primary)) return;
     bool is_get = op->kind == MYCO_REQUEST_GET;
     if (is_get || op->is_awaited)
         core_gate_set_direct_route(core, septum, op->shard, primary, !is_get);
@@ -531,16 +532,28 @@ static bool is_limited(const struct core_op *op)
     return !op->maybe_applied && op->kind != MYCO_REQUEST_WATCH;
 }
 
+static void fail_at_limit(struct core_op *op)
+{
+    core_op_fail(op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
+}
+
+/* Also limits the operations that could be in flight, but wait for an earlier write. Only their
+ * timeouts limit those that wait for a shard, so that a burst survives a failover. */
 void core_ops_retry(struct myco_core *core)
 {
     uint64_t now_ns = myco_now_ns(core->env), last_ns = core->client->last_retry_check_ns;
+    size_t waiting_count = 0;
     core->client->last_retry_check_ns = now_ns;
     MYCO_LIST_EACH (item, &core->client->pending_ops) {
         struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
         if (op->deferred.cb && op->result.message) continue; /* It already has its result. */
         if (now_ns - last_ns > PAUSE_THRESHOLD_NS) extend_after_process_pause(op, last_ns, now_ns);
+        /* An operation that a callback has just started is not counted, so that this loop ends. */
+        bool is_counted = op->waits_for_write && is_limited(op) && op->started_ns < now_ns;
         if (now_ns >= op->deadline_ns)
             on_deadline(op);
+        else if (is_counted && ++waiting_count > OPS_MAX)
+            fail_at_limit(op);
         else if (op->state == CORE_OP_WAITING)
             attempt_op(op);
     }
@@ -661,8 +674,7 @@ void core_op_start(struct core_op *op)
     if (op->is_settling)
         (myco_now_ns(op->core->env) < op->deadline_ns ? attempt_op : on_deadline)(op);
     else if (op->core->client->sent_requests.count >= OPS_MAX && is_limited(op))
-        core_op_fail(
-            op, MYCO_EFULL, "too many operations are in progress on this node; retry later");
+        fail_at_limit(op);
     else if (op->key.failed || op->value.failed)
         core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));
     else if (op->core->leaving && !op->core->is_leave_pending)

@@ -8,7 +8,7 @@
 #define DURABLE    "kind=durable hyphae=1 replicas=1"
 #define PATIENT_MS 50000
 #define KEY        myco_str("k")
-#define OPS_MAX    65536 /* The limit for operations in flight. */
+#define OPS_MAX    65536 /* The limit for operations in flight, and that for waiting ones. */
 
 /* The client has no replica of the septum. */
 static uint64_t septum;

@@ -9,7 +9,7 @@ struct core_assembly {
     struct myco_timer tick_timer, reclaim_timer;
 };
 
-extern const struct core_component *const core_components[]; /* subsystems.c */
+extern const struct core_component *const core_components[];                  /* subsystems.c */
 extern const struct core_request_kind core_request_kinds[CORE_REQUEST_LIMIT]; /* request_kinds.c */
 
 /* Returns the handlers for messages and connection events of peers (message_dispatch.c). */

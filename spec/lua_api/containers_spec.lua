@@ -117,7 +117,7 @@ describe("containers", function()
     assert.same({}, events:range(3, -1))
     assert.same({}, septum:entries("nothing"):range(1, -1))
     assert.same({ { entries = entries, state = "020001" }, "stream" }, { septum:get_collection("events") })
-    assert.equal("the key holds a Redis stream: read it with the stream commands", select(2, septum:get("events")))
+    assert.equal("the key holds a stream value: read it with XRANGE or XREAD", select(2, septum:get("events")))
     assert.equal("EINVAL",
       select(3, septum:put_collection("events", "stream", { entries = { { id = "x" } }, state = "" })))
   end)

@@ -190,6 +190,7 @@ void backup_record_store_latency(struct core_backup *backup, uint64_t began_ms)
 {
     uint64_t elapsed_ms = myco_now_ms(backup->core->env) - began_ms;
     if (elapsed_ms > STORE_LATENCY_SAMPLE_MS_MAX) elapsed_ms = STORE_LATENCY_SAMPLE_MS_MAX;
-    backup->uploads->latency_ms =
-        elapsed_ms > backup->uploads->latency_ms ? elapsed_ms : (3 * backup->uploads->latency_ms + elapsed_ms) / 4;
+    backup->uploads->latency_ms = elapsed_ms > backup->uploads->latency_ms
+                                      ? elapsed_ms
+                                      : (3 * backup->uploads->latency_ms + elapsed_ms) / 4;
 }

@@ -17,7 +17,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 
-#define ACK_TIMEOUT_MS   4000 /* Below the default call timeout, so callers learn the reason. */
+#define ACK_TIMEOUT_MS 4000 /* Below the default call timeout, so callers learn the reason. */
 
 struct pending_ack {
     struct myco_list link;
@@ -38,8 +38,8 @@ bool core_backup_delay_ack(struct core_replica *replica, uint64_t token_id, uint
     if (!must_wait || !token || !token->on_result) return false;
     if (token->reply && token->reply->is_read_only) return false;
     uint64_t epoch = myco_shard_replica_set(replica->shard)->epoch;
-    if (backup_has_record(backup_find_shard_state(backup->core, replica->septum, replica->index), replica,
-            epoch, offset))
+    if (backup_has_record(backup_find_shard_state(backup->core, replica->septum, replica->index),
+            replica, epoch, offset))
         return false;
     struct pending_ack *ack = myco_alloc(sizeof *ack);
     *ack = (struct pending_ack){.replica_id = replica->journal_stream,
@@ -99,8 +99,8 @@ void backup_check_pending_acks(struct core_backup *backup)
         struct pending_ack *ack = MYCO_CONTAINER(item, struct pending_ack, link);
         const struct core_replica *replica =
             is_still_primary(core, ack) ? myco_map_get(&core->replicas, ack->replica_id) : NULL;
-        if (backup_has_record(backup_find_shard_state(backup->core, ack->septum, ack->shard), replica,
-                ack->epoch, ack->offset)) {
+        if (backup_has_record(backup_find_shard_state(backup->core, ack->septum, ack->shard),
+                replica, ack->epoch, ack->offset)) {
             if (replica) core_outbox_wake(replica);
             complete_ack(backup, ack, 0, NULL);
         } else if (!replica) {

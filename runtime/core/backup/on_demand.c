@@ -165,7 +165,8 @@ static void start_backup_job(struct core_backup *backup, uint64_t node, struct m
     maintenance->job = (struct backup_on_demand_job){.stage = JOB_UPLOAD,
         .requester = node,
         .request_id = request_id,
-        .serial = myco_hash_mix(backup->uploads->epoch, ++maintenance->serial), /* Unique among leaders. */
+        .serial = myco_hash_mix(
+            backup->uploads->epoch, ++maintenance->serial), /* Unique among leaders. */
         .checks_segments = myco_state_feature(backup->core->state, MYCO_FEATURE_INTACT_COPIES),
         .is_full = is_full_backup,
         .began_ms = backup_now_ms(backup),
@@ -250,7 +251,8 @@ static void run_upload_stage(struct core_backup *backup)
     if (pending_count != job->pending_shards)
         job->pending_shards = pending_count, job->progress_ms = backup_now_ms(backup);
     /* Wait for offsets from this leader: `pulse backup claim` makes earlier ones stale. */
-    if (!pending_count && !backup->writing_manifest && backup->uploads->known_epoch == backup->uploads->epoch) {
+    if (!pending_count && !backup->writing_manifest &&
+        backup->uploads->known_epoch == backup->uploads->epoch) {
         if (job->is_full) myco_chain_request_checkpoint(backup->uploads->chain);
         backup->manifest_dirty = true;
         enter_job_stage(backup, JOB_COMMIT);
@@ -318,8 +320,10 @@ static void backup_job_tick(struct core_backup *backup)
         fail_job(backup, MYCO_EFENCED,
             "another cluster has taken over the object store: run pulse doctor");
     else if (is_store_failing(backup) && is_past_grace_period)
-        fail_job(backup, MYCO_EIO, "cannot write to the object store: %s", backup->uploads->last_error);
-    else if ((!backup->uploads->owns_chain || !core_store_is_usable(backup->core)) && is_job_stalled(backup))
+        fail_job(
+            backup, MYCO_EIO, "cannot write to the object store: %s", backup->uploads->last_error);
+    else if ((!backup->uploads->owns_chain || !core_store_is_usable(backup->core)) &&
+             is_job_stalled(backup))
         fail_job(backup, MYCO_EUNAVAILABLE,
             "the node that coordinates backups cannot use the object store: run pulse doctor");
     else if (!backup->uploads->owns_chain)

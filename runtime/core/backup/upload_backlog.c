@@ -52,7 +52,8 @@ struct backup_shard_state *backup_get_shard_state(
     uint64_t key = backup_replica_map_key(replica);
     struct backup_shard_state *shard_state = myco_map_get(&backup->uploads->shard_states, key);
     if (!shard_state)
-        myco_map_put(&backup->uploads->shard_states, key, shard_state = myco_alloc(sizeof *shard_state));
+        myco_map_put(
+            &backup->uploads->shard_states, key, shard_state = myco_alloc(sizeof *shard_state));
     return shard_state;
 }
 
@@ -480,8 +481,8 @@ static void export_shard_changes(
 {
     struct backup_shard_state *uploaded = backup_get_shard_state(backup, replica);
     uint64_t from_offset = uploaded->end_offset, to = myco_shard_applied_offset(replica->shard);
-    bool must_replace =
-        backup_has_diverged(replica, uploaded) && backup_may_move_end_back(backup->core, replica->septum);
+    bool must_replace = backup_has_diverged(replica, uploaded) &&
+                        backup_may_move_end_back(backup->core, replica->septum);
     if (!must_replace && (to < from_offset || (to == from_offset && !uploaded->rewrite))) return;
     core_activate(replica);
     struct shard_backlog *backlog = get_or_create_shard_backlog(backup, replica);

@@ -70,7 +70,8 @@ static uint64_t max_report_delay_ms(
     const struct core_backup *backup, const struct backup_plan *plan)
 {
     bool is_scheduled = plan->due_ms && myco_now_ms(backup->core->env) >= plan->due_ms;
-    if (!is_scheduled || plan->is_expedited || backup->flush_cb || backup->uploads->pending_ack_count)
+    if (!is_scheduled || plan->is_expedited || backup->flush_cb ||
+        backup->uploads->pending_ack_count)
         return 0;
     return plan->every_ms / 10 < REPORT_DELAY_MAX_MS ? plan->every_ms / 10 : REPORT_DELAY_MAX_MS;
 }

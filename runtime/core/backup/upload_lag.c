@@ -122,7 +122,7 @@ void backup_measure_lag(struct core_backup *backup)
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_BYTES, bytes);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now_ms + 1 - oldest_ms);
     backup_update_metrics(backup);
-    bool is_unreachable =
-        backup->uploads->failing_since_ms && now_ms - backup->uploads->failing_since_ms >= BACKUP_UNREACHABLE_MS;
+    bool is_unreachable = backup->uploads->failing_since_ms &&
+                          now_ms - backup->uploads->failing_since_ms >= BACKUP_UNREACHABLE_MS;
     if (is_unreachable && !backup->uploads->outage_reported) report_outage(backup, bytes);
 }

@@ -31,7 +31,8 @@ static void on_put(int status, const char *message, void *data)
     upload->is_in_flight = false;
     if (status == MYCO_ECANCELED) return; /* The node is closing. */
     if (status) {
-        backup_record_failure(backup->core, "an upload to the object store failed; retrying", message);
+        backup_record_failure(
+            backup->core, "an upload to the object store failed; retrying", message);
         backup->backoff_until_ms = myco_now_ms(core->env) + BACKOFF_MS;
         if (upload->bytes.size) return;
     } else {

@@ -1,7 +1,7 @@
 #include "core/cache/write_behind_flush.h"
 
-#include "core/cache/write_behind.h"
 #include "core/cache/cache_internal.h"
+#include "core/cache/write_behind.h"
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"

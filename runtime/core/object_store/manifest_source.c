@@ -1,8 +1,8 @@
 #include "core/object_store/manifest_source.h"
 
 #include "consensus/leader/placement_space_check.h"
-#include "core/object_store/uploads.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 void backup_fetch_manifest(
     struct myco_core *core, uint64_t epoch, uint64_t sequence, myco_chain_cb cb, void *data)

@@ -2,9 +2,9 @@
  * new manifest counts as one, so a busy cluster needs almost no extra requests. An idle cluster
  * rewrites its ownership marker object, which also detects an unreachable or read-only store. */
 #include "consensus/leader/command_submission.h"
-#include "core/object_store/uploads.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 /* Just over the default upload interval, and well below QUIET_MS in store_takeover_wait.c. */
 #define HEARTBEAT_MS      5500

@@ -11,9 +11,9 @@
 
 #include "base/parse_units.h"
 #include "consensus/raft/log.h"
-#include "core/object_store/uploads.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 #define QUERIED_PEERS_MAX    16 /* The most peers that one search queries. */
 #define PROOFS_IN_FLIGHT_MAX 256

@@ -77,7 +77,8 @@ void core_compare_receive(struct myco_core *core, uint64_t from, struct myco_sli
     struct myco_reader in = myco_reader(payload.data, payload.size);
     struct myco_buf out = {0};
     uint8_t kind = myco_read_u8(&in);
-    if (!core->replication->compare->are_replicas_configured || core->failed || !core->journal) return;
+    if (!core->replication->compare->are_replicas_configured || core->failed || !core->journal)
+        return;
     in.failed |= kind > RESPONSE;
     while (!in.failed && myco_read_left(&in)) {
         uint64_t septum = myco_read_u64(&in);

@@ -28,6 +28,7 @@ void core_reserve_shard_log_offsets(struct myco_core *core)
         shard_count++;
     }
     if (shard_count)
-        core->replication->reserve_in_flight = myco_commands_submit(core->commands, MYCO_COMMAND_RESERVE,
-                                              &body, SUBMIT_TIMEOUT_MS, on_reservation, core) == 0;
+        core->replication->reserve_in_flight =
+            myco_commands_submit(core->commands, MYCO_COMMAND_RESERVE, &body, SUBMIT_TIMEOUT_MS,
+                on_reservation, core) == 0;
 }

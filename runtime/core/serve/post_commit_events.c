@@ -2,12 +2,12 @@
 
 #include <string.h>
 
+#include "core/common/subsystem.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "store/hash_expiry.h"
 #include "store/shard_time.h"
 #include "store/table_internal.h"
-#include "core/common/subsystem.h"
 #include "stream/pubsub/bus.h"
 
 bool core_has_key_listeners(const struct myco_core *core, const struct myco_septum_record *septum)

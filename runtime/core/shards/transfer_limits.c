@@ -66,9 +66,8 @@ static void evaluate_transfer_policy(struct myco_core *core, struct core_transfe
             limits->loop_time_percent_max = (uint32_t)number;
         read_septum_move_order(core, myco_doc_get(result, "order"));
     } else {
-        MYCO_WARN(core->env->log, "policy",
-            "the balance policy failed; using the built-in rule", "reason=\"%s\"",
-            call.err.message);
+        MYCO_WARN(core->env->log, "policy", "the balance policy failed; using the built-in rule",
+            "reason=\"%s\"", call.err.message);
     }
     core_policy_call_free(&call);
 }

@@ -146,8 +146,7 @@ static void test_idle(void)
 static bool one_naps(void *data)
 {
     (void)data;
-    return node(0)->is_asleep || node(1)->is_asleep ||
-           node(2)->is_asleep;
+    return node(0)->is_asleep || node(1)->is_asleep || node(2)->is_asleep;
 }
 
 /* Who stayed awake would miss the heartbeats, and stand for leader. */

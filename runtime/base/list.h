@@ -32,6 +32,14 @@ static inline void myco_list_remove(struct myco_list *item)
     item->next->prev = item->prev;
     myco_list_init(item);
 }
+static inline void myco_list_move_all(struct myco_list *to, struct myco_list *from)
+{
+    while (!myco_list_empty(from)) {
+        struct myco_list *item = from->next;
+        myco_list_remove(item);
+        myco_list_append(to, item);
+    }
+}
 static inline struct myco_list *myco_list_pop(struct myco_list *head) /* NULL when empty */
 {
     struct myco_list *item = head->next;

@@ -235,6 +235,17 @@ struct myco_transport *myco_net_transport(struct myco_net *net)
     return &net->transport;
 }
 
+void myco_net_change_identity(
+    struct myco_net *net, uint64_t id, const struct myco_transport_events *events)
+{
+    MYCO_MAP_EACH (struct myco__peer, peer, &net->peers) unlink_peer(&net->transport, peer->id);
+    MYCO_LIST_EACH (link, &net->conns)
+        myco__conn_send_goodbye(
+            MYCO_CONTAINER(link, struct myco__conn, link), MYCO_GOODBYE_UNLINKED);
+    net->options.id = id;
+    net->events = *events;
+}
+
 static void on_handle_closed(uv_handle_t *handle)
 {
     struct myco_net *net = handle->data;

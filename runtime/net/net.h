@@ -105,6 +105,10 @@ struct myco_transport *myco_net_transport(struct myco_net *net); /* Valid until 
  * Returns whether any calls are still in flight. */
 bool myco_net_stop_direct_calls_to_peer(struct myco_net *net, uint64_t id);
 
+/* Closes all connections, and continues under another node ID, with other callbacks. */
+void myco_net_change_identity(
+    struct myco_net *net, uint64_t id, const struct myco_transport_events *events);
+
 void myco_net_recheck_peers(struct myco_net *net); /* Closes links that are no longer trusted. */
 
 /* The next three functions require a net with TLS. */

@@ -122,6 +122,7 @@ int node_waiter_wait_cancellable(
 void node_waiter_free(struct node_waiter *waiter); /* Use it only if no callback will come. */
 /* Lets other threads access local primary shards. Call it on the loop, before the first get. */
 void node_enable_direct_access(struct myco_septum *septum);
+void node_disable_direct_access(struct myco *node); /* Sends all calls to the event loop again. */
 /* How long a blocking call may spin before it sleeps; node_record_blocking_call_duration() reports
  * each wait. */
 uint64_t node_spin_ns(const struct myco *node);

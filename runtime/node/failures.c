@@ -95,8 +95,7 @@ static void set_record(struct myco *node, const char *module, int status, const 
         module ? module : "", module ? " of " : "", node->name, message, myco_errname(status));
 }
 
-/* Sends the calls that would bypass the event loop to it, where they are rejected. */
-static void disable_direct_access(struct myco *node)
+void node_disable_direct_access(struct myco *node)
 {
     myco_mutex_lock(&node->mutex);
     for (struct myco_septum *septum = node->septa; septum; septum = septum->next) {
@@ -112,7 +111,7 @@ void node_on_failed(int status, const char *message, void *data)
     if (node->failures.has_node_stopped) return;
     myco_err(&node->failures.rejection, MYCO_ECLOSED, "the node has stopped: %s", message);
     __atomic_store_n(&node->failures.has_node_stopped, true, __ATOMIC_RELEASE);
-    disable_direct_access(node);
+    node_disable_direct_access(node);
     set_record(node, NULL, status, message);
 }
 

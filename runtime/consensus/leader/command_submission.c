@@ -272,6 +272,13 @@ static void on_tick(void *data)
         myco_timer_stop(&commands->tick_timer); /* The next submit restarts it. */
 }
 
+void myco_commands_expire(struct myco_commands *commands)
+{
+    MYCO_LIST_EACH (item, &commands->pending)
+        MYCO_CONTAINER(item, struct pending_command, link)->deadline_ns = 0;
+    on_tick(commands);
+}
+
 /* Handles a "try again" response from `from`. Resends at once only if another node is now the
  * leader; otherwise the timer resends. This prevents an endless exchange of rejections. */
 static void retry_with_new_leader(struct myco_commands *commands, uint64_t from, uint64_t sequence)

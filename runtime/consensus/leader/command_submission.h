@@ -27,6 +27,7 @@ struct myco_commands *myco_commands_new(struct myco_env *env, uint64_t self, uin
     const struct myco_commands_events *events);
 void myco_commands_free(struct myco_commands *commands); /* Pending commands fail with ECLOSED. */
 void myco_commands_start(struct myco_commands *commands, struct myco_raft_log *log);
+void myco_commands_expire(struct myco_commands *commands); /* Times out all pending commands. */
 /* Submits a command, and takes ownership of `body`. `cb` may be NULL. Fails, without calling `cb`,
  * with EFULL if too many commands are pending, or EVERSION if the command's feature is inactive. */
 int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct myco_buf *body,

@@ -204,6 +204,8 @@ static void clear_lease_deadline(struct myco_lease *lease)
 void myco_lease_invalidate(struct myco_lease *lease)
 {
     lease->serial += 8;
+    lease->limit_ns = 0;
+    lease->invalidated_ns = myco_now_ns(lease->env);
     lease->waiting_deadline_ns = 0;
     clear_lease_deadline(lease);
     if (lease->events.on_extended) lease->events.on_extended(0, lease->events.data);
@@ -213,8 +215,29 @@ void myco_lease_invalidate(struct myco_lease *lease)
 
 bool myco_lease_is_held_by_sole_voter(const struct myco_lease *lease)
 {
-    return lease->holds_role && lease->log && myco_raft_log_is_sole_voter(lease->log) &&
+    return lease->holds_role && lease->log && !lease->has_limit &&
+           myco_raft_log_is_sole_voter(lease->log) &&
            !myco__grants_denies_renewal(lease, lease->self);
+}
+
+void myco_lease_require_limit(struct myco_lease *lease)
+{
+    lease->has_limit = true;
+}
+
+void myco_lease_extend_limit(
+    struct myco_lease *lease, uint64_t term, uint64_t since_ns, uint64_t length_ns)
+{
+    if (term != myco_raft_log_term(lease->log) || since_ns <= lease->invalidated_ns) return;
+    if (term != lease->limit_term || since_ns + length_ns > lease->limit_ns)
+        lease->limit_ns = since_ns + length_ns;
+    lease->limit_term = term;
+}
+
+bool myco_lease_can_grant(const struct myco_lease *lease)
+{
+    return lease->log && myco__lease_is_within_limit(lease,
+                             myco_now_ns(lease->env) + myco_lease_add_clock_drift(lease->lease_ns));
 }
 
 /* Runs six times per lease. Detects expiry, and renews the lease when is_renewal_due(). */

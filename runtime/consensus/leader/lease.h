@@ -47,6 +47,13 @@ static inline uint32_t myco_lease_length_for_rtt_ms(uint32_t rtt_ms)
     return 7 * rtt_ms;
 }
 
+/* Returns how long this node's clock must run before a lease of `ns` has expired on another node,
+ * if each clock drifts by up to ρ = 1 %. */
+static inline uint64_t myco_lease_add_clock_drift(uint64_t ns)
+{
+    return ns + ns / 49; /* (1 + drift) / (1 − drift) = 1.0203, for a clock drift of 1 % */
+}
+
 struct myco_lease *myco_lease_new(
     struct myco_env *env, uint64_t self, const struct myco_lease_events *events);
 void myco_lease_free(struct myco_lease *lease);
@@ -85,3 +92,11 @@ bool myco_lease_confirm_quorum(struct myco_lease *lease, uint64_t since_ns);
 void myco_lease_deny_renewals(struct myco_lease *lease, uint64_t node);
 /* On the leader: returns the time since it last granted `node` a lease, or since it took over. */
 uint64_t myco_lease_ms_since_grant(struct myco_lease *lease, uint64_t node);
+
+/* In diskless mode, a leader grants only leases that end within its lease on the object store, the
+ * limit. The only voter gets no exception then. myco_lease_invalidate() also ends the limit. */
+void myco_lease_require_limit(struct myco_lease *lease);
+/* Lets the leader of `term` grant leases that end by `since_ns` + `length_ns`. */
+void myco_lease_extend_limit(
+    struct myco_lease *lease, uint64_t term, uint64_t since_ns, uint64_t length_ns);
+bool myco_lease_can_grant(const struct myco_lease *lease); /* Whether a lease fits in the limit. */

@@ -22,13 +22,6 @@
 /* Much longer than a node may be unresponsive, which is measured from its last grant. */
 #define EXPIRED_GRANT_RETENTION_NS 60000000000
 
-/* Returns how long this node's clock must run before a lease of `ns` has expired on another node,
- * if each clock drifts by up to ρ = 1 %. */
-static uint64_t add_clock_drift(uint64_t ns)
-{
-    return ns + ns / 49; /* (1 + drift) / (1 − drift) = 1.0203, for a clock drift of 1 % */
-}
-
 static void ask_silent_voters(void *data);
 
 void myco__grants_init(struct myco_lease *lease)
@@ -197,12 +190,14 @@ static void send_grant(struct myco_lease *lease, const struct renewal *renewal)
         drop_expired_records(lease);
         myco_map_put(&lease->grants, renewal->node, granted = myco_alloc(sizeof *granted));
     }
-    uint64_t expiry_ns = renewal->received_ns + add_clock_drift(renewal->length_ns);
+    uint64_t expiry_ns = renewal->received_ns + myco_lease_add_clock_drift(renewal->length_ns);
     if (expiry_ns > granted->expiry_ns) granted->expiry_ns = expiry_ns;
     if (renewal->received_ns > granted->renewed_ns) {
         granted->renewed_ns = renewal->received_ns;
         granted->length_ns = renewal->length_ns;
     }
+    /* The grant is recorded even if it is withheld, so that the node does not count as silent. */
+    if (!myco__lease_is_within_limit(lease, expiry_ns)) return;
     bool is_own_lease = renewal->node == lease->self;
     uint64_t length_ms = (is_own_lease ? lease->round_own_lease_ns : renewal->length_ns) / 1000000;
     myco__lease_send(lease, renewal->node, GRANT, renewal->serial,
@@ -268,7 +263,7 @@ static void on_next_round(void *data)
 /* Returns when a lease is sure to have expired, given no renewal in the last `youngest_ms`. */
 static uint64_t certain_expiry_ns(uint64_t length_ns, uint64_t now, uint64_t youngest_ms)
 {
-    uint64_t age_ns = youngest_ms * 1000000, wait_ns = add_clock_drift(length_ns);
+    uint64_t age_ns = youngest_ms * 1000000, wait_ns = myco_lease_add_clock_drift(length_ns);
     age_ns -= age_ns / 50;
     return now + (age_ns < wait_ns ? wait_ns - age_ns : 0);
 }
@@ -382,7 +377,7 @@ bool myco_lease_has_expired(struct myco_lease *lease, uint64_t node)
 /* Call when the lease is shortened. Records when all leases of the old length will have expired. */
 void myco__grants_record_lease_shortening(struct myco_lease *lease)
 {
-    uint64_t expiry_ns = myco_now_ns(lease->env) + add_clock_drift(lease->lease_ns);
+    uint64_t expiry_ns = myco_now_ns(lease->env) + myco_lease_add_clock_drift(lease->lease_ns);
     if (expiry_ns > lease->pre_shortening_expiry_ns) lease->pre_shortening_expiry_ns = expiry_ns;
 }
 

@@ -61,6 +61,8 @@ struct myco_lease {
     uint64_t pre_shortening_expiry_ns;
     struct myco_timer timer, expiry_timer;
     const struct myco_quick_clock *clock;
+    bool has_limit; /* See myco_lease_require_limit(). */
+    uint64_t limit_ns, limit_term, invalidated_ns;
 
     /* This node's state as the holder of a lease. */
     bool holds_role, valid;
@@ -106,6 +108,12 @@ struct myco_lease {
 static inline bool myco__lease_is_voter(const struct myco_lease *lease, uint64_t node)
 {
     return myco_raft_log_role(lease->log, node) == MYCO_ROLE_VOTER;
+}
+
+static inline bool myco__lease_is_within_limit(const struct myco_lease *lease, uint64_t expiry_ns)
+{
+    return !lease->has_limit ||
+           (lease->limit_term == myco_raft_log_term(lease->log) && expiry_ns <= lease->limit_ns);
 }
 
 /* Sends a lease message with its three values, to this node or another one (lease.c). */

@@ -46,3 +46,7 @@ void core_reply_inbox_close(struct myco_core *core);
 void core_inbox_on_no_responders(struct myco_slice reply, void *core);
 /* Publishes a copy of a message that a committed write has produced. */
 void core_publish_committed(struct myco_core *core, const struct myco_msg *msg);
+
+/* These take over the host's handles from a core that is being replaced. */
+void core_services_take(struct myco_core *core, struct myco_core *old);
+void core_service_watches_take(struct myco_core *core, struct myco_core *old);

@@ -31,6 +31,20 @@ static void on_policy_changed(
     if (kind == MYCO_POLICY_QUEUE) core_queue_groups_invalidate(core);
 }
 
+/* The bus has the host's subscriptions, so the two cores exchange their buses. */
+static void take_handles(struct myco_core *core, struct myco_core *old)
+{
+    struct myco_bus *unused = core->bus;
+    if (old->messages->inbox_sub) myco_bus_unsubscribe(old->bus, old->messages->inbox_sub);
+    old->messages->inbox_sub = NULL;
+    core->bus = old->bus;
+    old->bus = unused;
+    myco_bus_change_owner(core->bus, core->identity.id, core);
+    myco_bus_change_owner(old->bus, old->identity.id, old);
+    core_services_take(core, old);
+    core_service_watches_take(core, old);
+}
+
 static void stop_bus(struct myco_core *core)
 {
     core_queue_groups_close(core);
@@ -56,6 +70,7 @@ const struct core_component core_bus_component = {.open = open_bus,
     .on_policy = on_policy_changed,
     .on_committed_message = core_publish_committed,
     .on_failed = core_inbox_on_node_failed,
+    .take_handles = take_handles,
     .stop = stop_bus,
     .close = close_bus,
     .free = free_bus_state};

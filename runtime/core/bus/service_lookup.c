@@ -251,6 +251,13 @@ void core_services_on_member_state_changed(struct myco_core *core)
         myco_timer_start(&MYCO_CONTAINER(item, struct core_service_watch, link)->poll_timer, 1, 0);
 }
 
+void core_service_watches_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->messages->service_watches)
+        MYCO_CONTAINER(item, struct core_service_watch, link)->core = core;
+    myco_list_move_all(&core->messages->service_watches, &old->messages->service_watches);
+}
+
 void core_service_lookup_close(struct myco_core *core)
 {
     while (!myco_list_empty(&core->messages->service_watches))

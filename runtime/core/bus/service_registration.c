@@ -169,6 +169,30 @@ void core_service_free(struct core_service *service)
     destroy_service(service);
 }
 
+/* Replaces the ID of the old core, in hex, wherever it occurs in `bytes`. */
+static void replace_node_id(void *bytes, size_t size, uint64_t old_id, uint64_t id)
+{
+    char old_hex[17], hex[17], *text = bytes;
+    snprintf(old_hex, sizeof old_hex, "%016" PRIx64, old_id);
+    snprintf(hex, sizeof hex, "%016" PRIx64, id);
+    for (size_t i = 0; i + 16 <= size; i++)
+        if (memcmp(text + i, old_hex, 16) == 0) memcpy(text + i, hex, 16);
+}
+
+void core_services_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->messages->services) {
+        struct core_service *service = MYCO_CONTAINER(item, struct core_service, link);
+        struct myco_buf *offer = &service->packed_offer;
+        service->core = core;
+        replace_node_id(service->key, sizeof service->key, old->identity.id, core->identity.id);
+        replace_node_id(offer->data, offer->size, old->identity.id, core->identity.id);
+    }
+    myco_list_move_all(&core->messages->services, &old->messages->services);
+    core->messages->next_service_number = old->messages->next_service_number;
+    publish_service_offers(core);
+}
+
 void core_services_close(struct myco_core *core)
 {
     myco_timer_stop(&core->messages->services_timer);

@@ -29,3 +29,5 @@ void core_backlog_reader_ack(struct core_backlog_reader *reader);
  * writer. Returns whether there is such a shard. */
 bool core_backlog_reader_read_older(struct core_backlog_reader *reader, uint64_t since_ms);
 void core_backlog_reader_free(struct core_backlog_reader *reader);
+void core_loaders_take(struct myco_core *core, struct myco_core *old);
+void core_writers_take(struct myco_core *core, struct myco_core *old);

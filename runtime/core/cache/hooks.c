@@ -13,6 +13,12 @@ static void open_cache(struct myco_core *core)
     myco_list_init(&core->cache->writer_flushes);
 }
 
+static void take_handles(struct myco_core *core, struct myco_core *old)
+{
+    core_loaders_take(core, old);
+    core_writers_take(core, old);
+}
+
 static void stop_cache(struct myco_core *core)
 {
     core_writers_flush_stop(core);
@@ -25,5 +31,8 @@ static void free_cache(struct myco_core *core)
     myco_free(core->cache);
 }
 
-const struct core_component core_cache_component = {
-    .open = open_cache, .stop = stop_cache, .close = core_writers_close, .free = free_cache};
+const struct core_component core_cache_component = {.open = open_cache,
+    .take_handles = take_handles,
+    .stop = stop_cache,
+    .close = core_writers_close,
+    .free = free_cache};

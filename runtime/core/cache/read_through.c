@@ -176,7 +176,7 @@ static unsigned remaining_ms(const struct key_load *load)
 static void on_claim_result(const struct myco_result *result, void *data)
 {
     struct key_load *load = data;
-    load->claimed = result->status == 0;
+    load->claimed = result->status == 0 && claims_septum(load);
     if (load->loader->closed) {
         finish_load(load, result);
     } else if (result->status == MYCO_ECONFLICT) {
@@ -551,6 +551,17 @@ static void close_loader(struct core_loader *loader)
         if (load->stage == ABANDONED) free_load(load);
     }
     unref_loader(loader);
+}
+
+void core_loaders_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (link, &old->cache->loaders) {
+        struct core_loader *loader = MYCO_CONTAINER(link, struct core_loader, link);
+        loader->core = core;
+        MYCO_LIST_EACH (item, &loader->loads)
+            MYCO_CONTAINER(item, struct key_load, link)->claimed = false;
+    }
+    myco_list_move_all(&core->cache->loaders, &old->cache->loaders);
 }
 
 void core_loaders_close(struct myco_core *core)

@@ -654,6 +654,17 @@ bool core_writers_deliver_now(struct myco_core *core, uint64_t septum_id, uint64
     return has_unwritten_changes;
 }
 
+void core_writers_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (link, &old->cache->writers) {
+        struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
+        writer->core = core;
+        if (writer->registration)
+            writer->registration = core_registration_move(writer->registration, core);
+    }
+    myco_list_move_all(&core->cache->writers, &old->cache->writers);
+}
+
 void core_writers_stop(struct myco_core *core)
 {
     MYCO_LIST_EACH (link, &core->cache->writers) {

@@ -13,6 +13,9 @@ struct core_registration;
 
 struct core_registration *core_registration_new(
     struct myco_core *core, uint64_t septum, const char *name, struct myco_slice prefix);
+/* Frees the registration, and returns an equal one on another core. */
+struct core_registration *core_registration_move(
+    struct core_registration *old, struct myco_core *core);
 void core_registration_free(struct core_registration *registration);
 /* Returns whether write-behind must fall back to a watch, as a member runs too old a release. */
 bool core_registration_needs_watch(const struct core_registration *registration);

@@ -17,9 +17,9 @@ struct core_client_component_state {
     uint64_t settling_floor; /* A write with at least this floor settles all unsettled ones. */
     struct myco_timer retry_timer;
     bool is_retrying; /* `retry_timer` is set to retry operations, not only to check deadlines. */
-    uint64_t last_retry_check_ns;    /* when the operations were last checked */
-    struct myco_list watches;        /* watch.c */
-    struct myco_list local_septa;    /* local_reads.c */
+    uint64_t last_retry_check_ns;             /* when the operations were last checked */
+    struct myco_list watches;                 /* watch.c */
+    struct myco_list local_septa;             /* local_reads.c */
     struct myco_list registrations;           /* write_behind_registration.c */
     struct myco_list septum_requests;         /* septa.c: pending opens and deletions */
     struct myco_map logged_option_mismatches; /* septa.c: option mismatches already logged */
@@ -30,6 +30,7 @@ struct core_client_component_state {
 void core_septa_close(struct myco_core *core);
 void core_ops_close(struct myco_core *core);
 void core_ops_peer_down(struct myco_core *core, uint64_t node);
+void core_watches_take(struct myco_core *core, struct myco_core *old);
 void core_watches_close(struct myco_core *core);
 /* Creates a poll for the keys that change in a shard after `from`, whose result no caller sees. */
 struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, uint32_t shard,

@@ -78,6 +78,7 @@ const struct core_component core_client_component = {.open = open_client,
     .on_lease = on_lease_changed,
     .on_septum = on_septum_changed,
     .on_failed = core_ops_expire,
+    .take_handles = core_watches_take,
     .stop = stop_client,
     .close = close_client,
     .free = free_client_state};

@@ -364,6 +364,13 @@ void myco_core_unwatch(struct core_watch *watch)
     if (!watch->free_requested) free_watch(watch);
 }
 
+void core_watches_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->client->watches)
+        MYCO_CONTAINER(item, struct core_watch, link)->core = core;
+    myco_list_move_all(&core->client->watches, &old->client->watches);
+}
+
 void core_watches_close(struct myco_core *core)
 {
     MYCO_LIST_EACH (item, &core->client->watches) {

@@ -220,6 +220,15 @@ void core_registration_free(struct core_registration *registration)
     if (!registration->submitting) myco_free(registration);
 }
 
+struct core_registration *core_registration_move(
+    struct core_registration *old, struct myco_core *core)
+{
+    struct core_registration *registration =
+        core_registration_new(core, old->septum, old->name, myco_buf_as_slice(&old->prefix));
+    core_registration_free(old);
+    return registration;
+}
+
 void core_writer_remove(
     struct myco_core *core, uint64_t septum, const char *name, myco_result_cb cb, void *data)
 {

@@ -30,6 +30,8 @@ struct core_component {
     /* A committed write has messages to publish (serve/post_commit_events.h). */
     void (*on_committed_message)(struct myco_core *core, const struct myco_msg *msg);
     void (*on_failed)(struct myco_core *core); /* The node has failed permanently. */
+    /* Takes over the host's handles from `old`, which is about to be freed (core/replace.c). */
+    void (*take_handles)(struct myco_core *core, struct myco_core *old);
 
     /* The three shutdown hooks, in order. `stop` runs in reverse component order, so that each
      * operation is ended once, by the component that started it. `close` runs after pending Raft

@@ -396,6 +396,20 @@ void myco_core_resign(struct myco_campaign *campaign)
     myco_free(campaign);
 }
 
+/* The next tick submits the candidacies. */
+void core_campaigns_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->election->campaigns) {
+        struct myco_campaign *campaign = MYCO_CONTAINER(item, struct myco_campaign, link);
+        remove_from_name_index(campaign);
+        campaign->core = core;
+        add_to_name_index(campaign);
+        campaign->needs_submit = true;
+        core->election->unsent_campaigns++;
+    }
+    myco_list_move_all(&core->election->campaigns, &old->election->campaigns);
+}
+
 /* Reports all leaderships as lost and frees their handles, without waiting for the cluster. */
 void core_campaigns_close(struct myco_core *core)
 {

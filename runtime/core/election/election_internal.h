@@ -24,11 +24,13 @@ struct core_election_component_state {
 
 void core_observers_notify(struct myco_core *core, const struct myco_election_record *election);
 void core_observers_close(struct myco_core *core);
+void core_observers_take(struct myco_core *core, struct myco_core *old);
 
 /* lock_client.c */
 
 void core_locks_tick(struct myco_core *core);
 void core_locks_close(struct myco_core *core);
+void core_locks_take(struct myco_core *core, struct myco_core *old);
 
 /* campaigns.c */
 
@@ -37,6 +39,7 @@ void core_campaigns_on_election(
 void core_campaigns_tick(struct myco_core *core);
 void core_campaigns_on_features(struct myco_core *core); /* Call after a feature activates. */
 void core_campaigns_close(struct myco_core *core);
+void core_campaigns_take(struct myco_core *core, struct myco_core *old);
 bool core_is_candidate(const struct myco_election_record *election, uint64_t node);
 
 /* Like myco_core_submit(), but first waits for the cluster to form. */

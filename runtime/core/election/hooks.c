@@ -48,6 +48,13 @@ static void on_security_changed(struct myco_core *core)
             "%s", "");
 }
 
+static void take_handles(struct myco_core *core, struct myco_core *old)
+{
+    core_campaigns_take(core, old);
+    core_observers_take(core, old);
+    core_locks_take(core, old);
+}
+
 static void close_elections(struct myco_core *core)
 {
     core_campaigns_close(core);
@@ -66,6 +73,7 @@ const struct core_component core_election_component = {.open = open_elections,
     .on_election = core_campaigns_on_election,
     .on_features = on_features_changed,
     .on_security = on_security_changed,
+    .take_handles = take_handles,
     .stop = core_delayed_commands_close,
     .close = close_elections,
     .free = free_election_state};

@@ -303,6 +303,19 @@ void core_lock_release(
     myco_core_unlock(lock);
 }
 
+/* The new cluster has no locks, so all of them end. Their handles stay valid until released. */
+void core_locks_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_MAP_EACH (struct myco_core_lock, lock, &old->election->locks_by_ticket) {
+        lock->core = core;
+        lock->ticket = ++core->election->next_lock_ticket;
+        lock->has_entry = false;
+        myco_map_put(&core->election->locks_by_ticket, lock->ticket, lock);
+        end_lock(lock, MYCO_EUNAVAILABLE, "the node has left its failed cluster: retry");
+    }
+    myco_map_free(&old->election->locks_by_ticket);
+}
+
 /* Ends all locks and frees their handles, without waiting for the cluster to release them. */
 void core_locks_close(struct myco_core *core)
 {

@@ -82,6 +82,13 @@ void myco_core_unobserve(struct myco_core_observer *observer)
     myco_free(observer);
 }
 
+void core_observers_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->election->observers)
+        MYCO_CONTAINER(item, struct myco_core_observer, link)->core = core;
+    myco_list_move_all(&core->election->observers, &old->election->observers);
+}
+
 void core_observers_close(struct myco_core *core)
 {
     while (!myco_list_empty(&core->election->observers))

@@ -14,6 +14,13 @@ static void open_component(struct myco_core *core)
     core->inspect->observed = myco_alloc(sizeof *core->inspect->observed);
 }
 
+static void take_event_log(struct myco_core *core, struct myco_core *old)
+{
+    struct myco_event_log *unused = core->event_log;
+    core->event_log = old->event_log;
+    old->event_log = unused;
+}
+
 static void free_component(struct myco_core *core)
 {
     myco_map_free_with_values(&core->inspect->observed->elections);
@@ -31,5 +38,6 @@ const struct core_component core_inspect_component = {.open = open_component,
     .on_septum = events_on_septum_changed,
     .on_policy = events_on_policy,
     .on_features = events_on_features,
+    .take_handles = take_event_log,
     .close = core_subject_traces_close,
     .free = free_component};

@@ -330,13 +330,22 @@ bool core_gates_are_obsolete(const struct myco_core *core, const struct core_gat
     return myco_state_septum_is_deleted(core->state, gates->septum);
 }
 
+static void retire_gates(struct myco_core *core, struct core_gates *gates)
+{
+    myco_map_del(&core->reads->gates_by_septum, gates->septum);
+    myco_domain_flag_after_readers(core->domain, &gates->is_unreachable);
+}
+
 void core_gates_retire_obsolete(struct myco_core *core)
 {
-    MYCO_MAP_EACH (struct core_gates, gates, &core->reads->gates_by_septum) {
-        if (!core_gates_are_obsolete(core, gates)) continue;
-        myco_map_del(&core->reads->gates_by_septum, gates->septum);
-        myco_domain_flag_after_readers(core->domain, &gates->is_unreachable);
-    }
+    MYCO_MAP_EACH (struct core_gates, gates, &core->reads->gates_by_septum)
+        if (core_gates_are_obsolete(core, gates)) retire_gates(core, gates);
+}
+
+void core_gates_retire_all(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct core_gates, gates, &core->reads->gates_by_septum)
+        retire_gates(core, gates);
 }
 
 static bool are_unused(const struct core_gates *gates)

@@ -69,6 +69,7 @@ struct myco_reclaim_domain *core_reads_domain(struct core_reads *reads);
 bool core_gates_are_obsolete(const struct myco_core *core, const struct core_gates *gates);
 /* Begins to free all obsolete gates. The host must first clear its pointers to them. */
 void core_gates_retire_obsolete(struct myco_core *core);
+void core_gates_retire_all(struct myco_core *core); /* Likewise, for those of a replaced core. */
 /* Frees the retired gates that nothing uses any more. Call it after core_reads_count_calls(). */
 void core_reads_free_unused_gates(struct core_reads *reads);
 /* Publishes the lease deadline to reader threads. First call core_gate_close() for lost shards. */

@@ -388,6 +388,23 @@ void core_consumer_close(struct core_consumer *consumer)
     if (!consumer->callback_depth) free_consumer(consumer);
 }
 
+/* Each consumer joins its group again. Messages whose acknowledgements are lost are redelivered. */
+void core_consumers_take(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->streams->consumers) {
+        struct core_consumer *consumer = MYCO_CONTAINER(item, struct core_consumer, link);
+        consumer->core = core;
+        consumer->joined_count = 0;
+        myco_map_free(&consumer->ack_deadlines);
+        for (uint32_t i = 0; i < consumer->partition_count; i++) {
+            consumer->partitions[i].joined = false;
+            myco_buf_clear(&consumer->partitions[i].queued_acks);
+            myco_buf_clear(&consumer->partitions[i].sent_acks);
+        }
+    }
+    myco_list_move_all(&core->streams->consumers, &old->streams->consumers);
+}
+
 void core_consumers_close(struct myco_core *core)
 {
     struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};

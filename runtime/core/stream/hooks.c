@@ -55,6 +55,7 @@ const struct core_component core_stream_component = {.open = open_component,
     .on_members = core_scrub_on_members,
     .on_septum = core_bindings_on_septum,
     .on_replica_free = on_replica_removed,
+    .take_handles = core_consumers_take,
     .stop = stop_component,
     .close = close_component,
     .free = free_component};

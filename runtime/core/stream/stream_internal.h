@@ -357,3 +357,4 @@ bool core_unsealed_copy_is_current(const struct core_partition *partition);
 /* ── core/stream/consumer.c ── */
 void core_consumers_close(struct myco_core *core);
 void core_parked_request_free(struct core_parked_request *request);
+void core_consumers_take(struct myco_core *core, struct myco_core *old);

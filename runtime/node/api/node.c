@@ -191,7 +191,7 @@ const char *myco_name(const struct myco *node)
 
 uint64_t myco_id(const struct myco *node)
 {
-    return node->identity.id;
+    return __atomic_load_n(&node->identity.id, __ATOMIC_RELAXED);
 }
 
 const char *myco_listen_address(const struct myco *node)

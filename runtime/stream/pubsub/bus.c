@@ -21,6 +21,8 @@
  * The owner's send() must not call back into the bus. */
 #include "stream/pubsub/bus_internal.h"
 
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -112,26 +114,32 @@ static int check_subscribe(
     return 0;
 }
 
+static void attach_subscription(struct myco_bus *bus, struct myco_bus_sub *sub,
+    struct myco_slice pattern, struct myco_slice queue)
+{
+    struct myco__interest *interest =
+        myco__interest_find(bus, &bus->local_interests, pattern, queue);
+    if (!interest) interest = myco__interest_add(bus, &bus->local_interests, pattern, queue);
+    sub->interest = interest;
+    myco_list_append(&interest->subscriptions, &sub->member);
+    bus->sub_count++;
+    myco_trie_add(bus->local_trie, pattern, sub);
+    if (interest->sub_count++ == 0) myco__interest_changed(bus, interest);
+}
+
 static int add_subscription(struct myco_bus *bus, struct myco_slice pattern,
     struct myco_slice queue, const struct myco_sub_options *options, myco_msg_cb cb, void *data,
     struct myco_bus_sub **out, struct myco_err *err)
 {
     int rc = check_subscribe(bus, pattern, queue, err);
     if (rc) return rc;
-    struct myco__interest *interest =
-        myco__interest_find(bus, &bus->local_interests, pattern, queue);
-    if (!interest) interest = myco__interest_add(bus, &bus->local_interests, pattern, queue);
     struct myco_bus_sub *sub = myco_alloc(sizeof(*sub));
-    sub->interest = interest;
     sub->cb = cb;
     sub->data = data;
     sub->reference_count = 1;
     myco__slow_subscriber_init(sub, options);
-    myco_list_append(&interest->subscriptions, &sub->member);
     myco_list_append(&bus->subs, &sub->link);
-    bus->sub_count++;
-    myco_trie_add(bus->local_trie, pattern, sub);
-    if (interest->sub_count++ == 0) myco__interest_changed(bus, interest);
+    attach_subscription(bus, sub, pattern, queue);
     *out = sub;
     return 0;
 }
@@ -177,6 +185,35 @@ void myco_bus_unsubscribe(struct myco_bus *bus, struct myco_bus_sub *sub)
     myco_list_remove(&sub->link);
     myco_list_remove(&sub->ready_link);
     myco__sub_unref(sub);
+}
+
+/* The subject of a channel's messages for one node is "_channel.NAME.ID" (node/api/channels.c). */
+static void move_channel_subscription(struct myco_bus *bus, struct myco_bus_sub *sub, uint64_t self)
+{
+    char subject[128], old_id[17];
+    struct myco_slice pattern = myco__interest_pattern(sub->interest);
+    if (pattern.size < strlen("_channel.") + 16 || pattern.size >= sizeof subject) return;
+    memcpy(subject, pattern.data, pattern.size);
+    char *id = subject + pattern.size - 16;
+    snprintf(old_id, sizeof old_id, "%016llx", (unsigned long long)bus->self);
+    if (memcmp(subject, "_channel.", strlen("_channel.")) != 0 || memcmp(id, old_id, 16) != 0)
+        return;
+    snprintf(id, sizeof old_id, "%016llx", (unsigned long long)self);
+    myco__sub_detach(bus, sub);
+    attach_subscription(bus, sub, myco_str(subject), myco_bytes(NULL, 0));
+}
+
+void myco_bus_change_owner(struct myco_bus *bus, uint64_t self, void *data)
+{
+    bus->events.data = data;
+    bus->policy_version++;
+    bus->cost_version++;
+    myco__dedup_drop_confirms(bus);
+    MYCO_LIST_EACH (link, &bus->subs) {
+        struct myco_bus_sub *sub = MYCO_CONTAINER(link, struct myco_bus_sub, link);
+        if (sub->interest) move_channel_subscription(bus, sub, self);
+    }
+    bus->self = self;
 }
 
 void myco_bus_on_slow_subscriber_policy_changed(struct myco_bus *bus)

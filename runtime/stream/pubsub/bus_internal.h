@@ -374,6 +374,7 @@ void myco__dedup_forget_id(struct myco_bus *bus, const char *id); /* Allows `id`
 void myco__dedup_send_confirm(struct myco_bus *bus, uint64_t to, const char *id);
 void myco__dedup_receive_confirm(struct myco_bus *bus, uint64_t from, struct myco_slice payload);
 void myco__dedup_on_peer_down(struct myco_bus *bus, uint64_t node);
+void myco__dedup_drop_confirms(struct myco_bus *bus);
 void myco__dedup_free(struct myco_bus *bus);
 
 /* ── bus_codec.c ── */

@@ -172,11 +172,16 @@ void myco__dedup_on_peer_down(struct myco_bus *bus, uint64_t node)
             bus, MYCO_CONTAINER(item, struct pending_confirm, link), node, MYCO_ENOTCONN);
 }
 
-void myco__dedup_free(struct myco_bus *bus)
+void myco__dedup_drop_confirms(struct myco_bus *bus)
 {
     for (struct myco_list *link; (link = myco_list_pop(&bus->pending_confirms));) {
         free_pending_confirm(MYCO_CONTAINER(link, struct pending_confirm, link));
     }
+}
+
+void myco__dedup_free(struct myco_bus *bus)
+{
+    myco__dedup_drop_confirms(bus);
     myco_map_free(&bus->seen_ids);
     myco_free(bus->ids_ring);
 }

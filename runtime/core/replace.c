@@ -1,0 +1,34 @@
+/* Replaces a running core by a new one, in diskless mode. The host's handles move to the new core,
+ * where they continue as they would after a long disconnection. */
+#include "consensus/leader/command_submission.h"
+#include "core/assembly.h"
+#include "core/client/client.h"
+#include "core/common/subsystem.h"
+#include "core/core.h"
+#include "core/serve/direct_reads.h"
+#include "stream/pubsub/bus.h"
+
+/* Discards the old cluster's policies. The new cluster sets those that its backup has. */
+static void reset_policies(struct myco_core *core, const struct myco_state *old_state)
+{
+    const struct myco_policy_engine *engine = &core->options.policy;
+    for (int kind = 0; engine->set && kind < MYCO_POLICY_KIND_COUNT; kind++)
+        if (myco_state_policy(old_state, kind))
+            engine->set(kind, "", myco_bytes(NULL, 0), NULL, engine->data);
+}
+
+void myco_core_replace(struct myco_core *core, struct myco_core *old)
+{
+    uint64_t peer;
+    myco_lease_invalidate(old->lease);
+    for (uint32_t cursor = 0; myco_map_next(&old->peers, &cursor, &peer); cursor = 0)
+        core_peer_lost(old, peer);
+    myco_commands_expire(old->commands);
+    reset_policies(core, old->state);
+    CORE_NOTIFY(core, take_handles, old);
+    /* A handle whose operation times out now retries it on the new core. */
+    core_ops_expire(old);
+    core_ops_retry(old);
+    myco_core_free(old);
+    core_gates_retire_all(core);
+}

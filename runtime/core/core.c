@@ -17,6 +17,7 @@
 #include "core/replication/replication.h"
 #include "core/serve/direct_reads.h"
 #include "core/shards/replicas.h"
+#include "env/null_disk.h"
 #include "env/time_slice.h"
 #include "route/route.h"
 #include "stream/pubsub/bus.h"
@@ -43,7 +44,10 @@ static void refresh_derived_state(void *data)
     myco_lease_set_holds_role(core->lease, !core->is_asleep && core_needs_lease(core));
     core_gossip_update_meta(core);
     core_replicas_remove_dead(core);
-    core_bootstrap_advance(core);
+    if (core_is_client_node(core))
+        core_client_node_refresh(core);
+    else
+        core_bootstrap_advance(core);
     core_update_readiness(core);
     core_ops_retry(core);
 }
@@ -134,6 +138,7 @@ static void copy_options(struct myco_core *core, const struct myco_core_options 
 {
     core->options = *options;
     core->env = options->env;
+    if (core_is_client_node(core)) core->options.disk = myco_null_disk_new(core->env);
     if (!core->options.lease_ms) core->options.lease_ms = DEFAULT_LEASE_MS;
     if (!core->options.value_size_max) core->options.value_size_max = MYCO_VALUE_SIZE_MAX;
     myco_text_copy(core->name, sizeof core->name, options->name);
@@ -197,7 +202,7 @@ int myco_core_open(const struct myco_core_options *options, const struct myco_id
     if (rc == 0) rc = core_keys_open(core, err);
     if (rc == 0) rc = open_raft_log(core, err); /* Replays the log to the opened components. */
     if (rc == 0) rc = core_cluster_id_open(core, err);
-    if (rc == 0) rc = core_replicas_open(core, err);
+    if (rc == 0 && !core_is_client_node(core)) rc = core_replicas_open(core, err);
     if (rc) {
         myco_core_free(core);
         return rc;
@@ -218,6 +223,7 @@ static void on_gossip_member(
         core->transport->ops->unlink(core->transport, id);
         if (!current) myco_route_forget_peer(core->route, id); /* Gossip has forgotten it. */
         core_peer_lost(core, id); /* The transport does not report links that we close. */
+        if (!current) myco_bus_forget_peer(core->bus, id);
     }
     if (current && !is_alive && myco_raft_log_leader(core->log) == id)
         myco_raft_log_leader_died(core->log, id);
@@ -330,6 +336,7 @@ void myco_core_free(struct myco_core *core)
     myco_bus_free(core->bus);
     if (core->swim) myco_swim_free(core->swim);
     CORE_NOTIFY_REVERSE(core, free);
+    if (core_is_client_node(core)) myco_null_disk_free(core->options.disk);
     myco_state_free(core->state);
     if (!core->options.reads) core_reads_free(core->reads);
     myco_map_free_with_values(&core->peers);

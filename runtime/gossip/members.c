@@ -15,7 +15,10 @@
  *
  * Dead and departed members are kept as tombstones for `forget_ms`, so that late messages do not
  * revive them. Records carry their age, so that two nodes do not trade a tombstone forever. When
- * there are many, the table stops growing: a new live member displaces the oldest tombstone. */
+ * there are many, the table stops growing: a new live member displaces the oldest tombstone.
+ *
+ * Client nodes come and go far more often, so their tombstones are short-lived, and are not passed
+ * on in member lists. If a late message revives one, it is probed and declared dead again. */
 #include "gossip/swim_private.h"
 
 #include <string.h>
@@ -23,6 +26,8 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
+
+#define CLIENT_TOMBSTONE_MS 2000
 
 const char *myco_member_state_name(enum myco_member_state state)
 {
@@ -43,6 +48,26 @@ struct myco__member *myco__member_get(const struct myco_swim *swim, uint64_t id)
 bool myco__member_is_live(const struct myco__member *member)
 {
     return member->pub.state == MYCO_MEMBER_ALIVE || member->pub.state == MYCO_MEMBER_SUSPECT;
+}
+
+bool myco__is_departed_client(enum myco_member_state state, uint64_t generation)
+{
+    return state >= MYCO_MEMBER_DEAD && myco_generation_is_client(generation);
+}
+
+static void count_member(struct myco_swim *swim, const struct myco_member *member, int change)
+{
+    swim->state_counts[member->state] += (size_t)change;
+    if (myco_generation_is_client(member->generation))
+        swim->client_counts[member->state] += (size_t)change;
+}
+
+/* Makes the next search for expired tombstones come in time for that of a client node. */
+static void schedule_client_expiry(struct myco_swim *swim, const struct myco_member *member)
+{
+    if (!myco__is_departed_client(member->state, member->generation)) return;
+    swim->forget_due_ms =
+        myco__min_ms(swim->forget_due_ms, member->changed_ms + CLIENT_TOMBSTONE_MS);
 }
 
 size_t myco__live_member_count(const struct myco_swim *swim)
@@ -178,11 +203,12 @@ static void apply_member_state(
         uint64_t now_ms = myco_now_ms(swim->env);
         public_info->changed_ms = now_ms > record->age_ms ? now_ms - record->age_ms : 0;
     }
-    swim->state_counts[public_info->state]--;
-    swim->state_counts[record->state]++;
+    count_member(swim, public_info, -1);
     public_info->generation = record->generation;
     public_info->incarnation = record->incarnation;
     public_info->state = record->state;
+    count_member(swim, public_info, 1);
+    schedule_client_expiry(swim, public_info);
     myco__suspicion_stop(member);
     if (public_info->state != MYCO_MEMBER_SUSPECT) return;
     myco__suspicion_start(swim, member, record->accuser_ids, record->accuser_count);
@@ -222,10 +248,12 @@ static struct myco__member *oldest_tombstone(const struct myco_swim *swim)
  * soon forgotten. */
 static bool admit_new_member(struct myco_swim *swim, const struct myco__member_update *record)
 {
-    size_t tombstones = swim->state_counts[MYCO_MEMBER_DEAD] + swim->state_counts[MYCO_MEMBER_LEFT];
+    size_t tombstones =
+        myco_swim_count(swim, MYCO_MEMBER_DEAD) + myco_swim_count(swim, MYCO_MEMBER_LEFT);
     bool is_crowded = tombstones >= MYCO__TOMBSTONES_MAX ||
                       (tombstones && swim->members.count == MYCO__MEMBERS_MAX);
     if (!record->has_member_details) return false;
+    if (myco__is_departed_client(record->state, record->generation)) return false;
     if (record->state >= MYCO_MEMBER_DEAD && (is_crowded || record->age_ms >= swim->forget_ms / 2))
         return false;
     if (is_crowded) myco__members_drop(swim, oldest_tombstone(swim));
@@ -244,7 +272,7 @@ static void add_member(
     member->pub.id = record->id;
     member->pub.state = MYCO_MEMBER_ALIVE;
     myco_list_init(&member->queue_link);
-    swim->state_counts[MYCO_MEMBER_ALIVE]++;
+    count_member(swim, &member->pub, 1);
     myco_map_put(&swim->members, record->id, member);
     insert_into_probe_order(swim, member);
     uint64_t now_ms = myco_now_ms(swim->env);
@@ -454,7 +482,7 @@ static void remove_member(struct myco_swim *swim, struct myco__member *member)
     myco__queue_remove(swim, member);
     myco__suspicion_stop(member);
     remove_from_probe_order(swim, member);
-    swim->state_counts[previous.state]--;
+    count_member(swim, &previous, -1);
     myco_map_del(&swim->members, previous.id);
     if (swim->events.on_member) swim->events.on_member(NULL, &previous, swim->events.data);
     myco_free(member->name_and_meta);
@@ -470,8 +498,12 @@ void myco__members_drop(struct myco_swim *swim, struct myco__member *member)
 void myco__members_expire(struct myco_swim *swim, uint64_t now_ms)
 {
     MYCO_MAP_EACH (struct myco__member, member, &swim->members) {
-        if (!myco__member_is_live(member) && now_ms >= member->pub.changed_ms + swim->forget_ms) {
+        bool is_client = myco_generation_is_client(member->pub.generation);
+        uint64_t retention_ms = is_client ? CLIENT_TOMBSTONE_MS : swim->forget_ms;
+        if (!myco__member_is_live(member) && now_ms >= member->pub.changed_ms + retention_ms) {
             remove_member(swim, member);
+        } else {
+            schedule_client_expiry(swim, &member->pub);
         }
     }
 }

@@ -509,5 +509,5 @@ const struct myco_member *myco_swim_next_member(const struct myco_swim *swim, ui
 size_t myco_swim_count(const struct myco_swim *swim, enum myco_member_state state)
 {
     bool includes_self = state == MYCO_MEMBER_ALIVE && swim->self.pub.state == MYCO_MEMBER_ALIVE;
-    return swim->state_counts[state] + includes_self;
+    return swim->state_counts[state] - swim->client_counts[state] + includes_self;
 }

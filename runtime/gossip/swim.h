@@ -132,5 +132,5 @@ const struct myco_member *myco_swim_get(const struct myco_swim *swim, uint64_t i
 size_t myco_swim_get_accusers(const struct myco_swim *swim, uint64_t id, uint64_t *ids, size_t max);
 /* Iterates over the other members in order of discovery. `*cursor` starts at 0. Ends with NULL. */
 const struct myco_member *myco_swim_next_member(const struct myco_swim *swim, uint32_t *cursor);
-/* Returns the number of members in that state. The count of alive members includes this node. */
+/* Counts the members in that state, including this node if alive, but no other client nodes. */
 size_t myco_swim_count(const struct myco_swim *swim, enum myco_member_state state);

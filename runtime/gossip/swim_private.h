@@ -12,6 +12,7 @@
  * All memory that a peer can cause to be allocated is bounded by the constants below. */
 #pragma once
 
+#include "base/client_generation.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "gossip/swim.h"
@@ -120,7 +121,8 @@ struct myco_swim {
     struct myco_map members;           /* Node ID → struct myco__member, without this node. */
     struct myco__member **probe_order; /* The shuffled round-robin order of probes. */
     uint32_t order_count, order_capacity, order_index;
-    size_t state_counts[MYCO_MEMBER_LEFT + 1]; /* Members in each state, without this node. */
+    size_t state_counts[MYCO_MEMBER_LEFT + 1];  /* Members in each state, without this node. */
+    size_t client_counts[MYCO_MEMBER_LEFT + 1]; /* The client nodes among them. */
     struct myco_list queue[MYCO__TRANSMITS_MAX];
     uint32_t queued_count;
     struct myco_list suspects;
@@ -211,6 +213,7 @@ struct myco__member *myco__member_get(const struct myco_swim *swim, uint64_t id)
 /* Returns the member that a full record describes. It borrows from the record. */
 struct myco_member myco__member_of_update(const struct myco__member_update *record);
 bool myco__member_is_live(const struct myco__member *member); /* Alive or suspect. */
+bool myco__is_departed_client(enum myco_member_state state, uint64_t generation);
 size_t myco__live_member_count(const struct myco_swim *swim); /* Includes this node. */
 /* If `record` is from another process with this node's ID, reports that and returns true. */
 bool myco__members_detect_duplicate(

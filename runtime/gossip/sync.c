@@ -66,6 +66,7 @@ static void send_member_list(
     begin_sync_reply(swim, to, flags, digest);
     myco__encode_member(swim, &swim->self, true);
     MYCO_MAP_EACH (struct myco__member, member, &swim->members) {
+        if (myco__is_departed_client(member->pub.state, member->pub.generation)) continue;
         if (myco__encode_member(swim, member, true)) continue;
         myco__send_via_udp_or_tcp(swim, to);
         begin_sync_reply(swim, to, 0, digest);
@@ -221,7 +222,9 @@ void myco__sync_tick(struct myco_swim *swim, uint64_t now_ms)
 {
     if (now_ms >= swim->join_due_ms) {
         contact_seeds(swim);
-        bool retry_soon = myco__live_member_count(swim) == 1 || myco_swim_awaits_seeds(swim);
+        /* A cluster that restarts does not look for its client nodes, so they look for it. */
+        bool retry_soon = myco__live_member_count(swim) == 1 || myco_swim_awaits_seeds(swim) ||
+                          myco_generation_is_client(swim->self.pub.generation);
         swim->join_due_ms = now_ms + (retry_soon ? SEED_RETRY_MS : SEED_RECHECK_MS);
     }
     if (now_ms >= swim->sync_due_ms) {

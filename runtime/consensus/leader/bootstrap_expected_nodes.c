@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/client_generation.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -261,6 +262,7 @@ static uint32_t list_new_nodes(struct myco_bootstrap *bootstrap, uint64_t *ids)
     while ((member = myco_swim_next_member(bootstrap->options.swim, &cursor))) {
         struct myco_node_meta meta;
         if (member->state != MYCO_MEMBER_ALIVE || !myco_node_meta_read(member, &meta)) continue;
+        if (myco_generation_is_client(member->generation)) continue;
         if (!meta.has_no_cluster || meta.awaits_seeds) return 0;
         if (meta.expected_nodes == bootstrap->options.expected_nodes &&
             node_count < EXPECTED_NODES_MAX)

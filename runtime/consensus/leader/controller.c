@@ -117,7 +117,8 @@ bool myco__controller_is_present(const struct myco_controller *controller, uint6
 {
     for (size_t i = 0; i < controller->member_count; i++)
         if (controller->members[i].record->id == id) return controller->members[i].is_present;
-    return false;
+    const struct myco_member_record *client = myco_map_get(&controller->options.state->clients, id);
+    return client && is_member_generation_live(controller, client);
 }
 
 /* Returns whether a live member has taken this one's name, which means that it will not return. */
@@ -255,10 +256,13 @@ void myco_controller_on_applied(
 {
     bool is_own_proposal = head->node == controller->options.self &&
                            head->generation == controller->options.generation && !head->sequence;
-    is_own_proposal |= head->kind == MYCO_COMMAND_LEAVE; /* Proposed on behalf of a dead member. */
+    bool is_leave = head->kind == MYCO_COMMAND_LEAVE;
+    bool is_client = myco_generation_is_client(head->generation);
+    is_own_proposal |= is_leave && !is_client; /* Proposed on behalf of a dead member. */
     myco__controller_invalidate_summary(controller, head->kind);
     if (head->kind == MYCO_COMMAND_JOIN) myco__controller_on_join(controller, head);
-    if (head->kind == MYCO_COMMAND_FORGET) drop_forgotten_members(controller);
+    if (head->kind == MYCO_COMMAND_FORGET || (is_leave && is_client))
+        drop_forgotten_members(controller);
     /* A deletion moves the later septa forward, and a placement pass must not skip one of them. */
     if (head->kind == MYCO_COMMAND_SEPTUM_DELETE && controller->septa_placed &&
         controller->septa_placed < controller->options.state->septum_count)

@@ -170,7 +170,6 @@ struct myco_controller {
     struct myco_map dead_since;      /* Server ID → uint64_t: since when it is dead, in ms. */
     struct myco_map successors;   /* Dead member → its replacement (dead_member_replacement.c). */
     struct myco_map role_holders; /* Node ID → struct myco_controller_role_holder. */
-    struct myco_map absent_clients; /* Client node ID → since when it is unreachable, in ms. */
     struct myco_controller_member *members; /* The members that have not left, sorted by ID. */
     size_t member_count;
     uint64_t members_hash; /* A hash of the present members and their labels. */
@@ -253,5 +252,4 @@ bool myco__controller_repair_replica_sets(struct myco_controller *controller);
 bool myco__controller_place_shards(struct myco_controller *controller);
 bool myco__controller_adjust_voters(struct myco_controller *controller);
 bool myco__controller_activate_features(struct myco_controller *controller);
-bool myco__controller_forget_clients(struct myco_controller *controller);
 bool myco__controller_retire_dead_members(struct myco_controller *controller);

@@ -238,6 +238,11 @@ static uint64_t hash_election_input(const struct myco_controller *controller)
         hash = myco_hash_mix(hash, id ^ controller->members[i].is_present);
         hash = myco_hash_mix(hash, myco__controller_is_penalized(controller, id));
     }
+    MYCO_MAP_EACH (struct myco_member_record, client, &controller->options.state->clients) {
+        hash =
+            myco_hash_mix(hash, client->id ^ myco__controller_is_present(controller, client->id));
+        hash = myco_hash_mix(hash, myco__controller_is_penalized(controller, client->id));
+    }
     return hash | 1;
 }
 

@@ -3,7 +3,9 @@
  * A member is departed if it is not running, its lease has expired, and it is outside the Raft
  * group. The most recent `departed_members_max` are remembered, so that operators can see them and
  * a restart keeps a node's drain. Of those, one that has left or was replaced is forgotten after a
- * day. One that has merely failed stays, because it needs an operator's attention. */
+ * day. One that has merely failed stays, because it needs an operator's attention.
+ *
+ * A client node has no data and needs no attention, so it is forgotten as soon as it has departed. */
 #include <stdlib.h>
 
 #include "base/log.h"
@@ -118,13 +120,25 @@ static unsigned propose_forget(
     return proposed_count;
 }
 
+static void forget_clients(struct myco_controller *controller)
+{
+    struct myco_buf body = {0};
+    MYCO_MAP_EACH (const struct myco_member_record, client, &controller->options.state->clients)
+        if (!is_running(controller, client->id) &&
+            myco__controller_is_gone(controller, client->id, client->generation))
+            myco_command_forget_member(&body, client->id, client->generation);
+    if (body.size) myco__controller_propose(controller, MYCO_COMMAND_FORGET, &body);
+}
+
 void myco__controller_forget_members(struct myco_controller *controller)
 {
     const struct myco_controller_options *options = &controller->options;
     uint64_t now_ms = myco_now_ms(options->env);
     if (!myco_state_feature(options->state, MYCO_FEATURE_FORGET_MEMBERS) ||
-        now_ms < controller->next_forget_ms || myco__controller_in_startup_grace(controller))
+        myco__controller_in_startup_grace(controller))
         return;
+    forget_clients(controller);
+    if (now_ms < controller->next_forget_ms) return;
     struct departure *departures =
         myco_alloc((options->state->members.count + 1) * sizeof *departures);
     size_t count = list_departures(controller, departures), due_count = 0;

@@ -108,12 +108,15 @@ static int apply_join(struct myco__apply_context *apply)
     if (!myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES))
         record.features = myco_features_first_word(record.features);
     struct myco_member_record *member = apply->sender;
+    bool is_client = myco__is_client(state, record.generation);
+    if (member != myco_state_member(state, record.id)) /* A node cannot change its kind. */
+        return myco__reject_malformed(apply);
     if ((member && member->generation > record.generation) ||
-        !myco__check_join_restart(apply, &record))
+        (!is_client && !myco__check_join_restart(apply, &record)))
         return myco__reject(apply, MYCO_EDENIED, myco_rolled_back_message);
     if (!member) {
         member = myco_alloc(sizeof *member);
-        myco_map_put(&state->members, record.id, member);
+        myco_map_put(myco__records_for(state, record.generation), record.id, member);
     } else if (member->generation < record.generation) {
         myco__release_election_roles(state, record.id);
     } else {
@@ -129,7 +132,8 @@ static int apply_join(struct myco__apply_context *apply)
     myco__member_clear(member);
     *member = record;
     myco__member_set_labels(member, labels);
-    if (has_restarted) myco__sets_on_restart(state, record.id, record.generation, stopped_cleanly);
+    if (has_restarted && !is_client)
+        myco__sets_on_restart(state, record.id, record.generation, stopped_cleanly);
     notify_member_changed(state, record.id);
     return 0;
 }
@@ -146,7 +150,10 @@ static int apply_leave(struct myco__apply_context *apply)
 {
     if (!apply->sender)
         return myco__reject(apply, MYCO_ENOTFOUND, "the node is not a member of the cluster");
-    myco__member_mark_left(apply->state, apply->sender);
+    if (myco__is_client(apply->state, apply->sender->generation))
+        myco__member_forget(apply->state, apply->sender);
+    else
+        myco__member_mark_left(apply->state, apply->sender);
     return 0;
 }
 
@@ -239,7 +246,7 @@ int myco_state_apply(
         return myco__reject(&apply, MYCO_EINVAL, "malformed");
     if (!myco__command_is_known(state, apply.head.kind)) return MYCO_EVERSION;
     myco_read_bytes(&apply.in, MYCO_COMMAND_HEADER_SIZE);
-    apply.sender = myco_map_get(&state->members, apply.head.node);
+    apply.sender = myco_map_get(myco__records_for(state, apply.head.generation), apply.head.node);
     if (!apply.sender && apply.head.sequence && !myco_command_precedes_join(apply.head.kind) &&
         myco_state_feature(state, MYCO_FEATURE_FORGET_MEMBERS))
         return myco__reject(&apply, MYCO_EDENIED,

@@ -19,6 +19,8 @@ struct snapshot_section {
     void (*save)(const struct myco_state *state, struct myco_buf *out);
     void (*load)(struct myco_state *state, struct myco_reader *in); /* May set in->failed. */
 };
+static void save_clients(const struct myco_state *state, struct myco_buf *out);
+static void load_clients(struct myco_state *state, struct myco_reader *in);
 static const struct snapshot_section sections[] = {
     {MYCO_FEATURE_LOCKS, myco__locks_save, myco__locks_load},
     {MYCO_FEATURE_REMOVAL, myco__removed_members_save, myco__removed_members_load},
@@ -41,6 +43,7 @@ static const struct snapshot_section sections[] = {
     {MYCO_FEATURE_BACKING, myco__writers_save, myco__writers_load},
     {MYCO_FEATURE_SUBJECT_INDEX, myco__relay_settings_save, myco__relay_settings_load},
     {MYCO_FEATURE_FORGET_MEMBERS, myco__forgotten_members_save, myco__forgotten_members_load},
+    {MYCO_FEATURE_CLIENT_NODES, save_clients, load_clients},
 };
 
 static void save_sections(const struct myco_state *state, struct myco_buf *out)
@@ -92,6 +95,12 @@ static void save_member(const struct myco_state *state, struct myco_buf *out,
     if (myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES))
         myco_features_write_extension(out, member->features);
     myco_buf_str(out, member->version);
+}
+
+static void save_clients(const struct myco_state *state, struct myco_buf *out)
+{
+    MYCO_MAP_EACH (struct myco_member_record, client, &state->clients)
+        save_member(state, out, client, false);
 }
 
 static void save_election(struct myco_buf *out, const struct myco_election_record *election)
@@ -184,7 +193,8 @@ void myco_state_save(const struct myco_state *state, struct myco_buf *out)
     if (!is_old_format) save_sections(state, out);
 }
 
-static void load_member(struct myco_state *state, struct myco_reader *in, bool is_old_format)
+static void load_member(const struct myco_state *state, struct myco_map *records,
+    struct myco_reader *in, bool is_old_format)
 {
     struct myco_member_record *member = myco_alloc(sizeof *member);
     member->id = myco_read_u64(in);
@@ -204,9 +214,14 @@ static void load_member(struct myco_state *state, struct myco_reader *in, bool i
             myco_features_read_extension(in, &member->features);
         myco_read_str(in, member->version, sizeof member->version);
     }
-    struct myco_member_record *previous = myco_map_put(&state->members, member->id, member);
+    struct myco_member_record *previous = myco_map_put(records, member->id, member);
     if (previous) myco__member_clear(previous);
     myco_free(previous);
+}
+
+static void load_clients(struct myco_state *state, struct myco_reader *in)
+{
+    while (myco_read_left(in) && !in->failed) load_member(state, &state->clients, in, false);
 }
 
 static void load_election(struct myco_state *state, struct myco_reader *in)
@@ -348,7 +363,7 @@ int myco_state_load(struct myco_state *state, struct myco_slice bytes, struct my
     state->restored_from_epoch = myco_read_u64(&in);
     state->restored_from_sequence = myco_read_u64(&in);
     for (uint32_t n = myco_read_u32(&in); n > 0 && !in.failed; n--)
-        load_member(state, &in, is_old_format);
+        load_member(state, &state->members, &in, is_old_format);
     for (uint32_t n = myco_read_u32(&in); n > 0 && !in.failed; n--) load_election(state, &in);
     for (uint32_t n = myco_read_u32(&in); n > 0 && !in.failed; n--) load_septum(state, &in);
     state->next_septum_id = myco_read_u64(&in);

@@ -72,6 +72,9 @@ int myco__apply_campaign(struct myco__apply_context *apply, bool is_campaign, bo
             "an election name must be 1 to 63 printable characters without spaces");
     if (!apply->sender || apply->sender->has_left)
         return myco__reject(apply, MYCO_EDENIED, "the node is not a member of the cluster");
+    if (myco__is_client(apply->state, apply->head.generation) &&
+        (!strcmp(name, "mycel") || !strcmp(name, "cytoplasm")))
+        return myco__reject(apply, MYCO_EDENIED, "a client node cannot lead a subsystem");
     struct myco_election_record *election = myco__state_ensure_election(apply->state, name);
     if (!election) return myco__reject(apply, MYCO_ETOOBIG, "too many elections");
     uint64_t node = apply->head.node;

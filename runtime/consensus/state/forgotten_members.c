@@ -45,22 +45,28 @@ uint64_t myco__member_start_run(struct myco_state *state, const struct myco_memb
     return state->retired_sequence_max ? (state->retired_sequence_max / window + 2) * window : 0;
 }
 
+void myco__member_forget(struct myco_state *state, struct myco_member_record *member)
+{
+    uint64_t id = member->id;
+    if (!member->has_left) myco__member_mark_left(state, member);
+    retire_sequences(state, member);
+    myco_map_del(myco__records_for(state, member->generation), id);
+    myco__member_clear(member);
+    myco_free(member);
+    if (state->events.on_member) state->events.on_member(id, state->events.data);
+}
+
 int myco__apply_forget(struct myco__apply_context *apply)
 {
     struct myco_state *state = apply->state;
     while (myco_read_left(&apply->in) && !apply->in.failed) {
         uint64_t id = myco_read_u64(&apply->in), generation = myco_read_u64(&apply->in);
-        struct myco_member_record *member = myco_map_get(&state->members, id);
+        struct myco_member_record *member = myco_map_get(myco__records_for(state, generation), id);
         if (apply->in.failed || !member || member->generation != generation ||
             myco_state_has_shard_on(state, id))
             continue;
-        if (!member->has_left) myco__member_mark_left(state, member);
-        retire_sequences(state, member);
-        myco_map_del(&state->members, id);
-        myco__member_clear(member);
-        myco_free(member);
+        myco__member_forget(state, member);
         apply->result->value++;
-        if (state->events.on_member) state->events.on_member(id, state->events.data);
     }
     return 0;
 }

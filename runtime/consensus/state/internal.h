@@ -22,6 +22,10 @@ int myco__reject_outdated_joiner(
     struct myco__apply_context *apply, const struct myco_member_record *joiner);
 int myco__apply_feature_activation(struct myco__apply_context *apply);
 
+bool myco__is_client(const struct myco_state *state, uint64_t generation);
+/* Returns `clients` or `members`, whichever holds the records of nodes with this generation. */
+struct myco_map *myco__records_for(struct myco_state *state, uint64_t generation);
+
 void myco__member_set_labels(struct myco_member_record *member, const char *labels);
 void myco__member_clear(struct myco_member_record *member); /* Frees the memory that it owns. */
 uint64_t myco__member_dedup_word(const struct myco_member_record *member, size_t index);
@@ -59,6 +63,7 @@ void myco__removed_members_save(const struct myco_state *state, struct myco_buf 
 void myco__removed_members_load(struct myco_state *state, struct myco_reader *in);
 
 /* state/forgotten_members.c */
+void myco__member_forget(struct myco_state *state, struct myco_member_record *member);
 int myco__apply_forget(struct myco__apply_context *apply);
 /* Returns the initial `max_sequence` of a run that replaces `previous`, which may be zeroed. */
 uint64_t myco__member_start_run(

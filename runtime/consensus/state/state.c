@@ -27,15 +27,18 @@ static void free_septum(struct myco_septum_record *septum)
     myco_free(septum);
 }
 
+static void free_member_records(struct myco_map *records)
+{
+    MYCO_MAP_EACH (struct myco_member_record, member, records) myco__member_clear(member);
+    myco_map_free_with_values(records);
+}
+
 void myco__state_clear(struct myco_state *state)
 {
     struct myco_state_events events = state->events;
     struct myco_features supported_features = state->features_supported;
-    MYCO_MAP_EACH (struct myco_member_record, member, &state->members) {
-        myco__member_clear(member);
-        myco_free(member);
-    }
-    myco_map_free(&state->members);
+    free_member_records(&state->members);
+    free_member_records(&state->clients);
     for (uint32_t i = 0; i < state->election_count; i++) {
         myco_free(state->elections[i]->candidate_ids);
         myco_free(state->elections[i]->candidacies);
@@ -84,7 +87,19 @@ bool myco__state_name_is_valid(const char *name)
 
 const struct myco_member_record *myco_state_member(const struct myco_state *state, uint64_t id)
 {
-    return myco_map_get(&state->members, id);
+    const struct myco_member_record *member = myco_map_get(&state->members, id);
+    return member ? member : myco_map_get(&state->clients, id);
+}
+
+bool myco__is_client(const struct myco_state *state, uint64_t generation)
+{
+    return myco_generation_is_client(generation) &&
+           myco_state_feature(state, MYCO_FEATURE_CLIENT_NODES);
+}
+
+struct myco_map *myco__records_for(struct myco_state *state, uint64_t generation)
+{
+    return myco__is_client(state, generation) ? &state->clients : &state->members;
 }
 
 /* Returns the index at which the election is stored, or would be inserted. */

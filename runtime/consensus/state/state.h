@@ -113,7 +113,6 @@ struct myco_member_record {
     struct myco_features features;
     char version[MYCO_RELEASE_NAME_LENGTH_MAX + 1]; /* Its release, for display. "" if unknown. */
     uint64_t generation_at_last_placement; /* Its generation when shards were last placed, or 0. */
-    uint64_t admission_number;             /* Of a client node: see client_records.c. */
     uint64_t max_sequence;
     /* A bitmap of the member's command sequence numbers (modulo its size), to detect duplicates.
      * Most members send few commands, so the full bitmap is allocated only at the 64th. */
@@ -237,14 +236,6 @@ struct myco_access_table {
     uint64_t change_count; /* Counts changes, and supplies each record's version. */
 };
 
-/* The client nodes (client_records.c). They are not in `members`, so whatever counts the members,
- * or chooses some for data or votes, leaves them out. myco_state_member() finds both kinds. */
-struct myco_client_table {
-    struct myco_map records;   /* Node ID → struct myco_member_record. */
-    uint64_t admission_count;  /* How many client nodes have ever joined. */
-    uint64_t newest_forgotten; /* The highest `admission_number` of a forgotten client node. */
-};
-
 struct myco_state {
     uint64_t cluster; /* The cluster ID, or 0 before bootstrap. */
     uint64_t incarnation;
@@ -262,7 +253,9 @@ struct myco_state {
         features_proposed; /* Proposed by this node, but not applied. Not replicated. */
     uint64_t restored_from_epoch, restored_from_sequence; /* The restored backup manifest. */
     struct myco_map members; /* Node ID → struct myco_member_record. */
-    struct myco_client_table clients;
+    /* The same for client nodes. They are not in `members`, so whatever counts the members, or
+     * chooses some for data or votes, leaves them out. myco_state_member() finds both kinds. */
+    struct myco_map clients;
     struct myco_election_record **elections; /* Sorted by name. */
     uint32_t election_count;
     uint64_t election_change_count; /* Counts changes to `elections`. Not replicated. */
@@ -376,9 +369,6 @@ bool myco_shard_is_incomplete(const struct myco_shard_record *shard);
 extern const char myco_rolled_back_message[];
 /* Appends fields to a myco_command_join() body. Only for nodes that support `compare_replicas`. */
 void myco_command_join_add_start_id(struct myco_buf *out, uint64_t start_id, uint64_t newest_epoch);
-/* Replaces myco_command_join_add_start_id() for a client node. `admissions_seen` is the sender's
- * `admission_count`, or 0 if it has joined before. */
-void myco_command_join_add_admissions(struct myco_buf *out, uint64_t admissions_seen);
 /* Returns whether the node is an in-sync replica. Generation 0 matches any generation. */
 bool myco_set_has_in_sync(const struct myco_replica_set *set, uint64_t node, uint64_t generation);
 bool myco_set_is_joining(const struct myco_replica_set *set, uint64_t node);

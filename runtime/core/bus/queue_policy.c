@@ -36,15 +36,17 @@ static int compare_ids(const void *a, const void *b)
     return ((*x)->id > (*y)->id) - ((*x)->id < (*y)->id);
 }
 
-/* Returns the members that have not left, sorted by ID. The caller frees the array. */
+/* Returns the members that have not left and the client nodes, sorted by ID. The caller frees the array. */
 static const struct myco_member_record **list_members(
     const struct myco_state *state, uint32_t *count)
 {
     const struct myco_member_record **members =
-        myco_alloc((state->members.count + 1) * sizeof(*members));
+        myco_alloc((state->members.count + state->clients.count + 1) * sizeof(*members));
     *count = 0;
     MYCO_MAP_EACH (const struct myco_member_record, member, &state->members)
         if (!member->has_left) members[(*count)++] = member;
+    MYCO_MAP_EACH (const struct myco_member_record, client, &state->clients)
+        members[(*count)++] = client;
     qsort(members, *count, sizeof *members, compare_ids);
     return members;
 }

@@ -193,7 +193,8 @@ static int check_options(const struct myco_core *core, const struct topic *topic
         rc = myco_septum_options_parse_unchecked(
             &options, MYCO_STREAM_DEFAULTS, topic->options, err);
     }
-    if (rc || core->options.store || !(options.object_level || options.memory_max)) return rc;
+    if (rc || core_cluster_has_store(core) || !(options.object_level || options.memory_max))
+        return rc;
     return myco_err(
         err, MYCO_EINVAL, "its options require an object store: start the nodes with --store");
 }

@@ -90,10 +90,10 @@ static int check_creation(const struct septum_request *request, struct myco_err 
     const struct myco_core *core = request->core;
     const struct myco_septum_options *options = &request->options;
     if (myco_septum_options_check(options, err)) return MYCO_EINVAL;
-    if (options->object_level && !core->options.store)
+    if (options->object_level && !core_cluster_has_store(core))
         return myco_err(err, MYCO_EINVAL,
             "level=object requires an object store: start the nodes with --store");
-    if (options->memory_max && !core->options.store)
+    if (options->memory_max && !core_cluster_has_store(core))
         return myco_err(err, MYCO_EINVAL,
             "the stream option 'memory' requires an object store: start the nodes with --store");
     if (!request->subjects) return 0;
@@ -358,7 +358,7 @@ static int compute_altered_options(const struct alter_request *alter,
     *options = septum->options;
     int rc = myco_septum_options_alter(options, alter->options_text, err);
     if (rc) return rc;
-    if (!options->memory_max || alter->core->options.store) return 0;
+    if (!options->memory_max || core_cluster_has_store(alter->core)) return 0;
     return myco_err(err, MYCO_EINVAL,
         "the stream option 'memory' requires an object store: start the nodes with --store");
 }

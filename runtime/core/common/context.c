@@ -47,6 +47,8 @@ int core_check_not_failed(const struct myco_core *core, struct myco_err *err)
 
 int core_check_formed(const struct myco_core *core, struct myco_err *err)
 {
+    if (core_is_client_node(core) && !core->joined)
+        return myco_err(err, MYCO_EUNAVAILABLE, "this client node has not joined a cluster yet");
     /* Also pass a restarted member that has yet to replay the cluster's creation (INIT): its
      * commands are logged after INIT anyway. */
     if (!core->options.store || core->state->cluster || core->is_cluster_id_committed) return 0;

@@ -5,10 +5,12 @@
 
 #include "base/array.h"
 
-static uint64_t find_member_id_by_name(const struct myco_core *core, const char *name)
+static uint64_t find_candidate_by_name(
+    const struct myco_core *core, const struct myco_election_record *election, const char *name)
 {
-    MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
-        if (!member->has_left && strcmp(member->name, name) == 0) return member->id;
+    for (uint32_t i = 0; i < election->candidate_count; i++)
+        if (strcmp(core_member_name_or(core, election->candidate_ids[i], ""), name) == 0)
+            return election->candidate_ids[i];
     return 0;
 }
 
@@ -21,11 +23,11 @@ void myco_core_transfer_leadership(struct myco_core *core, const char *name, con
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     const struct myco_election_record *election = myco_state_election(core->state, name);
-    uint64_t node = find_member_id_by_name(core, to);
+    uint64_t node = election ? find_candidate_by_name(core, election, to) : 0;
     struct myco_err err = {0};
     if (!election || !election->holder)
         myco_err(&err, MYCO_ENOTFOUND, "election '%.63s' has no leader", name);
-    else if (!node || !core_is_candidate(election, node))
+    else if (!node)
         myco_err(&err, MYCO_ENOTFOUND, "%.63s is not a candidate in election '%.63s'", to, name);
     else if (strcmp(name, "nodosum") == 0)
         myco_err(&err, MYCO_EINVAL,

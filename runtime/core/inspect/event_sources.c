@@ -88,6 +88,7 @@ static const char *describe_death(const struct myco_core *core, const struct myc
 void events_on_member(
     struct myco_core *core, const struct myco_member *member, const struct myco_member *previous)
 {
+    if (myco_generation_is_client(member->generation)) return; /* They would flood the log. */
     bool has_restarted = previous && previous->generation != member->generation;
     if (has_restarted && previous->state <= MYCO_MEMBER_SUSPECT)
         emit_member_dead(core, previous, "it has restarted");

@@ -85,10 +85,12 @@ static void pack_member(
     myco_pack_id(pack, view->id);
     myco_pack_key_str(pack, "addr", myco_addr_text(&view->addr, addr_text));
     myco_pack_key_str(pack, "state", view->state);
-    myco_pack_key_u64(pack, "generation", view->generation);
+    bool is_client = myco_generation_is_client(view->generation);
+    myco_pack_key_u64(pack, "generation", is_client ? 1 : view->generation);
     myco_pack_str(pack, "labels");
     myco_pack_labels(pack, view->labels);
-    myco_pack_key_str(pack, "role", myco_role_name(myco_raft_log_role(core->log, view->id)));
+    myco_pack_key_str(pack, "role",
+        is_client ? "client" : myco_role_name(myco_raft_log_role(core->log, view->id)));
     myco_pack_key_bool(pack, "self", view->id == core->identity.id);
     myco_pack_key_u64(pack, "since_ms", to_wall_ms(core, view->state_since_ms));
     myco_pack_str(pack, "admin");
@@ -111,12 +113,14 @@ static const char *member_state_name(const struct myco_state *state,
     return myco_member_state_name(has_left ? MYCO_MEMBER_LEFT : member->state);
 }
 
-/* Packs all members, including those that only the Raft log knows, as gossip never saw them. */
+/* Packs this node and all members, including those that only the Raft log knows, as gossip never saw
+ * them. Other client nodes are left out. */
 static void pack_members(struct myco_core *core, msgpack_packer *pack)
 {
     uint32_t member_count = 1, cursor = 0;
     const struct myco_member *member;
-    while (myco_swim_next_member(core->swim, &cursor)) member_count++;
+    while ((member = myco_swim_next_member(core->swim, &cursor)))
+        member_count += !myco_generation_is_client(member->generation);
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
         member_count += record->id != core->identity.id && !myco_swim_get(core->swim, record->id);
     msgpack_pack_array(pack, member_count);
@@ -127,6 +131,7 @@ static void pack_members(struct myco_core *core, msgpack_packer *pack)
     pack_member(pack, core, &self);
     cursor = 0;
     while ((member = myco_swim_next_member(core->swim, &cursor))) {
+        if (myco_generation_is_client(member->generation)) continue;
         const struct myco_member_record *record = myco_state_member(core->state, member->id);
         struct myco_node_meta meta;
         bool has_meta = myco_node_meta_read(member, &meta);
@@ -145,6 +150,19 @@ static void pack_members(struct myco_core *core, msgpack_packer *pack)
         struct member_description view = {record->id, record->generation, record->name,
             myco_member_labels(record), record->has_left || record->is_replaced ? "left" : "dead",
             record->addr, 0, {"", 0}, myco_str(record->version), record->features};
+        pack_member(pack, core, &view);
+    }
+}
+
+static void pack_clients(struct myco_core *core, msgpack_packer *pack)
+{
+    msgpack_pack_array(pack, core->state->clients.count);
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->clients) {
+        const struct myco_member *member = myco_swim_get(core->swim, record->id);
+        struct member_description view = {record->id, record->generation, record->name,
+            myco_member_labels(record),
+            myco_member_state_name(member ? member->state : MYCO_MEMBER_DEAD), record->addr,
+            member ? member->changed_ms : 0, {"", 0}, myco_str(record->version), record->features};
         pack_member(pack, core, &view);
     }
 }
@@ -474,7 +492,8 @@ static void pack_status(struct myco_core *core, msgpack_packer *pack)
     myco_pack_id(pack, core->identity.id);
     myco_pack_str(pack, "cluster_id");
     myco_pack_id(pack, core->state->cluster);
-    myco_pack_key_u64(pack, "generation", core->identity.generation);
+    myco_pack_key_u64(
+        pack, "generation", core_is_client_node(core) ? 1 : core->identity.generation);
     myco_pack_key_u64(pack, "incarnation", core->state->incarnation);
     myco_pack_key_bool(pack, "ready", core->ready);
     myco_pack_str(pack, "not_ready");
@@ -516,7 +535,7 @@ int myco_core_write_status_topic(struct myco_core *core, const char *topic, stru
     static const struct {
         const char *topic;
         void (*pack)(struct myco_core *core, msgpack_packer *pack);
-    } topics[] = {{"members", pack_members}, {"leaders", pack_leaders},
+    } topics[] = {{"members", pack_members}, {"clients", pack_clients}, {"leaders", pack_leaders},
         {"elections", pack_elections}, {"septa", pack_septa}, {"shards", pack_all_shards},
         {"hyphae", pack_all_shards}, {"policies", pack_policies}, {"status", pack_status},
         {"metrics", pack_metrics}, {"keys", core_keys_pack}, {"voters", inspect_voters},

@@ -9,6 +9,8 @@
  *   DRAIN_REQUESTS  Let the peers finish their requests.
  *   CLOSE           Close the journal.
  *
+ * A client node has no data, so it skips the uploads, WAIT and HAND_OVER.
+ *
  * After LEAVE, a node never joins a replica set or becomes a primary. So it only loses shards, even
  * if many nodes leave together. It is done when it is in no replica set.
  *
@@ -561,6 +563,10 @@ static void advance_shutdown_departure_stage(struct myco_core *core)
 {
     if (!has_departed(core) && stage_elapsed_ms(core) < LEAVE_TIMEOUT_MS && has_successor(core))
         return;
+    if (core_is_client_node(core)) {
+        drain_requests(core);
+        return;
+    }
     enter_stage(core, LEAVE_HAND_OVER);
     core->lifecycle->leave.leader_seen_ms = myco_now_ms(core->env);
     advance_shutdown_handover_stage(core);
@@ -637,6 +643,11 @@ static void on_store_flushed(void *data)
 static void flush_backup(void *data)
 {
     struct myco_core *core = data;
+    if (core_is_client_node(core)) {
+        myco_timer_start(&core->lifecycle->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
+        begin_departure(core);
+        return;
+    }
     if (!has_successor(core)) { /* The last upload follows at once. */
         on_store_flushed(core);
         return;

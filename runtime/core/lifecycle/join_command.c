@@ -21,6 +21,7 @@ static bool handle_join_result(struct myco_core *core, const struct myco_result 
 static void campaign_in_system_elections(struct myco_core *core)
 {
     static const char *const subsystems[] = {"mycel", "cytoplasm"};
+    if (core_is_client_node(core)) return;
     for (int i = 0; i < 2; i++) {
         struct myco_buf body = {0};
         myco_command_write_election_name(&body, subsystems[i]);
@@ -64,7 +65,7 @@ static bool must_await_read_leases(struct myco_core *core)
     return myco_now_ms(core->env) < core->controller->options.old_read_leases_end_ms;
 }
 
-static void try_join(void *data)
+void core_join_try(void *data)
 {
     struct myco_core *core = data;
     if (core->joined || core->member->join_sent || core->failed ||
@@ -72,12 +73,16 @@ static void try_join(void *data)
         return;
     if (myco_raft_log_is_leader(core->log) && !myco_raft_log_can_grant_leases(core->log)) return;
     if (!core->member->own_cluster.id) return; /* The cluster must be bootstrapped first. */
+    if (core_is_client_node(core)) {
+        if (core_client_node_may_join(core)) submit_join(core, on_joined);
+        return;
+    }
     if (core_store_allows_join(core) && !must_await_read_leases(core)) submit_join(core, on_joined);
 }
 
 void core_join_subsystem_open(struct myco_core *core)
 {
-    myco_timer_init(&core->lifecycle->join_timer, core->env, try_join, core);
+    myco_timer_init(&core->lifecycle->join_timer, core->env, core_join_try, core);
 }
 
 void core_join_start(struct myco_core *core)

@@ -26,7 +26,8 @@ void myco_core_remove_member(struct myco_core *core, const char *member, bool fo
 void myco_core_drain(struct myco_core *core, const char *member, bool undo, unsigned timeout_ms,
     myco_result_cb cb, void *data);
 
-void core_bootstrap_advance(struct myco_core *core); /* Advances the creation of a new cluster. */
+void core_client_node_refresh(struct myco_core *core); /* Replaces core_bootstrap_advance(). */
+void core_bootstrap_advance(struct myco_core *core);   /* Advances the creation of a new cluster. */
 void core_join_start(struct myco_core *core);
 void core_join_check_membership(struct myco_core *core); /* Checks if this node was removed. */
 void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);

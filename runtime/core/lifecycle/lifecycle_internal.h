@@ -39,6 +39,8 @@ struct core_lifecycle {
     char bootstrap_problem[400]; /* Why no cluster can be formed from the object store, or "". */
     struct myco_timer join_timer;
     bool has_clean_journal;
+    bool is_announced;          /* This client node has sent its gossip record to all members. */
+    uint64_t has_log_since_ms;  /* When this client node first knew the members, or 0. */
     bool must_repeat_join;      /* The cluster may have removed or forgotten this node. */
     uint64_t repeat_join_at_ms; /* When to repeat the JOIN, unless a leader is known by then. */
     struct core_graceful_leave leave;
@@ -52,6 +54,8 @@ void core_gossip_announce_failure(struct myco_core *core); /* Reports a fatal er
 void core_leave_tick(struct myco_core *core);
 void core_bootstrap_close(struct myco_core *core);
 void core_join_subsystem_open(struct myco_core *core);
+void core_join_try(void *core); /* Submits the first JOIN, if that is possible now. */
+bool core_client_node_may_join(struct myco_core *core);
 void core_join_update(struct myco_core *core); /* Submits this node's member record again. */
 void core_farewell_announce_stop(
     struct myco_core *core); /* Announces this node's shutdown to peers. */

@@ -15,12 +15,14 @@ static bool should_gossip_failure(const struct myco_core *core)
 bool core_member_has_failed(const struct myco_core *core)
 {
     if (!core->failed || myco_state_is_removed(core->state, core->identity.id)) return false;
+    if (core_is_client_node(core)) return false; /* Nobody needs it back. */
     if (core->joined) return true;
     return !myco_raft_log_is_empty(core->log) && core->failure.code != MYCO_EDENIED;
 }
 
 void core_gossip_announce_failure(struct myco_core *core)
 {
+    if (core->swim && core_is_client_node(core)) myco_swim_leave(core->swim);
     if (!core->swim || !should_gossip_failure(core)) return;
     core_gossip_update_meta(core);
     myco_swim_announce_metadata(core->swim);

@@ -80,6 +80,7 @@ static void find_unready_reason(struct myco_core *core, char *reason, size_t siz
 {
     uint32_t members = core->state->members.count, missing;
     *reason = 0;
+    if (core_is_client_node(core) && core->joined) return; /* It has no shards to wait for. */
     if (core_voters_missing(core, reason, size) || log_is_stalled(core, reason, size)) return;
     if (!core->joined || !core->state->cluster) {
         if (!core->state->cluster && core->lifecycle->bootstrap_problem[0])

@@ -81,6 +81,8 @@ static void update_latency_estimates(struct myco_core *core)
     uint64_t id;
     latency->slowest_peer = latency->rtt_us = 0;
     while ((peer = myco_map_next(&latency->peer_latencies, &cursor, &id))) {
+        /* A slow client node delays nobody else, unless it holds a role. */
+        if (!peer->needs_lease && myco_map_get(&core->state->clients, id)) continue;
         struct myco_latency peer_latency = {clamp_latency(peer->rtt_us / 1000, RTT_MS_MAX),
             clamp_latency(peer->fsync_ms, FSYNC_MS_MAX)};
         bool is_voter = myco_raft_log_role(core->log, id) == MYCO_ROLE_VOTER;

@@ -172,6 +172,9 @@ bool core_cluster_admits_member(const struct myco_member *member, void *data)
     const uint64_t *foreign_generation =
         myco_map_get(&own_cluster->other_cluster_nodes, member->id);
     if (!myco_node_meta_read(member, &meta)) return !foreign_generation;
+    /* A client node may outlive its cluster, so it is no evidence that a cluster exists. */
+    if (myco_generation_is_client(member->generation))
+        return !meta.cluster || meta.cluster == own_cluster->id;
     /* Gossip without a cluster ID may be stale: reject a known foreign node until it restarts. */
     if (!meta.cluster) return !foreign_generation || *foreign_generation < member->generation;
     bool is_live = member->state <= MYCO_MEMBER_SUSPECT;

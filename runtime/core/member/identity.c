@@ -30,6 +30,14 @@ int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, s
     return 0;
 }
 
+struct myco_identity myco_identity_of_new_client(struct myco_env *env, const char *cluster)
+{
+    struct myco_identity identity = {.generation = MYCO_CLIENT_GENERATION,
+        .cluster_name_hash = myco_hash(cluster, strlen(cluster))};
+    while (!identity.id) identity.id = myco_random_u64(env);
+    return identity;
+}
+
 int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
     struct myco_identity *identity, struct myco_err *err)
 {

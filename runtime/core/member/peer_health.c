@@ -45,15 +45,21 @@ bool core_is_cut_off(struct myco_core *core, char *reason, size_t size)
     return false;
 }
 
+static bool is_broken_member_link(struct myco_core *core, const struct myco_route_peer_info *view)
+{
+    const struct myco_member *member = myco_swim_get(core->swim, view->id);
+    return view->is_broken && !(member && myco_generation_is_client(member->generation));
+}
+
 void core_pack_broken_links(struct myco_core *core, msgpack_packer *pack)
 {
     struct myco_route_peer_info view;
     uint32_t broken_count = 0;
     for (uint32_t cursor = 0; myco_route_next_peer(core->route, &cursor, &view);)
-        broken_count += view.is_broken;
+        broken_count += is_broken_member_link(core, &view);
     msgpack_pack_array(pack, broken_count);
     for (uint32_t cursor = 0; myco_route_next_peer(core->route, &cursor, &view);) {
-        if (!view.is_broken) continue;
+        if (!is_broken_member_link(core, &view)) continue;
         msgpack_pack_map(pack, 2);
         myco_pack_key_str(pack, "peer", core_node_name(core, view.id));
         myco_pack_key_str(pack, "via", view.up && view.via ? core_node_name(core, view.via) : "");

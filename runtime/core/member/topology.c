@@ -29,6 +29,7 @@
 struct live_member {
     uint64_t id;
     const char *name, *labels;
+    bool is_client;
 };
 
 struct core_topology {
@@ -44,18 +45,21 @@ static const char *const system_elections[SYSTEM_ELECTION_COUNT] = {"mycel", "cy
 
 static int compare_ids(const void *a, const void *b)
 {
-    uint64_t a_id = ((const struct live_member *)a)->id, b_id = ((const struct live_member *)b)->id;
-    return a_id < b_id ? -1 : a_id > b_id;
+    const struct live_member *left = a, *right = b;
+    if (left->is_client != right->is_client) return left->is_client - right->is_client;
+    return left->id < right->id ? -1 : left->id > right->id;
 }
 
 static struct live_member describe_member(
     const struct myco_core *core, uint64_t id, const char *name, const char *labels)
 {
     const struct myco_member_record *record = myco_state_member(core->state, id);
-    return (struct live_member){id, name, record ? myco_member_labels(record) : labels};
+    return (struct live_member){id, name, record ? myco_member_labels(record) : labels,
+        myco_generation_is_client(myco_swim_get(core->swim, id)->generation)};
 }
 
-/* Returns this node and the live or suspect members, sorted by ID. The caller frees the array. */
+/* Returns this node and the live or suspect members, sorted by ID, but with the client nodes last.
+ * The caller frees the array. */
 static struct live_member *list_live_members(const struct myco_core *core, size_t *count)
 {
     uint32_t cursor = 0;
@@ -151,6 +155,22 @@ static struct myco_route_position *read_hub_assignments(const msgpack_object *re
     return assignments;
 }
 
+/* The policy does not see client nodes, which must not be hubs. Each gets the hubs of a member. */
+static void add_client_positions(
+    struct myco_route_topology *table, const struct live_member *list, size_t count)
+{
+    size_t member_count = table->position_count;
+    if (!member_count) return;
+    struct myco_route_position *positions =
+        myco_realloc((void *)table->positions, count * sizeof *positions);
+    for (size_t i = member_count; i < count; i++) {
+        positions[i] = positions[list[i].id % member_count];
+        positions[i].id = list[i].id;
+    }
+    table->positions = positions;
+    table->position_count = count;
+}
+
 static bool evaluate_policy(struct core_topology *topology, struct core_policy_call *call,
     const struct live_member *list, size_t count, struct myco_route_topology *table)
 {
@@ -225,18 +245,24 @@ static void update_routes(struct core_topology *topology)
     struct live_member *live_members = list_live_members(core, &member_count);
     struct myco_route_topology routes = {.direct_ids = direct};
     struct core_policy_call call = {0};
+    size_t policy_member_count = member_count;
+    uint64_t clients_hash = 0;
+    while (policy_member_count && live_members[policy_member_count - 1].is_client)
+        clients_hash ^= live_members[--policy_member_count].id;
     if (is_policy_active(core)) {
-        pack_policy_input(&call.input, live_members, member_count);
+        if (!policy_member_count) goto out; /* This is a client node, and no member is up. */
+        pack_policy_input(&call.input, live_members, policy_member_count);
         routes.direct_count = list_direct_links(topology, direct);
     } else if (!core->joined && member_count > FULL_MESH_ON_JOIN_MAX) {
         routes.direct_count = list_initial_peers(core, live_members, member_count, direct);
         routes.links_only_direct_ids = true;
     }
-    uint64_t hash = hash_topology_input(core, &call.input, &routes);
+    uint64_t hash = hash_topology_input(core, &call.input, &routes) ^ clients_hash;
     bool ok = hash != topology->input_hash;
     if (ok && is_policy_active(core))
-        ok = evaluate_policy(topology, &call, live_members, member_count, &routes);
+        ok = evaluate_policy(topology, &call, live_members, policy_member_count, &routes);
     if (ok) {
+        add_client_positions(&routes, live_members, member_count);
         /* Records the action, but never backs off: all nodes must switch routes together. */
         if (is_policy_active(core))
             myco_progress_record_action(&core->progress, MYCO_LOOP_TOPOLOGY, hash, "");
@@ -245,6 +271,7 @@ static void update_routes(struct core_topology *topology)
         MYCO_DEBUG(core->env->log, "hypha", "topology", "members=%zu placed=%zu", member_count,
             routes.position_count);
     }
+out:
     myco_free((void *)routes.positions);
     core_policy_call_free(&call);
     myco_free(live_members);

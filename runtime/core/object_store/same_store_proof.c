@@ -23,7 +23,8 @@
 
 bool store_check_is_enabled(const struct myco_core *core)
 {
-    return myco_features_has(core->state->features_supported, MYCO_FEATURE_STORE_IDENTITY);
+    return !core_is_client_node(core) &&
+           myco_features_has(core->state->features_supported, MYCO_FEATURE_STORE_IDENTITY);
 }
 
 const struct myco_election_record *store_writer_election(const struct myco_core *core)

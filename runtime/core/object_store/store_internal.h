@@ -131,7 +131,8 @@ struct core_store {
     uint32_t rejected_count, proofs_in_flight;
 };
 
-bool store_check_is_enabled(const struct myco_core *core); /* False if simulating an old release. */
+/* Returns false on a client node, and when simulating an old release. */
+bool store_check_is_enabled(const struct myco_core *core);
 /* Returns the election `mycel`, whose leader writes backup manifests, or NULL without a leader. */
 const struct myco_election_record *store_writer_election(const struct myco_core *core);
 bool store_is_manifest_writer(const struct myco_core *core);

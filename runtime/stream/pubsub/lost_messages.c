@@ -76,6 +76,12 @@ static void evict_offline_peer_counts(struct myco_bus *bus)
         if (!myco_map_get(&bus->peers, tally->node)) tally_free(bus, tally);
 }
 
+void myco_bus_forget_peer(struct myco_bus *bus, uint64_t node)
+{
+    struct myco__peer_counts *tally = myco_map_get(&bus->message_tallies, node);
+    if (tally) tally_free(bus, tally);
+}
+
 static struct myco__peer_counts *get_tally(struct myco_bus *bus, uint64_t node)
 {
     struct myco__peer_counts *tally = myco_map_get(&bus->message_tallies, node);

@@ -1,0 +1,84 @@
+/* What a client node does differently when it joins, and when its cluster is gone.
+ *
+ * A client node is a member outside the Raft group, with a disk that stores nothing. It joins
+ * gossip, receives the Raft log from a neighbour, submits JOIN, and is then ready. It holds its
+ * locks and leaderships under an ordinary lease.
+ *
+ * If it is forgotten while it is paused or cut off, it joins again like any forgotten member
+ * (consensus/state/forgotten_members.c). Its roles ended with its lease, and a lease resumes only
+ * after the node has applied the log, so it cannot act on them in between. */
+#include "consensus/leader/command_submission.h"
+#include "core/lifecycle/lifecycle_internal.h"
+
+#define CONNECT_WAIT_MS    250  /* The longest wait for connections to all live nodes. */
+#define ACTIVATION_WAIT_MS 2000 /* A cluster that has just formed activates its features by then. */
+
+static bool is_feature_active(const struct myco_core *core)
+{
+    return myco_state_feature(core->state, MYCO_FEATURE_CLIENT_NODES);
+}
+
+static void on_caught_up(const struct myco_command_result *result, void *data)
+{
+    struct myco_core *core = data;
+    core->member->join_sent = false;
+    if (result->status || is_feature_active(core)) return;
+    core_fail_node_permanently(core, MYCO_EVERSION,
+        "cannot join as a client node: the cluster feature 'client_nodes' is not active, because a "
+        "member runs an older version or new features are on hold. See `pulse features`");
+}
+
+/* Fails the node if the feature stays inactive. This node's state may be old, so it catches up. */
+static void await_feature(struct myco_core *core, uint64_t waited_ms)
+{
+    struct myco_buf body = {0};
+    if (waited_ms < ACTIVATION_WAIT_MS) return;
+    core->member->join_sent = myco_commands_submit(core->commands, MYCO_COMMAND_BARRIER, &body,
+                                  core->options.timeout_ms, on_caught_up, core) == 0;
+}
+
+/* Messages reach only the subscribers on connected nodes, and a ready node may publish at once. */
+static bool is_connected_to_all(struct myco_core *core)
+{
+    const struct myco_member *member;
+    for (uint32_t cursor = 0; (member = myco_swim_next_member(core->swim, &cursor));)
+        if (member->state == MYCO_MEMBER_ALIVE && !core_peer_is_up(core, member->id)) return false;
+    return true;
+}
+
+bool core_client_node_may_join(struct myco_core *core)
+{
+    struct core_lifecycle *lifecycle = core->lifecycle;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (!core->state->members.count) return false; /* The Raft log has not arrived. */
+    if (!lifecycle->has_log_since_ms) lifecycle->has_log_since_ms = now_ms;
+    uint64_t waited_ms = now_ms - lifecycle->has_log_since_ms;
+    if (is_feature_active(core)) return waited_ms >= CONNECT_WAIT_MS || is_connected_to_all(core);
+    await_feature(core, waited_ms);
+    return false;
+}
+
+/* Returns whether no member of its own cluster is up, and another one with that name has appeared. */
+static bool is_cluster_replaced(struct myco_core *core)
+{
+    const struct core_cluster_id_state *own = &core->member->own_cluster;
+    if (!myco_core_is_alone(core)) return false;
+    for (unsigned i = 0; i < own->foreign_cluster_count; i++)
+        if (myco_now_ms(core->env) < own->foreign_clusters[i].last_seen_ms + 1000) return true;
+    return false;
+}
+
+void core_client_node_refresh(struct myco_core *core)
+{
+    /* A peer accepts this node's connection once gossip has told it of this node. */
+    if (!core->lifecycle->is_announced && !myco_core_is_alone(core)) {
+        core->lifecycle->is_announced = true;
+        myco_swim_announce_metadata(core->swim);
+    }
+    if (core->leaving) return;
+    core_join_try(core);
+    if (core->state->cluster && is_cluster_replaced(core))
+        core_fail_node_permanently(core, MYCO_EDENIED,
+            "the cluster of this client node is gone, and a new one has the same name: close the "
+            "node, and open a new one");
+}

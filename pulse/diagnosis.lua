@@ -8,6 +8,7 @@ local TOPICS <const> = {
   "backup",
   "backup_upkeep",
   "consensus",
+  "features",
   "machine",
   "members",
   "outbox",
@@ -19,8 +20,13 @@ local TOPICS <const> = {
   "write_behind",
 }
 
+local LEVEL_ORDER <const> = { problem = 1, warning = 2, note = 3 }
+
+--- A problem causes harm now, a warning may cause harm later, and a note describes a normal, temporary state.
+---@alias pulse.level "problem"|"warning"|"note"
+
 ---@class pulse.finding
----@field level "problem"|"warning" a problem causes harm now, and a warning may cause harm later
+---@field level pulse.level
 ---@field code string the name of the rule, which does not change when its text is reworded
 ---@field node string?
 ---@field finding string
@@ -49,7 +55,7 @@ local TOPICS <const> = {
 ---@field alive table<string, boolean>? by node id; set by findings()
 ---@field living table<string, boolean>? by node name, which a former node may share; set by findings()
 
----@alias pulse.report fun(level: "problem"|"warning", finding: string, advice: string, more: table?)
+---@alias pulse.report fun(level: pulse.level, finding: string, advice: string, more: table?)
 
 --- A file in findings/ returns its rules by code. A node rule runs once for each member that has not left.
 ---@class pulse.rules
@@ -113,7 +119,7 @@ function M.findings(facts)
   end
   for _, rules in ipairs(M.rule_sets()) do apply(rules, facts, findings) end
   table.sort(findings, function(a, b)
-    if a.level ~= b.level then return a.level == "problem" end
+    if a.level ~= b.level then return LEVEL_ORDER[a.level] < LEVEL_ORDER[b.level] end
     if (a.node or "") ~= (b.node or "") then return (a.node or "") < (b.node or "") end
     return a.finding < b.finding
   end)

@@ -144,7 +144,7 @@ local function healthy_line(nodes)
   return ("%d node%s, no problems found\n"):format(count, count == 1 and "" or "s")
 end
 
---- Runs it for a command of pulse; exit status 1 when something was found.
+--- Runs it for a command of pulse; exit status 1 when it finds a problem or a warning.
 ---@param context table
 ---@return table?
 ---@return string? message
@@ -159,10 +159,11 @@ function M.run(context)
     lines[#lines + 1] = ("%-8s %s\n         %s\n"):format(
       one.level, text.wrap(finding, INDENT, width), text.wrap(one.advice, INDENT, width))
   end
-  if #lines == 0 then lines[1] = healthy_line(facts.nodes) end
+  local is_healthy <const> = not findings[1] or findings[1].level == "note"
+  if is_healthy then table.insert(lines, 1, healthy_line(facts.nodes)) end
   lines[#lines + 1] = scrub_line(facts.nodes)
   lines[#lines + 1] = latency_line(facts.nodes)
-  return { value = findings, text = table.concat(lines), status = #findings > 0 and 1 or 0, facts = facts }
+  return { value = findings, text = table.concat(lines), status = is_healthy and 0 or 1, facts = facts }
 end
 
 return M

@@ -38,6 +38,7 @@ return {
   -- store = "…",            -- object store for backup and restore: "file:/mnt/x" or "s3://BUCKET/PREFIX"
   -- store_key = "…",        -- encryption keys for the object store: a file or "env:NAME" (default: no encryption)
   -- shutdown_upload = "50s", -- time limit for the last uploads; keep it below the service's TimeoutStopSec
+  -- feature_hold = "24h",   -- how long an upgrade can be undone: a duration, "0s" or "manual"
   -- value_size_max = "8MiB", -- maximum size of one value
   -- disk_reserve = "64MiB", -- with less free disk space, streams reject new messages
   -- memory = "2GiB",        -- near this limit, caches evict and other writes fail

@@ -51,7 +51,9 @@ local function run_doctor(self)
   local result, message, code = local_client.new(self.node, user):run(assert(command.find "doctor"), {}, {})
   if not result then return nil, message, code end
   local findings = {}
-  for _, finding in ipairs(result.value) do findings[finding_id(finding)] = finding end
+  for _, finding in ipairs(result.value) do
+    if finding.level ~= "note" then findings[finding_id(finding)] = finding end
+  end
   for id, entry in self.septum:scan() do
     if not findings[id] and not entry.ended_ms and not finding_recovery.is_resolved(entry.finding, result.facts) then
       findings[id] = entry.finding

@@ -165,6 +165,10 @@ const struct myco_option myco_run_options[] = {
         .doc = "maximum time for which a stopping node uploads to the object store. If the backup "
                "then lacks writes that no running node holds, the exit status is 1",
         .implied_default = "50s"},
+    {"feature_hold", MYCO_OPTION_TEXT, NODE_FIELD(feature_hold), .value_hint = "DURATION",
+        .doc = "how long an upgraded cluster holds back new features, so that the upgrade can be "
+               "undone: a duration, 0s for no hold, or manual",
+        .implied_default = "24h"},
     {"memory", MYCO_OPTION_SIZE, NODE_FIELD(memory_max), .min = 1 << 20,
         .doc = "memory limit of the process. Close to the limit, caches evict entries and other "
                "writes fail (default: 90 % of the cgroup limit or of the machine's memory)"},

@@ -243,6 +243,25 @@ MYCO_API int myco_set_lease_async(
 MYCO_API int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
     uint64_t *effective_ms, struct myco_err *err);
 
+/* Flag for myco_activate_features_async(): do not wait for stopped nodes of an older version. They
+ * can then rejoin only with the new version. */
+#define MYCO_ACTIVATE_FORCE 1u
+
+/* Ends the hold that follows an upgrade (see the option `feature_hold`), and completes when all
+ * features of this version are active. The upgrade can then no longer be undone.
+ *
+ * Fails with MYCO_EVERSION, and changes nothing, if a member runs an older version. Without
+ * MYCO_ACTIVATE_FORCE, it also does so if a member was stopped with an older version, and has not
+ * been replaced, removed or absent for 24 hours. After MYCO_EUNKNOWN, the features may still become
+ * active. If `timeout_ms` is 0, the node's default timeout applies. May be called from any thread.
+ * The callback runs once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_activate_features_async(
+    struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);
+
+/* Blocking form of myco_activate_features_async(). */
+MYCO_API int myco_activate_features(
+    struct myco *node, unsigned flags, unsigned timeout_ms, struct myco_err *err);
+
 /* Verifies the checksums of this node's stream segments, journal and consensus log at full speed,
  * and replaces the damaged files. The node also does this slowly in the background. The call
  * succeeds once all files are intact. `result->value` is a MessagePack map with the number of

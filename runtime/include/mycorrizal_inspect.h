@@ -92,8 +92,11 @@ extern "C" {
  *   peer requested it.
  * - `features`: an array of the protocol features (capabilities that newer library versions have
  *   added), each with its name (`feature`), `bit` number and description (`doc`). The field
- *   `active` becomes true when every node supports the protocol feature. The field `lacking` lists
- *   the nodes that do not support this protocol feature.
+ *   `active` becomes true when every node supports the protocol feature, and it is no longer `held`
+ *   after an upgrade. The field `lacking` lists the nodes that do not support it.
+ * - `feature_hold`: the hold of new features, with its `length_ms`, its last stored `elapsed_ms`,
+ *   and whether it is `manual` or was `ended`. `older` lists the `name` of each node whose version
+ *   blocks features, and whether it is `running`. A stopped one blocks them until `absence_ms`.
  * - `metrics`: an array of the metrics, each with its `name`, `kind`, description (`help`) and
  *   `value`.
  * - `operation_latency`: an array of two latency histograms for this node's key-value operations.

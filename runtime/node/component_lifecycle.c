@@ -171,6 +171,7 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
         .allows_long_subjects = node->options.long_subjects,
         .disables_idle_mode = node->options.no_nap,
         .shutdown_upload_ms = node->options.shutdown_upload_ms,
+        .feature_hold_ms = node->feature_hold_ms,
         .script_ms = node->options.script_ms,
         .script_size_max = node->options.script_size_max,
         .requires_auth = node->tls != NULL,

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "bridge/lua_conflict.h"
+#include "consensus/state/feature_hold.h"
 #include "core/serve/direct_reads.h"
 #include "node/node.h"
 #include "node/password_hashing.h"
@@ -163,6 +164,19 @@ static char *strdup_nonempty(const char *text)
     return text && *text ? myco_strdup(text) : NULL;
 }
 
+static int parse_feature_hold(const char *text, uint64_t *hold_ms, struct myco_err *err)
+{
+    if (!text || !*text) return 0;
+    if (strcmp(text, "manual") == 0)
+        *hold_ms = MYCO_HOLD_MANUAL_MS;
+    else if (myco_parse_duration(text, hold_ms, NULL))
+        return myco_err(err, MYCO_EINVAL,
+            "invalid feature_hold '%.40s': use a duration such as '24h' or '0s', or 'manual'",
+            text);
+    if (!*hold_ms) *hold_ms = MYCO_HOLD_IMMEDIATE_MS;
+    return 0;
+}
+
 static struct myco *create_node(const struct myco_options *user_options, struct myco_err *err)
 {
     static myco_once once = MYCO_ONCE_INIT;
@@ -229,7 +243,8 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
         myco_err(err, MYCO_EINVAL, "option cluster: the name is longer than 63 characters");
     } else if (node->labels && strlen(node->labels) > MYCO_LABELS_SIZE_MAX) {
         myco_err(err, MYCO_EINVAL, "option labels: the list is longer than 255 characters");
-    } else if (node_tls_mode_parse(node, options.tls_mode, &node->security.mode, err) == 0) {
+    } else if (parse_feature_hold(options.feature_hold, &node->feature_hold_ms, err) == 0 &&
+               node_tls_mode_parse(node, options.tls_mode, &node->security.mode, err) == 0) {
         return node;
     }
     myco_unref(node);

@@ -92,6 +92,7 @@ struct myco {
     char *absolute_data_dir; /* The data directory's absolute path, for other processes */
     char *rejoin_dir;        /* Used instead of `data` while `data` is corrupt (data_directory.h) */
     struct myco_disk *corrupt_disk; /* The corrupt data directory, kept open during the rejoin */
+    uint64_t feature_hold_ms;       /* The option `feature_hold`, or 0 if it is not set */
     uint64_t rejoin_cluster_id;     /* The only cluster that it may rejoin, or 0 for any */
     struct myco_addr advertised;    /* What peers connect to: see advertised_address.h */
     char listen_text[MYCO_ADDR_TEXT_MAX], admin_text[MYCO_ADDR_TEXT_MAX];

@@ -612,6 +612,7 @@ static void run_phases(struct sim_world *world)
     sim_operator_stop(world);
     myco_sim_heal(world->sim);
     sim_latency_faults_stop(world);
+    sim_upgrade_roll_back_and_end_hold(world);
     sim_upgrade_finish(world);
     sim_await_recovery(world, sim_is_upgraded, "features do not become active after the upgrade");
     sim_scale_in_finish(world);

@@ -1,10 +1,15 @@
 /* Simulates a rolling upgrade. With every third seed, all nodes begin without cluster features, and
  * each restart may upgrade one. The rest are upgraded after the faults. No node may halt on input
- * that it does not understand (run.c), and no feature may be active while a member lacks it. */
+ * that it does not understand (run.c), and no feature may be active while a member lacks it.
+ *
+ * In --swarm runs, the older nodes usually have features, so the newer ones are held. If the hold is
+ * manual, a restart may also roll a node back, and all nodes are rolled back before it ends. */
 #include "base/hash.h"
+#include "consensus/state/feature_hold.h"
 #include "sim/world.h"
 
 #define UPGRADE_INTERVAL_MS 3000 /* The time between the upgrades of two nodes. */
+#define HOLD_MS             1500
 
 /* Simulated nodes have two features above 63 that no release has. An old node also announces one
  * that the other nodes do not know, which must never become active. */
@@ -12,12 +17,20 @@
 #define NEWEST_FEATURE        254
 #define FIRST_UNKNOWN_FEATURE 200
 
+/* These runs upgrade from nodes that have exactly the features of release 0.3.0. */
+static bool is_hold_manual(const struct sim_world *world)
+{
+    return sim_has_feature(world, SIM_UPGRADE) && world->options.is_swarm &&
+           world->options.seed % 8 == 7;
+}
+
 void sim_upgrade_init(struct sim_world *world)
 {
     if (world->options.fsync_ms || world->options.rtt_ms || world->options.starve_all)
         return; /* Simulate no upgrade: slow runs need adaptive timeouts, which old nodes lack. */
     for (unsigned i = 0; i < world->options.nodes; i++)
         world->nodes[i].is_old_version = sim_has_feature(world, SIM_UPGRADE);
+    world->may_roll_back = is_hold_manual(world);
 }
 
 /* Returns the features that a node lacks. An old node lacks all, except in most --swarm runs. There
@@ -55,6 +68,7 @@ void sim_upgrade_set_features(const struct sim_node *node, struct myco_core_opti
 {
     options->hidden_features = hidden_features(node);
     options->added_features = upgraded_features();
+    options->feature_hold_ms = is_hold_manual(node->world) ? MYCO_HOLD_MANUAL_MS : HOLD_MS;
     /* If all other nodes left, an old node would activate its unknown feature. */
     bool may_be_alone = node->world->options.nodes == 1 ||
                         sim_has_feature(node->world, SIM_LEAVE) ||
@@ -70,9 +84,22 @@ bool sim_node_lacks_feature(const struct sim_node *node, enum myco_feature featu
 
 static void install_new_version(struct sim_node *node)
 {
+    struct sim_world *world = node->world;
+    bool is_held = sim_node_lacks_feature(node, MYCO_FEATURE_MORE_FEATURES) &&
+                   !sim_node_lacks_feature(node, MYCO_FEATURE_FEATURES);
+    /* The leader's clock may be fast. */
+    if (is_held) world->hold_end_ms = myco_sim_now_ms(world->sim) + HOLD_MS * 9 / 10;
+    if (is_hold_manual(world)) world->hold_end_ms = UINT64_MAX;
     node->is_old_version = false;
     myco_sim_note(node->world->sim, node->host, "is upgraded");
     sim_mark_exercised(node->world, SIM_UPGRADE);
+}
+
+static void install_old_version(struct sim_node *node)
+{
+    node->is_old_version = true;
+    myco_sim_note(node->world->sim, node->host, "is rolled back");
+    sim_reach(node->world, SIM_MARK_ROLLED_BACK);
 }
 
 /* Upgrades an old node on half of its restarts. Uses a hash, to leave the random sequence as is. */
@@ -80,7 +107,11 @@ void sim_upgrade_on_start(struct sim_node *node)
 {
     uint64_t hash =
         myco_hash_mix(myco_hash_mix(node->world->options.seed, node->host), node->start_count);
-    if (node->is_old_version && node->start_count && hash % 2) install_new_version(node);
+    if (node->keeps_version) return;
+    if (node->is_old_version && node->start_count && hash % 2)
+        install_new_version(node);
+    else if (node->world->may_roll_back && node->start_count && hash % 4 == 0)
+        install_old_version(node);
 }
 
 static void upgrade_and_restart(void *data)
@@ -98,6 +129,36 @@ void sim_upgrade_finish(struct sim_world *world)
         if (world->nodes[i].is_old_version)
             myco_sim_schedule(world->sim, (delay_ms += step_ms) * MYCO_SIM_MS, upgrade_and_restart,
                 &world->nodes[i]);
+}
+
+static void restart_all_in_turn(struct sim_world *world, void (*install)(struct sim_node *node))
+{
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        struct sim_node *node = &world->nodes[i];
+        sim_node_restart(node, 100);
+        install(node);
+        node->keeps_version = true;
+        sim_await_recovery(world, sim_all_nodes_ready, "a node does not return during the hold");
+    }
+}
+
+static bool request_activation(struct sim_world *world)
+{
+    struct myco_core *core = sim_find_usable_core(world, world->options.seed);
+    if (core) myco_core_activate_features(core, false, 0, sim_ignore_result, NULL);
+    return core != NULL;
+}
+
+void sim_upgrade_roll_back_and_end_hold(struct sim_world *world)
+{
+    if (!world->may_roll_back) return;
+    world->may_roll_back = false;
+    restart_all_in_turn(world, install_new_version);
+    sim_run_for(world, 2 * HOLD_MS);
+    restart_all_in_turn(world, install_old_version);
+    restart_all_in_turn(world, install_new_version);
+    world->hold_end_ms = 0;
+    sim_await_recovery(world, request_activation, "no node can end the hold");
 }
 
 bool sim_is_upgraded(struct sim_world *world)
@@ -140,6 +201,9 @@ void sim_upgrade_check(struct sim_world *world)
         const struct myco_state *state = node->core->state;
         if (!myco_features_has_all(state->features_supported, state->features_active))
             sim_fail(world, "node %u goes on with a feature that it lacks", i);
+        if (myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES) &&
+            myco_sim_now_ms(world->sim) < world->hold_end_ms)
+            sim_fail(world, "on node %u a new feature is active before the hold has ended", i);
         MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
             if (!member->has_left &&
                 !myco_features_has_all(member->features, state->features_active))

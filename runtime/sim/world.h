@@ -44,6 +44,7 @@ struct sim_node {
     unsigned start_count;
     uint64_t leases_lost_before_checks; /* Leases lost before cpu_starvation.c began its checks. */
     bool has_failed;                    /* The node has reported a fatal error. */
+    bool keeps_version;                 /* A restart neither upgrades it nor rolls it back. */
     bool is_old_version;                /* It runs an older release until it is upgraded. */
     bool is_downgraded;                 /* It lacks an active feature, so it must fail. */
     bool has_damaged_disk;              /* Its disk was corrupted, so it may refuse to start. */
@@ -88,6 +89,8 @@ struct sim_world {
     struct sim_options options;
     struct myco_sim *sim;
     struct sim_node nodes[SIM_NODES_MAX];
+    uint64_t hold_end_ms; /* Before this time, no new feature may be active (upgrade.c). */
+    bool may_roll_back;   /* The hold is manual, and has not ended. */
     struct sim_invariant_checker *invariants;
     struct sim_clients *clients;
     struct sim_key_updates *updates;
@@ -444,7 +447,9 @@ void sim_upgrade_set_features(const struct sim_node *node, struct myco_core_opti
 bool sim_node_lacks_feature(const struct sim_node *node, enum myco_feature feature);
 void sim_upgrade_on_start(struct sim_node *node); /* A restart may upgrade the node. */
 void sim_upgrade_finish(struct sim_world *world); /* Upgrades the remaining nodes in turn. */
-bool sim_is_upgraded(struct sim_world *world);    /* True if all nodes have all features active. */
+/* If the hold is manual, upgrades all nodes, rolls them back, upgrades them again, and ends it. */
+void sim_upgrade_roll_back_and_end_hold(struct sim_world *world);
+bool sim_is_upgraded(struct sim_world *world); /* True if all nodes have all features active. */
 /* Checks that a node is rejected if it restarts without an active feature. */
 void sim_upgrade_try_downgrade(struct sim_world *world);
 void sim_upgrade_check(struct sim_world *world);

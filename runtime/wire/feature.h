@@ -154,9 +154,12 @@ enum myco_feature {
 
 /* Returns the features that this build supports. */
 struct myco_features myco_features_supported(void);
+/* Returns those of release 0.3.0, to which an upgraded cluster can return until its hold ends. */
+struct myco_features myco_features_of_previous_release(void);
 
 /* These return a static string, or NULL for a bit that this release does not know. */
 const char *myco_feature_name(unsigned bit);
 const char *myco_feature_doc(unsigned bit);
-/* Formats features as "tail, locks, 40", in at most `size` bytes with the NUL. Returns `out`. */
+/* Formats features as "tail, locks, 40", in at most `size` bytes with the NUL. If they do not all
+ * fit, the text ends like "tail and 2 more". Returns `out`. */
 const char *myco_features_text(struct myco_features features, char *out, size_t size);

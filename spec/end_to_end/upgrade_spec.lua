@@ -12,6 +12,7 @@ local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
 local PREVIOUS <const> = os.getenv("SPEC_PREVIOUS") or helper.build .. "/bin/mycorrizal-previous"
+local NO_HOLD <const> = { "--feature-hold", "0s" }
 
 describe("a rolling upgrade", function()
   local cluster, written, writer
@@ -53,7 +54,7 @@ describe("a rolling upgrade", function()
   local function upgrade(name)
     cluster.nodes[name].away = true
     cluster:stop(name)
-    cluster:start({ name })
+    cluster:start({ name }, { args = NO_HOLD })
     cluster.nodes[name].away = nil
   end
 
@@ -157,7 +158,7 @@ describe("a rolling upgrade to features above 63", function()
   local function with_features(numbers)
     local environment <const> = { "SPEC_FEATURES=" .. numbers }
     for name, value in pairs(uv.os_environ()) do environment[#environment + 1] = name .. "=" .. value end
-    return { program = helper.build .. "/bin/mycorrizal-previous", environment = environment }
+    return { program = helper.build .. "/bin/mycorrizal-previous", environment = environment, args = NO_HOLD }
   end
 
   local function restart(name, options)

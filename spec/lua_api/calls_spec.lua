@@ -114,6 +114,7 @@ describe("every call", function()
     ["Nodosum.lock"] = { function(o) close(node.nodosum:lock("l", o)) end, "onlost" },
     ["Nodosum.semaphore"] = { function(o) close(node.nodosum:semaphore("m", 2, o)) end, "on_lots" },
     ["Nodosum.sync"] = { function(o) node.nodosum:sync(o) end },
+    ["Nodosum.activate_features"] = { function(o) node.nodosum:activate_features(o) end },
     ["Nodosum.set_lease"] = { function(o) node.nodosum:set_lease("300ms", o) end },
     ["Nodosum.remove"] = { function(o) node.nodosum:remove("nobody", o) end },
     ["Nodosum.drain"] = { function(o) node.nodosum:drain("nobody", o) end },

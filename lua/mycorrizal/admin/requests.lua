@@ -115,6 +115,7 @@ function M.checkup(context)
   reply.files_open, reply.files_max = platform.open_files()
   reply.comparison = context.node:inspect("comparison")
   reply.timing = context.node:inspect("timing")
+  reply.features, reply.feature_hold = context.node:inspect("features"), context.node:inspect("feature_hold")
   reply.listen = context.node.listen
   reply.store = context.node:inspect("store")
   reply.security = context.node:inspect("security")

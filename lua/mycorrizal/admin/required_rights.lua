@@ -61,6 +61,7 @@ local COMMANDS <const> = {
   ["user open"] = "admin:manage =users",
   ["role set"] = "admin:manage =roles", ["role remove"] = "admin:manage =roles",
   ["revoke"] = "admin:manage =revoke", ["remove"] = "admin:manage =remove", ["drain"] = "admin:manage =drain",
+  ["features activate"] = "admin:manage =features",
   ["keys install"] = "admin:manage =keys", ["keys use"] = "admin:manage =keys", ["keys remove"] = "admin:manage =keys",
 }
 
@@ -92,7 +93,7 @@ local TOPICS <const> = {
 }
 for _, topic in ipairs {
   "members", "leaders", "septa", "hyphae", "status", "metrics", "voters", "holdings", "events", "features", "locks",
-  "topology", "discovery", "elections", "store", "timing",
+  "topology", "discovery", "elections", "store", "timing", "feature_hold",
 } do
   TOPICS[topic] = "hypha:read =" .. topic
 end

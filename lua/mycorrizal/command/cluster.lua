@@ -108,6 +108,12 @@ local function remove(context, args, flags)
   return { value = { removed = args.member }, text = "" }
 end
 
+local function activate_features(context, _, flags)
+  local done, message, code = context.node.nodosum:activate_features { force = flags.force }
+  if not done then return nil, message, code end
+  return { value = { active = true }, text = "all features are active\n" }
+end
+
 ---@type myco.command[]
 return {
   {
@@ -133,10 +139,20 @@ return {
   {
     name = "features", summary = "Lists the cluster features of this version, and which are active.",
     doc = "A feature (a capability added in a new version) becomes active once every node runs a version that supports "
-      .. "it. UNSUPPORTED_BY lists the nodes that run an older version without the feature.",
+      .. "it, and the hold after the upgrade has ended. UNSUPPORTED_BY lists the nodes that have an older version "
+      .. "without the feature.",
     args = {}, flags = { json = JSON }, run = inspect("features", { "feature", "active", "lacking", "doc" }, {
       lacking = "unsupported_by", doc = "description",
     }),
+  },
+  {
+    name = "features activate", summary = "Activates the features that are held after an upgrade.",
+    doc = "The upgrade can then no longer be undone. The command fails while a member has an older version.",
+    args = {}, run = activate_features,
+    flags = {
+      json = JSON,
+      force = { false, "Ignore stopped nodes of an older version. They can then rejoin only with the new version." },
+    },
   },
   {
     name = "remove", summary = "Removes a member from the cluster permanently.",

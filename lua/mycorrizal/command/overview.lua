@@ -33,8 +33,9 @@ store.]],
     name = "doctor", summary = "Checks every node, and prints each problem with a remedy.",
     doc = [[
 The checks cover membership, quorum, shard availability, failed operations, memory, disks, latency, clocks, backups,
-certificates, policies, workflows and daemons. A finding is either a problem, which affects the cluster now, or a
-warning, which may affect it later. With --json, each finding has a code that does not change between versions.]],
+certificates, policies, workflows and daemons. A finding is a problem, which affects the cluster now, a warning, which
+may affect it later, or a note, which needs no action. With --json, each finding has a code that does not change between
+versions.]],
     args = {}, flags = { json = { false, "Print JSON." } }, missing = "a problem or warning was found",
     client = function(...) return require("pulse.doctor").run(...) end,
   },

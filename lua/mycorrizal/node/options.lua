@@ -33,6 +33,8 @@ local M <const> = {}
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
 ---@field shutdown_upload number|string? Maximum time for which a closing node uploads to the object store.
 --- (default: "50s")
+---@field feature_hold string? How long an upgraded cluster holds back new features, so that the upgrade can be undone:
+--- a duration, "0s" for no hold, or "manual". (default: "24h")
 ---@field memory integer|string? Memory limit of the process. When memory use nears this limit, caches evict entries,
 --- and writes to anything other than a cache fail.
 ---@field script_time number|string? CPU time limit for one Redis script. (default: "5s")
@@ -110,7 +112,7 @@ end
 
 local PLAIN <const> = {
   "name", "cluster", "listen", "advertise", "admin", "data", "store", "tls", "key", "store_key", "lua_path", "config",
-  "expect", "events_max", "log", "log_level", "tls_mode",
+  "expect", "events_max", "log", "log_level", "tls_mode", "feature_hold",
 }
 
 local KNOWN <const> = {

@@ -386,6 +386,7 @@ function Nodosum:rollback_policy(kind, options)
     text.optional_ms(options, "timeout"))
 end
 
+require("mycorrizal.nodosum.features")(Nodosum)
 compat.add_function_aliases("nodosum:", Nodosum)
 
 --- The nodosum of a node.

@@ -37,7 +37,7 @@ return {
     Finding = {
       "A result of a health check.",
       code = "string: A stable identifier of the health check, for use in scripts.",
-      level = "string: The severity of the finding, such as `warning` or `problem`.",
+      level = "string: The severity of the finding, such as `note`, `warning` or `problem`.",
       finding = "string: A description of the problem that the health check found.",
       advice = "string?: Advice on how to fix the problem.", node = "string?", workflow = "string?",
       daemon = "string?", septum = "string?",
@@ -105,6 +105,7 @@ return {
     Feature = {
       "A cluster feature: a capability of a new version that becomes active once all nodes support it.",
       feature = "string", bit = "integer", doc = "string", active = "boolean",
+      held = "boolean: Whether the feature waits for the end of the hold that follows an upgrade.",
       lacking = "string[]: The nodes that do not support the feature.",
     },
     Option = {

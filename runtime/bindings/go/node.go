@@ -39,6 +39,10 @@ type Options struct {
 	// ShutdownUpload limits how long [Node.Close] uploads to the object store. The default is 50 s.
 	ShutdownUpload time.Duration
 
+	// FeatureHold is how long an upgraded cluster holds back new features, so that the upgrade can be undone: a
+	// duration, "0s" for no hold, or "manual". The default is "24h". See [Node.ActivateFeatures].
+	FeatureHold string
+
 	Timeout   time.Duration // For calls without a deadline. The default is 5 s.
 	Lease     time.Duration // Minimum lease duration of a new cluster. The default is 300 ms.
 	MaxMemory uint64        // Memory limit of the whole process in bytes, including the Go heap.
@@ -127,6 +131,7 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		memory_max: C.uint64_t(o.MaxMemory),
 		config:     a.optional(o.Config),
 
+		feature_hold:       a.optional(o.FeatureHold),
 		shutdown_upload_ms: C.uint64_t(a.wait(o.ShutdownUpload)),
 	}
 	if o.InsecureNetwork {
@@ -146,6 +151,18 @@ func (n *Node) Addr() string { return n.addr }
 func (n *Node) WaitReady(ctx context.Context) error {
 	return errorOf(n.read(ctx, func(a *arguments) C.int {
 		return C.myco_wait_ready_async(n.c, a.timeout(ctx), onResult, a.data)
+	}))
+}
+
+// ActivateFeatures ends the hold that follows an upgrade, which can then no longer be undone. It fails with
+// [ErrVersion] while a member has an older version, unless that member is stopped and force is set.
+func (n *Node) ActivateFeatures(ctx context.Context, force bool) error {
+	var flags C.uint
+	if force {
+		flags = C.MYCO_ACTIVATE_FORCE
+	}
+	return errorOf(n.write(ctx, func(a *arguments) C.int {
+		return C.myco_activate_features_async(n.c, flags, a.timeout(ctx), onResult, a.data)
 	}))
 }
 

@@ -62,6 +62,16 @@ static int admin_set_lease(lua_State *L)
         L, 4, myco__on_version_result, myco_set_lease_async, node, lease_ms, timeout_ms);
 }
 
+/* activate_features(node, force, timeout_ms, callback): the callback gets true. */
+static int admin_activate_features(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    unsigned flags = lua_toboolean(L, 2) ? MYCO_ACTIVATE_FORCE : 0;
+    unsigned timeout_ms = myco__optional_ms(L, 3);
+    MYCO_LUA_RETURN_ASYNC(
+        L, 4, myco__on_done_result, myco_activate_features_async, node, flags, timeout_ms);
+}
+
 /* remove(node, member, force, timeout_ms, callback): removes a member. The callback gets true. */
 static int admin_remove_member(lua_State *L)
 {
@@ -194,4 +204,5 @@ const luaL_Reg myco__admin_functions[] = {{"policy_apply", admin_policy_apply},
     {"remove", admin_remove_member}, {"drain", admin_drain}, {"accept_loss", admin_accept_loss},
     {"store_claim", admin_store_claim}, {"store_release", admin_detach_object_store},
     {"restore_septum", admin_restore_septum}, {"set_lease", admin_set_lease},
-    {"backup", admin_backup}, {"scrub", admin_scrub}, {"trace", admin_trace}, {NULL, NULL}};
+    {"backup", admin_backup}, {"scrub", admin_scrub}, {"trace", admin_trace},
+    {"activate_features", admin_activate_features}, {NULL, NULL}};

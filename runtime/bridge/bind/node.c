@@ -105,6 +105,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->labels = get_string_option(L, "labels");
     options->tls = get_string_option(L, "tls");
     options->tls_mode = get_string_option(L, "tls_mode");
+    options->feature_hold = get_string_option(L, "feature_hold");
     options->key = get_string_option(L, "key");
     options->store_key = get_string_option(L, "store_key");
     options->lua_path = get_string_option(L, "lua_path");

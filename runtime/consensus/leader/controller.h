@@ -47,6 +47,7 @@ struct myco_controller_options {
     /* A live voter is replaced only after the desired set is stable this long. Default: 5,000. */
     unsigned voters_stable_ms;
     unsigned departed_members_max; /* Departed members that are remembered. Default: 64. */
+    uint64_t feature_hold_ms;      /* See struct myco_core_options. */
     /* Returns the features from the peer's handshake, or none if unknown. May be NULL. */
     struct myco_features (*peer_features)(uint64_t node, uint64_t generation, void *data);
     enum myco_placement_fitness (*fitness)(
@@ -134,6 +135,12 @@ struct myco_placement_overflow {
     struct myco_map full_nodes;     /* The set of IDs of nodes without space. */
     struct myco_buf replica_counts; /* One u8 per shard: its desired replica count, or 0. */
 };
+/* Measures how long no older member has run, on this leader's clock (feature_activation.c). */
+struct myco_hold_timer {
+    uint64_t term, restart_count;  /* The measurement starts again when either changes. */
+    uint64_t since_ms, earlier_ms; /* When it started, and the time that earlier leaders stored. */
+    uint64_t save_at_ms;
+};
 struct myco_controller {
     struct myco_controller_options options;
     struct myco_timer timer, lease_timer;
@@ -176,6 +183,7 @@ struct myco_controller {
     /* Only short-lived members are up; do not change the voters. */
     bool has_only_transient_members;
     struct myco_desired_group desired_group;
+    struct myco_hold_timer hold;
     /* Hash of the voter IDs, and when it last changed in this term (0 if it has not). */
     uint64_t voters_hash, voters_changed_ns;
 };
@@ -188,6 +196,9 @@ bool myco__controller_is_gone(
 /* Returns whether gossip shows the member alive, and no other live node has its name or address. */
 bool myco__controller_is_alive(const struct myco_controller *controller, uint64_t id);
 bool myco__controller_is_replaced(const struct myco_controller *controller, uint64_t id);
+/* Logs LEAVE on behalf of a dead member. Returns 0 or the error of the Raft log. */
+int myco__controller_log_leave(struct myco_controller *controller,
+    const struct myco_member_record *record, const char *reason);
 /* Returns whether the node's event loop lags. */
 bool myco__controller_is_slow(const struct myco_controller *controller, uint64_t id);
 /* Returns whether to avoid node `id`, because it is slow or was recently unresponsive. */

@@ -130,7 +130,7 @@ static bool holds_role_or_replica(const struct myco_state *state, uint64_t id)
 
 /* Logs a LEAVE command on behalf of a dead member, with a sequence number that the member never
  * used. The command is rejected if the member has restarted and joined in the meantime. */
-static int log_dead_leave(
+int myco__controller_log_leave(
     struct myco_controller *controller, const struct myco_member_record *record, const char *reason)
 {
     struct myco_buf command = {0};
@@ -184,7 +184,7 @@ bool myco__controller_retire_dead_members(struct myco_controller *controller)
             myco_raft_log_role(controller->options.log, id) != MYCO_ROLE_NONE ||
             holds_role_or_replica(controller->options.state, id))
             continue;
-        log_dead_leave(
+        myco__controller_log_leave(
             controller, member->record, "a member was replaced by a new node with the same name");
         return true;
     }
@@ -202,7 +202,8 @@ int myco_controller_retire_member(
         !myco__controller_is_gone(controller, id, record->generation))
         return myco_err(
             err, MYCO_EBUSY, "%s is still alive, or its lease has not expired", record->name);
-    int rc = log_dead_leave(controller, record, "removing a dead member at an operator's request");
+    int rc = myco__controller_log_leave(
+        controller, record, "removing a dead member at an operator's request");
     if (rc == 0) return 0;
     return myco_err(err, rc, "cannot record the removal of %s in the consensus log", record->name);
 }

@@ -114,6 +114,7 @@ static int apply_join(struct myco__apply_context *apply)
     if ((member && member->generation > record.generation) ||
         (!is_client && !myco__check_join_restart(apply, &record)))
         return myco__reject(apply, MYCO_EDENIED, myco_rolled_back_message);
+    if (!is_client) myco__hold_on_join(state, member, &record);
     if (!member) {
         member = myco_alloc(sizeof *member);
         myco_map_put(myco__records_for(state, record.generation), record.id, member);
@@ -141,6 +142,7 @@ static int apply_join(struct myco__apply_context *apply)
 void myco__member_mark_left(struct myco_state *state, struct myco_member_record *member)
 {
     member->has_left = true;
+    myco__hold_on_departure(state, member);
     myco__release_election_roles(state, member->id);
     myco__replica_sets_on_leave(state, member->id);
     notify_member_changed(state, member->id);
@@ -181,6 +183,7 @@ void myco_state_write_definitions(const struct myco_state *state, struct myco_bu
     myco__stream_subjects_save(state, out);
     myco__writers_write_definitions(state, out);
     myco__security_save_to_manifest(state, out);
+    myco__features_save_to_manifest(state, out);
 }
 
 static void restore_septa(struct myco__apply_context *apply, struct myco_reader *in)
@@ -228,12 +231,15 @@ static int apply_cluster_init(struct myco__apply_context *apply)
     if (!definitions.size) return 0;
     myco__security_begin_restore(apply);
     restore_septa(apply, &apply->in);
+    struct myco_features features = {0};
     while (myco_read_left(&apply->in) && !apply->in.failed)
         if (!myco__septa_restore(apply) && !myco__streams_restore_from_backup(apply) &&
-            !myco__writers_restore(apply) && !myco__security_restore_from_manifest(apply))
+            !myco__writers_restore(apply) && !myco__security_restore_from_manifest(apply) &&
+            !myco__features_read_from_manifest(&apply->in, &features))
             myco__apply_policy(apply);
-    myco__security_emit_change_events(state);
-    return 0;
+    int rc = myco__features_restore(apply, features);
+    if (rc == 0) myco__security_emit_change_events(state);
+    return rc;
 }
 
 int myco_state_apply(

@@ -374,6 +374,7 @@ int myco_state_load(struct myco_state *state, struct myco_slice bytes, struct my
     if (!is_old_format) load_sections(state, &in);
     if (!myco_read_done(&in))
         return myco_err(err, MYCO_ECORRUPT, "the snapshot of the replicated state is malformed");
+    myco__hold_on_snapshot(state);
     emit_all_state_events(state);
     return 0;
 }

@@ -40,6 +40,7 @@ int myco__apply_member_replaced(struct myco__apply_context *apply)
     if (apply->in.failed || !member || member->generation != generation)
         return myco__reject(apply, MYCO_ENOTFOUND, "no such member");
     member->is_replaced = is_replaced;
+    if (is_replaced) myco__hold_on_departure(state, member);
     if (state->events.on_member) state->events.on_member(id, state->events.data);
     return 0;
 }

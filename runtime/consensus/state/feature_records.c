@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "consensus/state/feature_hold.h"
 #include "consensus/state/internal.h"
 
 bool myco_state_feature(const struct myco_state *state, enum myco_feature feature)
@@ -45,10 +46,17 @@ bool myco__command_is_known(const struct myco_state *state, uint8_t kind)
 
 static void format_missing_features(char *out, size_t size, struct myco_features missing)
 {
-    char names[64];
+    char names[43]; /* The whole message must fit into a command's result. */
     snprintf(out, size,
         "this node is too old for the cluster: start it with the cluster's version (it lacks %s)",
         myco_features_text(missing, names, sizeof names));
+}
+
+int myco__halt_for_missing_features(struct myco__apply_context *apply, struct myco_features needed)
+{
+    format_missing_features(apply->result->message, sizeof apply->result->message,
+        myco_features_without(needed, apply->state->features_supported));
+    return MYCO_EVERSION;
 }
 
 int myco__reject_outdated_joiner(
@@ -137,11 +145,8 @@ int myco__apply_feature_activation(struct myco__apply_context *apply)
     if (!all_members_support(state, apply->in, wanted))
         return myco__reject(
             apply, MYCO_ECONFLICT, "cannot activate the feature: a member does not support it");
-    if (!myco_features_has_all(state->features_supported, wanted)) {
-        format_missing_features(apply->result->message, sizeof apply->result->message,
-            myco_features_without(wanted, state->features_supported));
-        return MYCO_EVERSION;
-    }
+    if (!myco_features_has_all(state->features_supported, wanted))
+        return myco__halt_for_missing_features(apply, wanted);
     record_member_features(state, apply->in, wanted);
     state->features_active = myco_features_union(state->features_active, wanted);
     if (state->events.on_features)
@@ -199,6 +204,8 @@ int myco_state_check_command(
     bool is_activation =
         head.kind == MYCO_COMMAND_FEATURES || head.kind == MYCO_COMMAND_MORE_FEATURES;
     if (is_activation || myco_state_feature(state, feature)) return 0;
+    if (myco_state_explain_held(state, feature, message, sizeof message))
+        return myco_err(err, MYCO_EVERSION, "%s", message);
     return myco_err(err, MYCO_EVERSION,
         "the feature '%s' is not active yet: a member runs an older version",
         myco_feature_name(feature));

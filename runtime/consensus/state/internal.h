@@ -21,6 +21,19 @@ void myco__read_join_features(struct myco_reader *in, struct myco_member_record 
 int myco__reject_outdated_joiner(
     struct myco__apply_context *apply, const struct myco_member_record *joiner);
 int myco__apply_feature_activation(struct myco__apply_context *apply);
+/* Explains that this node lacks some of `needed`, and returns EVERSION, at which the node halts. */
+int myco__halt_for_missing_features(struct myco__apply_context *apply, struct myco_features needed);
+
+/* state/feature_hold.c */
+/* Call before `joiner` is stored. `previous` is the member's current record, or NULL. */
+void myco__hold_on_join(struct myco_state *state, const struct myco_member_record *previous,
+    struct myco_member_record *joiner);
+void myco__hold_on_departure(struct myco_state *state, struct myco_member_record *departed);
+void myco__hold_on_snapshot(struct myco_state *state); /* Call after loading a snapshot. */
+void myco__features_save_to_manifest(const struct myco_state *state, struct myco_buf *out);
+/* Returns false, and reads nothing, if the next entry is of another kind. */
+bool myco__features_read_from_manifest(struct myco_reader *in, struct myco_features *features);
+int myco__features_restore(struct myco__apply_context *apply, struct myco_features features);
 
 bool myco__is_client(const struct myco_state *state, uint64_t generation);
 /* Returns `clients` or `members`, whichever holds the records of nodes with this generation. */

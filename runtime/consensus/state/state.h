@@ -104,8 +104,9 @@ struct myco_member_record {
     struct myco_addr addr;
     bool has_left;
     bool is_draining;   /* Its shards and vote are moving to others (departure_flags.c). */
-    bool is_replaced;   /* It is dead, and a new node took its place. Only reports use this. */
+    bool is_replaced;   /* It is dead, and a new node took its place. */
     bool is_unverified; /* It restarted, and may lack acknowledged writes (unverified_members.c). */
+    bool has_successor, is_spare; /* Who replaces whom (feature_hold.c). Not replicated. */
     uint64_t process_start_id; /* Identifies the process that runs this generation. 0: unknown. */
     /* The features that the member's current process supports. Until the cluster feature FEATURES
      * is active, nodes may disagree on it, and it may be empty after loading an old-format snapshot.
@@ -250,7 +251,8 @@ struct myco_state {
     struct myco_features features_active;    /* A feature is never deactivated. */
     struct myco_features features_supported; /* What this node supports. Not replicated. */
     struct myco_features
-        features_proposed; /* Proposed by this node, but not applied. Not replicated. */
+        features_proposed;       /* Proposed by this node, but not applied. Not replicated. */
+    uint64_t hold_restart_count; /* Counts the restarts of the feature hold. Not replicated. */
     uint64_t restored_from_epoch, restored_from_sequence; /* The restored backup manifest. */
     struct myco_map members; /* Node ID → struct myco_member_record. */
     /* The same for client nodes. They are not in `members`, so whatever counts the members, or

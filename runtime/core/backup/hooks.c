@@ -42,6 +42,12 @@ static void on_policy_changed(
         core_backup_request_manifest(core);
 }
 
+static void on_features_changed(struct myco_core *core, struct myco_features active)
+{
+    (void)active;
+    core_backup_request_manifest(core);
+}
+
 static void on_election_changed(struct myco_core *core, const struct myco_election_record *election)
 {
     if (strcmp(election->name, "mycel") == 0) core_store_proof_tick(core);
@@ -73,6 +79,7 @@ const struct core_component core_backup_component = {.open = open_component,
     .is_idle = is_backup_idle,
     .on_septum = on_septum_changed,
     .on_policy = on_policy_changed,
+    .on_features = on_features_changed,
     .on_security = core_backup_request_manifest,
     .stop = stop_component,
     .free = free_component};

@@ -1,15 +1,27 @@
 /* Explains why an operation timed out, and whether it may have taken effect. */
 #include <stdio.h>
 
+#include "consensus/state/feature_hold.h"
 #include "core/client/op.h"
 #include "core/serve/load_leases_and_invalidation.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 
+/* A request that needs only MORE_FEATURES stores no new format, and release 0.3.0 accepted it. So it
+ * waits for the members' upgrades, but not for the end of the hold. */
+static bool can_use_feature(const struct myco_state *state, enum myco_feature feature)
+{
+    if (myco_state_feature(state, feature)) return true;
+    if (feature != MYCO_FEATURE_MORE_FEATURES) return false;
+    MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
+        if (!member->has_left && !myco_features_has(member->features, feature)) return false;
+    return true;
+}
+
 bool core_op_needs_inactive_feature(const struct core_op *op)
 {
     const struct myco_state *state = op->core->state;
-    return (op->required_feature && !myco_state_feature(state, op->required_feature)) ||
+    return (op->required_feature && !can_use_feature(state, op->required_feature)) ||
            (op->row->feature && !myco_state_feature(state, op->row->feature));
 }
 
@@ -17,6 +29,15 @@ static int set_message(char *message, size_t size, int status, const char *reaso
 {
     snprintf(message, size, "%s", reason);
     return status;
+}
+
+static int explain_inactive_feature(const struct core_op *op, char *message, size_t size)
+{
+    if (myco_state_explain_held(op->core->state, op->required_feature, message, size) ||
+        myco_state_explain_held(op->core->state, op->row->feature, message, size))
+        return MYCO_EVERSION;
+    return set_message(message, size, MYCO_EVERSION,
+        "a member runs an older version that does not support this operation");
 }
 
 static int explain_cancelled_op(const struct core_op *op, char *message, size_t size)
@@ -70,8 +91,7 @@ int core_op_timeout_reason(const struct core_op *op, char *message, size_t size)
         return explain_no_response(op, message, size);
     const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
     if ((septum || !op->original_septum_id) && core_op_needs_inactive_feature(op))
-        return set_message(message, size, MYCO_EVERSION,
-            "a member runs an older version that does not support this operation");
+        return explain_inactive_feature(op, message, size);
     int rc =
         septum && op->fence.name ? core_fence_check(core, &op->fence, septum, message, size) : 0;
     if (rc) return rc;

@@ -38,6 +38,8 @@ struct myco_core_options {
     unsigned gossip_key_count; /* At most MYCO_KEYRING_KEYS_MAX. 0: no encryption. */
     /* The features that this node pretends to have, and to lack. The latter take precedence. */
     struct myco_features added_features, hidden_features;
+    /* How long new features are held after an upgrade (state/feature_hold.h). 0: the default. */
+    uint64_t feature_hold_ms;
     uint32_t events_max;          /* The event log's capacity. 0: 4,096. */
     uint64_t required_cluster_id; /* The only cluster that it may join. 0: any. */
     uint64_t disk_reserve_bytes;  /* With fewer free disk bytes, streams reject messages. */

@@ -1,4 +1,5 @@
 /* Submits a Raft command, and reports its outcome to one callback as a status and a message. */
+#include "consensus/state/feature_hold.h"
 #include "core/election/election_internal.h"
 
 struct pending_command {
@@ -32,7 +33,8 @@ void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *bod
     if (rc == 0) return;
     struct myco_command_result error = {
         .status = rc, .message = "too many cluster commands are in progress; retry later"};
-    if (rc == MYCO_EVERSION)
+    if (rc == MYCO_EVERSION && !myco_state_explain_held(core->state, myco_command_feature(kind),
+                                   error.message, sizeof error.message))
         myco_text_copy(error.message, sizeof error.message,
             core->state->cluster ? "the cluster does not support this yet: it was just formed, or "
                                    "a member runs an older version; see pulse features"

@@ -547,7 +547,8 @@ int myco_core_write_status_topic(struct myco_core *core, const char *topic, stru
         {"backup", core_backup_inspect}, {"store", core_backup_pack_store_status},
         {"comparison", core_compare_pack_status}, {"timing", core_pack_lease_and_latency_status},
         {"operation_latency", core_operation_latency_pack},
-        {"consumer_lag", core_consumer_lag_pack}, {"topics_policy", core_topics_pack_status}};
+        {"consumer_lag", core_consumer_lag_pack}, {"topics_policy", core_topics_pack_status},
+        {"feature_hold", core_feature_hold_pack}};
     static const struct {
         const char *prefix;
         int (*pack)(struct myco_core *core, const char *name, msgpack_packer *pack);

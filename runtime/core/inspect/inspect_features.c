@@ -1,8 +1,10 @@
 /* The inspection topic "features": each cluster feature, and the members that do not support it. */
 #include <stdio.h>
 
+#include "consensus/state/feature_hold.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/inspect/inspect.h"
+#include "core/lifecycle/lifecycle.h"
 
 static const char *feature_name_or_number(unsigned bit, char text[8])
 {
@@ -23,7 +25,8 @@ void inspect_feature_names(msgpack_packer *pack, struct myco_features features)
 static bool lacks_feature(
     struct myco_core *core, const struct myco_member_record *member, unsigned bit)
 {
-    return !member->has_left && !myco_features_has(core_member_features(core, member), bit);
+    return !myco_features_has(core_member_features(core, member), bit) &&
+           (!member->has_left || core_member_blocks_features(core, member));
 }
 
 static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned bit)
@@ -33,12 +36,13 @@ static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned 
     size_t lacking_count = 0;
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
         lacking_count += lacks_feature(core, member, bit);
-    msgpack_pack_map(pack, 5);
+    msgpack_pack_map(pack, 6);
     myco_pack_key_str(pack, "feature", feature_name_or_number(bit, text));
     myco_pack_key_u64(pack, "bit", bit);
     myco_pack_key_str(pack, "doc",
         description ? description : "a feature of a newer version, which this node does not know");
     myco_pack_key_bool(pack, "active", myco_features_has(core->state->features_active, bit));
+    myco_pack_key_bool(pack, "held", myco_features_has(myco_state_held_features(core->state), bit));
     myco_pack_str(pack, "lacking");
     msgpack_pack_array(pack, lacking_count);
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)

@@ -8,6 +8,7 @@
  * (consensus/state/forgotten_members.c). Its roles ended with its lease, and a lease resumes only
  * after the node has applied the log, so it cannot act on them in between. */
 #include "consensus/leader/command_submission.h"
+#include "consensus/state/feature_hold.h"
 #include "core/lifecycle/lifecycle_internal.h"
 
 #define CONNECT_WAIT_MS    250  /* The longest wait for connections to all live nodes. */
@@ -23,9 +24,11 @@ static void on_caught_up(const struct myco_command_result *result, void *data)
     struct myco_core *core = data;
     core->member->join_sent = false;
     if (result->status || is_feature_active(core)) return;
-    core_fail_node_permanently(core, MYCO_EVERSION,
-        "cannot join as a client node: the cluster feature 'client_nodes' is not active, because a "
-        "member runs an older version or new features are on hold. See `pulse features`");
+    struct myco_err err;
+    char cause[160] = "the feature 'client_nodes' is not active yet. See `pulse features`";
+    myco_state_explain_held(core->state, MYCO_FEATURE_CLIENT_NODES, cause, sizeof cause);
+    myco_err(&err, MYCO_EVERSION, "cannot join as a client node: %s", cause);
+    core_fail_node_permanently(core, err.code, err.message);
 }
 
 /* Fails the node if the feature stays inactive. This node's state may be old, so it catches up. */

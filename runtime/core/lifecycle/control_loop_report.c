@@ -32,6 +32,7 @@ void core_controller_start(struct myco_core *core)
         .lease_rtt_ms = &core->latency->lease_rtt_ms,
         .own_data_load_duration_ms = (unsigned)(myco_now_ms(core->env) - core->started_ms),
         .old_read_leases_end_ms = core->started_ms + MYCO_READ_LEASE_MS * 103 / 100,
+        .feature_hold_ms = core->options.feature_hold_ms,
         .progress = &core->progress,
         .peer_features = core_peer_features,
         .fitness = core_member_placement_fitness,

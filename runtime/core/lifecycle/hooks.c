@@ -8,6 +8,7 @@ static void open_lifecycle(struct myco_core *core)
     core->lifecycle = myco_alloc(sizeof *core->lifecycle);
     core->lifecycle->has_clean_journal = true;
     myco_list_init(&core->lifecycle->readiness_waiters);
+    myco_list_init(&core->lifecycle->activation_waiters);
     core_join_subsystem_open(core);
     core_leave_open(core);
 }
@@ -15,6 +16,7 @@ static void open_lifecycle(struct myco_core *core)
 static void after_tick(struct myco_core *core)
 {
     core_labels_tick(core);
+    core_activation_waiters_poll(core, false);
     core_control_loops_tick(core);
     core_ack_leaving_peers(core); /* Polled: direct calls by host threads end silently. */
 }
@@ -31,6 +33,7 @@ static void stop_lifecycle(struct myco_core *core)
     core_bootstrap_close(core); /* Must precede the closing of the object store. */
     core_leave_close(core);
     core_readiness_close(core);
+    core_activation_waiters_poll(core, true);
 }
 
 static void free_lifecycle(struct myco_core *core)

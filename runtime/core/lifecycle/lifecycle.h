@@ -25,6 +25,13 @@ void myco_core_remove_member(struct myco_core *core, const char *member, bool fo
 /* See myco_drain_async(). */
 void myco_core_drain(struct myco_core *core, const char *member, bool undo, unsigned timeout_ms,
     myco_result_cb cb, void *data);
+/* See myco_activate_features_async(). */
+void myco_core_activate_features(
+    struct myco_core *core, bool force, unsigned timeout_ms, myco_result_cb cb, void *data);
+/* Returns whether the member has an older release, and is running or may return. */
+bool core_member_blocks_features(
+    const struct myco_core *core, const struct myco_member_record *member);
+void core_feature_hold_pack(struct myco_core *core, struct msgpack_packer *pack);
 
 void core_client_node_refresh(struct myco_core *core); /* Replaces core_bootstrap_advance(). */
 void core_bootstrap_advance(struct myco_core *core);   /* Advances the creation of a new cluster. */

@@ -32,8 +32,9 @@ struct core_lifecycle {
     bool labels_changed; /* The replicated state may not have the new labels yet. */
     struct core_control_loop_stall_tracker loops;
     uint64_t unready_logged_ms;
-    struct myco_list readiness_waiters; /* Callers waiting for readiness (readiness.c). */
-    struct core_bootstrap *bootstrap;   /* The attempt in progress, or NULL. */
+    struct myco_list readiness_waiters;  /* Callers waiting for readiness (readiness.c). */
+    struct myco_list activation_waiters; /* Callers waiting for features (end_feature_hold.c). */
+    struct core_bootstrap *bootstrap;    /* The attempt in progress, or NULL. */
     uint64_t bootstrap_attempt_ms;
     bool bootstrap_requested, store_probed;
     char bootstrap_problem[400]; /* Why no cluster can be formed from the object store, or "". */
@@ -70,4 +71,5 @@ void core_leave_open(struct myco_core *core);
 void core_leave_close(struct myco_core *core); /* The callback of myco_core_leave() will not run. */
 void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation);
 void core_labels_tick(struct myco_core *core);
+void core_activation_waiters_poll(struct myco_core *core, bool is_closing);
 void core_control_loops_tick(struct myco_core *core);

@@ -49,6 +49,37 @@ int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
     return NODE_BLOCK(&call, myco_set_lease_async, node, lease_ms, timeout_ms);
 }
 
+struct activate_features_request {
+    struct node_request base;
+    unsigned flags, timeout_ms;
+};
+
+static void begin_activate_features(struct myco *node, struct node_request *base)
+{
+    const struct activate_features_request *request =
+        MYCO_CONTAINER(base, struct activate_features_request, base);
+    myco_core_activate_features(node->core, request->flags & MYCO_ACTIVATE_FORCE,
+        request->timeout_ms, base->cb, base->data);
+}
+
+int myco_activate_features_async(
+    struct myco *node, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    if (flags & ~MYCO_ACTIVATE_FORCE)
+        return node_fail(MYCO_EINVAL, "cannot activate the features: unknown flags 0x%x", flags);
+    struct activate_features_request *request = myco_alloc(sizeof *request);
+    *request = (struct activate_features_request){
+        {.begin = begin_activate_features, .cb = cb, .data = data}, flags, timeout_ms};
+    return node_request(node, &request->base);
+}
+
+int myco_activate_features(
+    struct myco *node, unsigned flags, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking_call call = {node, err};
+    return NODE_BLOCK(&call, myco_activate_features_async, node, flags, timeout_ms);
+}
+
 struct member_request {
     struct node_request base;
     unsigned timeout_ms, flags;

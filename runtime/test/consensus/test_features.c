@@ -328,14 +328,16 @@ static void test_loss_above_reservation(void)
 
 static void test_names(void)
 {
-    char text[64], small[8];
+    char text[64];
     is_str(myco_feature_name(MYCO_FEATURE_TAIL), "tail", "a name");
     ok(!myco_feature_name(199), "none of a bit of a newer version");
     is_str(myco_features_text(
                features_with(FEATURES_OF(BIT(TAIL) | BIT(LOCKS)), 199), text, sizeof text),
         "tail, locks, more_features, 199", "several");
-    myco_features_text(myco_features_supported(), small, sizeof small);
-    is_int(strlen(small), sizeof small - 1, "cut to size");
+    is_str(myco_features_text(FEATURES_OF(BIT(TAIL) | BIT(LOCKS) | BIT(KEYRING)), text, 20),
+        "tail and 2 more", "no name is cut off");
+    is_str(myco_features_text(FEATURES_OF(BIT(TAIL) | BIT(LOCKS)), text, 12), "2 features",
+        "not even the first");
     ok(myco_features_has(myco_features_supported(), MYCO_FEATURE_FEATURES),
         "this build has features");
 }

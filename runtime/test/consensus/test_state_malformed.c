@@ -76,6 +76,7 @@ static bool applies_safely(struct myco_slice command, const struct myco_buf *bef
     bool is_malformed = outcome.status == MYCO_EINVAL;
     bool is_safe = rc == 0 && (are_equal(before, &after) ||
                                   ((!is_malformed || has_parts) && survives_reload(&after)));
+    is_safe |= kind == MYCO_COMMAND_INIT && rc == MYCO_EVERSION; /* A feature is unknown. */
     rejected_count += is_malformed;
     accepted_count += outcome.status == 0;
     myco_buf_free(&after);

@@ -317,6 +317,8 @@ CALL(myco_remove_member_async, MYCO_ENOTFOUND, NODE, NAME("absent"), 0, 0, DONE(
 CALL(myco_remove_member, MYCO_ENOTFOUND, NODE, NAME("absent"), 0, 0, ERR)
 CALL(myco_drain_async, MYCO_ENOTFOUND, NODE, NAME("absent"), 0, 0, DONE(on_result), DATA)
 CALL(myco_drain, MYCO_ENOTFOUND, NODE, NAME("absent"), 0, 0, OUT(number), ERR)
+CALL(myco_activate_features_async, 0, NODE, 0, 0, DONE(on_result), DATA)
+CALL(myco_activate_features, 0, NODE, 0, 0, ERR)
 CALL(myco_set_lease_async, 0, NODE, 5000, 0, DONE(on_result), DATA)
 CALL(myco_set_lease, 0, NODE, 5000, 0, OUT(number), ERR)
 CALL(myco_trace_async, 0, NODE, OPTIONAL("live"), KEY, 0, 0, DONE(on_result), DATA)

@@ -32,7 +32,7 @@ const byName = new Intl.Collator("en", { numeric: true }); // n2 comes before n1
  * @returns {Need[]}
  */
 function needs({ findings, flows, daemons, reasons }) {
-  const ofNodes = findings.filter(({ code }) => !LISTED_IN_DETAIL.has(code));
+  const ofNodes = findings.filter(({ code, level }) => level !== "note" && !LISTED_IN_DETAIL.has(code));
   // One cause has one advice: it is said once.
   /** @type {Map<string, any[]>} */
   const causes = new Map();

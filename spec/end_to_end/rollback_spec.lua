@@ -1,0 +1,238 @@
+-- Upgrades a cluster from the real previous release and rolls it back, while a client uses keys, transactions, streams,
+-- consumer groups and jobs. It would catch any stored format that does not wait for the end of the hold.
+--
+-- scripts/previous-release builds that release, unless SPEC_RELEASE_0_3 names its program.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
+local task <const> = require "mycorrizal.task"
+
+local CURRENT <const> = helper.build .. "/bin/mycorrizal"
+local ROUNDS_PER_CALL <const> = 10
+
+local CREATE <const> = [[
+assert(mycel:septum("orders", { kind = "durable", replicas = 2, hyphae = 2 }))
+local events = assert(cytoplasm:stream("events", { partitions = 1, replicas = 2, memory = "1MiB" }))
+assert(events:consume("billing", {})):close()
+]]
+
+-- Runs some rounds on a node, and returns the numbers of the writes that were acknowledged. The messages are large, so
+-- that the stream writes segment files and offloads them.
+local LOAD <const> = [[
+local orders, events = assert(mycel:septum "orders"), assert(cytoplasm:stream "events")
+local done = { keys = {}, transactions = {}, messages = {}, acks = {}, jobs = {} }
+for n = %d, %d do
+  if orders:put("key:" .. n, n) then table.insert(done.keys, n) end
+  local is_committed = orders:transaction(("{%%d}"):format(n), function(tx)
+    tx:put(("{%%d}:a"):format(n), n)
+    tx:put(("{%%d}:b"):format(n), n)
+    tx:push("invoices", n)
+    return true
+  end)
+  if is_committed then table.insert(done.transactions, n) end
+  if events:publish("events.created", { n = n, padding = ("x"):rep(16384) }) then table.insert(done.messages, n) end
+  if node.jobs:push("mails", n) then table.insert(done.jobs, n) end
+end
+local consumer = events:consume("billing", {})
+for _, msg in ipairs(consumer and consumer:fetch(5, { wait = "100ms" }) or {}) do
+  if events:ack("billing", msg.offset, "ack") then table.insert(done.acks, msg.offset) end
+end
+if consumer then consumer:close() end
+return done
+]]
+
+-- Returns the numbers of all writes that the cluster has.
+local READ <const> = [[
+local orders, events = assert(mycel:septum "orders"), assert(cytoplasm:stream "events")
+local found, values = { keys = {}, transactions = {}, messages = {}, jobs = {} }, {}
+for key, value in orders:scan "" do values[key] = value end
+local function each_job(queue, visit)
+  local after
+  repeat
+    local page = assert(node.jobs:list(queue, nil, nil, after))
+    for _, job in ipairs(page) do
+      visit(job.data)
+      if not after or job.id > after then after = job.id end
+    end
+  until #page == 0
+end
+for key, n in pairs(values) do
+  if key == "key:" .. n then table.insert(found.keys, n) end
+end
+each_job("mails", function(n) table.insert(found.jobs, n) end)
+each_job("invoices", function(n)
+  if values[("{%d}:a"):format(n)] == n and values[("{%d}:b"):format(n)] == n then
+    table.insert(found.transactions, n)
+  end
+end)
+local from = 1
+repeat
+  local page = assert(events:read { from = from })
+  for _, msg in ipairs(page) do
+    table.insert(found.messages, msg.data.n)
+    from = msg.offset + 1
+  end
+until #page == 0
+found.message_count = #found.messages
+return found
+]]
+
+local function previous_program()
+  local given <const> = os.getenv "SPEC_RELEASE_0_3"
+  if given then return given end
+  local process <const> = helper.spawn { "scripts/previous-release" }
+  assert(process:wait_end() == 0, process.err)
+  return (process.out:match "[^\n]+")
+end
+
+for _, names in ipairs { { "a" }, { "a", "b", "c" } } do
+  describe(("an upgrade of %d nodes"):format(#names), function()
+    local previous, cluster, acknowledged, writer, call_count, next_number, is_writing
+
+    local function evaluate(name, code)
+      local ended <const> = cluster:pulse(name, "-e", code, "--json")
+      return ended.status == 0 and json.decode(ended.out) or nil, ended.err
+    end
+
+    local function write_continuously()
+      while is_writing do
+        local first <const>, name <const> = next_number, names[next_number // ROUNDS_PER_CALL % #names + 1]
+        next_number = first + ROUNDS_PER_CALL
+        local done <const> = evaluate(name, LOAD:format(first, next_number - 1))
+        for kind, numbers in pairs(done or {}) do
+          for _, n in ipairs(numbers) do acknowledged[kind][n] = true end
+        end
+        if done and #done.transactions == ROUNDS_PER_CALL and done.acks[1] then call_count = call_count + 1 end
+        task.sleep "50ms"
+      end
+    end
+
+    local function start_load()
+      is_writing = true
+      writer = task.start(write_continuously)
+    end
+
+    local function await_load(calls)
+      local goal <const> = call_count + calls
+      helper.wait_until("more writes", 60, function() return call_count >= goal end)
+    end
+
+    local function stop_load()
+      is_writing = false
+      writer:join()
+    end
+
+    local function restart_each(program, signal)
+      for _, name in ipairs(names) do
+        cluster:stop(name, signal)
+        cluster:start({ name }, { program = program })
+        await_load(3)
+      end
+    end
+
+    -- Returns a description of an acknowledged write that the cluster lacks, or nil.
+    local function find_missing_write()
+      local found <const> = assert(evaluate("a", READ))
+      for _, kind in ipairs { "keys", "transactions", "messages", "jobs" } do
+        local is_found <const> = {}
+        for _, n in ipairs(found[kind]) do is_found[n] = true end
+        assert(next(acknowledged[kind]), "no acknowledged " .. kind)
+        for n in pairs(acknowledged[kind]) do
+          if not is_found[n] then return ("%s %d"):format(kind, n) end
+        end
+      end
+      local ack_count = 0
+      for _ in pairs(acknowledged.acks) do ack_count = ack_count + 1 end
+      local settled_count <const> = found.message_count - assert(cluster:ask("a", "consumers", "events"))[1].lag
+      if settled_count < ack_count then return ("%d of %d acks"):format(ack_count - settled_count, ack_count) end
+    end
+
+    -- The jobs of transactions arrive shortly after their commits.
+    local function verify_writes()
+      helper.wait_until("all acknowledged writes", 20, function()
+        local missing <const> = find_missing_write()
+        return not missing, missing
+      end)
+    end
+
+    local function is_active(name)
+      for _, feature in ipairs(assert(cluster:ask("a", "features"))) do
+        if feature.feature == name then return feature.active end
+      end
+    end
+
+    -- Stops all nodes, deletes their directories, and starts `program` from the object store.
+    local function restore_with(program)
+      assert.equal(0, cluster:pulse("a", "backup", "now").status)
+      for _, name in ipairs(names) do cluster.nodes[name].process:kill "sigterm" end
+      for _, name in ipairs(names) do
+        assert(cluster:wait_end(name) == 0, cluster:log(name))
+        helper.remove(cluster.nodes[name].data)
+      end
+      cluster:start(names, { program = program })
+    end
+
+    -- Writes enough entries to the Raft log that each node takes a snapshot.
+    local function force_raft_snapshot()
+      assert(evaluate("a", "for _ = 1, 1100 do assert(nodosum:sync()) end return true"))
+    end
+
+    setup(function() previous = previous_program() end)
+
+    before_each(function()
+      acknowledged = { keys = {}, transactions = {}, messages = {}, acks = {}, jobs = {} }
+      call_count, next_number = 0, 0
+      cluster = cluster_module.new(names, { expect = #names })
+      cluster.options.args = { "--store", ("file:%s/store"):format(cluster.folder), "--lease", "1s" }
+      cluster:start(names, { program = previous })
+      assert.equal(0, cluster:pulse("a", "-e", CREATE).status)
+      start_load()
+      await_load(3)
+      restart_each(CURRENT)
+    end)
+
+    after_each(function()
+      writer:cancel()
+      cluster:close()
+    end)
+
+    it("is rolled back with the data directories, and can be repeated", function()
+      force_raft_snapshot()
+      assert.is_false(is_active "more_features")
+      restart_each(previous)
+      restart_each(CURRENT)
+      restart_each(previous, "sigkill")
+      stop_load()
+      verify_writes()
+      assert.equal("0.3.0", cluster:ask("a", "status").version)
+      assert.equal(0, cluster:pulse("a", "user", "list").status)
+    end)
+
+    it("leaves a backup that the previous release restores", function()
+      await_load(10)
+      stop_load()
+      restore_with(previous)
+      verify_writes()
+    end)
+
+    it("is reported, held across a restore, and completed on request", function()
+      stop_load()
+      restore_with(CURRENT)
+      assert.is_false(is_active "more_features")
+      local report <const> = helper.wait_until("a healthy cluster", 30, function()
+        local ended <const> = cluster:pulse("a", "doctor")
+        return ended.status == 0 and ended.out, ended.out
+      end)
+      assert.matches("note +the features more_features, receipts.* are held for about 24h.*features activate", report)
+      assert(evaluate("a", -- The previous release accepts this call.
+        'return assert(mycel:septum "orders":get_many({ "key:1" }, { fence = { name = "x", epoch = 1 } }))'))
+
+      assert.equal("all features are active\n", cluster:pulse(names[#names], "features", "activate").out)
+      restore_with(CURRENT)
+      assert.is_true(is_active "receipts")
+      assert.not_matches("held", cluster:pulse("a", "doctor").out)
+      verify_writes()
+    end)
+  end)
+end

@@ -137,9 +137,9 @@ static int add_subscription(struct myco_bus *bus, struct myco_slice pattern,
     sub->cb = cb;
     sub->data = data;
     sub->reference_count = 1;
-    myco__slow_subscriber_init(sub, options);
     myco_list_append(&bus->subs, &sub->link);
     attach_subscription(bus, sub, pattern, queue);
+    myco__slow_subscriber_init(sub, options);
     *out = sub;
     return 0;
 }

@@ -31,7 +31,10 @@ local function members(context)
     if member.version == "" then member.version = nil end
     if not next(member.labels) then member.labels = nil end
   end
-  table.sort(list, function(a, b) return a.name < b.name or (a.name == b.name and a.id < b.id) end)
+  table.sort(list, function(a, b)
+    if (a.state == "left") ~= (b.state == "left") then return b.state == "left" end
+    return a.name < b.name or (a.name == b.name and a.id < b.id)
+  end)
   return {
     value = list,
     columns = {

@@ -99,7 +99,7 @@ void node_data_set_socket_path(struct myco *node)
 {
     int path_size = snprintf(
         node->socket_path, sizeof node->socket_path, "%s/pulse.sock", node->absolute_data_dir);
-    if (path_size > 0 && (size_t)path_size < myco_os_socket_path_max) return;
+    if (path_size > 0 && (size_t)path_size < myco_os_socket_path_max()) return;
     node->socket_path[0] = 0;
     MYCO_WARN(&node->log, "pulse",
         "the data directory's path is too long for a Unix socket: connect pulse through --admin "

@@ -32,5 +32,5 @@ bool myco_os_program_path(char *path, size_t size);
 /* Writes the canonical path of the shared library or program that contains `address`. */
 int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX]);
 
-/* The longest path, with its terminator, at which a local socket can listen. */
-extern const size_t myco_os_socket_path_max;
+/* Returns the size of the longest path, with its terminator, at which a local socket can listen. */
+size_t myco_os_socket_path_max(void);

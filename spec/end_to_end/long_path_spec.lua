@@ -1,7 +1,8 @@
 -- A data folder with a path as container platforms give them, longer than a Unix socket's may be. Would catch: anything
--- but that socket which fails there, or is missing without a word.
+-- that fails there, and an admin socket that is missing.
 
 local helper = require "spec.support.helper"
+local platform = require "mycorrizal.io.platform"
 
 local LONG = "/pods/6b1f6a52-31f0-4c55-9d0b-2f6f4f0f8a11/volumes/pvc-0d9a3c1e-77aa-4f0e-8f1d-5f1c2b3a4d5e/mount"
 
@@ -28,8 +29,12 @@ describe("a node whose data folder has a long path", function()
     assert.matches("none modified", pulse("audit", "--verify").out, 1, true)
   end)
 
-  it("says that pulse comes by way of the admin port alone", function()
-    local log <close> = assert(io.open(folder .. LONG .. "/api-1.log"))
-    assert.matches("too long for a Unix socket", log:read("a"), 1, true)
+  it("has an admin socket, or warns on a system that cannot reach one there", function()
+    if platform.name == "macos" then
+      local log <close> = assert(io.open(folder .. LONG .. "/api-1.log"))
+      return assert.matches("too long for a Unix socket", log:read("a"), 1, true)
+    end
+    local socket <const> = folder .. LONG .. "/api-1.myco/pulse.sock"
+    assert.matches("api-1", helper.pulse({ socket = socket }, { "members" }).out, 1, true)
   end)
 end)

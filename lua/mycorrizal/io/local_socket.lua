@@ -40,30 +40,51 @@ local function file_type(path) return (uv.fs_stat(path) or {}).type end
 
 function unix.exists(path) return file_type(path) == "socket" end
 
+-- Returns a path of the same socket that fits into sun_path, and a function to call when that path is no longer needed.
+-- On Linux, /proc gives an open directory a short name.
+local function shorten(path)
+  if #path <= PATH_MAX then return path, function() end end
+  local directory <const>, name <const> = path:match "^(.*/)([^/]+)$"
+  if not directory or not uv.fs_stat "/proc/self/fd" then return nil, "ENAMETOOLONG" end
+  local descriptor <const>, message <const> = uv.fs_open(directory, "r", 0)
+  if not descriptor then return nil, message end
+  local short_path <const> = ("/proc/self/fd/%d/%s"):format(descriptor, name)
+  if #short_path <= PATH_MAX then return short_path, function() uv.fs_close(descriptor) end end
+  uv.fs_close(descriptor)
+  return nil, "ENAMETOOLONG"
+end
+
 function unix.connect(pipe, path, callback)
-  if #path > PATH_MAX then return nil, "ENAMETOOLONG" end
-  return pipe:connect(path, callback)
+  local short_path <const>, release <const> = shorten(path)
+  if not short_path then return nil, release --[[@as string]] end
+  local request <const>, message <const> = pipe:connect(short_path, callback)
+  release()
+  return request, message
 end
 
 function unix.listen(path, on_pipe)
-  if #path > PATH_MAX then return nil, "ENAMETOOLONG" end
+  -- libuv deletes the short path when the server closes, so that path must stay valid until then.
+  local short_path <const>, release <const> = shorten(path)
+  if not short_path then return nil, release --[[@as string]] end
   -- The caller has locked the directory, so a socket in it is stale. A server on Windows may have left it.
   if unix.exists(path) or file_type(path) == "file" and read_pipe_name(path) then uv.fs_unlink(path) end
   local server <const> = uv.new_pipe(false)
   local stop
-  local is_bound, message = server:bind(path)
+  local is_bound, message = server:bind(short_path)
   if is_bound then
     uv.fs_chmod(path, 384) -- 0600, before anybody can connect
     stop, message = acceptor.listen(server, function() return uv.new_pipe(false) end, on_pipe)
   end
   if not stop then
     server:close()
+    release()
     return nil, message
   end
   core.own(server:fileno())
   return function()
     if server:is_closing() then return end
     stop()
+    release()
     uv.fs_unlink(path)
   end
 end

@@ -68,7 +68,8 @@ void core_gossip_on_member(
 
 void myco_core_set_admin_addr(struct myco_core *core, const char *admin)
 {
-    myco_text_copy(core->member->admin_addr, sizeof core->member->admin_addr, admin);
+    bool fits = strlen(admin) < sizeof core->member->admin_addr; /* Part of a path is useless. */
+    myco_text_copy(core->member->admin_addr, sizeof core->member->admin_addr, fits ? admin : "");
     core_schedule_state_refresh(core);
 }
 

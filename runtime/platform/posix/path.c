@@ -77,4 +77,9 @@ int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX])
     return myco_os_real_path(image.dli_fname, path);
 }
 
-const size_t myco_os_socket_path_max = sizeof((struct sockaddr_un){0}).sun_path;
+/* /proc/self/fd gives any directory a short name (lua/mycorrizal/io/local_socket.lua). */
+size_t myco_os_socket_path_max(void)
+{
+    return access("/proc/self/fd", X_OK) == 0 ? MYCO_OS_PATH_MAX
+                                              : sizeof((struct sockaddr_un){0}).sun_path;
+}

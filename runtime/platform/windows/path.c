@@ -105,4 +105,7 @@ int myco_os_image_path(const void *address, char path[MYCO_OS_PATH_MAX])
 }
 
 /* The path is that of an ordinary file, which contains the name of a pipe. */
-const size_t myco_os_socket_path_max = MYCO_OS_PATH_MAX;
+size_t myco_os_socket_path_max(void)
+{
+    return MYCO_OS_PATH_MAX;
+}

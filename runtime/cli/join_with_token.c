@@ -37,7 +37,7 @@ static int enrol_at_endpoint(const char *endpoint, const char *token, const char
     char *port_end;
     unsigned long port = strtoul(colon + 1, &port_end, 10);
     int count =
-        *port_end || port > UINT16_MAX ? 0 : myco_os_resolve(hostname, addrs, ADDRESSES_MAX);
+        *port_end || port > UINT16_MAX ? 0 : myco_os_resolve(hostname, 0, addrs, ADDRESSES_MAX);
     if (count <= 0)
         return myco_err(err, MYCO_ENOTFOUND, "cannot resolve %s: host not found", endpoint);
     int rc = MYCO_ENOTFOUND;

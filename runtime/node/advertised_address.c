@@ -88,7 +88,7 @@ static int resolve_host(const char *host, const struct myco_addr *listen, struct
     struct myco_err *err)
 {
     struct myco_addr found[RESOLVED_ADDRESSES_MAX];
-    int best_rank = 0, count = myco_os_resolve(host, found, RESOLVED_ADDRESSES_MAX);
+    int best_rank = 0, count = myco_os_resolve(host, 0, found, RESOLVED_ADDRESSES_MAX);
     if (count < 0)
         return myco_err(err, MYCO_EUNAVAILABLE,
             "cannot resolve %s: %s; check the name, or pass an IP address", host,

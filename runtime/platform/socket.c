@@ -1,9 +1,10 @@
 /* The parts of socket.h that Berkeley sockets and Winsock have in common. */
 #include "platform/socket_private.h"
 
-int myco_os_resolve(const char *host, struct myco_addr *addrs, int capacity)
+int myco_os_resolve(const char *host, int family, struct myco_addr *addrs, int capacity)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
+    if (family) hints.ai_family = family == 6 ? AF_INET6 : AF_INET;
     myco__os_sockets_init();
     int count = 0, rc = getaddrinfo(host, NULL, &hints, &found);
     if (rc) return rc == EAI_AGAIN ? UV_EAI_AGAIN : rc == EAI_NONAME ? UV_EAI_NONAME : UV_EAI_FAIL;

@@ -11,8 +11,8 @@ typedef intptr_t myco_socket_t;
 enum { MYCO_OS_READABLE = 1, MYCO_OS_WRITABLE = 2 };
 
 /* Looks up a host name, which blocks. Stores up to `capacity` addresses with port 0, and returns
- * their number, or a UV_EAI_… code. */
-int myco_os_resolve(const char *host, struct myco_addr *addrs, int capacity);
+ * their number, or a UV_EAI_… code. `family` is 4, 6, or 0 for both. */
+int myco_os_resolve(const char *host, int family, struct myco_addr *addrs, int capacity);
 
 /* Finds the local address from which `peer` is reached. Sends nothing. */
 int myco_os_source_address(const struct myco_addr *peer, struct myco_addr *source);

@@ -5,6 +5,8 @@
 --       truncated               -> the same over TCP
 --     a service over TCP at once: some servers cut its records off UDP, and don't say so; UDP where that fails
 
+local backoff <const> = require "mycorrizal.backoff"
+local core <const> = require "mycorrizal.core"
 local dns <const> = require "mycorrizal.io.dns_message"
 local platform <const> = require "mycorrizal.io.platform"
 local stream <const> = require "mycorrizal.io.socket"
@@ -22,19 +24,26 @@ local GARBAGE_MAX <const> = 32   -- datagrams that are not the answer
 
 -- ── By the system ──
 
-local FAMILIES <const> = { A = "inet", AAAA = "inet6" }
+local FAMILIES <const> = { A = 4, AAAA = 6 }
+local POLL_MS_MAX <const> = 50
 
+local function poll(fn, ...)
+  for attempt = 0, math.maxinteger do
+    local result <const>, failure <const> = fn(...)
+    if failure ~= "EBUSY" then return result, failure end
+    task.sleep(backoff.delay(1, POLL_MS_MAX, attempt) / 1000)
+  end
+end
+
+-- A cancelled task abandons its lookup, which then delays no shutdown (runtime/platform/lookup.h).
 local function by_system(name, kind)
-  local failed, found = task.await(function(callback)
-    return uv.getaddrinfo(name, nil, { socktype = "stream", family = FAMILIES[kind] }, function(message, addresses)
-      callback(message or false, addresses)
-    end)
-  end)
-  if failed == nil or failed then return nil, ("%s: %s"):format(name, failed or found), "ENOTFOUND" end
+  local found, failure = poll(core.start_lookup, name, FAMILIES[kind])
+  if found then found, failure = poll(core.poll_lookup, found) end
+  if not found then return nil, ("%s: %s"):format(name, failure), "ENOTFOUND" end
   local out, seen = {}, {}
-  for _, item in ipairs(found) do
-    if not seen[item.addr] then out[#out + 1] = item.addr end
-    seen[item.addr] = true
+  for _, ip in ipairs(found) do
+    if not seen[ip] then out[#out + 1] = ip end
+    seen[ip] = true
   end
   return out
 end
@@ -179,15 +188,21 @@ local function by_servers(name, kind, servers)
   return nil, message, code
 end
 
--- A short name may stand for several: the first that has records.
+-- Returns the records of the first candidate that has any. A server's failure (EIO) may affect only one search domain,
+-- so the others are tried too. It is reported if they have no records, because the name may exist in that domain.
 local function by_config(name, kind, config)
-  local records, message, code
+  local records, message, code, server_failure
   for _, candidate in ipairs(M.candidates(name, config)) do
     local found, why, failed = by_servers(candidate, kind, config.servers)
     if found and found[1] then return found end
-    if failed and failed ~= "ENOTFOUND" then return nil, why, failed end
+    if failed == "EIO" then
+      server_failure = server_failure or why
+    elseif failed and failed ~= "ENOTFOUND" then
+      return nil, why, failed
+    end
     records, message, code = records or found, message or why, code or failed
   end
+  if server_failure then return nil, server_failure, "EIO" end
   return records, message, code
 end
 

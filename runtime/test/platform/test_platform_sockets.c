@@ -55,7 +55,7 @@ static void test_addresses(void)
     ok(!myco_os_ip_parse(6, "fe80::1%1", ip), "a zone is rejected");
     ok(!myco_os_ip_parse(4, "127.1", ip) && !myco_os_ip_parse(4, "010.0.0.1", ip),
         "abbreviated and octal IPv4 addresses are rejected");
-    is_int(myco_os_resolve("127.0.0.1", found, 4), 1, "a numeric host resolves to one address");
+    is_int(myco_os_resolve("127.0.0.1", 0, found, 4), 1, "a numeric host resolves to one address");
     ok(found[0].family == 4 && memcmp(found[0].ip, loopback.ip, 4) == 0, "which is that host");
     peer.port = 9;
     ok(myco_os_source_address(&peer, found) == 0 && memcmp(found[0].ip, loopback.ip, 4) == 0,

@@ -16,14 +16,21 @@ end
 
 local function about(ms) return "about " .. text.show_duration((ms + MINUTE_MS - 1) // MINUTE_MS * MINUTE_MS) end
 
--- Returns the checkup of the leader, which activates features, or else that of any node that reports the hold.
+local function has_held_feature(checkup)
+  for _, feature in ipairs(checkup.features) do
+    if feature.held then return true end
+  end
+  return false
+end
+
+-- Returns the checkup of a node whose features are delayed. It prefers the leader, which activates them.
 local function best_checkup(facts)
   local best
   for _, node in ipairs(facts.nodes) do
     local checkup <const> = node.checkup
-    if checkup and checkup.feature_hold and (not best or checkup.status.leader == node.member.name) then
-      best = checkup
-    end
+    local is_delayed <const> = checkup and checkup.feature_hold
+      and (checkup.feature_hold.older[1] or has_held_feature(checkup))
+    if is_delayed and (not best or checkup.status.leader == node.member.name) then best = checkup end
   end
   return best
 end
@@ -32,10 +39,8 @@ function M.cluster.features_held(report, facts)
   local checkup <const> = best_checkup(facts)
   if not checkup then return end
   local hold <const>, inactive <const>, running <const>, stopped <const> = checkup.feature_hold, {}, {}, {}
-  local is_held = false
   for _, feature in ipairs(checkup.features) do
     if not feature.active then inactive[#inactive + 1] = feature.feature end
-    is_held = is_held or feature.held
   end
   if not inactive[1] then return end
   for _, member in ipairs(hold.older) do table.insert(member.running and running or stopped, member.name) end
@@ -48,7 +53,7 @@ function M.cluster.features_held(report, facts)
   if running[1] then
     report("note", ("%s, because these nodes run an older version: %s"):format(subject, list(running)),
       "upgrade those nodes, or roll back the others")
-  elseif is_held and not hold.ended and (hold.manual or remaining_ms > 1) then
+  elseif has_held_feature(checkup) and not hold.ended and (hold.manual or remaining_ms > 1) then
     local duration <const> = hold.manual and "until you activate them" or "for " .. about(remaining_ms)
     report("note", ("%s %s, so that the upgrade can be undone%s")
       :format(subject, duration, absence and ". They are also held " .. absence or ""),

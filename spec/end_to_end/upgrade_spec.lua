@@ -8,6 +8,7 @@
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
@@ -196,6 +197,40 @@ describe("a rolling upgrade to features above 63", function()
     cluster:spawn("d", with_features "63")
     assert.not_equal(0, cluster:wait_end("d"))
     assert.matches("lacks %(?200", cluster:log("d"))
+  end)
+
+  it("lets doctor explain what delays them", function()
+    local function finding()
+      for _, found in ipairs(json.decode(cluster:pulse("a", "doctor", "--json").out)) do
+        if found.code == "features_held" then return found.level .. ": " .. found.finding end
+      end
+      return ""
+    end
+    local function await_finding(pattern)
+      helper.wait_until(pattern, 30, function() return finding():find(pattern), finding() end)
+    end
+    cluster:start({ "a", "b", "c" }, with_features "")
+    restart("a", { args = NO_HOLD })
+    restart("b", { args = NO_HOLD })
+    await_finding "^note: the features more_features, .* these nodes run an older version: c$"
+    assert.matches("c runs an older version", cluster:pulse("a", "features", "activate", "--force").err)
+
+    cluster:stop("c")
+    await_finding "^warning: .* held for about 24h, because these nodes were stopped with an older version: c$"
+    assert.same({ "c" }, feature("a", 63).lacking)
+    assert.matches("c was stopped", cluster:pulse("a", "features", "activate").err)
+
+    for _, name in ipairs { "a", "b" } do restart(name, { args = { "--feature-hold", "manual" } }) end
+    await_finding "^note: .* held until you activate them, .* also held for about 24h, because"
+    assert.equal(0, cluster:pulse("a", "features", "activate", "--force").status)
+    assert.is_true(feature("a", 63).active)
+    assert.equal("", finding())
+  end)
+
+  it("rejects an invalid length of the hold", function()
+    cluster:spawn("a", { args = { "--feature-hold", "soon" } })
+    assert.not_equal(0, cluster:wait_end("a"))
+    assert.matches("invalid feature_hold 'soon'", cluster:log("a"))
   end)
 
   it("stops release 0.3.0 on a directory in which they are active", function()

@@ -213,6 +213,7 @@ static void test_second_upgrade(unsigned count)
     restart_founders(false);
     run_for(HOLD_MS - LATE_MS);
     restart_founders(true);
+    skip_to(HOLD_MS - LATE_MS); /* The real previous release leaves the stored progress as it is. */
     restart_founders(false);
     ok(!is_active_after(HOLD_MS - 2000), "%u nodes: a second upgrade has a whole hold", count);
     ok(is_active_after(LATE_MS), "which ends");

@@ -91,7 +91,6 @@ void node_on_components_closed(void *data)
 {
     struct myco *node = data;
     /* If background work is still running, it calls this function again when it ends. */
-    if (node_join_await_lookups(node, node_on_components_closed)) return;
     if (node_password_hashing_drain(node, node_on_components_closed)) return;
     __atomic_store_n(&node->is_shut_down, true, __ATOMIC_SEQ_CST);
     while (__atomic_load_n(&node->posting_thread_count, __ATOMIC_SEQ_CST)) myco_thread_yield();

@@ -12,16 +12,20 @@
 #include "node/call.h"
 #include "node/known_members.h"
 #include "node/node.h"
+#include "platform/lookup.h"
 
 #define DNS_LOOKUP_INTERVAL_MS   30000 /* Between DNS lookups */
 #define LOOKUP_INTERVAL_ALONE_MS 2000  /* Between DNS lookups while the node has no peers */
-#define PEER_CHECK_INTERVAL_MS   5000  /* Between checks for peers */
-#define CHECKS_PER_WARNING       12    /* Checks between warnings that no peer was found */
+#define LOOKUP_POLL_MS           10
+#define PEER_CHECK_INTERVAL_MS   5000 /* Between checks for peers */
+#define CHECKS_PER_WARNING       12   /* Checks between warnings that no peer was found */
 
 /* A DNS name that a node without Lua resolves. */
 struct dns_seed {
     struct dns_seed *next;
-    char host[256], port[8];
+    char host[256];
+    uint16_t port;
+    struct myco_os_lookup *lookup;          /* NULL unless a lookup is running */
     struct myco_addr found[MYCO_JOINS_MAX]; /* From the last successful lookup */
     unsigned found_count;
 };
@@ -36,8 +40,7 @@ struct node_seed_discovery {
     unsigned checks_without_peer; /* Consecutive checks that found no peer */
     bool is_started;
     bool has_looked_up; /* The first lookup of the names or discovery sources has ended. */
-    unsigned lookups_in_flight;
-    void (*on_idle)(void *data);
+    bool is_looking_up;
 };
 
 static bool is_own_address(const struct myco *node, const struct myco_addr *addr)
@@ -173,53 +176,41 @@ int myco_join(struct myco *node, const char *addresses, struct myco_err *err)
     return rc ? myco_err(err, rc, "%s", myco_strerror(rc)) : 0;
 }
 
-/* A DNS lookup of a seed. A node without Lua repeats its lookups, as addresses can change. */
+/* DNS lookups of seeds. A node without Lua repeats its lookups, as addresses can change. */
 
-struct dns_lookup {
-    uv_getaddrinfo_t request;
-    struct myco *node;
-    struct dns_seed *seed;
-};
-
-static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
+/* Returns whether the seed's lookup has ended. After a failure, the old addresses stay. */
+static bool poll_lookup(struct dns_seed *seed)
 {
-    struct dns_lookup *lookup = MYCO_CONTAINER(request, struct dns_lookup, request);
-    struct myco *node = lookup->node;
-    struct node_seed_discovery *join = node->discovery;
-    struct dns_seed *seed = lookup->seed;
-    myco_free(lookup);
-    join->lookups_in_flight--;
-    /* If the lookup failed, keep the old addresses, which may still be valid. */
-    if (status == 0) seed->found_count = 0;
-    for (struct addrinfo *info = status == 0 ? found : NULL; info; info = info->ai_next)
-        if (seed->found_count < MYCO_JOINS_MAX &&
-            myco_addr_from_sockaddr(&seed->found[seed->found_count], info->ai_addr))
-            seed->found_count++;
-    uv_freeaddrinfo(found);
-    if (!join->lookups_in_flight) join->has_looked_up = true;
-    update_core_join_addresses(node);
-    if (!join->lookups_in_flight && join->on_idle) join->on_idle(node);
+    const struct myco_addr *addrs;
+    int count = seed->lookup ? myco_os_lookup_poll(seed->lookup, &addrs) : UV_ECANCELED;
+    if (count == UV_EBUSY) return false;
+    if (count >= 0) seed->found_count = 0;
+    for (int i = 0; i < count && i < MYCO_JOINS_MAX; i++) {
+        seed->found[seed->found_count] = addrs[i];
+        seed->found[seed->found_count++].port = seed->port;
+    }
+    myco_os_lookup_release(seed->lookup);
+    seed->lookup = NULL;
+    return true;
 }
 
 static void resolve_seeds(void *data)
 {
     struct myco *node = data;
     struct node_seed_discovery *join = node->discovery;
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    bool have_all_ended = true;
     if (!join->dns_seeds) return;
-    myco_timer_start(&join->lookup_timer,
-        myco_core_is_alone(node->core) ? LOOKUP_INTERVAL_ALONE_MS : DNS_LOOKUP_INTERVAL_MS, 0);
-    if (join->lookups_in_flight) return;
     for (struct dns_seed *seed = join->dns_seeds; seed; seed = seed->next) {
-        struct dns_lookup *lookup = myco_alloc(sizeof *lookup);
-        lookup->node = node;
-        lookup->seed = seed;
-        if (uv_getaddrinfo(
-                node->loop, &lookup->request, on_resolved, seed->host, seed->port, &hints))
-            myco_free(lookup);
-        else
-            join->lookups_in_flight++;
+        /* A lookup that cannot start counts as failed, and is repeated like one. */
+        if (!join->is_looking_up) (void)myco_os_lookup_start(seed->host, 0, &seed->lookup);
+        have_all_ended &= poll_lookup(seed);
     }
+    join->is_looking_up = !have_all_ended;
+    join->has_looked_up |= have_all_ended;
+    update_core_join_addresses(node);
+    unsigned interval_ms =
+        myco_core_is_alone(node->core) ? LOOKUP_INTERVAL_ALONE_MS : DNS_LOOKUP_INTERVAL_MS;
+    myco_timer_start(&join->lookup_timer, have_all_ended ? interval_ms : LOOKUP_POLL_MS, 0);
 }
 
 static void add_seed(struct node_seed_discovery *join, const char *entry)
@@ -227,7 +218,7 @@ static void add_seed(struct node_seed_discovery *join, const char *entry)
     struct dns_seed *seed = myco_alloc(sizeof *seed);
     const char *colon = strrchr(entry, ':');
     snprintf(seed->host, sizeof seed->host, "%.*s", (int)(colon - entry), entry);
-    myco_text_copy(seed->port, sizeof seed->port, colon + 1);
+    seed->port = (uint16_t)strtoul(colon + 1, NULL, 10);
     seed->next = join->dns_seeds;
     join->dns_seeds = seed;
 }
@@ -300,18 +291,12 @@ void node_join_stop(struct myco *node)
     myco_timer_stop(&node->discovery->peer_check_timer);
 }
 
-bool node_join_await_lookups(struct myco *node, void (*on_idle)(void *data))
-{
-    if (!node->discovery || !node->discovery->lookups_in_flight) return false;
-    node->discovery->on_idle = on_idle;
-    return true;
-}
-
 void node_join_free(struct myco *node)
 {
     if (!node->discovery) return;
     for (struct dns_seed *seed = node->discovery->dns_seeds, *next; seed; seed = next) {
         next = seed->next;
+        myco_os_lookup_release(seed->lookup);
         myco_free(seed);
     }
     myco_free(node->discovery);

@@ -28,6 +28,4 @@ int node_join_parse_option(struct myco *node, struct myco_err *err);
 void node_join_start(
     struct myco *node, const struct myco_last_run_member *known, unsigned known_count);
 void node_join_stop(struct myco *node);
-/* Returns true if DNS lookups are in flight. `on_idle` is called with the node when they end. */
-bool node_join_await_lookups(struct myco *node, void (*on_idle)(void *data));
 void node_join_free(struct myco *node);

@@ -27,6 +27,7 @@ describe("a node whose DNS server is silent", function()
 
   for _, options in ipairs {
     { "--join", "srv:_myco._tcp.shop.internal" }, { "--join", "dns:shop.internal:7946" },
+    { "--join", "shop.internal:7946", "--no-lua" },
   } do
     it("stops without waiting for the lookup, with " .. table.concat(options, " "), function()
       if why_not then return pending(why_not) end

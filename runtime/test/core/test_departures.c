@@ -130,6 +130,15 @@ static void replay_commands(unsigned first)
     run_for(200);
 }
 
+/* Makes a node that lags catch up from a snapshot, which does not show it its commands' results. */
+static void compact_log(void)
+{
+    for (unsigned i = 1; i <= 2500; i++) {
+        myco_core_catch_up(core_of(0), 0, NULL, NULL);
+        if (i % 500 == 0) run_for(100);
+    }
+}
+
 static void ignore_election(const struct myco_election_state *state, void *data)
 {
     (void)state, (void)data;
@@ -158,12 +167,13 @@ static void test_old_commands(void)
     ok(is_member(&id) && policy_versions() == 2, "a delayed JOIN does not revive old commands");
     remember_at_most(0);
     run_until(is_forgotten, &id, "the member to be forgotten again");
+    compact_log();
     is_visitor_deaf = false;
     myco_sim_heal(cluster.sim);
     run_until(is_member, &id, "the forgotten node to join again");
     run_for(3000);
-    int status = await(&reply);
-    ok(status == 0 || status == MYCO_EUNKNOWN, "its pending command is not reported as failed");
+    expect(
+        &reply, MYCO_EUNKNOWN, "dropped this node", "its pending command has an unknown outcome");
     is_int(policy_versions(), 2, "and is not applied again");
     add_policy_version(&reply);
     run_for(500);

@@ -1,4 +1,5 @@
 /* No node deletes the last intact copy of a segment, and damaged copies repair each other. */
+#include "consensus/leader/controller.h"
 #include "segment_world.h"
 
 #define STORE        CORE_TRIO /* Stands for the object store where a host is expected. */
@@ -80,6 +81,10 @@ static void test_returning_holder(void)
     ok(metric(third, MYCO_METRIC_STREAM_FILES_STRANDED) == 1 &&
             metric(third, MYCO_METRIC_STREAM_FILES_LOST) == 0,
         "that segment is stranded, not lost");
+    core_of(primary)->controller->options.departed_members_max = 0;
+    core_of(third)->controller->options.departed_members_max = 0;
+    pass(5000);
+    is_int(core_of(third)->state->members.count, 3, "the stopped node is not forgotten");
 
     restart_after(0);
     pass(35000);

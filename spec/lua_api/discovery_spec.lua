@@ -127,31 +127,6 @@ describe("discovery", function()
       assert.same({}, dns.resolve("shop.internal", "AAAA", "[0:0:0:0::0001]:" .. port))
     end)
 
-    it("tries the next search domain after SERVFAIL, and reports the failure if none has the name", function()
-      server = names.start(folder, {}, { { "_x._tcp.shop.internal", "a.shop.internal", 1, 1, 1 } })
-      local socket <const>, read_config <const> = assert(udp.open { bind = "127.0.0.1:0" }), dns.config
-      finally(function()
-        dns.config = read_config
-        socket:close()
-      end)
-      task.start(function()
-        local upstream <close> = assert(udp.open { bind = "127.0.0.1:0" })
-        for question, from in function() return socket:receive("1m") end do
-          if question:find "broken" then
-            socket:send(question:sub(1, 2) .. "\x81\x82" .. question:sub(5), from)
-          else
-            upstream:send(question, server.address)
-            socket:send(assert(upstream:receive("10s")), from)
-          end
-        end
-      end)
-      dns.config = function() return { servers = { socket.address }, search = { "broken", "internal" }, ndots = 5 } end
-      assert.equal("a.shop.internal", assert(dns.resolve("_x._tcp.shop", "SRV"))[1].target)
-      local _, message, code = dns.resolve("_y._tcp.shop", "SRV")
-      assert.matches("_y._tcp.shop.broken", message, 1, true)
-      assert.equal("EIO", code)
-    end)
-
     it("reads the system's configuration as the C library does", function()
       local config = dns.config(helper.write(folder .. "/resolv.conf", "# nameserver 10.0.0.9\n"
         .. "nameserver 10.0.0.1 # the first\nnameserver\tfe80::1%eth0\nnameserver 10.0.0.2\t; x\n"

@@ -6,6 +6,7 @@ local text <const> = require "mycorrizal.text"
 local M <const> = { node = {}, cluster = {} }
 
 local BACKUP_LAG_MAX_MS <const> = 60000
+local LOSS_NOTE_MS <const> = 24 * 3600 * 1000
 
 local STORE_MISMATCH_MESSAGES <const> = {
   other_store = "the node's object store is not the cluster's store",
@@ -47,6 +48,17 @@ function M.cluster.store_taken_over(report, facts)
   if not nodes_in_state(facts, "taken_over")[1] then return end
   report("problem", "backups have stopped: another cluster or a restore has taken over the object store",
     "if this cluster should own the store, stop the other cluster and run pulse backup claim")
+end
+
+-- Reports the latest automatic restore in diskless mode.
+function M.cluster.store_restored(report, facts)
+  local latest = { loss_ms = os.time() * 1000 - LOSS_NOTE_MS }
+  for _, node in ipairs(facts.nodes) do
+    if (store_status(node).loss_ms or 0) > latest.loss_ms then latest = store_status(node) end
+  end
+  if not latest.loss then return end
+  report("note", ("at %s, %s"):format(os.date("!%Y-%m-%dT%H:%M:%SZ", latest.loss_ms // 1000), latest.loss),
+    "the cluster has recovered automatically. To lose less, run three instances or more, or use level=object")
 end
 
 function M.cluster.store_released(report, facts)

@@ -161,6 +161,13 @@ const struct myco_option myco_run_options[] = {
     {"disk_reserve", MYCO_OPTION_SIZE, NODE_FIELD(disk_reserve), .default_text = "64MiB", .min = 1,
         .doc = "free space to keep on the disk of the data directory; when less is free, streams "
                "reject new messages"},
+    {"diskless", MYCO_OPTION_BOOL, NODE_FIELD(diskless),
+        .doc = "for instances that never keep their data directory: restore from --store "
+               "automatically after a crash, and serve only while the store's lease is renewed"},
+    {"store_lease", MYCO_OPTION_DURATION, NODE_FIELD(store_lease_ms), .min = 2000, .max = 3600000,
+        .doc = "with --diskless, the period of the cluster's lease on the object store. A longer "
+               "outage of the store stops the service",
+        .implied_default = "10s"},
     {"shutdown_upload", MYCO_OPTION_DURATION, NODE_FIELD(shutdown_upload_ms), .min = 1,
         .doc = "maximum time for which a stopping node uploads to the object store. If the backup "
                "then lacks writes that no running node holds, the exit status is 1",

@@ -19,7 +19,7 @@ component(member # Identity, gossip, topology, latency and health
   INTERFACE adaptive_latency.h gossip_key_format.h gossip_key_rotation.h loop_lag_and_slow_node.h member.h
             member_state.h)
 component(object_store # Who owns the object store, and how far each shard is backed up
-  INTERFACE manifest_source.h same_store_proof.h uploads.h)
+  INTERFACE manifest_source.h same_store_proof.h store_lease.h uploads.h)
 
 # ── Requests ──
 component(serve # The primary admits and executes a request
@@ -58,7 +58,7 @@ component(replication # Creating, copying, comparing and deleting replicas; hand
 
 # ── The whole node ──
 component(lifecycle # Joining, readiness, idle mode, draining and shutdown
-  INTERFACE idle_sleep.h lifecycle.h)
+  INTERFACE diskless.h idle_sleep.h lifecycle.h)
 component(inspect # Status documents, events and traces
   INTERFACE event_sources.h status.h)
 component(core # The files directly in core/, which assemble a node

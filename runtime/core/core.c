@@ -10,6 +10,7 @@
 #include "core/client/client.h"
 #include "core/common/subsystem.h"
 #include "core/invariants.h"
+#include "core/lifecycle/diskless.h"
 #include "core/lifecycle/idle_sleep.h"
 #include "core/lifecycle/lifecycle.h"
 #include "core/member/member.h"
@@ -47,7 +48,8 @@ static void refresh_derived_state(void *data)
     if (core_is_client_node(core))
         core_client_node_refresh(core);
     else
-        core_bootstrap_advance(core);
+        core_diskless_advance(core);
+    core_bootstrap_advance(core);
     core_update_readiness(core);
     core_ops_retry(core);
 }
@@ -131,7 +133,8 @@ static void send_command(uint64_t to, uint8_t type, struct myco_buf *payload, vo
 static int check_admission(struct myco_slice command, struct myco_err *err, void *data)
 {
     struct myco_core *core = data;
-    return myco_controller_check_command(core->controller, command, err);
+    int rc = core_diskless_check_command(core, command, err);
+    return rc ? rc : myco_controller_check_command(core->controller, command, err);
 }
 
 static void copy_options(struct myco_core *core, const struct myco_core_options *options)
@@ -165,6 +168,7 @@ static void create_layers(struct myco_core *core)
         &(struct myco_lease_events){
             send_lease_message, on_lease_lost, on_lease_gained, core, on_lease_extended});
     myco_lease_set_clock(core->lease, core_reads_clock(core->reads));
+    if (core->options.store_lease_ms) myco_lease_require_limit(core->lease);
     core->bus = core_bus_new(core);
 }
 
@@ -321,7 +325,7 @@ int myco_core_start(struct myco_core *core, struct myco_transport *transport,
 void myco_core_free(struct myco_core *core)
 {
     if (!core) return;
-    core->env->on_datagram = NULL;
+    if (core->env->on_datagram_data == core) core->env->on_datagram = NULL;
     myco_timer_stop(&core->assembly->tick_timer);
     myco_timer_stop(&core->assembly->reclaim_timer);
     myco_defer_cancel(&core->refresh);

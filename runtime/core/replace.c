@@ -6,7 +6,8 @@
 #include "core/common/subsystem.h"
 #include "core/core.h"
 #include "core/serve/direct_reads.h"
-#include "stream/pubsub/bus.h"
+#include "core/shards/replicas.h"
+#include "store/journal.h"
 
 /* Discards the old cluster's policies. The new cluster sets those that its backup has. */
 static void reset_policies(struct myco_core *core, const struct myco_state *old_state)
@@ -17,7 +18,8 @@ static void reset_policies(struct myco_core *core, const struct myco_state *old_
             engine->set(kind, "", myco_bytes(NULL, 0), NULL, engine->data);
 }
 
-void myco_core_replace(struct myco_core *core, struct myco_core *old)
+void myco_core_replace(
+    struct myco_core *core, struct myco_core *old, void (*on_closed)(void *data), void *data)
 {
     uint64_t peer;
     myco_lease_invalidate(old->lease);
@@ -29,6 +31,9 @@ void myco_core_replace(struct myco_core *core, struct myco_core *old)
     /* A handle whose operation times out now retries it on the new core. */
     core_ops_expire(old);
     core_ops_retry(old);
+    core_snapshots_stop(old);
+    myco_journal_abandon(old->journal, on_closed, data);
+    old->journal = NULL;
     myco_core_free(old);
     core_gates_retire_all(core);
 }

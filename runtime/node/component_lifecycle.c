@@ -38,7 +38,7 @@ static void on_ready(void *data)
     node->ready = true;
     myco_cond_broadcast(&node->state_changed);
     myco_mutex_unlock(&node->mutex);
-    if (node->bridge) myco_bridge_on_ready(node->bridge);
+    if (node->bridge && !node->diskless.was_ready) myco_bridge_on_ready(node->bridge);
     if (node->core) node_known_members_save(node);
 }
 
@@ -63,10 +63,9 @@ static void on_access_changed(void *data)
     if (node->net) myco_net_recheck_peers(node->net);
 }
 
-static int open_store(struct myco *node, struct myco_err *err)
+int node_open_store(struct myco *node, struct node_store *store, struct myco_err *err)
 {
     if (!node->store || !*node->store) return 0;
-    struct node_store *store = &node->backup_store;
     struct myco_store_keys keys;
     bool is_encrypted = node->store_key && *node->store_key;
     int rc = is_encrypted ? node_store_keys_read(node->store_key, &node->log, &keys, err) : 0;
@@ -146,12 +145,16 @@ static void use_gossip_key_from_tls_directory(struct myco *node)
     snprintf(node->key, path_size, "%s/gossip.key", node->tls);
 }
 
-static int create_core(struct myco *node, const struct myco_keys *keys, struct myco_err *err)
+int node_create_core(struct myco *node, struct myco_disk *disk, struct node_store *store,
+    const struct myco_identity *identity, const struct myco_keys *keys, struct myco_err *err)
 {
+    if (!node->reads) node->reads = core_reads_new(myco_uv_env(node->env));
     struct myco_core_options options = {.env = myco_uv_env(node->env),
-        .disk = node->disk,
-        .store = node->backup_store.object,
-        .store_config_hash = node->backup_store.config_hash,
+        .disk = disk,
+        .store = store->object,
+        .store_config_hash = store->config_hash,
+        .store_lease_ms = node->options.store_lease_ms,
+        .store_silence = node->diskless.silence,
         .name = node->name,
         .cluster = node->cluster,
         .labels = node->labels,
@@ -180,26 +183,33 @@ static int create_core(struct myco *node, const struct myco_keys *keys, struct m
         .required_cluster_id = node->rejoin_cluster_id,
         .gossip_keys = keys->keys,
         .gossip_key_count = keys->count,
-        .reads = node->reads = core_reads_new(myco_uv_env(node->env))};
+        .reads = node->reads};
     /* An embedding program's heap is not ours to configure. */
     if (node->is_standalone && options.memory_max && options.memory_max <= SIZE_MAX / 2)
         myco_os_limit_retained_heap((size_t)options.memory_max / RETAINED_HEAP_DIVISOR);
     if (node->policies) options.policy = myco_policies_engine(node->policies);
-    node->object_store = node->backup_store.object; /* Lua borrows it, and closes first. */
-    node->backup_store.object = NULL;               /* The core takes ownership. */
-    int rc = myco_core_open(&options, &node->identity,
+    store->object = NULL;
+    int rc = myco_core_open(&options, identity,
         &(struct myco_core_events){.on_ready = on_ready,
             .on_failed = node_on_failed,
             .data = node,
             .on_not_ready = on_not_ready,
             .on_joined = node_data_on_joined,
             .on_access_changed = on_access_changed,
+            .on_obsolete = node_on_core_obsolete,
             .on_keys_wanted = node_request_gossip_keys,
             .on_keys = node_save_gossip_keys,
             .stop_calls = stop_direct_calls,
             .on_septa_changed = node_on_septa_deleted},
         &node->core, err);
     return rc ? myco_err_wrap(err, rc, "data %s", node_data_dir(node)) : 0;
+}
+
+static int create_core(struct myco *node, const struct myco_keys *keys, struct myco_err *err)
+{
+    node->object_store = node->backup_store.object; /* Lua borrows it, and closes first. */
+    if (node->options.diskless) return node_diskless_open(node, keys, err);
+    return node_create_core(node, node->disk, &node->backup_store, &node->identity, keys, err);
 }
 
 static void ignore_store_closed(void *data)
@@ -219,7 +229,7 @@ static int reload_after_corruption(
     myco_policies_free(node->policies);
     node->policies = NULL;
     rc = open_policies(node, err);
-    if (rc == 0) rc = open_store(node, err);
+    if (rc == 0) rc = node_open_store(node, &node->backup_store, err);
     return rc ? rc : create_core(node, keys, err);
 }
 
@@ -347,10 +357,11 @@ int node_components_open(struct myco *node, struct myco_err *err)
     unsigned known_count = 0;
     if (!node->is_standalone) make_absolute(&node->tls); /* Used later, maybe after a chdir(). */
     int rc = node_join_parse_option(node, err);
+    if (rc == 0) rc = node_diskless_check_options(node, err);
     if (rc == 0) rc = check_memory_limit(node, err);
     if (rc == 0) rc = open_policies(node, err);
     if (rc == 0) rc = open_sockets(node, &port, err);
-    if (rc == 0) rc = open_store(node, err);
+    if (rc == 0) rc = node_open_store(node, &node->backup_store, err);
     if (rc == 0) rc = open_core(node, &port, err);
     if (rc == 0) rc = node_known_members_read(node, known, &known_count, err);
     if (rc == MYCO_ENOSPC) advise_on_full_disk(err);
@@ -416,10 +427,15 @@ static void close_disk(void *data)
         close_env(node);
 }
 
-static void close_store(void *data)
+static void close_backup_store(void *data)
 {
     struct myco *node = data;
     node_store_close(&node->backup_store, close_disk, node);
+}
+
+static void close_store(void *data)
+{
+    node_diskless_close(data, close_backup_store);
 }
 
 /* Runs in a later loop iteration, because the core must not be freed inside its callbacks. */

@@ -17,6 +17,7 @@
 #include "mycorrizal_uv.h"
 #include "net/calls.h"
 #include "net/net.h"
+#include "node/diskless.h"
 #include "node/failures.h"
 #include "node/object_store_open.h"
 #include "node/security.h"
@@ -111,6 +112,7 @@ struct myco {
     struct myco_uv_env *env;
     struct myco_disk *disk;
     struct node_store backup_store; /* The object store that `store` names */
+    struct node_diskless diskless;
     struct myco_policies *policies;
     struct myco_net *net;
     struct core_reads *reads;         /* Freed last, because other threads may be using it */
@@ -182,6 +184,10 @@ int node_open_standalone(
     struct myco **node, const struct myco_options *options, struct myco_err *err);
 /* Opens the node's components (component_lifecycle.c). They must be closed even if this fails. */
 int node_components_open(struct myco *node, struct myco_err *err);
+int node_open_store(struct myco *node, struct node_store *store, struct myco_err *err);
+/* Sets node->core to a new core, which takes ownership of `store->object`. */
+int node_create_core(struct myco *node, struct myco_disk *disk, struct node_store *store,
+    const struct myco_identity *identity, const struct myco_keys *keys, struct myco_err *err);
 void node_components_close(struct myco *node);
 void node_components_stop(struct myco *node); /* Stops the workflows, and then starts closing */
 void node_on_components_closed(void *node);

@@ -64,7 +64,10 @@ static void *watchdog_main(void *data)
 void node_watchdog_start(struct node_watchdog *watchdog, struct myco *node, void (*on_hung)(void))
 {
     *watchdog = (struct node_watchdog){.node = node, .on_hung = on_hung};
-    watchdog->stall_meter = myco_stall_meter_retain(myco_uv_disk_stall_meter(node->disk));
+    myco_mutex_lock(&node->mutex);
+    struct myco_disk *disk = node->diskless.scratch ? node->diskless.scratch->disk : node->disk;
+    watchdog->stall_meter = myco_stall_meter_retain(myco_uv_disk_stall_meter(disk));
+    myco_mutex_unlock(&node->mutex);
     struct myco_disk *store_disk = node->backup_store.disk;
     if (store_disk)
         watchdog->store_stall_meter = myco_stall_meter_retain(myco_uv_disk_stall_meter(store_disk));

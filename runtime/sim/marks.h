@@ -60,6 +60,13 @@
     X(OFFLOADED_AFTER_DAMAGE, "segment-offloaded-after-object-damage",                             \
         "segment-damage,offloading")                                                               \
     X(OFFLOADED_REPAIRED, "offloaded-object-uploaded-again", "segment-damage,offloading")          \
+    X(DISKLESS_NO_QUORUM, "survivor-without-quorum-reset", "diskless")                             \
+    X(DISKLESS_SUPERSEDED, "node-reset-after-takeover", "diskless")                                \
+    X(DISKLESS_REMOVED, "removed-node-reset", "diskless")                                          \
+    X(DISKLESS_TWO_CLUSTERS, "old-leader-outlived-takeover", "diskless")                           \
+    X(DISKLESS_LATE_RENEWAL, "store-lease-renewed-after-claim", "diskless")                        \
+    X(DISKLESS_SHARD_RESTORED, "lost-shard-restored", "diskless")                                  \
+    X(DISKLESS_RELEASED, "store-lease-released", "diskless")                                       \
     X(RESTORED_AND_DAMAGED, "segment-damaged-after-restore", "segment-damage,restore")
 
 enum sim_mark {

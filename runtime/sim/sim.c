@@ -9,6 +9,7 @@
 #include "platform/clock.h"
 #include "platform/text.h"
 #include "sandbox/lua_path.h"
+#include "sim/diskless.h"
 #include "sim/swarm/swarm.h"
 #include "sim/world.h"
 
@@ -104,6 +105,8 @@ const struct myco_option myco_sim_options[] = {
         .doc = "read the options of one run from each line of FILE; # starts a comment"},
     {"object", MYCO_OPTION_BOOL, RUN_FIELD(object_mode),
         .doc = "simulate only a septum with level=object, and lose all nodes at a random moment"},
+    {"diskless", MYCO_OPTION_BOOL, RUN_FIELD(diskless_mode),
+        .doc = "simulate instances in diskless mode, with faults that outlast the store's lease"},
     {"stores", MYCO_OPTION_BOOL, RUN_FIELD(runs_store_mistakes),
         .doc = "simulate nodes with another object store, stray clusters that use the same store, "
                "and lost disks whose shards are loaded from the store"},
@@ -156,7 +159,7 @@ static bool has_mode_besides_swarm(const struct command *command)
            options->run_latency_scenarios || options->lasting_faults || options->topology_policy ||
            options->policy_count || options->object_mode || options->runs_store_mistakes ||
            options->timed_mode || options->moves_mode || options->restarts_mode ||
-           command->failover || command->scale;
+           options->diskless_mode || command->failover || command->scale;
 }
 
 static int check_options(const struct command *command, struct myco_err *err)
@@ -226,6 +229,8 @@ static void run_seed(const struct sim_options *options, struct sim_outcome *outc
 {
     if (options->object_mode)
         sim_object_level_run_seed(options, outcome);
+    else if (options->diskless_mode)
+        sim_diskless_run_seed(options, outcome);
     else if (options->runs_store_mistakes)
         sim_store_misuse_run_seed(options, outcome);
     else if (options->timed_mode)

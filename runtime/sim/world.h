@@ -71,6 +71,7 @@ struct sim_options {
         timed_mode, moves_mode;
     bool runs_store_mistakes; /* Runs store_mistakes.c, which needs one extra host. */
     bool restarts_mode;
+    bool diskless_mode;
     bool lasting_faults; /* Adds faults that never heal (lasting/). Needs three nodes or more. */
     bool reshard, replica_reads, shortcuts;
     const char *lua_path; /* The path of the Lua policies. NULL selects the built-in rules. */

@@ -164,7 +164,8 @@ static void finish_batch(struct myco_journal *journal, struct myco__batch *batch
     journal->written_sequence = journal->durable_sequence = batch->last_sequence;
     myco__segment_last(journal)->last_sequence = batch->last_sequence;
     batch_recycle(journal, batch);
-    journal->events.on_durable(journal->durable_sequence, journal->events.data);
+    if (journal->events.on_durable)
+        journal->events.on_durable(journal->durable_sequence, journal->events.data);
 }
 
 static void on_written(int status, void *data)
@@ -367,6 +368,12 @@ void myco_journal_close(struct myco_journal *journal, void (*done)(void *data), 
     /* After a temporary error, try writing once more. */
     if (journal->state == MYCO__JOURNAL_WAITING) journal->state = MYCO__JOURNAL_IDLE;
     myco__journal_schedule_writes(journal);
+}
+
+void myco_journal_abandon(struct myco_journal *journal, void (*done)(void *data), void *data)
+{
+    journal->events = (struct myco_journal_events){0};
+    myco_journal_close(journal, done, data);
 }
 
 void myco_journal_cancel_close_callback(struct myco_journal *journal)

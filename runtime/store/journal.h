@@ -84,5 +84,7 @@ bool myco_journal_is_idle(const struct myco_journal *journal);
 /* Commits the appended records and finishes the snapshots, without waiting for a full disk. Then
  * frees the journal and calls `done`. No other call is allowed afterwards. */
 void myco_journal_close(struct myco_journal *journal, void (*done)(void *data), void *data);
+/* Like myco_journal_close(), but reports no more events, so that their receiver can be freed. */
+void myco_journal_abandon(struct myco_journal *journal, void (*done)(void *data), void *data);
 /* Lets a closing journal finish without calling `done`. */
 void myco_journal_cancel_close_callback(struct myco_journal *journal);

@@ -12,7 +12,7 @@ local KINDS <const> = {
   "node.slow", "node.recovered", "node.rejoined", "hyphae.moved", "hyphae.loss_accepted", "septum.created",
   "septum.deleted", "septum.differs", "septum.renamed",
   "policy.applied", "policy.rolled_back", "policy.failed", "feature.activated", "store.away", "store.back",
-  "keys.rotated", "workflow.started", "workflow.stopped", "workflow.failed",
+  "store.restored", "node.reset", "keys.rotated", "workflow.started", "workflow.stopped", "workflow.failed",
   "workflow.returned", "workflow.moved",
 }
 

@@ -31,6 +31,9 @@ local M <const> = {}
 --- or primary. The option applies only when a new cluster is created.
 ---@field value_size_max integer|string? Maximum size of a value. (default: "8MiB")
 ---@field disk_reserve integer|string? Free disk space below which streams reject new messages. (default: "64MiB")
+---@field diskless boolean? For instances that never keep their data directory: restore from `store` automatically after
+--- a crash, and serve only while the cluster can renew its lease on the store.
+---@field store_lease number|string? In diskless mode, the period of the lease on the object store. (default: "10s")
 ---@field shutdown_upload number|string? Maximum time for which a closing node uploads to the object store.
 --- (default: "50s")
 ---@field feature_hold string? How long an upgraded cluster holds back new features, so that the upgrade can be undone:
@@ -118,7 +121,7 @@ local PLAIN <const> = {
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
   insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
-  no_nap = true, memory = true, shutdown_upload = true,
+  no_nap = true, memory = true, shutdown_upload = true, diskless = true, store_lease = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
@@ -155,6 +158,8 @@ function M.for_open(given)
   out.script_ms = milliseconds(given.script_time)
   out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
   out.no_lua = given.no_lua and 1 or nil
+  out.diskless = given.diskless and 1 or nil
+  out.store_lease_ms = milliseconds(given.store_lease)
   out.no_nap = given.no_nap and 1 or nil
   out.no_rejoin = given.no_rejoin and 1 or nil
   out.thread = given.thread and 1 or nil

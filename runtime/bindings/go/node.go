@@ -36,6 +36,11 @@ type Options struct {
 	Store        string // Object store for backups: "file:DIR" or "s3://…".
 	StoreKeyFile string // Keys that encrypt the backups, or "env:NAME".
 
+	// Diskless is for instances that never keep their directory. The cluster restores itself from Store after any
+	// crash, and serves only while it can renew its lease on the store, whose period is StoreLease (default: 10 s).
+	Diskless   bool
+	StoreLease time.Duration
+
 	// ShutdownUpload limits how long [Node.Close] uploads to the object store. The default is 50 s.
 	ShutdownUpload time.Duration
 
@@ -134,6 +139,10 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		feature_hold:       a.optional(o.FeatureHold),
 		shutdown_upload_ms: C.uint64_t(a.wait(o.ShutdownUpload)),
 	}
+	if o.Diskless {
+		options.diskless = 1
+	}
+	options.store_lease_ms = C.uint(a.wait(o.StoreLease))
 	if o.InsecureNetwork {
 		options.insecure_network = 1
 	}

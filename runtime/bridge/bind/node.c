@@ -123,6 +123,8 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->insecure_network = get_unsigned_option(L, "insecure_network", 0);
     options->long_subjects = 1;
     options->no_lua = get_unsigned_option(L, "no_lua", 0);
+    options->diskless = get_unsigned_option(L, "diskless", 0);
+    options->store_lease_ms = get_unsigned_option(L, "store_lease_ms", 0);
     options->no_nap = get_unsigned_option(L, "no_nap", 0);
     options->no_rejoin = get_unsigned_option(L, "no_rejoin", 0);
 }

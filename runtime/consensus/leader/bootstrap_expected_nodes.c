@@ -53,7 +53,8 @@ enum {
     META_LACKS_ENGINE,
     META_MORE_FEATURES,
     META_SEEKS_SEGMENTS,
-    META_DRAINED
+    META_DRAINED,
+    META_DISKLESS
 };
 
 static void write_optional_field(struct myco_buf *out, uint8_t tag, struct myco_slice bytes)
@@ -103,6 +104,7 @@ void myco_node_gossip_metadata_encode(const struct myco_node_meta *meta, struct 
     if (meta->lacks_engine) write_optional_field(out, META_LACKS_ENGINE, myco_bytes("\1", 1));
     if (meta->seeks_segments) write_optional_field(out, META_SEEKS_SEGMENTS, myco_bytes("\1", 1));
     if (meta->is_drained) write_optional_field(out, META_DRAINED, myco_bytes("\1", 1));
+    if (meta->is_diskless) write_optional_field(out, META_DISKLESS, myco_bytes("\1", 1));
     write_failure(out, meta->failure_text);
 }
 
@@ -131,6 +133,7 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
         if (tag == META_LACKS_ENGINE) meta->lacks_engine = true;
         if (tag == META_SEEKS_SEGMENTS) meta->seeks_segments = true;
         if (tag == META_DRAINED) meta->is_drained = true;
+        if (tag == META_DISKLESS) meta->is_diskless = true;
         struct myco_reader field = myco_reader(bytes.data, size);
         if (tag == META_FEATURES && size == sizeof meta->features.words[0])
             meta->features = (struct myco_features){{myco_read_u64(&field)}};

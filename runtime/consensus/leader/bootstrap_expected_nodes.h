@@ -26,6 +26,7 @@ struct myco_node_meta {
     bool is_slow;                    /* Its event loop lags, so other nodes should lead. */
     bool disk_full;                  /* Its disk is full, so it should not be a primary. */
     bool is_embedded;                /* It runs inside a host program. */
+    bool is_diskless;                /* It runs in diskless mode. */
     bool lacks_engine;               /* It cannot run Redis commands. False in old releases. */
     bool seeks_segments, is_drained; /* See core/stream/segment_handover.h. */
     uint8_t memory_pressure;         /* 0 to 3. See core/serve/memory_pressure.h. */

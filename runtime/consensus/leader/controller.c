@@ -260,7 +260,10 @@ void myco_controller_on_applied(
     bool is_client = myco_generation_is_client(head->generation);
     is_own_proposal |= is_leave && !is_client; /* Proposed on behalf of a dead member. */
     myco__controller_invalidate_summary(controller, head->kind);
-    if (head->kind == MYCO_COMMAND_JOIN) myco__controller_on_join(controller, head);
+    if (head->kind == MYCO_COMMAND_JOIN) {
+        controller->last_join_index = myco_raft_log_commit_index(controller->options.log);
+        myco__controller_on_join(controller, head);
+    }
     if (head->kind == MYCO_COMMAND_FORGET || (is_leave && is_client))
         drop_forgotten_members(controller);
     /* A deletion moves the later septa forward, and a placement pass must not skip one of them. */

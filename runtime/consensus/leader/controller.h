@@ -41,6 +41,7 @@ struct myco_controller_options {
     /* Replaces `dead_server_ms` with a shorter time for a dead voter, if a standby can take over or
      * the number of voters is even. The voters policy can override it. Default: 5,000. */
     unsigned dead_voter_ms;
+    bool readiness_awaits_voters; /* A new member is ready only once the voters are complete. */
     unsigned own_data_load_duration_ms; /* Own data load time, as an estimate for other nodes. */
     /* The time by which all read leases that this node granted before its restart have expired. */
     uint64_t old_read_leases_end_ms;
@@ -153,6 +154,7 @@ struct myco_controller {
     uint64_t next_placement_pass_ms;
     struct myco_map unplaced_by_policy; /* Septum ID → number of unplaced shards (uint32_t). */
     uint64_t term_start_ms;
+    uint64_t last_join_index; /* The Raft index of the last JOIN that this node has applied. */
     uint64_t lease_last_needed_at_ms; /* When the network last needed the current lease length. */
     uint64_t lease_proposed_ms;       /* When a lease change was proposed; 0 once applied. */
     uint64_t next_forget_ms;          /* When to look again for members to forget. */
@@ -259,6 +261,8 @@ bool myco__controller_run_policy(struct myco_controller *controller, int kind,
     struct myco_buf *input, struct msgpack_unpacked *doc, struct myco_buf *response);
 /* The steps of one control loop iteration. Each returns whether it proposed a command. */
 bool myco__controller_run_elections(struct myco_controller *controller);
+/* Returns whether there are enough voters, and each has been running since the last JOIN. */
+bool myco__controller_has_all_voters(const struct myco_controller *controller);
 bool myco__controller_repair_replica_sets(struct myco_controller *controller);
 bool myco__controller_place_shards(struct myco_controller *controller);
 bool myco__controller_adjust_voters(struct myco_controller *controller);

@@ -71,6 +71,8 @@ static bool propose_members_placed(struct myco_controller *controller)
 {
     struct myco_buf body = {0};
     if (!myco_state_feature(controller->options.state, MYCO_FEATURE_ROLLING)) return false;
+    if (controller->options.readiness_awaits_voters && !myco__controller_has_all_voters(controller))
+        return false;
     for (size_t i = 0; i < controller->member_count; i++) {
         const struct myco_member_record *record = controller->members[i].record;
         if (!controller->members[i].is_present ||

@@ -303,6 +303,23 @@ static bool matches_desired_group(
     return group->count == controller->desired_group.count;
 }
 
+bool myco__controller_has_all_voters(const struct myco_controller *controller)
+{
+    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
+    struct myco_raft_log *log = controller->options.log;
+    size_t count = myco_raft_log_servers(log, servers, MYCO_RAFT_LOG_SERVERS_MAX), voter_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint64_t id = servers[i].id, match = 0;
+        if (servers[i].role != MYCO_ROLE_VOTER) continue;
+        voter_count++;
+        if (id == controller->options.self) continue;
+        if (!myco__controller_is_present(controller, id) ||
+            !myco_raft_log_match_index(log, id, &match) || match < controller->last_join_index)
+            return false;
+    }
+    return voter_count >= controller->desired_group.voter_count;
+}
+
 bool myco__controller_adjust_voters(struct myco_controller *controller)
 {
     struct group_view group;

@@ -28,6 +28,11 @@ void myco_command_init(struct myco_buf *out, uint64_t cluster, const char *name,
     myco_buf_slice(out, definitions);
 }
 
+void myco_command_init_skip_septum_ids(struct myco_buf *out, uint64_t count)
+{
+    myco_buf_u64(out, count);
+}
+
 void myco_command_join(struct myco_buf *out, const struct myco_member_record *member, bool clean)
 {
     myco_buf_str(out, member->name);
@@ -217,6 +222,7 @@ static int apply_cluster_init(struct myco__apply_context *apply)
     uint64_t incarnation = myco_read_u64(&apply->in);
     uint64_t epoch = myco_read_u64(&apply->in), sequence = myco_read_u64(&apply->in);
     struct myco_slice definitions = myco_read_slice(&apply->in);
+    uint64_t skipped_ids = myco_read_left(&apply->in) ? myco_read_u64(&apply->in) : 0;
     if (apply->in.failed || !cluster_id) return myco__reject(apply, MYCO_EINVAL, "malformed");
     if (state->cluster)
         return myco__reject(apply, MYCO_EEXISTS, "the cluster is already bootstrapped");
@@ -228,9 +234,11 @@ static int apply_cluster_init(struct myco__apply_context *apply)
     memcpy(state->cluster_name, name, sizeof name);
     if (state->events.on_cluster) state->events.on_cluster(state->events.data);
     apply->in = myco_reader(definitions.data, definitions.size);
+    state->next_septum_id += skipped_ids;
     if (!definitions.size) return 0;
     myco__security_begin_restore(apply);
     restore_septa(apply, &apply->in);
+    state->next_septum_id += skipped_ids;
     struct myco_features features = {0};
     while (myco_read_left(&apply->in) && !apply->in.failed)
         if (!myco__septa_restore(apply) && !myco__streams_restore_from_backup(apply) &&

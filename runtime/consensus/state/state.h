@@ -381,6 +381,8 @@ void myco_command_begin(
 /* Writes INIT. After a restore, `definitions` are from the manifest (`epoch`, `sequence`). */
 void myco_command_init(struct myco_buf *out, uint64_t cluster, const char *name, uint32_t lease_ms,
     uint64_t incarnation, uint64_t epoch, uint64_t sequence, struct myco_slice definitions);
+/* Follows myco_command_init() in diskless mode. The new cluster never uses the next `count` IDs. */
+void myco_command_init_skip_septum_ids(struct myco_buf *out, uint64_t count);
 /* For raft/quorum_loss_recovery.c: removes the lost members and starts a new incarnation, bypassing
  * the log. */
 void myco_state_recover(struct myco_state *state, const uint64_t *lost, size_t count);

@@ -30,6 +30,8 @@ static bool is_backup_idle(struct myco_core *core)
 static void on_septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
     core_backup_invalidate_plans(core, septum->id);
+    /* Hosts outlive a restore in diskless mode, and their handles need their septa. */
+    if (core->options.store_lease_ms) core_backup_request_manifest(core);
 }
 
 static void on_policy_changed(

@@ -5,6 +5,10 @@
 void core_fail_node_permanently(struct myco_core *core, int status, const char *message)
 {
     if (core->failed) return;
+    if (core->options.store_lease_ms && core->joined && status == MYCO_EDENIED) {
+        core->is_expelled = true;
+        return;
+    }
     MYCO_ERROR(core->env->log, "nodosum", "this node has stopped participating in the cluster",
         "reason=\"%s\"", message);
     core->failed = true;

@@ -110,6 +110,7 @@ struct myco_core {
     struct myco_map replicas; /* journal stream ID → struct core_replica (shards/replicas.h) */
     struct myco_list active_replicas; /* Replicas with work to do (shards/active_replicas.h). */
     bool joined, ready, leaving, failed;
+    bool is_expelled; /* In diskless mode: the cluster rejects this node, which needs a new ID. */
     bool is_cluster_id_committed; /* The Raft log has confirmed the ID of this node's cluster. */
     char unformed_message[256];   /* The error of core_check_formed(). */
     enum core_leave_stage leave_stage;

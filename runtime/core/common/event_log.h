@@ -50,6 +50,8 @@ struct myco_env;
  * - node.recovered: This node's event-loop lag is back to normal.
  * - node.rejoined: This node found that its own data was corrupt, and rejoined the cluster as a new
  *   member.
+ * - node.reset: In diskless mode, this node discarded its data and continues as a new member. The
+ *   field `reason` gives the cause.
  * - disk.hung: This node's disk has stopped completing writes, so other nodes take over its
  *   work.
  * - disk.recovered: This node's disk, which had hung, is completing writes again.
@@ -57,8 +59,8 @@ struct myco_env;
  *   has made no progress for a minute.
  * - control.resumed: A control loop is no longer stalled.
  * - hyphae.moved: One or more shards of a septum got a new primary node.
- * - hyphae.loss_accepted: An operator accepted data loss to make lost shards of a septum available
- *   again.
+ * - hyphae.loss_accepted: An operator, or diskless mode, accepted data loss to make lost shards of a
+ *   septum available again.
  * - septum.created: A septum was created.
  * - septum.deleted: A septum was deleted.
  * - septum.differs: A program opened an existing septum and requested different options. The septum
@@ -73,6 +75,8 @@ struct myco_env;
  *   the cluster.
  * - store.away: This node's uploads to the object store are failing.
  * - store.back: The object store is reachable again.
+ * - store.restored: In diskless mode, the cluster failed and was restored from the object store. The
+ *   field `backup_ms` is the Unix time of the last upload.
  * - keys.rotated: The keys that encrypt gossip (membership) messages changed.
  * - workflow.started: A workflow started.
  * - workflow.stopped: A workflow stopped.
@@ -105,6 +109,7 @@ struct myco_env;
     X(NODE_SLOW, "node.slow", WARN, "hypha", EVENTS_LEASE)                                         \
     X(NODE_RECOVERED, "node.recovered", INFO, "hypha", EVENTS_LEASE)                               \
     X(NODE_REJOINED, "node.rejoined", WARN, "hypha", EVENTS_MEMBER)                                \
+    X(NODE_RESET, "node.reset", WARN, "hypha", EVENTS_MEMBER)                                      \
     X(CONTROL_STALLED, "control.stalled", WARN, "nodosum", EVENTS_CLUSTER)                         \
     X(CONTROL_RESUMED, "control.resumed", INFO, "nodosum", EVENTS_CLUSTER)                         \
     X(HYPHAE_MOVED, "hyphae.moved", INFO, "mycel", EVENTS_HYPHA)                                   \
@@ -119,6 +124,7 @@ struct myco_env;
     X(FEATURE_ACTIVATED, "feature.activated", DEBUG, "nodosum", EVENTS_CLUSTER)                    \
     X(STORE_AWAY, "store.away", WARN, "mycel", EVENTS_HYPHA)                                       \
     X(STORE_BACK, "store.back", INFO, "mycel", EVENTS_HYPHA)                                       \
+    X(STORE_RESTORED, "store.restored", WARN, "mycel", EVENTS_HYPHA)                               \
     X(KEYS_ROTATED, "keys.rotated", INFO, "gossip", EVENTS_CLUSTER)                                \
     X(WORKFLOW_STARTED, "workflow.started", INFO, "workflow", EVENTS_WORKFLOW)                     \
     X(WORKFLOW_STOPPED, "workflow.stopped", INFO, "workflow", EVENTS_WORKFLOW)                     \

@@ -21,6 +21,15 @@ struct myco_identity {
     uint64_t cluster_name_hash; /* hash of the cluster's name */
 };
 
+/* What a node in diskless mode has seen of the store's lease (object_store/store_lease.h). A core
+ * inherits this from the one that it replaces. Times are on the node's own clock. */
+struct myco_store_silence {
+    uint64_t signature, since_ns; /* A hash of the lease objects, and when it was first seen. */
+    uint64_t claimed, claimed_ns; /* The highest claimed incarnation, and when it was first seen. */
+    uint64_t listed_ns;
+    uint64_t own_incarnation; /* That of the replaced core's cluster, or 0. */
+};
+
 struct myco_core_options {
     struct myco_env *env;
     struct myco_disk *disk;          /* The data directory. */
@@ -56,6 +65,8 @@ struct myco_core_options {
     void (*trim_memory)(void);
     uint32_t script_ms, script_size_max; /* See struct myco_options. */
     uint64_t shutdown_upload_ms;         /* Likewise. */
+    uint32_t store_lease_ms;             /* If not 0, the node is in diskless mode. */
+    struct myco_store_silence store_silence;
 };
 
 struct myco_core_events {
@@ -76,4 +87,6 @@ struct myco_core_events {
     void (*on_keys_wanted)(const struct myco_addr *addr, void *data);
     /* Reports the cluster's current gossip keys, which are valid during the call. May be NULL. */
     void (*on_keys)(const struct myco_keys *keys, void *data);
+    /* In diskless mode, asks the owner to replace this core by one with an empty disk. */
+    void (*on_obsolete)(const struct myco_store_silence *silence, void *data);
 };

@@ -8,6 +8,8 @@
 #include "core/inspect/inspect_internal.h"
 #include "core/inspect/status.h"
 #include "core/member/member.h"
+#include "core/object_store/store_lease.h"
+#include <stdio.h>
 
 static struct observed_septum *get_or_add_septum(
     struct myco_core *core, const struct myco_septum_record *septum)
@@ -132,6 +134,17 @@ void events_on_accepted_loss(struct myco_core *core, const struct myco_septum_re
     event_add_number(&event, "count", count);
     event_add_text(&event, "node", core_node_name(core, node));
     event_add_text(&event, "reason", reason);
+    if (core->options.store_lease_ms) {
+        struct core_store_lease *lease = core_store_lease(core);
+        snprintf(lease->loss_report, sizeof lease->loss_report,
+            "%u %s of %s lost all replicas. The writes since the last upload are lost, but none "
+            "that "
+            "was acknowledged at level=object",
+            count, count == 1 ? "shard" : "shards", septum->name);
+        lease->loss_ms = core->env->ops->wall_ms(core->env);
+        event_log_emit(core->event_log, &event, "%s", lease->loss_report);
+        return;
+    }
     event_log_emit(core->event_log, &event,
         "%u %s of %s resumed without the last in-sync replicas; an operator accepted the data loss "
         "on node %s: %s",

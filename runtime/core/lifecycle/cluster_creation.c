@@ -1,6 +1,9 @@
 /* Creates a cluster: its first Raft leader submits INIT, for an empty cluster or for the backup in
  * the object store. If the store cannot exclude concurrent writers, a new node fails before it
- * holds any data, whereas an existing cluster continues without the store and reports that. */
+ * holds any data, whereas an existing cluster continues without the store and reports that.
+ *
+ * In diskless mode, there is no Raft group at first. Any new node may claim the store, and the one
+ * that succeeds forms the group alone, once the previous cluster's lease has expired. */
 #include <stdio.h>
 #include <string.h>
 
@@ -9,10 +12,12 @@
 #include "core/backup/backup.h"
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/store_lease.h"
 #include "object/chain.h"
 
 /* A follower's wait before it checks why no cluster is forming. */
 #define FOLLOWER_STORE_CHECK_DELAY_MS 5000
+#define INIT_TIMEOUT_MS               10000
 
 struct core_bootstrap {
     struct myco_core *core;
@@ -21,6 +26,7 @@ struct core_bootstrap {
     /* This node's Raft term when the bootstrap began. A later leader claims a higher
      * incarnation. */
     uint64_t term;
+    bool awaits_old_leases;
     bool inspects_only; /* This node is a follower, and only checks why the leader is stuck. */
 };
 
@@ -28,6 +34,8 @@ static void end_bootstrap(struct core_bootstrap *bootstrap, bool retry)
 {
     struct myco_core *core = bootstrap->core;
     core->lifecycle->bootstrap_requested = !retry;
+    if (core_store_lease(core)->claimed_incarnation && !core->member->is_founder)
+        core_store_lease_set_claim(core, 0);
     core->lifecycle->bootstrap_attempt_ms = myco_now_ms(core->env);
     core->lifecycle->bootstrap = NULL;
     core_backup_free_chain_later(core, bootstrap->chain); /* Its callback may be running. */
@@ -54,7 +62,36 @@ static void submit_cluster_init(
         manifest ? myco_buf_as_slice(&manifest->definitions) : myco_bytes(NULL, 0);
     myco_command_init(&body, cluster_id, core->cluster, core->options.lease_ms, incarnation,
         manifest ? manifest->epoch : 0, manifest ? manifest->sequence : 0, definitions);
-    myco_commands_submit(core->commands, MYCO_COMMAND_INIT, &body, 10000, NULL, NULL);
+    /* Hosts may still have handles of septa that the backup lacks, so those IDs are not reused. */
+    if (core_store_previous_owner_failed(core))
+        myco_command_init_skip_septum_ids(
+            &body, MYCO_SEPTA_MAX * (incarnation - (manifest ? manifest->incarnation : 1)));
+    myco_commands_submit(core->commands, MYCO_COMMAND_INIT, &body,
+        core->options.store_lease_ms ? UINT32_MAX : INIT_TIMEOUT_MS, NULL, NULL);
+}
+
+/* Returns whether this node may submit INIT. In diskless mode, first forms the Raft group. */
+static bool prepare_init(
+    const struct core_bootstrap *bootstrap, const struct myco_manifest *manifest)
+{
+    struct myco_core *core = bootstrap->core;
+    struct core_store_lease *lease = core_store_lease(core);
+    struct myco_raft_server self = {core->identity.id, MYCO_ROLE_VOTER};
+    struct myco_err err;
+    if (!core->options.store_lease_ms)
+        return myco_raft_log_can_grant_leases(core->log) && !core->state->cluster;
+    if (!core_diskless_may_found(core) || lease->claimed_incarnation != bootstrap->incarnation)
+        return false;
+    if (myco_raft_log_bootstrap(core->log, &self, 1, &err)) {
+        core_fail_node_permanently(core, err.code, err.message);
+        return false;
+    }
+    core_cluster_id_on_formed(core);
+    if (core_store_previous_owner_failed(core)) {
+        lease->owner.takeover_ms = core->env->ops->wall_ms(core->env);
+        lease->owner.backup_ms = manifest ? manifest->written_at_ms : 0;
+    }
+    return true;
 }
 
 static void on_store_probed(int status, const char *message, void *data)
@@ -119,7 +156,7 @@ static void on_backup_chain_taken_over(
         core_fail_node_permanently(core, status, message);
     } else if (status) {
         report_failure(core, status, message);
-    } else if (myco_raft_log_can_grant_leases(core->log) && !core->state->cluster) {
+    } else if (prepare_init(bootstrap, manifest)) {
         if (manifest)
             MYCO_INFO(core->env->log, "mycel",
                 "restoring from the object store: the new cluster starts from the backup",
@@ -134,7 +171,25 @@ static void on_backup_chain_taken_over(
 static bool is_still_leader(const struct core_bootstrap *bootstrap)
 {
     const struct myco_raft_log *log = bootstrap->core->log;
+    if (bootstrap->core->options.store_lease_ms) return core_diskless_may_found(bootstrap->core);
     return myco_raft_log_can_grant_leases(log) && myco_raft_log_term(log) == bootstrap->term;
+}
+
+static void take_over_backup(struct core_bootstrap *bootstrap)
+{
+    myco_chain_take_over(bootstrap->chain, MYCO_EPOCH(bootstrap->incarnation, 0),
+        on_backup_chain_taken_over, bootstrap);
+}
+
+static void await_old_leases(struct core_bootstrap *bootstrap)
+{
+    const struct core_store_lease *lease = core_store_lease(bootstrap->core);
+    if (!is_still_leader(bootstrap) || lease->claimed_incarnation != bootstrap->incarnation) {
+        end_bootstrap(bootstrap, true);
+    } else if (lease->has_expired) {
+        bootstrap->awaits_old_leases = false;
+        take_over_backup(bootstrap);
+    }
 }
 
 static void on_leadership_confirmed(const struct myco_command_result *result, void *data)
@@ -144,8 +199,7 @@ static void on_leadership_confirmed(const struct myco_command_result *result, vo
     if (result->status || !is_still_leader(bootstrap))
         end_bootstrap(bootstrap, true);
     else
-        myco_chain_take_over(bootstrap->chain, MYCO_EPOCH(bootstrap->incarnation, 0),
-            on_backup_chain_taken_over, bootstrap);
+        take_over_backup(bootstrap);
 }
 
 /* The store can be slow, so another node may lead by now, with a lower incarnation. Taking over the
@@ -165,6 +219,11 @@ static void on_incarnation_claimed(
         return;
     }
     bootstrap->incarnation = manifest->incarnation;
+    if (bootstrap->core->options.store_lease_ms && is_still_leader(bootstrap)) {
+        bootstrap->awaits_old_leases = true;
+        core_diskless_begin_founding(bootstrap->core, bootstrap->incarnation);
+        return;
+    }
     if (!is_still_leader(bootstrap) ||
         myco_commands_submit(bootstrap->core->commands, MYCO_COMMAND_BARRIER, &body, 10000,
             on_leadership_confirmed, bootstrap->core))
@@ -245,8 +304,12 @@ void core_bootstrap_advance(struct myco_core *core)
     if (core->failed || core->state->cluster || start_object_store_check(core)) return;
     struct core_lifecycle *lifecycle = core->lifecycle;
     uint64_t now_ms = myco_now_ms(core->env), attempt_ms = lifecycle->bootstrap_attempt_ms;
+    if (lifecycle->bootstrap && lifecycle->bootstrap->awaits_old_leases)
+        await_old_leases(lifecycle->bootstrap);
     if (lifecycle->bootstrap) return;
-    if (!myco_raft_log_can_grant_leases(core->log)) {
+    if (core->options.store_lease_ms) {
+        if (!core_diskless_may_found(core) || !core_store_lease(core)->has_expired) return;
+    } else if (!myco_raft_log_can_grant_leases(core->log)) {
         if (core->options.store && myco_commands_leader(core->commands) &&
             now_ms >= core->started_ms + FOLLOWER_STORE_CHECK_DELAY_MS &&
             now_ms >= attempt_ms + FOLLOWER_STORE_CHECK_DELAY_MS)

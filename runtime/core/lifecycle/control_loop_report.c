@@ -17,6 +17,8 @@ static const char *const loop_names[MYCO_LOOP_COUNT] = {
 #undef X
 };
 
+#define DISKLESS_DEAD_SERVER_MS 1000
+
 void core_controller_start(struct myco_core *core)
 {
     struct myco_controller_options options = {.env = core->env,
@@ -37,6 +39,10 @@ void core_controller_start(struct myco_core *core)
         .peer_features = core_peer_features,
         .fitness = core_member_placement_fitness,
         .data = core};
+    if (core->options.store_lease_ms) { /* A dead instance does not return. */
+        options.dead_server_ms = options.dead_voter_ms = DISKLESS_DEAD_SERVER_MS;
+        options.readiness_awaits_voters = true;
+    }
     core->controller = myco_controller_new(&options);
 }
 

@@ -26,6 +26,7 @@
 #include "core/election/election.h"
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/store_lease.h"
 #include "core/object_store/uploads.h"
 #include "core/replication/replication.h"
 #include "core/schedule/schedule.h"
@@ -69,8 +70,9 @@ static void on_journal_closed(void *data)
     if (on_left) on_left(core->lifecycle->on_left_data);
 }
 
-static void close_journal(struct myco_core *core)
+static void close_journal(void *data)
 {
+    struct myco_core *core = data;
     struct myco_journal *journal = core->journal;
     core_snapshots_stop(core);
     core->journal = NULL;
@@ -81,38 +83,10 @@ static void close_journal(struct myco_core *core)
         on_journal_closed(core);
 }
 
-/* Records that a peer is stopping, so that a shutdown of all nodes can be recognised. Nothing is
- * handed over then, because the shards would only circulate among the leaving nodes. */
-
-void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation)
-{
-    if (core->joined)
-        myco_state_prune_node_map(core->state, &core->lifecycle->leave.stopping_peers);
-    myco_free(myco_map_put(
-        &core->lifecycle->leave.stopping_peers, id, myco_memdup(&generation, sizeof generation)));
-}
-
-/* Returns whether the member is shutting down or has shut down, and has not restarted since. */
-static bool has_stopped(struct myco_core *core, uint64_t id)
-{
-    const struct myco_member_record *record = myco_state_member(core->state, id);
-    const struct myco_member *member = myco_swim_get(core->swim, id);
-    const uint64_t *stop_generation = myco_map_get(&core->lifecycle->leave.stopping_peers, id);
-    const struct core_peer *peer = myco_map_get(&core->peers, id);
-    uint64_t generation = member ? member->generation : 0;
-    if (id == core->identity.id) return true;
-    if (peer && peer->generation > generation) /* It restarted, and gossip does not know yet. */
-        generation = peer->generation;
-    else if (member && member->state == MYCO_MEMBER_LEFT)
-        return true;
-    return (stop_generation && *stop_generation >= generation) ||
-           (record && record->has_left && record->generation >= generation);
-}
-
 static bool is_active_member(struct myco_core *core, uint64_t id)
 {
     return myco_state_member(core->state, id) && myco_swim_get(core->swim, id) &&
-           core_peer_is_up(core, id) && !has_stopped(core, id);
+           core_peer_is_up(core, id) && !core_member_has_stopped(core, id);
 }
 
 /* A transient (short-lived) member can take over only if it votes or this node is transient too. */
@@ -147,7 +121,7 @@ static bool may_member_reconnect(struct myco_core *core)
 {
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
         if (core_member_is_running(core, record->id) && !core_peer_is_up(core, record->id) &&
-            !has_stopped(core, record->id))
+            !core_member_has_stopped(core, record->id))
             return true;
     return false;
 }
@@ -163,12 +137,13 @@ static bool is_cluster_stopping(struct myco_core *core)
     for (size_t i = 0; i < server_count; i++) {
         if (servers[i].role != MYCO_ROLE_VOTER) continue;
         voter_count++;
-        vanished += !has_stopped(core, servers[i].id);
+        vanished += !core_member_has_stopped(core, servers[i].id);
     }
     if (voter_count) return vanished * 2 < voter_count;
     /* This node does not know the voters (it is not in the Raft group), so check all members. */
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
-        if (!has_stopped(core, record->id) && !is_active_member(core, record->id)) return false;
+        if (!core_member_has_stopped(core, record->id) && !is_active_member(core, record->id))
+            return false;
     return true;
 }
 
@@ -360,8 +335,8 @@ static void report_lost_write_behind(struct myco_core *core)
 static bool is_last_uploader(struct myco_core *core, const struct myco_replica_set *set)
 {
     if (has_staying_replica(core, set)) return false;
-    return set->primary == core->identity.id ||
-           (myco_set_has_in_sync(set, core->identity.id, 0) && !has_stopped(core, set->primary));
+    return set->primary == core->identity.id || (myco_set_has_in_sync(set, core->identity.id, 0) &&
+                                                    !core_member_has_stopped(core, set->primary));
 }
 
 static void report_incomplete_backup(struct myco_core *core)
@@ -413,7 +388,11 @@ static void finish_leave(struct myco_core *core)
     record_lost_files_error(core);
     transfer_raft_leadership(core);
     if (!core_member_has_failed(core)) myco_swim_leave(core->swim); /* Else it is declared dead. */
-    close_journal(core);
+    /* Otherwise the store's lease expires, and the next cluster reports the possible loss. */
+    if (core_all_members_have_stopped(core) && !core->lifecycle->leave.result.code)
+        core_store_lease_release(core, close_journal, core);
+    else
+        close_journal(core);
 }
 
 /* Returns whether this node is still a voter, and if so hands over any Raft leadership. A stopped
@@ -469,7 +448,8 @@ static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
     uint64_t id;
     if (myco_now_ms(core->env) >= core->lifecycle->leave.upload_deadline_ms) return false;
     for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));)
-        if (has_stopped(core, id) ? is_last && !peer->is_leaving : peer->is_flushing) return true;
+        if (core_member_has_stopped(core, id) ? is_last && !peer->is_leaving : peer->is_flushing)
+            return true;
     return false;
 }
 

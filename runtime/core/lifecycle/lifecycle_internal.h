@@ -1,6 +1,7 @@
 /* The private state and functions of the lifecycle component. */
 #pragma once
 
+#include "core/lifecycle/diskless.h"
 #include "core/lifecycle/lifecycle.h"
 #include "core/member/member_state.h"
 
@@ -45,6 +46,7 @@ struct core_lifecycle {
     bool must_repeat_join;      /* The cluster may have removed or forgotten this node. */
     uint64_t repeat_join_at_ms; /* When to repeat the JOIN, unless a leader is known by then. */
     struct core_graceful_leave leave;
+    struct core_diskless diskless;
     struct myco_journal *closing_journal; /* Shutdown ends once this journal has closed. */
     void (*on_left)(void *data);
     void *on_left_data;
@@ -65,11 +67,15 @@ void core_announce_leaving(struct myco_core *core);
 void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer);
 bool core_peers_stopped_requests(struct myco_core *core); /* No peer will send further requests. */
 void core_readiness_close(struct myco_core *core);
+void core_readiness_take_waiters(struct myco_core *core, struct myco_core *old);
 /* Returns whether a fatal error stopped this node while the cluster still counts it as a member. */
 bool core_member_has_failed(const struct myco_core *core);
 void core_leave_open(struct myco_core *core);
 void core_leave_close(struct myco_core *core); /* The callback of myco_core_leave() will not run. */
 void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation);
+/* Returns whether the member is shutting down or has shut down, and has not restarted since. */
+bool core_member_has_stopped(struct myco_core *core, uint64_t id);
+bool core_all_members_have_stopped(struct myco_core *core);
 void core_labels_tick(struct myco_core *core);
 void core_activation_waiters_poll(struct myco_core *core, bool is_closing);
 void core_control_loops_tick(struct myco_core *core);

@@ -40,6 +40,7 @@ void core_gossip_update_meta(struct myco_core *core)
         .disk_full = core_disk_space(core)->is_full,
         .memory_pressure = core_memory_gossip_level(core),
         .is_embedded = core->options.is_embedded,
+        .is_diskless = core->options.store_lease_ms != 0,
         .lacks_engine = core_engine_error(core) != NULL,
         .seeks_segments = core_handover_seeks_segments(core),
         .is_drained = core_handover_is_drained(core),

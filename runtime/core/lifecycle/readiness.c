@@ -1,7 +1,9 @@
 /* Decides when a starting node is ready: the leader has assigned shards to it, and all replicas of
  * all shards are in sync. If shards have at least two copies, a rolling restart that waits for each
  * node to be ready thus loses nothing. A shard that no node can serve is ignored, because waiting
- * cannot restore it. Readiness is reported once, and later failures do not revoke it. */
+ * cannot restore it. Readiness is reported once, and later failures do not revoke it.
+ *
+ * In diskless mode, waiting does restore such a shard, and the leader also waits for the voters. */
 #include <stdio.h>
 
 #include "core/lifecycle/lifecycle_internal.h"
@@ -12,9 +14,22 @@
 #define STALLED_AFTER_MS 3000 /* A leader of this version resends missing entries sooner. */
 #define LOG_INTERVAL_MS  5000 /* Between log messages about why the node is not ready. */
 
+/* Gossip may not know yet that the node which this one replaces has crashed. */
+static bool are_targets_connected(struct myco_core *core, const struct myco_shard_record *shard)
+{
+    for (uint8_t i = 0; i < shard->target_count; i++)
+        if (shard->target_nodes[i] != core->identity.id &&
+            !core_peer_is_up(core, shard->target_nodes[i]))
+            return false;
+    return true;
+}
+
 static bool is_fully_replicated(struct myco_core *core, const struct myco_shard_record *shard)
 {
-    if (shard->from_store || core_replica_set_is_unreachable(core, &shard->set)) return true;
+    bool is_unavailable = shard->from_store || core_replica_set_is_unreachable(core, &shard->set);
+    if (core->options.store_lease_ms && (is_unavailable || !are_targets_connected(core, shard)))
+        return false;
+    if (is_unavailable) return true;
     if (myco_shard_is_incomplete(shard)) return true;
     for (uint8_t i = 0; i < shard->target_count; i++)
         if (!myco_set_has_in_sync(&shard->set, shard->target_nodes[i], 0)) return false;
@@ -95,7 +110,9 @@ static void find_unready_reason(struct myco_core *core, char *reason, size_t siz
         if (!core_store_describe_problem(core, reason, size))
             snprintf(reason, size, "the new cluster has not begun its backup in the object store");
     } else if (!was_included_in_placement(core)) {
-        snprintf(reason, size, "the leader has not assigned shards to this node yet");
+        snprintf(reason, size, "the leader has not assigned %s yet",
+            core->options.store_lease_ms ? "votes and shards to the running nodes"
+                                         : "shards to this node");
     } else if (!core_compare_blocks_readiness(core, reason, size) &&
                !core_disk_or_lease_prevents_serving(core, reason, size) &&
                !core_indexing_blocks_readiness(core, reason, size)) {
@@ -142,7 +159,8 @@ static unsigned count_current_members(const struct myco_core *core)
 void core_update_readiness(struct myco_core *core)
 {
     char reason[400];
-    if (!core->ready && core->member->is_founder && core_store_is_taken_over(core))
+    if (!core->ready && core->member->is_founder && core_store_is_taken_over(core) &&
+        !core->options.store_lease_ms)
         core_fail_node_permanently(core, MYCO_EBUSY,
             "cannot form a new cluster: another cluster has taken the object store meanwhile. "
             "Delete this node's data directory, then start it with --join or another --store");
@@ -224,6 +242,13 @@ void myco_core_wait_ready(
     myco_list_append(&core->lifecycle->readiness_waiters, &waiter->link);
     bool is_decided = core->ready || core->failed;
     if (is_decided || timeout_ms) myco_timer_start(&waiter->timer, is_decided ? 0 : timeout_ms, 0);
+}
+
+void core_readiness_take_waiters(struct myco_core *core, struct myco_core *old)
+{
+    MYCO_LIST_EACH (item, &old->lifecycle->readiness_waiters)
+        MYCO_CONTAINER(item, struct ready_waiter, link)->core = core;
+    myco_list_move_all(&core->lifecycle->readiness_waiters, &old->lifecycle->readiness_waiters);
 }
 
 void core_readiness_close(struct myco_core *core)

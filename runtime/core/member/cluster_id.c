@@ -8,6 +8,8 @@
  * 4. The first ID that it sees in gossip. This is stored in the file `cluster`, so that a node that
  *    stops between joining and receiving the log does not join another cluster.
  *
+ * In diskless mode, the lease object in the store takes the place of gossip (lifecycle/diskless.c).
+ *
  * A member with another ID is not admitted, dialled or listened to, and each foreign cluster is
  * logged once. Both clusters may admit a new node without an ID. The one that it does not choose
  * drops it when it announces its choice. */
@@ -90,7 +92,7 @@ int core_cluster_id_open(struct myco_core *core, struct myco_err *err)
 static bool may_choose_cluster(struct myco_core *core)
 {
     return !core->state->cluster && !core->member->own_cluster.is_bootstrapped &&
-           !core->options.required_cluster_id;
+           !core->options.required_cluster_id && !core->options.store_lease_ms;
 }
 
 /* Returns whether to give up the cluster chosen to join: it seems dead, and no JOIN was sent. */
@@ -157,7 +159,7 @@ static void record_foreign_node(
 {
     struct myco_map *nodes = &core->member->own_cluster.other_cluster_nodes;
     uint64_t *generation = myco_map_get(nodes, member->id);
-    report_foreign_cluster(core, member, cluster);
+    if (!core->options.store_lease_ms) report_foreign_cluster(core, member, cluster);
     MYCO_METRIC_ADD(core->env->metrics, FOREIGN_REFUSED, 1);
     if (!generation && nodes->count < FOREIGN_NODES_MAX)
         myco_map_put(nodes, member->id, generation = myco_alloc(sizeof *generation));
@@ -175,6 +177,9 @@ bool core_cluster_admits_member(const struct myco_member *member, void *data)
     /* A client node may outlive its cluster, so it is no evidence that a cluster exists. */
     if (myco_generation_is_client(member->generation))
         return !meta.cluster || meta.cluster == own_cluster->id;
+    if (core->options.store_lease_ms)
+        return own_cluster->id && !foreign_generation &&
+               (!meta.cluster || meta.cluster == own_cluster->id);
     /* Gossip without a cluster ID may be stale: reject a known foreign node until it restarts. */
     if (!meta.cluster) return !foreign_generation || *foreign_generation < member->generation;
     bool is_live = member->state <= MYCO_MEMBER_SUSPECT;

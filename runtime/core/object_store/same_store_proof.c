@@ -373,6 +373,7 @@ void core_store_proof_open(struct myco_core *core)
     struct core_store *store = core->store_check = myco_alloc(sizeof *store);
     store->core = core;
     store_heartbeat_open(store);
+    store->lease.silence = core->options.store_silence;
     if (!core->options.store) return;
     store->chain = myco_chain_new(core->options.store);
 }

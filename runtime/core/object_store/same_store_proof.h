@@ -11,6 +11,7 @@
  *   store_heartbeat.c       An idle manifest writer rewrites the marker, as a heartbeat.
  *   store_takeover_wait.c   A new cluster takes a store over only if that heartbeat has stopped.
  *   stale_data_directory.c  A restarted node checks that its data is not older than the backup.
+ *   store_lease.c           In diskless mode, the cluster owns the store only while it renews a lease.
  *   store_claim_and_release.c  `pulse backup claim` and `pulse backup release`.
  *   store_status.c          The status for `pulse doctor`, the metrics and error messages. */
 #pragma once
@@ -67,6 +68,9 @@ bool core_store_awaits_first_writer(const struct myco_core *core);
  * `manifest`. Call it after core_store_has_no_live_owner(). */
 bool core_store_had_newer_manifest(
     const struct myco_core *core, const struct myco_manifest *manifest);
+/* Returns whether the previous cluster ended with its lease on the store expiring, and so may have
+ * lost writes. Call it after core_store_has_no_live_owner(). */
+bool core_store_previous_owner_failed(const struct myco_core *core);
 /* Records that this node proposes the new cluster, so its object store needs no verification. */
 void core_store_on_bootstrap(struct myco_core *core, uint64_t cluster);
 

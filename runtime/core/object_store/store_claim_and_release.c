@@ -100,6 +100,8 @@ static int check_can_claim_store(struct myco_core *core, struct myco_err *err)
     const char *loading_septum = backup_name_of_septum_being_loaded(core);
     if (!core_backup_store(core))
         return myco_err(err, MYCO_EINVAL, "this node has no object store: start it with --store");
+    if (core->options.store_lease_ms)
+        return myco_err(err, MYCO_ENOTSUP, "in diskless mode, the cluster does that automatically");
     if (!core->joined)
         return myco_err(err, MYCO_EUNAVAILABLE, "this node has not joined a cluster yet");
     if (!myco_state_feature(core->state, MYCO_FEATURE_STORE_IDENTITY))
@@ -134,6 +136,11 @@ void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_c
 void core_store_release(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct myco_buf body = {0};
+    if (core->options.store_lease_ms) {
+        core_call_back_with_error(
+            MYCO_ENOTSUP, "cannot release the object store: diskless mode depends on it", cb, data);
+        return;
+    }
     myco_command_store(&body, MYCO_STORE_RELEASE, 0);
     myco_core_submit(core, MYCO_COMMAND_STORE, &body, timeout_ms, cb, data);
 }

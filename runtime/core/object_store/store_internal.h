@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/object_store/store_lease.h"
 #include "object/cluster_marker.h"
 
 #define STORE_RETRY_MS           1000
@@ -119,13 +120,14 @@ struct core_store {
     uint64_t proposed_cluster;    /* The ID of the new cluster that this node has proposed, or 0. */
     uint64_t writer_epoch;        /* The manifest writer's epoch at the last tick. */
     uint64_t next_check_ms, backoff_ms, last_contact_ms, unconfirmed_since_ms;
-    struct store_failure_streak read_failure, write_failure;
+    struct store_failure_streak read_failure, write_failure, lease_failure;
 
     struct store_verifier_search search;
     struct store_identity_check run;
     struct store_admission_state admission;
     struct store_heartbeat heartbeat;
     struct store_takeover_wait vacancy;
+    struct core_store_lease lease;
     struct store_rollback_check rollback;
     struct store_rejected_node rejected[STORE_REJECTED_NODES_MAX];
     uint32_t rejected_count, proofs_in_flight;

@@ -59,8 +59,8 @@ static const char *persistent_error(const struct core_store *store)
     const struct core_backup_progress *uploads = store->core->uploads;
     const struct store_identity_check *run = &store->run;
     uint64_t now_ms = myco_now_ms(store->core->env);
-    const struct store_failure_streak *failures[] = {
-        &store->write_failure, &store->read_failure, &store->rollback.read_failure};
+    const struct store_failure_streak *failures[] = {&store->write_failure, &store->read_failure,
+        &store->rollback.read_failure, &store->lease_failure};
     for (size_t i = 0; i < sizeof failures / sizeof *failures; i++)
         if (failures[i]->since_ms && now_ms >= failures[i]->since_ms + BACKUP_UNREACHABLE_MS)
             return failures[i]->message;
@@ -126,6 +126,7 @@ bool core_store_describe_problem(struct myco_core *core, char *reason, size_t si
             "object store");
         break;
     default:
+        if (core_store_lease_describe_wait(core, reason, size)) return true;
         if (!store->vacancy.waiting || core->state->cluster) return false;
         myco_text_copy(reason, size,
             "another cluster used this object store before; waiting to confirm that it has "
@@ -171,7 +172,10 @@ void core_store_pack_status(struct myco_core *core, unsigned extra_fields, msgpa
     char reason[200] = "";
     if (!core_store_describe_problem(core, reason, sizeof reason) && core_backup_store(core))
         backup_are_uploads_blocked(core, reason, sizeof reason);
-    msgpack_pack_map(pack, 6 + extra_fields);
+    msgpack_pack_map(pack, 9 + extra_fields);
+    myco_pack_key_u64(pack, "lease_ms", core->options.store_lease_ms);
+    myco_pack_key_str(pack, "loss", store->lease.loss_report);
+    myco_pack_key_u64(pack, "loss_ms", store->lease.loss_ms);
     myco_pack_key_str(pack, "state", store_status_name(store));
     myco_pack_key_str(pack, "reason", reason);
     myco_pack_key_bool(pack, "bound", core->state->store.bound_incarnation != 0);

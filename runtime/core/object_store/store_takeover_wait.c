@@ -15,9 +15,9 @@
 
 #include "base/hash.h"
 #include "consensus/raft/log.h"
-#include "core/object_store/uploads.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
+#include "core/object_store/uploads.h"
 
 #define VACANT_AFTER_MS          9000
 #define VACANCY_POLL_INTERVAL_MS 500
@@ -59,6 +59,11 @@ static void refuse_store(struct core_store *store, int status, const char *messa
 
 static void on_store_used_by_live_cluster(struct core_store *store)
 {
+    if (store->core->options.store_lease_ms) { /* Waits until that cluster has stopped. */
+        store->vacancy.signature = 0;
+        end_vacancy_poll(store, VACANCY_POLL_INTERVAL_MS);
+        return;
+    }
     /* If another node has become the leader during this poll, the cluster may be our own. */
     if (store->core->state->cluster || !myco_raft_log_can_grant_leases(store->core->log)) {
         end_vacancy_poll(store, 0);
@@ -77,7 +82,10 @@ static void on_store_used_by_live_cluster(struct core_store *store)
 static void wait_for_silence(struct core_store *store)
 {
     struct store_takeover_wait *takeover = &store->vacancy;
-    if (takeover->began_ms >= takeover->last_change_ms + VACANT_AFTER_MS) {
+    const struct core_store_lease *lease = &store->lease;
+    bool has_lease_expired = lease->has_expired && lease->silence.signature &&
+                             lease->silence.claimed == takeover->claimed_incarnation;
+    if (has_lease_expired || takeover->began_ms >= takeover->last_change_ms + VACANT_AFTER_MS) {
         on_store_found_vacant(store);
         return;
     }
@@ -232,6 +240,11 @@ bool core_store_had_newer_manifest(
 {
     struct myco_chain_position position = {manifest->epoch, manifest->sequence};
     return myco_chain_position_before(position, core->store_check->vacancy.position);
+}
+
+bool core_store_previous_owner_failed(const struct myco_core *core)
+{
+    return core->store_check->lease.silence.signature != 0; /* A graceful stop deletes the lease. */
 }
 
 void core_store_on_bootstrap(struct myco_core *core, uint64_t cluster)

@@ -63,7 +63,8 @@ static void clear_if_obsolete(const struct myco_core *core, struct core_gates **
 void node_on_septa_deleted(void *data)
 {
     struct myco *node = data;
-    if (!node->core) return;
+    /* A restore adds the septa one by one, so those that are missing are not deleted. */
+    if (!node->core || node->core->applying_command_kind == MYCO_COMMAND_INIT) return;
     myco_mutex_lock(&node->mutex);
     for (struct myco_septum **link = &node->septa, *septum; (septum = *link);) {
         clear_if_obsolete(node->core, &septum->gates);

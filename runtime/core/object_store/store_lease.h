@@ -1,0 +1,58 @@
+/* In diskless mode, a cluster owns the object store as a lease. docs/internals/store-lease.md has
+ * the safety argument.
+ *
+ *     The Raft leader   PUT a new lease object, then LIST. If there is no later claim, it may grant
+ *                       node leases until one period after it began the PUT.
+ *     Any other node    While it has no leader, LIST. The lease has expired once the lease objects
+ *                       have not changed for a period.
+ *     A founder         Claims the next incarnation, and then renews like a leader. It forms its
+ *                       cluster once such a listing shows that all earlier leases have expired.
+ *
+ * This file only talks to the store. lifecycle/diskless.c acts on what it finds. */
+#pragma once
+
+#include "core/common/context.h"
+
+#define STORE_LEASE_KEY_SIZE 64
+
+/* The contents of a lease object. */
+struct core_store_owner {
+    uint64_t incarnation, cluster; /* `cluster` is 0 until the cluster has formed. */
+    struct myco_addr addr;         /* The address of its leader. */
+    /* If the previous cluster failed: the Unix times of this cluster's start, and of the backup that
+     * it started from (0 if there was none). For reports only. */
+    uint64_t takeover_ms, backup_ms;
+};
+
+struct core_store_lease {
+    struct myco_store_silence silence;
+    bool has_expired; /* The last listing showed that no other cluster can be serving. */
+    struct core_store_owner owner;
+
+    uint64_t claimed_incarnation; /* The claim with which this node is founding a cluster, or 0. */
+    uint64_t term;                /* The Raft term of the last renewal, or 0. */
+    uint32_t renewal_count;
+    char key[STORE_LEASE_KEY_SIZE]; /* The object of the last renewal, or "". */
+    uint64_t request_ms, listing_began_ns;
+    unsigned request_count;
+
+    uint64_t release_ms; /* When this node stopped granting leases in order to shut down, or 0. */
+    void (*on_released)(void *data);
+    void *release_data;
+
+    char loss_report[200]; /* The last automatic restore, for `pulse doctor`. */
+    uint64_t loss_ms;      /* Its Unix time, or 0. */
+};
+
+struct core_store_lease *core_store_lease(const struct myco_core *core);
+bool core_has_reachable_leader(struct myco_core *core); /* If not, the node polls the store. */
+/* Sends the requests that are due. Call it at each tick, and after each change of the leader. */
+void core_store_lease_advance(struct myco_core *core);
+/* Begins renewals for the cluster that this node is founding. 0 ends them. */
+void core_store_lease_set_claim(struct myco_core *core, uint64_t incarnation);
+/* Returns whether the store was claimed by a cluster that is newer than this node's. */
+bool core_store_lease_is_superseded(const struct myco_core *core);
+/* Gives up the lease at shutdown, so that the next cluster need not wait for it. */
+void core_store_lease_release(struct myco_core *core, void (*done)(void *data), void *data);
+/* Returns whether the node is waiting for the store's lease, and if so, writes why. */
+bool core_store_lease_describe_wait(const struct myco_core *core, char *reason, size_t size);

@@ -1,0 +1,438 @@
+/* `mycorrizal sim --diskless`: instances without disks start, stop and crash, alone or together,
+ * while links, hosts and the object store fail for longer than the store's lease. No operator acts.
+ * The run checks that:
+ *
+ * - no node has a lease once a newer cluster has formed, so two clusters never serve together;
+ * - every read finds each key that was acknowledged at level=object;
+ * - the epochs of an election only increase;
+ * - no node becomes ready while a node that crashed before its start has a vote or a shard;
+ * - in the end, all instances are ready, and are the only members of one cluster.
+ *
+ * A core that is obsolete is replaced by restarting its host. test_api_diskless.c covers handles. */
+#include "sim/diskless.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/invariants.h"
+#include "base/mem.h"
+#include "consensus/leader/lease.h"
+#include "core/client/client.h"
+#include "core/election/election.h"
+#include "core/lifecycle/lifecycle.h"
+#include "core/member/member.h"
+#include "core/object_store/store_lease.h"
+#include "object/object.h"
+
+#define STORE_LEASE_MS    2000
+#define CHECK_INTERVAL_MS 5
+#define WRITE_INTERVAL_MS 100
+#define KEPT_SPEC         "kind=durable level=object hyphae=4 replicas=1"
+#define SINGLE_SPEC       "kind=durable level=object hyphae=2 replicas=0"
+
+struct instance {
+    struct diskless_run *run;
+    struct sim_node *node;
+    struct myco_store_silence silence; /* For the next start, if it replaces an obsolete core. */
+    bool is_obsolete;
+    uint64_t started_ms;
+};
+
+struct diskless_run {
+    struct sim_world *world;
+    struct instance instances[SIM_NODES_MAX];
+    struct myco_map crash_times; /* Node ID → when it ended, in ms. */
+    struct myco_buf acked_keys;  /* u64 keys, whose lowest bit selects the septum. */
+    uint64_t next_key, name_count, incarnation, epoch, read_count;
+    unsigned pending_reads;
+    bool is_writing;
+};
+
+struct request {
+    struct diskless_run *run;
+    uint64_t key;
+};
+
+static size_t acked_count(const struct diskless_run *run)
+{
+    return run->acked_keys.size / sizeof(uint64_t);
+}
+
+/* ── Instances ── */
+
+static void crash(struct instance *instance, enum myco_sim_crash_kind kind)
+{
+    struct myco_sim *sim = instance->run->world->sim;
+    if (myco_sim_is_running(sim, instance->node->host))
+        myco_sim_crash_kind(sim, instance->node->host, kind);
+}
+
+static void start(struct instance *instance)
+{
+    struct myco_sim *sim = instance->run->world->sim;
+    if (myco_sim_is_running(sim, instance->node->host)) return;
+    myco_sim_disk_wipe(myco_sim_disk(sim, instance->node->host));
+    myco_sim_start(sim, instance->node->host);
+}
+
+static void replace_if_obsolete(void *data)
+{
+    struct instance *instance = data;
+    struct myco_store_silence silence = instance->silence;
+    if (!instance->is_obsolete) return;
+    crash(instance, MYCO_SIM_KILL);
+    instance->silence = silence;
+    start(instance);
+}
+
+static void on_obsolete(const struct myco_store_silence *silence, void *data)
+{
+    struct instance *instance = data;
+    struct sim_world *world = instance->run->world;
+    const struct myco_core *core = instance->node->core;
+    sim_reach(world, core_store_lease_is_superseded(core)  ? SIM_MARK_DISKLESS_SUPERSEDED
+                     : core_store_lease(core)->has_expired ? SIM_MARK_DISKLESS_NO_QUORUM
+                                                           : SIM_MARK_DISKLESS_REMOVED);
+    instance->silence = *silence;
+    instance->is_obsolete = true;
+    myco_sim_schedule(world->sim, 0, replace_if_obsolete, instance);
+}
+
+static void on_failed(int status, const char *message, void *data)
+{
+    struct instance *instance = data;
+    sim_fail(instance->run->world, "node %u failed: %s (%s)", instance->node->host, message,
+        myco_errname(status));
+}
+
+static void check_not_crashed_earlier(
+    const struct instance *instance, uint64_t id, const char *role)
+{
+    uint64_t crashed_ms = myco_map_get_u64(&instance->run->crash_times, id);
+    if (crashed_ms && crashed_ms < instance->started_ms)
+        sim_fail(instance->run->world,
+            "node %u is ready, but the crashed node %016" PRIx64 " has %s", instance->node->host,
+            id, role);
+}
+
+static void on_ready(void *data)
+{
+    const struct instance *instance = data;
+    const struct myco_core *core = instance->node->core;
+    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
+    size_t count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
+    for (size_t i = 0; i < count; i++)
+        if (servers[i].role == MYCO_ROLE_VOTER)
+            check_not_crashed_earlier(instance, servers[i].id, "a vote");
+    for (uint32_t s = 0; s < core->state->septum_count; s++) {
+        const struct myco_septum_record *septum = core->state->septa[s];
+        for (uint32_t i = 0; i < septum->options.shard_count; i++)
+            for (uint8_t t = 0; t < septum->shards[i].target_count; t++)
+                check_not_crashed_earlier(instance, septum->shards[i].target_nodes[t], "a shard");
+    }
+}
+
+static void on_election(const struct myco_election_state *state, void *data)
+{
+    struct diskless_run *run = data;
+    if (!state->held) return;
+    if (state->epoch < run->epoch)
+        sim_fail(run->world, "epoch %" PRIx64 " is held after %" PRIx64, state->epoch, run->epoch);
+    run->epoch = state->epoch;
+}
+
+static void on_host_start(struct myco_sim *sim, unsigned host, void *data)
+{
+    struct diskless_run *run = data;
+    struct instance *instance = &run->instances[host];
+    struct sim_node *node = instance->node;
+    struct myco_env *env = myco_sim_env(sim, host);
+    struct myco_err err;
+    char name[24];
+    snprintf(name, sizeof name, "i%" PRIu64, ++run->name_count);
+    instance->started_ms = myco_sim_now_ms(sim);
+    struct myco_core_options options = {.env = env,
+        .disk = myco_sim_disk(sim, host),
+        .store = myco_object_file_store_new(env, myco_sim_shared_disk(sim, host)),
+        .store_config_hash = 1,
+        .name = name,
+        .cluster = "sim",
+        .is_embedded = true,
+        .disables_idle_mode = true,
+        .store_lease_ms = STORE_LEASE_MS,
+        .store_silence = instance->silence};
+    struct myco_core_events events = {
+        .on_ready = on_ready, .on_failed = on_failed, .on_obsolete = on_obsolete, .data = instance};
+    int rc = myco_identity_load(options.disk, env, "sim", &node->identity, &err);
+    if (rc == 0 && run->world->options.lua_path)
+        rc = myco_policies_new(run->world->options.lua_path, env->log, &node->policies, &err);
+    if (node->policies) options.policy = myco_policies_engine(node->policies);
+    if (rc == 0) rc = myco_core_open(&options, &node->identity, &events, &node->core, &err);
+    if (rc == 0) {
+        struct myco_transport_events transport_events = myco_core_transport_events(node->core);
+        struct myco_addr addr = myco_sim_addr(host);
+        myco_sim_attach(sim, host, node->identity.id, node->identity.generation,
+            myco_core_features(node->core), &transport_events);
+        rc = myco_core_start(node->core, myco_sim_transport(sim, host), &addr, &err);
+    }
+    if (rc)
+        sim_fail(run->world, "node %u cannot start: %s", host, err.message);
+    else
+        myco_core_campaign(node->core, "boss", on_election, run);
+}
+
+static void on_host_crash(struct myco_sim *sim, unsigned host, void *data)
+{
+    struct diskless_run *run = data;
+    struct instance *instance = &run->instances[host];
+    struct sim_node *node = instance->node;
+    struct myco_core *core = node->core;
+    myco_map_put_u64(&run->crash_times, node->identity.id, myco_sim_now_ms(sim) + 1);
+    node->core = NULL;
+    node->is_leaving = false;
+    myco_core_free(core);
+    myco_sim_cancel_io(sim, host);
+    myco_policies_free(node->policies);
+    node->policies = NULL;
+    *instance = (struct instance){run, node};
+}
+
+static void end_if_leaving(void *data)
+{
+    struct instance *instance = data;
+    if (instance->node->is_leaving) crash(instance, MYCO_SIM_KILL);
+}
+
+static void on_left(void *data)
+{
+    struct instance *instance = data;
+    if (core_store_lease(instance->node->core)->release_ms)
+        sim_reach(instance->run->world, SIM_MARK_DISKLESS_RELEASED);
+    myco_sim_schedule(instance->run->world->sim, 0, end_if_leaving, instance);
+}
+
+static void stop_gracefully(struct instance *instance)
+{
+    struct sim_node *node = instance->node;
+    if (!node->core || node->is_leaving || myco_sim_is_paused(node->world->sim, node->host)) return;
+    node->is_leaving = true;
+    myco_core_leave(node->core, 10000, on_left, instance);
+}
+
+/* ── The workload ── */
+
+static void on_written(const struct myco_result *result, void *data)
+{
+    struct request *request = data;
+    if (!result->status) myco_buf_bytes(&request->run->acked_keys, &request->key, sizeof(uint64_t));
+    myco_free(request);
+}
+
+static void on_read(const struct myco_result *result, void *data)
+{
+    struct request *request = data;
+    struct diskless_run *run = request->run;
+    run->pending_reads--;
+    run->read_count += !result->status;
+    if (result->status == MYCO_ENOTFOUND)
+        sim_fail(run->world, "key %" PRIu64 " was acknowledged at level=object, and is lost",
+            request->key);
+    myco_free(request);
+}
+
+/* Returns the ID of the key's septum, or 0 if the node does not know it. Then creates it. */
+static uint64_t septum_of(struct myco_core *core, uint64_t key)
+{
+    const char *name = key % 2 ? "single" : "kept";
+    const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
+    if (!septum)
+        myco_core_septum_open(
+            core, name, key % 2 ? SINGLE_SPEC : KEPT_SPEC, 1000, core_ignore_result, NULL);
+    return septum ? septum->id : 0;
+}
+
+static void read_acked_key(struct diskless_run *run, struct myco_core *core, size_t index)
+{
+    struct request request = {run, ((const uint64_t *)(void *)run->acked_keys.data)[index]};
+    uint64_t septum = septum_of(core, request.key);
+    if (!septum) return;
+    run->pending_reads++;
+    myco_core_get(core, septum, myco_bytes(&request.key, sizeof request.key), 0, on_read,
+        myco_memdup(&request, sizeof request));
+}
+
+static void write_and_read(void *data)
+{
+    struct diskless_run *run = data;
+    if (!run->is_writing) return;
+    myco_sim_schedule(run->world->sim, WRITE_INTERVAL_MS * MYCO_SIM_MS, write_and_read, run);
+    struct sim_node *node = sim_pick_node(run->world, myco_sim_random(run->world->sim));
+    if (!node) return;
+    struct request request = {run, ++run->next_key};
+    struct myco_slice key = myco_bytes(&request.key, sizeof request.key);
+    uint64_t septum = septum_of(node->core, request.key);
+    if (septum)
+        myco_core_put(node->core, septum, key, key, &(struct myco_put_options){0}, on_written,
+            myco_memdup(&request, sizeof request));
+    size_t count = acked_count(run), recent_count = count < 20 ? count : 20;
+    if (count)
+        read_acked_key(run, node->core, count - 1 - sim_random_below(run->world, recent_count));
+}
+
+/* A node serves reads and writes, and holds leaderships and locks, only under its lease. Threads
+ * that read directly use the same deadline, even while the event loop is paused. */
+static void check_leases(void *data)
+{
+    struct diskless_run *run = data;
+    struct sim_world *world = run->world;
+    myco_sim_schedule(world->sim, CHECK_INTERVAL_MS * MYCO_SIM_MS, check_leases, run);
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        struct myco_core *core = world->nodes[i].core;
+        if (!core) continue;
+        const struct core_store_lease *lease = core_store_lease(core);
+        uint64_t incarnation = core->state->incarnation;
+        if (lease->claimed_incarnation == lease->silence.claimed && lease->silence.signature &&
+            lease->silence.since_ns >= lease->silence.claimed_ns && !core->state->cluster)
+            sim_reach(world, SIM_MARK_DISKLESS_LATE_RENEWAL);
+        if (!core->state->cluster) continue;
+        if (lease->loss_ms != lease->owner.takeover_ms && lease->loss_ms)
+            sim_reach(world, SIM_MARK_DISKLESS_SHARD_RESTORED);
+        if (incarnation > run->incarnation) run->incarnation = incarnation;
+        if (incarnation == run->incarnation) continue;
+        if (myco_raft_log_is_leader(core->log)) sim_reach(world, SIM_MARK_DISKLESS_TWO_CLUSTERS);
+        if (myco_lease_deadline_ns(core->lease) > myco_sim_host_now_ns(world->sim, i) ||
+            myco_lease_is_held_by_sole_voter(core->lease))
+            sim_fail(world,
+                "node %u serves in incarnation %" PRIu64 ", although %" PRIu64 " has formed", i,
+                incarnation, run->incarnation);
+    }
+}
+
+/* ── Faults ── */
+
+static void heal(struct sim_world *world)
+{
+    myco_sim_repair_all_links(world->sim);
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        myco_sim_cut_shared_disk(world->sim, i, false);
+}
+
+enum fault { START, CRASH, POWER_LOSS, STOP, PAUSE, CUT_STORE, PARTITION, ISOLATE, FAULT_COUNT };
+
+/* Applies one fault to one instance, to a random subset, or to all. */
+static void inject_fault(struct diskless_run *run)
+{
+    struct sim_world *world = run->world;
+    enum fault fault = (enum fault)sim_random_below(world, FAULT_COUNT);
+    uint64_t one = UINT64_C(1) << sim_random_below(world, world->options.nodes);
+    uint64_t subset = myco_sim_random_u64(myco_sim_random(world->sim));
+    uint64_t victims = (uint64_t[]){one, subset, subset, UINT64_MAX}[sim_random_below(world, 4)];
+    uint64_t duration_ms = 1 + sim_random_below(world, 3 * STORE_LEASE_MS);
+    uint8_t sides[SIM_NODES_MAX];
+    myco_sim_note(world->sim, 0, "fault %d on hosts %" PRIx64, fault, victims & 0xffff);
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        struct instance *instance = &run->instances[i];
+        sides[i] = victims >> i & 1;
+        if (!sides[i]) continue;
+        if (fault == START) start(instance);
+        if (fault == CRASH) crash(instance, MYCO_SIM_KILL);
+        if (fault == POWER_LOSS) crash(instance, MYCO_SIM_POWER_LOSS);
+        if (fault == STOP) stop_gracefully(instance);
+        if (fault == PAUSE && instance->node->core) myco_sim_pause(world->sim, i, duration_ms);
+        if (fault == CUT_STORE || fault == ISOLATE) myco_sim_cut_shared_disk(world->sim, i, true);
+    }
+    if (fault == PARTITION || fault == ISOLATE) myco_sim_partition(world->sim, sides);
+    sim_run_for(world, duration_ms);
+    /* A partition often outlasts the outage, so that the old owner and a rival race for the store. */
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        myco_sim_cut_shared_disk(world->sim, i, false);
+        if (sim_random_below(world, 3)) start(&run->instances[i]);
+    }
+    if (sim_random_below(world, 2)) heal(world);
+    sim_run_for(world, sim_random_below(world, 2 * STORE_LEASE_MS));
+    if (sim_random_below(world, 2)) heal(world);
+}
+
+static bool is_one_complete_cluster(void *data)
+{
+    struct diskless_run *run = data;
+    struct sim_world *world = run->world;
+    unsigned member_count = 0;
+    if (!sim_all_nodes_ready(world)) return false;
+    for (unsigned i = 0; i < world->options.nodes; i++) {
+        struct myco_core *core = world->nodes[i].core;
+        if (world->nodes[i].is_leaving || core->state->incarnation != run->incarnation ||
+            !myco_raft_log_leader(core->log) ||
+            !myco_state_member(world->nodes[0].core->state, core->identity.id))
+            return false;
+    }
+    MYCO_MAP_EACH (struct myco_member_record, record, &world->nodes[0].core->state->members)
+        member_count += !record->has_left;
+    return member_count == world->options.nodes;
+}
+
+static bool has_no_pending_reads(void *data)
+{
+    return ((struct diskless_run *)data)->pending_reads == 0;
+}
+
+static void recover_and_verify(struct diskless_run *run)
+{
+    struct sim_world *world = run->world;
+    heal(world);
+    run->is_writing = false;
+    /* Stopping instances end, and the platform replaces them. Then late takeovers finish. */
+    for (int round = 0; round < 8; round++) {
+        for (unsigned i = 0; i < world->options.nodes; i++) start(&run->instances[i]);
+        sim_run_for(world, STORE_LEASE_MS);
+    }
+    if (!sim_run_until(world, is_one_complete_cluster, run, SIM_RECOVERY_MS))
+        sim_fail(world, "the instances do not form one complete cluster");
+    sim_run_for(world, STORE_LEASE_MS);
+    sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
+    if (world->violation[0]) return;
+    run->read_count = 0;
+    for (size_t i = 0; i < acked_count(run); i++) read_acked_key(run, world->nodes[0].core, i);
+    sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
+    if (!acked_count(run) || run->read_count != acked_count(run))
+        sim_fail(world, "only %" PRIu64 " of %zu acknowledged keys can be read", run->read_count,
+            acked_count(run));
+}
+
+void sim_diskless_run_seed(const struct sim_options *options, struct sim_outcome *outcome)
+{
+    struct sim_world *world = myco_alloc(sizeof *world);
+    struct diskless_run run = {.world = world, .is_writing = true};
+    struct myco_sim_options sim_options;
+    myco_sim_options_init(&sim_options, options->seed, options->nodes);
+    sim_options.on_start = on_host_start;
+    sim_options.on_crash = on_host_crash;
+    sim_options.data = &run;
+    sim_options.log_level = MYCO_LOG_INFO;
+    if (options->trace) sim_options.trace_capacity = 1000000;
+    world->options = *options;
+    world->sim = myco_sim_new(&sim_options);
+    myco_invariants_enable();
+    for (unsigned i = 0; i < options->nodes; i++) {
+        world->nodes[i] = (struct sim_node){.world = world, .host = i};
+        run.instances[i] = (struct instance){&run, &world->nodes[i]};
+        if (options->seed % 2) myco_sim_set_drift(world->sim, i, i % 2 ? 10000 : -10000);
+        start(&run.instances[i]);
+    }
+    check_leases(&run);
+    write_and_read(&run);
+    sim_run_for(world, 2 * STORE_LEASE_MS);
+    while (
+        !world->violation[0] && myco_sim_now_ms(world->sim) < options->duration_s * UINT64_C(1000))
+        inject_fault(&run);
+    recover_and_verify(&run);
+    sim_finish_run(world, outcome);
+    if (!options->quiet)
+        printf("  %" PRIu64 " instances, %" PRIu64 " incarnations, %zu acknowledged keys\n",
+            run.name_count, run.incarnation, acked_count(&run));
+    world->is_closing = true;
+    myco_sim_free(world->sim);
+    myco_map_free(&run.crash_times);
+    myco_buf_free(&run.acked_keys);
+    myco_free(world);
+}

@@ -1,0 +1,294 @@
+/* Tests diskless mode with two nodes. One is paused for longer than the store's lease, so the other
+ * restores the cluster. The paused node then joins it, and the handles of both keep working. */
+#include "api_kit.h"
+
+#define STORE_LEASE_MS 2000
+
+/* What the callbacks of one node have seen. */
+struct seen {
+    unsigned messages, direct_messages, changes, resyncs, records, batches, leaders, offers;
+    unsigned resets, restores, ended_locks;
+    uint64_t epoch;
+};
+
+struct app {
+    struct myco *node;
+    struct myco_septum *kept, *cache;
+    struct myco_stream *stream;
+    struct myco_loader *loader;
+    struct myco_channel *channel;
+    struct myco_lock *lock;
+    struct seen seen;
+};
+
+static struct myco_err err;
+static char store_url[200];
+
+static void must(int status)
+{
+    if (status) bail_out("%s", err.message);
+}
+
+static void count(unsigned *counter, size_t amount)
+{
+    kit_lock();
+    *counter += (unsigned)amount;
+    kit_unlock();
+}
+
+static bool is_positive(void *counter)
+{
+    return *(unsigned *)counter > 0;
+}
+
+static bool arrives(unsigned *counter)
+{
+    return kit_wait(is_positive, counter, KIT_WAIT_MS);
+}
+
+static void on_message(const struct myco_msg *msg, void *seen)
+{
+    count(&((struct seen *)seen)->messages, msg->data.size);
+}
+
+static void on_direct_message(uint64_t from, struct myco_slice data, void *seen)
+{
+    count(&((struct seen *)seen)->direct_messages, from && data.size);
+}
+
+static bool on_page(const struct myco_watch_page *page, void *seen)
+{
+    count(&((struct seen *)seen)->changes, page->count);
+    count(&((struct seen *)seen)->resyncs, page->status == MYCO_ECOMPACTED);
+    return true;
+}
+
+static void on_record(const struct myco_stream_record *record, void *seen)
+{
+    count(&((struct seen *)seen)->records, record->msg.data.size);
+}
+
+static void on_batch(struct myco_batch *batch, void *seen)
+{
+    count(&((struct seen *)seen)->batches, 1);
+    myco_batch_complete(batch, 0, NULL);
+}
+
+static void on_load(struct myco_load *load, void *data)
+{
+    (void)data;
+    myco_load_complete(load, myco_str("loaded"), 0);
+}
+
+static void on_election(const struct myco_election_state *state, void *seen)
+{
+    kit_lock();
+    if (state->held) ((struct seen *)seen)->epoch = state->epoch;
+    kit_unlock();
+}
+
+static void on_leader(const struct myco_leadership *leadership, void *seen)
+{
+    count(&((struct seen *)seen)->leaders, *leadership->leader != 0);
+}
+
+static void on_offers(const struct myco_result *result, void *seen)
+{
+    count(&((struct seen *)seen)->offers, result->count == 2);
+}
+
+static void on_lock(const struct myco_lock_state *state, void *seen)
+{
+    count(&((struct seen *)seen)->ended_locks, !state->held);
+}
+
+static void on_event(const struct myco_event *event, void *seen)
+{
+    count(&((struct seen *)seen)->resets, strcmp(event->kind, "node.reset") == 0);
+    count(&((struct seen *)seen)->restores, strcmp(event->kind, "store.restored") == 0);
+}
+
+static void diskless_options(struct myco_options *options, const char *name, char path[160])
+{
+    kit_options(options, name, path);
+    options->store = store_url;
+    options->diskless = 1;
+    options->store_lease_ms = STORE_LEASE_MS;
+}
+
+static struct myco *open_node(const char *name)
+{
+    struct myco_options options;
+    char path[160];
+    diskless_options(&options, name, path);
+    return kit_open(&options);
+}
+
+static void open_handles(struct app *app)
+{
+    struct myco *node = app->node;
+    struct seen *seen = &app->seen;
+    struct myco_sub *sub;
+    struct myco_watch *watch;
+    struct myco_consumer *consumer;
+    struct myco_write_behind_writer *writer;
+    struct myco_election *election;
+    struct myco_observer *observer;
+    struct myco_service_watch *service_watch;
+    struct myco_event_watch *event_watch;
+    kit_ready(node);
+    app->kept = kit_septum(node, "kept", "kind=durable level=object hyphae=2");
+    app->cache = kit_septum(node, "cache", "kind=cache hyphae=2");
+    must(myco_stream(node, "orders", "hyphae=1", &app->stream, &err));
+    must(myco_subscribe(node, "news", NULL, on_message, seen, &sub, &err));
+    must(myco_channel_open(node, "app", on_direct_message, seen, &app->channel, &err));
+    must(myco_watch(app->kept, myco_str(""), myco_str(""), on_page, seen, &watch, &err));
+    must(myco_consume(app->stream, myco_name(node), NULL, on_record, seen, &consumer, &err));
+    must(myco_loader(app->cache, NULL, on_load, NULL, &app->loader, &err));
+    must(myco_write_behind(app->cache, myco_name(node), NULL, on_batch, seen, &writer, &err));
+    must(myco_campaign(node, myco_name(node), on_election, seen, &election, &err));
+    must(myco_observe(node, myco_name(node), on_leader, seen, &observer, &err));
+    must(myco_service_watch(node, "app", NULL, on_offers, seen, &service_watch, &err));
+    must(myco_watch_events(node, 0, on_event, seen, &event_watch, &err));
+    must(myco_lock(node, myco_name(node), NULL, on_lock, seen, &app->lock, &err));
+}
+
+static bool has_value(struct myco_septum *septum, const char *key)
+{
+    struct myco_value value;
+    if (myco_get(septum, myco_str(key), &value, &err)) return false;
+    myco_value_release(&value);
+    return true;
+}
+
+static bool has_new_epoch(void *seen)
+{
+    return ((struct seen *)seen)->epoch >> 48 == 2;
+}
+
+static void check_handles(struct app *app, struct app *other)
+{
+    struct myco_slice text = myco_str(myco_name(app->node));
+    struct seen *seen = &app->seen;
+    struct myco_value value;
+    uint64_t id = myco_id(app->node);
+    ok(arrives(&seen->restores), "%s reports the restore", myco_name(app->node));
+    ok(has_value(app->kept, "before"), "a write at level=object has survived");
+    ok(arrives(&seen->ended_locks) && !myco_lock_held(app->lock, NULL), "its lock has ended");
+    myco_unlock(app->lock, NULL, NULL);
+    ok(kit_wait(has_new_epoch, seen, KIT_WAIT_MS), "its campaign wins an epoch of the new cluster");
+    ok(arrives(&seen->leaders), "its observer sees that");
+    ok(arrives(&seen->resyncs), "its watch reports a gap");
+    must(myco_put(other->kept, text, text, NULL, NULL, &err));
+    ok(arrives(&seen->changes), "and continues");
+    must(myco_flush(app->node, &err));
+    must(myco_publish(other->node, "news", text, NULL, &err));
+    ok(arrives(&seen->messages), "its subscription receives messages");
+    must(myco_channel_send(other->channel, &id, 1, text, &err));
+    ok(arrives(&seen->direct_messages), "its channel receives messages for the new ID");
+    ok(arrives(&seen->offers), "its service watch finds both services");
+    must(myco_stream_publish(other->stream, "order", text, NULL, NULL, &err));
+    ok(arrives(&seen->records), "its consumer receives messages");
+    must(myco_put(app->cache, myco_str("dirty"), text, NULL, NULL, &err));
+    ok(arrives(&seen->batches), "its write-behind writer receives changes");
+    must(myco_loader_get(app->loader, text, &value, &err));
+    ok(value.size == strlen("loaded"), "its loader loads");
+    myco_value_release(&value);
+}
+
+static bool refuses_reads(void *app)
+{
+    struct myco_value value;
+    if (myco_try_get(((struct app *)app)->kept, myco_str("before"), &value)) return true;
+    myco_value_release(&value);
+    return false;
+}
+
+static void test_restore_and_rejoin(void)
+{
+    static struct app apps[2];
+    struct kit_hold hold = {0};
+    apps[1].node = open_node("bert");
+    kit_ready(apps[1].node); /* So it is the only voter. */
+    apps[0].node = open_node("anna");
+    for (int i = 0; i < 2; i++) open_handles(&apps[i]);
+    must(myco_put(apps[0].kept, myco_str("before"), myco_str("x"), NULL, NULL, &err));
+    for (int i = 0; i < 2; i++) {
+        ok(has_value(apps[i].kept, "before"), "the nodes find each other through the store");
+        if (!arrives(&apps[i].seen.changes) || !arrives(&apps[i].seen.leaders) ||
+            !arrives(&apps[i].seen.offers))
+            bail_out("the handles do not work before the failure");
+        kit_lock();
+        apps[i].seen = (struct seen){0};
+        kit_unlock();
+    }
+    uint64_t old_id = myco_id(apps[0].node);
+    kit_hold(apps[1].kept, &hold);
+    ok(arrives(&apps[0].seen.restores), "the survivor of two nodes restores the cluster");
+    kit_ready(apps[0].node);
+    ok(myco_id(apps[0].node) != old_id, "under a new ID");
+    ok(refuses_reads(&apps[1]), "threads can no longer read from the paused node");
+    kit_go_on(&hold);
+    ok(arrives(&apps[1].seen.resets), "which discards its data when it resumes");
+    arrives(&apps[1].seen.restores);
+    kit_ready(apps[1].node);
+    for (int i = 0; i < 2; i++) check_handles(&apps[i], &apps[1 - i]);
+    for (int i = 0; i < 2; i++) myco_close(apps[i].node);
+}
+
+static void test_start_after_graceful_stop(void)
+{
+    struct myco_options options;
+    struct myco_event_watch *event_watch;
+    struct kit_result result = {0};
+    static struct seen seen;
+    char path[160];
+    struct myco *node = open_node("carl");
+    must(myco_watch_events(node, 0, on_event, &seen, &event_watch, &err));
+    kit_ready(node);
+    ok(has_value(kit_septum(node, "kept", NULL), "before"), "a cluster scales up from zero");
+    ok(!seen.restores, "and reports no loss after a graceful stop");
+    must(myco_store_claim_async(node, 0, kit_done, &result));
+    ok(kit_result_wait(&result) == MYCO_ENOTSUP, "an operator can neither claim the store");
+    result.calls = 0;
+    must(myco_store_release_async(node, 0, kit_done, &result));
+    ok(kit_result_wait(&result) == MYCO_ENOTSUP, "nor release it");
+
+    kit_options(&options, "dora", path);
+    options.store = store_url;
+    options.join = myco_listen_address(node);
+    struct myco *ordinary = kit_open(&options);
+    ok(myco_wait_ready(ordinary, KIT_WAIT_MS, &err) == MYCO_EDENIED &&
+            strstr(err.message, "--diskless"),
+        "a node without the mode cannot join");
+    myco_close(ordinary);
+    myco_close(node);
+}
+
+static void test_invalid_options(void)
+{
+    struct myco_options options;
+    struct myco *node;
+    char path[160];
+    diskless_options(&options, "emil", path);
+    options.store_lease_ms = STORE_LEASE_MS - 1;
+    ok(myco_open(&node, &options, &err) == MYCO_EINVAL, "a short lease is rejected");
+    diskless_options(&options, "emil", path);
+    options.diskless = 0;
+    ok(myco_open(&node, &options, &err) == MYCO_EINVAL, "so is a lease without the mode");
+    diskless_options(&options, "emil", path);
+    options.store = NULL;
+    ok(myco_open(&node, &options, &err) == MYCO_EINVAL, "and the mode without a store");
+    options.store = "nowhere";
+    ok(myco_open(&node, &options, &err) == MYCO_EINVAL, "or with an invalid one");
+}
+
+int main(void)
+{
+    char path[160];
+    snprintf(store_url, sizeof store_url, "file:%s", kit_path("store", path));
+    test_invalid_options();
+    test_restore_and_rejoin();
+    test_start_after_graceful_stop();
+    return plan_done();
+}

@@ -1,0 +1,33 @@
+-- Tests that the model of scripts/diskless-chaos finds each kind of planted violation.
+
+local model <const> = dofile "scripts/diskless_model.lua"
+
+local function at(ms, value) return { began_ms = ms, ended_ms = ms + 1, value = value } end
+
+-- Returns the first violation in a history after which no key exists.
+local function first_violation(history)
+  return model.check(setmetatable(history, { __index = function() return {} end }), function() return false end)[1]
+end
+
+describe("the model of diskless mode", function()
+  it("finds two clusters that serve together", function()
+    assert.equal("two increments returned 1", first_violation { increment = { at(0, "1"), at(0, "1") } })
+    assert.equal("a read of the counter went back from 2 to 1",
+      first_violation { increment = { at(0, "2") }, read = { at(5, "1") } })
+  end)
+
+  it("finds an epoch that decreases", function()
+    assert.equal("the epoch went back from 9 to 8", first_violation { epoch = { at(0, "9"), at(5, "8") } })
+  end)
+
+  it("allows no loss at level=object", function()
+    assert.equal("k is lost at level=object",
+      first_violation { kept = { at(0, "k") }, crash = { at(5) }, loss = { at(9) } })
+  end)
+
+  it("allows only the reported loss of a recent write", function()
+    assert.is_nil(first_violation { plain = { at(0, "k") }, crash = { at(5) }, loss = { at(9) } })
+    assert.is_string(first_violation { plain = { at(0, "k") }, crash = { at(5) } })
+    assert.is_string(first_violation { plain = { at(0, "k") }, crash = { at(20000) }, loss = { at(30000) } })
+  end)
+end)

@@ -202,6 +202,7 @@ static void restore_septa(struct myco__apply_context *apply, struct myco_reader 
         uint64_t id = myco_read_u64(in);
         myco_read_str(in, name, sizeof name);
         myco__state_read_options(in, &options);
+        if (i > 0 && id <= state->septa[i - 1]->id) in->failed = true; /* IDs must ascend. */
         if (in->failed) return;
         state->next_septum_id = id; /* Reuse the septum's ID from the backup. */
         struct myco_septum_record *septum = myco__state_septum_add(state, name, &options);

@@ -479,9 +479,22 @@ static void on_last_upload_ended(void *data)
     if (!must_repeat) core_announce_leaving(core);
 }
 
-static void on_last_flush_ended(void *core)
+static void on_stop_recorded(void *data)
 {
-    core_store_record_stop(core, on_last_upload_ended, core);
+    struct myco_core *core = data;
+    core->lifecycle->leave.stop_record = STOP_RECORDED;
+}
+
+/* Tells a later cluster that it need not wait to take the store. Call it after all last uploads. */
+static bool awaits_stop_record(struct myco_core *core)
+{
+    struct core_graceful_leave *leave = &core->lifecycle->leave;
+    if (leave->stop_record == STOP_UNRECORDED && is_cluster_stopping(core) &&
+        !only_transient_members_remain(core)) {
+        leave->stop_record = STOP_RECORDING;
+        core_store_record_stop(core, on_stop_recorded, core);
+    }
+    return leave->stop_record == STOP_RECORDING;
 }
 
 /* Once no node remains to take over, only transient members can write. Stops their requests, and
@@ -502,10 +515,12 @@ static bool awaits_uploads(struct myco_core *core)
     if (leave->last_upload == LAST_UPLOAD_DRAINING &&
         (now_ms >= leave->drain_deadline_ms || !has_remote_writers(core, false))) {
         leave->last_upload = LAST_UPLOAD_RUNNING;
-        core_backup_begin_flush(core, true, leave->upload_deadline_ms, on_last_flush_ended, core);
+        core_backup_begin_flush(core, true, leave->upload_deadline_ms, on_last_upload_ended, core);
     }
     if (leave->last_upload != (is_last ? LAST_UPLOAD_ENDED : LAST_UPLOAD_NONE)) return true;
-    return !core->failed && (is_last || !core->leaving) && awaits_uploads_of_peers(core, is_last);
+    if (core->failed) return false;
+    return ((is_last || !core->leaving) && awaits_uploads_of_peers(core, is_last)) ||
+           awaits_stop_record(core);
 }
 
 static void advance_shutdown_handover_stage(struct myco_core *core)

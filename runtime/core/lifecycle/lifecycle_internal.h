@@ -21,6 +21,7 @@ struct core_graceful_leave {
         LAST_UPLOAD_RUNNING,
         LAST_UPLOAD_ENDED
     } last_upload;
+    enum { STOP_UNRECORDED, STOP_RECORDING, STOP_RECORDED } stop_record; /* In the object store. */
     bool is_leave_in_flight; /* A LEAVE command is in flight. */
     /* The lowest number of replicas that this node has held so far. */
     uint32_t lowest_held_replica_count;

@@ -41,7 +41,7 @@ void core_store_refresh_owner_marker(struct myco_core *core);
 /* Returns whether the manifest predates `pulse backup claim`, and so must not be continued. */
 bool core_store_is_manifest_stale(
     const struct myco_core *core, const struct myco_manifest *manifest);
-/* Call it after the last flush. The cluster's only member records that it has stopped. */
+/* Call it once the whole cluster is stopping and has uploaded its data. Records that in the store. */
 void core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data);
 
 /* These return whether a restarted primary may serve, and whether the elected backup leader may

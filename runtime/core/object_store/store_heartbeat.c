@@ -115,9 +115,11 @@ void core_store_record_stop(struct myco_core *core, void (*done)(void *data), vo
     struct core_store *store = core->store_check;
     store->heartbeat.flush_cb = done;
     store->heartbeat.flush_data = data;
-    if (!store_check_is_enabled(core) || !store_is_manifest_writer(core) ||
-        !core_store_is_usable(core) ||
-        !store_cluster_info_for(core, core->identity.id).is_only_member) {
+    bool is_store_hung = store->heartbeat.writing &&
+                         myco_now_ms(core->env) > store->heartbeat.began_ms + STOP_TIMEOUT_MS;
+    /* The writer may have left when there was no quorum to elect another one. */
+    if (!store_check_is_enabled(core) || !core_store_is_usable(core) || is_store_hung ||
+        (store_writer_election(core)->holder && !store_is_manifest_writer(core))) {
         finish_flush(store);
         return;
     }

@@ -105,6 +105,26 @@ static void test_slow_store(unsigned count, unsigned gap_ms, const char *spec)
     check_restore();
 }
 
+/* Only a cluster that has crashed makes its successor wait for nine seconds of silence. */
+static void test_takeover_without_wait(unsigned gap_ms)
+{
+    begin(3, "kind=durable hyphae=4");
+    put_keys(0, septum, 0, KEYS, 8);
+    append_messages(MESSAGES);
+    for (unsigned host = 0; host < 3; host++) {
+        begin_shutdown(host);
+        run_for(gap_ms);
+    }
+    await_shutdowns(3);
+    for (unsigned host = 0; host < 3; host++) wipe_node(host);
+    began_ms = myco_sim_now_ms(cluster.sim);
+    for (unsigned host = 0; host < 3; host++) start_node(host);
+    await_ready();
+    ok(elapsed_ms() < 5000, "nodes that stop %u ms apart release the store", gap_ms);
+    is_int(count_keys(0, "rows"), KEYS, "after their last upload");
+    cluster_stop();
+}
+
 /* Two nodes have finished their own uploads when the third sends them its last writes. */
 static void test_late_writes(void)
 {
@@ -384,6 +404,8 @@ int main(void)
         test_slow_store(3, gap_ms, "kind=durable hyphae=1");
         test_slow_store(3, gap_ms, "kind=durable hyphae=6 replicas=0");
     }
+    for (unsigned gap_ms = 0; gap_ms < 300; gap_ms = gap_ms * 3 / 2 + 15)
+        test_takeover_without_wait(gap_ms);
     test_late_writes();
     run_with_each_log(test_limit);
     test_broken_store(1, fail_requests);

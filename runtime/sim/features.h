@@ -58,6 +58,7 @@ enum sim_feature_kind {
     X(STORE_BITS, "store-bit-flips", DISTURBANCE, 3, 1)                                            \
     X(SEGMENT_DAMAGE, "segment-damage", DISTURBANCE, 4, 1)                                         \
     X(LASTING, "lasting-faults", PHASE, 1, 3)                                                      \
+    X(DEPARTURES, "departures", PHASE, 1, 3)                                                       \
     X(LOST_VOTER, "lost-voter", PHASE, 1, 4)                                                       \
     X(LOST_OBJECTS, "lost-objects", PHASE, 1, 1)                                                   \
     X(RESTORE, "restore", PHASE, 3, 1)

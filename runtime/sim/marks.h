@@ -67,6 +67,10 @@
     X(DISKLESS_LATE_RENEWAL, "store-lease-renewed-after-claim", "diskless")                        \
     X(DISKLESS_SHARD_RESTORED, "lost-shard-restored", "diskless")                                  \
     X(DISKLESS_RELEASED, "store-lease-released", "diskless")                                       \
+    X(FORGOTTEN_AFTER_LEAVE, "member-forgotten-after-leave", "departures")                         \
+    X(FORGOTTEN_WHILE_RUNNING, "member-forgotten-while-disconnected", "departures")                \
+    X(FORGOTTEN_AFTER_CRASH, "member-forgotten-after-crash", "departures")                         \
+    X(ADDRESS_REUSED, "address-reused-by-unrelated-node", "departures")                            \
     X(RESTORED_AND_DAMAGED, "segment-damaged-after-restore", "segment-damage,restore")
 
 enum sim_mark {

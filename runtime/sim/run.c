@@ -11,6 +11,7 @@
 #include "object/object.h"
 #include "platform/abort.h"
 #include "sandbox/module_loader.h"
+#include "sim/departures.h"
 #include "sim/scale_in.h"
 #include "sim/segment_copies.h"
 #include "sim/shortcuts.h"
@@ -536,6 +537,14 @@ static void stop_actors(void *data)
     sim_actors_stop(data);
 }
 
+static void let_members_come_and_go(struct sim_world *world)
+{
+    if (!sim_has_feature(world, SIM_DEPARTURES) || world->violation[0]) return;
+    sim_actors_start(world);
+    sim_run_departures(world);
+    quiesce_and_verify(world);
+}
+
 static void lose_voter(struct sim_world *world)
 {
     if (!sim_has_feature(world, SIM_LOST_VOTER) || world->violation[0]) return;
@@ -621,6 +630,7 @@ static void run_phases(struct sim_world *world)
     sim_segment_damage_with_absent_holder(world);
     quiesce_and_verify(world);
     sim_upgrade_try_downgrade(world);
+    let_members_come_and_go(world);
     lose_voter(world);
     /* Restoring twice checks that a restored cluster can itself be restored. */
     lose_all_and_restore(world);

@@ -56,6 +56,8 @@ void sim_start_misconfigured_node(struct sim_world *world)
         .name = "outsider",
         .cluster = "sim",
         .expected_nodes = is_stray};
+    sim_upgrade_set_features(
+        &world->nodes[0], &options); /* A restore needs the backup's features. */
     options.store = myco_object_file_store_new(
         options.env, is_stray ? myco_sim_shared_disk(world->sim, host) : options.disk);
     if (myco_identity_load(options.disk, options.env, "sim", &stores->outsider_identity, &err) ||

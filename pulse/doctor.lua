@@ -102,6 +102,7 @@ local function gather(context)
     nodes = nodes, clock_ms = now_ms + offset_ms, voters = voters_of(client, unread),
     hyphae = inspect(client, "hyphae", unread) or {}, septa = septa,
     policies = inspect(client, "policies", unread) or {}, holdings = inspect(client, "holdings", unread),
+    clients = inspect(client, "clients", {}) or {}, -- Older nodes have no such document.
     unread = unread, is_incomplete = unread.septa ~= nil,
   }
   for _, rules in ipairs(diagnosis.rule_sets()) do
@@ -161,6 +162,9 @@ function M.run(context)
   end
   local is_healthy <const> = not findings[1] or findings[1].level == "note"
   if is_healthy then table.insert(lines, 1, healthy_line(facts.nodes)) end
+  if facts.clients[1] then
+    lines[#lines + 1] = ("%d client node%s\n"):format(#facts.clients, #facts.clients == 1 and "" or "s")
+  end
   lines[#lines + 1] = scrub_line(facts.nodes)
   lines[#lines + 1] = latency_line(facts.nodes)
   return { value = findings, text = table.concat(lines), status = is_healthy and 0 or 1, facts = facts }

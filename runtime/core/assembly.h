@@ -5,6 +5,7 @@
 #include "core/serve/request.h"
 
 struct core_assembly {
+    struct myco_object_store *unused_store; /* A client node only closes the store that it gets. */
     struct myco_bootstrap *bootstrap;
     struct myco_timer tick_timer, reclaim_timer;
 };

@@ -20,6 +20,7 @@
 #include "core/shards/replicas.h"
 #include "env/null_disk.h"
 #include "env/time_slice.h"
+#include "object/object.h"
 #include "route/route.h"
 #include "stream/pubsub/bus.h"
 
@@ -141,7 +142,11 @@ static void copy_options(struct myco_core *core, const struct myco_core_options 
 {
     core->options = *options;
     core->env = options->env;
-    if (core_is_client_node(core)) core->options.disk = myco_null_disk_new(core->env);
+    if (core_is_client_node(core)) {
+        core->options.disk = myco_null_disk_new(core->env);
+        core->assembly->unused_store = options->store;
+        core->options.store = NULL;
+    }
     if (!core->options.lease_ms) core->options.lease_ms = DEFAULT_LEASE_MS;
     if (!core->options.value_size_max) core->options.value_size_max = MYCO_VALUE_SIZE_MAX;
     myco_text_copy(core->name, sizeof core->name, options->name);
@@ -341,6 +346,8 @@ void myco_core_free(struct myco_core *core)
     if (core->swim) myco_swim_free(core->swim);
     CORE_NOTIFY_REVERSE(core, free);
     if (core_is_client_node(core)) myco_null_disk_free(core->options.disk);
+    struct myco_object_store *unused_store = core->assembly->unused_store;
+    if (unused_store) unused_store->ops->close(unused_store);
     myco_state_free(core->state);
     if (!core->options.reads) core_reads_free(core->reads);
     myco_map_free_with_values(&core->peers);

@@ -10,6 +10,7 @@ bool node_enrolment_renew_crl(void *data)
     struct myco *node = enrolment->node;
     struct myco_buf current_crl = {0}, renewed = {0};
     struct myco_err err = {0};
+    if (node->options.client) return false; /* It writes no file. */
     int rc = myco_secret_read(node->tls, "crl.pem", &current_crl, &err);
     if (rc == 0)
         rc = myco_ca_renew_crl(

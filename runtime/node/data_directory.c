@@ -12,6 +12,7 @@
 
 const char *node_data_dir(const struct myco *node)
 {
+    if (node->options.client) return "(none)";
     return node->rejoin_dir ? node->rejoin_dir : node->data;
 }
 
@@ -86,6 +87,11 @@ static void make_key_file_private(struct myco *node)
 
 int node_data_open(struct myco *node, struct myco_err *err)
 {
+    if (node->options.client) {
+        node->identity = myco_identity_of_new_client(myco_uv_env(node->env), node->cluster);
+        node->absolute_data_dir = myco_strdup("");
+        return 0;
+    }
     node_data_finish_renaming(node);
     warn_if_host_renamed(node);
     int rc = node_data_open_disk(node, err);
@@ -97,6 +103,7 @@ int node_data_open(struct myco *node, struct myco_err *err)
 
 void node_data_set_socket_path(struct myco *node)
 {
+    if (node->options.client) return;
     int path_size = snprintf(
         node->socket_path, sizeof node->socket_path, "%s/pulse.sock", node->absolute_data_dir);
     if (path_size > 0 && (size_t)path_size < myco_os_socket_path_max()) return;

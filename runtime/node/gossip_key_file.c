@@ -74,6 +74,7 @@ void node_save_gossip_keys(const struct myco_keys *keys, void *data)
     struct myco *node = data;
     struct myco_err err = {0};
     bool has_active_key;
+    if (node->options.client) return; /* It writes no file. */
     bool failed =
         !key_file_matches(node, keys, &has_active_key) && write_key_file(node, keys, &err) != 0;
     bool is_key_file_stale = failed && !has_active_key;

@@ -211,12 +211,12 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     node->lua_path = strdup_nonempty(options.lua_path);
     node->config = strdup_nonempty(options.config);
     node->data = strdup_nonempty(options.data);
-    if (!node->data) {
+    if (!node->data && !options.client) {
         char directory[MYCO_NAME_SIZE_MAX + 64];
         snprintf(directory, sizeof directory, "%.63s.myco", node->name);
         node->data = myco_strdup(directory);
     }
-    if (!node->options.expect && !node->join) node->options.expect = 1;
+    if (!options.expect && !node->join && !options.client) node->options.expect = 1;
     node->host_log = (struct myco_log){.level = options.log ? options.log_level : MYCO_LOG_OFF,
         .sink = options.log,
         .data = options.log_data};
@@ -242,6 +242,10 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
         myco_err(err, MYCO_EINVAL, "option cluster: the name is longer than 63 characters");
     } else if (node->labels && strlen(node->labels) > MYCO_LABELS_SIZE_MAX) {
         myco_err(err, MYCO_EINVAL, "option labels: the list is longer than 255 characters");
+    } else if (options.client && (node->data || options.expect || node->admin || node->config)) {
+        myco_err(err, MYCO_EINVAL,
+            "option client: a client node stores nothing and founds no cluster, so remove the "
+            "options data, expect, admin and config");
     } else if (parse_feature_hold(options.feature_hold, &node->feature_hold_ms, err) == 0 &&
                node_tls_mode_parse(node, options.tls_mode, &node->security.mode, err) == 0) {
         return node;
@@ -311,12 +315,13 @@ void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
     MYCO_DEFER_CANCEL();
     myco_thread thread = node->thread;
     struct node_watchdog watchdog;
-    node_watchdog_start(&watchdog, node, on_hung);
+    bool has_disk = !node->options.client;
+    if (has_disk) node_watchdog_start(&watchdog, node, on_hung);
     struct node_post *post = myco_alloc(sizeof *post);
     post->run = run_close;
     if (node_post(node, post)) myco_free(post);
     myco_thread_join(thread);
-    node_watchdog_stop(&watchdog);
+    if (has_disk) node_watchdog_stop(&watchdog);
     myco_unref(node);
 }
 

@@ -93,7 +93,7 @@ local TOPICS <const> = {
 }
 for _, topic in ipairs {
   "members", "leaders", "septa", "hyphae", "status", "metrics", "voters", "holdings", "events", "features", "locks",
-  "topology", "discovery", "elections", "store", "timing", "feature_hold",
+  "topology", "discovery", "elections", "store", "timing", "clients", "feature_hold",
 } do
   TOPICS[topic] = "hypha:read =" .. topic
 end

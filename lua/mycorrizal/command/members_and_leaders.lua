@@ -20,6 +20,8 @@ end
 local function members(context)
   local list, message, code = context.node:inspect("members")
   if not list then return nil, message, code end
+  local clients = context.node:inspect("clients") or {}
+  table.move(clients, 1, #clients, #list + 1, list)
   local holdings = by_id(context.node:inspect("holdings") or {})
   local voters = context.node:inspect("voters")
   local servers = by_id(voters and voters.servers or {})
@@ -110,7 +112,7 @@ return {
       .. "the number of elections that the member leads. PRIMARIES is the number of shards for which the member is the "
       .. "primary, and COPIES is the number of shard copies that it holds. LAG is the number of Raft log entries that "
       .. "the member is behind; only the Raft leader knows it. ADMIN is the address at which pulse connects to the "
-      .. "member.",
+      .. "member. A client node has the ROLE client.",
     args = {}, flags = { json = JSON }, run = members,
   },
   {

@@ -56,7 +56,7 @@ local function own_facts(self, known)
   local addresses, port = own_addresses(self.node)
   self.own = {
     id = self.node.id, name = self.node.name, cluster = known.name_hash, addresses = addresses,
-    address = addresses[1], port = math.tointeger(tonumber(port)),
+    address = addresses[1], port = math.tointeger(tonumber(port)), client = self.node.data == "" or nil,
   }
   return self.own
 end

@@ -29,8 +29,13 @@ local function current_id(node)
   return node.id
 end
 
+local function all_nodes(node)
+  local members, clients = node:inspect("members") or {}, node:inspect("clients") or {}
+  return table.move(clients, 1, #clients, #members + 1, members)
+end
+
 local function name_of(node, id)
-  for _, member in ipairs(node:inspect("members") or {}) do
+  for _, member in ipairs(all_nodes(node)) do
     if member.id == id then return member.name end
   end
   return id
@@ -94,7 +99,9 @@ end
 function Channel:send(data, to)
   if to == nil then return self.node.cytoplasm:publish(subject_of(self.name, ALL), data) end
   local ids = {}
-  for _, member in ipairs(self.node:inspect("members") or {}) do ids[member.name] = member.id end
+  for _, member in ipairs(all_nodes(self.node)) do
+    if not ids[member.name] or member.role ~= "client" then ids[member.name] = member.id end
+  end
   for _, name in ipairs(type(to) == "table" and lists.check("send", to) or { to }) do
     if not ids[name] then return nil, ("there is no node '%s'"):format(name), "ENOTFOUND" end
     local sent, message, code = self.node.cytoplasm:publish(subject_of(self.name, ids[name]), data)

@@ -26,6 +26,8 @@ local M <const> = {}
 ---@field store_key string? File of the keys that encrypt backups in the object store, or "env:NAME" to read the keys
 --- from the environment variable NAME.
 ---@field expect integer? Number of new nodes that must find each other before they bootstrap a cluster.
+---@field client boolean? Start a client node, which has the whole API, but stores no data, has no vote and creates no
+--- file. The options `data`, `expect`, `admin` and `config` must not be set.
 ---@field timeout number|string? Timeout for calls that do not specify one.
 ---@field lease number|string? Minimum duration of a lease, which is a node's time-limited permission to act as a leader
 --- or primary. The option applies only when a new cluster is created.
@@ -121,7 +123,7 @@ local PLAIN <const> = {
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
   insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
-  no_nap = true, memory = true, shutdown_upload = true, diskless = true, store_lease = true,
+  no_nap = true, memory = true, shutdown_upload = true, client = true, diskless = true, store_lease = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
@@ -157,6 +159,7 @@ function M.for_open(given)
   out.shutdown_upload_ms = milliseconds(given.shutdown_upload)
   out.script_ms = milliseconds(given.script_time)
   out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
+  out.client = given.client and 1 or nil
   out.no_lua = given.no_lua and 1 or nil
   out.diskless = given.diskless and 1 or nil
   out.store_lease_ms = milliseconds(given.store_lease)

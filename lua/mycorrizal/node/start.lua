@@ -3,7 +3,6 @@
 -- returns {admin = as bound, ready(), stop(callback) where there is something to stop before the node closes,
 -- close(callback)}, or nil, message and code. Modules run before the node is ready: some say whether it is.
 
-local admin <const> = require "mycorrizal.admin"
 local discovery <const> = require "mycorrizal.discovery"
 local declare <const> = require "mycorrizal.node.apply_config"
 local loop <const> = require "mycorrizal.io.loop"
@@ -42,6 +41,12 @@ local function addresses(options)
   return out
 end
 
+-- A client node has no admin server, because it has no directory for the socket and the audit log.
+local function start_admin(self, options)
+  if self.data == "" then return { close = function(_, callback) loop.defer(callback) end } end
+  return require("mycorrizal.admin").start(self, addresses(options))
+end
+
 return function(handle, options)
   local self = node.new(handle, false)
   _G.node = self
@@ -54,7 +59,7 @@ return function(handle, options)
   if not services then return nil, unclear, reason end
   local sources, why_not, which = discovery.resolve(options.join)
   if not sources then return nil, why_not, which end
-  local server, message, code = admin.start(self, addresses(options))
+  local server, message, code = start_admin(self, options)
   if not server then return nil, message, code end
   self.discovery = discovery.start(self, sources)
   modules.start(self, wanted)

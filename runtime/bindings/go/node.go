@@ -28,6 +28,10 @@ type Options struct {
 	Labels    []string // Labels for policies, such as "zone=a".
 	Admin     string   // TCP address for pulse, in addition to the socket in DataDir.
 
+	// Client starts a client node, which has the whole API, but stores no data, has no vote and
+	// creates no file. DataDir, Expect, Admin and Config must not be set.
+	Client bool
+
 	TLSDir          string // Directory with ca.pem, node.pem and node.key, for mutual TLS.
 	TLSMode         string // "require" (the default), "prefer" or "accept".
 	GossipKeyFile   string // The default is gossip.key in TLSDir.
@@ -143,6 +147,9 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		options.diskless = 1
 	}
 	options.store_lease_ms = C.uint(a.wait(o.StoreLease))
+	if o.Client {
+		options.client = 1
+	}
 	if o.InsecureNetwork {
 		options.insecure_network = 1
 	}

@@ -122,6 +122,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->events_max = get_unsigned_option(L, "events_max", 0);
     options->insecure_network = get_unsigned_option(L, "insecure_network", 0);
     options->long_subjects = 1;
+    options->client = get_unsigned_option(L, "client", 0);
     options->no_lua = get_unsigned_option(L, "no_lua", 0);
     options->diskless = get_unsigned_option(L, "diskless", 0);
     options->store_lease_ms = get_unsigned_option(L, "store_lease_ms", 0);

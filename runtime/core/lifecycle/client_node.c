@@ -11,8 +11,10 @@
 #include "consensus/state/feature_hold.h"
 #include "core/lifecycle/lifecycle_internal.h"
 
-#define CONNECT_WAIT_MS    250  /* The longest wait for connections to all live nodes. */
-#define ACTIVATION_WAIT_MS 2000 /* A cluster that has just formed activates its features by then. */
+#define CONNECT_WAIT_MS     250  /* The longest wait for connections to all live nodes. */
+#define SEED_SILENCE_MS_MAX 2500 /* A client node asks its seeds every second. */
+#define REPLACED_AFTER_MS   5000
+#define ACTIVATION_WAIT_MS  2000 /* A cluster that has just formed activates its features by then. */
 
 static bool is_feature_active(const struct myco_core *core)
 {
@@ -61,14 +63,27 @@ bool core_client_node_may_join(struct myco_core *core)
     return false;
 }
 
-/* Returns whether no member of its own cluster is up, and another one with that name has appeared. */
-static bool is_cluster_replaced(struct myco_core *core)
+/* Returns whether no member of its own cluster is up, and another cluster with that name responds. */
+static bool hears_only_other_cluster(struct myco_core *core)
 {
     const struct core_cluster_id_state *own = &core->member->own_cluster;
     if (!myco_core_is_alone(core)) return false;
     for (unsigned i = 0; i < own->foreign_cluster_count; i++)
-        if (myco_now_ms(core->env) < own->foreign_clusters[i].last_seen_ms + 1000) return true;
+        if (myco_now_ms(core->env) < own->foreign_clusters[i].last_seen_ms + SEED_SILENCE_MS_MAX)
+            return true;
     return false;
+}
+
+/* One sighting is not enough: it may be stale gossip from a client node of an earlier cluster. */
+static bool is_cluster_replaced(struct myco_core *core)
+{
+    uint64_t now_ms = myco_now_ms(core->env),
+             *since_ms = &core->member->own_cluster.orphaned_since_ms;
+    if (!hears_only_other_cluster(core))
+        *since_ms = 0;
+    else if (!*since_ms)
+        *since_ms = now_ms;
+    return *since_ms && now_ms - *since_ms >= REPLACED_AFTER_MS;
 }
 
 void core_client_node_refresh(struct myco_core *core)

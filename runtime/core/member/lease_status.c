@@ -147,16 +147,23 @@ static void pack_disk_error(struct myco_core *core, msgpack_packer *pack)
         msgpack_pack_nil(pack);
 }
 
+static bool is_measured_member(
+    const struct myco_core *core, uint64_t id, const struct core_peer_latency *peer)
+{
+    return peer->rtt_us > 0 && !myco_map_get(&core->state->clients, id);
+}
+
 static void pack_peer_latencies(struct myco_core *core, msgpack_packer *pack)
 {
     const struct core_peer_latency *peer;
     uint32_t cursor = 0, count = 0;
     uint64_t id;
-    MYCO_MAP_EACH (struct core_peer_latency, entry, &core->latency->peer_latencies)
-        count += entry->rtt_us > 0;
+    while ((peer = myco_map_next(&core->latency->peer_latencies, &cursor, &id)))
+        count += is_measured_member(core, id, peer);
     msgpack_pack_array(pack, count);
+    cursor = 0;
     while ((peer = myco_map_next(&core->latency->peer_latencies, &cursor, &id))) {
-        if (!peer->rtt_us) continue;
+        if (!is_measured_member(core, id, peer)) continue;
         msgpack_pack_map(pack, 2);
         myco_pack_key_str(pack, "name", core_node_name(core, id));
         myco_pack_key_u64(pack, "round_trip_us", peer->rtt_us);

@@ -122,7 +122,7 @@ int myco_identity_read(
 /* Loads or creates the identity, with a new generation. Blocks. Errors: EWRONGCLUSTER, ECORRUPT. */
 int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
     struct myco_identity *identity, struct myco_err *err);
-/* A core with this identity is a client node. Give it no disk, store or expected nodes. */
+/* A core with this identity is a client node. It uses no disk or store, and expects no nodes. */
 struct myco_identity myco_identity_of_new_client(struct myco_env *env, const char *cluster);
 /* Reads the ID of the cluster that the data directory belongs to, which is 0 if unknown. Blocks. */
 int myco_cluster_id_read(struct myco_disk *disk, uint64_t *id, struct myco_err *err);

@@ -21,6 +21,7 @@ struct core_cluster_id_state {
     struct myco_map other_cluster_nodes; /* node ID → its generation (uint64_t) */
     struct core_foreign_cluster foreign_clusters[CORE_FOREIGN_CLUSTERS_MAX];
     unsigned foreign_cluster_count;
+    uint64_t orphaned_since_ms; /* Since when this client node hears only other clusters, or 0. */
 };
 
 /* Keeps the metrics about dead and draining members current. */

@@ -42,7 +42,7 @@ myco_test(known_members LAYERS node LIBS PkgConfig::MYCO_LUA)
 # Not tests: the scripts of these names in scripts/bench build and run them. `scripts/setup --bench` downloads GLib and
 # NATS, which they use for comparison.
 if(TARGET myco_node)
-  foreach(bench table get rolling events bus slow writes ordered)
+  foreach(bench table get rolling events bus slow writes ordered clients)
     add_executable(bench_${bench} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/scripts/bench/${bench}.c)
     target_link_libraries(bench_${bench} PRIVATE myco_node myco_warnings)
     myco_test_objects(bench_${bench} node)

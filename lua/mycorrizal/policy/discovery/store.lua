@@ -3,7 +3,7 @@
 --     discovery/HASH OF THE CLUSTER'S NAME/NODE ID    {"address": "10.0.0.1:7946", "name": "n1", "every_ms": 30000}
 --
 -- Ages are computed from the store's own timestamps, so node clocks are never compared. Each node writes its own
--- object first, and treats much older objects as abandoned by nodes that no longer exist.
+-- object first, and treats much older objects as abandoned by nodes that no longer exist. A client node only reads.
 
 -- The newest of all is not newer than this node's own, or only by what happened since.
 local function now_of(entries, own_key)
@@ -51,10 +51,11 @@ return {
   discover = function(world, options)
     local kit, own_key = world.kit, key_of(world)
     local own = { address = world.own.address, name = world.own.name, every_ms = world.every_ms }
-    local ok, message, code = kit.store.put(own_key, kit.json.encode(own))
-    if not ok then return nil, message, code end
-    local entries
-    entries, message, code = kit.store.list(world.own.cluster .. "/")
+    if not world.own.client then
+      local ok, message, code = kit.store.put(own_key, kit.json.encode(own))
+      if not ok then return nil, message, code end
+    end
+    local entries, message, code = kit.store.list(world.own.cluster .. "/")
     if not entries then return nil, message, code end
     local now_ms, found = now_of(entries, own_key) or 0, {}
     table.sort(entries, newest_first)
@@ -71,7 +72,7 @@ return {
   end,
 
   leave = function(world)
-    world.kit.store.del(key_of(world))
+    if not world.own.client then world.kit.store.del(key_of(world)) end
   end,
 
   examples = {

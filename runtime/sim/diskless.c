@@ -19,7 +19,7 @@
 #include "consensus/leader/lease.h"
 #include "core/client/client.h"
 #include "core/election/election.h"
-#include "core/lifecycle/lifecycle.h"
+#include "core/lifecycle/lifecycle_internal.h"
 #include "core/member/member.h"
 #include "core/object_store/store_lease.h"
 #include "object/object.h"
@@ -45,7 +45,7 @@ struct diskless_run {
     struct myco_buf acked_keys;  /* u64 keys, whose lowest bit selects the septum. */
     uint64_t next_key, name_count, incarnation, epoch, read_count;
     unsigned pending_reads;
-    bool is_writing;
+    bool is_writing, provokes_race;
 };
 
 struct request {
@@ -279,6 +279,22 @@ static void write_and_read(void *data)
         read_acked_key(run, node->core, count - 1 - sim_random_below(run->world, recent_count));
 }
 
+/* Pauses a node between its decision to claim the store and the claim, and ends the outage of the
+ * store meanwhile. The old owner can then renew a lease that the node has seen expire. */
+static void provoke_late_renewal(struct diskless_run *run, unsigned host)
+{
+    struct sim_world *world = run->world;
+    const struct myco_core *core = world->nodes[host].core;
+    const struct core_store_lease *lease = core_store_lease(core);
+    if (!run->provokes_race || !core->lifecycle->bootstrap || !lease->has_expired ||
+        !lease->silence.signature || lease->claimed_incarnation)
+        return;
+    run->provokes_race = false;
+    myco_sim_pause(world->sim, host, STORE_LEASE_MS / 4);
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        myco_sim_cut_shared_disk(world->sim, i, false);
+}
+
 /* A node serves reads and writes, and holds leaderships and locks, only under its lease. Threads
  * that read directly use the same deadline, even while the event loop is paused. */
 static void check_leases(void *data)
@@ -289,6 +305,7 @@ static void check_leases(void *data)
     for (unsigned i = 0; i < world->options.nodes; i++) {
         struct myco_core *core = world->nodes[i].core;
         if (!core) continue;
+        provoke_late_renewal(run, i);
         const struct core_store_lease *lease = core_store_lease(core);
         uint64_t incarnation = core->state->incarnation;
         if (lease->claimed_incarnation == lease->silence.claimed && lease->silence.signature &&
@@ -317,18 +334,21 @@ static void heal(struct sim_world *world)
         myco_sim_cut_shared_disk(world->sim, i, false);
 }
 
-enum fault { START, CRASH, POWER_LOSS, STOP, PAUSE, CUT_STORE, PARTITION, ISOLATE, FAULT_COUNT };
+enum fault { START, CRASH, POWER_LOSS, STOP, PAUSE, CUT_STORE, PARTITION, ISOLATE };
 
 /* Applies one fault to one instance, to a random subset, or to all. */
 static void inject_fault(struct diskless_run *run)
 {
     struct sim_world *world = run->world;
-    enum fault fault = (enum fault)sim_random_below(world, FAULT_COUNT);
+    /* Isolation is the likeliest fault, because it lets an old cluster run beside a new one. */
+    uint64_t draw = sim_random_below(world, ISOLATE + 3);
+    enum fault fault = draw < ISOLATE ? (enum fault)draw : ISOLATE;
     uint64_t one = UINT64_C(1) << sim_random_below(world, world->options.nodes);
     uint64_t subset = myco_sim_random_u64(myco_sim_random(world->sim));
     uint64_t victims = (uint64_t[]){one, subset, subset, UINT64_MAX}[sim_random_below(world, 4)];
     uint64_t duration_ms = 1 + sim_random_below(world, 3 * STORE_LEASE_MS);
     uint8_t sides[SIM_NODES_MAX];
+    run->provokes_race = sim_random_below(world, 2);
     myco_sim_note(world->sim, 0, "fault %d on hosts %" PRIx64, fault, victims & 0xffff);
     for (unsigned i = 0; i < world->options.nodes; i++) {
         struct instance *instance = &run->instances[i];

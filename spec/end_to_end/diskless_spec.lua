@@ -1,0 +1,69 @@
+-- Tests what operators and Lua programs see of diskless mode: the report of a restore, a channel that outlives one, and
+-- scaling to zero. The simulator checks the guarantees.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local matrix <const> = require "spec.support.fault_matrix"
+local myco <const> = require "mycorrizal"
+
+describe("a cluster in diskless mode", function()
+  local cluster, store
+
+  before_each(function()
+    cluster = cluster_module.new { "a", "b", "c" }
+    store = ("file:%s/bucket"):format(cluster.folder)
+    cluster.options.args = { "--diskless", "--store", store, "--store-lease", "2s" }
+  end)
+  after_each(function() cluster:close() end)
+
+  local function loss_finding(name)
+    for _, finding in ipairs(assert(matrix.findings(cluster, name))) do
+      if finding.finding:find("restored from the object store", 1, true) then return finding end
+    end
+  end
+
+  local function put_order()
+    matrix.pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--shards", "2")
+    matrix.pulse(cluster, "a", "put", "orders", "o:1", "paid")
+  end
+
+  it("restores itself after the loss of a majority, and reports that", function()
+    cluster:start { "a", "b", "c" }
+    put_order()
+    assert.is_nil(loss_finding "c")
+    cluster:stop("a", "sigkill")
+    cluster:stop("b", "sigkill")
+    helper.wait_until("the restore", 30, function() return cluster:log("c"):find("event=store.restored", 1, true) end)
+    cluster:start { "a", "b" }
+    assert.matches("paid", cluster:pulse("c", "get", "orders", "o:1").out)
+    assert.equal("note", loss_finding("a").level)
+  end)
+
+  it("scales to zero and back without a report of loss", function()
+    cluster:start { "a", "b", "c" }
+    put_order()
+    for _, node in pairs(cluster.nodes) do node.process:kill "sigterm" end
+    for name in pairs(cluster.nodes) do assert.equal(0, cluster:wait_end(name)) end
+    cluster:start { "b" }
+    assert.matches("paid", cluster:pulse("b", "get", "orders", "o:1").out)
+    assert.is_nil(loss_finding "b")
+  end)
+
+  it("keeps a Lua channel working under the node's new ID", function()
+    cluster:start { "a" }
+    local node <close> = assert(myco.open { name = "app", cluster = "shop", data = cluster.folder .. "/app",
+      diskless = true, store = store, store_lease = "2s" })
+    assert(node:ready "30s")
+    local received <const> = {}
+    local channel <close> = assert(node.hypha:channel("app", function(data) received[#received + 1] = data end))
+    cluster:stop("a", "sigkill")
+    for event in node.hypha:events { follow = true } do
+      if event.kind == "store.restored" then break end
+    end
+    assert(node:ready "30s")
+    assert(channel:send "to the others")
+    assert(channel:send("to this node", "app"))
+    helper.wait_until("the message", 30, function() return received[1] end)
+    assert.same({ "to this node" }, received)
+  end)
+end)

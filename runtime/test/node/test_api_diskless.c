@@ -265,6 +265,18 @@ static void test_start_after_graceful_stop(void)
     myco_close(node);
 }
 
+static void test_corrupt_lease_object(void)
+{
+    char path[160];
+    FILE *file = fopen(kit_path("store/cluster/lease-0003-0-0-3000", path), "wb");
+    if (!file || fputs("corrupt", file) < 0 || fclose(file)) bail_out("cannot write %s", path);
+    uint64_t began_ms = kit_now_ms();
+    struct myco *node = open_node("fred");
+    kit_ready(node);
+    ok(kit_now_ms() - began_ms >= 3000, "a node waits for the period in a corrupt lease's key");
+    myco_close(node);
+}
+
 static void test_invalid_options(void)
 {
     struct myco_options options;
@@ -290,5 +302,6 @@ int main(void)
     test_invalid_options();
     test_restore_and_rejoin();
     test_start_after_graceful_stop();
+    test_corrupt_lease_object();
     return plan_done();
 }

@@ -133,12 +133,14 @@ return {
       spec/pulse/load_spec.lua]],
   },
   {
-    name = "backup", minutes = 4, about = "Backups and restores, also against a real S3 server",
-    covers = "runtime/core/backup/ runtime/object/ modules/s3 modules/curl/",
+    name = "backup", minutes = 9, about = "Backups, restores, rollbacks and the diskless mode, also with real S3",
+    covers = "runtime/core/backup/ runtime/core/object_store/ runtime/object/ modules/s3 modules/curl/",
+    setup = "scripts/previous-release",
     tests = [[
       spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
       spec/end_to_end/recover_spec.lua spec/end_to_end/recover_backup_spec.lua spec/end_to_end/s3_spec.lua
-      spec/end_to_end/store_identity_spec.lua spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua]],
+      spec/end_to_end/store_identity_spec.lua spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua
+      spec/end_to_end/rollback_spec.lua spec/end_to_end/diskless_chaos_spec.lua]],
   },
   {
     name = "redis", minutes = 4, about = "The Redis module, compared with Valkey; import and export",

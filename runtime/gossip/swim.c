@@ -253,7 +253,7 @@ static void receive_messages(struct myco_swim *swim, const struct myco__swim_pat
         case MYCO__UPDATE: myco__members_merge(swim, &message.record, header->id, is_sync); break;
         case MYCO__SYNC:
             is_sync = true;
-            myco__sync_receive(swim, from, &message);
+            myco__sync_receive(swim, from, header->id, &message);
             break;
         default:
             was_pinged |= message.type == MYCO__PING;

@@ -177,7 +177,12 @@ enum myco__swim_message_type {
     MYCO__UPDATE,
 };
 
-enum { MYCO__SYNC_REQUEST = 1, MYCO__SYNC_REPLY = 2, MYCO__SYNC_WANT_LIST = 4 };
+enum {
+    MYCO__SYNC_REQUEST = 1,
+    MYCO__SYNC_REPLY = 2,
+    MYCO__SYNC_WANT_LIST = 4,
+    MYCO__SYNC_NAMES_TARGET = 8 /* `digest` is the target's ID. Release 0.3.0 ignores both. */
+};
 
 struct myco__swim_message {
     uint8_t type;
@@ -275,7 +280,7 @@ void myco__broadcast_now(struct myco_swim *swim, const struct myco__member *memb
 /* Requests the member list. `member` is the member at that address, or NULL. */
 void myco__sync_request_members(
     struct myco_swim *swim, const struct myco__swim_path *to, const struct myco__member *member);
-void myco__sync_receive(struct myco_swim *swim, const struct myco__swim_path *from,
+void myco__sync_receive(struct myco_swim *swim, const struct myco__swim_path *from, uint64_t sender,
     const struct myco__swim_message *message);
 void myco__sync_init(struct myco_swim *swim, uint64_t now_ms);
 uint64_t myco__member_sync_due_ms(const struct myco_swim *swim);

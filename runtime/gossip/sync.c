@@ -52,24 +52,23 @@ void myco__sync_request_members(
 }
 
 static void begin_sync_reply(
-    struct myco_swim *swim, const struct myco__swim_path *to, uint8_t flags, uint64_t digest)
+    struct myco_swim *swim, const struct myco__swim_path *to, uint8_t flags, uint64_t target)
 {
-    begin_sync(swim, MYCO__SYNC_REPLY | flags, digest);
+    begin_sync(swim, MYCO__SYNC_REPLY | MYCO__SYNC_NAMES_TARGET | flags, target);
     if (to->tcp_peer)
         swim->out_buffer_bytes_max = MYCO_SWIM_TCP_SIZE_MAX - MYCO_ENCRYPTION_OVERHEAD;
 }
 
 static void send_member_list(
-    struct myco_swim *swim, const struct myco__swim_path *to, uint8_t flags)
+    struct myco_swim *swim, const struct myco__swim_path *to, uint8_t flags, uint64_t target)
 {
-    uint64_t digest = myco__members_digest(swim);
-    begin_sync_reply(swim, to, flags, digest);
+    begin_sync_reply(swim, to, flags, target);
     myco__encode_member(swim, &swim->self, true);
     MYCO_MAP_EACH (struct myco__member, member, &swim->members) {
         if (myco__is_departed_client(member->pub.state, member->pub.generation)) continue;
         if (myco__encode_member(swim, member, true)) continue;
         myco__send_via_udp_or_tcp(swim, to);
-        begin_sync_reply(swim, to, 0, digest);
+        begin_sync_reply(swim, to, 0, target);
         myco__encode_member(swim, member, true);
     }
     myco__send_via_udp_or_tcp(swim, to);
@@ -95,21 +94,20 @@ static void on_sync_reply(struct myco_swim *swim)
     swim->join_due_ms = now_ms + SECOND_SYNC_DELAY_MS;
 }
 
-void myco__sync_receive(struct myco_swim *swim, const struct myco__swim_path *from,
+void myco__sync_receive(struct myco_swim *swim, const struct myco__swim_path *from, uint64_t sender,
     const struct myco__swim_message *message)
 {
     uint8_t flags = message->flags;
     if (flags & MYCO__SYNC_REPLY) on_sync_reply(swim);
     if (flags & MYCO__SYNC_REQUEST) {
-        uint64_t digest = myco__members_digest(swim);
-        if (message->digest == digest) {
-            begin_sync(swim, MYCO__SYNC_REPLY, digest);
+        if (message->digest == myco__members_digest(swim)) {
+            begin_sync_reply(swim, from, 0, sender);
             myco__send_via_udp_or_tcp(swim, from);
         } else if (try_consume_sync_rate_budget(swim)) {
-            send_member_list(swim, from, MYCO__SYNC_WANT_LIST);
+            send_member_list(swim, from, MYCO__SYNC_WANT_LIST, sender);
         }
     } else if ((flags & MYCO__SYNC_WANT_LIST) && try_consume_sync_rate_budget(swim)) {
-        send_member_list(swim, from, 0);
+        send_member_list(swim, from, 0, sender);
     }
 }
 

@@ -236,6 +236,43 @@ static void test_reused_address(void)
     cluster_stop();
 }
 
+/* A node contacts its seed, which is paused. Its address has a new owner when the reply arrives. */
+static void test_late_reply(void)
+{
+    cluster_start(4, 1, NO_STORE);
+    myco_sim_pause(cluster.sim, 0, 500);
+    start_node(2);
+    run_for(100);
+    start_stranger(2);
+    run_for(5000);
+    ok(is_alone(2), "a new node ignores a reply to the former owner of its address");
+    cluster_stop();
+}
+
+/* Gossip about a node that has no cluster yet carries no cluster ID by which to reject it. */
+static void test_gossip_of_unformed_cluster(void)
+{
+    struct myco_addr seed = myco_sim_addr(0);
+    cluster_create(4, 4, NO_STORE);
+    for (unsigned host = 0; host < 2; host++) start_node(host);
+    myco_core_set_join_addrs(core_of(0), NULL, 0);
+    myco_core_set_join_addrs(core_of(1), &seed, 1);
+    run_for(3000);
+    myco_sim_isolate(cluster.sim, 1);
+    wipe_node(1);
+    cluster.nodes[1].options.expected_nodes = 1;
+    start_node(1);
+    myco_core_set_join_addrs(core_of(1), NULL, 0);
+    run_for(300);
+    myco_sim_heal(cluster.sim);
+    myco_swim_announce_metadata(core_of(0)->swim);
+    run_for(5000);
+    ok(core_of(1)->joined && !core_of(0)->joined &&
+            !myco_swim_get(core_of(0)->swim, core_of(1)->identity.id),
+        "a node is not adopted by the new owner of a peer's address");
+    cluster_stop();
+}
+
 static void test_exchanged_addresses(void)
 {
     struct myco_addr remembered = myco_sim_addr(1);
@@ -257,6 +294,8 @@ int main(void)
     test_old_commands();
     run_with_each_log(test_return_with_directory);
     test_reused_address();
+    test_late_reply();
+    test_gossip_of_unformed_cluster();
     test_exchanged_addresses();
     return plan_done();
 }

@@ -1,4 +1,5 @@
 /* Lists the simulator's actors (workloads, fault injectors and checks), in calling order. */
+#include "sim/client_nodes.h"
 #include "sim/ordered_writes.h"
 #include "sim/outbox.h"
 #include "sim/scale_in.h"
@@ -53,6 +54,7 @@ static const struct {
     {&sim_backups_actor, SIM_BIT(BACKUP)},
     {&sim_swapdb_actor, SIM_BIT(SWAPDB)},
     {&sim_limits_actor, SIM_BIT(MEMORY_LIMIT) | SIM_BIT(SIZE_LIMIT)},
+    {&sim_client_nodes_actor, SIM_BIT(CLIENT_NODES)},
     {&sim_background_work_actor, NO_FEATURE_REQUIRED},
 };
 

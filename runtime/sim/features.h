@@ -44,6 +44,7 @@ enum sim_feature_kind {
     X(TOPOLOGY, "topology", DISTURBANCE, 1, 5)                                                     \
     X(LEASE, "lease", DISTURBANCE, 4, 1)                                                           \
     X(UPGRADE, "upgrade", DISTURBANCE, 3, 1)                                                       \
+    X(CLIENT_NODES, "client-nodes", DISTURBANCE, 3, 1)                                             \
     X(CRASH, "crash", DISTURBANCE, 6, 1)                                                           \
     X(PAUSE, "pause", DISTURBANCE, 4, 1)                                                           \
     X(SUSPEND, "suspend", DISTURBANCE, 3, 1)                                                       \

@@ -9,6 +9,7 @@
 #include "core/election/election.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
+#include "sim/client_nodes.h"
 #include "sim/segments.h"
 #include "store/container.h"
 #include "store/shard_internal_table.h"
@@ -115,7 +116,7 @@ void sim_check_trace_event(
 static void check_elections(struct sim_world *world)
 {
     struct myco_map holder_hosts = {0};
-    for (unsigned i = 0; i < world->options.nodes; i++) {
+    for (unsigned i = 0; i < sim_host_count(world); i++) {
         struct myco_core *core = world->nodes[i].core;
         for (uint32_t e = 0; core && e < core->state->election_count; e++) {
             const char *name = core->state->elections[e]->name;
@@ -197,7 +198,7 @@ static void print_replica(const struct core_replica *replica, FILE *file)
 
 static void print_nodes(struct sim_world *world, FILE *file)
 {
-    for (unsigned i = 0; i < world->options.nodes; i++) {
+    for (unsigned i = 0; i < sim_host_count(world); i++) {
         struct myco_core *core = world->nodes[i].core;
         fprintf(file, "  n%u %016llx generation %llu%s%s\n", i + 1,
             (unsigned long long)world->nodes[i].identity.id,

@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "core/serve/direct_reads.h"
+#include "sim/client_nodes.h"
 #include "sim/ordered_writes.h"
 
 #define KEYS              24
@@ -51,11 +52,12 @@ static void new_clients_workload(struct sim_world *world)
 {
     struct sim_clients *clients = myco_alloc(sizeof *clients);
     clients->world = world;
-    clients->client_count = world->options.nodes * (world->options.is_swarm ? 1 : CLIENTS_PER_NODE);
+    clients->client_count =
+        sim_host_count(world) * (world->options.is_swarm ? 1 : CLIENTS_PER_NODE);
     clients->all_clients = myco_alloc(clients->client_count * sizeof *clients->all_clients);
     for (unsigned i = 0; i < clients->client_count; i++)
         clients->all_clients[i] =
-            (struct client){.clients = clients, .host = i % world->options.nodes};
+            (struct client){.clients = clients, .host = i % sim_host_count(world)};
     world->clients = clients;
 }
 

@@ -9,7 +9,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "sim/world.h"
+#include "sim/client_nodes.h"
 
 #define CLIENTS_PER_NODE 2
 #define BARRIER_PARTIES  2
@@ -71,7 +71,7 @@ void sim_locks_check(struct sim_world *world)
     for (unsigned lock_index = 0; locks && lock_index < 2; lock_index++) {
         struct myco_map fences = {0};
         unsigned holders = 0;
-        for (unsigned i = 0; i < world->options.nodes * CLIENTS_PER_NODE; i++) {
+        for (unsigned i = 0; i < sim_host_count(world) * CLIENTS_PER_NODE; i++) {
             struct client *client = &locks->clients[i / CLIENTS_PER_NODE][i % CLIENTS_PER_NODE];
             if (!client->lock || client->lock_index != lock_index ||
                 !myco_core_lock_is_held(client->lock))
@@ -219,13 +219,13 @@ static void start_locks_workload(struct sim_world *world)
 
 void sim_locks_begin_final_round(struct sim_world *world)
 {
-    for (unsigned i = 0; i < world->options.nodes * CLIENTS_PER_NODE; i++)
+    for (unsigned i = 0; i < sim_host_count(world) * CLIENTS_PER_NODE; i++)
         world->locks->clients[i / CLIENTS_PER_NODE][i % CLIENTS_PER_NODE].has_acquired = false;
 }
 
 bool sim_locks_all_acquired(struct sim_world *world)
 {
-    for (unsigned i = 0; i < world->options.nodes * CLIENTS_PER_NODE; i++)
+    for (unsigned i = 0; i < sim_host_count(world) * CLIENTS_PER_NODE; i++)
         if (!world->locks->clients[i / CLIENTS_PER_NODE][i % CLIENTS_PER_NODE].has_acquired)
             return false;
     return true;

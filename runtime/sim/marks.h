@@ -49,6 +49,11 @@
     X(CALL_SETTLED, "call-outcome-settled", "shortcuts,crash")                                     \
     X(READ_AFTER_UNKNOWN, "read-after-unknown-outcome", "shortcuts")                               \
     X(OUT_OF_ORDER, "write-refused-before-its-predecessor", "shortcuts")                           \
+    X(CLIENT_CLOSED, "client-node-closed", "client-nodes")                                         \
+    X(CLIENT_LEADS, "client-node-leads", "client-nodes")                                           \
+    X(CLIENT_REJOINED, "client-node-forgotten-and-rejoined", "client-nodes")                       \
+    X(CLIENT_REFUSED, "client-node-refused-before-upgrade", "client-nodes,upgrade")                \
+    X(CLIENT_OUTLIVED, "client-node-outlived-its-cluster", "client-nodes,restore")                 \
     X(LEASE_LOST, "lease-lost", "partition")                                                       \
     X(SHARD_COPIED, "shard-copied", "crash")                                                       \
     X(MESSAGE_RELAYED, "message-relayed", "partial-partition")                                     \

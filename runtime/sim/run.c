@@ -11,6 +11,7 @@
 #include "object/object.h"
 #include "platform/abort.h"
 #include "sandbox/module_loader.h"
+#include "sim/client_nodes.h"
 #include "sim/departures.h"
 #include "sim/scale_in.h"
 #include "sim/segment_copies.h"
@@ -218,8 +219,11 @@ static void on_host_start(struct myco_sim *sim, unsigned host, void *data)
     struct sim_world *world = data;
     struct sim_node *node = &world->nodes[host];
     struct myco_err err = {0};
-    if (host == world->options.nodes) {
-        sim_start_misconfigured_node(world);
+    if (host >= world->options.nodes) {
+        if (host < sim_host_count(world))
+            sim_client_node_start(node);
+        else
+            sim_start_misconfigured_node(world);
         return;
     }
     sim_upgrade_on_start(node);
@@ -251,8 +255,11 @@ static void on_host_crash(struct myco_sim *sim, unsigned host, void *data)
     struct sim_world *world = data;
     struct sim_node *node = &world->nodes[host];
     struct myco_core *core = node->core;
-    if (host == world->options.nodes) {
-        sim_crash_outsider_node(world);
+    if (host >= world->options.nodes) {
+        if (host < sim_host_count(world))
+            sim_client_node_crash(node);
+        else
+            sim_crash_outsider_node(world);
         return;
     }
     sim_marks_on_crash(node);
@@ -308,7 +315,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     if (!myco_module_exists(CORE_ENGINE_MODULE))
         world->options.features &= ~(SIM_BIT(REDIS) | SIM_BIT(SWAPDB));
     myco_sim_options_init(
-        &sim_options, options->seed, options->nodes + options->runs_store_mistakes);
+        &sim_options, options->seed, sim_host_count(world) + options->runs_store_mistakes);
     sim_options.on_start = on_host_start;
     sim_options.on_crash = on_host_crash;
     sim_options.data = world;
@@ -470,7 +477,7 @@ static void start_faults(struct sim_world *world)
         .on_fault = on_fault_injected};
     if (world->options.nodes == 1)
         nemesis.partition_ms = nemesis.loss_ms = nemesis.flap_ms = nemesis.storm_ms = 0;
-    if (world->options.nodes < 3) nemesis.down_hosts_max = 1;
+    nemesis.down_hosts_max = world->options.nodes < 3 ? 1 : (world->options.nodes - 1) / 2;
     if (world->options.is_swarm) {
         nemesis.downtime_ms_max = nemesis.outage_ms_max = nemesis.duration_ms / 2;
         sim_upgrade_finish(world);
@@ -493,6 +500,7 @@ static void quiesce_and_verify(struct sim_world *world)
     sim_await_recovery(world, sim_actors_are_idle, "operations do not end");
     sim_clients_stop(world); /* Makes the clients read every key again after the last write. */
     sim_await_recovery(world, sim_all_nodes_ready, "a node does not become ready after healing");
+    sim_client_nodes_await_cleanup(world);
     sim_await_recovery(world, sim_clients_poll_reads, "a hypha does not serve after healing");
     sim_wait_until(
         world, sim_operator_policies_work, 2000, "a policy that fails is not taken back");

@@ -94,6 +94,7 @@ struct sim_world {
     bool may_roll_back;   /* The hold is manual, and has not ended. */
     struct sim_invariant_checker *invariants;
     struct sim_clients *clients;
+    struct sim_client_nodes *client_nodes;
     struct sim_key_updates *updates;
     struct sim_containers *containers;
     struct sim_collections *collections;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "core/election/users_and_roles.h"
 #include "core/member/gossip_key_format.h"
 #include "core/member/gossip_key_rotation.h"
 #include "node/call.h"
@@ -121,6 +122,7 @@ static void replace_core(void *data)
         core_fail_node_permanently(old, err.code, err.message);
         return;
     }
+    node->diskless.access_version_base += core_access_rules_version(old);
     myco_mutex_lock(&node->mutex);
     node->diskless.was_ready |= node->ready;
     node->ready = false;

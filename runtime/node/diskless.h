@@ -19,6 +19,7 @@ struct node_diskless {
     struct node_scratch *scratch; /* Of the current core. Other threads lock the node's mutex. */
     unsigned opened_count, scratch_count; /* How many there have been, and are not closed yet */
     bool was_ready;                       /* An earlier core was ready. */
+    uint64_t access_version_base;         /* Keeps myco_access_version() increasing. */
     void (*on_closed)(void *node);
     struct myco_timer replace_timer;
     struct myco_store_silence silence;

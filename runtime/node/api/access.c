@@ -240,7 +240,8 @@ int myco_access_update(struct myco *node, const struct myco_access_change *chang
 
 static int get_access_version(struct myco *node, void *arg)
 {
-    if (node->core) *(uint64_t *)arg = core_access_rules_version(node->core);
+    if (!node->core) return 0;
+    *(uint64_t *)arg = node->diskless.access_version_base + core_access_rules_version(node->core);
     return 0;
 }
 

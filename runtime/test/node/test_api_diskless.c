@@ -236,6 +236,45 @@ static void test_restore_and_rejoin(void)
     for (int i = 0; i < 2; i++) myco_close(apps[i].node);
 }
 
+static void test_state_from_before_restore(void)
+{
+    static struct seen seen;
+    struct myco_stream *stream;
+    struct myco_consumer *consumer;
+    struct myco_event_watch *event_watch;
+    struct myco_stream_page page;
+    struct myco_access_change change = {
+        .size = sizeof change, .name = "role/clerk", .document = myco_str("\x80")};
+    struct kit_hold hold = {0};
+    struct myco *voter = open_node("fred");
+    kit_ready(voter);
+    struct myco *node = open_node("gail");
+    kit_ready(node);
+    must(myco_watch_events(node, 0, on_event, &seen, &event_watch, &err));
+    for (int i = 0; i < 3; i++) must(myco_access_update(node, &change, &change.version, &err));
+    must(myco_stream(node, "invoices", "hyphae=1", &stream, &err));
+    must(myco_consume(stream, "billing", NULL, NULL, NULL, &consumer, &err));
+    struct myco_septum *kept = kit_septum(voter, "kept", NULL);
+    must(myco_put(kept, myco_str("upload"), myco_str("x"), NULL, NULL, &err));
+    uint64_t access_version = myco_access_version(node);
+    kit_hold(kept, &hold);
+    if (!arrives(&seen.restores)) bail_out("the cluster was not restored");
+    kit_ready(node);
+    ok(myco_access_version(node) > access_version, "a restore increases the access version");
+
+    must(myco_stream_publish(stream, "invoice", myco_str("first"), NULL, NULL, &err));
+    must(myco_stream_publish(stream, "invoice", myco_str("second"), NULL, NULL, &err));
+    /* The host finishes a message that had this offset, and was lost in the restore. */
+    must(myco_ack(consumer, &(struct myco_position){.offset = 1}));
+    must(myco_fetch(consumer, 1, KIT_WAIT_MS, &page, &err));
+    ok(page.count == 1 && page.items[0].position.offset == 1,
+        "a late acknowledgement does not skip the new message at its offset");
+    myco_stream_page_release(&page);
+    kit_go_on(&hold);
+    myco_close(voter);
+    myco_close(node);
+}
+
 static void test_start_after_graceful_stop(void)
 {
     struct myco_options options;
@@ -302,6 +341,7 @@ int main(void)
     test_invalid_options();
     test_restore_and_rejoin();
     test_start_after_graceful_stop();
+    test_state_from_before_restore();
     test_corrupt_lease_object();
     return plan_done();
 }

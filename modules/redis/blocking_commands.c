@@ -26,7 +26,7 @@ static void wrap_blocking_command_with_ticket(
     const struct myco_buf *command = &connection->wait.command;
     struct myco_reader in = myco_reader(command->data, command->size);
     const uint64_t ticket_fields[] = {
-        connection->server->node_id, connection->wait_ticket, connection->wait.has_waited};
+        redis_node_id(connection->server), connection->wait_ticket, connection->wait.has_waited};
     char text[24];
     int64_t argument_count = 0;
     redis_read_header(&in, '*', &argument_count);

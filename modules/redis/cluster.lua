@@ -50,6 +50,7 @@ end
 ---@field address string
 
 local function update_cluster_nodes(self, services)
+  self.id = self.server:counts().node -- It can change in diskless mode.
   self.cluster_nodes = { [self.id] = { id = self.id, address = self.advertised } }
   self.has_cluster_peers, self.discovery_ends_ms = false, nil
   for _, service in ipairs(services) do
@@ -93,7 +94,7 @@ end
 ---@param self redis.server
 ---@return fun() stop
 function M.start(self)
-  self.id, self.advertised = self.server:counts().node, self.options.advertise
+  self.advertised = self.options.advertise
   if self.advertised == "" then self.advertised = self.address end
   update_cluster_nodes(self, {})
   for shard = 0, #self.septa - 1 do databases.open_for_server(self, shard, true) end

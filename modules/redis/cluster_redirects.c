@@ -7,7 +7,7 @@
 void redis_clear_node_addresses(struct redis_server *server)
 {
     myco_map_free_with_values(&server->node_addresses);
-    server->lowest_listener = server->node_id;
+    server->lowest_listener = redis_node_id(server);
 }
 
 void redis_add_node_address(struct redis_server *server, uint64_t node, const char *address)
@@ -26,21 +26,21 @@ struct myco_redis_placement redis_placement_of(const struct redis_server *server
 static const char *redirect_address(const struct redis_server *server, unsigned shard)
 {
     uint64_t primary = redis_placement_of(server, shard).primary;
-    return primary == server->node_id ? NULL : myco_map_get(&server->node_addresses, primary);
+    return primary == redis_node_id(server) ? NULL : myco_map_get(&server->node_addresses, primary);
 }
 
 uint64_t redis_shard_owner_node(const struct redis_server *server, unsigned shard)
 {
     uint64_t primary = redis_placement_of(server, shard).primary;
     bool has_listener =
-        primary == server->node_id || myco_map_get(&server->node_addresses, primary);
+        primary == redis_node_id(server) || myco_map_get(&server->node_addresses, primary);
     return has_listener ? primary : server->lowest_listener;
 }
 
 bool redis_owns_database(const struct redis_server *server, unsigned database)
 {
     return !server->options.is_cluster ||
-           redis_shard_owner_node(server, database) == server->node_id;
+           redis_shard_owner_node(server, database) == redis_node_id(server);
 }
 
 /* Returns a shard whose primary is this node, preferably `current`, or `current` if there is none. */
@@ -48,7 +48,7 @@ static unsigned local_shard(const struct redis_server *server, unsigned current)
 {
     for (unsigned i = 0; i < server->options.database_count; i++) {
         unsigned shard = (current + i) % server->options.database_count;
-        if (redis_placement_of(server, shard).primary == server->node_id) return shard;
+        if (redis_placement_of(server, shard).primary == redis_node_id(server)) return shard;
     }
     return current;
 }

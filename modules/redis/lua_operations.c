@@ -203,7 +203,7 @@ static int push_listener_metrics(lua_State *L)
     set_integer(L, "open", server->connection_count);
     set_integer(L, "refused", server->counts.rejected);
     set_integer(L, "commands", server->counts.commands);
-    set_integer(L, "node", server->node_id);
+    set_integer(L, "node", redis_node_id(server));
     set_integer(L, "most", server->options.connections_max);
     set_integer(L, "bytes_in", server->counts.bytes_in);
     set_integer(L, "bytes_out", server->counts.bytes_out);

@@ -140,7 +140,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
         return NULL;
     struct redis_server *server = myco_alloc(sizeof *server);
     server->node = node;
-    server->node_id = server->lowest_listener = calls->id(node);
+    server->lowest_listener = calls->id(node);
     server->loop = loop;
     server->calls = calls;
     server->callbacks = *events;

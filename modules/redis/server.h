@@ -118,8 +118,8 @@ struct redis_server {
     struct redis_batch_delay batch_delay;
     uv_loop_t *loop;
     struct myco *node;
-    uint64_t node_id, lowest_listener; /* this node's ID; cluster mode: lowest listening node ID */
-    struct myco_map node_addresses;    /* cluster mode: node ID → address */
+    uint64_t lowest_listener;       /* cluster mode: lowest listening node ID */
+    struct myco_map node_addresses; /* cluster mode: node ID → address */
     uint64_t topology_version;
     const struct myco_module_calls *calls;
     struct redis_lua_callbacks callbacks;
@@ -335,6 +335,12 @@ static inline const struct redis_permissions *redis_permissions_of(
     const struct redis_connection *connection)
 {
     return connection->is_logged_in ? &connection->permissions : &connection->server->anonymous;
+}
+
+/* Returns this node's ID. Do not keep it, as it can change in diskless mode. */
+static inline uint64_t redis_node_id(const struct redis_server *server)
+{
+    return server->calls->id(server->node);
 }
 
 /* ── server.c ── */

@@ -47,10 +47,17 @@ local M <const> = {}
 ---@field private ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
 ---@field private configured_policies table<string, myco.configured_policy>? by kind
 ---@field private handle userdata
+---@field private last_id string The ID when it was last read, which remains after the node has closed.
 ---@field private owned boolean this program opened it
 ---@field private discovery myco.discovery?
 local Node <const> = {}
-Node.__index = Node
+
+-- In diskless mode, the ID can change, so it is read on each access.
+Node.__index = function(self, key)
+  if key ~= "id" then return Node[key] end
+  if core.is_open(self.handle) then self.last_id = core.about(self.handle).id end
+  return self.last_id
+end
 
 local READY_EVERY <const> = 0.01
 
@@ -163,6 +170,7 @@ Node.__tostring = function(self) return ("node %s (%s)"):format(self.name, self.
 function M.new(handle, owned)
   local self = setmetatable(core.about(handle), Node)
   self.handle, self.owned, self.modules, self.writers, self.resources = handle, owned, {}, {}, {}
+  self.last_id, self.id = self.id, nil
   self.report_module_status = ignore_module_status
   self.traces = traces.new(self)
   self.mycel, self.cytoplasm = mycel.new(self), cytoplasm.new(self)

@@ -187,18 +187,19 @@ void myco_bus_unsubscribe(struct myco_bus *bus, struct myco_bus_sub *sub)
     myco__sub_unref(sub);
 }
 
-/* The subject of a channel's messages for one node is "_channel.NAME.ID" (node/api/channels.c). */
-static void move_channel_subscription(struct myco_bus *bus, struct myco_bus_sub *sub, uint64_t self)
+/* Channels, the admin server and modules address one node by an internal subject that contains its
+ * ID, such as "_channel.NAME.ID" or "_admin.ID.>". */
+static void move_node_subscription(struct myco_bus *bus, struct myco_bus_sub *sub, uint64_t self)
 {
-    char subject[128], old_id[17];
+    char subject[128] = "", old_id[17], new_id[17];
     struct myco_slice pattern = myco__interest_pattern(sub->interest);
-    if (pattern.size < strlen("_channel.") + 16 || pattern.size >= sizeof subject) return;
+    if (sub->interest->group || pattern.size >= sizeof subject) return;
     memcpy(subject, pattern.data, pattern.size);
-    char *id = subject + pattern.size - 16;
     snprintf(old_id, sizeof old_id, "%016llx", (unsigned long long)bus->self);
-    if (memcmp(subject, "_channel.", strlen("_channel.")) != 0 || memcmp(id, old_id, 16) != 0)
-        return;
-    snprintf(id, sizeof old_id, "%016llx", (unsigned long long)self);
+    snprintf(new_id, sizeof new_id, "%016llx", (unsigned long long)self);
+    char *id = strstr(subject, old_id);
+    if (*subject != '_' || !id) return;
+    memcpy(id, new_id, strlen(new_id));
     myco__sub_detach(bus, sub);
     attach_subscription(bus, sub, myco_str(subject), myco_bytes(NULL, 0));
 }
@@ -211,7 +212,7 @@ void myco_bus_change_owner(struct myco_bus *bus, uint64_t self, void *data)
     myco__dedup_drop_confirms(bus);
     MYCO_LIST_EACH (link, &bus->subs) {
         struct myco_bus_sub *sub = MYCO_CONTAINER(link, struct myco_bus_sub, link);
-        if (sub->interest) move_channel_subscription(bus, sub, self);
+        if (sub->interest) move_node_subscription(bus, sub, self);
     }
     bus->self = self;
 }

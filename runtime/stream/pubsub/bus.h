@@ -71,7 +71,7 @@ struct myco_bus_events {
 struct myco_bus *myco_bus_new(
     struct myco_env *env, uint64_t self, const struct myco_bus_events *events);
 void myco_bus_free(struct myco_bus *bus);
-/* Gives a bus without peers another node ID and callback argument. Subscriptions to a channel's
+/* Gives a bus without peers another node ID and callback argument. Subscriptions to an internal
  * subject for the old ID move to the new one. Pending confirmations end without a callback. */
 void myco_bus_change_owner(struct myco_bus *bus, uint64_t self, void *data);
 int myco_bus_subscribe(struct myco_bus *bus, struct myco_slice pattern, struct myco_slice queue,

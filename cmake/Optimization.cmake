@@ -16,14 +16,17 @@ set(MYCO_SOURCES_PER_OPERATION
 # the disk, OpenSSL or the host's callbacks.
 set(MYCO_SOURCES_RARELY_RUN
   ".*invariants" "wire/feature" "net/(call_handshake|cert_|dial|enrol|gossip_key|peer\\.|refuse|tls\\.)"
-  "route/(detour|links|path_switch)" "env/file_ops" "store/journal_(loss_check|recover|scrub|snapshot|spill)"
+  "route/(detour|flow_control|links|path_switch|session)" "wire/link_frames" "env/(file_ops|uv_disk|uv_file)"
+  "store/journal_(loss_check|recover|scrub|segment|snapshot|spill)" "store/shard_fence_epochs"
   "store/shard_(compare|full_sync|large_write|members|partial_copy|recover|snapshot|state_codec|streaming_snapshot)"
-  "stream/pubsub/(interest_sync|lost_messages)" "core/bus/(queue_policy|service_|topics_policy)"
-  "core/serve/(eviction_policy|maintenance|trace|memory_pressure|write_behind)"
-  "core/client/(recent_failures|septa|timeout_reason|write_behind)"
+  "stream/(consumer_group_codec|scheduler/|segment_file)"
+  "stream/pubsub/(fences|interest_sync|lost_messages|slow_subscribers)" "core/bus/(queue_policy|service_|topics_policy)"
+  "core/serve/(defragment|eviction_policy|fencing|hooks|load_leases|maintenance|memory_pressure|trace|write_behind)"
+  "core/client/(hooks|recent_failures|septa|timeout_reason|watch|write_behind)"
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|open|partition_rebuild|scrub|seal_and_offload)"
-  "core/stream/segment_(deletion|fetch|files|handover|upload)"
-  "core/stream/(delete_and_purge|removed_ids|segments\\.|subject_index_build|unsealed_copy)")
+  "core/stream/segment_(cache|deletion|fetch|files|handover|upload)"
+  "core/stream/(delete_and_purge|removed_ids|segments\\.|subject_index_build|unsealed_copy)"
+  "core/stream/(group_store|hooks|message_ttl|query|trim_and_retention)")
 
 function(myco_optimize)
   list(JOIN MYCO_SOURCES_PER_LOCAL_CALL "|" per_local_call)
@@ -40,8 +43,11 @@ function(myco_optimize)
         set(level -Os)
       endif()
     endforeach()
+    if(level STREQUAL "-O2" AND CMAKE_C_COMPILER_ID STREQUAL "GNU") # Padding is 3 % of this code. Loops stay aligned.
+      list(APPEND level -fno-align-functions -fno-align-jumps)
+    endif()
     # With a section for each function, the shared library can omit those that only the programs call.
-    set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS $<$<CONFIG:Release>:${level}>
+    set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS "$<$<CONFIG:Release>:${level}>"
       $<$<CONFIG:Release>:-ffunction-sections>)
   endforeach()
 endfunction()

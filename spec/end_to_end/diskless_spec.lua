@@ -66,4 +66,38 @@ describe("a cluster in diskless mode", function()
     helper.wait_until("the message", 30, function() return received[1] end)
     assert.same({ "to this node" }, received)
   end)
+
+  describe("with a client node", function()
+    local function open_client()
+      local node <const> = assert(myco.open { client = true, cluster = "shop", join = cluster.nodes.a.listen })
+      assert(node:ready "30s")
+      return node, assert(node.mycel:septum "orders")
+    end
+
+    -- Replaces instance "a" by `successor`. The new cluster changes a value that the client nodes have read.
+    local function check_restore(successor)
+      cluster:start { "a" }
+      put_order()
+      local node <close>, orders <const> = open_client()
+      local sibling <close> = open_client()
+      assert.equal("paid", orders:get "o:1")
+      cluster:stop("a", "sigkill")
+      cluster:start { successor }
+      matrix.pulse(cluster, successor, "put", "orders", "o:1", "shipped")
+      helper.wait_until("the client nodes to stop", 20, function()
+        assert.is_nil((orders:get("o:1", { timeout = "500ms" })))
+        return node:failure() and sibling:failure()
+      end)
+      assert.equal("EDENIED", node:failure().code)
+      assert.matches("open a new one", select(2, orders:get "o:1"))
+      assert.matches("open a new one", select(2, node:ready "1s"))
+      local reopened <close> = assert(myco.open {
+        client = true, cluster = "shop", join = cluster.nodes[successor].listen })
+      assert(reopened:ready "30s")
+      assert.equal("shipped", assert(reopened.mycel:septum "orders"):get "o:1")
+    end
+
+    it("stops it if its seed leads to the restored cluster", function() check_restore "a" end)
+    it("stops it if the restored cluster has other addresses", function() check_restore "b" end)
+  end)
 end)

@@ -11,10 +11,11 @@
 #include "consensus/state/feature_hold.h"
 #include "core/lifecycle/lifecycle_internal.h"
 
-#define CONNECT_WAIT_MS     250  /* The longest wait for connections to all live nodes. */
-#define SEED_SILENCE_MS_MAX 2500 /* A client node asks its seeds every second. */
-#define REPLACED_AFTER_MS   5000
-#define ACTIVATION_WAIT_MS  2000 /* A cluster that has just formed activates its features by then. */
+#define CONNECT_WAIT_MS        250  /* The longest wait for connections to all live nodes. */
+#define SEED_SILENCE_MS_MAX    2500 /* A client node asks its seeds every second. */
+#define REPLACED_AFTER_MS      5000
+#define DISKLESS_GONE_AFTER_MS 10000 /* The default store lease. */
+#define ACTIVATION_WAIT_MS     2000 /* A cluster that has just formed activates its features by then. */
 
 static bool is_feature_active(const struct myco_core *core)
 {
@@ -63,27 +64,44 @@ bool core_client_node_may_join(struct myco_core *core)
     return false;
 }
 
-/* Returns whether no member of its own cluster is up, and another cluster with that name responds. */
-static bool hears_only_other_cluster(struct myco_core *core)
+static bool hears_other_cluster(struct myco_core *core)
 {
     const struct core_cluster_id_state *own = &core->member->own_cluster;
-    if (!myco_core_is_alone(core)) return false;
     for (unsigned i = 0; i < own->foreign_cluster_count; i++)
         if (myco_now_ms(core->env) < own->foreign_clusters[i].last_seen_ms + SEED_SILENCE_MS_MAX)
             return true;
     return false;
 }
 
-/* One sighting is not enough: it may be stale gossip from a client node of an earlier cluster. */
-static bool is_cluster_replaced(struct myco_core *core)
+static void note_diskless_mode(struct myco_core *core)
+{
+    const struct myco_member *leader = myco_swim_get(core->swim, myco_raft_log_leader(core->log));
+    struct myco_node_meta meta;
+    if (leader && myco_node_meta_read(leader, &meta))
+        core->lifecycle->is_cluster_diskless = meta.is_diskless;
+}
+
+/* An ordinary cluster may restart, so only a successor shows that it is gone. One sighting is not
+ * enough: it may be stale gossip from a client node of an earlier cluster. Diskless instances never
+ * return, and their successors may have addresses that no seed leads to, so silence is enough. */
+static void fail_if_cluster_is_gone(struct myco_core *core)
 {
     uint64_t now_ms = myco_now_ms(core->env),
              *since_ms = &core->member->own_cluster.orphaned_since_ms;
-    if (!hears_only_other_cluster(core))
+    bool is_replaced = hears_other_cluster(core);
+    if (!myco_core_is_alone(core) || !(is_replaced || core->lifecycle->is_cluster_diskless)) {
         *since_ms = 0;
-    else if (!*since_ms)
-        *since_ms = now_ms;
-    return *since_ms && now_ms - *since_ms >= REPLACED_AFTER_MS;
+        return;
+    }
+    if (!*since_ms) *since_ms = now_ms;
+    if (is_replaced && now_ms - *since_ms >= REPLACED_AFTER_MS)
+        core_fail_node_permanently(core, MYCO_EDENIED,
+            "the cluster of this client node is gone, and a new one has the same name: close the "
+            "node, and open a new one");
+    else if (now_ms - *since_ms >= DISKLESS_GONE_AFTER_MS)
+        core_fail_node_permanently(core, MYCO_EDENIED,
+            "no instance of this client node's diskless cluster responds, so it may have been "
+            "restored at other addresses: close the node, and open a new one");
 }
 
 void core_client_node_refresh(struct myco_core *core)
@@ -95,8 +113,6 @@ void core_client_node_refresh(struct myco_core *core)
     }
     if (core->leaving) return;
     core_join_try(core);
-    if (core->state->cluster && is_cluster_replaced(core))
-        core_fail_node_permanently(core, MYCO_EDENIED,
-            "the cluster of this client node is gone, and a new one has the same name: close the "
-            "node, and open a new one");
+    note_diskless_mode(core);
+    if (core->state->cluster) fail_if_cluster_is_gone(core);
 }

@@ -43,6 +43,7 @@ struct core_lifecycle {
     struct myco_timer join_timer;
     bool has_clean_journal;
     bool is_announced;          /* This client node has sent its gossip record to all members. */
+    bool is_cluster_diskless;   /* The last leader that this client node knew was diskless. */
     uint64_t has_log_since_ms;  /* When this client node first knew the members, or 0. */
     bool must_repeat_join;      /* The cluster may have removed or forgotten this node. */
     uint64_t repeat_join_at_ms; /* When to repeat the JOIN, unless a leader is known by then. */

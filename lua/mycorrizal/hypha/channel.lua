@@ -2,7 +2,6 @@
 -- as runtime/node/api/channels.c has them, so that programs in C and Lua meet.
 
 local belongings <const> = require "mycorrizal.util.session_resources"
-local core <const> = require "mycorrizal.core"
 local lists <const> = require "mycorrizal.util.list_argument"
 local services <const> = require "mycorrizal.hypha.services"
 local task <const> = require "mycorrizal.task"
@@ -22,12 +21,6 @@ Channel.__tostring = function(self) return ("channel %s"):format(self.name) end
 local ALL <const> = ("0"):rep(16)
 
 local function subject_of(name, id) return ("_channel.%s.%s"):format(name, id) end
-
--- In diskless mode, a node's ID can change.
-local function current_id(node)
-  node.id = core.about(node.handle).id
-  return node.id
-end
 
 local function all_nodes(node)
   local members, clients = node:inspect("members") or {}, node:inspect("clients") or {}
@@ -74,10 +67,10 @@ function M.open(node, name, handler)
   local function hear(msg)
     local from = ("%016x"):format(msg.publisher)
     local to_all = msg.subject:sub(-16) == ALL
-    if not to_all or from ~= current_id(node) then return in_turn(self, handler, msg.data, name_of(node, from)) end
+    if not to_all or from ~= node.id then return in_turn(self, handler, msg.data, name_of(node, from)) end
   end
   local message, code
-  for _, id in ipairs { current_id(node), ALL } do
+  for _, id in ipairs { node.id, ALL } do
     self[#self + 1], message, code = node.cytoplasm:subscribe(subject_of(name, id), hear)
     if message then break end
   end

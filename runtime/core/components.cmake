@@ -8,7 +8,7 @@
 
 # ── What every component needs ──
 component(common # The shared context, peers, the event log, and publishing without a wait
-  INTERFACE context.h deletion_rule.h event_log.h options.h policy_call.h publish.h subsystem.h)
+  INTERFACE closing.h context.h deletion_rule.h event_log.h options.h policy_call.h publish.h subsystem.h)
 
 # ── This node's roles, replicas and connections ──
 component(election # Raft commands, elections, locks and users
@@ -36,7 +36,7 @@ component(cache # Read-through and write-behind
 component(engine # Commands of the loadable command engine
   INTERFACE commands.h engine.h layer_functions.h)
 component(stream # Durable streams and consumer groups
-  INTERFACE append.h deduplication.h group_requests.h segment_handover.h stream.h)
+  INTERFACE append.h deduplication.h group_requests.h offset_gap.h segment_handover.h stream.h)
 component(schedule # Delayed messages, schedules and jobs
   INTERFACE schedule.h)
 

@@ -22,6 +22,7 @@ void myco_core_replace(
     struct myco_core *core, struct myco_core *old, void (*on_closed)(void *data), void *data)
 {
     uint64_t peer;
+    old->is_expelled = true; /* See core_closing_result(). */
     myco_lease_invalidate(old->lease);
     for (uint32_t cursor = 0; myco_map_next(&old->peers, &cursor, &peer); cursor = 0)
         core_peer_lost(old, peer);

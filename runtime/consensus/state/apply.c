@@ -16,6 +16,9 @@ void myco_command_begin(
     myco_buf_u64(out, sequence);
 }
 
+/* Hosts also remember the versions of lost access records: 65,536 are skipped per lost cluster. */
+#define ACCESS_VERSIONS_PER_SKIPPED_ID (65536 / MYCO_SEPTA_MAX)
+
 void myco_command_init(struct myco_buf *out, uint64_t cluster, const char *name, uint32_t lease_ms,
     uint64_t incarnation, uint64_t epoch, uint64_t sequence, struct myco_slice definitions)
 {
@@ -246,6 +249,7 @@ static int apply_cluster_init(struct myco__apply_context *apply)
             !myco__writers_restore(apply) && !myco__security_restore_from_manifest(apply) &&
             !myco__features_read_from_manifest(&apply->in, &features))
             myco__apply_policy(apply);
+    state->access.change_count += skipped_ids * ACCESS_VERSIONS_PER_SKIPPED_ID;
     int rc = myco__features_restore(apply, features);
     if (rc == 0) myco__security_emit_change_events(state);
     return rc;

@@ -22,6 +22,7 @@
 #include "core/object_store/same_store_proof.h"
 #include "core/serve/memory_pressure.h"
 #include "core/shards/replicas.h"
+#include "core/stream/offset_gap.h"
 #include "env/time_slice.h"
 #include "store/journal.h"
 #include "store/shard_load.h"
@@ -76,6 +77,7 @@ struct backup_load {
     uint64_t next_offset;
     uint32_t crc; /* The running checksum of the section that is being imported. */
     uint8_t export_kind;
+    struct core_offset_gap gap;
 };
 
 static void run_loads(void *data);
@@ -123,6 +125,7 @@ static void restart_load(struct backup_load *load)
     load->next_section = 0;
     load->next_offset = 0;
     load->has_passed_space_check = false;
+    load->gap = (struct core_offset_gap){0};
     if (replica) myco_shard_import_reset(replica->shard);
 }
 
@@ -307,6 +310,21 @@ static void journal_restored_slice(struct backup_load *load, struct core_replica
     backup->window_sequence = replica->last_sequence;
 }
 
+static void leave_offset_gap(struct backup_load *load, struct core_replica *replica)
+{
+    struct myco_backup_section last = {0};
+    if (load->section_count) last = load->sections[load->section_count - 1].section;
+    int rc = core_offset_gap_step(&load->gap, replica, last.epoch, last.to);
+    if (rc) fail_load(load, "restore", myco_strerror(rc));
+}
+
+static bool needs_offset_gap(const struct backup_load *load)
+{
+    const struct myco_core *core = load->backup->core;
+    const struct myco_septum_record *septum = myco_state_septum(core->state, load->septum);
+    return septum && core_offset_gap_applies(core, septum) && !load->gap.is_stored;
+}
+
 static void import_piece(
     struct backup_load *load, struct core_replica *replica, struct section_piece *piece)
 {
@@ -363,6 +381,8 @@ static bool advance_load(struct backup_load *load, uint64_t began_ns, size_t *by
         if (myco_time_slice_expired(env, began_ns, *bytes_done)) return false;
         if (first_piece(load))
             import_piece(load, find_replica(load), first_piece(load));
+        else if (needs_offset_gap(load))
+            leave_offset_gap(load, find_replica(load));
         else
             journal_restored_slice(load, find_replica(load));
     }
@@ -452,7 +472,10 @@ static void copy_sections(struct backup_load *load, const struct myco_manifest *
 {
     const struct myco_manifest_shard *shard =
         manifest ? backup_manifest_shard(manifest, load->source.septum, load->shard) : NULL;
-    if (!load->source.epoch && !(shard && backup_manifest_is_ours(load->backup->core, manifest))) {
+    /* A stream that was never uploaded is loaded too, for the gap in its offsets. */
+    bool can_load = shard || (manifest && needs_offset_gap(load));
+    if (!load->source.epoch &&
+        !(can_load && backup_manifest_is_ours(load->backup->core, manifest))) {
         fail_load(load, "manifest",
             "the newest backup manifest does not list the shard, or belongs to another cluster");
         return;

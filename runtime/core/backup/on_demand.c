@@ -24,6 +24,7 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
+#include "core/common/closing.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 #include "platform/text.h"
@@ -467,8 +468,9 @@ void backup_on_demand_tick(struct core_backup *backup)
 
 void backup_on_demand_close(struct core_backup *backup)
 {
+    struct myco_result closed = core_closing_result(backup->core);
     while (!myco_list_empty(&backup->maintenance->requests))
         end_request_with_status(backup,
             MYCO_CONTAINER(backup->maintenance->requests.next, struct backup_request, link),
-            MYCO_ECLOSED, "the node is closing");
+            closed.status, closed.message);
 }

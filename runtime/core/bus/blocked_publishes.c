@@ -4,6 +4,7 @@
  * wait. */
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
+#include "core/common/closing.h"
 #include "core/common/publish.h"
 #include "core/stream/stream.h"
 #include "stream/pubsub/bus.h"
@@ -166,7 +167,8 @@ void core_publish_backpressure_open(struct myco_core *core)
 
 void core_publish_backpressure_close(struct myco_core *core)
 {
+    struct myco_result closed = core_closing_result(core);
     myco_timer_stop(&core->messages->blocked_publish_timer);
-    fail_publishes(core, UINT64_MAX, MYCO_ECLOSED, "the node is closing");
+    fail_publishes(core, UINT64_MAX, closed.status, closed.message);
     myco_map_free(&core->publish_queues);
 }

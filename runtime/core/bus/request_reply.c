@@ -10,6 +10,7 @@
 
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
+#include "core/common/closing.h"
 #include "stream/pubsub/bus.h"
 
 #define INBOX_PREFIX_SIZE      24 /* "_inbox.<16 hex>." */
@@ -83,7 +84,7 @@ void core_inbox_on_node_failed(struct myco_core *core)
 void core_reply_inbox_close(struct myco_core *core)
 {
     MYCO_MAP_EACH (struct inbox_request, request, &core->messages->inbox_requests) {
-        struct myco_result result = {.status = MYCO_ECLOSED, .message = "the node is closing"};
+        struct myco_result result = core_closing_result(core);
         finish_request(request, &result);
     }
     myco_map_free(&core->messages->inbox_requests);

@@ -2,6 +2,7 @@
 
 #include "core/cache/cache_internal.h"
 #include "core/cache/write_behind.h"
+#include "core/common/closing.h"
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
@@ -115,7 +116,8 @@ void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb 
 
 void core_writers_flush_stop(struct myco_core *core)
 {
+    struct myco_result closed = core_closing_result(core);
     MYCO_LIST_EACH (link, &core->cache->writer_flushes)
         finish_flush(
-            MYCO_CONTAINER(link, struct writer_flush, link), MYCO_ECLOSED, "the node is closing");
+            MYCO_CONTAINER(link, struct writer_flush, link), closed.status, closed.message);
 }

@@ -1,5 +1,6 @@
 /* Holds commands back until the cluster has formed. Otherwise they would be applied to the empty
  * state, before the INIT command has filled it from the object store. */
+#include "core/common/closing.h"
 #include "core/election/election_internal.h"
 
 #define POLL_INTERVAL_MS 50
@@ -74,9 +75,10 @@ void core_submit_when_formed(struct myco_core *core, uint8_t kind, struct myco_b
 
 void core_delayed_commands_close(struct myco_core *core)
 {
+    struct myco_result closed = core_closing_result(core);
     struct myco_list *commands = &core->election->delayed_commands;
     struct myco_err err;
-    myco_err(&err, MYCO_ECLOSED, "the node is closing");
+    myco_err(&err, closed.status, "%s", closed.message);
     while (!myco_list_empty(commands)) {
         struct delayed_command command =
             dequeue_command(MYCO_CONTAINER(commands->next, struct delayed_command, link));

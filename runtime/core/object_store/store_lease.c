@@ -322,7 +322,7 @@ void core_store_lease_set_claim(struct myco_core *core, uint64_t incarnation)
 {
     struct core_store_lease *lease = core_store_lease(core);
     lease->claimed_incarnation = incarnation;
-    lease->owner = (struct core_store_owner){0};
+    lease->owner = (struct core_store_owner){.incarnation = incarnation};
     lease->has_expired = false;
     lease->listing_began_ns = myco_now_ns(core->env) + 1; /* Only later listings count. */
     lease->request_ms = 0;

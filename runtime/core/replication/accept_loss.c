@@ -20,6 +20,7 @@
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/uploads.h"
 #include "core/replication/replication_internal.h"
+#include "core/stream/offset_gap.h"
 
 #define POLL_MS             100 /* How often to check that nodes yet to reply are connected. */
 #define RESPONSE_TIMEOUT_MS 2000
@@ -357,7 +358,10 @@ static void assess_loss(struct core_loss_request *loss, const struct myco_septum
     lost->loss.node = choose_primary(core, shard, lost);
     lost->loss.floor = restarted_log_offset(shard, lost);
     lost->starts_empty = lost->replica_count == 0 || lost->replicas[0].node != lost->loss.node;
-    if (is_backup_ahead_of_replicas(lost)) {
+    /* Only a load from the backup leaves a gap in a stream's offsets. */
+    bool needs_load =
+        core_offset_gap_applies(core, septum) && !(loss->flags & MYCO_LOSS_WITHOUT_STORE);
+    if (needs_load || is_backup_ahead_of_replicas(lost)) {
         lost->loss.loads_from_backup = true;
         lost->loss.node = choose_primary(core, shard, lost);
         lost->starts_empty = false;

@@ -434,15 +434,12 @@ uint32_t core_group_deliver_page(struct core_group *group, uint64_t id, uint32_t
 /* Returns whether an acknowledgement is valid. Most groups accept any offset, because a new primary
  * does not know what was delivered. Groups with `is_relayed` or `owner` check it: their clients can
  * outlive a seek, the group or the stream, so the offset may now mean another message. So does a
- * moved group, in which a late acknowledgement would skip a message that is to be repeated. In
- * diskless mode, consumers outlive a restore, which assigns the offsets of lost messages again. */
-static bool accepts_ack(const struct core_group *group, uint64_t member, uint64_t offset)
+ * moved group, in which a late acknowledgement would skip a message that is to be repeated. */
+static bool accepts_ack(const struct core_group *group, uint64_t offset)
 {
     const struct myco_group *state = group->state;
     const struct myco_group_options *options = myco_group_options(state);
-    bool may_predate_restore = member && group->partition->replica->core->options.store_lease_ms;
-    bool is_checked =
-        options->is_relayed || options->owner || group->was_moved || may_predate_restore;
+    bool is_checked = options->is_relayed || options->owner || group->was_moved;
     if (!is_checked || myco_group_awaits_ack(state, offset)) return true;
     if (myco_group_needs_message(state, offset)) return false;
     /* A keep=queue stream can hold messages that this group does not need: those that ran out of
@@ -471,7 +468,7 @@ void core_group_apply_acks(struct core_group *group, uint64_t member, struct myc
         myco_read_str(in, reason, sizeof reason);
         if (in->failed || offset > group->partition->last) continue;
         if (ack_kind == CORE_ACK_DONE) {
-            if (!accepts_ack(group, member, offset)) continue;
+            if (!accepts_ack(group, offset)) continue;
             myco_group_ack(group->state, offset);
             core_release_message_on_ack(group->partition, offset);
             MYCO_METRIC_ADD(core->env->metrics, STREAM_ACKS, 1);

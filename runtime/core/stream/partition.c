@@ -4,6 +4,7 @@
  * Every replica updates this state from committed writes, so a new primary need not rebuild it.
  * Only the primary knows the next offset, which counts uncommitted messages too. A failover keeps
  * or loses those like any write, and the new primary continues after the kept ones. */
+#include "base/numbers.h"
 #include "consensus/leader/lease.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/message_ttl.h"
@@ -187,21 +188,31 @@ uint64_t core_partition_start_offset(
 }
 
 static uint64_t read_stored_offset(
-    const struct core_partition *partition, const char *key, uint64_t if_absent)
+    const struct core_replica *replica, const char *key, uint64_t if_absent)
 {
     struct myco_table_item item;
-    if (!myco_table_find(myco_shard_table(partition->replica->shard), myco_str(key), &item))
-        return if_absent;
+    if (!myco_table_find(myco_shard_table(replica->shard), myco_str(key), &item)) return if_absent;
     struct myco_reader in = myco_reader(item.value.data, item.value.size);
     return myco_read_u64(&in);
 }
 
+static uint64_t read_trimmed_offset(const struct core_replica *replica)
+{
+    const struct myco_septum_options *options = replica_options(replica);
+    uint64_t initial = options && options->first_offset ? options->first_offset : 1;
+    return read_stored_offset(replica, CORE_FIRST_OFFSET_KEY, initial) - 1;
+}
+
 uint64_t core_partition_trimmed_offset(const struct core_partition *partition)
 {
-    const struct myco_septum_options *options = core_partition_options(partition);
-    return read_stored_offset(partition, CORE_FIRST_OFFSET_KEY,
-               options && options->first_offset ? options->first_offset : 1) -
-           1;
+    return read_trimmed_offset(partition->replica);
+}
+
+uint64_t core_partition_stored_end(const struct core_replica *replica)
+{
+    uint64_t end = max_u64(read_stored_offset(replica, CORE_END_OFFSET_KEY, 0),
+        read_stored_offset(replica, CORE_SEALED_OFFSET_KEY, 0));
+    return max_u64(end, read_trimmed_offset(replica));
 }
 
 static uint64_t dedup_window_ms(const struct core_replica *replica)
@@ -241,14 +252,10 @@ uint64_t core_partition_deduplication_start_offset(const struct core_partition *
 
 void core_partition_set_offset_range(struct core_partition *partition, uint64_t highest)
 {
-    uint64_t head_offset = core_partition_trimmed_offset(partition) + 1,
-             end = read_stored_offset(partition, CORE_END_OFFSET_KEY, 0);
-    partition->last =
-        highest > partition->storage.sealed_offset ? highest : partition->storage.sealed_offset;
-    if (partition->last < head_offset - 1) partition->last = head_offset - 1;
-    if (partition->last < end) partition->last = end;
+    partition->last = max_u64(max_u64(highest, partition->storage.sealed_offset),
+        core_partition_stored_end(partition->replica));
     /* Forget the trimmed messages, which the first segment may still contain. */
-    core_partition_on_removed(partition, 1, head_offset - 1);
+    core_partition_on_removed(partition, 1, core_partition_trimmed_offset(partition));
 }
 
 struct core_partition *core_partition_get(struct core_replica *replica)
@@ -260,7 +267,7 @@ struct core_partition *core_partition_get(struct core_replica *replica)
         myco_list_init(&partition->parked);
         core_wakeups_init(&partition->wakeups);
         core_message_deadlines_init(partition);
-        core_storage_seal(partition, read_stored_offset(partition, CORE_SEALED_OFFSET_KEY, 0));
+        core_storage_seal(partition, read_stored_offset(replica, CORE_SEALED_OFFSET_KEY, 0));
         core_rebuild_start(partition);
     }
     return replica->partition && !replica->partition->rebuild ? replica->partition : NULL;

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "consensus/raft/scrub.h"
 #include "consensus/state/policy_msgpack.h"
+#include "core/common/closing.h"
 #include "core/stream/segment_handover.h"
 #include "core/stream/segments.h"
 #include "store/journal_scrub.h"
@@ -495,6 +496,7 @@ void core_scrub_open(struct myco_core *core)
 
 void core_scrub_free(struct myco_core *core)
 {
-    fail_requests(scrub_of(core), MYCO_ECLOSED, "the node is closing");
+    struct myco_result closed = core_closing_result(core);
+    fail_requests(scrub_of(core), closed.status, closed.message);
     myco_free(scrub_of(core));
 }

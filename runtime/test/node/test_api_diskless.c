@@ -236,6 +236,15 @@ static void test_restore_and_rejoin(void)
     for (int i = 0; i < 2; i++) myco_close(apps[i].node);
 }
 
+static struct myco_position publish(struct myco_stream *stream, const char *subject)
+{
+    struct myco_position position;
+    struct myco_stream_publish_options options = {
+        .size = sizeof options, .timeout_ms = KIT_WAIT_MS};
+    must(myco_stream_publish(stream, subject, myco_str("x"), &options, &position, &err));
+    return position;
+}
+
 static void test_state_from_before_restore(void)
 {
     static struct seen seen;
@@ -243,6 +252,8 @@ static void test_state_from_before_restore(void)
     struct myco_consumer *consumer;
     struct myco_event_watch *event_watch;
     struct myco_stream_page page;
+    struct myco_sub *sub;
+    struct kit_result request = {0};
     struct myco_access_change change = {
         .size = sizeof change, .name = "role/clerk", .document = myco_str("\x80")};
     struct kit_hold hold = {0};
@@ -257,22 +268,93 @@ static void test_state_from_before_restore(void)
     struct myco_septum *kept = kit_septum(voter, "kept", NULL);
     must(myco_put(kept, myco_str("upload"), myco_str("x"), NULL, NULL, &err));
     uint64_t access_version = myco_access_version(node);
+    struct myco_position lost = publish(stream, "invoice");
+    must(myco_fetch(consumer, 1, KIT_WAIT_MS, &page, &err));
+    myco_stream_page_release(&page);
+    must(myco_subscribe(node, "silent", NULL, on_message, &seen, &sub, &err));
+    must(myco_request_async(node, "silent", myco_str("x"), KIT_WAIT_MS, kit_done, &request));
+    must(myco_access_update(node, &change, &change.version, &err));
+    uint64_t lost_version = change.version;
     kit_hold(kept, &hold);
     if (!arrives(&seen.restores)) bail_out("the cluster was not restored");
     kit_ready(node);
     ok(myco_access_version(node) > access_version, "a restore increases the access version");
+    change.name = "role/guest";
+    change.version = 0;
+    must(myco_access_update(node, &change, &change.version, &err));
+    ok(change.version > lost_version + 1, "and skips the versions of lost access records");
+    ok(kit_result_wait(&request) == MYCO_EUNKNOWN, "a request in flight has an unknown outcome");
 
-    must(myco_stream_publish(stream, "invoice", myco_str("first"), NULL, NULL, &err));
-    must(myco_stream_publish(stream, "invoice", myco_str("second"), NULL, NULL, &err));
-    /* The host finishes a message that had this offset, and was lost in the restore. */
-    must(myco_ack(consumer, &(struct myco_position){.offset = 1}));
+    struct myco_position next = publish(stream, "invoice");
+    ok(next.offset > lost.offset + 1, "a new message gets an offset after those of lost messages");
+    must(myco_ack(consumer, &lost));
     must(myco_fetch(consumer, 1, KIT_WAIT_MS, &page, &err));
-    ok(page.count == 1 && page.items[0].position.offset == 1,
-        "a late acknowledgement does not skip the new message at its offset");
+    ok(page.count == 1 && page.items[0].position.offset == next.offset,
+        "a group crosses the gap, and a late acknowledgement skips nothing");
     myco_stream_page_release(&page);
+
+    /* The gap is probably not uploaded yet, so the second restore begins with the same backup. */
+    struct myco *survivor = open_node("hugo");
+    struct kit_hold second_hold = {0};
+    static struct seen survivor_seen;
+    kit_ready(survivor);
+    must(myco_watch_events(survivor, 0, on_event, &survivor_seen, &event_watch, &err));
+    kit_hold(kit_septum(node, "kept", NULL), &second_hold);
+    if (!arrives(&survivor_seen.restores)) bail_out("the cluster was not restored again");
+    kit_ready(survivor);
+    must(myco_stream(survivor, "invoices", NULL, &stream, &err));
+    ok(publish(stream, "invoice").offset > next.offset + 1,
+        "a second restore skips the offsets after the first gap");
     kit_go_on(&hold);
+    kit_go_on(&second_hold);
     myco_close(voter);
     myco_close(node);
+    myco_close(survivor);
+}
+
+static void test_offsets_after_graceful_stops(void)
+{
+    uint64_t offsets[3];
+    for (int i = 0; i < 3; i++) {
+        struct myco_stream *stream;
+        struct myco *node = open_node("ines");
+        kit_ready(node);
+        must(myco_stream(node, "invoices", NULL, &stream, &err));
+        if (i != 1) offsets[i] = publish(stream, "invoice").offset;
+        myco_close(node);
+    }
+    ok(offsets[2] == offsets[0] + 1, "graceful stops leave no gap, also in an unused stream");
+}
+
+static void test_offsets_after_shard_loss(void)
+{
+    enum { KEYS = 48 };
+    struct myco_position before[KEYS];
+    struct myco_stream *stream;
+    struct kit_hold hold = {0};
+    char key[16];
+    unsigned gaps = 0, reused = 0;
+    struct myco *voter = open_node("jack");
+    kit_ready(voter);
+    struct myco *node = open_node("kate");
+    kit_ready(node);
+    struct myco_septum *kept = kit_septum(node, "kept", "kind=cache");
+    must(myco_stream(voter, "clicks", "hyphae=24 replicas=0", &stream, &err));
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof key, "click.%d", i);
+        before[i] = publish(stream, key);
+    }
+    kit_hold(kept, &hold);
+    for (int i = 0; i < KEYS; i++) {
+        snprintf(key, sizeof key, "click.%d", i);
+        struct myco_position after = publish(stream, key);
+        reused += after.offset <= before[i].offset;
+        gaps += after.offset > 2 * KEYS;
+    }
+    ok(gaps && !reused, "a partition whose replicas were lost assigns no offset again");
+    kit_go_on(&hold);
+    myco_close(node);
+    myco_close(voter);
 }
 
 static void test_start_after_graceful_stop(void)
@@ -342,6 +424,9 @@ int main(void)
     test_restore_and_rejoin();
     test_start_after_graceful_stop();
     test_state_from_before_restore();
+    test_offsets_after_graceful_stops();
     test_corrupt_lease_object();
+    snprintf(store_url, sizeof store_url, "file:%s", kit_path("unrestored", path));
+    test_offsets_after_shard_loss();
     return plan_done();
 }

@@ -34,7 +34,7 @@ static void pack_histogram(msgpack_packer *pack, const char *kind,
     msgpack_pack_map(pack, 4);
     myco_pack_key_str(pack, "kind", kind);
     myco_pack_key_u64(pack, "sum_us", total.sum_ns / 1000);
-    pack_numbers(pack, "core_latency_bounds_us", core_latency_bounds_us, CORE_LATENCY_BOUND_COUNT);
+    pack_numbers(pack, "bounds_us", core_latency_bounds_us, CORE_LATENCY_BOUND_COUNT);
     pack_numbers(pack, "counts", total.counts, CORE_LATENCY_BOUND_COUNT + 1);
 }
 

@@ -36,18 +36,29 @@ local function any_store_status_has(facts, field)
   return false
 end
 
+-- Returns `advice`, unless the cluster runs in diskless mode, which has no `pulse backup claim`.
+local function advice_for_mode(facts, advice, diskless_advice)
+  for _, node in ipairs(facts.nodes) do
+    if (store_status(node).lease_ms or 0) > 0 then return diskless_advice end
+  end
+  return advice
+end
+
 function M.cluster.store_unreachable(report, facts)
   local names, reason = nodes_in_state(facts, "unreachable")
   if not reason then return end
   report("problem", ("backups fail on %s: %s"):format(table.concat(names, ", "), reason),
     "restore access to the object store (check the network, credentials and free space); uploads then resume "
-    .. "automatically. If the store's directory was deleted or replaced, restart the nodes and run pulse backup claim")
+    .. "automatically. " .. advice_for_mode(facts,
+      "If the store's directory was deleted or replaced, restart the nodes and run pulse backup claim",
+      "If the store's directory was moved or unmounted, put it back. Keep the instances running meanwhile"))
 end
 
 function M.cluster.store_taken_over(report, facts)
   if not nodes_in_state(facts, "taken_over")[1] then return end
   report("problem", "backups have stopped: another cluster or a restore has taken over the object store",
-    "if this cluster should own the store, stop the other cluster and run pulse backup claim")
+    advice_for_mode(facts, "if this cluster should own the store, stop the other cluster and run pulse backup claim",
+      "wait for the instances to join the store's new owner, which they do automatically"))
 end
 
 -- Reports the latest automatic restore in diskless mode.
@@ -72,8 +83,9 @@ function M.node.store_mismatch(report, node, facts)
   if not mismatch_text then return end
   local advice = "restart it " .. SAME_OPTIONS_ADVICE
   if not nodes_in_state(facts, "ok")[1] then
-    advice = "restart the node with the cluster's --store and --store-key. If the store was emptied or replaced on "
-      .. "purpose, run pulse backup claim on a node that has the right store"
+    advice = "restart the node with the cluster's --store and --store-key" .. advice_for_mode(facts,
+      ". If the store was emptied or replaced on purpose, run pulse backup claim on a node that has the right store",
+      "")
   end
   report("problem", "the node's data is not backed up: " .. mismatch_text, advice)
 end

@@ -6,7 +6,7 @@
  * - every read finds each key that was acknowledged at level=object;
  * - the epochs of an election only increase;
  * - no node becomes ready while a node that crashed before its start has a vote or a shard;
- * - in the end, all instances are ready, and are the only members of one cluster.
+ * - in the end, all instances are ready, are the only members of one cluster, and can upload.
  *
  * A core that is obsolete is replaced by restarting its host. test_api_diskless.c covers handles. */
 #include "sim/diskless.h"
@@ -22,6 +22,7 @@
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/member/member.h"
 #include "core/object_store/store_lease.h"
+#include "core/object_store/uploads.h"
 #include "object/object.h"
 
 #define STORE_LEASE_MS    2000
@@ -396,6 +397,16 @@ static bool has_no_pending_reads(void *data)
     return ((struct diskless_run *)data)->pending_reads == 0;
 }
 
+/* A node that still blames the store rejects writes at level=object. */
+static void check_uploads_resumed(struct sim_world *world)
+{
+    char reason[200];
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        if (world->nodes[i].core &&
+            backup_are_uploads_blocked(world->nodes[i].core, reason, sizeof reason))
+            sim_fail(world, "node %u cannot upload, although the store is back: %s", i, reason);
+}
+
 static void recover_and_verify(struct diskless_run *run)
 {
     struct sim_world *world = run->world;
@@ -410,6 +421,7 @@ static void recover_and_verify(struct diskless_run *run)
         sim_fail(world, "the instances do not form one complete cluster");
     sim_run_for(world, STORE_LEASE_MS);
     sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
+    check_uploads_resumed(world);
     if (world->violation[0]) return;
     run->read_count = 0;
     for (size_t i = 0; i < acked_count(run); i++) read_acked_key(run, world->nodes[0].core, i);

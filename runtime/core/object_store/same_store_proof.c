@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "base/backoff.h"
+#include "consensus/raft/log.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
@@ -233,7 +234,8 @@ static void on_store_owner_known(struct core_store *store, uint64_t taken_over_b
     char key[64];
     /* Ignore the takeover if this cluster has since reclaimed the store. */
     if (taken_over_by < core->state->store.claimed_incarnation) taken_over_by = 0;
-    if (taken_over_by && !store->taken_over_by)
+    /* In diskless mode, the node joins the new owner instead, and reports that as node.reset. */
+    if (taken_over_by && !store->taken_over_by && !core->options.store_lease_ms)
         MYCO_ERROR(core->env->log, "mycel",
             "another cluster or a restore has taken over the object store, so backups have "
             "stopped: run `pulse backup claim` to take it back",
@@ -356,6 +358,9 @@ void core_store_proof_tick(struct myco_core *core)
         if (!run->active && now_ms >= store->next_check_ms) start_store_check_if_due(store, now_ms);
         store_heartbeat_tick(store);
     }
+    /* A follower makes no requests for the store's lease, so none could end an earlier failure. */
+    if (!myco_raft_log_is_leader(core->log) && core_has_reachable_leader(core))
+        store->lease_failure.since_ms = 0;
     store_rejections_expire(store);
     store_update_metrics(store);
 }

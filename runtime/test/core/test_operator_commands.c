@@ -6,6 +6,7 @@
 #include "core/election/users_and_roles.h"
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
+#include "core/object_store/uploads.h"
 #include "feature_kit.h"
 #include "object/manifest.h"
 #include "stream/pubsub/bus.h"
@@ -242,6 +243,33 @@ static void test_restore(void)
     cluster_stop();
 }
 
+static int fail_manifest_writes(unsigned host, char kind, const char *key)
+{
+    (void)host;
+    return kind == 'p' && key[0] == 'm' ? MYCO_EIO : 0;
+}
+
+static void test_transfer_during_store_outage(void)
+{
+    char reason[200];
+    cluster_start(3, 3, SHARED_STORE);
+    back_up(0);
+    unsigned writer = leader_host(0, "mycel");
+    cluster.store_fault = fail_manifest_writes;
+    create_septum("hot", "kind=cache hyphae=1");
+    run_for(10000);
+    ok(backup_are_uploads_blocked(core_of(writer), reason, sizeof reason),
+        "a node that cannot write manifests rejects writes at level=object");
+    myco_core_transfer_leadership(
+        core_of(0), "mycel", name_of((writer + 1) % 3), 0, on_reply, &reply);
+    require(&reply, "transfer the leadership");
+    cluster.store_fault = NULL;
+    run_for(10000);
+    ok(!backup_are_uploads_blocked(core_of(writer), reason, sizeof reason),
+        "it accepts them again once its successor can");
+    cluster_stop();
+}
+
 int main(void)
 {
     test_before_formation();
@@ -252,5 +280,6 @@ int main(void)
     test_older_member();
     test_inspection();
     test_restore();
+    test_transfer_during_store_outage();
     return plan_done();
 }

@@ -248,14 +248,19 @@ int node_join_parse_option(struct myco *node, struct myco_err *err)
     node->discovery = myco_alloc(sizeof *node->discovery);
     int rc = myco_join_check_all(join_list, node->store, node->options.no_lua != 0, err);
     if (rc) return rc;
+    bool has_store_source = false;
     for (const char *cursor = join_list; *cursor; cursor += strspn(cursor, ", ")) {
         size_t size = strcspn(cursor, ", ");
         char *entry = myco_alloc(size + 1);
         memcpy(entry, cursor, size);
         if (size) add_join_entry(node, entry, &sources);
+        has_store_source |= strncmp(entry, "store:", strlen("store:")) == 0;
         myco_free(entry);
         cursor += size;
     }
+    /* Client nodes cannot read the store's lease, so a diskless instance registers for them. */
+    if (node->options.diskless && !node->options.no_lua && !has_store_source)
+        add_discovery_source(&sources, "", "store:");
     if (sources.size) {
         myco_buf_u8(&sources, 0);
         node->lua_join_entries = myco_strdup((const char *)sources.data);

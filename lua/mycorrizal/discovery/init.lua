@@ -57,6 +57,7 @@ local function own_facts(self, known)
   self.own = {
     id = self.node.id, name = self.node.name, cluster = known.name_hash, addresses = addresses,
     address = addresses[1], port = math.tointeger(tonumber(port)), client = self.node.data == "" or nil,
+    diskless = ((self.node:inspect("store") or {}).lease_ms or 0) > 0 or nil,
   }
   return self.own
 end

@@ -4,6 +4,7 @@
 --
 -- Ages are computed from the store's own timestamps, so node clocks are never compared. Each node writes its own
 -- object first, and treats much older objects as abandoned by nodes that no longer exist. A client node only reads.
+-- A diskless instance only registers, for client nodes: it must find its own cluster through the store's lease.
 
 -- The newest of all is not newer than this node's own, or only by what happened since.
 local function now_of(entries, own_key)
@@ -68,7 +69,7 @@ return {
         found[#found + 1] = said
       end
     end
-    return found
+    return world.own.diskless and {} or found
   end,
 
   leave = function(world)

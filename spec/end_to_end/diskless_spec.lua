@@ -16,11 +16,13 @@ describe("a cluster in diskless mode", function()
   end)
   after_each(function() cluster:close() end)
 
-  local function loss_finding(name)
+  local function finding_with(name, words)
     for _, finding in ipairs(assert(matrix.findings(cluster, name))) do
-      if finding.finding:find("restored from the object store", 1, true) then return finding end
+      if finding.finding:find(words, 1, true) then return finding end
     end
   end
+
+  local function loss_finding(name) return finding_with(name, "restored from the object store") end
 
   local function put_order()
     matrix.pulse(cluster, "a", "septum", "create", "orders", "--level", "object", "--shards", "2")
@@ -36,7 +38,22 @@ describe("a cluster in diskless mode", function()
     helper.wait_until("the restore", 30, function() return cluster:log("c"):find("event=store.restored", 1, true) end)
     cluster:start { "a", "b" }
     assert.matches("paid", cluster:pulse("c", "get", "orders", "o:1").out)
-    assert.equal("note", loss_finding("a").level)
+    local loss <const> = loss_finding "a"
+    assert.equal("note", loss.level)
+    -- Shards upload at different times, so the time of the newest upload would understate the loss.
+    assert.matches("each shard lost the writes since its own last upload.*level=object$", loss.finding)
+  end)
+
+  it("resumes without a command when the store's directory returns, as doctor advises", function()
+    cluster:start { "a", "b", "c" }
+    put_order()
+    local bucket <const> = cluster.folder .. "/bucket"
+    assert(os.rename(bucket, bucket .. ".away"))
+    helper.wait_until("doctor", 60, function() return finding_with("a", "backups fail") end)
+    assert.not_matches("backup claim", finding_with("a", "backups fail").advice)
+    assert(os.rename(bucket .. ".away", bucket))
+    helper.wait_until("the recovery", 30, function() return not finding_with("a", "backups fail") end)
+    matrix.pulse(cluster, "a", "put", "orders", "o:1", "shipped")
   end)
 
   it("scales to zero and back without a report of loss", function()
@@ -96,6 +113,12 @@ describe("a cluster in diskless mode", function()
       assert(reopened:ready "30s")
       assert.equal("shipped", assert(reopened.mycel:septum "orders"):get "o:1")
     end
+
+    it("lets it find the cluster through the store", function()
+      cluster:start { "a" }
+      local node <close> = assert(myco.open { client = true, cluster = "shop", store = store, join = "store:" })
+      assert(node:ready "10s")
+    end)
 
     it("stops it if its seed leads to the restored cluster", function() check_restore "a" end)
     it("stops it if the restored cluster has other addresses", function() check_restore "b" end)

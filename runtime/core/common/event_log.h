@@ -76,7 +76,7 @@ struct myco_env;
  * - store.away: This node's uploads to the object store are failing.
  * - store.back: The object store is reachable again.
  * - store.restored: In diskless mode, the cluster failed and was restored from the object store. The
- *   field `backup_ms` is the Unix time of the last upload.
+ *   field `backup_ms` is the Unix time of the newest upload. Older writes may be lost too.
  * - keys.rotated: The keys that encrypt gossip (membership) messages changed.
  * - workflow.started: A workflow started.
  * - workflow.stopped: A workflow stopped.

@@ -1,10 +1,7 @@
 /* See diskless.h. */
 #include "core/lifecycle/diskless.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
-#include "base/calendar.h"
+#include "base/parse_units.h"
 #include "core/common/event_log.h"
 #include "core/lifecycle/lifecycle_internal.h"
 #include "core/object_store/store_lease.h"
@@ -77,15 +74,12 @@ static void report_takeover(struct myco_core *core)
     uint64_t previous_incarnation = lease->silence.own_incarnation;
     if (diskless->has_reported_takeover || !owner->takeover_ms) return;
     diskless->has_reported_takeover = true;
-    char since[48] = "since the first start";
-    struct tm utc;
-    if (owner->backup_ms)
-        strftime(since, sizeof since, "after the upload of %Y-%m-%dT%H:%M:%SZ",
-            myco_utc_fields((int64_t)(owner->backup_ms / 1000), &utc));
-    snprintf(lease->loss_report, sizeof lease->loss_report,
-        "the cluster failed, and was restored from the object store. Caches and the writes %s are "
-        "lost, but no write that was acknowledged at level=object",
-        since);
+    /* Shards upload at different times, and the backup does not record until when each is complete.
+     * So no single time marks the start of the loss. */
+    myco_text_copy(lease->loss_report, sizeof lease->loss_report,
+        "the cluster failed, and was restored from the object store. Caches are lost, and each "
+        "shard lost the writes since its own last upload (by default about 5 s, more if uploads "
+        "were failing or slow), but none that was acknowledged at level=object");
     lease->loss_ms = owner->takeover_ms;
     if (!core->member->is_founder && !diskless->has_seen_other_owner &&
         (!previous_incarnation || previous_incarnation == core->state->incarnation))

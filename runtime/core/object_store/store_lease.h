@@ -40,7 +40,7 @@ struct core_store_lease {
     void (*on_released)(void *data);
     void *release_data;
 
-    char loss_report[200]; /* The last automatic restore, for `pulse doctor`. */
+    char loss_report[256]; /* The last automatic restore, for `pulse doctor`. */
     uint64_t loss_ms;      /* Its Unix time, or 0. */
 };
 

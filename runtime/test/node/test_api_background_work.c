@@ -1,5 +1,5 @@
-/* Closes a node while libuv's thread pool resolves a name or hashes a password for it. The node must
- * complete every request, and must stay in memory until that work has ended. */
+/* Closes a node while another thread resolves a name or hashes a password for it. The node must
+ * complete every request, and must stay in memory until the hash is done. */
 #include <netdb.h>
 
 #include "api_kit.h"
@@ -9,14 +9,15 @@
 
 static uv_loop_t loop;
 static struct kit_hold pool; /* While it stands, work in the thread pool does not end. */
-static bool is_closed;
+static bool is_closed, has_lookup_ended;
 
-/* Replaces the C library's function for libuv. */
+/* Replaces the C library's function. */
 MYCO_API int getaddrinfo(const char *restrict node, const char *restrict service,
     const struct addrinfo *restrict hints, struct addrinfo **restrict result)
 {
     (void)node, (void)service, (void)hints, (void)result;
     kit_wait(kit_may_go, &pool, KIT_WAIT_MS);
+    __atomic_store_n(&has_lookup_ended, true, __ATOMIC_RELAXED);
     return EAI_NONAME;
 }
 
@@ -107,11 +108,20 @@ static void test_password_hashing(void)
     is_int(rejected, REQUESTS - 16, "the others did not fit in the queue");
 }
 
+static void test_lookup(void)
+{
+    kit_set_stands(&pool, true);
+    myco_close_uv(open_node("resolving", "first.test:1,second.test:1"), on_closed, NULL);
+    uv_run(&loop, UV_RUN_DEFAULT);
+    ok(is_closed && !__atomic_load_n(&has_lookup_ended, __ATOMIC_RELAXED),
+        "the node closes without waiting for a lookup");
+    kit_set_stands(&pool, false);
+}
+
 int main(void)
 {
     uv_loop_init(&loop);
-    kit_set_stands(&pool, true);
-    close_node(open_node("resolving", "first.test:1,second.test:1"));
+    test_lookup();
     test_password_hashing();
     is_int(uv_loop_close(&loop), 0, "no handle is left");
     return plan_done();

@@ -9,18 +9,18 @@
 #define FIRST "127.0.0.2" /* nobody is there */
 #define LATER "127.0.0.1"
 
-static unsigned asked; /* atomic: libuv's workers ask */
+static unsigned asked; /* Atomic, because lookups run on other threads. */
 
-/* In place of the C library's: libuv's calls come here. */
+/* Replaces the C library's function. */
 MYCO_API int getaddrinfo(const char *restrict node, const char *restrict service,
     const struct addrinfo *restrict hints, struct addrinfo **restrict result)
 {
+    (void)service;
     struct sockaddr_in *address = calloc(1, sizeof *address);
     struct addrinfo *found = calloc(1, sizeof *found);
     if (!address || !found || strcmp(node, "seed.test") != 0) bail_out("who is %s?", node);
     bool first = __atomic_fetch_add(&asked, 1, __ATOMIC_RELAXED) == 0;
     address->sin_family = AF_INET;
-    address->sin_port = htons((uint16_t)atoi(service));
     inet_pton(AF_INET, first ? FIRST : LATER, &address->sin_addr);
     found->ai_family = AF_INET;
     found->ai_socktype = hints->ai_socktype;

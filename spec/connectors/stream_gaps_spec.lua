@@ -192,6 +192,30 @@ describe("a gap", function()
         end)
       end
 
+      if kind == "stream" then
+        -- A restore in diskless mode leaves the same kind of gap.
+        for _, last in ipairs { 4, 6 } do
+          it(("ends a batch at a destination's position among deleted messages, of %d"):format(last), function()
+            stream.add(1, last)
+            for id = 2, 4 do stream.drop(id) end
+            position = stream.released(0)
+            local ends <const> = {}
+            assert.same(last == 4 and { 1 } or { 1, 5, 6 }, run {
+              stops = { stream.released(3) }, after_batch = function() ends[#ends + 1] = position.offset end,
+            })
+            assert.same({ 2, 4, last + 1 }, ends)
+          end)
+        end
+
+        it("is not reported when deleted messages that a run has passed are trimmed", function()
+          stream.add(1, 3)
+          stream.drop(3)
+          assert.same({ 1, 2 }, run())
+          stream.keep(0)
+          assert.same({}, run())
+        end)
+      end
+
       if kind == "redis" then
         it("stops the run when the recreated stream has IDs on both sides of the position", function()
           stream.add(2, 3)

@@ -17,6 +17,7 @@ local STREAM_INFO_INTERVAL_MS <const> = 1000
 ---@class connectors.stream.partition
 ---@field number integer
 ---@field next_offset integer
+---@field position_offset integer the offset of the last position that was stored or returned, or 0
 ---@field time_ms integer? when the message before `next_offset` was appended; it detects a recreated stream
 ---@field is_new boolean? no position is stored yet
 ---@field end_offset integer? where reading stops, with context.once
@@ -84,7 +85,7 @@ local function open_partition(self, info)
   local stops <const> = context.stops[name] or {}
   local partition <const> = {
     number = info.partition, next_offset = context.start == "now" and info.last + 1 or info.first, page = {},
-    consumed_count = 0,
+    consumed_count = 0, position_offset = context.positions[name] and context.positions[name].offset or 0,
     end_offset = context.once and info.last + 1 or nil, is_new = not context.positions[name] and not stops[1],
   }
   if context.positions[name] then
@@ -153,7 +154,7 @@ end
 local function batch_end_offset(self, partition)
   local nearest_offset = partition.end_offset or math.maxinteger
   for _, stop in ipairs(self.context.stops[tostring(partition.number)] or {}) do
-    if stop.offset > partition.next_offset then nearest_offset = math.min(nearest_offset, stop.offset) end
+    if stop.offset > partition.position_offset then nearest_offset = math.min(nearest_offset, stop.offset) end
   end
   return nearest_offset
 end
@@ -196,13 +197,21 @@ local function position_at(self, partition, offset, time_ms)
   return { offset = offset, time_ms = time_ms }
 end
 
+-- Returns an empty batch that advances the position over missing offsets, or false if it is at `offset` already.
+local function advance_position(self, partition, offset)
+  if offset <= partition.position_offset then return false end
+  if offset > partition.next_offset then partition.next_offset, partition.time_ms = offset, nil end
+  partition.position_offset = offset
+  self.batch:turn()
+  return self.batch, position_at(self, partition, offset)
+end
+
 -- Returns the next batch of a partition and its position, or false if there are no messages. The workflow reads again
 -- after an error, so an error must not leave `next_offset` past a message that was not returned.
 local function read_partition(self, partition)
   if partition.is_new then -- Store the start position now, so that the next run can detect missed messages.
     partition.is_new = false
-    self.batch:turn()
-    return self.batch, { offset = partition.next_offset }
+    return advance_position(self, partition, partition.next_offset)
   end
   local lines, size, stop, last_delivery = {}, 0, batch_end_offset(self, partition), nil
   local start_offset, from_ms = partition.next_offset, partition.time_ms
@@ -210,18 +219,25 @@ local function read_partition(self, partition)
     local delivery, message, code = peek_message(self, partition)
     -- On an error, first return any messages already read. If the error persists, the next read reports it.
     if delivery == nil and not lines[1] then return nil, message, code end
-    if not delivery or delivery.offset >= stop then break end
+    if not delivery then break end
+    if delivery.offset >= stop then
+      if last_delivery then break end
+      return advance_position(self, partition, stop)
+    end
     lines[#lines + 1] = stored_records.line(self.context.engine, delivery.data, metadata_fields(self, delivery)) .. "\n"
     size, partition.consumed_count, last_delivery = size + #lines[#lines], partition.consumed_count + 1, delivery
     partition.next_offset, partition.time_ms = delivery.offset + 1, delivery.time_ms
   end
-  if not last_delivery then return false end
+  if not last_delivery then return advance_position(self, partition, math.min(stop, partition.next_offset)) end
   self.batch:turn()
   self.batch:seek(0, 0)
   local ok, message, code = self.batch:fill(table.concat(lines))
   if ok then ok, message, code = self.parser:parse(self.batch, true) end
-  if ok then self.batch:restore_types() end
-  if ok then return self.batch, position_at(self, partition, last_delivery.offset + 1, last_delivery.time_ms) end
+  if ok then
+    self.batch:restore_types()
+    partition.position_offset = last_delivery.offset + 1
+    return self.batch, position_at(self, partition, partition.position_offset, last_delivery.time_ms)
+  end
   partition.next_offset, partition.time_ms, partition.page, partition.consumed_count = start_offset, from_ms, {}, 0
   return nil, message, code
 end

@@ -300,11 +300,6 @@ void backup_leader_stop(struct core_backup *backup)
         backup_report_free(&backup->queued_reports[i].report);
     backup->queued_count = 0;
     myco_buf_free(&backup->unused_segments);
-    /* This node does not retry a failed manifest, so only an upload could end that failure. */
-    if (chain && !backup->batch_upload.object_key_counter) {
-        backup->uploads->failing_since_ms = 0;
-        backup->uploads->outage_reported = false;
-    }
     backup->uploads->chain = NULL;
     backup->uploads->epoch = 0;
     backup->taking_over = backup->uploads->owns_chain = backup->writing_manifest =

@@ -6,6 +6,7 @@
 #include "core/backup/maintenance.h"
 #include "core/common/event_log.h"
 #include "core/shards/active_replicas.h"
+#include "core/stream/segment_upload.h"
 
 #define MEASURE_INTERVAL_MS 1000
 
@@ -35,15 +36,31 @@ static void report_outage(struct core_backup *backup, uint64_t bytes)
         backup->uploads->last_error);
 }
 
+static bool is_manifest_pending(const struct core_backup *backup)
+{
+    return backup->uploads->epoch &&
+           (backup->manifest_dirty || backup->writing_manifest || !backup->uploads->owns_chain);
+}
+
+/* Only a successful write ends a failure, and writes at level=object are rejected until then. So a
+ * failure is forgotten if no write will follow. The store's probe still reports an outage. */
+static void forget_failure_without_retry(struct core_backup *backup, uint64_t now_ms)
+{
+    if (!backup->uploads->failing_since_ms || backup->batch_upload.object_key_counter ||
+        !myco_list_empty(&backup->exports) ||
+        now_ms < backup->backoff_until_ms + MEASURE_INTERVAL_MS || is_manifest_pending(backup) ||
+        core_streams_await_store(backup->core))
+        return;
+    backup->uploads->failing_since_ms = 0;
+    backup->uploads->outage_reported = false;
+}
+
 bool core_backup_has_pending_work(struct myco_core *core)
 {
     const struct core_backup *backup = core->backup;
     if (!backup || !backup->uploads->store) return false;
     if (backup->maintenance->request_count || backup->maintenance->job.stage) return true;
-    if (!myco_list_empty(&backup->exports)) return true;
-    if (backup->uploads->epoch &&
-        (backup->manifest_dirty || backup->writing_manifest || !backup->uploads->owns_chain))
-        return true;
+    if (!myco_list_empty(&backup->exports) || is_manifest_pending(backup)) return true;
     CORE_EACH_ACTIVE (replica, core) {
         const struct myco_septum_record *septum = core_septum_of(replica);
         if (septum && septum->options.kind == MYCO_SEPTUM_DURABLE &&
@@ -122,6 +139,7 @@ void backup_measure_lag(struct core_backup *backup)
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_BYTES, bytes);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now_ms + 1 - oldest_ms);
     backup_update_metrics(backup);
+    forget_failure_without_retry(backup, now_ms);
     bool is_unreachable = backup->uploads->failing_since_ms &&
                           now_ms - backup->uploads->failing_since_ms >= BACKUP_UNREACHABLE_MS;
     if (is_unreachable && !backup->uploads->outage_reported) report_outage(backup, bytes);

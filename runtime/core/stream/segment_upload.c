@@ -6,6 +6,8 @@
  * lost objects, a replaced store, and objects that no segment uses. Names are never reused, so the
  * primary reports unused objects to the leader of `mycel` once the backup has the log up to the
  * time of the listing. The leader deletes them when no retained manifest can need them. */
+#include "core/stream/segment_upload.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -244,6 +246,18 @@ uint64_t core_uploads_delay_ms(const struct core_partition *partition)
     if (!uploads->list_at_ms) return UINT64_MAX;
     return uploads->list_at_ms > current_ms(partition) ? uploads->list_at_ms - current_ms(partition)
                                                        : 0;
+}
+
+bool core_streams_await_store(struct myco_core *core)
+{
+    CORE_EACH_ACTIVE (replica, core) {
+        const struct core_partition *partition = replica->partition;
+        if (!partition || !core_partition_is_primary(partition)) continue;
+        if (current_ms(partition) < partition->storage.uploads.backup_waits_until_ms) return true;
+        CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_NOT_UPLOADED)
+            if (!core_segment_is(segment, CORE_LOST)) return true;
+    }
+    return false;
 }
 
 bool core_uploads_need_memory_copy(const struct core_segment *segment)

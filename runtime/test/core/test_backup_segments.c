@@ -1,5 +1,8 @@
 /* A backup on demand whose stream segments are damaged in the object store. It must repair them, or
  * fail. */
+#include "core/client/client.h"
+#include "core/object_store/uploads.h"
+#include "core/shards/active_replicas.h"
 #include "stream_backup_kit.h"
 
 #define MESSAGES 30
@@ -133,6 +136,56 @@ static void test_store_fault(char kind, int status, int expected, const char *pa
     cluster_stop();
 }
 
+static bool rejects_object_level_writes(unsigned host)
+{
+    char reason[200];
+    return backup_are_uploads_blocked(core_of(host), reason, sizeof reason);
+}
+
+/* Returns the stream's primary. It does not write manifests, whose success would end a failure. */
+static unsigned begin_failing_requests(char kind)
+{
+    begin(LOCAL);
+    unsigned host = primary_host();
+    if (leader_host(0, "mycel") == host) {
+        myco_core_transfer_leadership(
+            core_of(0), "mycel", name_of((host + 1) % 3), 0, on_reply, &reply);
+        require(&reply, "transfer the leadership");
+    }
+    run_for(10000);
+    if (kind == 'p') delete_object();
+    failing_kind = kind;
+    failing_status = MYCO_EIO;
+    cluster.store_fault = fail_segment_requests;
+    core_uploads_reset(primary_partition());
+    core_activate(primary_partition()->replica);
+    core_storage_wake(core_of(host));
+    run_for(10000);
+    return host;
+}
+
+static void test_end_of_failed_listing(void)
+{
+    unsigned host = begin_failing_requests('l');
+    ok(rejects_object_level_writes(host), "a failing listing blocks writes at level=object");
+    cluster.store_fault = NULL;
+    run_for(5000);
+    ok(!rejects_object_level_writes(host), "until it succeeds, even if no upload follows");
+    cluster_stop();
+}
+
+static void test_end_of_abandoned_upload(void)
+{
+    unsigned host = begin_failing_requests('p');
+    ok(rejects_object_level_writes(host), "a failing upload blocks writes at level=object");
+    core_septum_delete(core_of(0), "events", true, 0, on_reply, &reply);
+    require(&reply, "delete the stream");
+    run_for(5000);
+    ok(!rejects_object_level_writes(host), "until its stream is deleted");
+    cluster.store_fault = NULL;
+    cluster_stop();
+}
+
 static unsigned read_count, write_count;
 
 static int count_segment_requests(unsigned host, char kind, const char *key)
@@ -181,6 +234,9 @@ int main(void)
     test_store_fault('g', MYCO_EIO, MYCO_EIO, "cannot be checked");
     test_store_fault('g', MYCO_ECORRUPT, MYCO_ECORRUPT, "keep getting damaged");
     test_store_fault('p', MYCO_EIO, MYCO_EIO, "cannot write");
+    test_store_fault('l', MYCO_EIO, MYCO_EIO, "cannot list");
+    test_end_of_failed_listing();
+    test_end_of_abandoned_upload();
     test_more_than_a_sample();
     test_failover();
     return plan_done();

@@ -38,8 +38,9 @@ function M.of(options)
     if not parsed then error(message, 3) end
     fence = parsed
   end
+  local held_epoch <const> = fence.held_epoch -- An election's state has the epoch of whichever node leads now.
   if type(fence.state) == "table" then fence = fence.state end
-  local name, epoch = fence.fence or fence.name, fence.epoch
+  local name, epoch = fence.fence or fence.name, held_epoch or fence.epoch
   if type(name) ~= "string" or math.type(epoch) ~= "integer" then
     error("the option `fence` must be a leadership (duty) object, a lock object, a table with `name` and `epoch`, or a "
       .. "string \"NAME:EPOCH\"", 3)

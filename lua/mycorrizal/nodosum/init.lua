@@ -41,6 +41,7 @@ Nodosum.__tostring = function() return "nodosum" end
 ---@class myco.election
 ---@field name string Name of the election.
 ---@field state myco.election_state Last known state of the election.
+---@field held_epoch integer Epoch of this candidacy's last leadership, or 0. The option `fence` uses it.
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
 local Election <const> = {}
@@ -56,6 +57,7 @@ end
 local function on_state(election, handlers, state)
   local before = election.state
   election.state = state
+  if state.held then election.held_epoch = state.epoch end
   if state.held and not before.held then
     election.work = start(handlers.on_gained, state)
   elseif before.held and not state.held then
@@ -102,7 +104,7 @@ function Nodosum:campaign(name, handlers, options)
   check_handlers(handlers)
   check_campaign(options)
   local election = setmetatable(
-    { name = name, state = { name = name, held = false, epoch = 0, leader = "" } }, Election)
+    { name = name, held_epoch = 0, state = { name = name, held = false, epoch = 0, leader = "" } }, Election)
   local held, message, code = core.campaign(
     self.node.handle, name, options.priority, label_text(options.labels), text.optional_ms(options, "cooldown"),
     function(state) on_state(election, handlers, state) end)

@@ -45,7 +45,7 @@
     X(SETTLED_ABANDONED, "write-settled-after-timeout", "partition")                               \
     X(SETTLED_RESHARDED, "write-settled-on-new-shard", "shortcuts,reshard,partition")              \
     X(SETTLED_UPGRADED, "write-settled-after-upgrade", "upgrade,crash")                            \
-    X(ROLLED_BACK, "node-rolled-back-during-hold", "upgrade")                                      \
+    X(ROLLED_BACK, "node-rolled-back-during-hold", "upgrade,swarm")                                \
     X(CALL_SETTLED, "call-outcome-settled", "shortcuts,crash")                                     \
     X(READ_AFTER_UNKNOWN, "read-after-unknown-outcome", "shortcuts")                               \
     X(OUT_OF_ORDER, "write-refused-before-its-predecessor", "shortcuts")                           \

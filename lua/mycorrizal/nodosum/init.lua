@@ -41,7 +41,6 @@ Nodosum.__tostring = function() return "nodosum" end
 ---@class myco.election
 ---@field name string Name of the election.
 ---@field state myco.election_state Last known state of the election.
----@field held_epoch integer Epoch of this candidacy's last leadership, or 0. The option `fence` uses it.
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
 local Election <const> = {}

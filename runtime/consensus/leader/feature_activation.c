@@ -52,7 +52,8 @@ static struct myco_hold measure_hold(struct myco_controller *controller, bool is
 {
     const struct myco_state *state = controller->options.state;
     struct myco_hold_timer *timer = &controller->hold;
-    struct myco_hold hold = is_older_running ? (struct myco_hold){0} : myco_state_hold(state);
+    struct myco_hold hold = {0};
+    if (!is_older_running) hold = myco_state_hold(state);
     uint64_t now_ms = myco_now_ms(controller->options.env);
     if (is_older_running || timer->term != controller->term ||
         timer->restart_count != state->hold_restart_count ||

@@ -26,8 +26,9 @@ static long block_count;
 static void *allocate(size_t alignment, size_t size, void *data)
 {
     (void)data;
-    uint8_t *block = malloc(size + 128), *memory = block + 128 - (uintptr_t)block % alignment;
+    uint8_t *block = malloc(size + 128);
     if (!block) bail_out("out of memory");
+    uint8_t *memory = block + 128 - (uintptr_t)block % alignment;
     memcpy(memory - 16, &block, sizeof block);
     memcpy(memory - 8, &size, sizeof size);
     block_count++;
@@ -75,14 +76,15 @@ static void start_client(struct core_kit *kit, unsigned host)
 static void on_start(struct myco_sim *sim, unsigned host, void *data)
 {
     struct myco_addr seed = myco_sim_addr(0);
-    struct myco_core_options options = {
-        .cluster = "test", .expected_nodes = MEMBERS, .hidden_features = world.hidden_from_members};
-    (void)data;
-    if (host < MEMBERS)
-        core_kit_start_with(&world.nodes[host], sim, host, options, &(struct myco_core_events){0});
-    else
-        start_client(&world.nodes[host], host);
-    myco_core_add_seed_address(world.nodes[host].core, &seed);
+    struct myco_core_options options = { struct core_kit *node = &world.nodes[host];
+    .cluster = "test", .expected_nodes = MEMBERS, .hidden_features = world.hidden_from_members
+};
+(void)data;
+if (host < MEMBERS)
+    core_kit_start_with(node, sim, host, options, &(struct myco_core_events){0});
+else
+    start_client(node, host);
+myco_core_add_seed_address(world.nodes[host].core, &seed);
 }
 
 static void on_crash(struct myco_sim *sim, unsigned host, void *data)

@@ -314,7 +314,7 @@ static void test_state_from_before_restore(void)
 
 static void test_offsets_after_graceful_stops(void)
 {
-    uint64_t offsets[3];
+    uint64_t offsets[3] = {0};
     for (int i = 0; i < 3; i++) {
         struct myco_stream *stream;
         struct myco *node = open_node("ines");

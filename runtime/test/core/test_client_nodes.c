@@ -76,15 +76,15 @@ static void start_client(struct core_kit *kit, unsigned host)
 static void on_start(struct myco_sim *sim, unsigned host, void *data)
 {
     struct myco_addr seed = myco_sim_addr(0);
-    struct myco_core_options options = { struct core_kit *node = &world.nodes[host];
-    .cluster = "test", .expected_nodes = MEMBERS, .hidden_features = world.hidden_from_members
-};
-(void)data;
-if (host < MEMBERS)
-    core_kit_start_with(node, sim, host, options, &(struct myco_core_events){0});
-else
-    start_client(node, host);
-myco_core_add_seed_address(world.nodes[host].core, &seed);
+    struct myco_core_options options = {
+        .cluster = "test", .expected_nodes = MEMBERS, .hidden_features = world.hidden_from_members};
+    struct core_kit *node = &world.nodes[host];
+    (void)data;
+    if (host < MEMBERS)
+        core_kit_start_with(node, sim, host, options, &(struct myco_core_events){0});
+    else
+        start_client(node, host);
+    myco_core_add_seed_address(node->core, &seed);
 }
 
 static void on_crash(struct myco_sim *sim, unsigned host, void *data)

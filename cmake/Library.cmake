@@ -132,7 +132,10 @@ if(NOT MYCO_SANITIZE)
   set_source_files_properties(${static_objects} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
 endif()
 myco_library(myco_static STATIC ${static_objects})
-set_target_properties(myco_static PROPERTIES EXCLUDE_FROM_ALL TRUE EXPORT_NAME static)
+set_target_properties(myco_static PROPERTIES EXPORT_NAME static)
+if(NOT PROJECT_IS_TOP_LEVEL) # Only the top-level project installs it.
+  set_target_properties(myco_static PROPERTIES EXCLUDE_FROM_ALL TRUE)
+endif()
 
 # The dependencies are linker flags, so that they work with and without -static, and in a project that does not see our
 # imported targets. An archive must precede those that it uses.

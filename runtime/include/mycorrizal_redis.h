@@ -5,6 +5,11 @@
 
 #include <mycorrizal.h>
 
+#if defined(__cplusplus) && defined(__GNUC__) /* Some functions have the name of a struct. */
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wshadow"
+#endif
+
 #ifdef __cplusplus
 extern "C" {
 #endif
@@ -123,6 +128,10 @@ MYCO_API int myco_redis_pubsub_local(struct myco *node, const struct myco_slice 
 
 #ifdef __cplusplus
 }
+#endif
+
+#if defined(__cplusplus) && defined(__GNUC__)
+#pragma GCC diagnostic pop
 #endif
 
 #endif

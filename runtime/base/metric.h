@@ -313,6 +313,12 @@
         "cluster events recorded about changes to septa (buckets), policies, features and gossip " \
         "keys")                                                                                    \
     X(EVENTS_WORKFLOW, "mycorrizal_events_workflow_total", COUNTER, "workflow events")             \
+    X(EVENTS_MODULE, "mycorrizal_events_module_total", COUNTER, "events of scripts and modules")   \
+    X(MODULE_FAILURES, "mycorrizal_module_failures_total", COUNTER,                                \
+        "failures of scripts and modules, including failed reloads")                               \
+    X(MODULES_FAILING, "mycorrizal_modules_failing", GAUGE,                                        \
+        "scripts and modules that have failed, could not be reloaded, or were restarted after a "  \
+        "failure in the last minute")                                                              \
     X(LUA_ERRORS, "mycorrizal_lua_errors_total", COUNTER, "errors raised in Lua tasks")            \
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
         "policy results rejected as invalid")                                                      \

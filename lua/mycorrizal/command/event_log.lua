@@ -12,8 +12,9 @@ local KINDS <const> = {
   "node.slow", "node.recovered", "node.rejoined", "hyphae.moved", "hyphae.loss_accepted", "septum.created",
   "septum.deleted", "septum.differs", "septum.renamed",
   "policy.applied", "policy.rolled_back", "policy.failed", "feature.activated", "store.away", "store.back",
-  "store.restored", "node.reset", "keys.rotated", "workflow.started", "workflow.stopped", "workflow.failed",
-  "workflow.returned", "workflow.moved",
+  "store.restored", "node.reset", "keys.rotated",
+  "module.starting", "module.started", "module.failed", "module.reload_failed", "module.error",
+  "workflow.started", "workflow.stopped", "workflow.failed", "workflow.returned", "workflow.moved",
 }
 
 -- ── Which events ──

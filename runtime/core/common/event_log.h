@@ -78,6 +78,14 @@ struct myco_env;
  * - store.restored: In diskless mode, the cluster failed and was restored from the object store. The
  *   field `backup_ms` is the Unix time of the newest upload. Older writes may be lost too.
  * - keys.rotated: The keys that encrypt gossip (membership) messages changed.
+ * - module.starting: A script or module is about to start, reload or restart.
+ * - module.started: The start function of a script or module has succeeded.
+ * - module.failed: A script or module could not start, or failed while it ran. The field `reason`
+ *   gives the cause.
+ * - module.reload_failed: The new version of a script could not be loaded or started. The field
+ *   `reason` gives the cause.
+ * - module.error: A handler, a task or the stop function of a script or module raised the error in
+ *   the field `reason`. After 200 errors of a module, the node records one per minute.
  * - workflow.started: A workflow started.
  * - workflow.stopped: A workflow stopped.
  * - workflow.failed: A workflow failed. The field `reason` gives the cause.
@@ -126,6 +134,11 @@ struct myco_env;
     X(STORE_BACK, "store.back", INFO, "mycel", EVENTS_HYPHA)                                       \
     X(STORE_RESTORED, "store.restored", WARN, "mycel", EVENTS_HYPHA)                               \
     X(KEYS_ROTATED, "keys.rotated", INFO, "gossip", EVENTS_CLUSTER)                                \
+    X(MODULE_STARTING, "module.starting", DEBUG, "lua", EVENTS_MODULE)                             \
+    X(MODULE_STARTED, "module.started", DEBUG, "lua", EVENTS_MODULE)                               \
+    X(MODULE_FAILED, "module.failed", WARN, "lua", EVENTS_MODULE)                                  \
+    X(MODULE_RELOAD_FAILED, "module.reload_failed", WARN, "lua", EVENTS_MODULE)                    \
+    X(MODULE_ERROR, "module.error", DEBUG, "lua", EVENTS_MODULE)                                   \
     X(WORKFLOW_STARTED, "workflow.started", INFO, "workflow", EVENTS_WORKFLOW)                     \
     X(WORKFLOW_STOPPED, "workflow.stopped", INFO, "workflow", EVENTS_WORKFLOW)                     \
     X(WORKFLOW_FAILED, "workflow.failed", WARN, "workflow", EVENTS_WORKFLOW)                       \

@@ -230,3 +230,15 @@ void myco_core_report_workflow(
     event_log_emit(
         core->event_log, &builder, "workflow %s %s%s%s", name, event, *reason ? ": " : "", reason);
 }
+
+void myco_core_report_module(
+    struct myco_core *core, const char *name, unsigned event, const char *reason)
+{
+    static const char *const phrases[] = {
+        "is starting", "started", "failed: ", "was not reloaded: ", "raised an error: "};
+    struct event_builder builder = event_builder(MYCO_EVENT_MODULE_STARTING + event, name);
+    if (*reason) event_add_text(&builder, "reason", reason);
+    if (builder.kind == MYCO_EVENT_MODULE_FAILED || builder.kind == MYCO_EVENT_MODULE_RELOAD_FAILED)
+        MYCO_METRIC_ADD(core->env->metrics, MODULE_FAILURES, 1);
+    event_log_emit(core->event_log, &builder, "module %s %s%s", name, phrases[event], reason);
+}

@@ -55,6 +55,7 @@ void myco_bus_free(struct myco_bus *bus)
     myco__delivery_free(bus);
     for (struct myco_list *link; (link = myco_list_pop(&bus->subs));) {
         struct myco_bus_sub *sub = MYCO_CONTAINER(link, struct myco_bus_sub, link);
+        myco__drain_finish(sub, MYCO_ECLOSED);
         sub->blocked = false; /* So that discarding its queue notifies no publisher. */
         if (sub->interest) myco__slow_discard_queue(bus, sub);
         myco_list_remove(&sub->ready_link);
@@ -120,11 +121,13 @@ static void attach_subscription(struct myco_bus *bus, struct myco_bus_sub *sub,
     struct myco__interest *interest =
         myco__interest_find(bus, &bus->local_interests, pattern, queue);
     if (!interest) interest = myco__interest_add(bus, &bus->local_interests, pattern, queue);
+    bool was_announced = myco__interest_is_announced(interest);
     sub->interest = interest;
     myco_list_append(&interest->subscriptions, &sub->member);
     bus->sub_count++;
     myco_trie_add(bus->local_trie, pattern, sub);
-    if (interest->sub_count++ == 0) myco__interest_changed(bus, interest);
+    interest->sub_count++;
+    if (!was_announced) myco__interest_changed(bus, interest);
 }
 
 static int add_subscription(struct myco_bus *bus, struct myco_slice pattern,
@@ -174,7 +177,8 @@ void myco__sub_detach(struct myco_bus *bus, struct myco_bus_sub *sub)
     myco_list_remove(&sub->member);
     sub->interest = NULL;
     bus->sub_count--;
-    if (--interest->sub_count == 0) myco__interest_changed(bus, interest);
+    interest->sub_count--;
+    if (!myco__interest_is_announced(interest)) myco__interest_changed(bus, interest);
 }
 
 void myco_bus_unsubscribe(struct myco_bus *bus, struct myco_bus_sub *sub)
@@ -184,6 +188,7 @@ void myco_bus_unsubscribe(struct myco_bus *bus, struct myco_bus_sub *sub)
     sub->closed = true;
     myco_list_remove(&sub->link);
     myco_list_remove(&sub->ready_link);
+    myco__drain_finish(sub, MYCO_ECANCELED);
     myco__sub_unref(sub);
 }
 
@@ -288,7 +293,7 @@ void myco_bus_receive(struct myco_bus *bus, uint64_t from, uint8_t type, struct 
         break;
     case MYCO_MESSAGE_TALLY: myco__message_counts_receive(bus, from, payload); break;
     case MYCO_MESSAGE_PUBLISH_ACK: myco__dedup_receive_confirm(bus, from, payload); break;
-    case MYCO_MESSAGE_NO_RESPONDERS: myco__no_responders_receive(bus, payload); break;
+    case MYCO_MESSAGE_NO_RESPONDERS: myco__no_responders_receive(bus, from, payload); break;
     case MYCO_MESSAGE_MARK: myco__flow_mark_receive(bus, from, payload); break;
     case MYCO_MESSAGE_CREDIT: myco__credit_receive(bus, from, payload); break;
     default: MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);

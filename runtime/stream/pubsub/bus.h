@@ -95,6 +95,16 @@ void myco_bus_each_matching_interest(const struct myco_bus *bus, struct myco_sli
 size_t myco_bus_count_receivers(const struct myco_bus *bus, struct myco_slice subject);
 /* Ends a subscription. No callback runs after this returns. It may be called from a callback. */
 void myco_bus_unsubscribe(struct myco_bus *bus, struct myco_bus_sub *sub);
+/* Stops new messages to a subscription, and ends it once it has handled those that are queued or in
+ * flight from peers. Unless this fails with EBUSY, because a drain is in progress, `done` runs once:
+ * with 0, with ETIMEDOUT, with ECANCELED from myco_bus_unsubscribe(), or with ECLOSED from
+ * myco_bus_free(). After the first two, the caller must still unsubscribe. */
+int myco_bus_drain(struct myco_bus *bus, struct myco_bus_sub *sub, uint64_t timeout_ms,
+    void (*done)(int status, void *data), void *data);
+/* For a subscription with a window: counts its messages that are queued or in progress. */
+size_t myco_bus_unhandled_count(const struct myco_bus_sub *sub);
+/* Changes the options `slow` and `waiting_max` of a subscription with a window. */
+void myco_bus_set_queue_limit(struct myco_bus_sub *sub, enum myco_slow slow, size_t waiting_max);
 /* Publishes a message. Local deliveries run in order, in a later loop iteration. *receivers, if not
  * NULL, counts local subscriptions and remote nodes. EFULL means that nobody got it, as a blocking
  * subscriber is full, a link is congested, or no queue group member can take it; retry after

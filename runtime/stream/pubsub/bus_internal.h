@@ -7,6 +7,7 @@
  *   publish.c           choosing the receivers of a message, and sending it
  *   delivery.c          delivering messages to local subscribers
  *   slow_subscribers.c  subscriptions with a window: their queues, and dropping messages
+ *   drain.c             ending a subscription without losing its messages
  *   lost_messages.c     counting the messages that were lost with a connection
  *   flow_control.c      credit-based flow control, and the load of remote subscribers
  *   fences.c            rejecting messages with a stale fencing token
@@ -103,6 +104,9 @@ struct myco__peer {
     bool reset_sent;      /* The peer was told to forget our old subscription patterns. */
     uint64_t sent_serial, acked_serial; /* Our last subscription change sent, and last acked. */
     uint64_t received_serial, confirmed_serial; /* The peer's last change: received; acked by us. */
+    /* For drain.c: all messages that the peer published before it knew our change `barrier_serial`
+     * have arrived. The last probe asked about `probed_serial`, at `probed_ms`. */
+    uint64_t barrier_serial, probed_serial, probed_ms;
     /* Temporary state, valid only while one message is being routed. */
     bool is_target, has_plain_match;
     uint64_t sent_stamp, failed_stamp;
@@ -119,6 +123,7 @@ struct myco_bus_sub {
     void *data;
     size_t reference_count; /* One while it is open, plus one per pending delivery. */
     bool closed;
+    struct myco__drain *drain; /* Set while it drains. */
 
     /* The remaining fields are used by slow_subscribers.c. */
     bool ended, lossless, blocked;
@@ -220,6 +225,7 @@ struct myco_bus {
     struct myco_list pending_confirms;
 
     uint64_t match_stamp;
+    bool is_local_match; /* The message being routed was published on this node. */
     MYCO__ARRAY(struct myco_bus_sub *) matched;
     MYCO__ARRAY(struct myco_bus_sub *) chosen;
     MYCO__ARRAY(struct myco__queue_group *) remote_groups; /* Groups with remote members. */
@@ -248,6 +254,16 @@ static inline void myco__add_target_peer(struct myco_bus *bus, struct myco__peer
 /* Takes ownership of the payload and sends it, or fails with ENOMEM if it is incomplete. */
 int myco__bus_send(struct myco_bus *bus, uint64_t node, uint8_t type, struct myco_buf *payload);
 bool myco__peer_supports(const struct myco_bus *bus, uint64_t node, uint8_t type);
+
+/* ── drain.c ── */
+
+/* Returns true if the interest has a subscription that is not draining. Peers know only those. */
+bool myco__interest_is_announced(const struct myco__interest *interest);
+/* Returns true if a draining subscription still accepts the message that is being routed. */
+bool myco__drain_accepts(const struct myco_bus *bus, const struct myco__drain *drain);
+void myco__drain_finish(struct myco_bus_sub *sub, int status); /* Ignored unless it drains. */
+/* Returns true if `reply`, from a NO_RESPONDERS message, answers a probe. */
+bool myco__drain_receive_barrier(struct myco_bus *bus, uint64_t from, struct myco_slice reply);
 
 /* ── queue_groups.c ── */
 
@@ -306,7 +322,6 @@ void myco__sub_detach(struct myco_bus *bus, struct myco_bus_sub *sub);
 
 void myco__slow_subscriber_init(struct myco_bus_sub *sub, const struct myco_sub_options *options);
 void myco__slow_discard_queue(struct myco_bus *bus, struct myco_bus_sub *sub);
-size_t myco__sub_unhandled_count(const struct myco_bus_sub *sub);
 /* With a limit on messages in flight, these queue a message, or try to deliver it now. */
 void myco__slow_subscriber_enqueue(
     struct myco_bus *bus, struct myco_bus_sub *sub, struct myco__delivery *delivery);
@@ -442,4 +457,4 @@ bool myco__interest_item_read(struct myco_reader *reader, struct myco__interest_
 
 void myco__publish_receive(
     struct myco_bus *bus, uint64_t from, uint8_t type, struct myco_slice payload);
-void myco__no_responders_receive(struct myco_bus *bus, struct myco_slice payload);
+void myco__no_responders_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload);

@@ -23,6 +23,7 @@ static void on_subscription_match(void *value, void *data)
 {
     struct myco_bus *bus = data;
     struct myco_bus_sub *sub = value;
+    if (sub->drain && !myco__drain_accepts(bus, sub->drain)) return;
     MYCO__ARRAY_ADD(&bus->matched, sub);
     if (sub->interest->group) myco__queue_group_add_local(bus, sub);
 }
@@ -31,6 +32,7 @@ void myco__choose_local_subscribers(
     struct myco_bus *bus, struct myco_slice subject, bool plain, bool all_groups)
 {
     bus->matched.count = bus->chosen.count = 0;
+    bus->is_local_match = all_groups;
     myco_trie_match(bus->local_trie, subject, on_subscription_match, bus);
     for (size_t i = 0; i < bus->matched.count; i++) {
         struct myco_bus_sub *sub = bus->matched.items[i];

@@ -50,7 +50,8 @@ static struct myco_list *encode_interest_batch(struct myco_bus *bus, struct myco
             *serial = interest_at(link->prev)->change_serial;
             break;
         }
-        myco__interest_item_write(&items, interest->sub_count ? MYCO__ITEM_ADD : MYCO__ITEM_REMOVE,
+        myco__interest_item_write(&items,
+            myco__interest_is_announced(interest) ? MYCO__ITEM_ADD : MYCO__ITEM_REMOVE,
             myco__interest_pattern(interest), myco__queue_name(interest->group));
     }
     myco__interest_header_write(payload, reset ? MYCO__INTEREST_RESET : 0, *serial);

@@ -286,13 +286,13 @@ static void send_no_responders(struct myco_bus *bus, uint64_t to, struct myco_sl
     myco__bus_send(bus, to, MYCO_MESSAGE_NO_RESPONDERS, &payload);
 }
 
-void myco__no_responders_receive(struct myco_bus *bus, struct myco_slice payload)
+void myco__no_responders_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload)
 {
     struct myco_reader reader = myco_reader(payload.data, payload.size);
     struct myco_slice reply = myco__read_subject(&reader);
     if (!myco_read_done(&reader) || myco_subject_check_lenient(reply, true, NULL))
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
-    else if (bus->events.on_no_responders)
+    else if (!myco__drain_receive_barrier(bus, from, reply) && bus->events.on_no_responders)
         bus->events.on_no_responders(reply, bus->events.data);
 }
 

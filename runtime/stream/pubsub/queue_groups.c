@@ -53,7 +53,7 @@ void myco__queue_group_add_local(struct myco_bus *bus, const struct myco_bus_sub
 {
     struct myco__queue_group *group = sub->interest->group;
     if (group->stamp != bus->match_stamp) reset_group_match_state(bus, group);
-    size_t sub_load = myco__sub_unhandled_count(sub);
+    size_t sub_load = myco_bus_unhandled_count(sub);
     if (sub_load < group->min_load) group->idlest_count = 0;
     if (sub_load <= group->min_load) group->idlest_count++;
     if (sub_load < group->min_load) group->min_load = sub_load;
@@ -65,7 +65,7 @@ bool myco__is_chosen_member(struct myco_bus *bus, struct myco_bus_sub *sub, bool
 {
     struct myco__queue_group *group = sub->interest->group;
     if (!all_groups && group->wanted_stamp != bus->match_stamp) return false;
-    if (myco__sub_unhandled_count(sub) != group->min_load) return false;
+    if (myco_bus_unhandled_count(sub) != group->min_load) return false;
     if (group->seen_count == 0)
         group->picked_index = group->round_robin_counter++ % group->idlest_count;
     return group->seen_count++ == group->picked_index;

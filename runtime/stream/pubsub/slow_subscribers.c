@@ -35,7 +35,7 @@ static size_t queued_size(const struct myco__delivery *delivery)
     return delivery->size + MYCO_FIXED_SIZEOF(struct queued_message, 32);
 }
 
-size_t myco__sub_unhandled_count(const struct myco_bus_sub *sub)
+size_t myco_bus_unhandled_count(const struct myco_bus_sub *sub)
 {
     return sub->in_progress + sub->waiting_count;
 }
@@ -248,22 +248,27 @@ void myco__slow_report_gap(struct myco_bus *bus, struct myco_bus_sub *sub, uint6
     schedule_drain(bus, sub);
 }
 
+void myco_bus_set_queue_limit(struct myco_bus_sub *sub, enum myco_slow slow, size_t waiting_max)
+{
+    sub->slow_action = slow;
+    sub->waiting_max = waiting_max ? waiting_max : DEFAULT_WAITING_BYTES_MAX;
+    if (slow == MYCO_SLOW_BLOCK && sub->interest) mark_lossless(sub);
+}
+
 void myco__slow_subscriber_init(struct myco_bus_sub *sub, const struct myco_sub_options *options)
 {
     myco_list_init(&sub->waiting);
     myco_list_init(&sub->ready_link);
     if (!options) return;
     sub->window = options->window;
-    sub->slow_action = options->slow;
     sub->on_gap = options->gap;
-    sub->waiting_max = options->waiting_max ? options->waiting_max : DEFAULT_WAITING_BYTES_MAX;
-    if (sub->slow_action == MYCO_SLOW_BLOCK) mark_lossless(sub);
+    myco_bus_set_queue_limit(sub, options->slow, options->waiting_max);
 }
 
 /* Discards a subscription's queued messages. Call it while `sub->interest` is still set. */
 void myco__slow_discard_queue(struct myco_bus *bus, struct myco_bus_sub *sub)
 {
-    sub->interest->backlog -= myco__sub_unhandled_count(sub);
+    sub->interest->backlog -= myco_bus_unhandled_count(sub);
     sub->interest->lossless_subscriber_count -= sub->lossless;
     unblock_sub(bus, sub);
     while (!myco_list_empty(&sub->waiting)) {

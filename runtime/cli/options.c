@@ -187,8 +187,8 @@ const struct myco_option myco_run_options[] = {
         .doc = "directory whose files override the library's built-in Lua files",
         .default_help = "$MYCORRIZAL_LUA, or none"},
     {"no_lua", MYCO_OPTION_BOOL, NODE_FIELD(no_lua),
-        .doc = "run without Lua. Pulse cannot connect, only built-in policies apply, and the "
-               "configuration cannot declare septa or modules"},
+        .doc = "run without a Lua state. Pulse cannot connect, and the configuration cannot "
+               "declare septa or modules"},
     {"events_max", MYCO_OPTION_U64, NODE_FIELD(events_max), .value_hint = "N", .min = 16,
         .max = MYCO_EVENTS_MAX, .doc = "number of events to retain in memory for `pulse events`",
         .implied_default = "4096"},

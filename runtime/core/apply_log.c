@@ -199,11 +199,11 @@ static void on_policy_changed(int kind, const struct myco_policy_version *versio
         if (core->options.policy.set(
                 kind, version ? version->name : "", source, &err, core->options.policy.data))
             MYCO_ERROR(core->env->log, "policy",
-                "cannot load the cluster's policy on this node; the last working policy remains "
-                "active",
+                "cannot load the cluster's policy on this node; each evaluation retries it",
                 "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err.message);
     }
     if (core->controller) myco_controller_wake(core->controller);
+    if (core->options.cannot_run_policies) core_schedule_state_refresh(core);
 }
 
 static void on_features_changed(struct myco_features active, void *data)

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "bridge/lua_conflict.h"
 #include "core/cache/write_behind_flush.h"
 #include "core/engine/engine.h"
 #include "core/member/gossip_key_format.h"
@@ -123,15 +124,19 @@ static int open_sockets(struct myco *node, struct port_reservation *port, struct
         node->listen, FREE_PORT_ATTEMPTS_MAX);
 }
 
+/* A node without its own Lua state still runs the cluster's custom policies in the sandbox. */
 static int open_policies(struct myco *node, struct myco_err *err)
 {
-    if (node->options.no_lua) return 0;
-    char path[MYCO_LUA_PATH_MAX];
-    int rc = myco_lua_override_dir(node->lua_path, path, err);
-    if (rc) return rc;
-    myco_free(node->lua_path);
-    node->lua_path = myco_strdup(path);
-    rc = myco_policies_new(path, &node->log, &node->policies, err);
+    bool has_lua = !node->options.no_lua;
+    if (!has_lua && myco_lua_conflict_check(NULL)) return 0;
+    if (has_lua) {
+        char path[MYCO_LUA_PATH_MAX];
+        int rc = myco_lua_override_dir(node->lua_path, path, err);
+        if (rc) return rc;
+        myco_free(node->lua_path);
+        node->lua_path = myco_strdup(path);
+    }
+    int rc = myco_policies_new(has_lua ? node->lua_path : NULL, &node->log, &node->policies, err);
     if (rc == 0) myco_policies_use_cpu_clock(node->policies);
     return rc;
 }
@@ -171,6 +176,7 @@ int node_create_core(struct myco *node, struct myco_disk *disk, struct node_stor
                           : myco_os_available_memory() / 100 * DEFAULT_MEMORY_PERCENT,
         .measure_memory = myco_memory_measure,
         .trim_memory = myco_memory_trim,
+        .cannot_run_policies = !node->policies,
         .allows_long_subjects = node->options.long_subjects,
         .disables_idle_mode = node->options.no_nap,
         .shutdown_upload_ms = node->options.shutdown_upload_ms,

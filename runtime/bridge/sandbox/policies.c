@@ -2,6 +2,7 @@
 #include "sandbox/policies.h"
 
 #include <lauxlib.h>
+#include <string.h>
 
 #include "base/err.h"
 #include "base/mem.h"
@@ -47,7 +48,7 @@ struct policy {
 struct myco_policies {
     struct myco_log *log;
     uint64_t (*cpu_ns)(void); /* NULL if CPU time is not limited */
-    bool has_loaded_defaults;
+    bool has_loaded_defaults, lacks_defaults;
     /* A background run whose result is pending, or NULL. */
     struct myco__background_eval *background;
     struct policy active[MYCO_POLICY_KIND_COUNT];
@@ -77,6 +78,8 @@ static int run_in_sandbox(lua_CFunction work, struct policy_run *run, struct myc
             (struct myco__policy_cost){sandbox.initial_budget - sandbox.budget, sandbox.peak_bytes};
     myco__sandbox_close(&sandbox);
     myco_buf_free(&run->scratch);
+    if (status && err && strstr(err->message, "global 'print'"))
+        myco_err_wrap(err, status, "a policy cannot print; to see a value, pass it to error()");
     if (status && run->kind >= 0)
         myco_err_wrap(err, status, "policy %s/%s", myco_policy_kind_name(run->kind), run->name);
     else if (status)
@@ -214,7 +217,7 @@ static int policies_set(
     int kind, const char *name, struct myco_slice source, struct myco_err *err, void *data)
 {
     struct myco_policies *policies = data;
-    if (source.size == 0 && check_kind(kind, NULL) == 0 && policies->defaults[kind].name[0]) {
+    if (source.size == 0 && check_kind(kind, NULL) == 0) {
         struct policy *initial = &policies->defaults[kind];
         activate_policy(policies, kind, initial->name, myco_buf_as_slice(&initial->source));
         return 0;
@@ -289,8 +292,8 @@ static int policies_read_traits(const char *name, struct myco_slice source,
 
 struct myco_policy_engine myco_policies_engine(struct myco_policies *policies)
 {
-    struct myco_policy_engine port = {
-        policies_set, validate_policy_source, policies_evaluate, policies, policies_read_traits};
+    struct myco_policy_engine port = {policies_set, validate_policy_source, policies_evaluate,
+        policies, policies_read_traits, .lacks_defaults = policies->lacks_defaults};
     if (policies->cpu_ns) { /* NULL in the simulator, where a thread would be nondeterministic. */
         port.start = policies_start_background;
         port.finish = policies_finish_background;
@@ -321,7 +324,8 @@ int myco_policies_new(const char *override, struct myco_log *log, struct myco_po
 {
     struct myco_policies *created = myco_alloc(sizeof *created);
     created->log = log;
-    for (size_t i = 0; i < sizeof default_policies / sizeof *default_policies; i++) {
+    created->lacks_defaults = !override;
+    for (size_t i = 0; override && i < sizeof default_policies / sizeof *default_policies; i++) {
         int status = load_default_policy(
             created, override, default_policies[i].kind, default_policies[i].name, err);
         if (status) {

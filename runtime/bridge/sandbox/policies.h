@@ -8,7 +8,8 @@
 #include "consensus/state/policy.h"
 
 struct myco_policies;
-/* Loads the default policy of every kind. Lua files in the directory `override` take precedence. */
+/* Loads the default policy of every kind. Lua files in the directory `override` take precedence.
+ * If `override` is NULL, no defaults are loaded. */
 int myco_policies_new(const char *override, struct myco_log *log, struct myco_policies **policies,
     struct myco_err *err);
 /* Enables the CPU time limit and background evaluation. The deterministic simulator omits this. */

@@ -54,7 +54,8 @@ enum {
     META_MORE_FEATURES,
     META_SEEKS_SEGMENTS,
     META_DRAINED,
-    META_DISKLESS
+    META_DISKLESS,
+    META_MISSING_POLICIES
 };
 
 static void write_optional_field(struct myco_buf *out, uint8_t tag, struct myco_slice bytes)
@@ -105,6 +106,11 @@ void myco_node_gossip_metadata_encode(const struct myco_node_meta *meta, struct 
     if (meta->seeks_segments) write_optional_field(out, META_SEEKS_SEGMENTS, myco_bytes("\1", 1));
     if (meta->is_drained) write_optional_field(out, META_DRAINED, myco_bytes("\1", 1));
     if (meta->is_diskless) write_optional_field(out, META_DISKLESS, myco_bytes("\1", 1));
+    if (meta->missing_policies) {
+        myco_buf_u8(out, META_MISSING_POLICIES);
+        myco_buf_u8(out, sizeof meta->missing_policies);
+        myco_buf_u32(out, meta->missing_policies);
+    }
     write_failure(out, meta->failure_text);
 }
 
@@ -137,6 +143,7 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
         struct myco_reader field = myco_reader(bytes.data, size);
         if (tag == META_FEATURES && size == sizeof meta->features.words[0])
             meta->features = (struct myco_features){{myco_read_u64(&field)}};
+        if (tag == META_MISSING_POLICIES) meta->missing_policies = myco_read_u32(&field);
         if (tag == META_MORE_FEATURES) myco_features_read_extension(&field, &meta->features);
     }
     return ok;

@@ -30,6 +30,7 @@ struct myco_node_meta {
     bool lacks_engine;               /* It cannot run Redis commands. False in old releases. */
     bool seeks_segments, is_drained; /* See core/stream/segment_handover.h. */
     uint8_t memory_pressure;         /* 0 to 3. See core/serve/memory_pressure.h. */
+    uint32_t missing_policies;       /* Bit mask of the kinds that it would need, but cannot run. */
     uint32_t expected_nodes;
     uint64_t raft_term;
     uint64_t cluster;                         /* The cluster ID, or 0 before bootstrap. */

@@ -92,8 +92,11 @@ static void refresh_members(struct myco_controller *controller)
     controller->member_count = 0;
     MYCO_MAP_EACH (struct myco_member_record, record, &state->members) {
         if (record->has_left) continue;
-        controller->members[controller->member_count++] = (struct myco_controller_member){
-            .record = record, .is_present = is_member_generation_live(controller, record)};
+        /* A node that cannot run an active policy is about to stop, so it gets no role. */
+        bool is_present = is_member_generation_live(controller, record) &&
+                          myco_controller_missing_policy(controller, record->id) < 0;
+        controller->members[controller->member_count++] =
+            (struct myco_controller_member){.record = record, .is_present = is_present};
     }
     qsort(controller->members, controller->member_count, sizeof *controller->members,
         compare_member_ids);
@@ -318,7 +321,8 @@ static void run_round(void *data)
         MYCO_METRIC_SET(options->env->metrics, PLACEMENT_BLOCKED, 0);
         return;
     }
-    if (!options->state->cluster) return;
+    if (!options->state->cluster || myco_controller_missing_policy(controller, options->self) >= 0)
+        return;
     /* In a new Raft term, discard the cached decisions, so that all are made again. */
     if (controller->term != myco_raft_log_term(options->log)) {
         controller->term = myco_raft_log_term(options->log);

@@ -86,6 +86,12 @@ bool myco_member_lacks_engine_for(
     const struct myco_swim *swim, uint64_t id, const struct myco_septum_record *septum);
 bool myco_member_lacks_engine(const struct myco_swim *swim, uint64_t id);
 
+/* Returns the name of a live node that would have to stop if a policy of this kind became active,
+ * because it cannot run policies. Returns NULL if there is none. */
+const char *myco_member_without_policy(const struct myco_swim *swim, int kind);
+/* Returns the kind of an active policy that the node needs but cannot run, or -1. */
+int myco_controller_missing_policy(const struct myco_controller *controller, uint64_t id);
+
 /* The rest of this header is private to leader/. */
 struct myco_controller_member {
     const struct myco_member_record *record;

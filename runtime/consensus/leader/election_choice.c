@@ -152,7 +152,8 @@ static uint64_t choose_leader(struct myco_controller *controller,
     pack_policy_input(&input, controller, election, holder_gone);
     const struct myco_policy_engine *policy = &controller->options.policy;
     struct myco_slice bytes = myco_buf_as_slice(&input);
-    bool ok = policy->evaluate &&
+    bool has_policy = myco_policy_decides(policy, controller->options.state, MYCO_POLICY_ELECTION);
+    bool ok = has_policy &&
               policy->evaluate(MYCO_POLICY_ELECTION, bytes, &response, &err, policy->data) == 0 &&
               msgpack_unpack_next(&doc, (const char *)response.data, response.size, NULL) ==
                   MSGPACK_UNPACK_SUCCESS &&
@@ -160,7 +161,7 @@ static uint64_t choose_leader(struct myco_controller *controller,
               myco__controller_is_present(controller, chosen_id) &&
               myco_array_has_u64(election->candidate_ids, election->candidate_count, chosen_id);
     if (!ok) {
-        if (policy->evaluate) MYCO_METRIC_ADD(controller->options.env->metrics, POLICY_REFUSED, 1);
+        if (has_policy) MYCO_METRIC_ADD(controller->options.env->metrics, POLICY_REFUSED, 1);
         if (err.code)
             MYCO_WARN(controller->options.env->log, "policy",
                 "the election policy failed; using the built-in rule to choose the leader",

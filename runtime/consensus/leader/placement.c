@@ -192,7 +192,7 @@ bool myco__controller_run_policy(struct myco_controller *controller, int kind,
 {
     struct myco_err err = {0};
     const struct myco_policy_engine *policy = &controller->options.policy;
-    if (!policy->evaluate) return false;
+    if (!myco_policy_decides(policy, controller->options.state, kind)) return false;
     int status = policy->evaluate(kind, myco_buf_as_slice(input), response, &err, policy->data);
     return unpack_policy_result(controller, kind, status, &err, response, doc);
 }
@@ -490,7 +490,8 @@ struct myco_placement_result myco__place_septum(struct myco_controller *controll
 {
     struct myco_buf response = {0};
     struct myco_err err = {0};
-    bool has_policy = controller->options.policy.evaluate != NULL;
+    bool has_policy = myco_policy_decides(
+        &controller->options.policy, controller->options.state, MYCO_POLICY_PLACEMENT);
     if (controller->overflow.septum != septum->id) clear_placement_overflow(controller);
     int status = has_policy ? evaluate_policy(controller, septum, &response, &err) : 0;
     if (status == MYCO_EBUSY) return (struct myco_placement_result){.is_policy_running = true};

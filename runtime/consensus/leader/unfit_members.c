@@ -76,3 +76,26 @@ bool myco_member_lacks_engine_for(
     return septum->options.shard_count == 1 && !septum->options.stream &&
            myco_member_lacks_engine(swim, id);
 }
+
+static uint32_t missing_policies(const struct myco_member *member)
+{
+    struct myco_node_meta meta;
+    return member && myco_node_meta_read(member, &meta) ? meta.missing_policies : 0;
+}
+
+const char *myco_member_without_policy(const struct myco_swim *swim, int kind)
+{
+    const struct myco_member *member;
+    for (uint32_t cursor = 0; (member = myco_swim_next_member(swim, &cursor));)
+        if (member->state <= MYCO_MEMBER_SUSPECT && missing_policies(member) >> kind & 1)
+            return member->name;
+    return NULL;
+}
+
+int myco_controller_missing_policy(const struct myco_controller *controller, uint64_t id)
+{
+    uint32_t kinds = missing_policies(myco_swim_get(controller->options.swim, id));
+    for (int kind = 0; kinds >> kind; kind++)
+        if (kinds >> kind & 1 && myco_state_policy(controller->options.state, kind)) return kind;
+    return -1;
+}

@@ -52,6 +52,15 @@ enum myco_policy_kind {
 #undef X
         MYCO_POLICY_KIND_COUNT
 };
+/* The kinds of policy that a node applies without a caller to whom it could report a failure, as
+ * bit masks. A node that cannot run policies must not be in a cluster that has such a policy. */
+#define MYCO_POLICIES_OF_CLIENT_NODES                                                              \
+    (1u << MYCO_POLICY_TOPOLOGY | 1u << MYCO_POLICY_QUEUE | 1u << MYCO_POLICY_SLOW_SUBSCRIBER)
+#define MYCO_POLICIES_OF_MEMBERS                                                                   \
+    (MYCO_POLICIES_OF_CLIENT_NODES | 1u << MYCO_POLICY_VOTERS | 1u << MYCO_POLICY_ELECTION |       \
+        1u << MYCO_POLICY_PLACEMENT | 1u << MYCO_POLICY_BALANCE | 1u << MYCO_POLICY_PERSISTENCE |  \
+        1u << MYCO_POLICY_TOPICS | 1u << MYCO_POLICY_EVICTION)
+
 const char *myco_policy_kind_name(int kind);
 int myco_policy_kind_from_name(struct myco_slice name); /* -1 if the name is unknown. */
 const char *myco_policy_function_name(int kind);
@@ -82,7 +91,13 @@ struct myco_policy_engine {
      * `finish` has not collected. If `start` fails with another error, use `evaluate`. */
     int (*start)(int kind, struct myco_slice input, void *data);
     int (*finish)(int kind, struct myco_buf *result, struct myco_err *err, void *data);
+    bool lacks_defaults; /* It evaluates only the policies that were applied to the cluster. */
 };
+
+struct myco_state;
+/* Returns whether `engine` makes this kind of decision. If not, the built-in rule does. */
+bool myco_policy_decides(
+    const struct myco_policy_engine *engine, const struct myco_state *state, int kind);
 
 /* The input → result of each policy that the core evaluates. In placement, election and voters,
  * each member or candidate also has `slow`, which means that its event loop lags

@@ -304,3 +304,9 @@ void myco__policies_load(struct myco_state *state, struct myco_reader *in)
         }
     }
 }
+
+bool myco_policy_decides(
+    const struct myco_policy_engine *engine, const struct myco_state *state, int kind)
+{
+    return engine->evaluate && (!engine->lacks_defaults || myco_state_policy(state, kind));
+}

@@ -45,14 +45,19 @@ static void read_restore_point_thinning(struct backup_plan *plan, const msgpack_
     }
 }
 
+static bool was_rolled_back_automatically(const struct core_backup *backup)
+{
+    const struct myco_policy_version *newest =
+        myco_state_policy_newest(backup->core->state, MYCO_POLICY_PERSISTENCE);
+    return newest && newest->failed_version;
+}
+
 static void read_policy_result(struct core_backup *backup, struct backup_plan *plan,
     const msgpack_object *result, const char *septum)
 {
     uint64_t field_value;
-    const struct myco_policy_version *newest =
-        myco_state_policy_newest(backup->core->state, MYCO_POLICY_PERSISTENCE);
     plan->uses_fallback_defaults = false;
-    plan->must_keep_history = newest && newest->failed_version;
+    plan->must_keep_history = was_rolled_back_automatically(backup);
     read_restore_point_thinning(plan, myco_doc_get(result, "thin"));
     read_cron_schedule(backup, plan, myco_doc_get(result, "cron"), septum);
     if (myco_doc_to_u64(myco_doc_get(result, "bytes"), &field_value)) plan->max_bytes = field_value;
@@ -76,6 +81,7 @@ static void evaluate_persistence_policy(
     struct myco_err err = {0};
     msgpack_packer pack;
     msgpack_unpacked doc;
+    bool has_policy = myco_policy_decides(policy, backup->core->state, MYCO_POLICY_PERSISTENCE);
     *plan = (struct backup_plan){.septum = septum->id,
         .is_object_level = septum->options.object_level,
         .every_ms = DEFAULT_UPLOAD_INTERVAL_MS,
@@ -83,9 +89,9 @@ static void evaluate_persistence_policy(
         .thinning = {{HOUR_MS, HOUR_MS / 6}, {6 * HOUR_MS, HOUR_MS}, {48 * HOUR_MS, 6 * HOUR_MS}},
         .rule_count = 3,
         .uses_fallback_defaults = true,
-        .must_keep_history = policy->evaluate != NULL,
+        .must_keep_history = has_policy || was_rolled_back_automatically(backup),
         .log_uploads_per_snapshot = DEFAULT_LOG_UPLOADS_PER_SNAPSHOT};
-    if (!policy->evaluate) return;
+    if (!has_policy) return;
     myco_pack_init(&pack, &policy_input);
     msgpack_pack_map(&pack, 4);
     myco_pack_key_str(&pack, "septum", septum->name);

@@ -67,7 +67,8 @@ static enum myco_slow evaluate_slow_policy(
 {
     struct myco_core *core = data;
     struct core_policy_call call = {0};
-    if (!core->options.policy.evaluate) return MYCO_SLOW_POLICY;
+    if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_SLOW_SUBSCRIBER))
+        return MYCO_SLOW_POLICY;
     pack_slow_policy_input(&call.input, subscriber);
     enum myco_slow action =
         read_slow_policy_result(core_policy_call_run(&call, core, MYCO_POLICY_SLOW_SUBSCRIBER));

@@ -108,10 +108,14 @@ static void compile_costs(const msgpack_object *weights, const struct myco_membe
 
 static void evaluate_queue_policy(struct myco_core *core, struct core_queue_group *queue)
 {
+    queue->is_policy_evaluated = true;
+    if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_QUEUE)) {
+        queue->cost_count = 0;
+        return;
+    }
     struct core_policy_call call = {0};
     uint32_t member_count;
     const struct myco_member_record **members = list_members(core->state, &member_count);
-    queue->is_policy_evaluated = true;
     write_policy_input(core, queue, members, member_count, &call.input);
     const msgpack_object *weights = core_policy_call_run(&call, core, MYCO_POLICY_QUEUE);
     if (weights) {
@@ -146,7 +150,7 @@ uint32_t core_queue_routing_cost(struct myco_slice name, uint64_t node, void *da
     struct myco_core *core = data;
     uint64_t hash = myco_hash(name.data, name.size);
     struct core_queue_group *queue = myco_map_get(&core->messages->queue_groups, hash);
-    if (!queue && core->options.policy.evaluate &&
+    if (!queue && myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_QUEUE) &&
         core->messages->queue_groups.count < QUEUE_GROUPS_MAX) {
         queue = myco_alloc(sizeof *queue + name.size);
         queue->name_size = name.size;

@@ -275,7 +275,8 @@ void core_topics_policy_tick(struct myco_core *core)
     struct core_messaging_state *messages = core->messages;
     uint64_t now_ms = myco_now_ms(core->env), epoch;
     if (!messages->topics_due_ms || now_ms < messages->topics_due_ms || messages->topics) return;
-    if (!core->options.policy.evaluate || !core_leadership_is_held(core, "cytoplasm", &epoch))
+    if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_TOPICS) ||
+        !core_leadership_is_held(core, "cytoplasm", &epoch))
         return;
     messages->topics_due_ms = 0;
     struct core_topics_rollout *topics = messages->topics = myco_alloc(sizeof *topics);

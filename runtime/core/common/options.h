@@ -56,7 +56,8 @@ struct myco_core_options {
     struct core_reads *reads;     /* Must outlive the core. NULL: no other thread reads. */
     /* Finds a symbol of a native module (sandbox/module_loader.h). NULL: there are no modules. */
     void *(*load_module)(const char *name, const char *symbol, struct myco_err *err);
-    bool lacks_engine; /* The command engine (engine/engine.h) is known to be absent. */
+    bool lacks_engine;        /* The command engine (engine/engine.h) is known to be absent. */
+    bool cannot_run_policies; /* The node stops if it would need `policy`, which is empty. */
     bool disables_idle_mode;
     bool allows_long_subjects; /* Allows subjects of more than 255 bytes. */
     uint64_t memory_max;       /* bytes; 0: no limit */

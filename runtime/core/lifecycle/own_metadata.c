@@ -28,6 +28,12 @@ void core_gossip_announce_failure(struct myco_core *core)
     myco_swim_announce_metadata(core->swim);
 }
 
+static uint32_t missing_policies(const struct myco_core *core)
+{
+    if (!core->options.cannot_run_policies) return 0;
+    return core_is_client_node(core) ? MYCO_POLICIES_OF_CLIENT_NODES : MYCO_POLICIES_OF_MEMBERS;
+}
+
 void core_gossip_update_meta(struct myco_core *core)
 {
     bool is_new_node = myco_raft_log_is_empty(core->log) && !core->joined;
@@ -44,6 +50,7 @@ void core_gossip_update_meta(struct myco_core *core)
         .lacks_engine = core_engine_error(core) != NULL,
         .seeks_segments = core_handover_seeks_segments(core),
         .is_drained = core_handover_is_drained(core),
+        .missing_policies = missing_policies(core),
         .expected_nodes = core->options.expected_nodes,
         .raft_term = myco_raft_log_term(core->log),
         .cluster = core->state->cluster,

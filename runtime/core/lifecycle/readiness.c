@@ -156,9 +156,24 @@ static unsigned count_current_members(const struct myco_core *core)
     return count;
 }
 
+/* Before the node has joined, its state may still have a policy that was rolled back since. */
+static void stop_if_policy_cannot_run(struct myco_core *core)
+{
+    struct myco_err err;
+    if (!core->options.cannot_run_policies || !core->joined) return;
+    int kind = myco_controller_missing_policy(core->controller, core->identity.id);
+    if (kind < 0) return;
+    myco_err(&err, MYCO_ENOTSUP,
+        "cannot run the cluster's %s policy: this program has a Lua version that conflicts with "
+        "the library's. Use the SDK, or roll the policy back",
+        myco_policy_kind_name(kind));
+    core_fail_node_permanently(core, err.code, err.message);
+}
+
 void core_update_readiness(struct myco_core *core)
 {
     char reason[400];
+    stop_if_policy_cannot_run(core);
     if (!core->ready && core->member->is_founder && core_store_is_taken_over(core) &&
         !core->options.store_lease_ms)
         core_fail_node_permanently(core, MYCO_EBUSY,

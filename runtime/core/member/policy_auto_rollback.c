@@ -115,44 +115,46 @@ static void submit_rollbacks(void *data)
     if (!has_failures) myco_timer_stop(&policy->timer);
 }
 
-static int set_policy(
-    int kind, const char *name, struct myco_slice source, struct myco_err *err, void *data)
+static int load_policy(struct core_policy_state *policy, int kind, const char *name,
+    struct myco_slice source, struct myco_err *err)
 {
-    struct core_policy_state *policy = data;
     int status = 0;
     if (kind == MYCO_POLICY_PLACEMENT) {
         struct myco_placement_policy_settings *traits = &policy->core->member->placement_traits;
         *traits = (struct myco_placement_policy_settings){0};
         if (source.size && policy->engine.read_traits)
             status = policy->engine.read_traits(name, source, traits, err);
+        if (status) traits->fail_closed = true; /* The policy may declare that. */
     }
     if (status == 0) status = policy->engine.set(kind, name, source, err, policy->engine.data);
-    policy->active[kind] = (struct active_policy){.failed_to_load = status != 0 && source.size > 0};
+    policy->active[kind].failed_to_load = status != 0 && source.size > 0;
+    return status;
+}
+
+static int set_policy(
+    int kind, const char *name, struct myco_slice source, struct myco_err *err, void *data)
+{
+    struct core_policy_state *policy = data;
+    int status = load_policy(policy, kind, name, source, err);
+    policy->active[kind].next_failure_report_ms = 0;
     if (status == MYCO_EPOLICY) on_policy_failed(policy, kind, err->message);
     return status;
 }
 
-/* Returns whether to retry a failed load. A policy that is never rolled back must not run stale. */
-static bool needs_policy_reload(const struct core_policy_state *policy, int kind)
-{
-    return policy->active[kind].failed_to_load && stays_active_after_failure(policy, kind);
-}
-
+/* Retries a failed load, because the engine would otherwise evaluate the previous version. */
 static int reload_policy(struct core_policy_state *policy, int kind, struct myco_err *err)
 {
     const struct myco_policy_version *version = myco_state_policy(policy->core->state, kind);
-    if (!version) return 0;
-    int status = policy->engine.set(kind, version->name,
-        myco_bytes(version->source, version->source_size), err, policy->engine.data);
-    policy->active[kind].failed_to_load = status != 0;
-    return status;
+    if (!policy->active[kind].failed_to_load || !version) return 0;
+    return load_policy(
+        policy, kind, version->name, myco_bytes(version->source, version->source_size), err);
 }
 
 static int evaluate_policy(
     int kind, struct myco_slice input, struct myco_buf *result, struct myco_err *err, void *data)
 {
     struct core_policy_state *policy = data;
-    int status = needs_policy_reload(policy, kind) ? reload_policy(policy, kind, err) : 0;
+    int status = reload_policy(policy, kind, err);
     if (status == 0)
         status = policy->engine.evaluate(kind, input, result, err, policy->engine.data);
     if (status == MYCO_EPOLICY) on_policy_failed(policy, kind, err->message);
@@ -163,7 +165,7 @@ static int evaluate_policy(
 static int start_policy_evaluation(int kind, struct myco_slice input, void *data)
 {
     struct core_policy_state *policy = data;
-    if (!policy->engine.start || needs_policy_reload(policy, kind)) return MYCO_ENOTSUP;
+    if (!policy->engine.start || policy->active[kind].failed_to_load) return MYCO_ENOTSUP;
     return policy->engine.start(kind, input, policy->engine.data);
 }
 
@@ -198,7 +200,8 @@ void core_policy_open(struct myco_core *core)
             .evaluate = evaluate_policy,
             .data = policy,
             .start = start_policy_evaluation,
-            .finish = finish_evaluation};
+            .finish = finish_evaluation,
+            .lacks_defaults = policy->engine.lacks_defaults};
 }
 
 void core_policy_close(struct myco_core *core)

@@ -49,7 +49,7 @@ void core_eviction_policy_evaluate(struct myco_core *core, const struct myco_sep
     if (eviction->evaluated_options_version == septum->options_version + 1) return;
     core_eviction_use_default_policy(eviction);
     eviction->evaluated_options_version = septum->options_version + 1;
-    if (!core->options.policy.evaluate) return;
+    if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_EVICTION)) return;
     write_policy_input(septum, &call.input);
     const msgpack_object *result = core_policy_call_run(&call, core, MYCO_POLICY_EVICTION);
     if (result)

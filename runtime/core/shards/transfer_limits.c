@@ -53,7 +53,7 @@ static void evaluate_transfer_policy(struct myco_core *core, struct core_transfe
     limits->bytes_per_s = DEFAULT_TRANSFER_BYTES_PER_S;
     limits->loop_time_percent_max = DEFAULT_LOOP_TIME_PERCENT;
     limits->ordered_septum_count = 0;
-    if (!core->options.policy.evaluate) return;
+    if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_BALANCE)) return;
     write_policy_input(core->state, &call.input);
     const msgpack_object *result = core_policy_call_run(&call, core, MYCO_POLICY_BALANCE);
     if (result) {

@@ -369,6 +369,7 @@ static void test_attempts(void)
     refused_body("assert(false, {})", "raised an error that is not a string");
     refused_body("error(('x'):rep(16000))", "xxx");
     refused_body("return load('return 1')()", "attempt to call a nil value (global 'load')");
+    refused_body("print(1)", "a policy cannot print");
     refused_body("return coroutine.wrap(print)()", "attempt to index a nil value");
     refused_body("return string.dump(function() end)", "attempt to call a nil value");
     accepted_body("string.format = nil error = nil assert = nil type = nil table.sort = nil " PLAN,

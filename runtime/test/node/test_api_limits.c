@@ -218,7 +218,7 @@ static void test_node_without_lua(void)
     options.no_lua = 1;
     other = kit_open(&options);
     kit_ready(other);
-    FAILS(ENOTSUP, "without Lua", myco_policy_apply(other, "topics", "a", key, "", 0, NULL, &err));
+    FAILS(EPOLICY, "topics/a", myco_policy_apply(other, "topics", "a", key, "", 0, NULL, &err));
     FAILS(EINVAL, "", myco_join(other, "127.0.0.1:0", &err));
     myco_close(other);
 }

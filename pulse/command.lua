@@ -199,11 +199,27 @@ local function is_meant(parsed, message)
   return needs and tty.is_terminal(0) and tty.is_terminal(2) and tty.confirm(texts.printable(needs) .. ". Continue?")
 end
 
+local function warn(warning) io.stderr:write("pulse: warning: ", texts.printable(warning), "\n") end
+
+-- Runs the command's preview, and shows its warning. On a terminal, returns false unless the user confirms.
+local function is_preview_accepted(client, parsed)
+  local is_confirmed <const> = parsed.flags.yes
+  parsed.flags.yes = nil -- Older nodes do not know this flag.
+  if is_confirmed then return true end
+  -- If the preview fails, the command either has none for this input, or reports the same error.
+  local preview <const> = ask(client,
+    { definition = { name = parsed.definition.preview }, args = parsed.args, flags = {} })
+  if not (preview and preview.warning) then return true end
+  warn(preview.warning)
+  return not (tty.is_terminal(0) and tty.is_terminal(2)) or tty.confirm("Continue?")
+end
+
 --- Runs it on the node, or here.
 ---@param client pulse.client? nil: the command needs none
 ---@param parsed table
 ---@return integer status
 function M.run(client, parsed)
+  if parsed.definition.preview and not is_preview_accepted(client, parsed) then return M.FAILED end
   local result, message, code = ask(client, parsed)
   if not result and is_meant(parsed, message) then
     parsed.flags.yes = true
@@ -233,6 +249,7 @@ function M.run(client, parsed)
     text = (result.columns and not parsed.flags.json and paint.columns or paint.value)(texts.printable(text))
   end
   page.write(text)
+  if result.warning then warn(result.warning) end
   return result.status or M.DONE
 end
 

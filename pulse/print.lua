@@ -111,6 +111,9 @@ function M.result(result, as_json, width)
   return json.encode_exact(result.value) .. "\n"
 end
 
+-- On a terminal, a line break or tab in a key would look like the start of another row or column.
+local function shown_key(key) return tty.is_terminal(1) and text.printable(key, true) or key end
+
 --- The text of one item of a stream of items.
 ---@param item table
 ---@param as_json boolean?
@@ -119,12 +122,15 @@ function M.item(item, as_json)
   local line = item.line -- what people read instead
   item.line = nil
   if as_json then return json.encode_exact(item) .. "\n" end
+  if line and item.key and line:sub(1, #item.key) == item.key then
+    line = shown_key(item.key) .. line:sub(#item.key + 1)
+  end
   if line then return line .. "\n" end
   local content = item.value
   if content == nil then content = item.data end
   local data = type(content) == "string" and content or content ~= nil and json.encode_exact(content) or ""
-  if item.kind and item.key then return ("%s\t%s\t%s\n"):format(item.kind, item.key, data) end
-  return item.key and ("%s\t%s\n"):format(item.key, data) or data .. "\n"
+  if item.kind and item.key then return ("%s\t%s\t%s\n"):format(item.kind, shown_key(item.key), data) end
+  return item.key and ("%s\t%s\n"):format(shown_key(item.key), data) or data .. "\n"
 end
 
 return M

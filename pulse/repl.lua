@@ -21,11 +21,16 @@ local SHOWN_MAX <const> = 200
 
 -- ── Evaluation ──
 
+-- Returns whether a line continues a chain of method calls, like `:get("k")`, rather than naming a command.
+local function is_method_call(code) return code:find("^%s*:[%a_][%w_]*%s*[({]") ~= nil end
+
+local function is_command(code) return code:find("^%s*:%a") ~= nil and not is_method_call(code) end
+
 --- Whether more lines are needed: Lua's parser met the end of the text.
 ---@param code string
 ---@return boolean
 function M.is_incomplete(code)
-  if code:match("^%s*:%a") then return false end
+  if is_command(code) then return false end
   code = select(2, targets.split(code)) or code
   local expression, reason = load("return " .. code)
   if expression then return false end
@@ -53,7 +58,7 @@ end
 ---@param input string
 ---@return boolean
 function M.is_valid(input)
-  return input:match("^%s*:%a") ~= nil or M.is_lua(expand_help(select(2, targets.split(input)) or input))
+  return is_command(input) or M.is_lua(expand_help(select(2, targets.split(input)) or input))
 end
 
 --- Reports a failed evaluation on stderr, and with `as_json` also on stdout.
@@ -158,8 +163,7 @@ end
 ---@param as_json boolean? the first result, or those of each node by its name
 ---@return boolean
 function M.evaluate(to, code, as_json)
-  local asked = code:match("^%s*:(%a.*)$")
-  if asked then return run_command(to.client, asked) end
+  if is_command(code) then return run_command(to.client, code:match(":(.*)")) end
   local who, rest = targets.split(code)
   if who then return evaluate_there(to, who, rest, as_json) end
   return M.run_chunk(to, { code = code }, as_json)
@@ -320,7 +324,7 @@ end
 local function read_chunk(state, name)
   local prompt = name .. "> "
   local code = read_line(state, prompt)
-  while code and code:match("%S") and M.is_incomplete(code) do
+  while code and code:match("%S") and (M.is_incomplete(code) or is_method_call(state.pasted[1] or "")) do
     local more = read_line(state, (" "):rep(#prompt - 3) .. ".. ")
     if not more then return "" end
     code = code .. "\n" .. more

@@ -138,7 +138,8 @@ function M.cluster.under_replicated(report, facts)
   end
   if not next(shards) then return end
   report("warning", ("%s have too few in-sync replicas"):format((summarize_shards(shards, count_septum_shards(facts)))),
-    "wait until the shards are replicated. If the cluster has too few nodes, start or add nodes")
+    "wait until the shards are replicated. If the cluster has too few nodes, start or add nodes. A custom placement "
+      .. "policy must return world.copies nodes for each shard")
 end
 
 -- Returns the problems that primaries report while creating new replicas. Nodes of an older version report none.

@@ -131,6 +131,9 @@ struct myco_policy_options {
     /* The policy version that you expect to be active, or MYCO_POLICY_BUILT_IN. If a different
      * version is active, the call fails with MYCO_ECONFLICT. 0 means no condition. */
     uint64_t if_version;
+    /* For the kind `processor`: set this to 1 to keep the entry processors that were applied under
+     * other names. If this file is already active, the call changes nothing. */
+    uint64_t combine;
 };
 
 /* Initialiser for `struct myco_policy_options`. It sets the `size` field, and gives every option

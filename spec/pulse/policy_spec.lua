@@ -1,6 +1,7 @@
 local files = require "mycorrizal.io.directory"
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
+local terminals = require "spec.support.terminal"
 
 -- Catches: a policy that is applied, shown, compared or taken back as another than it is.
 describe("pulse policy", function()
@@ -167,6 +168,29 @@ return {
       assert.same({ 0, 0 }, { change.moved, change.primaries }) -- one node holds everything, and goes on to
     end
     assert.equal(2, pulse("policy", "try", "lua/mycorrizal/policy/voters/odd.lua").status)
+  end)
+
+  it("warns if a topics policy shortens the retention of a stream", function()
+    local function topics(retain)
+      return helper.write(folder .. "/shop.lua", ([[return { kind = "topics", doc = "d",
+        topic = function() return { streams = { { name = "log", options = "retain=%s" } } } end,
+        examples = { { given = { streams = {} }, expect = type } } }]]):format(retain))
+    end
+    assert.same({ { stream = "log", exists = false, options = "retain=30d" } }, ask("policy", "try", topics "30d"))
+    assert.equal("", pulse("policy", "apply", topics "30d").err)
+    helper.wait_until("the stream", 10, function() return ask("policy", "try", topics "30d")[1].exists end)
+    assert.equal("", pulse("policy", "try", topics "60d").err)
+    assert.matches("stream log would reduce retain from 30d to 30s", pulse("policy", "try", topics "30").err, 1, true)
+    local terminal = terminals.start("policy" .. node.pid,
+      ("%s/bin/pulse --connect %s policy apply %s; echo status $?; cat"):format(helper.build, node.socket, topics "30"))
+    finally(function() terminal:close() end)
+    terminal:await("Continue?")
+    terminal:type_line("n")
+    terminal:await("status 2")
+    assert.equal(1, #ask("policy", "history", "topics"))
+    local ran = pulse("policy", "apply", topics "30")
+    assert.same({ 0, true }, { ran.status, ran.err:find("warning: stream log", 1, true) ~= nil })
+    assert.equal("", pulse("policy", "apply", topics "20", "--yes").err)
   end)
 
   it("previews a persistence schedule", function()

@@ -304,6 +304,11 @@ describe("the conversation", function()
     terminal:await("105 100 9 110 97 109 101 10 9 10 255 9 ")
   end)
 
+  it("joins a pasted chain of method calls, and escapes the line break of a key", function()
+    terminal:paste('mycel.carts\n  :put("two\\nlines", "v")\n:scan carts two\n')
+    terminal:await("two\\x0alines")
+  end)
+
   it("completes names of the node", function()
     terminal:type("mycel.car")
     terminal:press("Tab")

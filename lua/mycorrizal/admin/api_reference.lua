@@ -290,14 +290,33 @@ local function about_word(word)
   return ("no help entry is named '%s'; these entries mention it:\n"):format(word) .. table.concat(table_of(rows), "\n")
 end
 
-local function about_function(fn)
+local function entry_of(fn, entries)
   local source = debug.getinfo(fn, "S")
-  local path, entries = source.source:match("^@(.*)$"), read_all()
   for _, entry in ipairs(entries) do
-    if path == entry.file and entry.line == source.linedefined then
-      return table.concat(describe(entry, entries), "\n")
+    if "@" .. entry.file == source.source and entry.line == source.linedefined then return entry end
+  end
+end
+
+--- Returns the set of option names that a function's annotations declare.
+---@param fn function
+---@return table<string, true>
+function M.option_names(fn)
+  local entries, names = read_all(), {}
+  for _, param in ipairs((entry_of(fn, entries) or new_block()).params) do
+    for name in (param.type:match "%b{}" or ""):gmatch "[{,]%s*([%w_]+)%??:" do names[name] = true end
+    for _, class in ipairs(entries) do
+      if class.class and param.name:find "options$" and class.class == param.type:match "^[%w_.]+" then
+        for _, field in ipairs(class.fields) do names[field.name] = true end
+      end
     end
   end
+  return names
+end
+
+local function about_function(fn)
+  local source, entries = debug.getinfo(fn, "S"), read_all()
+  local path, entry = source.source:match("^@(.*)$"), entry_of(fn, entries)
+  if entry then return table.concat(describe(entry, entries), "\n") end
   return path and ("undocumented function, defined at %s:%d"):format(path, source.linedefined)
     or "undocumented function"
 end
@@ -307,14 +326,8 @@ local function class_of(object)
   local meta = getmetatable(object)
   local methods = type(meta) == "table" and (meta.__methods or meta.__index) or object
   for _, method in pairs(type(methods) == "table" and methods or {}) do
-    if type(method) == "function" then
-      local source = debug.getinfo(method, "S")
-      for _, entry in ipairs(read_all()) do
-        if "@" .. entry.file == source.source and entry.line == source.linedefined then
-          return entry.name:match("^(.-)[.:]")
-        end
-      end
-    end
+    local entry = type(method) == "function" and entry_of(method, read_all())
+    if entry then return entry.name:match("^(.-)[.:]") end
   end
 end
 

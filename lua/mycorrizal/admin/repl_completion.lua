@@ -1,5 +1,6 @@
 -- Tab completion in the REPL: variables, fields and methods, and the cluster's names inside quotes.
 
+local api_reference <const> = require "mycorrizal.admin.api_reference"
 local repl_locals <const> = require "mycorrizal.admin.repl_locals"
 
 local M <const> = {}
@@ -68,6 +69,19 @@ local function cluster_names(node)
   return names
 end
 
+local function queue_names(node)
+  local names = {}
+  for _, row in ipairs(node.jobs:queues() or {}) do names[row.queue] = not row.queue:find("[%c\"'\\]") or nil end
+  return names
+end
+
+-- If `text` ends where a key of a call's table argument begins, returns the path of the called function.
+local function function_taking_key(text)
+  text = text:gsub('%b""', ""):gsub("%b''", ""):gsub("%b{}", "_"):gsub("%b()", "_")
+  if not text:find("[{,]%s*$") then return nil end
+  return text:match("([%a_][%w_.:]*)%s*%([^({]*{[^({]*$") or text:match("([%a_][%w_.:]*)%s*{[^({]*$")
+end
+
 -- If `text` ends inside a string literal, returns the part after the opening quote.
 local function unterminated_string(text)
   local quote, start = nil, 1
@@ -89,11 +103,20 @@ end
 ---@return string[] names
 function M.complete(session, text, exposed)
   local unclosed_string = unterminated_string(text)
-  if unclosed_string then return #text - #unclosed_string + 1, fitting(cluster_names(session.node), unclosed_string) end
+  if unclosed_string then
+    local list_names <const> = text:find("jobs:[%w_]+[%s(]*[\"'][^\"']*$") and queue_names or cluster_names
+    return #text - #unclosed_string + 1, fitting(list_names(session.node), unclosed_string)
+  end
+  local env <const> = repl_locals.new_environment(session.locals, session.env)
+  local key_start <const>, key <const> = text:match("()([%w_]*)$")
+  local called <const> = function_taking_key(text:sub(1, key_start - 1))
+  local fn <const> = called and value_at_path(env, called)
+  local options <const> = type(fn) == "function" and fitting(api_reference.option_names(fn), key) or {}
+  if options[1] then return key_start, options end
   local start, path = text:match("()([%a_][%w_.:]*)$")
   if not start then return #text + 1, {} end
   local object_path, separator, partial = path:match("^(.*)([.:])([%w_]*)$")
-  local object = object_path and value_at_path(repl_locals.new_environment(session.locals, session.env), object_path)
+  local object = object_path and value_at_path(env, object_path)
   local names = object_path and field_names_of(object) or global_names(session, exposed)
   partial = partial or path
   local found = {}

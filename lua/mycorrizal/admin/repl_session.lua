@@ -30,13 +30,14 @@ local VARIABLES_MAX <const> = 1000 -- names that are reported to the client
 local ELSEWHERE <const> = "the variable '%s' is not defined on %s; each node has its own variables, so assign it there"
 
 local HELP <const> = [[
-Globals: node, mycel, cytoplasm, nodosum, hypha, myco, task, runtime
+Globals: node, mycel, cytoplasm, nodosum, hypha, jobs, myco, task, runtime
 Key-value store (a septum is a bucket):
   mycel:septum("carts", { kind = "durable" })   create or open a septum
   mycel.carts:put("u:7", { items = 3 })         also :get :del :count :update
   mycel.carts:scan("u:")                        prints rows; also for loops
 Messaging, coordination and this node:
   cytoplasm:publish("orders.7.created", "…")    also :request :subscribe :flush
+  jobs:push("mail", { to = "a" })               also :work :list :queues :cron
   nodosum:leaders()  nodosum:members()  nodosum:campaign("name", { … })
   hypha:status()  hypha:metrics()  hypha:call("host.function", …)
 In the REPL:
@@ -46,7 +47,7 @@ In the REPL:
   @all CODE  @n1,n2 CODE  @leader:mycel CODE    run CODE on those nodes
   keep(cytoplasm:subscribe("a.b", print))       keep it open after pulse exits
 Anything else that you open here is closed when pulse exits. Tab completes
-names, including septa, subjects, elections and nodes inside quotes. Incomplete
+names, options, and inside quotes septa, subjects, queues and nodes. Incomplete
 input continues on the next line. Locals last until pulse exits. Input that
 starts with a space is not saved in the history file. Press Ctrl-D or type exit
 to leave.]]

@@ -4,15 +4,10 @@ local built_in <const> = require "mycorrizal.policy.built_in"
 local discovery <const> = require "mycorrizal.discovery.source"
 local declare <const> = require "mycorrizal.node.apply_config"
 local diff <const> = require "mycorrizal.util.diff"
-local leaders <const> = require "mycorrizal.policy.election_preview"
 local manifests <const> = require "mycorrizal.modules.manifests"
-local persistence <const> = require "mycorrizal.policy.persistence_preview"
-local placement <const> = require "mycorrizal.policy.placement_preview"
 local policies <const> = require "mycorrizal.policies"
 local settings <const> = require "mycorrizal.policy.settings"
-local sharding <const> = require "mycorrizal.policy.sharding_preview"
 local task <const> = require "mycorrizal.task"
-local topology <const> = require "mycorrizal.policy.topology_preview"
 
 local flags_of_many <const> = require "mycorrizal.command.flags"
 
@@ -258,7 +253,7 @@ local function apply(context, args, flags)
   end
   local version
   version, message, code = context.node.nodosum:apply_policy(policy.kind, policy.name, policy.source, {
-    author = author(context, flags), reason = flags.reason, if_version = flags["if-version"],
+    author = author(context, flags), reason = flags.reason, if_version = flags["if-version"], combine = flags.combine,
   })
   if not version then return nil, message, code end
   local reason = was_taken_back(context, policy.kind, version)
@@ -287,20 +282,19 @@ local function rollback(context, args, flags)
   }
 end
 
--- ── try ──
-
-local TRIED <const> = {
-  placement = placement.try, election = leaders.try, topology = topology.try, sharding = sharding.try,
-  persistence = persistence.try,
+local PREVIEWS <const> = {
+  election = require "mycorrizal.policy.election_preview", placement = require "mycorrizal.policy.placement_preview",
+  persistence = require "mycorrizal.policy.persistence_preview", topics = require "mycorrizal.policy.topics_preview",
+  sharding = require "mycorrizal.policy.sharding_preview", topology = require "mycorrizal.policy.topology_preview",
 }
 
 local function try(context, args)
   local policy, message, code = describe(args)
   if not policy then return nil, message, code end
-  local preview <const> = TRIED[policy.kind] or (manifests.find("policies", policy.kind) or {}).try
+  local preview <const> = (PREVIEWS[policy.kind] or manifests.find("policies", policy.kind) or {}).try
   if not preview then
     return nil, manifests.add_install_hint(("cannot preview a policy of kind '%s': only placement, election, topology, "
-      .. "assignment, rollout, sharding and persistence policies can be previewed"):format(policy.kind)), "ENOTSUP"
+      .. "assignment, rollout, sharding, topics and persistence have a preview"):format(policy.kind)), "ENOTSUP"
   end
   local ok
   ok, message, code = policies.check(policy.kind, policy.name, policy.source)
@@ -366,7 +360,7 @@ return {
       .. "an assignment policy, it shows which workflows would move between daemons. For a rollout policy, it shows "
       .. "which new workflow versions would be deployed further or rolled back. For a sharding policy, it shows how "
       .. "the keys of each septum would be distributed. For a persistence policy, it shows when each durable septum "
-      .. "would be uploaded.",
+      .. "would be uploaded. For a topics policy, it shows the declared streams.",
     args = {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,
@@ -380,8 +374,12 @@ return {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,
     },
-    prepare = set_options,
-    flags = { json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION }, run = apply,
+    prepare = set_options, preview = "policy try", run = apply,
+    flags = {
+      json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION,
+      combine = { false, "Keep the entry processors of other files." },
+      yes = { false, "Do not ask for confirmation if the policy would remove replicas or messages." },
+    },
   },
   {
     name = "policy rollback", summary = "Rolls a policy back to the previous version, or to a given one.",

@@ -19,9 +19,6 @@ local check_remove <const> = known("remove", {}, { "force", "timeout" }, {})
 local check_drain <const> = known("drain", {}, { "undo", "timeout" }, {})
 local check_set_lease <const> = known("set_lease", {}, { "timeout" }, {})
 local check_look <const> = known("a nodosum query", { "linearizable" }, { "timeout" })
-local check_apply <const> = known("apply_policy", { "if_version" }, { "author", "reason", "timeout" }, {})
-local check_rollback <const> = known(
-  "rollback_policy", { "to", "failed", "if_version" }, { "author", "reason", "timeout" }, {})
 
 --- Membership, elections, locks and policies, available as `node.nodosum`.
 ---@class myco.nodosum
@@ -337,57 +334,8 @@ function Nodosum:gossip_keys_change(verb, key)
   return core.keys_change(self.node.handle, verb, key)
 end
 
--- ── Policies ──
-
---- Returns the last 16 versions of each kind of policy, newest last. Each entry has the policy's `kind`, `name`,
---- `version` and Lua `source`, and the `author`, `time_ms` and `reason` of the change. `current` is true for the active
---- version. If a rollback created the entry, its field `restores` gives the earlier version that was restored. If the
---- cluster rolled back automatically, the field `failed` gives the version that failed.
----@return table[]?
----@return string? message
----@return string? code
-function Nodosum:policies()
-  return self.node:inspect("policies")
-end
-
---- Validates a policy, runs its examples, and then applies it to the cluster.
----@param kind string The kind of policy, such as "placement".
----@param name string The name of the policy.
----@param source string The policy's Lua source code.
----@param options { author: string?, reason: string?, if_version: integer?, timeout: number|string? }? `author` and
---- `reason` are recorded in the policy history. With `if_version`, the call fails with ECONFLICT unless that version of
---- the policy is active. Version 0 is the built-in policy.
----@return integer? version the policy's new version number
----@return string? message
----@return string? code
-function Nodosum:apply_policy(kind, name, source, options)
-  check_apply(options)
-  options = options or {}
-  return task.await(core.policy_apply, self.node.handle, kind, name, source, options.author or self.node.name,
-    options.reason or "", options.if_version, text.optional_ms(options, "timeout"))
-end
-
---- Rolls back to the previously active policy, or to the version that you pass as the option `to`. Version 0 is the
---- built-in policy. With `if_version`, the rollback happens only if that version is active. If you roll back because a
---- policy failed, pass the failed version's number as the option `failed`. If you pass the option `failed`, the
---- rollback happens only if that version is still active. With the option `failed`, the policy history also records
---- that this version failed.
----@param kind string The kind of policy, such as "placement".
----@param options { author: string?, reason: string?, to: integer?, failed: integer?, if_version: integer?,
---- timeout: number|string? }? `author` and `reason` are recorded in the policy history. The options `to`, `failed` and
---- `if_version` are described above.
----@return integer? version the new version number of the restored policy
----@return string? message
----@return string? code
-function Nodosum:rollback_policy(kind, options)
-  check_rollback(options)
-  options = options or {}
-  return task.await(core.policy_rollback, self.node.handle, kind, options.author or self.node.name,
-    options.reason or "", options.to or -1, options.failed or 0, options.if_version,
-    text.optional_ms(options, "timeout"))
-end
-
 require("mycorrizal.nodosum.features")(Nodosum)
+require("mycorrizal.nodosum.policies")(Nodosum)
 compat.add_function_aliases("nodosum:", Nodosum)
 
 --- The nodosum of a node.

@@ -119,7 +119,16 @@ function M.with_totals(members, worlds)
   return list
 end
 
---- One row for each septum.
+-- Counts the shards that would have fewer copies than they have now, and than their septum asks for.
+local function count_losing_replicas(world, placement)
+  local count = 0
+  for h, wanted in ipairs(placement) do
+    if wanted[1] and #wanted < math.min(world.copies, #(world.current[h] or {})) then count = count + 1 end
+  end
+  return count
+end
+
+--- One row for each septum, and a warning if shards would lose replicas.
 ---@param context { node: myco.node }
 ---@param policy { kind: string, name: string, source: string }
 ---@return table?
@@ -130,7 +139,7 @@ function M.try(context, policy)
   if not members then return nil, id_of, failed end
   local present, size_of, which = present_holders(context, id_of)
   if not present then return nil, size_of, which end
-  local worlds, changes = {}, {}
+  local worlds, changes, losing_count = {}, {}, 0
   for i, septum in ipairs(listing.inspect(context.node, "septa") or {}) do
     local shards = {}
     for h = 1, septum.hyphae do shards[h] = { bytes = size_of(septum.name, h), load = 0 } end
@@ -145,8 +154,14 @@ function M.try(context, policy)
     local answer, message, code = policies.ask(policy.kind, policy.name, policy.source, world)
     if not answer then return nil, message, code end
     changes[i] = M.compare(world.septum, world.current, answer, size_of)
+    losing_count = losing_count + count_losing_replicas(world, answer)
+    listing.yield_to_loop()
   end
-  return { value = changes, columns = { "septum", "hyphae", "moved", "bytes", "primaries" } }
+  return {
+    value = changes, columns = { "septum", "hyphae", "moved", "bytes", "primaries" },
+    warning = losing_count > 0 and ("%d shards would lose replicas, because the policy returns fewer nodes than "
+      .. "world.copies"):format(losing_count) or nil,
+  }
 end
 
 return M

@@ -29,6 +29,7 @@ type PolicyOptions struct {
 	Author    string // The default is the name of the node.
 	Reason    string
 	IfVersion uint64 // The call fails with ErrConflict unless this version is active.
+	Combine   bool   // Keeps the entry processors that were applied under other names.
 }
 
 // RollbackOptions configures [Node.RollbackPolicy].
@@ -58,6 +59,9 @@ func (n *Node) ApplyPolicy(ctx context.Context, kind, name, source string, o *Po
 	o = orZero(o)
 	r, err := result(n.write(ctx, func(a *arguments) C.int {
 		options := n.describePolicyChange(a, RollbackOptions{Author: o.Author, Reason: o.Reason, IfVersion: o.IfVersion})
+		if o.Combine {
+			options.combine = 1
+		}
 		return C.myco_policy_apply_with_async(n.c, a.string(kind), a.string(name), a.text(source), options,
 			a.timeout(ctx), onResult, a.data)
 	}))

@@ -9,8 +9,8 @@ static uint64_t opt_expected_version(lua_State *L, int index)
     return version > 0 ? (uint64_t)version : version == 0 ? MYCO_POLICY_BUILT_IN : 0;
 }
 
-/* policy_apply(node, kind, name, source, author, reason, if_version, timeout_ms, callback): yields
- * the new version. */
+/* policy_apply(node, kind, name, source, author, reason, if_version, combine, timeout_ms, callback):
+ * yields the new version. */
 static int admin_policy_apply(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
@@ -19,9 +19,10 @@ static int admin_policy_apply(lua_State *L)
     struct myco_policy_options options = {.size = sizeof options,
         .author = myco__check_text(L, 5),
         .reason = myco__optional_message(L, 6, ""),
-        .if_version = opt_expected_version(L, 7)};
-    unsigned timeout_ms = myco__optional_ms(L, 8);
-    MYCO_LUA_RETURN_ASYNC(L, 9, myco__on_version_result, myco_policy_apply_with_async, node, kind,
+        .if_version = opt_expected_version(L, 7),
+        .combine = lua_toboolean(L, 8) != 0};
+    unsigned timeout_ms = myco__optional_ms(L, 9);
+    MYCO_LUA_RETURN_ASYNC(L, 10, myco__on_version_result, myco_policy_apply_with_async, node, kind,
         name, source, &options, timeout_ms);
 }
 

@@ -124,7 +124,8 @@ static void check_options(lua_State *L, int policy)
 static void check_examples(lua_State *L, int policy)
 {
     if (lua_getfield(L, policy, "examples") != LUA_TTABLE || lua_rawlen(L, -1) == 0)
-        luaL_error(L, "has no examples");
+        luaL_error(L, "the policy has no examples: add at least one, as in examples = { { given = "
+                      "INPUT, expect = RESULT } }");
     size_t example_count = lua_rawlen(L, -1);
     for (size_t i = 1; i <= example_count; i++) {
         if (lua_geti(L, -1, (lua_Integer)i) != LUA_TTABLE)

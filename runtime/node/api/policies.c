@@ -4,16 +4,19 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "consensus/leader/controller.h"
 #include "core/bus/bus.h"
 #include "node/api/blocking.h"
+#include "sandbox/combine_processors.h"
 #include "sandbox/policy_source.h"
 
+#define COMBINE_ATTEMPTS_MAX    100 /* Each failed attempt means that another change succeeded. */
 #define POLICY_OPTIONS_SIZE_MIN offsetof(struct myco_policy_options, if_version)
 
 struct policy_request {
     struct node_request base;
     int kind;
-    bool is_rollback;
+    bool is_rollback, should_combine;
     unsigned timeout_ms;
     uint64_t target_version, failed_version, if_version;
     char name[MYCO_STATE_NAME_MAX + 1], author[MYCO_STATE_NAME_MAX + 1];
@@ -110,7 +113,9 @@ static int check_policy(
     struct myco *node, const struct policy_request *policy, struct myco_err *err)
 {
     if (!node->policies)
-        return myco_err(err, MYCO_ENOTSUP, "cannot check the policy: this node runs without Lua");
+        return myco_err(err, MYCO_ENOTSUP,
+            "cannot check the policy: this program has a Lua version that conflicts with the "
+            "library's");
     struct myco_policy_engine port = myco_policies_engine(node->policies);
     struct myco_slice source = myco_buf_as_slice(&policy->source);
     int status = port.check(policy->kind, policy->name, source, err, port.data);
@@ -127,16 +132,102 @@ static int check_policy(
         policy->name, settings.fail_closed ? "fail_closed" : "measure_ms");
 }
 
-static void begin_policy_change(struct myco *node, struct node_request *base)
+static int check_all_nodes_can_run(
+    const struct myco *node, const struct policy_request *policy, struct myco_err *err)
 {
-    const struct policy_request *policy = MYCO_CONTAINER(base, struct policy_request, base);
-    struct myco_err err = {0};
-    if (policy->is_rollback || check_policy(node, policy, &err) == 0) {
-        submit_command(node, policy);
+    const char *name = myco_member_without_policy(node->core->swim, policy->kind);
+    bool activates_policy =
+        !policy->is_rollback ||
+        (policy->target_version && policy->target_version != MYCO_POLICY_PREVIOUS_VERSION);
+    if (!name || !activates_policy || myco_state_policy(node->core->state, policy->kind)) return 0;
+    return myco_err(err, MYCO_ENOTSUP,
+        "cannot activate a %s policy: %s cannot run it, because its program has a conflicting Lua "
+        "version. Build that program with the SDK, or stop it",
+        myco_policy_kind_name(policy->kind), name);
+}
+
+/* A file of entry processors that is being added to the active ones, with a compare-and-set. */
+struct combination {
+    struct myco *node;
+    struct policy_request file;
+    unsigned attempts;
+};
+
+static void submit_combination(struct combination *combination);
+
+static void on_combined(const struct myco_result *result, void *data)
+{
+    struct combination *combination = data;
+    struct policy_request *file = &combination->file;
+    if (result->status == MYCO_ECONFLICT && !file->if_version &&
+        combination->attempts < COMBINE_ATTEMPTS_MAX) {
+        submit_combination(combination);
         return;
     }
-    struct myco_result rejection = {.status = err.code, .message = err.message};
-    base->cb(&rejection, base->data);
+    file->base.cb(result, file->base.data);
+    myco_buf_free(&file->source);
+    myco_free(combination);
+}
+
+static void submit_combination(struct combination *combination)
+{
+    struct myco *node = combination->node;
+    const struct myco_state *state = node->core->state;
+    const struct myco_policy_version *active = myco_state_policy(state, MYCO_POLICY_PROCESSOR);
+    struct myco_slice old =
+        myco_bytes(active ? active->source : NULL, active ? active->source_size : 0);
+    struct policy_request all = combination->file;
+    struct myco_err err = {0};
+    combination->attempts++;
+    all.base = (struct node_request){.cb = on_combined, .data = combination};
+    all.source = (struct myco_buf){0};
+    myco__combine_processors(&all.source, active ? active->name : "", old, all.name,
+        myco_buf_as_slice(&combination->file.source));
+    myco_text_copy(all.name, sizeof all.name, "combined");
+    uint64_t version = active ? myco_state_policy_newest(state, all.kind)->version : 0;
+    bool is_expected = !all.if_version || all.if_version == version;
+    if (!all.if_version) all.if_version = active ? version : MYCO_POLICY_BUILT_IN;
+    if (all.source.failed)
+        myco_err(&err, MYCO_ENOMEM, "cannot combine the entry processors: out of memory");
+    else if (all.source.size > MYCO_POLICY_SIZE_MAX)
+        myco_err(&err, MYCO_ETOOBIG,
+            "the combined entry processors are %zu bytes long; the limit is %d", all.source.size,
+            MYCO_POLICY_SIZE_MAX);
+    else
+        check_policy(node, &all, &err);
+    if (err.code || (is_expected && myco__bytes_equal(old, myco_buf_as_slice(&all.source))))
+        on_combined(
+            &(struct myco_result){.status = err.code, .message = err.message, .version = version},
+            combination);
+    else
+        submit_command(node, &all);
+    myco_buf_free(&all.source);
+}
+
+/* This node's state must be current, or an old file could seem to be active already. */
+static void on_synced(const struct myco_result *result, void *data)
+{
+    if (result->status)
+        on_combined(result, data);
+    else
+        submit_combination(data);
+}
+
+static void begin_policy_change(struct myco *node, struct node_request *base)
+{
+    struct policy_request *policy = MYCO_CONTAINER(base, struct policy_request, base);
+    struct myco_err err = {0};
+    if ((!policy->is_rollback && check_policy(node, policy, &err)) ||
+        check_all_nodes_can_run(node, policy, &err)) {
+        base->cb(&(struct myco_result){.status = err.code, .message = err.message}, base->data);
+    } else if (policy->should_combine) {
+        struct combination *combination = myco_alloc(sizeof *combination);
+        *combination = (struct combination){node, *policy};
+        policy->source = (struct myco_buf){0};
+        myco_core_catch_up(node->core, policy->timeout_ms, on_synced, combination);
+    } else {
+        submit_command(node, policy);
+    }
 }
 
 static int submit_policy_request(struct myco *node, struct policy_request *policy, const char *kind,
@@ -150,7 +241,10 @@ static int submit_policy_request(struct myco *node, struct policy_request *polic
     policy->kind = myco_policy_kind_from_name(myco_str(kind));
     policy->target_version = MYCO_POLICY_PREVIOUS_VERSION;
     if (!rc && policy->kind < 0) rc = node_fail(MYCO_ENOTFOUND, "unknown policy kind %.40s", kind);
+    if (!rc && options.combine && (policy->is_rollback || policy->kind != MYCO_POLICY_PROCESSOR))
+        rc = node_fail(MYCO_EINVAL, "the option 'combine' is only for applying entry processors");
     if (rc == 0) {
+        policy->should_combine = options.combine;
         bool built_in = options.version == MYCO_POLICY_BUILT_IN;
         if (options.version) policy->target_version = built_in ? 0 : options.version;
         policy->failed_version = options.failed;

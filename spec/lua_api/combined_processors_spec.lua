@@ -1,0 +1,56 @@
+require "mycorrizal"
+local task = require "mycorrizal.task"
+local testing = require "mycorrizal.testing"
+
+describe("entry processors of several files", function()
+  local node, carts
+
+  local function file(name, result, padding)
+    return ([[return { kind = "processor", doc = "d", process = { %s = function(value) return value, %q end },
+      examples = { { given = { name = %q }, expect = type } } } -- %s]]):format(name, result, name, padding or "")
+  end
+
+  local function combine(name, source)
+    return node.nodosum:apply_policy("processor", name, source, { combine = true })
+  end
+
+  before_each(function()
+    node = testing.node()
+    carts = assert(node.mycel:septum("carts", {}))
+  end)
+
+  it("keep a file that was applied alone, and replace only the file with the same name", function()
+    assert(node.nodosum:apply_policy("processor", "first", file("a", "a1")))
+    assert(combine("second", file("b", "b1", "\n-- file 0000000000000000 00000001\n")))
+    assert(combine("first", file("a", "a2")))
+    assert.same({ "a2", "b1" }, { carts:process("k", "a"), (carts:process("k", "b")) })
+  end)
+
+  it("are all kept when they are applied concurrently, and applying one again changes nothing", function()
+    local tasks = {}
+    for i = 1, 8 do tasks[i] = task.spawn(function() assert(combine("m" .. i, file("p" .. i, i))) end) end
+    for _, applying in ipairs(tasks) do applying:join() end
+    for i = 1, 8 do assert.equal(i, (carts:process("k", "p" .. i))) end
+    assert.equal(8, combine("m3", file("p3", 3)))
+  end)
+
+  it("are rejected if they collide, are too large together, or are not processors", function()
+    assert(combine("first", file("a", 1, ("x"):rep(40000))))
+    assert.matches("two files define the processor a", (select(2, combine("second", file("a", 2)))))
+    assert.equal("ETOOBIG", select(3, combine("second", file("b", 2, ("x"):rep(40000)))))
+    assert.equal("EINVAL", select(3, node.nodosum:apply_policy("queue", "q", "", { combine = true })))
+    assert.equal("ECONFLICT",
+      select(3, node.nodosum:apply_policy("processor", "b", file("b", 2), { combine = true, if_version = 7 })))
+    assert.equal(1, (carts:process("k", "a")))
+  end)
+
+  it("stop running when the last version is rolled back", function()
+    assert(combine("first", file("a", 1)))
+    assert(node.nodosum:rollback_policy "processor")
+    assert.equal("EPOLICY", select(3, carts:process("k", "a")))
+  end)
+
+  it("are not applied by the name of a file", function()
+    assert.error_matches(function() node.nodosum:apply_policy "carts.lua" end, "takes a kind, a name and the source")
+  end)
+end)

@@ -27,7 +27,7 @@ pkg_check_modules(MYCO_XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(MYCO_ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(MYCO_ZLIB REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(MYCO_CK REQUIRED IMPORTED_TARGET ck)
-if(MYCO_PROGRAMS AND LINUX)
+if(MYCO_PROGRAMS AND LINUX AND NOT MYCO_SDK)
   pkg_check_modules(MYCO_EDIT REQUIRED IMPORTED_TARGET libedit)
 elseif(MYCO_PROGRAMS) # pulse also has a line editor of its own.
   pkg_check_modules(MYCO_EDIT IMPORTED_TARGET libedit)

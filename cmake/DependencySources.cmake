@@ -5,7 +5,9 @@ if(APPLE AND EXISTS ${PROJECT_SOURCE_DIR}/build/sources) # scripts/setup downloa
   set(default ${PROJECT_SOURCE_DIR}/build/sources)
 endif()
 set(MYCO_DEPENDENCY_SOURCES "${default}" CACHE PATH "Directory of source archives from which to build dependencies")
-if(NOT MYCO_DEPENDENCY_SOURCES)
+if(MYCO_SDK AND NOT MYCO_DEPENDENCY_SOURCES)
+  message(FATAL_ERROR "MYCO_SDK needs MYCO_DEPENDENCY_SOURCES. Run scripts/sdk, which sets both.")
+elseif(NOT MYCO_DEPENDENCY_SOURCES)
   return()
 elseif(NOT IS_DIRECTORY ${MYCO_DEPENDENCY_SOURCES})
   message(FATAL_ERROR "MYCO_DEPENDENCY_SOURCES is ${MYCO_DEPENDENCY_SOURCES}, which is not a directory.")
@@ -26,7 +28,9 @@ else()
 endif()
 
 set(libraries openssl libuv lua luv zstd zlib xxhash ck msgpack raft)
-if(MYCO_TESTS)
+if(MYCO_SDK)
+  list(APPEND libraries curl expat)
+elseif(MYCO_TESTS)
   list(APPEND libraries lfs lua-term lua-cjson)
 endif()
 foreach(needs CURL:curl JOSE:cjose MYSQL:mariadb POSTGRES:libpq REDIS_SCRIPTS:lua51 S3:curl:expat SQLITE:sqlite UNPACK:xz:bzip2
@@ -44,7 +48,7 @@ endif()
 file(GLOB recipes ${CMAKE_CURRENT_LIST_DIR}/dependencies/*.cmake)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${recipes})
 execute_process(COMMAND ${CMAKE_COMMAND} -DSOURCES=${MYCO_DEPENDENCY_SOURCES} -DPREFIX=${MYCO_DEPENDENCY_PREFIX}
-  -DSYSTEM=${CMAKE_SYSTEM_NAME} -DPROCESSOR=${CMAKE_SYSTEM_PROCESSOR} -DTOOLCHAIN=${toolchain}
+  -DSYSTEM=${CMAKE_SYSTEM_NAME} -DPROCESSOR=${CMAKE_SYSTEM_PROCESSOR} -DTOOLCHAIN=${toolchain} -DSDK=${MYCO_SDK}
   -DOPTIMIZE=${MYCO_DEPENDENCY_FLAGS} "-DLIBRARIES=${libraries}" -P ${CMAKE_CURRENT_LIST_DIR}/dependencies/build.cmake
   COMMAND_ERROR_IS_FATAL ANY)
 
@@ -52,7 +56,9 @@ execute_process(COMMAND ${CMAKE_COMMAND} -DSOURCES=${MYCO_DEPENDENCY_SOURCES} -D
 
 set(component COMPONENT mycorrizal_library)
 install(DIRECTORY ${MYCO_DEPENDENCY_PREFIX}/share/licenses TYPE DOC ${component} OPTIONAL REGEX "/(lfs|lua-term|lua-cjson)$" EXCLUDE)
-if(NOT WIN32)
+if(MYCO_SDK)
+  return()
+elseif(NOT WIN32)
   file(GLOB shared ${MYCO_DEPENDENCY_PREFIX}/lib/*.dylib ${MYCO_DEPENDENCY_PREFIX}/lib/*.so*)
   install(FILES ${shared} DESTINATION ${CMAKE_INSTALL_LIBDIR}/mycorrizal-deps ${component})
   set(origin $<IF:$<PLATFORM_ID:Darwin>,@loader_path,$ORIGIN>)

@@ -71,10 +71,59 @@ function(myco_library target type)
     $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/runtime/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 endfunction()
 
+# Merges all layers, and what they use of the ARCHIVES, into the object file `output`. Only the symbols that match a pattern
+# of GLOBAL stay global, so a host program may define its own node_post().
+function(myco_merge_layers output)
+  cmake_parse_arguments(ARG "" "" "ARCHIVES;GLOBAL;OPTIONS" ${ARGN})
+  separate_arguments(join NATIVE_COMMAND "${CMAKE_C_COMPILER_ARG1} ${CMAKE_C_FLAGS}")
+  set(join ${CMAKE_C_COMPILER} ${join} -r -nostdlib ${ARG_OPTIONS})
+  if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
+    list(APPEND join -flinker-output=nolto-rel) # With -flto, emit machine code instead of LTO bytecode.
+  endif()
+  set(parts -Wl,--whole-archive $<TARGET_FILE:myco_parts> -Wl,--no-whole-archive)
+  list(TRANSFORM ARG_GLOBAL PREPEND --keep-global-symbol=)
+  set(hide COMMAND ${CMAKE_OBJCOPY} --localize-hidden --wildcard ${ARG_GLOBAL} ${output})
+  if(WIN32)
+    # .drectve would export the API from the host. The linker must not merge our pointers to symbols with the host's.
+    list(APPEND hide --remove-section=.drectve --set-section-flags=.rdata$.refptr.*=contents,alloc,load,readonly,data)
+  elseif(APPLE) # Apple's linker makes hidden symbols local.
+    set(parts -Wl,-force_load,$<TARGET_FILE:myco_parts>)
+    set(hide "")
+  endif()
+  add_custom_command(OUTPUT ${output}
+    COMMAND ${join} -o ${output} "${embedded_lua_objects}" ${parts} ${ARG_ARCHIVES}
+    ${hide}
+    DEPENDS myco_parts myco_lua_modules "${embedded_lua_objects}" ${ARG_ARCHIVES}
+    COMMENT "Linking all layers into one object file" COMMAND_EXPAND_LISTS VERBATIM)
+  set_source_files_properties(${output} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
+endfunction()
+
+# ── What the two libraries contain, and what they link ─────────────────────────────────────────
+
+set(shared_objects ${core_objects})
+set(static_objects ${objects})
+set(shared_libraries ${libraries})
+set(static_libraries ${libraries})
+set(system_flags -lm -pthread)
+if(WIN32)
+  set(system_flags "")
+endif()
+if(MYCO_SDK)
+  include(Sdk)
+elseif(NOT MYCO_SANITIZE) # A sanitizer build does not merge: the sanitizer's tables span objects.
+  set(raft "")
+  if(MYCO_RAFT_ARCHIVE)
+    get_target_property(raft PkgConfig::MYCO_RAFT INTERFACE_LINK_LIBRARIES)
+    list(REMOVE_ITEM static_libraries PkgConfig::MYCO_RAFT)
+  endif()
+  set(static_objects ${PROJECT_BINARY_DIR}/lib/mycorrizal.o)
+  myco_merge_layers(${static_objects} ARCHIVES ${raft} GLOBAL myco_* luaopen_mycorrizal)
+endif()
+
 # ── Shared: mycorrizal::mycorrizal ─────────────────────────────────────────────────────────────
 
-myco_library(myco_shared SHARED ${core_objects})
-target_link_libraries(myco_shared PRIVATE ${libraries})
+myco_library(myco_shared SHARED ${shared_objects})
+target_link_libraries(myco_shared PRIVATE ${shared_libraries})
 if(WIN32)
   # Lua's `require` finds the DLL by this name. MSVC's lib.exe makes its own import library from the .def file.
   set_target_properties(myco_shared PROPERTIES PREFIX "")
@@ -97,40 +146,6 @@ add_library(mycorrizal::mycorrizal ALIAS myco_shared)
 
 # ── Static: mycorrizal::static ─────────────────────────────────────────────────────────────────
 
-# The layers, and libraft if its archive exists, are merged into one object with only the API's symbols global. So a
-# host program may define its own node_post(). A sanitizer build does not merge: the sanitizer's tables span objects.
-set(static_objects ${objects})
-set(static_libraries ${libraries})
-if(NOT MYCO_SANITIZE)
-  set(static_objects ${PROJECT_BINARY_DIR}/lib/mycorrizal.o)
-  separate_arguments(join NATIVE_COMMAND "${CMAKE_C_COMPILER_ARG1}")
-  set(join ${CMAKE_C_COMPILER} ${join} -r -nostdlib)
-  if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
-    list(APPEND join -flinker-output=nolto-rel) # With -flto, emit machine code instead of LTO bytecode.
-  endif()
-  set(raft "")
-  if(MYCO_RAFT_ARCHIVE)
-    get_target_property(raft PkgConfig::MYCO_RAFT INTERFACE_LINK_LIBRARIES)
-    list(REMOVE_ITEM static_libraries PkgConfig::MYCO_RAFT)
-  endif()
-  separate_arguments(flags NATIVE_COMMAND "${CMAKE_C_FLAGS}")
-  set(parts -Wl,--whole-archive $<TARGET_FILE:myco_parts> -Wl,--no-whole-archive)
-  set(hide COMMAND ${CMAKE_OBJCOPY} --localize-hidden --wildcard --keep-global-symbol=myco_* --keep-global-symbol=luaopen_mycorrizal
-    ${static_objects})
-  if(WIN32)
-    # .drectve would export the API from the host. The linker must not merge our pointers to symbols with the host's.
-    list(APPEND hide --remove-section=.drectve --set-section-flags=.rdata$.refptr.*=contents,alloc,load,readonly,data)
-  elseif(APPLE) # Apple's linker makes hidden symbols local.
-    set(parts -Wl,-force_load,$<TARGET_FILE:myco_parts>)
-    set(hide "")
-  endif()
-  add_custom_command(OUTPUT ${static_objects}
-    COMMAND ${join} ${flags} -o ${static_objects} "${embedded_lua_objects}" ${parts} ${raft}
-    ${hide}
-    DEPENDS myco_parts myco_lua_modules "${embedded_lua_objects}" ${raft}
-    COMMENT "Linking all layers into one object file" COMMAND_EXPAND_LISTS VERBATIM)
-  set_source_files_properties(${static_objects} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
-endif()
 myco_library(myco_static STATIC ${static_objects})
 set_target_properties(myco_static PROPERTIES EXPORT_NAME static)
 if(NOT PROJECT_IS_TOP_LEVEL) # Only the top-level project installs it.
@@ -161,12 +176,10 @@ foreach(library ${static_libraries})
   endif()
   list(APPEND static_flags ${flags})
 endforeach()
-set(system_flags -lm -pthread)
 if(MYCO_COVERAGE)
   list(APPEND system_flags -lgcov)
 endif()
 if(WIN32)
-  set(system_flags "")
   set(MYCO_STATIC_CFLAGS -DMYCO_STATIC)
   target_compile_definitions(myco_static INTERFACE MYCO_STATIC)
 endif()

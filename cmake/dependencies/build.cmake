@@ -4,6 +4,8 @@
 #
 # NAME.cmake in this directory is the recipe of a library. A library is built again only if its recipe or the name of
 # its archive changes, or a library that it needs was built again. A library without an archive is left to the system.
+#
+# With -DSDK=ON, every library is static, and loads no plugins or configuration files (../Sdk.cmake). Use another PREFIX then.
 cmake_minimum_required(VERSION 3.25)
 set(recipes ${CMAKE_CURRENT_LIST_DIR})
 string(COMPARE EQUAL ${SYSTEM} Windows windows)
@@ -11,6 +13,13 @@ string(COMPARE EQUAL ${SYSTEM} Darwin darwin)
 # On Windows, any user can create a directory such as \usr\local, so a library must not look for its files there.
 set(program_files "C:/Program Files")
 cmake_host_system_information(RESULT jobs QUERY NUMBER_OF_LOGICAL_CORES)
+# How to build the libraries that Mycorrizal otherwise shares with its modules and its host.
+set(linkage SHARED)
+set(is_shared ON)
+if(SDK)
+  set(linkage STATIC)
+  set(is_shared OFF)
+endif()
 
 # The compiler, for the libraries that do not use CMake.
 set(CMAKE_C_COMPILER cc)

@@ -3,22 +3,35 @@ if(windows)
   set(target mingw64 RC=${CMAKE_RC_COMPILER})
 elseif(darwin)
   set(target darwin64-${PROCESSOR})
+elseif(PROCESSOR STREQUAL "armv7l")
+  set(target linux-armv4)
 else()
   set(target linux-${PROCESSOR})
 endif()
 set(unused afalgeng aria bf blake2 camellia capieng cast cmac cmp cms comp ct dsa dso dtls ec2m engine idea legacy md4 mdc2
   module ocb rc2 rc4 rfc3779 rmd160 seed siphash siv sm2 sm3 sm4 srp srtp ssl-trace tests ts whirlpool)
+if(SDK) # The system's openssl.cnf is written for another OpenSSL, and may name providers that this one cannot load.
+  list(APPEND unused shared async autoload-config ui-console)
+endif()
 list(TRANSFORM unused PREPEND no-)
-run(perl ${source}/Configure ${target} shared ${unused} --prefix=${PREFIX} --libdir=lib --openssldir=/etc/ssl
+run(perl ${source}/Configure ${target} ${unused} --prefix=${PREFIX} --libdir=lib --openssldir=/etc/ssl
   CC=${cc} CFLAGS=${OPTIMIZE} AR=${CMAKE_AR} RANLIB=${CMAKE_RANLIB})
 run(make -j${jobs} build_generated)
 install_files(include/openssl include/openssl/*.h ../../binary/include/openssl/*.h)
 
-# The target build_libs would compile everything a second time, for the static libraries.
+set(directories "")
 if(windows)
   # OpenSSL reads its configuration and CAs from here. Configure would take a path with a drive for a relative one.
   set(directory "${program_files}/Common Files/SSL")
-  run(make -j${jobs} libssl.dll.a OPENSSLDIR=${directory} ENGINESDIR=${directory} MODULESDIR=${directory})
+  set(directories OPENSSLDIR=${directory} ENGINESDIR=${directory} MODULESDIR=${directory})
+endif()
+
+# The target build_libs would compile everything twice, for the shared and the static libraries.
+if(SDK)
+  run(make -j${jobs} libssl.a libcrypto.a ${directories})
+  install_files(lib ../../binary/lib*.a)
+elseif(windows)
+  run(make -j${jobs} libssl.dll.a ${directories})
   install_files(bin ../../binary/*.dll)
   install_files(lib ../../binary/*.dll.a)
 elseif(darwin)

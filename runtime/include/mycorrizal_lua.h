@@ -15,7 +15,8 @@ struct lua_State;
 
 /* Pushes `node` onto the stack of a Lua 5.4 state, and makes `require "mycorrizal"` available
  * there. Returns 1. The function raises a Lua error if the library's Lua files are not installed or
- * memory is exhausted.
+ * memory is exhausted. In the SDK, which has a private Lua, it always raises an error. If it cannot
+ * find your luaL_error() there, it prints the error, pushes nothing, and returns 0.
  *
  * Use the Lua state only on the thread that called myco_push(). To run the Lua state's event loop,
  * call `myco.run()` from Lua code on that thread. That event loop is provided by luv, the Lua

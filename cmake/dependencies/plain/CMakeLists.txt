@@ -4,6 +4,11 @@ set(CMAKE_C_COMPILER_WORKS ON) # Skips a test compilation for each library.
 project(dependency C)
 include(${PROJECT_BINARY_DIR}/target.cmake)
 
+# The C compiler also assembles, so that a toolchain file need not describe an assembler.
+set(assembly ${files})
+list(FILTER assembly INCLUDE REGEX "\\.S$")
+set_source_files_properties(${assembly} PROPERTIES LANGUAGE C COMPILE_OPTIONS "-x;assembler-with-cpp")
+
 if(type STREQUAL "PROGRAM")
   add_executable(built ${files})
   if(WIN32)

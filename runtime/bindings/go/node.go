@@ -1,6 +1,5 @@
 package mycorrizal
 
-// #cgo pkg-config: mycorrizal
 // #include "events.h"
 import "C"
 

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/sdk.h"
 #include "platform/file.h"
 #include "platform/library.h"
 #include "platform/memory.h"
@@ -36,7 +37,7 @@ bool myco_module_path(const char *name, char path[MYCO_LUA_PATH_MAX])
 {
     static const char *const lib_dirs[] = {"lib", MYCO_LIBDIR};
     const char *directory = myco_os_getenv("MYCORRIZAL_MODULES");
-    if (myco_program_is_static()) return false;
+    if (myco_is_sdk || myco_program_is_static()) return false;
     if (directory != NULL && directory[0] != '\0') {
         int size =
             snprintf(path, MYCO_LUA_PATH_MAX, "%s/%s%s", directory, name, myco_os_module_suffix);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/sdk.h"
 #include "platform/library.h"
 #include "platform/memory.h"
 #include "platform/process.h"
@@ -33,6 +34,11 @@ static const struct {
 
 int myco_missing_module_error(const char *name, struct myco_err *err)
 {
+    if (myco_is_sdk)
+        return myco_err(err, MYCO_ENOTSUP,
+            "the native module %.60s is not part of the SDK: build Mycorrizal on the system's "
+            "libraries, or run the module on another node",
+            name);
     if (myco_program_is_static())
         return myco_err(err, MYCO_ENOTSUP,
             "cannot load the module %.60s.so into a static program: link the program without "

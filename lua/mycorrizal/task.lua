@@ -27,7 +27,7 @@ local text <const> = require "mycorrizal.text"
 ---@field private joined boolean?
 ---@field private shields integer
 ---@field private token table? of what it waits for
----@field private owner myco.session_resources? of what it begins
+---@field private started_ms number? When the task was created, for `pulse tasks`.
 local Task <const> = {}
 Task.__index = Task
 
@@ -44,6 +44,8 @@ local ready = {}
 ---@param message string Error message with a traceback.
 function M.on_error(message)
   core.report(message)
+  local owner <const> = belongings.owner_of()
+  if owner and owner.on_error then owner.on_error(message) end
 end
 
 -- ── Turns ──
@@ -76,13 +78,12 @@ end
 
 function resume(task, ...)
   if coroutine.status(task.co) ~= "suspended" then return end
-  local before, owner = current, belongings.enter(task.owner)
+  local before = current
   current = task
   arm(task)
   local ok, what = coroutine.resume(task.co, ...)
   if task.guard then core.guard() end
   task, current = current, before -- With try(), another task of the same coroutine may have stopped last.
-  belongings.enter(owner)
   if not ok then return end_hard(task, what) end
   if what ~= WAIT and coroutine.status(task.co) == "suspended" then schedule(task) end
 end
@@ -174,10 +175,7 @@ end
 
 local function forget_child(parent, child)
   for i, other in ipairs(parent.children) do
-    if other == child then
-      table.remove(parent.children, i)
-      return
-    end
+    if other == child then return table.remove(parent.children, i) end
   end
 end
 
@@ -188,7 +186,7 @@ local function report_failure(task)
     parent.failure = parent.failure or task
     parent:cancel()
   else
-    M.on_error(task.traceback or tostring(task.error))
+    belongings.run_as(task, M.on_error, task.traceback or tostring(task.error))
   end
 end
 
@@ -251,15 +249,16 @@ end
 local function create(parent, guard, co)
   local task = setmetatable(
     { status = "running", parent = parent, guard = guard, children = {}, on_end = {}, shields = 0 }, Task)
-  task.owner, task.co = belongings.owner_of(), co
+  task.belongs_to, task.co = parent, co
   if parent then parent.children[#parent.children + 1], task.span = task, parent.span end
   return task
 end
 
 local function new(parent, guard, fn, ...)
   local task = create(parent, guard, coroutine.create(body))
+  task.started_ms = loop.now_ms()
   schedule(task, task, fn, ...)
-  return task
+  return parent and task or belongings.track(task)
 end
 
 --- Starts a child of the running task. If the child task raises an error and no task waits for it with join(), the
@@ -293,7 +292,7 @@ end
 ---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return myco.task
 function M.start(fn, ...)
-  return belongings.track(new(nil, nil, fn, ...))
+  return new(nil, nil, fn, ...)
 end
 
 --- Calls work(owner) repeatedly for as long as has_work(owner) returns true. The calls run in tasks that have no
@@ -306,11 +305,10 @@ end
 function M.serve(owner, has_work, work, parallel)
   if owner.working >= (parallel or 1) or not has_work(owner) then return end
   owner.working = owner.working + 1
-  local worker = belongings.untrack(M.start(work, owner))
-  worker.owner = belongings.owner_of(owner)
+  local worker = belongings.serve_resource(M.start(work, owner), owner)
   worker.on_end[#worker.on_end + 1] = function()
     owner.working = owner.working - 1
-    M.serve(owner, has_work, work, parallel)
+    if not worker.cancelled then M.serve(owner, has_work, work, parallel) end
   end
 end
 
@@ -393,8 +391,8 @@ end
 
 --- Returns the running task, or nil outside a task.
 ---@return myco.task?
-function M.current()
-  return current
-end
+function M.current() return current end
+
+belongings.running_task = M.current
 
 return M

@@ -13,7 +13,7 @@ local M <const> = {}
 ---@class myco.session
 ---@field env table
 ---@field given table what was in `env` at the start
----@field private begun myco.session_resources what ends with the session
+---@field private begun myco.owner what ends with the session
 ---@field lasting table<any, true> what keep() was given
 ---@field private locals myco.repl_variables Top-level locals of earlier inputs, and `_`.
 ---@field private lost table<string, true> Variables of the client's previous session.
@@ -84,7 +84,7 @@ end
 local function new_keep(self)
   return function(...)
     for _, object in ipairs { ... } do
-      if type(object) == "table" then belongings.untrack(object) end
+      if belongings.is_resource(object) then belongings.move(object, nil) end
       self.lasting[object] = true
     end
     return ...
@@ -144,8 +144,8 @@ end
 ---@param node myco.node
 ---@return myco.session
 function M.new(node)
-  local self = setmetatable(
-    { kept = "", node = node, begun = {}, lasting = setmetatable({}, { __mode = "k" }) }, Session)
+  local self = setmetatable({ kept = "", node = node, lasting = setmetatable({}, { __mode = "k" }) }, Session)
+  self.begun = belongings.new_owner "pulse session"
   self.keep = function(text) self.kept = (self.kept .. text):sub(-KEPT_MAX) end
   self.out, self.locals, self.lost, self.elsewhere = self.keep, {}, {}, {}
   self.env = new_env(self, node)
@@ -219,8 +219,7 @@ function Session:eval(request)
   repl_locals.add_missing_names(self.elsewhere, request.elsewhere)
   local chunk, arguments = compile(self, request)
   if not chunk then return nil, arguments --[[@as string]], "ELUA" end
-  task.current().owner = self.begun
-  belongings.enter(self.begun)
+  belongings.move(task.current(), self.begun)
   local _ <close> = request.conversation and repl_locals.invalidate_on_error(self.locals, self.env, request.code)
   local results = table.pack(chunk(table.unpack(arguments --[[@as table?]] or {})))
   local last = results[1]

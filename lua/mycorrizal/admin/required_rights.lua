@@ -13,7 +13,7 @@ local M <const> = {}
 -- Several, with a comma between them: all of them.
 local COMMANDS <const> = {
   ["nodes"] = "hypha:read =members", ["members"] = "hypha:read =members", ["status"] = "hypha:read =status",
-  ["metrics"] = "hypha:read =metrics",
+  ["metrics"] = "hypha:read =metrics", ["tasks"] = "admin:read =tasks",
   ["features"] = "hypha:read =features", ["topology"] = "hypha:read =topology",
   ["discovery"] = "hypha:read =discovery", ["services"] = "hypha:read =services", ["config"] = "hypha:read =config",
   ["keys list"] = "hypha:read =keys",

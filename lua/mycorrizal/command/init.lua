@@ -91,6 +91,7 @@ local FILES <const> = {
   { "event_log", "events log" },
   { "topology" },
   { "services" },
+  { "tasks" },
   { "overview", "top doctor" },
   { "config" },
   { "backup", "backup restore" },

@@ -19,6 +19,7 @@ local check_events <const> = known("events", {}, { "from", "follow" })
 --- The local node, available as `node.hypha`: status, events, services, channels and host functions.
 ---@class myco.hypha
 ---@field private node myco.node
+---@field private exposed table<string, myco.exposed>
 local Hypha <const> = {}
 Hypha.__index = Hypha
 Hypha.__tostring = function(self) return ("hypha %s"):format(self.node.name) end
@@ -188,6 +189,19 @@ local function kept(list, from)
   end)
 end
 
+local Listener <const> = {}
+Listener.__index = Listener
+
+---@private
+function Listener:close()
+  belongings.untrack(self)
+  if self.held then core.release(self.held) end
+  self.held = nil
+  self.wake()
+end
+
+Listener.__close = Listener.close
+
 local function follow(node, from)
   local queue, first, last, wake = {}, 1, 0, nil
   local held, message, code = core.follow(node.handle, from, function(event)
@@ -200,9 +214,12 @@ local function follow(node, from)
     if wake then wake() end
   end)
   if not held then return nil, message, code end
-  local closer = setmetatable({}, { __close = function() core.release(held) end })
+  local listener <const> = belongings.track(setmetatable({ held = held, wake = function()
+    if wake then wake() end
+  end }, Listener))
   return function()
     while first > last do
+      if not listener.held then return nil end
       task.await(function(callback)
         wake = callback
         return true
@@ -212,7 +229,7 @@ local function follow(node, from)
     queue[first] = nil
     first = first + 1
     return event
-  end, nil, nil, closer
+  end, nil, nil, listener
 end
 
 --- Returns an iterator over the cluster events that this node has observed, oldest first. `from` is the first
@@ -263,9 +280,15 @@ end
 ---@return string? code
 function Hypha:expose(name, fn)
   if type(fn) ~= "function" then error("expose: the second argument must be a function", 2) end
-  local held, message, code = core.expose(self.node.handle, name, handlers.raise_on_failure(fn))
+  -- Closing the function that this one replaces would unregister the name, so that happens first.
+  if self.exposed[name] then self.exposed[name]:close() end
+  local exposed <const> = setmetatable({ call = handlers.raise_on_failure(fn), fn = fn }, Exposed)
+  local held, message, code = core.expose(self.node.handle, name, function(...)
+    return belongings.run_as(exposed, exposed.call, ...)
+  end)
   if not held then return nil, message, code end
-  return belongings.track(setmetatable({ held = held }, Exposed))
+  exposed.held, self.exposed[name] = held, exposed
+  return belongings.track(exposed)
 end
 
 --- Unregisters the function.
@@ -281,7 +304,7 @@ Exposed.__close = Exposed.close
 ---@param node myco.node
 ---@return myco.hypha
 function M.new(node)
-  return setmetatable({ node = node }, Hypha)
+  return setmetatable({ node = node, exposed = setmetatable({}, { __mode = "v" }) }, Hypha)
 end
 
 return M

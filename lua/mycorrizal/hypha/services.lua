@@ -85,12 +85,12 @@ function M.advertise(node, name, options)
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))
   if not held then return nil, message, code end
-  local self = setmetatable({ name = name, held = held, healthy = true }, Service)
+  local self = belongings.track(setmetatable({ name = name, held = held, healthy = true }, Service))
   if options.check then
     self:health(false)
-    self.checking = task.start(watch, self, options.check, options.every or CHECK_EVERY)
+    self.checking = handlers.start(self, watch, self, options.check, options.every or CHECK_EVERY)
   end
-  return belongings.track(self, self.checking)
+  return self
 end
 
 --- Sets the health of this instance. Lookups do not return unhealthy instances.

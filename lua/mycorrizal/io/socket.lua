@@ -5,6 +5,7 @@ local core <const> = require "mycorrizal.core"
 local intake <const> = require "mycorrizal.util.byte_reader"
 local local_socket <const> = require "mycorrizal.io.local_socket"
 local paths <const> = require "mycorrizal.io.path"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
@@ -160,6 +161,7 @@ end
 function Stream:close()
   if self.closed then return end
   self.closed = true
+  session_resources.untrack(self)
   if self.room then self.room:release(self) end
   if not self.handle:is_closing() then self.handle:close() end
   self.intake:finish("closed")
@@ -176,7 +178,7 @@ local function wrap(handle, unread_max, room)
   handle:read_start(self.on_read)
   core.own(handle:fileno())
   if room then room:reserve(self, 0) end
-  return self
+  return session_resources.track(self)
 end
 
 -- ── Connecting and listening ──
@@ -257,13 +259,15 @@ function M.listen(text, on_stream, options)
   local address, reason, code = M.parse_address(text)
   if not address then return nil, reason, code end
   options = options or {}
-  local function on_handle(handle, from)
+  local listener <const> = setmetatable({ on_stream = on_stream }, Listener)
+  local function accept(handle, from)
     local stream <const> = wrap(handle, options.unread_max, options.room)
     stream.from = from or "socket"
     if core.admit_descriptor(handle:fileno(), options.use) then return on_stream(stream) end
     local rejected <close> = stream
     if options.on_rejected then options.on_rejected(rejected) end
   end
+  local function on_handle(...) session_resources.run_as(listener, accept, ...) end
   local stop, detail
   if address.path then
     stop, detail = local_socket.listen(address.path, on_handle)
@@ -271,13 +275,15 @@ function M.listen(text, on_stream, options)
     stop, detail = listen_tcp(address, options.alive, on_handle)
   end
   if not stop then return M.failure("cannot listen on " .. text, detail) end
-  return (setmetatable({ stop = stop, address = address.path or detail }, Listener))
+  listener.stop, listener.address = stop, address.path or detail
+  return session_resources.track(listener)
 end
 
 --- Stops listening, and removes the socket's file.
 function Listener:close()
   local stop <const> = self.stop
   self.stop = nil
+  session_resources.untrack(self)
   if stop then stop() end
 end
 

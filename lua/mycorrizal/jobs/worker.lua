@@ -50,7 +50,9 @@ Job.__tostring = function(self) return ("job %s of %s"):format(self.id, self.que
 ---@field private subscription myco.subscription
 ---@field private idle fun()[] Callbacks that wake the worker's idle tasks.
 ---@field private announcements integer How many "a job is available" notifications have been received.
-local Worker <const> = {}
+---@field private loops integer The number of its tasks that have not ended.
+---@field private paused boolean? A reload keeps it from taking jobs.
+local Worker <const> = { runs_to_completion = true }
 Worker.__index = Worker
 Worker.__tostring = function(self) return "worker on " .. self.queue end
 
@@ -139,7 +141,7 @@ end
 -- Confirms a cancellation notice with the queue before cancelling the handler, since a newer job may have the same ID.
 local function recheck_job_cancellation(worker, id)
   for job in pairs(worker.running) do
-    if job.id == id then session_resources.untrack(task.start(renew_attempt, job)) end
+    if job.id == id then util_handler.start(worker, renew_attempt, job) end
   end
 end
 
@@ -173,7 +175,7 @@ local function run_job(worker, job)
     worker.running[job] = nil
     unsubscribe_if_idle(worker)
   end })
-  local heartbeat_task = session_resources.untrack(task.start(send_heartbeats, job))
+  local heartbeat_task = util_handler.start(worker, send_heartbeats, job)
   local ok, reason = util_handler.call(job, call_handler, worker, job)
   heartbeat_task:cancel()
   report_result(job, ok, reason)
@@ -181,6 +183,8 @@ end
 
 local function worker_loop(worker)
   while not worker.stopped do
+    while worker.paused and not worker.stopped do wait_for_job(worker) end
+    if worker.stopped then return end
     local seen_announcements = worker.announcements
     local job, _, code = take_job(worker)
     if worker.closing or code == "ECLOSED" then
@@ -202,6 +206,20 @@ function Worker:stop()
   unsubscribe_if_idle(self)
   while self.idle[1] do table.remove(self.idle)() end
 end
+
+--- Takes no more jobs until resume() is called.
+---@private
+function Worker:pause() self.paused = true end
+
+---@private
+function Worker:resume()
+  self.paused = false
+  while self.idle[1] do table.remove(self.idle)() end
+end
+
+--- Returns whether the worker is running or requesting a job.
+---@private
+function Worker:is_busy() return #self.idle < self.loops end
 
 --- An alias of `worker:stop()`.
 Worker.close = Worker.stop
@@ -227,15 +245,17 @@ function M.start(node, registry, queue, options, handler)
     if msg.data == "" then wake_idle_task(worker) else recheck_job_cancellation(worker, msg.data) end
   end)
   if not worker.subscription then return nil, message, code end
-  local task_count = options.concurrency or 1
+  worker.loops = options.concurrency or 1
   registry[worker] = true
-  for _ = 1, task_count do
-    session_resources.untrack(task.start(worker_loop, worker)).on_end[1] = function()
-      task_count = task_count - 1
-      if task_count == 0 then registry[worker] = nil end
+  session_resources.track(worker, worker.subscription)
+  session_resources.untrack(worker.subscription) -- It stays open until the last job has ended.
+  for _ = 1, worker.loops do
+    util_handler.start(worker, worker_loop, worker).on_end[1] = function()
+      worker.loops = worker.loops - 1
+      if worker.loops == 0 then registry[worker] = nil end
     end
   end
-  return session_resources.track(worker, worker.subscription)
+  return worker
 end
 
 -- Calls `callback` when the worker's jobs have finished. Jobs that still run after `drain_ms` are cancelled.

@@ -27,15 +27,15 @@ local function call(load, key)
   return nil, message or "", code or (message and "EIO" or "ENOTFOUND")
 end
 
--- Whatever comes of it, also when it raises, the node is told: others wait.
-local function answer(node, owed, load, key)
-  local ok, result, code = handlers.call("loader", call, load, key)
-  if ok then core.loaded(node, owed, result) else core.load_failed(node, owed, code or "EIO", result) end
-end
-
-local function begin(node, owed, load, key)
-  local ok, raised = pcall(task.start, answer, node, owed, load, key)
-  if not ok then core.load_failed(node, owed, "ELUA", tostring(raised)) end
+-- The node is told every outcome, including a cancellation, because other callers wait for it.
+local function begin(loader, node, owed, load, key)
+  local is_started <const>, loading <const> = pcall(handlers.start, loader, handlers.call, "loader", call, load, key)
+  if not is_started then return core.load_failed(node, owed, "ELUA", tostring(loading)) end
+  loading.on_end[1] = function()
+    local ok <const>, result <const>, code <const> = table.unpack(loading.results or {}, 1, 3)
+    if ok then return core.loaded(node, owed, result) end
+    core.load_failed(node, owed, code or "EIO", result or "the load was cancelled")
+  end
 end
 
 --- Returns the value of a key, loading and storing it first if it is missing. Concurrent callers wait for the same load
@@ -86,10 +86,13 @@ return function(methods)
   function Septum:loader(load, options)
     check(options)
     local node = self.node.handle
+    local weak <const> = setmetatable({}, { __mode = "v" }) -- The callback must not keep the loader from collection.
     local held, message, code = core.loader(node, self.handle, options and changes.ttl_ms(options.ttl) or 0,
-      text.optional_ms(options, "timeout"), function(owed, key) begin(node, owed, load, key) end)
+      text.optional_ms(options, "timeout"), function(owed, key) begin(weak.loader, node, owed, load, key) end)
     if not held then return nil, message, code end
-    return belongings.track(setmetatable({ septum = self, held = held }, Loader))
+    local loader <const> = setmetatable({ septum = self, held = held, load = load }, Loader)
+    weak.loader = loader
+    return belongings.track(loader)
   end
 
   --- Drops the cached copy of a key, so that a loader reads it from the database again. Unlike `del`, the call does not

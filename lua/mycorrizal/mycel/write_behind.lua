@@ -19,21 +19,19 @@ local check <const> = known("write_behind", { "prefix" }, { "size", "every" })
 ---@field private held userdata
 ---@field private septum myco.septum
 ---@field private running table State that is shared with the handler's task.
-local Writer <const> = {}
+local Writer <const> = { closes_first = true }
 Writer.__index = Writer
 Writer.__tostring = function(self) return ("write-behind %s"):format(self.name) end
 
 -- A handler that failed gets the same batch again.
-local function write(node, owed, handler, batch, running)
-  local ok, reason = handlers.call("write-behind", function()
+local function write(handler, batch, running)
+  return handlers.call("write-behind", function()
     running.task = task.current()
     for _, event in ipairs(batch) do
       if event.value then event.value = value.decode(event.value) end
     end
     return handler(batch)
   end)
-  running.task = nil
-  core.written(node, owed, not ok and reason or nil)
 end
 
 local function begin(node, owed, handler, batch, running)
@@ -41,8 +39,13 @@ local function begin(node, owed, handler, batch, running)
     running.refused = owed
     return
   end
-  local ok, raised = pcall(task.start, write, node, owed, handler, batch, running)
-  if not ok then core.written(node, owed, tostring(raised)) end
+  local is_started <const>, writing <const> = pcall(handlers.start, running.writer, write, handler, batch, running)
+  if not is_started then return core.written(node, owed, tostring(writing)) end
+  writing.on_end[1] = function()
+    local ok <const>, reason <const> = table.unpack(writing.results or {}, 1, 2)
+    running.task = nil
+    core.written(node, owed, not ok and (reason or "the write-behind handler was cancelled") or nil)
+  end
 end
 
 -- Without this wait, the next writer could write a newer batch before this one finishes.
@@ -116,7 +119,7 @@ return function(methods)
     if not held then return nil, message, code end
     local writer = setmetatable({ name = self.name .. "." .. name, held = held, septum = self, running = running },
       Writer)
-    self.node.writers[writer] = true
+    self.node.writers[writer], running.writer, running.handler = true, writer, handler
     return belongings.track(writer)
   end
 

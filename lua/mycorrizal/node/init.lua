@@ -100,6 +100,7 @@ end
 ---@field private resource userdata?
 local FailureWatch <const> = {}
 FailureWatch.__index = FailureWatch
+FailureWatch.__tostring = function() return "watch of failures" end
 
 --- Unregisters the handler.
 function FailureWatch:close()
@@ -118,11 +119,13 @@ FailureWatch.__close = FailureWatch.close
 ---@return string? code
 function Node:on_failure(handler)
   if not handlers.is_callable(handler) then error("on_failure: the argument must be a function", 2) end
+  local watch <const> = setmetatable({ handler = handler }, FailureWatch)
   local resource <const>, message <const>, code <const> = core.watch_failures(self.handle, function(failure)
-    task.start(handlers.notify, "on_failure", handler, failure)
+    handlers.start(watch, handlers.notify, "on_failure", handler, failure)
   end)
   if not resource then return nil, message, code end
-  return session_resources.track(setmetatable({ resource = resource }, FailureWatch))
+  watch.resource = resource
+  return session_resources.track(watch)
 end
 
 --- Returns why the node or a module has stopped for good, or nil if it has not.

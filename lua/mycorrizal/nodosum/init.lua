@@ -4,10 +4,10 @@ local belongings <const> = require "mycorrizal.util.session_resources"
 local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local known <const> = require "mycorrizal.util.unknown_options"
-local notify <const> = require("mycorrizal.util.handler").notify
 local lock <const> = require "mycorrizal.nodosum.lock"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local util_handler <const> = require "mycorrizal.util.handler"
 
 local M <const> = {}
 
@@ -46,22 +46,22 @@ Election.__tostring = function(self) return ("election of %s"):format(self.name)
 
 -- ── Elections ──
 
-local function start(handler, state)
-  return handler and task.start(notify, "election of " .. state.name, handler, state)
+local function start(resource, handler, state)
+  return handler and util_handler.start(resource, util_handler.notify, resource, handler, state)
 end
 
-local function on_state(election, handlers, state)
-  local before = election.state
+local function on_state(election, state)
+  local before, handlers = election.state, election.handlers
   election.state = state
   if state.held then election.held_epoch = state.epoch end
   if state.held and not before.held then
-    election.work = start(handlers.on_gained, state)
+    election.work = start(election, handlers.on_gained, state)
   elseif before.held and not state.held then
     if election.work then election.work:cancel() end
     election.work = nil
-    start(handlers.on_lost, state)
+    start(election, handlers.on_lost, state)
   end
-  start(handlers.on_change, state)
+  start(election, handlers.on_change, state)
 end
 
 -- { zone = "a" } as "zone=a", in the order of the names.
@@ -99,11 +99,11 @@ function Nodosum:campaign(name, handlers, options)
   if type(handlers) ~= "table" then error("campaign: the handlers must be a table, such as { on_gained = fn }", 2) end
   check_handlers(handlers)
   check_campaign(options)
-  local election = setmetatable(
-    { name = name, held_epoch = 0, state = { name = name, held = false, epoch = 0, leader = "" } }, Election)
+  local election = setmetatable({ name = name, handlers = handlers, held_epoch = 0 }, Election)
+  election.state = { name = name, held = false, epoch = 0, leader = "" }
   local held, message, code = core.campaign(
     self.node.handle, name, options.priority, label_text(options.labels), text.optional_ms(options, "cooldown"),
-    function(state) on_state(election, handlers, state) end)
+    function(state) on_state(election, state) end)
   if not held then return nil, message, code end
   election.held = held
   return belongings.track(election)
@@ -139,11 +139,11 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 ---@return string? message
 ---@return string? code
 function Nodosum:observe(name, handler)
-  local held, message, code = core.observe(self.node.handle, name, function(leadership)
-    task.start(notify, "observer of " .. name, handler, leadership)
-  end)
+  local observer <const> = setmetatable({ name = name, handler = handler }, Observer)
+  local held, message, code = core.observe(self.node.handle, name, function(state) start(observer, handler, state) end)
   if not held then return nil, message, code end
-  return belongings.track(setmetatable({ name = name, held = held }, Observer))
+  observer.held = held
+  return belongings.track(observer)
 end
 
 --- Stops the observer.

@@ -61,7 +61,7 @@ Lock.__close = Lock.unlock
 
 local function lost(lock, on_lost)
   lock.held = false
-  if on_lost then task.start(handlers.notify, lock, on_lost, lock) end
+  if on_lost then handlers.start(lock, handlers.notify, lock, on_lost, lock) end
 end
 
 --- What the cluster says of it: first that it is held, or why not; then perhaps that it is lost.

@@ -48,6 +48,7 @@ Delivery.__index = Delivery
 ---@field private working integer
 ---@field private parallel integer
 ---@field private ack_ms number
+---@field private paused boolean?
 ---@field private last_start_ms number
 ---@field private stop_ack_timer fun()?
 local Consumer <const> = {}
@@ -142,7 +143,7 @@ function Consumer:start_ack_timer()
   self.stop_ack_timer = loop.after(self.ack_ms / 4, function() extend_queued_acks(self) end)
 end
 
-local function has_work(consumer) return consumer.handle and consumer.first <= consumer.last end
+local function has_work(consumer) return consumer.handle and not consumer.paused and consumer.first <= consumer.last end
 
 local function handle_message(consumer, msg)
   local stream <const> = consumer.stream
@@ -162,6 +163,19 @@ local function process_queue(consumer)
     handle_message(consumer, msg)
   end
 end
+
+--- Starts no more handlers until resume() is called.
+---@private
+function Consumer:pause() self.paused = true end
+
+---@private
+function Consumer:resume()
+  self.paused = false
+  for _ = 1, self.parallel do task.serve(self, has_work, process_queue, self.parallel) end
+end
+
+---@private
+function Consumer:is_busy() return self.working > 0 end
 
 local DURATIONS <const> = { ack = "ack_ms", backoff = "backoff_ms", backoff_max = "backoff_ms_max", idle = "idle_ms" }
 local PASS_THROUGH_OPTIONS <const> = { "latest_at", "owner", "dead_letters", "order", "in_flight", "pending" }

@@ -3,6 +3,7 @@
 
 local manifests <const> = require "mycorrizal.modules.manifests"
 local myco <const> = require "mycorrizal"
+local script_errors <const> = require "mycorrizal.testing.script_errors"
 local task <const> = require "mycorrizal.task"
 local temporary_directory <const> = require "mycorrizal.io.temporary_directory"
 local testing_scope <const> = require "mycorrizal.testing.scope"
@@ -59,12 +60,14 @@ local function open_node(scope, options, overrides)
   local node <const>, message <const> = myco.open(options)
   if not node then error(("cannot open the node %s: %s"):format(options.name, message), 3) end
   table.insert(scope.nodes, node)
+  script_errors.follow(node)
   return node
 end
 
 local function await_ready(node)
   local is_ready <const>, message <const> = node:ready()
   if not is_ready then error(("cannot start the node %s: %s"):format(node.name, message), 3) end
+  script_errors.await_start(node)
 end
 
 --- Opens a node with a temporary data directory, and waits until it is ready. The node is closed automatically after

@@ -4,6 +4,7 @@
 -- error of a handler is attributed to one of these.
 
 local loop <const> = require "mycorrizal.io.loop"
+local script_errors <const> = require "mycorrizal.testing.script_errors"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local temporary_directory <const> = require "mycorrizal.io.temporary_directory"
@@ -16,7 +17,7 @@ end
 
 ---@class myco.testing.scope
 ---@field workflows myco.workflow.run[]
----@field resources myco.session_resources Subscriptions, workers, locks and tasks.
+---@field resources myco.owner Owns subscriptions, workers, locks and tasks.
 ---@field nodes myco.node[]
 ---@field directories string[]
 ---@field expected { text: string, seen: boolean?, wake: fun()? }[] Errors that do not fail a test.
@@ -28,7 +29,8 @@ local M <const> = {}
 local DEFAULT_TIMEOUT <const> = "60s"
 
 local function new_scope()
-  return { workflows = {}, resources = {}, nodes = {}, directories = {}, expected = {} }
+  local resources <const> = session_resources.new_owner "test"
+  return { workflows = {}, resources = resources, nodes = {}, directories = {}, expected = {} }
 end
 
 local scope_stack <const> = { new_scope() } -- The innermost scope is last.
@@ -73,9 +75,7 @@ end
 -- Runs fn as a task until it ends. Raises its error, or else the first unexpected error of any event handler. When a
 -- handler fails, calls on_failure(task).
 local function run_task(owner, fn, on_failure)
-  local previous_owner <const> = session_resources.enter(owner)
-  local running_task <const> = task.start(fn)
-  session_resources.enter(previous_owner)
+  local running_task <const> = session_resources.move(task.start(fn), owner)
   running_task.joined = true
   local on_error <const> = task.on_error
   local first_error
@@ -134,7 +134,7 @@ local function release_resources(scope)
   for _, workflow in ipairs(scope.workflows) do workflow:wait() end
   session_resources.close_owned_by(scope.resources, function(object, raised_error)
     task.on_error(("cannot close %s: %s"):format(tostring(object), tostring(raised_error)))
-  end)
+  end, 0)
   -- Ignore errors of close(). It can fail because no node remains to take over the data, which is removed anyway.
   local close_tasks <const> = {}
   for i, node in ipairs(scope.nodes) do close_tasks[i] = task.spawn(node.close, node) end
@@ -215,6 +215,9 @@ subscribe_to_busted_event({ "test", "start" }, function(element)
     run_block(scope, function()
       run_and_fail_if_cancelled(test)
       await_expected_errors(scope)
+      for _, open_scope in ipairs(scope_stack) do
+        for _, node in ipairs(open_scope.nodes) do script_errors.check(node) end
+      end
     end)
   end
   return nil, true

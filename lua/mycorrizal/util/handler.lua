@@ -6,6 +6,7 @@
 
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -81,6 +82,14 @@ function M.notify(name, fn, ...)
   local ok <const>, result <const>, code <const> = handler_outcome(name, ended_task)
   if not ok and ended_task.status ~= "failed" then core.report(("%s: the handler failed: %s"):format(name, result)) end
   return ok, result, code
+end
+
+--- Runs fn(…) in a new task, which belongs to the resource whose handlers it calls.
+---@param resource table?
+---@param fn function
+---@return myco.task
+function M.start(resource, fn, ...)
+  return session_resources.serve_resource(task.start(fn, ...), resource)
 end
 
 --- Wraps a handler so that every failure is raised as a string error. For handlers that C calls outside a task.

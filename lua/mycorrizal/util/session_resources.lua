@@ -1,65 +1,186 @@
--- Tracks the resources that a pulse session opens, such as subscriptions, workers and locks, so that they are closed
--- when the session (their "owner") ends. Resources that a program opens have no owner, and last until they are closed.
+-- Tracks who owns each open resource, such as a subscription, a lock or a task, and closes an owner's resources when
+-- it ends. An owner is a pulse session, a test, or one run of a script or module. What a program opens has no owner.
 --
--- This file stores the current owner. A task passes its owner on to the tasks that it starts (mycorrizal.task).
+-- The field `belongs_to` links objects into a tree, so moving a resource to another owner also moves its handlers:
+--
+--     owner <- subscription <- the task that runs its handler <- a child task
+--
+-- A new resource belongs directly to the owner of the running task.
+
+local backoff <const> = require "mycorrizal.backoff"
+local loop <const> = require "mycorrizal.io.loop"
 
 local M <const> = {}
 
----@alias myco.session_resources table<table, true> An owner: a set of objects that have close().
+--- How long a running handler may continue after its session or script has ended.
+M.GRACE_MS = 5000
 
----@type myco.session_resources?
-local current_owner
+local RECHECK_FIRST_MS <const>, RECHECK_MAX_MS <const> = 2, 500
 
----@type table<table, myco.session_resources>
-local owner_by_object <const> = setmetatable({}, { __mode = "k" })
+---@class myco.owner
+---@field name string
+---@field on_error fun(message: string)? Receives the errors of its tasks and handlers.
+---@field handover myco.handover? Holds the subscriptions of a script's previous version.
+local Owner <const> = { __tostring = function(self) return self.name end }
 
---- Makes `owner` the owner of all resources that are opened from now on. With nil, they have no owner.
----@param owner myco.session_resources?
----@return myco.session_resources? previous
-function M.enter(owner)
-  local previous_owner = current_owner
-  current_owner = owner
-  return previous_owner
+local sequence_by_object <const> = setmetatable({}, { __mode = "k" }) -- All open resources, with or without an owner.
+-- Keeps owned resources from being collected before they are closed.
+local pinned <const> = {} -- luacheck: ignore 241
+local last_sequence = 0
+local acting_for ---@type table? Replaces the running task during run_as().
+
+--- Returns the running task. mycorrizal.task, which requires this file, sets this function.
+---@return table?
+function M.running_task() end
+
+---@param name string Identifies the owner in `pulse tasks`.
+---@return myco.owner
+function M.new_owner(name)
+  return setmetatable({ name = name }, Owner)
 end
 
---- Returns the owner of an object, or the current owner if no object is given.
+--- Returns the owner of an object, or of the running code if no object is given.
 ---@param object table?
----@return myco.session_resources?
+---@return myco.owner?
 function M.owner_of(object)
-  if object then return owner_by_object[object] end
-  return current_owner
+  object = object or acting_for or M.running_task()
+  while object and getmetatable(object) ~= Owner do object = rawget(object, "belongs_to") end
+  return object or nil
 end
 
---- Stops tracking a resource, because it was closed or must outlive its session. Returns the resource.
----@generic T
+local Restore <const> = { __close = function(saved) acting_for = saved[1] end }
+
+--- Calls fn(…), which must not wait. What it opens belongs to the owner of `holder`, which is an owner or a resource.
+---@param holder table
+---@param fn function
+---@return any ...
+function M.run_as(holder, fn, ...)
+  local _ <close> = setmetatable({ acting_for }, Restore)
+  acting_for = holder
+  return fn(...)
+end
+
+--- Returns whether track() was called for a value, even if it has been closed since.
+---@param value any
+---@return boolean
+function M.is_resource(value)
+  return type(value) == "table" and rawget(value, "belongs_to") ~= nil
+end
+
+--- Gives a resource to another owner, or makes it a part of another resource. With nil, it has no owner.
+---@generic T: table
 ---@param object T
+---@param holder table?
 ---@return T
-function M.untrack(object)
-  local owner = owner_by_object[object]
-  if owner then owner[object], owner_by_object[object] = nil, nil end
+function M.move(object, holder)
+  object.belongs_to, object.opened_by = holder or false, nil
+  local is_collectable <const> = getmetatable(object).__gc
+  pinned[object] = holder and sequence_by_object[object] and not is_collectable or nil
   return object
 end
 
---- Registers a resource to be closed when the current session ends, and returns it. Unregisters the parts in `...`.
----@generic T
+-- Returns the task of the handler's call that is running, if any. It is a child of the task from serve_resource().
+local function running_call()
+  local call = M.running_task()
+  while call and call.parent and call.parent.parent do call = call.parent end
+  return call and (call.parent or call).serves and call
+end
+
+--- Registers an object with a close() method, which the current owner calls when it ends. If the class has the field
+--- `closes_first`, that method may wait, and may use the owner's other resources.
+---@generic T: table
 ---@param object T
----@param ... table The object's parts: resources that its own close() must close.
+---@param ... table The object's parts: resources that stay with it if it moves to another owner.
 ---@return T
 function M.track(object, ...)
-  for _, part in ipairs { ... } do M.untrack(part) end
-  if current_owner then current_owner[object], owner_by_object[object] = true, current_owner end
+  last_sequence = last_sequence + 1
+  sequence_by_object[object] = last_sequence
+  local owner <const> = M.owner_of()
+  object.belongs_to = false
+  if owner then M.move(object, owner).opened_by = running_call() end
+  for i = 1, select("#", ...) do M.move((select(i, ...)), object) end
   return object
 end
 
---- Closes all resources of an owner.
----@param owner myco.session_resources
----@param on_error fun(object: table, raised: any) Called for each object whose close() raises an error.
-function M.close_owned_by(owner, on_error)
-  while next(owner) do
-    local resource = M.untrack((next(owner)))
-    local ok, raised = pcall(resource.close, resource)
-    if not ok then on_error(resource, raised) end
+--- Stops tracking a resource that was closed. Its running handlers keep their owner.
+---@param object table
+function M.untrack(object)
+  sequence_by_object[object], pinned[object] = nil, nil
+end
+
+--- Marks a new task as one that runs the handlers of `resource`. When the owner ends, such a task and what its handler
+--- has opened get a grace period, which is unlimited if the resource's class has the field `runs_to_completion`.
+---@generic T: table
+---@param task T
+---@param resource table? Ignored unless it is a resource.
+---@return T
+function M.serve_resource(task, resource)
+  if M.is_resource(resource) then task.belongs_to, task.serves, task.opened_by = resource, resource, task end
+  return task
+end
+
+--- Returns how many resources have been opened so far.
+---@return integer
+function M.opened_count() return last_sequence end
+
+--- Returns the open resources of an owner, or all open resources, oldest first.
+---@param owner myco.owner?
+---@return table[]
+function M.list(owner)
+  local found <const> = {}
+  for object in pairs(sequence_by_object) do
+    if not owner or M.owner_of(object) == owner then found[#found + 1] = object end
   end
+  table.sort(found, function(a, b) return sequence_by_object[a] < sequence_by_object[b] end)
+  return found
+end
+
+--- Returns whether the object is a running handler, or was opened by one, that may outlast its owner.
+---@param object table
+---@param has_grace boolean False once the grace period is over.
+---@return boolean
+function M.is_in_use(object, has_grace)
+  local call <const> = rawget(object, "opened_by")
+  if not call or call.status ~= "running" or call.cancelled then return false end
+  return has_grace or (call.parent or call).serves.runs_to_completion == true
+end
+
+-- Closes everything that no handler uses, newest first. Returns whether anything remains open.
+local function close_unused(owner, ending)
+  local has_grace <const> = loop.now_ms() < ending.deadline_ms
+  local objects, has_closed
+  local function close(object)
+    if ending.closed[object] or M.is_in_use(object, has_grace) then return end
+    ending.closed[object], has_closed = true, true -- A cancelled task stays open until it has ended.
+    local ok <const>, raised <const> = pcall(object.close, object)
+    if ok then return end
+    M.untrack(object)
+    ending.on_error(object, raised)
+  end
+  repeat
+    objects, has_closed = M.list(owner), false
+    for _, object in ipairs(objects) do
+      if object.closes_first then close(object) end
+    end
+    for i = #objects, 1, -1 do close(objects[i]) end
+  until not has_closed
+  return objects[1] ~= nil
+end
+
+--- Closes all resources of an owner. Running handlers, and whatever they or cancelled tasks still open, follow later.
+---@param owner myco.owner
+---@param on_error fun(object: table, raised: any) Called for each object whose close() raises an error.
+---@param grace_ms number? How long running handlers may continue. (default: GRACE_MS)
+function M.close_owned_by(owner, on_error, grace_ms)
+  local ending <const> = {
+    deadline_ms = loop.now_ms() + (grace_ms or M.GRACE_MS), on_error = on_error,
+    closed = setmetatable({}, { __mode = "k" }),
+  }
+  local delays <const> = backoff.new(RECHECK_FIRST_MS, RECHECK_MAX_MS)
+  local function check()
+    if close_unused(owner, ending) then loop.after(delays:next(), check) end
+  end
+  check()
 end
 
 return M

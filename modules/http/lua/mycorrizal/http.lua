@@ -14,6 +14,7 @@ local format_headers <const> = require "mycorrizal.http.format_headers"
 local io_socket <const> = require "mycorrizal.io.socket"
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local unknown_options <const> = require "mycorrizal.util.unknown_options"
@@ -97,6 +98,7 @@ local DEFAULT_OPTIONS <const> = {
 ---@field private event_task myco.task
 local Server <const> = {}
 Server.__index = Server
+Server.__tostring = function(self) return "HTTP server on " .. self.address end
 
 -- Requests
 
@@ -216,7 +218,7 @@ local function defer_response(self, key, exchange, defer_fn, label)
   pending_response.left = defer_fn(function(build_response)
     if self.pending[key] ~= pending_response then return end -- The client is gone, or already has a response.
     self.pending[key] = nil
-    task.start(respond, self, key, exchange, build_response, label)
+    util_handler.start(self, respond, self, key, exchange, build_response, label)
   end)
 end
 
@@ -277,7 +279,7 @@ local function handle_next_event(self)
   if not kind then return nil end
   local socket, pending = self.sockets[key], self.pending[key]
   if kind == "request" then
-    task.start(serve_request, self, key, payload)
+    util_handler.start(self, serve_request, self, key, payload)
   elseif kind == "trouble" then
     core.report("http: " .. key)
   elseif kind == "message" then
@@ -335,7 +337,7 @@ function M.serve(given)
     blocked_senders = {}, sockets = {}, pending = {},
   }, Server)
   self.event_task = task.start(event_loop, self)
-  return self
+  return session_resources.track(self, self.event_task)
 end
 
 --- Adds a route. Each request runs handler(request) in its own task. HEAD and OPTIONS requests need no route of their
@@ -378,6 +380,7 @@ end
 function Server:close()
   if self.closed then return end
   self.closed = true
+  session_resources.untrack(self)
   self.event_task:cancel()
   self.poll:close()
   self.native:close()

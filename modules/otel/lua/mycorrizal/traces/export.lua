@@ -175,9 +175,7 @@ function Exporter:enqueue(span)
   self.queue[#self.queue + 1], self.size = bytes, self.size + #bytes
   if self.wake then self.wake() end
   if self.sender then return end
-  local owner <const> = session_resources.enter(nil) -- Detach the sender from any pulse session, which may end first.
-  self.sender = task.start(send_queued_spans, self)
-  session_resources.enter(owner)
+  self.sender = session_resources.move(task.start(send_queued_spans, self), nil) -- The caller's owner may end first.
 end
 
 ---@return myco.traces.counts

@@ -1,11 +1,11 @@
-/* Helpers for the public functions in api/: running work on the event loop, waiting for its result,
- * and handles whose lifetime is bounded by their node. */
+/* Helpers for the public functions in api/: running work on the event loop, and waiting for it. */
 #pragma once
 
 #include <string.h>
 
 #include "base/err.h"
 #include "base/slice.h"
+#include "node/callback_queue.h"
 #include "node/node.h"
 
 /* Sets myco_last_error(), and yields `code`. For API calls that take no struct myco_err. */
@@ -40,7 +40,7 @@ struct node_request {
     bool is_on_caller_stack;
     bool works_if_stopped; /* Even a node that has stopped for good accepts it. */
 };
-/* Posts a request, and takes ownership of it even on failure. If this returns ECLOSED or EFORKED,
+/* Posts a request, and takes ownership of it even on failure. If this returns an error,
  * `cb` is not called. If the node closes before the request begins, `cb` receives ECLOSED. */
 int node_request(struct myco *node, struct node_request *request);
 /* The fields of a request that still point to the caller's memory. A string may be NULL. */
@@ -58,6 +58,9 @@ struct node_borrowed_fields {
         (node), &(request)->base, sizeof *(request), &(struct node_borrowed_fields){__VA_ARGS__})
 int node_submit_copy(struct myco *node, struct node_request *request, size_t size,
     const struct node_borrowed_fields *borrowed);
+/* Returns a copy of a struct, followed by the bytes of its borrowed fields, or NULL for ENOMEM. */
+void *node_copy_with_fields(
+    void *original, size_t size, const struct node_borrowed_fields *borrowed);
 /* node_request_with_timeout() runs such a function on the event loop, and passes it the timeout. */
 typedef void node_timeout_fn(
     struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
@@ -74,19 +77,6 @@ int node_call(struct myco *node, int (*fn)(struct myco *node, void *arg), void *
 int node_call_teardown(struct myco *node, int (*fn)(struct myco *node, void *arg), void *arg);
 /* For a public function that must run on the loop. Also fails if the node has stopped. */
 int node_check_on_loop(const struct myco *node, const char *function, struct myco_err *err);
-/* Gives the handle to the node, which frees it on closing unless node_handle_free() did. */
-void node_handle_register(struct node_handle *handle, struct myco *node);
-void node_handle_free(struct node_handle *handle);
-/* Registers a new handle, and runs `start` on the event loop. Frees the handle if that fails. Store
- * the handle for the user before this call, and do not touch it afterwards: a callback may already
- * have used it, or even closed it. */
-int node_handle_start(struct node_handle *handle, struct myco *node,
-    int (*start)(struct myco *node, void *arg), void *arg);
-/* Like node_handle_start(), which a node that has stopped for good rejects. */
-int node_handle_start_even_if_stopped(struct node_handle *handle, struct myco *node,
-    int (*start)(struct myco *node, void *arg), void *arg);
-/* Frees a handle after the calls that are already posted for it have run. */
-void node_handle_free_deferred(struct node_handle *handle);
 /* Copies the message, and publishes it on the loop. `cb` is as for myco_publish_async(), and may be
  * NULL. Returns ECLOSED, EFULL or ENOMEM if the message was not accepted. */
 int node_post_message(

@@ -19,8 +19,6 @@ struct myco_failure_watch {
     struct node_handle handle;
     struct myco_list link;
     uint64_t delivered_sequence;
-    myco_failure_cb cb;
-    void *data;
 };
 
 static struct failure_record *find_record(struct node_failures *failures, const char *module)
@@ -54,7 +52,7 @@ static bool deliver_next(struct node_failures *failures)
             watch->delivered_sequence = record->sequence;
             struct myco_failure failure = {
                 record->module, record->cause.code, record->cause.message};
-            watch->cb(&failure, watch->data);
+            NODE_CALLBACK(&watch->handle, failure)(&failure, NODE_CALLBACK_DATA(&watch->handle));
             return true;
         }
     }
@@ -149,41 +147,46 @@ int myco_check_failure(struct myco *node, const char *module, struct myco_err *e
     return rc;
 }
 
-static int start_watch(struct myco *node, void *arg)
+static int start_watch(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_failure_watch *watch = arg;
-    myco_list_append(&node->failures.watches, &watch->link);
+    (void)err;
+    myco_list_append(&node->failures.watches, &((struct myco_failure_watch *)handle)->link);
     schedule_delivery(node);
     return 0;
+}
+
+/* If the node has closed, the watch stays in its list, which nothing reads any more. */
+static void stop_watch(struct myco *node, struct node_handle *handle)
+{
+    (void)node;
+    myco_list_remove(&((struct myco_failure_watch *)handle)->link);
+}
+
+int myco_watch_failures_async(struct myco *node, myco_failure_cb cb, void *data,
+    myco_result_cb ready, void *ready_data, struct myco_failure_watch **watch, struct myco_err *err)
+{
+    static const struct node_handle_type type = {
+        "cannot watch for failures", start_watch, stop_watch, .works_if_stopped = true};
+    NODE_REQUIRE(cb, err);
+    struct myco_failure_watch initial = {{&type, node, {.failure = cb}, data}};
+    struct node_opening opening = {NULL, ready, ready_data, watch, err};
+    return NODE_OPEN(&initial, &opening, .strings = {NULL});
 }
 
 int myco_watch_failures(struct myco *node, myco_failure_cb cb, void *data,
     struct myco_failure_watch **watch, struct myco_err *err)
 {
-    NODE_REQUIRE(cb, err);
-    *watch = myco_alloc(sizeof **watch);
-    **watch = (struct myco_failure_watch){.cb = cb, .data = data};
-    int rc = node_handle_start_even_if_stopped(&(*watch)->handle, node, start_watch, *watch);
-    if (rc == 0) return 0;
-    *watch = NULL;
-    return myco_err(err, rc, "cannot watch for failures: %s", myco_strerror(rc));
+    return myco_watch_failures_async(node, cb, data, node_wait_for_start, NULL, watch, err);
 }
 
-static int stop_watch(struct myco *node, void *arg)
-{
-    struct myco_failure_watch *watch = arg;
-    (void)node;
-    myco_list_remove(&watch->link);
-    return 0;
-}
-
-/* If the node has closed, the watch stays in its list, which nothing reads any more. */
 void myco_unwatch_failures(struct myco_failure_watch *watch, void (*done)(void *data), void *data)
 {
-    if (!watch) return;
-    node_call_teardown(watch->handle.node, stop_watch, watch);
-    node_handle_free(&watch->handle);
-    if (done) done(data);
+    node_handle_close(watch, done, data);
+}
+
+int myco_unwatch_failures_async(struct myco_failure_watch *watch, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(watch, done, data);
 }
 
 void node_failures_init(struct node_failures *failures)

@@ -10,7 +10,7 @@
 #include "bridge/lua_conflict.h"
 #include "consensus/state/feature_hold.h"
 #include "core/serve/direct_reads.h"
-#include "node/node.h"
+#include "node/call.h"
 #include "node/password_hashing.h"
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
@@ -29,6 +29,12 @@ static void on_fork(void)
 static void register_fork_handler(void)
 {
     myco_os_handle_forks(on_fork);
+}
+
+void node_watch_for_forks(void)
+{
+    static myco_once once = MYCO_ONCE_INIT;
+    myco_call_once(&once, register_fork_handler);
 }
 
 static void free_septum_handles(struct myco_septum *septum)
@@ -55,9 +61,7 @@ void myco_unref(struct myco *node)
     }
     free_septum_handles(node->septa);
     free_septum_handles(node->deleted_septa);
-    struct myco_list *link;
-    while ((link = myco_list_pop(&node->handles)))
-        myco_free(MYCO_CONTAINER(link, struct node_handle, link));
+    node_handles_free(node);
     node_enrolment_free(node->enrolment);
     node_logins_free(node);
     node_failures_free(&node->failures);
@@ -65,6 +69,7 @@ void myco_unref(struct myco *node)
     core_reads_free(node->reads);
     myco_call_pool_free(node->call_pool);
     myco_log_ring_close(&node->recent_log);
+    if (node->queued_log) node_handle_unref(node->queued_log);
     myco_mutex_destroy(&node->mutex);
     node_publish_queue_free(&node->publish_queue);
     myco_cond_destroy(&node->state_changed);
@@ -176,13 +181,25 @@ static int parse_feature_hold(const char *text, uint64_t *hold_ms, struct myco_e
     return 0;
 }
 
+/* The handle is not tied to the node, because log lines may be delivered after that is freed. */
+static void redirect_log_to_queue(struct myco *node)
+{
+    struct myco_callback_queue *queue = node_thread_queue(node);
+    if (!queue || !node->options.log) return;
+    node->host_log.sink = node_forward_log;
+    node->host_log.data = node->queued_log = myco_alloc(sizeof *node->queued_log);
+    *node->queued_log = (struct node_handle){.cb.log = node->options.log,
+        .data = node->options.log_data,
+        .refcount = 1,
+        .queue = node_queue_ref(queue)};
+}
+
 static struct myco *create_node(const struct myco_options *user_options, struct myco_err *err)
 {
-    static myco_once once = MYCO_ONCE_INIT;
     struct myco_options options = MYCO_OPTIONS_INIT;
     char host[UV_MAXHOSTNAMESIZE] = "node";
     size_t host_size = sizeof host;
-    myco_call_once(&once, register_fork_handler);
+    node_watch_for_forks();
     if (user_options && (user_options->size == 0 || user_options->size > sizeof options)) {
         myco_err(err, MYCO_EINVAL,
             "options.size is %zu, which is invalid: initialise with MYCO_OPTIONS_INIT",
@@ -220,6 +237,7 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     node->host_log = (struct myco_log){.level = options.log ? options.log_level : MYCO_LOG_OFF,
         .sink = options.log,
         .data = options.log_data};
+    redirect_log_to_queue(node);
     myco_log_ring_init(&node->recent_log, &node->host_log);
     node->log = (struct myco_log){
         .level = node->host_log.level < MYCO_LOG_INFO ? node->host_log.level : MYCO_LOG_INFO,
@@ -302,16 +320,8 @@ static void run_close(struct myco *node, struct node_post *post, bool closed)
     if (!closed) node_components_stop(node);
 }
 
-void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
+static void stop_and_join(struct myco *node, void (*on_hung)(void))
 {
-    if (!node || !node->has_own_thread || node_is_forked(node)) return;
-    if (node_on_loop(node)) { /* Also true in exit handlers, if a callback called exit(). */
-        MYCO_ERROR(&node->log, "hypha",
-            "myco_close() was ignored, because a callback called it: close the node from another "
-            "thread",
-            "name=%s", node->name);
-        return;
-    }
     MYCO_DEFER_CANCEL();
     myco_thread thread = node->thread;
     struct node_watchdog watchdog;
@@ -322,6 +332,20 @@ void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
     if (node_post(node, post)) myco_free(post);
     myco_thread_join(thread);
     if (has_disk) node_watchdog_stop(&watchdog);
+}
+
+void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
+{
+    if (!node || !node->has_own_thread || node_is_forked(node)) return;
+    if (node_on_loop(node)) { /* Also true in exit handlers, if a callback called exit(). */
+        MYCO_ERROR(&node->log, "hypha",
+            "myco_close() was ignored, because a callback called it: close the node from another "
+            "thread",
+            "name=%s", node->name);
+        return;
+    }
+    stop_and_join(node, on_hung);
+    node_handles_mark_closed(node);
     myco_unref(node);
 }
 
@@ -338,6 +362,40 @@ int myco_close_status(struct myco *node, struct myco_err *err)
     if (rc && err) *err = node->leave_error;
     myco_mutex_unlock(&node->mutex);
     return rc;
+}
+
+struct closing {
+    struct myco *node;
+    myco_result_cb done;
+    void *data;
+};
+
+/* The node's thread cannot report its own end, so a temporary thread waits for it. */
+static void *close_in_background(void *data)
+{
+    struct closing closing = *(struct closing *)data;
+    struct myco_err err = {0};
+    myco_free(data);
+    stop_and_join(closing.node, NULL);
+    myco_close_status(closing.node, &err);
+    myco_unref(closing.node);
+    if (closing.done) closing.done(&(struct myco_result){err.code, err.message}, closing.data);
+    return NULL;
+}
+
+int myco_close_async(struct myco *node, myco_result_cb done, void *data)
+{
+    NODE_REQUIRE(node, myco_thread_err());
+    if (node_is_forked(node)) return MYCO_EFORKED;
+    if (!node->has_own_thread)
+        return node_fail(MYCO_EINVAL, "close a node from myco_open_uv() with myco_close_uv()");
+    struct node_handle *call = node_queue_redirect(node_thread_queue(node), node, &done, &data);
+    struct closing *closing = myco_memdup(&(struct closing){node, done, data}, sizeof *closing);
+    int rc = myco_thread_start(NULL, close_in_background, closing);
+    if (rc == 0) return 0;
+    myco_free(closing);
+    return node_queue_call_submitted(
+        call, myco_err_sys(myco_thread_err(), rc, "cannot start a thread to close the node"));
 }
 
 static void on_failed_node_closed(void *data)

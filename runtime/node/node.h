@@ -19,6 +19,7 @@
 #include "net/net.h"
 #include "node/diskless.h"
 #include "node/failures.h"
+#include "node/handle.h"
 #include "node/object_store_open.h"
 #include "node/security.h"
 #include "platform/path.h"
@@ -53,12 +54,6 @@ struct myco_stream {
     struct myco_septum septum;
 };
 
-/* The first member of each API handle. The node frees handles that the host has not released. */
-struct node_handle {
-    struct myco_list link;
-    struct myco *node;
-};
-
 struct node_host_function {
     struct node_host_function *next;
     char name[64];
@@ -83,6 +78,7 @@ void node_publish_queue_free(struct node_publish_queue *queue);
 /* Incremented in the child process after each fork. A node that was opened before a fork is thus
  * detected: it has no event loop or threads in the child. */
 extern unsigned node_fork_count;
+void node_watch_for_forks(void);
 
 struct myco {
     unsigned fork_count_at_open; /* The value of node_fork_count at opening */
@@ -99,8 +95,9 @@ struct myco {
     char listen_text[MYCO_ADDR_TEXT_MAX], admin_text[MYCO_ADDR_TEXT_MAX];
     char socket_path[MYCO_OS_PATH_MAX];
 
-    struct myco_log log;      /* Writes into `recent_log` */
-    struct myco_log host_log; /* The host's sink, which gets the lines at its level */
+    struct myco_log log;            /* Writes into `recent_log` */
+    struct myco_log host_log;       /* The host's sink, which gets the lines at its level */
+    struct node_handle *queued_log; /* The data of `host_log`, if that uses a callback queue */
     struct myco_log_ring recent_log;
     struct myco_metrics metrics;
     uv_loop_t own_loop, *loop;

@@ -15,7 +15,8 @@ M.FOR_MODULES = {
 
 -- Headers that are not named here follow in alphabetical order.
 local FIRST <const> = { "", "_septa", "_changes", "_types", "_backing", "_events", "_streams", "_consumers", "_later",
-  "_worker", "_elections", "_locks", "_services", "_channels", "_inspect", "_cluster", "_backup", "_access", "_uv" }
+  "_worker", "_elections", "_locks", "_services", "_channels", "_inspect", "_cluster", "_backup", "_access",
+  "_async", "_callback_queue", "_uv" }
 
 --- Returns the public headers, except for the one with the old names.
 ---@return { name: string, declarations: manual.declaration[], introduction: string[] }[]
@@ -43,7 +44,25 @@ local function new_converter(page, declared)
   end
 end
 
-local function add_declaration(page, declaration, convert)
+-- Returns the functions that may wait, each with its form that does not, or with "-". runtime/test/node/
+-- test_api_stalled_loop.c checks the same two files.
+local function waiting_functions()
+  local waiting <const> = {}
+  for name in source.read("runtime/test/symbols.txt"):gmatch("\n(myco_[%w_]+)_async%f[\n]") do
+    waiting[name] = name .. "_async"
+  end
+  for name, other in source.read("runtime/test/node/waiting_functions.txt"):gmatch("\n(myco_[%w_]+) (%S+)") do
+    waiting[name] = other
+  end
+  return waiting
+end
+
+local function describe_waiting(other_form)
+  if not other_form then return "Does not wait." end
+  return other_form == "-" and "May wait." or ("May wait, unlike %s()."):format(other_form)
+end
+
+local function add_declaration(page, declaration, convert, waiting)
   local name <const> = declaration.name
   page:heading(3, name)
   page:entry(name, table.concat(declaration.comment))
@@ -57,6 +76,7 @@ local function add_declaration(page, declaration, convert)
     page:listing((declaration.code:gsub("^MYCO_API ", ""):gsub("\n{.*", ";")))
   end
   page:comment(declaration.comment, convert)
+  if declaration.code:find("^MYCO_API ") then page:add(("*%s*"):format(convert(describe_waiting(waiting[name])))) end
   local rows <const> = {}
   for i, member in ipairs(declaration.members) do
     page:entry(("%s of %s"):format(member.name, name), member.doc)
@@ -90,7 +110,7 @@ function M.page(name, title, introduction)
     if not declared[symbol] then page:problem("the exported function %s has no entry", symbol) end
   end
 
-  local convert <const> = new_converter(page, declared)
+  local convert <const>, waiting <const> = new_converter(page, declared), waiting_functions()
   page:table({ "Header", "Sections" }, contents)
   for _, file in ipairs(headers) do
     local is_main <const> = file.name == "mycorrizal.h"
@@ -101,7 +121,7 @@ function M.page(name, title, introduction)
     for at, declaration in ipairs(file.declarations) do
       if declaration.section then page:heading(2, declaration.section) end
       if at == 1 and not is_main then page:comment(file.introduction, convert) end
-      add_declaration(page, declaration, convert)
+      add_declaration(page, declaration, convert, waiting)
     end
   end
   return page

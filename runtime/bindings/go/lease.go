@@ -78,8 +78,9 @@ func (l *Lease) ReleaseContext(ctx context.Context) error {
 	}
 }
 
-func (n *Node) acquire(ctx context.Context, request cCall, release func(), c *commit) (*Lease, error) {
-	h, err := n.openHandle(ctx, allEvents, request, release)
+func (n *Node) acquire(ctx context.Context, request cCall, release func(*handle), c *commit) (*Lease, error) {
+	var h *handle
+	h, err := n.openHandle(ctx, allEvents, request, func() { release(h) })
 	if err != nil {
 		return nil, err
 	}
@@ -124,12 +125,19 @@ func (n *Node) Lock(ctx context.Context, name string, o *LockOptions) (*Lease, e
 			options.at_once, options.wait_ms = true, a.timeout(ctx)
 		}
 		return C.myco_lock_async(n.c, a.string(name), &options, C.myco_lock_cb(C.mygo_on_lock), a.data, &lock, a.err())
-	}, func() {
-		r := &receiver{once: true, deliver: func(e *event) { released.finish(e.status()) }}
+	}, func(h *handle) {
+		// The lock's callback may be running until the release completes.
+		lockData := h.data
+		h.data = nil
+		finish := func(err error) {
+			C.free(lockData)
+			released.finish(err)
+		}
+		r := &receiver{once: true, deliver: func(e *event) { finish(e.status()) }}
 		n.events.add(r)
 		if status := C.myco_lock_release_async(lock, maxWaitMillis, onResult, r.data); status != 0 {
 			n.events.remove(r)
-			released.finish(Code(status))
+			finish(Code(status))
 		}
 	}, released)
 }
@@ -156,7 +164,7 @@ func (n *Node) Campaign(ctx context.Context, election string, o *CampaignOptions
 		}
 		return C.myco_campaign_with(n.c, a.string(election), &options, C.myco_election_cb(C.mygo_on_campaign), a.data,
 			&candidacy, a.err())
-	}, func() { C.myco_resign(candidacy, nil, nil) }, nil)
+	}, func(*handle) { C.myco_resign(candidacy, nil, nil) }, nil)
 }
 
 // A Leader is the state of an election.

@@ -1,4 +1,5 @@
 /* Lua bindings for elections, locks and barriers. */
+#include "base/mem.h"
 #include "bridge/bind/bind.h"
 
 static int push_election_state(lua_State *L, const void *payload)
@@ -117,7 +118,7 @@ static void on_lock_state(const struct myco_lock_state *state, void *data)
 static void release_lock(struct myco__resource *resource)
 {
     myco_unlock(resource->handle, NULL, NULL); /* Does nothing after lock_release(). */
-    myco__callback_release(resource->callback);
+    if (resource->callback) myco__callback_release(resource->callback);
 }
 
 static unsigned check_permit_count(lua_State *L, int index)
@@ -146,6 +147,19 @@ static int lock_acquire(lua_State *L)
     return 1;
 }
 
+/* The lock's callback may be running until the release completes. */
+struct lock_release {
+    struct myco__callback *on_state, *on_done;
+};
+
+static void on_lock_released(const struct myco_result *result, void *data)
+{
+    struct lock_release *release = data;
+    myco__callback_release(release->on_state);
+    myco__on_done_result(result, release->on_done);
+    myco_free(release);
+}
+
 /* lock_release(lock, timeout_ms, callback): yields true. The resource still needs release(). */
 static int lock_release(lua_State *L)
 {
@@ -154,10 +168,15 @@ static int lock_release(lua_State *L)
     luaL_argcheck(L, resource->release == release_lock && resource->handle, 1, "not an open lock");
     unsigned timeout_ms = myco__optional_ms(L, 2);
     struct myco__callback *callback = myco__callback_new(L, 3);
-    struct myco_lock *lock = resource->handle;
+    struct lock_release *release = myco_alloc(sizeof *release);
+    *release = (struct lock_release){resource->callback, callback};
+    int status = myco_lock_release_async(resource->handle, timeout_ms, on_lock_released, release);
     resource->handle = NULL;
-    return myco__push_start_status(
-        L, myco_lock_release_async(lock, timeout_ms, myco__on_done_result, callback), callback);
+    if (status)
+        myco_free(release);
+    else
+        resource->callback = NULL;
+    return myco__push_start_status(L, status, callback);
 }
 
 /* barrier(node, name, parties, wait_ms, callback): yields the barrier's epoch. */

@@ -105,6 +105,7 @@ static void run_login(struct myco *node, struct node_post *post, bool closed)
 
 int myco_login_async(struct myco *node, struct myco_slice credential, myco_result_cb cb, void *data)
 {
+    NODE_USE_QUEUE(node, result, cb, data, myco_login_async(node, credential, cb, data));
     struct login_post *login = myco_alloc(sizeof *login);
     *login = (struct login_post){.post.run = run_login, .cb = cb, .data = data};
     login->credential_size = credential.size < sizeof login->credential ? credential.size : 0;
@@ -204,6 +205,7 @@ static void run_access_change(struct myco *node, struct node_post *post, bool cl
 int myco_access_update_async(
     struct myco *node, const struct myco_access_change *user_change, myco_result_cb cb, void *data)
 {
+    NODE_USE_QUEUE(node, result, cb, data, myco_access_update_async(node, user_change, cb, data));
     struct myco_access_change requested;
     int rc = NODE_COPY_OPTIONS(requested, myco_access_change, user_change, myco_thread_err());
     if (rc) return rc;
@@ -249,4 +251,17 @@ uint64_t myco_access_version(struct myco *node)
 {
     uint64_t version = 0;
     return node_call(node, get_access_version, &version) == 0 ? version : 0;
+}
+
+static void begin_access_version(struct myco *node, struct node_request *base)
+{
+    base->cb(
+        &(struct myco_result){.message = "", .version = myco_access_version(node)}, base->data);
+}
+
+int myco_access_version_async(struct myco *node, myco_result_cb cb, void *data)
+{
+    struct node_request *request = myco_alloc(sizeof *request);
+    *request = (struct node_request){.begin = begin_access_version, .cb = cb, .data = data};
+    return node_request(node, request);
 }

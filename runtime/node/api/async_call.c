@@ -27,21 +27,34 @@ void node_ignore_result(const struct myco_result *result, void *data)
     (void)result, (void)data;
 }
 
-int node_request(struct myco *node, struct node_request *request)
+static int post_request(struct myco *node, struct node_request *request)
 {
-    if (!request->cb) request->cb = node_ignore_result;
     request->post.run = begin_request_on_loop;
-    if (request->cb == node_waiter_wake) request->post.is_unordered = true;
     int rc = request->works_if_stopped ? node_post(node, &request->post)
                                        : node_post_operation(node, &request->post);
     if (rc) node_request_free(request);
     return rc;
 }
 
+int node_request(struct myco *node, struct node_request *request)
+{
+    if (!request->cb) request->cb = node_ignore_result;
+    if (request->cb == node_waiter_wake) request->post.is_unordered = true;
+    struct myco_callback_queue *queue = node_thread_queue(node);
+    if (!queue || request->cb == node_waiter_wake || request->cb == node_ignore_result)
+        return post_request(node, request);
+    if (node_queue_check_capacity(queue, myco_thread_err())) {
+        node_request_free(request);
+        return MYCO_EFULL;
+    }
+    struct node_handle *call = node_queue_redirect(queue, node, &request->cb, &request->data);
+    return node_queue_call_submitted(call, post_request(node, request));
+}
+
 #define COUNT_OF(array) (sizeof(array) / sizeof *(array))
 
-int node_submit_copy(struct myco *node, struct node_request *request, size_t size,
-    const struct node_borrowed_fields *borrowed)
+void *node_copy_with_fields(
+    void *original, size_t size, const struct node_borrowed_fields *borrowed)
 {
     const char **const *strings = borrowed->strings;
     struct myco_slice *const *slices = borrowed->slices;
@@ -50,17 +63,25 @@ int node_submit_copy(struct myco *node, struct node_request *request, size_t siz
         total_size += *strings[i] ? strlen(*strings[i]) + 1 : 0;
     for (size_t i = 0; i < COUNT_OF(borrowed->slices) && slices[i]; i++)
         total_size += slices[i]->size;
-    struct node_request *copy = myco_try_alloc(total_size);
-    if (!copy) return MYCO_ENOMEM;
-    char *cursor = (char *)copy + size;
+    char *copy = myco_try_alloc(total_size);
+    if (!copy) return NULL;
+    char *cursor = copy + size;
     for (size_t i = 0; i < COUNT_OF(borrowed->strings) && strings[i]; i++)
         if (*strings[i])
             *strings[i] =
                 myco__bytes_copy(&cursor, myco_bytes(*strings[i], strlen(*strings[i]) + 1)).data;
     for (size_t i = 0; i < COUNT_OF(borrowed->slices) && slices[i]; i++)
         *slices[i] = myco__bytes_copy(&cursor, *slices[i]);
-    if (request->data == request) request->data = copy;
-    return node_request(node, memcpy(copy, request, size));
+    return memcpy(copy, original, size);
+}
+
+int node_submit_copy(struct myco *node, struct node_request *request, size_t size,
+    const struct node_borrowed_fields *borrowed)
+{
+    struct node_request *copy = node_copy_with_fields(request, size, borrowed);
+    if (!copy) return MYCO_ENOMEM;
+    if (request->data == request) copy->data = copy;
+    return node_request(node, copy);
 }
 
 struct timed_request {

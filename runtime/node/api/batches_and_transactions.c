@@ -85,6 +85,9 @@ static int submit_batch(struct myco_septum *septum, const struct myco_change *ch
     bool is_transaction, const struct myco_outbox_item *items, size_t item_count,
     const struct myco_change_options *user_options, myco_results_cb cb, void *data)
 {
+    NODE_USE_QUEUE(septum->node, results, cb, data,
+        submit_batch(
+            septum, changes, count, is_transaction, items, item_count, user_options, cb, data));
     struct myco_change_options options;
     const char *reason;
     int rc = NODE_COPY_OPTIONS(options, myco_change_options, user_options, myco_thread_err());

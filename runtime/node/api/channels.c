@@ -6,18 +6,15 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "base/parse_units.h"
 #include "node/call.h"
 
 #define SUBJECT_SIZE (sizeof "_channel.." + MYCO_STATE_NAME_MAX + 16)
 
 struct myco_channel {
     struct node_handle handle;
-    char name[MYCO_STATE_NAME_MAX + 1];
+    const char *name;
     struct myco_sub *direct_sub, *broadcast_sub;
     struct myco_service *service;
-    myco_channel_cb cb;
-    void *context;
 };
 
 static bool is_valid_channel_name(const char *name)
@@ -27,17 +24,43 @@ static bool is_valid_channel_name(const char *name)
     return name_size > 0 && name_size <= MYCO_STATE_NAME_MAX && !name[name_size];
 }
 
+static void call_host(const struct myco_msg *msg, void *data)
+{
+    const struct node_handle *handle = data;
+    handle->cb.channel(msg->publisher, msg->data, handle->data);
+}
+
+static void ack_direct_message(const struct node_handle_task *task)
+{
+    myco_sub_ack(((struct myco_channel *)task->handle)->direct_sub, 1);
+}
+
+static void ack_broadcast(const struct node_handle_task *task)
+{
+    myco_sub_ack(((struct myco_channel *)task->handle)->broadcast_sub, 1);
+}
+
+static void receive(struct node_handle *handle, const struct myco_msg *msg,
+    void (*ack)(const struct node_handle_task *task))
+{
+    if (!handle->queue)
+        call_host(msg, handle);
+    else if (!node_queue_message(handle, msg, call_host, handle, ack))
+        MYCO_METRIC_ADD(&handle->node->metrics, DROPPED, 1);
+}
+
 static void on_broadcast(const struct myco_msg *msg, void *data)
 {
-    const struct myco_channel *channel = data;
+    struct myco_channel *channel = data;
     if (msg->publisher != myco_id(channel->handle.node))
-        channel->cb(msg->publisher, msg->data, channel->context);
+        receive(&channel->handle, msg, ack_broadcast);
+    else if (channel->handle.queue)
+        myco_sub_ack(channel->broadcast_sub, 1);
 }
 
 static void on_direct_message(const struct myco_msg *msg, void *data)
 {
-    const struct myco_channel *channel = data;
-    channel->cb(msg->publisher, msg->data, channel->context);
+    receive(data, msg, ack_direct_message);
 }
 
 static void format_channel_subject(
@@ -46,57 +69,54 @@ static void format_channel_subject(
     snprintf(out, SUBJECT_SIZE, "_channel.%s.%016" PRIx64, channel->name, node);
 }
 
-struct channel_join_args {
-    struct myco_channel *channel;
-    struct myco_err err;
-};
-
-static void leave_channel(struct myco_channel *channel)
+static void leave_channel(struct myco *node, struct node_handle *handle)
 {
+    const struct myco_channel *channel = (struct myco_channel *)handle;
+    (void)node;
     myco_withdraw(channel->service);
     myco_unsubscribe(channel->broadcast_sub, NULL, NULL);
     myco_unsubscribe(channel->direct_sub, NULL, NULL);
 }
 
 /* Sets up a channel in one event-loop step, so that no message arrives before it is complete. */
-static int join_channel(struct myco *node, void *arg)
+static int join_channel(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct channel_join_args *args = arg;
-    struct myco_channel *channel = args->channel;
-    struct myco_err *err = &args->err;
+    struct myco_channel *channel = (struct myco_channel *)handle;
+    struct myco_sub_options flow = {.window = handle->queue ? 1 : 0};
     static const struct myco_service_options options = {.size = sizeof options, .tags = "channel"};
     char subject[SUBJECT_SIZE];
     format_channel_subject(channel, myco_id(node), subject);
     int rc =
-        myco_subscribe(node, subject, NULL, on_direct_message, channel, &channel->direct_sub, err);
+        myco_subscribe(node, subject, &flow, on_direct_message, channel, &channel->direct_sub, err);
     format_channel_subject(channel, 0, subject);
     if (!rc)
         rc = myco_subscribe(
-            node, subject, NULL, on_broadcast, channel, &channel->broadcast_sub, err);
+            node, subject, &flow, on_broadcast, channel, &channel->broadcast_sub, err);
     if (!rc) rc = myco_advertise(node, channel->name, &options, &channel->service, err);
-    if (rc) leave_channel(channel);
+    if (rc) leave_channel(node, handle);
     return rc;
 }
 
-int myco_channel_open(struct myco *node, const char *name, myco_channel_cb cb, void *context,
-    struct myco_channel **channel_out, struct myco_err *err)
+int myco_channel_open_async(struct myco *node, const char *name, myco_channel_cb cb, void *context,
+    myco_result_cb ready, void *ready_data, struct myco_channel **channel, struct myco_err *err)
 {
+    static const struct node_handle_type type = {
+        "cannot open channel", join_channel, leave_channel};
     NODE_REQUIRE(name, err);
     NODE_REQUIRE(cb, err);
     if (!is_valid_channel_name(name))
         return myco_err(err, MYCO_EINVAL,
             "channel name '%.80s' must be 1 to 63 letters, digits, '-' or '_'", name);
-    struct myco_channel *channel = myco_alloc(sizeof *channel);
-    myco_text_copy(channel->name, sizeof channel->name, name);
-    channel->cb = cb;
-    channel->context = context;
-    struct channel_join_args args = {.channel = channel};
-    *channel_out = channel;
-    int rc = node_handle_start(&channel->handle, node, join_channel, &args);
-    if (rc == 0) return 0;
-    *channel_out = NULL;
-    return myco_err(err, rc, "cannot open channel %s: %s", name,
-        args.err.code ? args.err.message : node_strerror(node, rc));
+    struct myco_channel initial = {{&type, node, {.channel = cb}, context}, name};
+    struct node_opening opening = {name, ready, ready_data, channel, err};
+    return NODE_OPEN(&initial, &opening, .strings = {&initial.name});
+}
+
+int myco_channel_open(struct myco *node, const char *name, myco_channel_cb cb, void *context,
+    struct myco_channel **channel, struct myco_err *err)
+{
+    return myco_channel_open_async(
+        node, name, cb, context, node_wait_for_start, NULL, channel, err);
 }
 
 int myco_channel_send(struct myco_channel *channel, const uint64_t *nodes, size_t count,
@@ -137,6 +157,8 @@ static void on_sent(const struct myco_result *result, void *data)
 int myco_channel_send_async(struct myco_channel *channel, const uint64_t *nodes, size_t count,
     struct myco_slice data, myco_result_cb cb, void *cb_data)
 {
+    NODE_USE_QUEUE(channel->handle.node, result, cb, cb_data,
+        myco_channel_send_async(channel, nodes, count, data, cb, cb_data));
     char subject[SUBJECT_SIZE];
     size_t send_count = count ? count : 1;
     struct channel_send_state *send = myco_alloc(sizeof *send);
@@ -164,7 +186,10 @@ int myco_channel_nodes_async(struct myco_channel *channel, myco_result_cb cb, vo
 
 void myco_channel_close(struct myco_channel *channel)
 {
-    if (!channel) return;
-    leave_channel(channel);
-    node_handle_free(&channel->handle);
+    node_handle_close(channel, NULL, NULL);
+}
+
+int myco_channel_close_async(struct myco_channel *channel, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(channel, done, data);
 }

@@ -14,18 +14,45 @@ struct myco_consumer {
     struct node_handle handle;
     struct core_consumer *consumer; /* NULL once it is closed. */
     const struct myco_septum *stream;
-};
-
-struct consume_args {
-    struct myco_stream *stream;
     const char *name;
-    const struct myco_consume_options *options;
-    myco_consume_cb cb;
-    void *data;
+    struct myco_consume_options options;
+    unsigned ack_steps_ms[MYCO_GROUP_ACK_TIMEOUT_STEPS_MAX];
     myco_result_cb on_ready;
     void *ready_data;
-    struct myco_consumer *handle;
 };
+
+static void deliver_ready(struct node_handle *handle, void *result)
+{
+    const struct myco_consumer *consumer = (struct myco_consumer *)handle;
+    consumer->on_ready(result, consumer->ready_data);
+}
+
+static void report_ready(const struct myco_result *result, void *data)
+{
+    static const struct node_entry_kind kind = {sizeof *result, deliver_ready, node_copy_result};
+    struct myco_consumer *consumer = data;
+    struct myco_result copy = *result;
+    if (!consumer->on_ready) return;
+    if (consumer->handle.queue && consumer->on_ready != node_waiter_wake)
+        node_queue_push(&consumer->handle, &kind, &copy);
+    else
+        deliver_ready(&consumer->handle, &copy);
+}
+
+static void deliver_record(struct node_handle *handle, void *record)
+{
+    handle->cb.record(record, handle->data);
+}
+
+/* Messages whose timeout expires in the queue are delivered again, so `in_flight` alone would not
+ * bound the queue. Returning a message also stops the consumer from requesting more. */
+static void node_forward_record(const struct myco_stream_record *record, void *consumer)
+{
+    static const struct node_entry_kind kind = {sizeof *record, deliver_record, node_copy_record};
+    struct myco_stream_record copy = *record;
+    if (node_queue_has_backlog(consumer) || !node_queue_push(consumer, &kind, &copy))
+        myco_requeue(consumer, &record->position);
+}
 
 static bool needs_subject_index_feature(const struct myco_consume_options *options)
 {
@@ -34,15 +61,26 @@ static bool needs_subject_index_feature(const struct myco_consume_options *optio
            myco_subject_needs_cluster_feature(myco_str(options->filter));
 }
 
-static int start_consumer(struct myco *node, void *arg)
+static int start_consumer(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct consume_args *args = arg;
-    if (needs_subject_index_feature(args->options) &&
+    struct myco_consumer *consumer = (struct myco_consumer *)handle;
+    (void)err;
+    if (needs_subject_index_feature(&consumer->options) &&
         !myco_state_feature(node->core->state, MYCO_FEATURE_SUBJECT_INDEX))
         return MYCO_EVERSION;
-    args->handle->consumer = core_consumer_open(node->core, args->stream->septum.id, args->name,
-        args->options, args->cb, args->data, args->on_ready, args->ready_data);
+    consumer->options.ack_steps_ms = consumer->ack_steps_ms;
+    consumer->consumer =
+        core_consumer_open(node->core, consumer->stream->id, consumer->name, &consumer->options,
+            NODE_CALLBACK(handle, record), NODE_CALLBACK_DATA(handle), report_ready, consumer);
     return 0;
+}
+
+static void stop_consumer(struct myco *node, struct node_handle *handle)
+{
+    struct myco_consumer *consumer = (struct myco_consumer *)handle;
+    (void)node;
+    core_consumer_close(consumer->consumer);
+    consumer->consumer = NULL;
 }
 
 static int check_consume_options(
@@ -73,6 +111,8 @@ int myco_consume_async(struct myco_stream *stream, const char *name,
     const struct myco_consume_options *user_options, myco_consume_cb cb, void *data,
     myco_result_cb ready, void *ready_data, struct myco_consumer **consumer, struct myco_err *err)
 {
+    static const struct node_handle_type type = {
+        "consume", start_consumer, stop_consumer, report_ready};
     struct myco_consume_options options;
     int rc = myco_copy_options(&options, sizeof options,
         offsetof(struct myco_consume_options, latest_at), user_options, "myco_consume_options",
@@ -80,14 +120,14 @@ int myco_consume_async(struct myco_stream *stream, const char *name,
     if (!rc) rc = check_consume_options(name, &options, err);
     if (!rc) rc = node_check_not_deleted(&stream->septum, err);
     if (rc) return rc;
-    /* Sets `*consumer` before starting, because a callback may use it immediately. */
-    *consumer = myco_alloc(sizeof **consumer);
-    struct consume_args args = {stream, name, &options, cb, data, ready, ready_data, *consumer};
-    args.handle->stream = &stream->septum;
-    rc = node_handle_start(&args.handle->handle, stream->septum.node, start_consumer, &args);
-    if (rc == 0) return 0;
-    *consumer = NULL;
-    return myco_err(err, rc, "consume: %s", node_strerror(stream->septum.node, rc));
+    struct myco_consumer initial = {{&type, stream->septum.node, {.record = cb}, data},
+        .stream = &stream->septum, .name = name, .options = options, .on_ready = ready,
+        .ready_data = ready_data};
+    for (unsigned i = 0; i < options.ack_step_count; i++)
+        initial.ack_steps_ms[i] = options.ack_steps_ms[i];
+    struct node_opening opening = {.out = consumer, .err = err};
+    return NODE_OPEN(&initial, &opening,
+        .strings = {&initial.name, &initial.options.filter, &initial.options.dead_letters});
 }
 
 int myco_consume(struct myco_stream *stream, const char *name,
@@ -210,6 +250,8 @@ int myco_fetch_async(struct myco_consumer *consumer, unsigned count, unsigned wa
 {
     NODE_REQUIRE(cb, myco_thread_err());
     if (node_check_not_deleted(consumer->stream, myco_thread_err())) return MYCO_ECLOSED;
+    NODE_USE_QUEUE(consumer->handle.node, stream_page, cb, data,
+        myco_fetch_async(consumer, count, wait_ms, cb, data));
     struct fetch_request *request = myco_alloc(sizeof *request);
     *request = (struct fetch_request){{.begin = begin_fetch, .cb = fail_fetch, .data = request},
         consumer, count, wait_ms, cb, data};
@@ -221,38 +263,14 @@ struct blocking_fetch {
     struct myco_stream_page *page;
 };
 
-static size_t record_size(const struct myco_stream_record *record)
-{
-    return record->msg.subject.size + record->msg.headers.size + record->msg.data.size +
-           record->key.size + record->id.size;
-}
-
-/* Copies a page into one allocation: the records, followed by all bytes that they point to. */
-static bool copy_page(struct myco_stream_page *to, const struct myco_stream_page *from)
-{
-    size_t total_size = 0;
-    for (size_t i = 0; i < from->count; i++) total_size += record_size(&from->items[i]);
-    struct myco_stream_record *items = myco_try_alloc(from->count * sizeof *items + total_size + 1);
-    if (!items) return false;
-    char *cursor = (char *)&items[from->count];
-    for (size_t i = 0; i < from->count; i++) {
-        items[i] = from->items[i];
-        items[i].msg.subject = myco__bytes_copy(&cursor, from->items[i].msg.subject);
-        items[i].msg.headers = myco__bytes_copy(&cursor, from->items[i].msg.headers);
-        items[i].msg.data = myco__bytes_copy(&cursor, from->items[i].msg.data);
-        items[i].key = myco__bytes_copy(&cursor, from->items[i].key);
-        items[i].id = myco__bytes_copy(&cursor, from->items[i].id);
-    }
-    *to = (struct myco_stream_page){
-        .message = "", .items = items, .count = from->count, .next = from->next};
-    return true;
-}
-
 static void on_page(const struct myco_stream_page *page, void *data)
 {
     struct blocking_fetch *fetch = data;
     struct myco_result result = {.status = page->status, .message = page->message};
-    if (!page->status && !copy_page(fetch->page, page))
+    struct myco_stream_page copy = *page;
+    if (!page->status && node_copy_new(node_copy_stream_page, &copy, 0))
+        *fetch->page = copy;
+    else if (!page->status)
         result = (struct myco_result){MYCO_ENOMEM, "out of memory for the messages"};
     node_waiter_wake(&result, &fetch->call.waiter);
 }
@@ -289,20 +307,12 @@ void myco_stream_page_release(struct myco_stream_page *page)
     memset(page, 0, sizeof *page);
 }
 
-static int close_consumer(struct myco *node, void *arg)
-{
-    struct myco_consumer *consumer = arg;
-    (void)node;
-    core_consumer_close(consumer->consumer);
-    consumer->consumer = NULL;
-    return 0;
-}
-
-/* If the core is already gone, it has released its consumer, and only the handle is freed. */
 void myco_consumer_close(struct myco_consumer *consumer, void (*done)(void *data), void *data)
 {
-    if (!consumer) return;
-    node_call_teardown(consumer->handle.node, close_consumer, consumer);
-    node_handle_free_deferred(&consumer->handle);
-    if (done) done(data);
+    node_handle_close(consumer, done, data);
+}
+
+int myco_consumer_close_async(struct myco_consumer *consumer, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(consumer, done, data);
 }

@@ -2,26 +2,30 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "base/mem.h"
-#include "base/parse_units.h"
 #include "node/api/blocking.h"
 
 struct myco_election {
     struct node_handle handle;
+    const char *name;
+    struct myco_campaign_options options;
+    bool has_options;
     struct myco_campaign *campaign;
-    char name[MYCO_STATE_NAME_MAX + 1];
-    const struct myco_campaign_options *options; /* Borrowed until the call returns */
-    myco_election_cb cb;
-    void *data;
 };
 
-static int start_campaign(struct myco *node, void *arg)
+static int start_campaign(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_election *election = arg;
-    election->campaign = myco_core_campaign_with_options(
-        node->core, election->name, election->options, election->cb, election->data);
-    election->options = NULL;
+    struct myco_election *election = (struct myco_election *)handle;
+    (void)err;
+    election->campaign = myco_core_campaign_with_options(node->core, election->name,
+        election->has_options ? &election->options : NULL, NODE_CALLBACK(handle, election),
+        NODE_CALLBACK_DATA(handle));
     return 0;
+}
+
+static void stop_campaign(struct myco *node, struct node_handle *handle)
+{
+    (void)node;
+    myco_core_resign(((struct myco_election *)handle)->campaign);
 }
 
 int myco_campaign(struct myco *node, const char *name, myco_election_cb cb, void *data,
@@ -43,92 +47,88 @@ static int check_campaign(
     return 0;
 }
 
-int myco_campaign_with(struct myco *node, const char *name,
-    const struct myco_campaign_options *user_options, myco_election_cb cb, void *data,
-    struct myco_election **election_out, struct myco_err *err)
+int myco_campaign_async(struct myco *node, const char *name,
+    const struct myco_campaign_options *options, myco_election_cb cb, void *data,
+    myco_result_cb ready, void *ready_data, struct myco_election **election, struct myco_err *err)
 {
+    static const struct node_handle_type type = {"campaign", start_campaign, stop_campaign};
     NODE_REQUIRE(name, err);
-    struct myco_campaign_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_campaign_options, user_options, err);
-    if (!rc) rc = check_campaign(name, &options, err);
+    struct myco_election initial = {
+        {&type, node, {.election = cb}, data}, name, .has_options = options != NULL};
+    int rc = NODE_COPY_OPTIONS(initial.options, myco_campaign_options, options, err);
+    if (!rc) rc = check_campaign(name, &initial.options, err);
     if (rc) return rc;
-    struct myco_election *election = myco_alloc(sizeof *election);
-    election->options = user_options ? &options : NULL;
-    election->cb = cb;
-    election->data = data;
-    myco_text_copy(election->name, sizeof election->name, name);
-    *election_out = election;
-    rc = node_handle_start(&election->handle, node, start_campaign, election);
-    if (rc == 0) return 0;
-    *election_out = NULL;
-    return myco_err(err, rc, "campaign %s: %s", name, node_strerror(node, rc));
+    struct node_opening opening = {name, ready, ready_data, election, err};
+    return NODE_OPEN(&initial, &opening, .strings = {&initial.name, &initial.options.labels});
 }
 
-static int stop_campaign(struct myco *node, void *arg)
+int myco_campaign_with(struct myco *node, const char *name,
+    const struct myco_campaign_options *options, myco_election_cb cb, void *data,
+    struct myco_election **election, struct myco_err *err)
 {
-    struct myco_election *election = arg;
-    (void)node;
-    myco_core_resign(election->campaign);
-    return 0;
+    return myco_campaign_async(
+        node, name, options, cb, data, node_wait_for_start, NULL, election, err);
 }
 
 void myco_resign(struct myco_election *election, void (*done)(void *data), void *data)
 {
-    if (!election) return;
-    node_call_teardown(election->handle.node, stop_campaign, election);
-    node_handle_free(&election->handle);
-    if (done) done(data);
+    node_handle_close(election, done, data);
+}
+
+int myco_resign_async(struct myco_election *election, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(election, done, data);
 }
 
 struct myco_observer {
     struct node_handle handle;
+    const char *pattern;
     struct myco_core_observer *observer;
-    const char *pattern; /* Valid only during creation */
-    myco_leadership_cb cb;
-    void *data;
 };
 
-static int start_observer(struct myco *node, void *arg)
+static int start_observer(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_observer *observer = arg;
-    observer->observer =
-        myco_core_observe_elections(node->core, observer->pattern, observer->cb, observer->data);
+    struct myco_observer *observer = (struct myco_observer *)handle;
+    (void)err;
+    observer->observer = myco_core_observe_elections(node->core, observer->pattern,
+        NODE_CALLBACK(handle, leadership), NODE_CALLBACK_DATA(handle));
     return 0;
 }
 
-int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, void *data,
-    struct myco_observer **observer_out, struct myco_err *err)
+static void stop_observer(struct myco *node, struct node_handle *handle)
 {
+    (void)node;
+    myco_core_unobserve(((struct myco_observer *)handle)->observer);
+}
+
+int myco_observe_async(struct myco *node, const char *pattern, myco_leadership_cb cb, void *data,
+    myco_result_cb ready, void *ready_data, struct myco_observer **observer, struct myco_err *err)
+{
+    static const struct node_handle_type type = {"observe", start_observer, stop_observer};
     NODE_REQUIRE(cb, err);
     if (!pattern || !myco__state_name_is_valid(pattern))
         return myco_err(err, MYCO_EINVAL,
             "observe: '%.80s' is not an election name, or a prefix followed by *",
             pattern ? pattern : "");
-    struct myco_observer *observer = myco_alloc(sizeof *observer);
-    observer->pattern = pattern;
-    observer->cb = cb;
-    observer->data = data;
-    *observer_out = observer;
-    int rc = node_handle_start(&observer->handle, node, start_observer, observer);
-    if (rc == 0) return 0;
-    *observer_out = NULL;
-    return myco_err(err, rc, "observe %s: %s", pattern, node_strerror(node, rc));
+    struct myco_observer initial = {{&type, node, {.leadership = cb}, data}, pattern};
+    struct node_opening opening = {pattern, ready, ready_data, observer, err};
+    return NODE_OPEN(&initial, &opening, .strings = {&initial.pattern});
 }
 
-static int stop_observer(struct myco *node, void *arg)
+int myco_observe(struct myco *node, const char *pattern, myco_leadership_cb cb, void *data,
+    struct myco_observer **observer, struct myco_err *err)
 {
-    struct myco_observer *observer = arg;
-    (void)node;
-    myco_core_unobserve(observer->observer);
-    return 0;
+    return myco_observe_async(node, pattern, cb, data, node_wait_for_start, NULL, observer, err);
 }
 
 void myco_unobserve(struct myco_observer *observer, void (*done)(void *data), void *data)
 {
-    if (!observer) return;
-    node_call_teardown(observer->handle.node, stop_observer, observer);
-    node_handle_free(&observer->handle);
-    if (done) done(data);
+    node_handle_close(observer, done, data);
+}
+
+int myco_unobserve_async(struct myco_observer *observer, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(observer, done, data);
 }
 
 struct transfer_request {

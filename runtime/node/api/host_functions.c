@@ -10,6 +10,7 @@ struct myco_reply {
 };
 
 struct expose_args {
+    struct node_request base; /* Only for the asynchronous form */
     const char *name;
     myco_function_cb cb;
     void *data;
@@ -36,13 +37,36 @@ static int register_function(struct myco *node, void *arg)
     return 0;
 }
 
-int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *data)
+static int check_function(const char *name, myco_function_cb cb)
 {
-    NODE_REQUIRE(cb, myco_thread_err());
-    struct expose_args args = {name, cb, data};
+    if (!cb) return node_fail(MYCO_EINVAL, "cannot expose the function: 'cb' must not be NULL");
     if (!name || !*name || strlen(name) >= sizeof((struct node_host_function *)0)->name)
         return node_fail(MYCO_EINVAL, "a function name must be 1 to 63 bytes long");
-    return node_call(node, register_function, &args);
+    return 0;
+}
+
+int myco_expose(struct myco *node, const char *name, myco_function_cb cb, void *data)
+{
+    int rc = check_function(name, cb);
+    return rc ? rc
+              : node_call(node, register_function,
+                    &(struct expose_args){.name = name, .cb = cb, .data = data});
+}
+
+static void begin_expose(struct myco *node, struct node_request *base)
+{
+    int rc = register_function(node, base);
+    base->cb(&(struct myco_result){rc, rc ? "the node already has 1,024 host functions" : ""},
+        base->data);
+}
+
+int myco_expose_async(struct myco *node, const char *name, myco_function_cb cb, void *data,
+    myco_result_cb done, void *done_data)
+{
+    struct expose_args args = {
+        {.begin = begin_expose, .cb = done, .data = done_data}, name, cb, data};
+    int rc = check_function(name, cb);
+    return rc ? rc : NODE_SUBMIT(node, &args, .strings = {&args.name});
 }
 
 int myco_reply_set(struct myco_reply *reply, struct myco_slice msgpack)

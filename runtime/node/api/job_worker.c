@@ -1,7 +1,7 @@
 /* Job workers. If the queue is empty, a request for a job sleeps until a message on `_jobs.QUEUE`
  * announces one. Such a message can be lost, so the request also retries periodically. A timer
  * renews the timeout of a job that was taken until the host finishes it. Only the event loop
- * accesses this state, except for a worker's reference count. */
+ * accesses this state. Each request holds a reference to its worker. */
 #include <stdio.h>
 
 #include "base/mem.h"
@@ -21,7 +21,6 @@ struct myco_worker {
     struct myco_list idle_requests; /* Requests waiting for news of a job, oldest first. */
     struct myco_sub *announcements; /* NULL once the worker has stopped. */
     uint64_t announcement_count;    /* Detects a job announced during an attempt to take one. */
-    unsigned refcount;              /* Atomic. One for the host, and one per request. */
     char queue[QUEUE_NAME_SIZE];
 };
 
@@ -91,7 +90,7 @@ static void on_progress_reported(const struct myco_result *result, void *data)
     struct job_attempt *attempt = data;
     attempt->is_reporting = false;
     if (attempt->is_finished) {
-        node_handle_free(&attempt->handle);
+        node_handle_unref(&attempt->handle);
     } else if (result->status == MYCO_ENOTFOUND || result->status == MYCO_EFENCED) {
         attempt->lost_status = result->status;
         end_attempt(attempt, attempt->lost_status);
@@ -142,6 +141,7 @@ static struct job_attempt *start_attempt(
 }
 
 struct job_progress_arguments {
+    struct node_request base; /* Only for the asynchronous form */
     struct job_attempt *attempt;
     unsigned percent_done;
     const char *note;
@@ -160,11 +160,26 @@ static int set_progress(struct myco *node, void *arg)
 
 int myco_job_progress(const struct myco_job *job, unsigned percent, const char *note)
 {
-    struct job_progress_arguments progress = {attempt_of(job), percent, note};
+    struct job_progress_arguments progress = {
+        .attempt = attempt_of(job), .percent_done = percent, .note = note};
     int rc = node_call(progress.attempt->handle.node, set_progress, &progress);
     if (rc == 0) return 0;
     return node_fail(
         rc, "cannot report the progress of job %s: %s", progress.attempt->id, describe_job_end(rc));
+}
+
+static void begin_progress(struct myco *node, struct node_request *base)
+{
+    int rc = set_progress(node, base);
+    base->cb(&(struct myco_result){rc, rc ? describe_job_end(rc) : ""}, base->data);
+}
+
+int myco_job_progress_async(
+    const struct myco_job *job, unsigned percent, const char *note, myco_result_cb cb, void *data)
+{
+    struct job_progress_arguments progress = {
+        {.begin = begin_progress, .cb = cb, .data = data}, attempt_of(job), percent, note};
+    return NODE_SUBMIT(progress.attempt->handle.node, &progress, .strings = {&progress.note});
 }
 
 struct job_watch_request {
@@ -219,7 +234,7 @@ static void begin_job_end(struct myco *node, struct node_request *base)
     bool has_report_in_flight =
         attempt->is_reporting; /* If set, on_progress_reported() frees the attempt later. */
     myco_core_schedule(node->core, &job_operation, base->cb, base->data);
-    if (!has_report_in_flight) node_handle_free(&attempt->handle);
+    if (!has_report_in_flight) node_handle_unref(&attempt->handle);
 }
 
 int myco_job_finish_async(const struct myco_job *job, enum myco_job_outcome outcome,
@@ -247,16 +262,10 @@ int myco_job_finish(const struct myco_job *job, enum myco_job_outcome outcome, c
     return node_waiter_wait(&waiter, rc, "cannot finish the job");
 }
 
-static void unref_worker(struct myco_worker *worker)
-{
-    if (__atomic_sub_fetch(&worker->refcount, 1, __ATOMIC_ACQ_REL) == 0)
-        node_handle_free(&worker->handle);
-}
-
 static void complete_request(
     struct job_take_request *request, const struct myco_job *job, int status, const char *message)
 {
-    unref_worker(request->worker);
+    node_handle_unref(&request->worker->handle);
     request->cb(job, status, message, request->data);
     myco_free(request);
 }
@@ -351,16 +360,18 @@ static int post_request(struct job_take_request *request, struct myco_worker *wo
 {
     *request = (struct job_take_request){
         .post.run = begin_request, .worker = worker, .wait_ms = wait_ms, .cb = cb, .data = data};
-    __atomic_add_fetch(&worker->refcount, 1, __ATOMIC_RELAXED);
+    node_handle_ref(&worker->handle);
     int rc = node_post_operation(worker->handle.node, &request->post);
     if (rc == 0) return 0;
-    unref_worker(worker);
+    node_handle_unref(&worker->handle);
     myco_free(request);
     return rc;
 }
 
 int myco_worker_next_async(struct myco_worker *worker, unsigned wait_ms, myco_job_cb cb, void *data)
 {
+    NODE_USE_QUEUE(
+        worker->handle.node, job, cb, data, myco_worker_next_async(worker, wait_ms, cb, data));
     NODE_REQUIRE(cb, myco_thread_err());
     return post_request(myco_alloc(sizeof(struct job_take_request)), worker, wait_ms, cb, data);
 }
@@ -439,65 +450,74 @@ static void on_announcement(const struct myco_msg *msg, void *data)
     }
 }
 
-static int start_worker(struct myco *node, void *arg)
+static int start_worker(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_worker *worker = arg;
+    struct myco_worker *worker = (struct myco_worker *)handle;
     char subject[sizeof "_jobs." + QUEUE_NAME_SIZE];
     if (node->is_closing) return MYCO_ECLOSED;
     snprintf(subject, sizeof subject, "_jobs.%s", worker->queue);
     int rc =
-        myco_subscribe(node, subject, NULL, on_announcement, worker, &worker->announcements, NULL);
+        myco_subscribe(node, subject, NULL, on_announcement, worker, &worker->announcements, err);
+    myco_list_init(&worker->idle_requests);
     if (rc == 0) myco_list_append(&node->workers, &worker->link);
     return rc;
 }
 
-int myco_worker_open(
-    struct myco *node, const char *queue, struct myco_worker **worker_out, struct myco_err *err)
+static void stop_worker(struct myco *node, struct node_handle *handle)
 {
-    NODE_REQUIRE(queue, err);
-    int rc = core_schedule_check(
-        &(struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = queue}, err);
-    if (rc) return rc;
-    struct myco_worker *worker = myco_alloc(sizeof *worker);
-    worker->refcount = 1;
-    myco_list_init(&worker->idle_requests);
-    myco_text_copy(worker->queue, sizeof worker->queue, queue);
-    rc = node_handle_start(&worker->handle, node, start_worker, worker);
-    *worker_out = rc ? NULL : worker;
-    return rc ? myco_err(err, rc, "cannot start a worker for queue %s: %s", queue,
-                    node_strerror(node, rc))
-              : 0;
-}
-
-static int stop_worker(struct myco *node, void *arg)
-{
-    struct myco_worker *worker = arg;
+    struct myco_worker *worker = (struct myco_worker *)handle;
     (void)node;
     myco_unsubscribe(worker->announcements, NULL, NULL);
     worker->announcements = NULL;
     myco_list_remove(&worker->link);
-    __atomic_add_fetch(&worker->refcount, 1, __ATOMIC_RELAXED); /* A callback may free it. */
     while (!myco_list_empty(&worker->idle_requests)) wake_idle_take_request(worker);
-    unref_worker(worker);
-    return 0;
+}
+
+int myco_worker_open_async(struct myco *node, const char *queue, myco_result_cb ready,
+    void *ready_data, struct myco_worker **worker, struct myco_err *err)
+{
+    static const struct node_handle_type type = {
+        "cannot start a worker for queue", start_worker, stop_worker};
+    NODE_REQUIRE(queue, err);
+    int rc = core_schedule_check(
+        &(struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = queue}, err);
+    if (rc) return rc;
+    struct myco_worker initial = {{&type, node}};
+    myco_text_copy(initial.queue, sizeof initial.queue, queue);
+    struct node_opening opening = {queue, ready, ready_data, worker, err};
+    return NODE_OPEN(&initial, &opening, .strings = {NULL});
+}
+
+int myco_worker_open(
+    struct myco *node, const char *queue, struct myco_worker **worker, struct myco_err *err)
+{
+    return myco_worker_open_async(node, queue, node_wait_for_start, NULL, worker, err);
+}
+
+static void run_stop(const struct node_handle_task *task)
+{
+    stop_worker(task->handle->node, task->handle);
 }
 
 void myco_worker_stop(struct myco_worker *worker)
 {
-    node_call_teardown(worker->handle.node, stop_worker, worker);
+    node_handle_run((struct node_handle_task){&worker->handle, run_stop});
 }
 
 void myco_worker_close(struct myco_worker *worker)
 {
-    if (!worker) return;
-    myco_worker_stop(worker);
-    unref_worker(worker);
+    node_handle_close(worker, NULL, NULL);
+}
+
+int myco_worker_close_async(struct myco_worker *worker, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(worker, done, data);
 }
 
 void node_workers_stop(struct myco *node)
 {
     while (!myco_list_empty(&node->workers))
-        stop_worker(node, MYCO_CONTAINER(node->workers.next, struct myco_worker, link));
+        stop_worker(node, &MYCO_CONTAINER(node->workers.next, struct myco_worker, link)->handle);
     while (!myco_list_empty(&node->job_attempts))
         end_attempt(
             MYCO_CONTAINER(node->job_attempts.next, struct job_attempt, link), MYCO_ECLOSED);

@@ -8,16 +8,18 @@
 
 struct myco_lock {
     struct node_handle handle;
-    struct myco_core_lock *lock; /* Used only on the loop */
-    enum myco_lock_kind kind;
+    const char *name;
     struct myco_lock_options options;
-    char name[MYCO_STATE_NAME_MAX + 1], fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
+    struct node_waiter *waiter;  /* The thread that is blocked in myco_lock(), or NULL */
+    struct myco_core_lock *lock; /* Used only on the loop */
+    char fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
     uint64_t epoch;
-    myco_lock_cb cb;
-    void *data;
-    struct node_waiter *waiter; /* The thread that is blocked in myco_lock(), or NULL */
-    struct node_post post; /* The event-loop task that acquires the lock and later releases it */
 };
+
+static struct myco_lock *lock_of(struct node_handle *handle)
+{
+    return (struct myco_lock *)handle;
+}
 
 static void on_lock_state(const struct myco_lock_state *state, void *data)
 {
@@ -31,16 +33,32 @@ static void on_lock_state(const struct myco_lock_state *state, void *data)
     if (waiter)
         node_waiter_wake(
             &(struct myco_result){.status = state->status, .message = state->message}, waiter);
-    else if (lock->cb)
-        lock->cb(state, lock->data);
+    else if (lock->handle.cb.lock && !node_handle_is_closed(&lock->handle))
+        NODE_CALLBACK(&lock->handle, lock)(state, NODE_CALLBACK_DATA(&lock->handle));
 }
 
-static int start_lock(struct myco *node, void *arg)
+/* If the node closes later, core_locks_close() ends the wait. */
+static int start_lock(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_lock *lock = arg;
-    lock->lock = myco_core_lock(node->core, lock->kind, lock->name, lock->options.permits,
+    struct myco_lock *lock = lock_of(handle);
+    (void)err;
+    lock->lock = myco_core_lock(node->core, MYCO_LOCK_LOCK, lock->name, lock->options.permits,
         lock->options.at_once, lock->options.wait_ms, on_lock_state, lock);
     return 0;
+}
+
+static void on_start_failed(const struct myco_result *result, void *data)
+{
+    struct myco_lock *lock = data;
+    struct myco_lock_state state = {
+        lock->name, .fence.name = "", .status = result->status, .message = result->message};
+    on_lock_state(&state, lock);
+}
+
+static void stop_lock(struct myco *node, struct node_handle *handle)
+{
+    (void)node;
+    myco_core_unlock(lock_of(handle)->lock);
 }
 
 static int check_lock_arguments(const char *name, unsigned permits, struct myco_err *err)
@@ -55,62 +73,44 @@ static int check_lock_arguments(const char *name, unsigned permits, struct myco_
     return 0;
 }
 
-static struct myco_lock *new_lock(
-    const char *name, const struct myco_lock_options *options, myco_lock_cb cb, void *data)
+static int open_lock(struct myco *node, const char *name, const struct myco_lock_options *options,
+    myco_lock_cb cb, void *data, struct node_waiter *waiter, struct myco_lock **lock,
+    struct myco_err *err)
 {
-    struct myco_lock *lock = myco_alloc(sizeof *lock);
-    if (options) lock->options = *options;
-    lock->cb = cb;
-    lock->data = data;
-    myco_text_copy(lock->name, sizeof lock->name, name);
-    return lock;
+    static const struct node_handle_type type = {
+        "lock", start_lock, stop_lock, on_start_failed, .is_unordered = true};
+    struct myco_lock initial = {{&type, node, {.lock = cb}, data}, name, .waiter = waiter};
+    if (options) initial.options = *options;
+    int rc = check_lock_arguments(name, initial.options.permits, err);
+    if (rc) return rc;
+    struct node_opening opening = {name, .out = lock, .err = err};
+    return NODE_OPEN(&initial, &opening, .strings = {&initial.name});
 }
 
 int myco_lock_async(struct myco *node, const char *name, const struct myco_lock_options *options,
-    myco_lock_cb cb, void *data, struct myco_lock **lock_out, struct myco_err *err)
+    myco_lock_cb cb, void *data, struct myco_lock **lock, struct myco_err *err)
 {
-    int rc = check_lock_arguments(name, options ? options->permits : 0, err);
-    if (rc) return rc;
-    struct myco_lock *lock = new_lock(name, options, cb, data);
-    *lock_out = lock;
-    rc = node_handle_start(&lock->handle, node, start_lock, lock);
-    if (rc == 0) return 0;
-    *lock_out = NULL;
-    return myco_err(err, rc, "lock %s: %s", name, node_strerror(node, rc));
-}
-
-/* Starts to acquire the lock. If the node closes later, core_locks_close() ends the wait. */
-static void start_acquire(struct myco *node, struct node_post *post, bool closed)
-{
-    struct myco_lock *lock = MYCO_CONTAINER(post, struct myco_lock, post);
-    if (closed)
-        on_lock_state(
-            &(struct myco_lock_state){.status = MYCO_ECLOSED, .message = "the node is closing"},
-            lock);
-    else
-        start_lock(node, lock);
+    return open_lock(node, name, options, cb, data, NULL, lock, err);
 }
 
 int myco_lock(struct myco *node, const char *name, const struct myco_lock_options *options,
-    myco_lock_cb cb, void *data, struct myco_lock **lock_out, struct myco_err *err)
+    myco_lock_cb cb, void *data, struct myco_lock **lock, struct myco_err *err)
 {
     struct node_waiter waiter;
     struct myco_err lock_err;
     if (node_on_loop(node))
         return myco_err(
             err, MYCO_EBUSY, "myco_lock would block the event-loop thread: use myco_lock_async");
-    int rc = check_lock_arguments(name, options ? options->permits : 0, err);
-    if (rc) return rc;
-    struct myco_lock *lock = *lock_out = new_lock(name, options, cb, data);
-    lock->waiter = &waiter;
-    lock->post =
-        (struct node_post){.run = start_acquire, .runs_while_closing = true, .is_unordered = true};
-    node_handle_register(&lock->handle, node);
     node_waiter_init(&waiter, node, &lock_err, NULL);
-    rc = node_waiter_wait(&waiter, node_post_operation(node, &lock->post), "cannot begin");
+    int rc = open_lock(node, name, options, cb, data, &waiter, lock, err);
+    if (rc) {
+        node_waiter_free(&waiter);
+        return rc;
+    }
+    rc = node_waiter_wait(&waiter, 0, NULL);
     if (rc == 0) return 0;
-    myco_unlock(lock, NULL, NULL);
-    *lock_out = NULL;
+    myco_unlock(*lock, NULL, NULL);
+    *lock = NULL;
     return myco_err(err, rc, "lock %s: %s", name, lock_err.message);
 }
 
@@ -134,58 +134,49 @@ bool myco_lock_held(struct myco_lock *lock, struct myco_fence *fence)
     return node_call(lock->handle.node, query_lock_held, &query) == 0;
 }
 
-static int unlock_on_loop(struct myco *node, void *arg)
+static void report_lock_held(const struct node_handle_task *task)
 {
-    struct myco_lock *lock = arg;
-    (void)node;
-    if (lock->lock) myco_core_unlock(lock->lock);
-    return 0;
+    struct myco_fence fence;
+    int rc = query_lock_held(
+        task->handle->node, &(struct lock_held_query){lock_of(task->handle), &fence});
+    task->cb(&(struct myco_result){rc, rc ? "the lock is not held" : "", myco_str(fence.name),
+                 fence.epoch},
+        task->data);
 }
 
-static void run_unlock(struct myco *node, struct node_post *post, bool closed)
+int myco_lock_held_async(struct myco_lock *lock, myco_result_cb cb, void *data)
 {
-    struct myco_lock *lock = MYCO_CONTAINER(post, struct myco_lock, post);
-    if (!closed) unlock_on_loop(node, lock);
-    node_handle_free(&lock->handle);
+    return node_handle_run((struct node_handle_task){
+        &lock->handle, report_lock_held, .cb = cb ? cb : node_ignore_result, .data = data});
+}
+
+int myco_unlock_async(struct myco_lock *lock, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(lock, done, data);
 }
 
 /* Blocks only if the lock has a callback, so that the callback cannot run after this returns. */
 void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data)
 {
     if (!lock) return;
-    struct myco *node = lock->handle.node;
-    bool must_wait = lock->cb || node_on_loop(node);
-    lock->post = (struct node_post){
-        .run = run_unlock, .runs_while_closing = true, .is_teardown = true, .is_unordered = true};
-    if (must_wait) node_call_teardown(node, unlock_on_loop, lock);
-    if (must_wait || node_post(node, &lock->post)) node_handle_free(&lock->handle);
+    if (lock->handle.cb.lock || node_on_loop(lock->handle.node))
+        node_handle_close(lock, NULL, NULL);
+    else
+        myco_unlock_async(lock, NULL, NULL);
     if (done) done(data);
 }
 
-struct lock_release_arguments {
-    struct myco_lock *lock;
-    unsigned timeout_ms;
-    myco_result_cb cb;
-    void *data;
-};
-
-static int release_on_loop(struct myco *node, void *arg)
+static void release_lock(const struct node_handle_task *task)
 {
-    const struct lock_release_arguments *args = arg;
-    (void)node;
-    core_lock_release(args->lock->lock, args->timeout_ms, args->cb, args->data);
-    return 0;
+    core_lock_release(lock_of(task->handle)->lock, task->number, task->cb, task->data);
 }
 
 int myco_lock_release_async(
     struct myco_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(lock, myco_thread_err());
-    struct lock_release_arguments args = {lock, timeout_ms, cb ? cb : node_ignore_result, data};
-    int rc = node_call_teardown(lock->handle.node, release_on_loop, &args);
-    if (rc) node_fail(rc, "lock %s: %s", lock->name, myco_strerror(rc));
-    node_handle_free(&lock->handle);
-    return rc;
+    return node_handle_close_with(
+        (struct node_handle_task){&lock->handle, release_lock, timeout_ms, cb, data});
 }
 
 int myco_lock_release(struct myco_lock *lock, unsigned timeout_ms, struct myco_err *err)

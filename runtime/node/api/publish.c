@@ -128,6 +128,7 @@ static void run_queued_delivery(struct myco *node, struct node_post *post, bool 
 
 int myco_relay_deliver(struct myco *node, const struct myco_msg *msg, myco_result_cb cb, void *data)
 {
+    NODE_USE_QUEUE(node, result, cb, data, myco_relay_deliver(node, msg, cb, data));
     struct queued_delivery *queued = myco_try_alloc(sizeof *queued + myco_msg_size(msg));
     if (!queued) return node_fail(MYCO_ENOMEM, "out of memory for the message");
     *queued = (struct queued_delivery){
@@ -153,6 +154,9 @@ static int post_message(
 int myco_publish_async(struct myco *node, const char *subject, struct myco_slice data,
     const struct myco_publish_options *user_options, myco_result_cb cb, void *cb_data)
 {
+    if (cb)
+        NODE_USE_QUEUE(node, result, cb, cb_data,
+            myco_publish_async(node, subject, data, user_options, cb, cb_data));
     struct myco_msg msg = {.subject = myco_str(subject), .data = data};
     struct myco_publish_options options;
     struct myco_buf headers = {0};

@@ -12,71 +12,102 @@ struct myco_loader {
     struct core_loader *loader; /* Used only on the loop; NULL once closed */
     struct myco_septum *septum;
     struct myco_loader_options options;
-    myco_load_cb cb;
-    void *data;
-    struct node_post free_post;
 };
+
+/* A callback queue gets a copy of a load, whose `owner` is NULL. The copy stays valid if the node
+ * closes, which frees the original. */
+struct queued_load {
+    struct myco_load load;
+    struct myco_load *original;
+    struct myco *node; /* A reference */
+};
+
+static void copy_key(struct node_copier *copier, void *load)
+{
+    node_copy_slice(copier, &((struct myco_load *)load)->key);
+}
+
+static void deliver_load(struct node_handle *handle, void *load)
+{
+    handle->cb.load(*(struct myco_load **)load, handle->data);
+}
+
+static void discard_load(void *load)
+{
+    myco_load_failed(*(struct myco_load **)load, MYCO_ECLOSED, "the loader is closed");
+}
+
+static void forward_load(struct node_handle *handle, struct myco_load *load)
+{
+    static const struct node_entry_kind kind = {sizeof(void *), deliver_load, NULL, discard_load};
+    struct myco_load copy = {load->key};
+    struct queued_load *queued =
+        node_queue_has_backlog(handle) ? NULL : node_copy_new(copy_key, &copy, sizeof *queued);
+    if (!queued) {
+        myco_load_failed(load, MYCO_EFULL, "the load does not fit in the callback queue");
+        return;
+    }
+    *queued = (struct queued_load){copy, load, handle->node};
+    myco_ref(handle->node);
+    node_queue_push(handle, &kind, &queued);
+}
 
 static void on_load(struct myco_load *load, void *data)
 {
-    struct myco_loader *loader = data;
-    load->owner = loader->handle.node;
-    loader->cb(load, loader->data);
+    struct node_handle *handle = data;
+    load->owner = handle->node;
+    if (handle->queue)
+        forward_load(handle, load);
+    else
+        handle->cb.load(load, handle->data);
 }
 
-static int open_core_loader(struct myco *node, void *arg)
+static int start_loader(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_loader *loader = arg;
+    struct myco_loader *loader = (struct myco_loader *)handle;
+    (void)err;
     node_enable_direct_access(loader->septum);
     loader->loader =
         core_loader_new(node->core, loader->septum->id, &loader->options, on_load, loader);
     return 0;
 }
 
-int myco_loader(struct myco_septum *septum, const struct myco_loader_options *user_options,
-    myco_load_cb cb, void *data, struct myco_loader **loader_out, struct myco_err *err)
+static void stop_loader(struct myco *node, struct node_handle *handle)
 {
-    NODE_REQUIRE(cb, err);
-    struct myco_loader_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_loader_options, user_options, err);
-    if (!rc) rc = node_check_not_deleted(septum, err);
-    if (rc) return rc;
-    struct myco_loader *loader = myco_alloc(sizeof *loader);
-    loader->septum = septum;
-    loader->options = options;
-    loader->cb = cb;
-    loader->data = data;
-    *loader_out = loader;
-    rc = node_handle_start(&loader->handle, septum->node, open_core_loader, loader);
-    if (rc == 0) return 0;
-    *loader_out = NULL;
-    return myco_err(err, rc, "loader of %s: %s", septum->name, node_strerror(septum->node, rc));
-}
-
-static int close_loader(struct myco *node, void *arg)
-{
-    struct myco_loader *loader = arg;
+    struct myco_loader *loader = (struct myco_loader *)handle;
     (void)node;
     core_loader_free(loader->loader);
     loader->loader = NULL;
-    return 0;
 }
 
-static void run_free_loader(struct myco *node, struct node_post *post, bool closed)
+int myco_loader_async(struct myco_septum *septum, const struct myco_loader_options *options,
+    myco_load_cb cb, void *data, myco_result_cb ready, void *ready_data,
+    struct myco_loader **loader, struct myco_err *err)
 {
-    struct myco_loader *loader = MYCO_CONTAINER(post, struct myco_loader, free_post);
-    (void)node;
-    if (!closed) node_handle_free(&loader->handle); /* A closed node frees its handles itself. */
+    static const struct node_handle_type type = {"loader of", start_loader, stop_loader};
+    NODE_REQUIRE(cb, err);
+    struct myco_loader initial = {{&type, septum->node, {.load = cb}, data}, .septum = septum};
+    int rc = NODE_COPY_OPTIONS(initial.options, myco_loader_options, options, err);
+    if (!rc) rc = node_check_not_deleted(septum, err);
+    if (rc) return rc;
+    struct node_opening opening = {septum->name, ready, ready_data, loader, err};
+    return NODE_OPEN(&initial, &opening, .strings = {NULL});
 }
 
-/* Posts the freeing of the handle, so that the calls already posted for it run first. */
+int myco_loader(struct myco_septum *septum, const struct myco_loader_options *options,
+    myco_load_cb cb, void *data, struct myco_loader **loader, struct myco_err *err)
+{
+    return myco_loader_async(septum, options, cb, data, node_wait_for_start, NULL, loader, err);
+}
+
 void myco_loader_close(struct myco_loader *loader, void (*done)(void *data), void *data)
 {
-    if (!loader) return;
-    node_call_teardown(loader->handle.node, close_loader, loader);
-    loader->free_post = (struct node_post){.run = run_free_loader, .runs_while_closing = true};
-    if (node_post(loader->handle.node, &loader->free_post)) node_handle_free(&loader->handle);
-    if (done) done(data);
+    node_handle_close(loader, done, data);
+}
+
+int myco_loader_close_async(struct myco_loader *loader, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(loader, done, data);
 }
 
 struct load_request {
@@ -145,11 +176,21 @@ static void complete_load_on_loop(struct myco *node, struct node_post *post, boo
     myco_free(result);
 }
 
+static struct myco *node_of(struct myco_load *load)
+{
+    return load->owner ? load->owner : ((struct queued_load *)load)->node;
+}
+
 /* Always queues the result, so that a load cannot complete inside the loader's callback. */
 static void post_load_result(struct load_result_post *result)
 {
+    struct myco *node = node_of(result->load);
+    struct queued_load *queued = result->load->owner ? NULL : (struct queued_load *)result->load;
+    if (queued) result->load = queued->original;
     result->post = (struct node_post){.run = complete_load_on_loop, .runs_while_closing = true};
-    if (node_post(result->load->owner, &result->post)) myco_free(result);
+    if (node_post(node, &result->post)) myco_free(result);
+    if (queued) myco_unref(node);
+    myco_free(queued);
 }
 
 void myco_load_failed(struct myco_load *load, int status, const char *message)
@@ -164,7 +205,7 @@ void myco_load_failed(struct myco_load *load, int status, const char *message)
 
 void myco_load_complete(struct myco_load *load, struct myco_slice value, uint64_t ttl_ms)
 {
-    if (value.size > node_value_size_max(load->owner)) {
+    if (value.size > node_value_size_max(node_of(load))) {
         myco_load_failed(load, MYCO_ETOOBIG,
             "the loaded value is larger than the node's limit (option value_size_max)");
         return;

@@ -48,6 +48,8 @@ static int submit_request(struct myco *node, const struct myco_core_request *req
 int myco_request_async(struct myco *node, const char *subject, struct myco_slice request,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    NODE_USE_QUEUE(
+        node, result, cb, data, myco_request_async(node, subject, request, timeout_ms, cb, data));
     NODE_REQUIRE(subject, myco_thread_err());
     struct myco_core_request core_request = {.subject = myco_str(subject),
         .data = request,
@@ -58,10 +60,21 @@ int myco_request_async(struct myco *node, const char *subject, struct myco_slice
     return submit_request(node, &core_request, NULL, 0);
 }
 
+/* Returns the callback that passes the replies of a queued call to `on_reply`. */
+static myco_msg_cb redirect_replies(struct node_handle *call, myco_msg_cb on_reply)
+{
+    call->on_reply = on_reply;
+    return on_reply ? node_forward_reply : NULL;
+}
+
 int myco_gather_async(struct myco *node, const char *subject, struct myco_slice request,
     const struct myco_gather_options *user_options, myco_msg_cb answer, myco_result_cb done,
     void *data)
 {
+    if (!done) done = node_ignore_result;
+    NODE_USE_QUEUE(node, result, done, data,
+        myco_gather_async(
+            node, subject, request, user_options, redirect_replies(data, answer), done, data));
     NODE_REQUIRE(subject, myco_thread_err());
     struct myco_gather_options options;
     int rc = NODE_COPY_OPTIONS(options, myco_gather_options, user_options, myco_thread_err());
@@ -71,7 +84,7 @@ int myco_gather_async(struct myco *node, const char *subject, struct myco_slice 
         .timeout_ms = options.timeout_ms,
         .replies_max = options.answers,
         .on_reply = answer,
-        .on_done = done ? done : node_ignore_result,
+        .on_done = done,
         .cb_data = data};
     return submit_request(node, &core_request, options.headers, options.header_count);
 }

@@ -67,6 +67,8 @@ static void fail_page(const struct myco_result *result, void *data)
 int myco_scan_with_async(struct myco_septum *septum, const struct myco_scan_options *user_options,
     myco_page_cb cb, void *data)
 {
+    NODE_USE_QUEUE(
+        septum->node, page, cb, data, myco_scan_with_async(septum, user_options, cb, data));
     struct myco_scan_options options;
     NODE_REQUIRE(cb, myco_thread_err());
     int rc = NODE_COPY_OPTIONS(options, myco_scan_options, user_options, myco_thread_err());
@@ -94,35 +96,14 @@ struct blocking_scan {
     struct myco_page *page;
 };
 
-/* One allocation holds the items, their TTLs and types, and all bytes that they point to. */
-static bool copy_page(struct myco_page *to, const struct myco_page *from)
-{
-    size_t item_count = from->count, size = from->cursor.size + 1;
-    for (size_t i = 0; i < item_count; i++)
-        size += from->items[i].key.size + from->items[i].value.size;
-    struct myco_scan_item *items =
-        myco_try_alloc(item_count * (sizeof *items + sizeof(uint64_t) + 1) + size);
-    if (!items) return false;
-    char *cursor = (char *)&items[item_count];
-    *to = (struct myco_page){.message = "", .items = items, .count = item_count};
-    to->expires_in_ms =
-        myco__bytes_copy(&cursor, myco_bytes(from->expires_in_ms, item_count * sizeof(uint64_t)))
-            .data;
-    to->types = myco__bytes_copy(&cursor, myco_bytes(from->types, item_count)).data;
-    to->cursor = myco__bytes_copy(&cursor, from->cursor);
-    for (size_t i = 0; i < item_count; i++) {
-        items[i] = from->items[i];
-        items[i].key = myco__bytes_copy(&cursor, from->items[i].key);
-        items[i].value = myco__bytes_copy(&cursor, from->items[i].value);
-    }
-    return true;
-}
-
 static void on_page(const struct myco_page *page, void *data)
 {
     struct blocking_scan *scan = data;
     struct myco_result result = {.status = page->status, .message = page->message};
-    if (!page->status && !copy_page(scan->page, page))
+    struct myco_page copy = *page;
+    if (!page->status && node_copy_new(node_copy_page, &copy, 0))
+        *scan->page = copy;
+    else if (!page->status)
         result = (struct myco_result){.status = MYCO_ENOMEM,
             .message = "out of memory for a page of the scan: use a lower limit"};
     node_waiter_wake(&result, &scan->call.waiter);

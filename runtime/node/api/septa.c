@@ -158,6 +158,8 @@ static int open_async(struct pending_open caller, node_open_fn *open_fn, const c
 int myco_septum_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
     myco_septum_cb cb, void *data)
 {
+    NODE_USE_QUEUE(
+        node, septum, cb, data, myco_septum_async(node, name, spec, timeout_ms, cb, data));
     NODE_REQUIRE(name, myco_thread_err());
     struct pending_open caller = {node, .on_septum = cb, .data = data};
     return open_async(caller, myco_core_septum_open, name, spec, timeout_ms);
@@ -166,6 +168,8 @@ int myco_septum_async(struct myco *node, const char *name, const char *spec, uns
 int myco_stream_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
     myco_stream_cb cb, void *data)
 {
+    NODE_USE_QUEUE(
+        node, stream, cb, data, myco_stream_async(node, name, spec, timeout_ms, cb, data));
     NODE_REQUIRE(name, myco_thread_err());
     struct pending_open caller = {node, .on_stream = cb, .data = data};
     return open_async(caller, myco_core_stream_open, name, spec, timeout_ms);
@@ -283,6 +287,7 @@ int myco_stream_delete(struct myco *node, const char *name, struct myco_err *err
 }
 
 struct shard_of_key_query {
+    struct node_request base; /* Only for the asynchronous form */
     const struct myco_septum *septum;
     struct myco_slice key;
 };
@@ -297,7 +302,24 @@ static int find_shard_of_key(struct myco *node, void *arg)
 
 uint32_t myco_septum_hypha(const struct myco_septum *septum, struct myco_slice key)
 {
-    struct shard_of_key_query query = {septum, key};
+    struct shard_of_key_query query = {.septum = septum, .key = key};
     int index = node_call(septum->node, find_shard_of_key, &query);
     return index > 0 ? (uint32_t)index : 0;
+}
+
+static void begin_find_shard(struct myco *node, struct node_request *base)
+{
+    struct myco_result result = {.message = "", .count = (uint64_t)find_shard_of_key(node, base)};
+    base->cb(&result, base->data);
+}
+
+int myco_septum_hypha_async(
+    const struct myco_septum *septum, struct myco_slice key, myco_result_cb cb, void *data)
+{
+    if (node_check_not_deleted(septum, myco_thread_err())) return MYCO_ECLOSED;
+    if (key.size > MYCO_KEY_SIZE_MAX)
+        return node_fail(MYCO_ETOOBIG, "the key is longer than 64 KiB");
+    struct shard_of_key_query query = {
+        {.begin = begin_find_shard, .cb = cb, .data = data}, septum, key};
+    return NODE_SUBMIT(septum->node, &query, .slices = {&query.key});
 }

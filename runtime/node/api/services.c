@@ -2,120 +2,139 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "base/mem.h"
 #include "core/bus/service_registration.h"
 #include "node/api/blocking.h"
 
 struct myco_service {
     struct node_handle handle;
+    const char *name;
+    struct myco_service_options options;
     struct core_service *service; /* Used only on the loop */
-    const char *name;             /* Like `options`, valid only during creation */
-    const struct myco_service_options *options;
-    bool is_healthy;
 };
 
-static int start_advertising(struct myco *node, void *arg)
+static int start_advertising(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_service *service = arg;
-    service->service = core_service_new(node->core, service->name, service->options);
-    node_handle_register(&service->handle, node);
+    struct myco_service *service = (struct myco_service *)handle;
+    (void)err;
+    service->service = core_service_new(node->core, service->name, &service->options);
     return 0;
 }
 
-int myco_advertise(struct myco *node, const char *name,
-    const struct myco_service_options *user_options, struct myco_service **service_out,
-    struct myco_err *err)
+static void stop_advertising(struct myco *node, struct node_handle *handle)
 {
-    struct myco_service_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_service_options, user_options, err);
-    if (!rc) rc = core_service_check(name, &options, err);
-    if (rc) return rc;
-    struct myco_service *service = myco_alloc(sizeof *service);
-    service->name = name;
-    service->options = &options;
-    rc = node_call(node, start_advertising, service);
-    if (rc) {
-        myco_free(service);
-        return myco_err(err, rc, "service %s: %s", name, myco_strerror(rc));
-    }
-    *service_out = service;
-    return 0;
-}
-
-static int update_health(struct myco *node, void *arg)
-{
-    struct myco_service *service = arg;
     (void)node;
-    core_service_set_healthy(
-        service->service, __atomic_load_n(&service->is_healthy, __ATOMIC_RELAXED));
-    return 0;
+    core_service_free(((struct myco_service *)handle)->service);
+}
+
+int myco_advertise_async(struct myco *node, const char *name,
+    const struct myco_service_options *options, myco_result_cb ready, void *ready_data,
+    struct myco_service **service, struct myco_err *err)
+{
+    static const struct node_handle_type type = {
+        "service", start_advertising, stop_advertising, .works_if_stopped = true};
+    struct myco_service initial = {{&type, node}, name};
+    int rc = NODE_COPY_OPTIONS(initial.options, myco_service_options, options, err);
+    if (!rc) rc = core_service_check(name, &initial.options, err);
+    if (rc) return rc;
+    struct node_opening opening = {name, ready, ready_data, service, err};
+    return NODE_OPEN(&initial, &opening,
+        .strings = {&initial.name, &initial.options.address, &initial.options.version,
+            &initial.options.tags});
+}
+
+int myco_advertise(struct myco *node, const char *name, const struct myco_service_options *options,
+    struct myco_service **service, struct myco_err *err)
+{
+    return myco_advertise_async(node, name, options, node_wait_for_start, NULL, service, err);
+}
+
+static void update_health(const struct node_handle_task *task)
+{
+    core_service_set_healthy(((struct myco_service *)task->handle)->service, task->number);
 }
 
 int myco_service_health(struct myco_service *service, bool healthy)
 {
-    __atomic_store_n(&service->is_healthy, healthy, __ATOMIC_SEQ_CST);
-    return node_call(service->handle.node, update_health, service);
-}
-
-static int withdraw_service(struct myco *node, void *arg)
-{
-    struct myco_service *service = arg;
-    (void)node;
-    core_service_free(service->service);
-    node_handle_free(&service->handle);
-    return 0;
+    return node_handle_run((struct node_handle_task){&service->handle, update_health, healthy});
 }
 
 void myco_withdraw(struct myco_service *service)
 {
-    if (service) node_call_teardown(service->handle.node, withdraw_service, service);
+    node_handle_close(service, NULL, NULL);
+}
+
+int myco_withdraw_async(struct myco_service *service, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(service, done, data);
 }
 
 struct myco_service_watch {
     struct node_handle handle;
+    const char *name, *tag;
     struct core_service_watch *watch; /* Used only on the loop */
-    const char *name, *tag;           /* Valid only during creation */
-    myco_result_cb cb;
-    void *data;
 };
 
-static int start_service_watch(struct myco *node, void *arg)
+static void deliver_instances(struct node_handle *handle, void *result)
 {
-    struct myco_service_watch *watch = arg;
-    watch->watch = core_service_watch(node->core, watch->name, watch->tag, watch->cb, watch->data);
+    handle->cb.result(result, handle->data);
+}
+
+static void forward_instances(const struct myco_result *result, void *handle)
+{
+    static const struct node_entry_kind kind = {
+        sizeof *result, deliver_instances, node_copy_result, .is_state = true};
+    struct myco_result copy = *result;
+    if (!node_queue_push(handle, &kind, &copy))
+        node_queue_push(handle, &kind,
+            &(struct myco_result){MYCO_ENOMEM, "out of memory for the list of instances"});
+}
+
+static int start_service_watch(struct myco *node, struct node_handle *handle, struct myco_err *err)
+{
+    struct myco_service_watch *watch = (struct myco_service_watch *)handle;
+    (void)err;
+    watch->watch = core_service_watch(node->core, watch->name, watch->tag,
+        handle->queue ? forward_instances : handle->cb.result, NODE_CALLBACK_DATA(handle));
     return 0;
 }
 
-int myco_service_watch(struct myco *node, const char *name, const char *tag, myco_result_cb cb,
-    void *data, struct myco_service_watch **watch_out, struct myco_err *err)
+static void stop_service_watch(struct myco *node, struct node_handle *handle)
 {
+    (void)node;
+    core_service_unwatch(((struct myco_service_watch *)handle)->watch);
+}
+
+int myco_service_watch_async(struct myco *node, const char *name, const char *tag,
+    myco_result_cb cb, void *data, myco_result_cb ready, void *ready_data,
+    struct myco_service_watch **watch, struct myco_err *err)
+{
+    static const struct node_handle_type type = {
+        "service watch", start_service_watch, stop_service_watch};
     NODE_REQUIRE(cb, err);
     struct myco_service_watch initial = {
-        .name = name ? name : "", .tag = tag ? tag : "", .cb = cb, .data = data};
+        {&type, node, {.result = cb}, data}, name ? name : "", tag ? tag : ""};
     if (strlen(initial.name) > MYCO_STATE_NAME_MAX || strlen(initial.tag) > CORE_SERVICE_TAGS_MAX)
         return myco_err(err, MYCO_EINVAL, "cannot start the service watch: the %s is too long",
             strlen(initial.name) > MYCO_STATE_NAME_MAX ? "name" : "tag");
-    struct myco_service_watch *watch = myco_alloc(sizeof *watch);
-    *watch = initial;
-    *watch_out = watch;
-    int rc = node_handle_start(&watch->handle, node, start_service_watch, watch);
-    if (rc == 0) return 0;
-    *watch_out = NULL;
-    return myco_err(err, rc, "service watch: %s", node_strerror(node, rc));
+    struct node_opening opening = {NULL, ready, ready_data, watch, err};
+    return NODE_OPEN(&initial, &opening, .strings = {&initial.name, &initial.tag});
 }
 
-static int stop_service_watch(struct myco *node, void *arg)
+int myco_service_watch(struct myco *node, const char *name, const char *tag, myco_result_cb cb,
+    void *data, struct myco_service_watch **watch, struct myco_err *err)
 {
-    struct myco_service_watch *watch = arg;
-    (void)node;
-    core_service_unwatch(watch->watch);
-    node_handle_free(&watch->handle);
-    return 0;
+    return myco_service_watch_async(
+        node, name, tag, cb, data, node_wait_for_start, NULL, watch, err);
 }
 
 void myco_service_unwatch(struct myco_service_watch *watch)
 {
-    if (watch) node_call_teardown(watch->handle.node, stop_service_watch, watch);
+    node_handle_close(watch, NULL, NULL);
+}
+
+int myco_service_unwatch_async(struct myco_service_watch *watch, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(watch, done, data);
 }
 
 struct lookup_request {

@@ -52,6 +52,8 @@ static int submit_query(struct myco_stream *stream, enum core_stream_verb verb,
 int myco_stream_select_async(struct myco_stream *stream, const struct myco_stream_query *query,
     myco_stream_page_cb cb, void *data)
 {
+    NODE_USE_QUEUE(stream->septum.node, stream_page, cb, data,
+        myco_stream_select_async(stream, query, cb, data));
     NODE_REQUIRE(cb, myco_thread_err());
     return submit_query(stream, CORE_VERB_SELECT, query, cb, deliver_error_page, data);
 }

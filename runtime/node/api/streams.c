@@ -222,6 +222,8 @@ static void begin_read(struct myco *node, struct node_request *base)
 int myco_stream_read_async(struct myco_stream *stream, uint32_t partition, enum myco_from from,
     uint64_t at, unsigned count, unsigned wait_ms, myco_stream_page_cb cb, void *data)
 {
+    NODE_USE_QUEUE(stream->septum.node, stream_page, cb, data,
+        myco_stream_read_async(stream, partition, from, at, count, wait_ms, cb, data));
     NODE_REQUIRE(cb, myco_thread_err());
     struct read_request *request = myco_alloc(sizeof *request);
     *request = (struct read_request){{.begin = begin_read, .cb = fail_read, .data = request},
@@ -430,4 +432,26 @@ uint32_t myco_stream_partitions(const struct myco_stream *stream)
     int partition_count =
         node_call(stream->septum.node, count_partitions, (void *)(uintptr_t)stream);
     return partition_count > 0 ? (uint32_t)partition_count : 0;
+}
+
+struct partitions_request {
+    struct node_request base;
+    const struct myco_stream *stream;
+};
+
+static void begin_count_partitions(struct myco *node, struct node_request *base)
+{
+    const struct myco_stream *stream =
+        MYCO_CONTAINER(base, struct partitions_request, base)->stream;
+    (void)node;
+    base->cb(
+        &(struct myco_result){.message = "", .count = myco_stream_partitions(stream)}, base->data);
+}
+
+int myco_stream_partitions_async(const struct myco_stream *stream, myco_result_cb cb, void *data)
+{
+    if (node_check_not_deleted(&stream->septum, myco_thread_err())) return MYCO_ECLOSED;
+    struct partitions_request request = {
+        {.begin = begin_count_partitions, .cb = cb, .data = data}, stream};
+    return NODE_SUBMIT(stream->septum.node, &request, .strings = {NULL});
 }

@@ -1,100 +1,117 @@
 /* The public functions for subscriptions. */
-#include "base/mem.h"
 #include "core/common/publish.h"
 #include "node/call.h"
 #include "stream/pubsub/bus.h"
 
 struct myco_sub {
     struct node_handle handle;
+    const char *subject;
+    struct myco_sub_options options;
     struct myco_bus_sub *bus_sub;
 };
 
-struct subscribe_args {
-    const char *subject;
-    const struct myco_sub_options *options;
-    myco_msg_cb cb;
-    void *data;
-    struct myco_sub *sub;
-    struct myco_err err;
+static void acknowledge(const struct node_handle_task *task)
+{
+    const struct myco_sub *sub = (struct myco_sub *)task->handle;
+    myco_bus_ack(myco_core_bus(sub->handle.node->core), sub->bus_sub, task->number);
+}
+
+struct gap {
+    uint64_t missed;
+    bool ended;
 };
 
-static int start_subscription(struct myco *node, void *arg)
+static void deliver_gap(struct node_handle *handle, void *arguments)
 {
-    struct subscribe_args *args = arg;
-    int rc = core_subject_check(node->core, myco_str(args->subject), &args->err);
+    const struct gap *gap = arguments;
+    ((struct myco_sub *)handle)->options.gap(gap->missed, gap->ended, handle->data);
+}
+
+static void forward_gap(uint64_t missed, bool ended, void *data)
+{
+    static const struct node_entry_kind kind = {sizeof(struct gap), deliver_gap};
+    struct myco_sub *sub = data;
+    if (sub->options.gap) node_queue_push(&sub->handle, &kind, &(struct gap){missed, ended});
+}
+
+/* If the host set no window, the callback queue acknowledges the messages. */
+static void forward_message(const struct myco_msg *msg, void *data)
+{
+    struct myco_sub *sub = data;
+    struct node_handle *handle = &sub->handle;
+    bool has_window = sub->options.window > 0;
+    if (node_queue_message(
+            handle, msg, handle->cb.msg, handle->data, has_window ? NULL : acknowledge))
+        return;
+    MYCO_METRIC_ADD(&handle->node->metrics, DROPPED, 1);
+    forward_gap(1, false, sub);
+    if (has_window) myco_sub_ack(sub, 1);
+}
+
+static int start_subscription(struct myco *node, struct node_handle *handle, struct myco_err *err)
+{
+    struct myco_sub *sub = (struct myco_sub *)handle;
+    struct myco_sub_options options = sub->options;
+    int rc = core_subject_check(node->core, myco_str(sub->subject), err);
     if (rc) return rc;
-    return myco_bus_subscribe_with(myco_core_bus(node->core), myco_str(args->subject),
-        args->options, args->cb, args->data, &args->sub->bus_sub, &args->err);
+    if (handle->queue && options.gap) options.gap = forward_gap;
+    if (handle->queue && !options.window) options.window = 1;
+    return myco_bus_subscribe_with(myco_core_bus(node->core), myco_str(sub->subject), &options,
+        handle->queue ? forward_message : handle->cb.msg, NODE_CALLBACK_DATA(handle), &sub->bus_sub,
+        err);
+}
+
+static void stop_subscription(struct myco *node, struct node_handle *handle)
+{
+    myco_bus_unsubscribe(myco_core_bus(node->core), ((struct myco_sub *)handle)->bus_sub);
+}
+
+int myco_subscribe_async(struct myco *node, const char *subject,
+    const struct myco_subscribe_options *user_options, myco_msg_cb cb, void *data,
+    myco_result_cb ready, void *ready_data, struct myco_sub **sub, struct myco_err *err)
+{
+    static const struct node_handle_type type = {
+        "subscribe", start_subscription, stop_subscription};
+    NODE_REQUIRE(subject, err);
+    NODE_REQUIRE(cb, err);
+    struct myco_subscribe_options options;
+    int rc = NODE_COPY_OPTIONS(options, myco_subscribe_options, user_options, err);
+    if (rc) return rc;
+    struct myco_sub initial = {{&type, node, {.msg = cb}, data}, subject,
+        {options.queue, options.window, options.slow, options.waiting_max, options.gap}};
+    struct node_opening opening = {subject, ready, ready_data, sub, err};
+    return NODE_OPEN(&initial, &opening, .strings = {&initial.subject, &initial.options.queue});
+}
+
+int myco_subscribe_with(struct myco *node, const char *subject,
+    const struct myco_subscribe_options *options, myco_msg_cb cb, void *data, struct myco_sub **sub,
+    struct myco_err *err)
+{
+    return myco_subscribe_async(
+        node, subject, options, cb, data, node_wait_for_start, NULL, sub, err);
 }
 
 int myco_subscribe(struct myco *node, const char *subject, const struct myco_sub_options *options,
     myco_msg_cb cb, void *data, struct myco_sub **sub, struct myco_err *err)
 {
-    NODE_REQUIRE(subject, err);
-    NODE_REQUIRE(cb, err);
-    struct subscribe_args args = {.subject = subject, .options = options, .cb = cb, .data = data};
-    *sub = args.sub = myco_alloc(sizeof **sub);
-    int rc = node_handle_start(&args.sub->handle, node, start_subscription, &args);
-    if (rc == 0) return 0;
-    *sub = NULL;
-    return args.err.code ? myco_err(err, rc, "%s", args.err.message)
-                         : myco_err(err, rc, "subscribe %s: %s", subject, node_strerror(node, rc));
+    struct myco_subscribe_options sized = MYCO_SUBSCRIBE_OPTIONS_INIT;
+    if (options)
+        sized = (struct myco_subscribe_options){sizeof sized, options->queue, options->window,
+            options->slow, options->waiting_max, options->gap};
+    return myco_subscribe_with(node, subject, &sized, cb, data, sub, err);
 }
 
-int myco_subscribe_with(struct myco *node, const char *subject,
-    const struct myco_subscribe_options *user_options, myco_msg_cb cb, void *data,
-    struct myco_sub **sub, struct myco_err *err)
-{
-    struct myco_subscribe_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_subscribe_options, user_options, err);
-    if (rc) return rc;
-    struct myco_sub_options sub_options = {.queue = options.queue,
-        .window = options.window,
-        .slow = options.slow,
-        .waiting_max = options.waiting_max,
-        .gap = options.gap};
-    return myco_subscribe(node, subject, &sub_options, cb, data, sub, err);
-}
-
-static int stop_subscription(struct myco *node, void *arg)
-{
-    struct myco_sub *sub = arg;
-    myco_bus_unsubscribe(myco_core_bus(node->core), sub->bus_sub);
-    return 0;
-}
-
-struct ack_post {
-    struct node_post post;
-    struct myco_sub *sub;
-    unsigned acked_count;
-};
-
-/* Unsubscribes, unless the node is closing and has already done so. The handle is freed later,
- * after the calls that other threads have queued for it have run. */
 void myco_unsubscribe(struct myco_sub *sub, void (*done)(void *data), void *data)
 {
-    if (!sub) return;
-    if (node_call_teardown(sub->handle.node, stop_subscription, sub) == 0) sub->bus_sub = NULL;
-    node_handle_free_deferred(&sub->handle);
-    if (done) done(data);
+    node_handle_close(sub, done, data);
 }
 
-static void run_ack(struct myco *node, struct node_post *post, bool closed)
+int myco_unsubscribe_async(struct myco_sub *sub, myco_result_cb done, void *data)
 {
-    struct ack_post *ack = MYCO_CONTAINER(post, struct ack_post, post);
-    if (!closed && ack->sub->bus_sub)
-        myco_bus_ack(myco_core_bus(node->core), ack->sub->bus_sub, ack->acked_count);
-    myco_free(ack);
+    return node_handle_close_async(sub, done, data);
 }
 
 void myco_sub_ack(struct myco_sub *sub, unsigned count)
 {
-    struct myco *node = sub->handle.node;
-    if (!node_on_loop(node)) {
-        struct ack_post *post = myco_alloc(sizeof *post);
-        *post = (struct ack_post){{.run = run_ack, .runs_while_closing = true}, sub, count};
-        if (node_post(node, &post->post)) myco_free(post);
-    } else if (node->core && sub->bus_sub) {
-        myco_bus_ack(myco_core_bus(node->core), sub->bus_sub, count);
-    }
+    node_handle_run((struct node_handle_task){&sub->handle, acknowledge, count});
 }

@@ -1,6 +1,5 @@
-/* Synchronous calls to the event loop (only the caller blocks), and the lifetime of handles. */
+/* Synchronous calls to the event loop (only the caller blocks). */
 #include "base/assert.h"
-#include "base/mem.h"
 #include "node/call.h"
 #include "platform/thread.h"
 
@@ -61,59 +60,4 @@ int node_check_on_loop(const struct myco *node, const char *function, struct myc
             err, MYCO_EINVAL, "%s() must be called on the node's event-loop thread", function);
     if (!node->core) return myco_err(err, MYCO_ECLOSED, "the node is closing");
     return node_check_not_stopped(node, err);
-}
-
-void node_handle_register(struct node_handle *handle, struct myco *node)
-{
-    handle->node = node;
-    myco_mutex_lock(&node->mutex);
-    myco_list_append(&node->handles, &handle->link);
-    myco_mutex_unlock(&node->mutex);
-}
-
-void node_handle_free(struct node_handle *handle)
-{
-    struct myco *node = handle->node;
-    myco_mutex_lock(&node->mutex);
-    myco_list_remove(&handle->link);
-    myco_mutex_unlock(&node->mutex);
-    myco_free(handle);
-}
-
-int node_handle_start_even_if_stopped(struct node_handle *handle, struct myco *node,
-    int (*start)(struct myco *node, void *arg), void *arg)
-{
-    node_handle_register(handle, node);
-    int rc = node_call(node, start, arg);
-    if (rc) node_handle_free(handle);
-    return rc;
-}
-
-int node_handle_start(struct node_handle *handle, struct myco *node,
-    int (*start)(struct myco *node, void *arg), void *arg)
-{
-    int rc = node_check_not_stopped(node, NULL);
-    if (rc == 0) return node_handle_start_even_if_stopped(handle, node, start, arg);
-    myco_free(handle);
-    return rc;
-}
-
-struct handle_free_request {
-    struct node_post post;
-    struct node_handle *handle;
-};
-
-static void run_free(struct myco *node, struct node_post *post, bool closed)
-{
-    struct handle_free_request *request = MYCO_CONTAINER(post, struct handle_free_request, post);
-    (void)node, (void)closed;
-    node_handle_free(request->handle);
-    myco_free(request);
-}
-
-void node_handle_free_deferred(struct node_handle *handle)
-{
-    struct handle_free_request *request = myco_alloc(sizeof *request);
-    *request = (struct handle_free_request){{.run = run_free, .runs_while_closing = true}, handle};
-    if (node_post(handle->node, &request->post)) myco_free(request); /* Closing frees `handle`. */
 }

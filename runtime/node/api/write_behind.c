@@ -11,51 +11,100 @@ struct myco_write_behind_writer {
     struct node_handle handle;
     struct core_writer *core_writer; /* Used only on the loop */
     struct myco_septum *septum;
-    const char *name; /* `name`, `options` and `err` are valid only during creation. */
-    const struct myco_write_behind_options *options;
-    struct myco_err *err;
-    myco_batch_cb cb;
-    void *data;
+    const char *name;
+    struct myco_write_behind_options options;
 };
+
+/* A callback queue gets a copy of a batch, whose `owner` is NULL. The copy stays valid if the node
+ * closes, which frees the original. */
+struct queued_batch {
+    struct myco_batch batch;
+    struct myco_batch *original;
+    struct myco *node; /* A reference */
+};
+
+static void copy_changes(struct node_copier *copier, void *value)
+{
+    struct myco_batch *batch = value;
+    batch->changes = node_copy_changes(copier, batch->changes, batch->count);
+}
+
+static void deliver_batch(struct node_handle *handle, void *batch)
+{
+    handle->cb.batch(*(struct myco_batch **)batch, handle->data);
+}
+
+static void discard_batch(void *batch)
+{
+    myco_batch_complete(*(struct myco_batch **)batch, MYCO_ECLOSED, "the writer is closed");
+}
+
+static void forward_batch(struct node_handle *handle, struct myco_batch *batch)
+{
+    static const struct node_entry_kind kind = {sizeof(void *), deliver_batch, NULL, discard_batch};
+    struct myco_batch copy = {batch->changes, batch->count, batch->resync};
+    struct queued_batch *queued = node_copy_new(copy_changes, &copy, sizeof *queued);
+    if (!queued) {
+        myco_batch_complete(batch, MYCO_ENOMEM, NULL);
+        return;
+    }
+    *queued = (struct queued_batch){copy, batch, handle->node};
+    myco_ref(handle->node);
+    node_queue_push(handle, &kind, &queued);
+}
 
 static void on_batch(struct myco_batch *batch, void *data)
 {
-    struct myco_write_behind_writer *writer = data;
-    batch->owner = writer->handle.node;
-    writer->cb(batch, writer->data);
+    struct node_handle *handle = data;
+    batch->owner = handle->node;
+    if (handle->queue)
+        forward_batch(handle, batch);
+    else
+        handle->cb.batch(batch, handle->data);
 }
 
-static int open_core_writer(struct myco *node, void *arg)
+static int start_writer(struct myco *node, struct node_handle *handle, struct myco_err *err)
 {
-    struct myco_write_behind_writer *writer = arg;
+    struct myco_write_behind_writer *writer = (struct myco_write_behind_writer *)handle;
     int rc = core_writer_check_prefix(node->core, writer->septum->id, writer->septum->name,
-        writer->name, writer->options->prefix, writer->err);
+        writer->name, writer->options.prefix, err);
     if (rc) return rc;
     writer->core_writer = core_writer_new(node->core, writer->septum->id, writer->septum->name,
-        writer->name, writer->options, on_batch, writer);
+        writer->name, &writer->options, on_batch, writer);
     return 0;
 }
 
-int myco_write_behind(struct myco_septum *septum, const char *name,
-    const struct myco_write_behind_options *user_options, myco_batch_cb cb, void *data,
-    struct myco_write_behind_writer **writer_out, struct myco_err *err)
+static void stop_writer(struct myco *node, struct node_handle *handle)
 {
+    (void)node;
+    core_writer_free(((struct myco_write_behind_writer *)handle)->core_writer);
+}
+
+int myco_write_behind_async(struct myco_septum *septum, const char *name,
+    const struct myco_write_behind_options *options, myco_batch_cb cb, void *data,
+    myco_result_cb ready, void *ready_data, struct myco_write_behind_writer **behind,
+    struct myco_err *err)
+{
+    static const struct node_handle_type type = {"write-behind", start_writer, stop_writer};
     NODE_REQUIRE(name, err);
     NODE_REQUIRE(cb, err);
-    struct myco_write_behind_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_write_behind_options, user_options, err);
-    if (!rc) rc = core_writer_check_options(septum->name, name, &options, err);
+    struct myco_write_behind_writer initial = {
+        {&type, septum->node, {.batch = cb}, data}, .septum = septum, .name = name};
+    int rc = NODE_COPY_OPTIONS(initial.options, myco_write_behind_options, options, err);
+    if (!rc) rc = core_writer_check_options(septum->name, name, &initial.options, err);
     if (!rc) rc = node_check_not_deleted(septum, err);
     if (rc) return rc;
-    struct myco_write_behind_writer *behind = myco_alloc(sizeof *behind);
-    *behind = (struct myco_write_behind_writer){
-        .septum = septum, .name = name, .options = &options, .err = err, .cb = cb, .data = data};
-    *writer_out = behind;
-    rc = node_handle_start(&behind->handle, septum->node, open_core_writer, behind);
-    if (rc == 0) return 0;
-    *writer_out = NULL;
-    if (rc == MYCO_ECONFLICT) return rc;
-    return myco_err(err, rc, "write-behind %s: %s", name, node_strerror(septum->node, rc));
+    struct node_opening opening = {name, ready, ready_data, behind, err};
+    return NODE_OPEN(
+        &initial, &opening, .strings = {&initial.name}, .slices = {&initial.options.prefix});
+}
+
+int myco_write_behind(struct myco_septum *septum, const char *name,
+    const struct myco_write_behind_options *options, myco_batch_cb cb, void *data,
+    struct myco_write_behind_writer **behind, struct myco_err *err)
+{
+    return myco_write_behind_async(
+        septum, name, options, cb, data, node_wait_for_start, NULL, behind, err);
 }
 
 struct flush_call {
@@ -84,21 +133,16 @@ int myco_write_behind_flush(struct myco_septum *septum, struct myco_err *err)
     return NODE_BLOCK(&call, myco_write_behind_flush_async, septum);
 }
 
-static int close_writer(struct myco *node, void *arg)
-{
-    struct myco_write_behind_writer *writer = arg;
-    (void)node;
-    core_writer_free(writer->core_writer);
-    return 0;
-}
-
 void myco_write_behind_close(
     struct myco_write_behind_writer *behind, void (*done)(void *data), void *data)
 {
-    if (!behind) return;
-    node_call_teardown(behind->handle.node, close_writer, behind);
-    node_handle_free(&behind->handle);
-    if (done) done(data);
+    node_handle_close(behind, done, data);
+}
+
+int myco_write_behind_close_async(
+    struct myco_write_behind_writer *behind, myco_result_cb done, void *data)
+{
+    return node_handle_close_async(behind, done, data);
 }
 
 struct batch_result_post {
@@ -120,11 +164,15 @@ static void run_batch_result(struct myco *node, struct node_post *post, bool clo
 /* Always queues the result, so that a batch cannot complete inside the writer's callback. */
 void myco_batch_complete(struct myco_batch *batch, int status, const char *message)
 {
+    struct queued_batch *queued = batch->owner ? NULL : (struct queued_batch *)batch;
+    struct myco *node = queued ? queued->node : batch->owner;
     struct batch_result_post *result = myco_alloc(sizeof *result);
     result->post = (struct node_post){.run = run_batch_result, .runs_while_closing = true};
-    result->batch = batch;
+    result->batch = queued ? queued->original : batch;
     result->status = status;
     myco_text_copy(
         result->message, sizeof result->message, message ? message : myco_strerror(status));
-    if (node_post(batch->owner, &result->post)) myco_free(result);
+    if (node_post(node, &result->post)) myco_free(result);
+    if (queued) myco_unref(node);
+    myco_free(queued);
 }

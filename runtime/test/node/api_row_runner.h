@@ -1,4 +1,4 @@
-/* Runs a row of api_rows.inc with varied arguments, for test_api_contract.c. */
+/* Runs a row of api_rows.inc with varied arguments. */
 #pragma once
 
 #include <signal.h>
@@ -81,15 +81,17 @@ struct row {
     const char *file;
 };
 
-static struct objects live, stale;
+static struct objects live;
 static struct run *last_run;
 static _Thread_local const struct run *calling;
 static unsigned inline_callbacks;
+static void (*on_any_callback)(const struct run *run); /* May be NULL */
 
 /* ── Callbacks ── */
 
 static void notice(struct run *run)
 {
+    if (on_any_callback) on_any_callback(run);
     if (!run || calling != run || run->may_be_inline) return;
     note("%s ran a callback from inside the call", run->row->name);
     __atomic_add_fetch(&inline_callbacks, 1, __ATOMIC_RELAXED);
@@ -232,7 +234,7 @@ static const struct row rows[] = {
 
 static char activity[160];
 
-static void on_crash(int number)
+static inline void on_crash(int number)
 {
     /* NOLINTNEXTLINE(bugprone-signal-handler): it only calls write(). */
     myco_os_file_write(MYCO_OS_STDOUT, activity, strlen(activity));
@@ -322,7 +324,7 @@ static struct run *finish(struct run *run)
     return run;
 }
 
-static struct run *run_row(const struct row *row, struct variant variant)
+static inline struct run *run_row(const struct row *row, struct variant variant)
 {
     struct run *run = new_run(row, variant);
     if (!variant.on_loop)
@@ -334,7 +336,7 @@ static struct run *run_row(const struct row *row, struct variant variant)
 
 /* Returns the status of a variant. If the call fails, also checks its error struct, and err =
  * NULL. */
-static int status_of(const struct row *row, struct variant variant)
+static inline int status_of(const struct row *row, struct variant variant)
 {
     const struct run *run = run_row(row, variant);
     if (run->rc && row->has_status && !run->uses_err)
@@ -349,8 +351,52 @@ static int status_of(const struct row *row, struct variant variant)
     return run->status;
 }
 
-static void expect(const struct row *row, struct variant variant, int status)
+static inline void expect(const struct row *row, struct variant variant, int status)
 {
     is_str(myco_errname(status_of(row, variant)), myco_errname(status), "%s, %s", row->name,
         variant.title);
+}
+
+/* ── The fixture ── */
+
+static void open_data(struct objects *objects, const char *septum, const char *stream)
+{
+    struct myco_err err;
+    struct myco_value value;
+    struct myco_slice key = myco_str("k");
+    objects->septum = kit_septum(live.node, septum, SEPTUM_SPEC);
+    if (myco_put(objects->septum, key, key, NULL, NULL, &err) ||
+        myco_get(objects->septum, key, &value, &err) || /* Enables reads on the calling thread. */
+        myco_loader(objects->septum, NULL, on_load, NULL, &objects->loader, &err) ||
+        myco_stream(live.node, stream, "", &objects->stream, &err) ||
+        myco_consume(objects->stream, "puller", NULL, NULL, NULL, &objects->consumer, &err))
+        bail_out("%s", err.message);
+    myco_value_release(&value);
+}
+
+static void open_fixture(struct myco *node)
+{
+    struct myco_err err;
+    live = (struct objects){node};
+    myco_ref(node);
+    open_data(&live, "live", "live-stream");
+    if (myco_watch(live.septum, EMPTY, EMPTY, on_changes, NULL, &live.watch, &err) ||
+        myco_subscribe(node, "news", NULL, on_message, NULL, &live.sub, &err) ||
+        myco_channel_open(node, "shared", on_channel, NULL, &live.channel, &err) ||
+        myco_advertise(node, "shared", NULL, &live.service, &err) ||
+        myco_lock(node, "shared", NULL, NULL, NULL, &live.lock, &err) ||
+        myco_worker_open(node, "empty", &live.worker, &err))
+        bail_out("%s", err.message);
+}
+
+static inline const char *read_file(const char *name)
+{
+    static char content[1 << 18];
+    char path[512];
+    snprintf(path, sizeof path, "%s/%s", TEST_DIR, name);
+    FILE *file = fopen(path, "r");
+    if (!file) bail_out("cannot read %s", path);
+    content[fread(content, 1, sizeof content - 1, file)] = 0;
+    fclose(file);
+    return content;
 }

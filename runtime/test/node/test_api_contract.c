@@ -12,6 +12,8 @@
 
 /* ── The rules ── */
 
+static struct objects stale;
+
 /* What each row uses. On the event-loop thread, every function may be called, and none blocks. */
 static const struct run *probes[ROW_COUNT];
 
@@ -276,18 +278,6 @@ static void check_close_after_fetch(void)
 
 /* ── Completeness ── */
 
-static const char *read_file(const char *name)
-{
-    static char content[1 << 18];
-    char path[512];
-    snprintf(path, sizeof path, "%s/%s", TEST_DIR, name);
-    FILE *file = fopen(path, "r");
-    if (!file) bail_out("cannot read %s", path);
-    content[fread(content, 1, sizeof content - 1, file)] = 0;
-    fclose(file);
-    return content;
-}
-
 /* The test c/symbols keeps symbols.txt equal to what the library exports. */
 static void check_completeness(void)
 {
@@ -302,43 +292,16 @@ static void check_completeness(void)
         ok(i < ROW_COUNT, "%s has a row in api_rows.inc", name);
     }
     for (size_t i = 0; i < ROW_COUNT; i++) {
+        if (!rows[i].file) continue;
+        const char *source = read_file(rows[i].file);
         snprintf(name, sizeof name, "%s(", rows[i].name);
-        if (rows[i].file)
-            ok(strstr(read_file(rows[i].file), name), "%s calls %s", rows[i].file, rows[i].name);
+        bool is_called = strstr(source, name);
+        snprintf(name, sizeof name, "X(%s,", rows[i].name); /* A row of that file's own table */
+        ok(is_called || strstr(source, name), "%s calls %s", rows[i].file, rows[i].name);
     }
 }
 
-/* ── The fixture ── */
-
-static void open_data(struct objects *objects, const char *septum, const char *stream)
-{
-    struct myco_err err;
-    struct myco_value value;
-    struct myco_slice key = myco_str("k");
-    objects->septum = kit_septum(live.node, septum, SEPTUM_SPEC);
-    if (myco_put(objects->septum, key, key, NULL, NULL, &err) ||
-        myco_get(objects->septum, key, &value, &err) || /* Enables reads on the calling thread. */
-        myco_loader(objects->septum, NULL, on_load, NULL, &objects->loader, &err) ||
-        myco_stream(live.node, stream, "", &objects->stream, &err) ||
-        myco_consume(objects->stream, "puller", NULL, NULL, NULL, &objects->consumer, &err))
-        bail_out("%s", err.message);
-    myco_value_release(&value);
-}
-
-static void open_fixture(struct myco *node)
-{
-    struct myco_err err;
-    live = (struct objects){node};
-    myco_ref(node);
-    open_data(&live, "live", "live-stream");
-    if (myco_watch(live.septum, EMPTY, EMPTY, on_changes, NULL, &live.watch, &err) ||
-        myco_subscribe(node, "news", NULL, on_message, NULL, &live.sub, &err) ||
-        myco_channel_open(node, "shared", on_channel, NULL, &live.channel, &err) ||
-        myco_advertise(node, "shared", NULL, &live.service, &err) ||
-        myco_lock(node, "shared", NULL, NULL, NULL, &live.lock, &err) ||
-        myco_worker_open(node, "empty", &live.worker, &err))
-        bail_out("%s", err.message);
-}
+/* ── Other states ── */
 
 static void check_deletion(void)
 {

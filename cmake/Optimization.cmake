@@ -29,6 +29,15 @@ set(MYCO_SOURCES_RARELY_RUN
   "core/stream/(delete_and_purge|removed_ids|segments\\.|subject_index_build|unsealed_copy)"
   "core/stream/(group_store|hooks|message_ttl|query|trim_and_retention)")
 
+# Every local get uses the thread-local variables of these files. The initial-exec model would be fastest, but dlopen() then
+# fails once glibc's small reserve is used up. TLS descriptors, which ARM64 has by default, cost three more instructions.
+# Before glibc 2.40, a thread's first use of a descriptor can overwrite vector registers, so these files must use none.
+set(MYCO_SOURCES_WITH_FAST_TLS base/value_buffers.c store/table_reclaim.c)
+if(LINUX AND CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
+  include(CheckCompilerFlag)
+  check_compiler_flag(C -mtls-dialect=gnu2 MYCO_HAVE_TLS_DESCRIPTORS)
+endif()
+
 function(myco_optimize)
   list(JOIN MYCO_SOURCES_PER_LOCAL_CALL "|" per_local_call)
   list(JOIN MYCO_SOURCES_PER_OPERATION "|" per_operation)
@@ -46,6 +55,13 @@ function(myco_optimize)
     endforeach()
     if(level STREQUAL "-O2" AND CMAKE_C_COMPILER_ID STREQUAL "GNU") # Padding is 3 % of this code. Loops stay aligned.
       list(APPEND level -fno-align-functions -fno-align-jumps)
+    endif()
+    if(level STREQUAL "-O3" AND LINUX)
+      list(APPEND level -fno-plt)
+    endif()
+    if(MYCO_HAVE_TLS_DESCRIPTORS AND source IN_LIST MYCO_SOURCES_WITH_FAST_TLS)
+      set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS -mtls-dialect=gnu2 -mgeneral-regs-only -fno-lto -fno-plt
+        -DCK_PR_DISABLE_DOUBLE)
     endif()
     # With a section for each function, the shared library can omit those that only the programs call.
     set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS "$<$<CONFIG:Release>:${level}>"

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "http/server.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "platform/uv_errno.h"
 
@@ -59,7 +60,10 @@ static void remove_from_pending_count(struct http_exchange *exchange)
 
 void http_exchange_unref(struct http_exchange *exchange)
 {
-    if (!exchange || atomic_fetch_sub(&exchange->refcount, 1) != 1) return;
+    if (!exchange) return;
+    myco_race_release(exchange);
+    if (atomic_fetch_sub(&exchange->refcount, 1) != 1) return;
+    myco_race_acquire(exchange);
     http_server_add_buffered(exchange->server, -(ptrdiff_t)exchange->charged_body_bytes);
     if (exchange->inbox) {
         remove_from_pending_count(exchange);
@@ -131,7 +135,9 @@ void http_inbox_ref(struct http_inbox *inbox)
 
 void http_inbox_unref(struct http_inbox *inbox)
 {
+    myco_race_release(inbox);
     if (atomic_fetch_sub(&inbox->refcount, 1) != 1) return;
+    myco_race_acquire(inbox);
     myco_os_wakeup_close(&inbox->wakeup);
     myco_mutex_destroy(&inbox->lock);
     http_server_unref(inbox->server);

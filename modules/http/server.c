@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "http/response.h"
 #include "http/server_private.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 
 static myco_mutex open_servers_lock = MYCO_MUTEX_INIT;
@@ -21,7 +22,9 @@ void http_server_ref(struct http_server *server)
 
 void http_server_unref(struct http_server *server)
 {
+    myco_race_release(server);
     if (atomic_fetch_sub(&server->refcount, 1) != 1) return;
+    myco_race_acquire(server);
     myco_mutex_destroy(&server->lock);
     myco_cond_destroy(&server->listener_closed);
     myco_free(server->options);

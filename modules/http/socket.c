@@ -35,7 +35,7 @@ void http_socket_close(struct http_socket *socket)
 {
     if (is_closing(socket)) return;
     myco_list_remove(&socket->deferred_link);
-    uv_close((uv_handle_t *)&socket->tcp, on_handle_closed);
+    myco_os_connection_close(&socket->tcp, on_handle_closed);
     uv_close((uv_handle_t *)&socket->timer, on_handle_closed);
     uv_close((uv_handle_t *)&socket->reset_timer, on_handle_closed);
 }

@@ -48,7 +48,7 @@ void listener_disconnect(struct listener_client *client)
     myco_list_remove(&client->ready);
     myco_map_del(&client->listener->clients_by_id, client->id);
     client->listener->events.closed(client);
-    uv_close((uv_handle_t *)&client->socket, on_closed);
+    myco_os_connection_close(&client->socket, on_closed);
 }
 
 void listener_close_after_flush(struct listener_client *client)

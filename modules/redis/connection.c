@@ -73,7 +73,7 @@ void redis_connection_close(struct redis_connection *connection)
     redis_unsubscribe_all(connection);
     redis_tracking_stop(connection);
     connection->server->connection_count--;
-    uv_close((uv_handle_t *)&connection->socket, on_closed);
+    myco_os_connection_close(&connection->socket, on_closed);
 }
 
 static void on_written(uv_write_t *write, int status)

@@ -35,7 +35,7 @@ static __thread struct {
     struct value_buffer *free_lists[SIZE_CLASS_COUNT];
     size_t size; /* total capacity of the cached buffers */
     bool has_exit_hook;
-} cache __attribute__((tls_model("initial-exec"))); /* must stay small, or dlopen() fails */
+} cache;
 
 static size_t class_capacity(size_t size_class)
 {
@@ -56,19 +56,17 @@ static void on_thread_exit(void *data)
     cache.size = CACHE_SIZE_MAX; /* Look full, so that later exit handlers cache no buffers. */
 }
 
-/* Returns the smallest size class that holds `size` bytes. It loops instead of dividing, so that
+/* Returns the smallest size class for `size` bytes and a NUL. It loops instead of dividing, so that
  * the CPU can predict the branches and continue while `size` is still being loaded from memory. A
  * division made all later work wait for that load, which doubled a get's time in a large table. */
 static size_t find_size_class(size_t size)
 {
-    size_t size_class = 0;
-    while (class_capacity(size_class) < size) {
-        size_class++;
-        __asm__(
-            ""
-            : "+r"(size_class)); /* Stops the compiler from replacing the loop with arithmetic. */
-    }
-    return size_class;
+    size_t capacity = 0;
+    do {
+        capacity += SIZE_CLASS_STEP;
+        __asm__("" : "+r"(capacity)); /* The compiler must not replace the loop with arithmetic. */
+    } while (capacity <= size);
+    return capacity / SIZE_CLASS_STEP - 1;
 }
 
 /* Copies a value too large for the free lists. Not inlined, to keep the fast path's frame small. */
@@ -118,7 +116,7 @@ int myco_value_copy(
 {
     if (bytes.size >= class_capacity(SIZE_CLASS_COUNT - 1))
         return copy_large_value(value, bytes, version, expires_in_ms);
-    size_t size_class = find_size_class(bytes.size + 1);
+    size_t size_class = find_size_class(bytes.size);
     struct value_buffer *buffer = cache.free_lists[size_class];
     if (buffer == NULL) return copy_to_new_buffer(value, bytes, version, expires_in_ms, size_class);
     cache.free_lists[size_class] = buffer->next;

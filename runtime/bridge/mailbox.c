@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "sandbox/msgpack.h"
 
@@ -38,7 +39,7 @@ struct myco__mailbox {
 
 static void unref_mailbox(struct myco__mailbox *mailbox)
 {
-    if (__atomic_sub_fetch(&mailbox->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (!MYCO_DROP_REFERENCE(&mailbox->refcount)) return;
     lua_close(mailbox->scratch_state);
     myco_mutex_destroy(&mailbox->mutex);
     myco_mutex_destroy(&mailbox->scratch_mutex);

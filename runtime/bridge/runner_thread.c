@@ -8,6 +8,7 @@
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
 #include "env/wakeup.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "sandbox/msgpack.h"
 
@@ -29,7 +30,7 @@ struct myco__runner {
 
 static void unref_runner(struct myco__runner *runner)
 {
-    if (__atomic_sub_fetch(&runner->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (!MYCO_DROP_REFERENCE(&runner->refcount)) return;
     myco_unref(runner->options.node);
     myco_free((char *)(uintptr_t)runner->options.lua_path);
     myco_free((char *)(uintptr_t)runner->options.path);

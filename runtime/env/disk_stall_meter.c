@@ -5,6 +5,7 @@
 #include <uv.h>
 
 #include "base/mem.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 
 struct myco_stall_meter {
@@ -31,7 +32,7 @@ struct myco_stall_meter *myco_stall_meter_retain(struct myco_stall_meter *meter)
 
 void myco_stall_meter_release(struct myco_stall_meter *meter)
 {
-    if (__atomic_sub_fetch(&meter->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (!MYCO_DROP_REFERENCE(&meter->refcount)) return;
     myco_mutex_destroy(&meter->lock);
     myco_free(meter);
 }

@@ -19,6 +19,7 @@
 #include "env/quick_clock.h"
 #include "platform/clock.h"
 #include "platform/descriptors.h"
+#include "platform/port.h"
 #include "platform/socket.h"
 #include "platform/uv_errno.h"
 
@@ -158,6 +159,11 @@ static int bind_socket(
     struct sockaddr_storage address;
     if (myco_addr_to_sockaddr(bind, &address) == 0) return UV_EINVAL;
     int result = uv_udp_bind(&self->udp, (const struct sockaddr *)&address, 0);
+    if (result == UV_EADDRINUSE) {
+        myco_os_port_share_released(myco_os_socket_of(&self->udp), bind->port);
+        result = uv_udp_bind(&self->udp, (const struct sockaddr *)&address, 0);
+        myco_os_port_share_released(myco_os_socket_of(&self->udp), 0);
+    }
     if (result < 0) return result;
     result = uv_udp_recv_start(&self->udp, on_alloc, on_receive);
     if (result < 0) return result;
@@ -240,5 +246,6 @@ void myco_uv_env_close(struct myco_uv_env *uv_env, void (*on_closed)(void *data)
     uv_close((uv_handle_t *)&uv_env->timer, on_handle_closed);
     uv_close((uv_handle_t *)&uv_env->idle, on_handle_closed);
     uv_close((uv_handle_t *)&uv_env->check_handle, on_handle_closed);
+    if (uv_env->has_udp) myco_os_port_release_udp(myco_os_socket_of(&uv_env->udp));
     if (has_udp_handle) uv_close((uv_handle_t *)&uv_env->udp, on_handle_closed);
 }

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "platform/file.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "platform/uv_errno.h"
 
@@ -42,7 +43,9 @@ int myco_wakeup_open(struct myco_wakeup *wakeup, uv_loop_t *loop, void (*on_wake
 void myco_wakeup_send(const struct myco_wakeup *wakeup)
 {
     MYCO_DEFER_CANCEL();
+    myco_race_shortcut_begin(); /* Only atomics keep the descriptor open. */
     myco_os_wakeup_signal(&wakeup->flag);
+    myco_race_shortcut_end();
 }
 
 static void on_poll_closed(uv_handle_t *handle)

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "net/net_private.h"
 #include "platform/descriptors.h"
+#include "platform/race_detector.h"
 #include "platform/socket.h"
 #include "wire/feature.h"
 #include "wire/message.h"
@@ -206,6 +207,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
         myco__conn_abort(conn, MYCO_DOWN_RESET);
         return;
     }
+    myco_race_acquire(MYCO_RACE_NODES); /* The peer may be in this process. */
     conn->ticks_since_read = 0;
     MYCO_METRIC_ADD(conn->net->options.metrics, BYTES_IN, (uint64_t)size);
     if (conn->state == MYCO__CONN_LINGERING) return;
@@ -299,7 +301,7 @@ void myco__conn_close(struct myco__conn *conn)
     if (conn->state == MYCO__CONN_CLOSED) return;
     myco__conn_set_state(conn, MYCO__CONN_CLOSED);
     myco_list_remove(&conn->dirty_link);
-    uv_close((uv_handle_t *)&conn->tcp, on_closed);
+    myco_os_connection_close(&conn->tcp, on_closed);
 }
 
 /* Drops the queued data, sends GOODBYE (unless `reason` is 0), and waits for the peer to close. If

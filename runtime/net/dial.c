@@ -6,7 +6,6 @@
 #include "base/descriptors.h"
 #include "base/err.h"
 #include "net/net_private.h"
-#include "platform/descriptors.h"
 #include "platform/socket.h"
 #include "platform/uv_errno.h"
 
@@ -55,7 +54,6 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
             myco_addr_text(&net->options.listen, text), uv_strerror(status));
         return myco_err_wrap(err, myco_err_code(err), "cannot listen for peers");
     }
-    myco_os_close_on_fork(myco_os_socket_of(&net->listener));
     myco_addr_from_sockaddr(bound, &address);
     return 0;
 }

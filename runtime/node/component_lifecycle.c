@@ -19,6 +19,7 @@
 #include "node/store_key_file.h"
 #include "platform/memory.h"
 #include "platform/path.h"
+#include "platform/port.h"
 #include "platform/socket.h"
 #include "platform/text.h"
 #include "platform/thread.h"
@@ -86,7 +87,9 @@ struct port_reservation {
 
 static void release_tcp_port(struct port_reservation *port)
 {
-    if (port->tcp != MYCO_NO_SOCKET) myco_os_socket_close(port->tcp);
+    if (port->tcp == MYCO_NO_SOCKET) return;
+    myco_os_port_release_listener(port->tcp);
+    myco_os_socket_close(port->tcp);
     port->tcp = MYCO_NO_SOCKET;
 }
 

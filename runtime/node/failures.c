@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "node/call.h"
+#include "platform/race_detector.h"
 
 struct failure_record {
     struct myco_list link;
@@ -108,6 +109,7 @@ void node_on_failed(int status, const char *message, void *data)
     struct myco *node = data;
     if (node->failures.has_node_stopped) return;
     myco_err(&node->failures.rejection, MYCO_ECLOSED, "the node has stopped: %s", message);
+    myco_race_release(&node->failures);
     __atomic_store_n(&node->failures.has_node_stopped, true, __ATOMIC_RELEASE);
     node_disable_direct_access(node);
     set_record(node, NULL, status, message);
@@ -121,6 +123,7 @@ void node_on_module_status(const char *module, int status, const char *message, 
 int node_check_not_stopped(const struct myco *node, struct myco_err *err)
 {
     if (!__atomic_load_n(&node->failures.has_node_stopped, __ATOMIC_ACQUIRE)) return 0;
+    myco_race_acquire(&node->failures);
     if (err) *err = node->failures.rejection;
     return MYCO_ECLOSED;
 }

@@ -2,6 +2,7 @@
 #include "node/call.h"
 
 #include "core/client/direct_calls.h"
+#include "platform/race_detector.h"
 
 #define POSTS_PER_ITERATION_MAX 4096
 #define BUSY_TASKS_MIN          4 /* This many tasks in one iteration keep the loop polling */
@@ -23,6 +24,7 @@ static void wake_loop(struct myco *node)
 static void push_post(struct myco *node, struct node_post *post)
 {
     if (!post->is_unordered) __atomic_fetch_add(&node->ordered_posts, 1, __ATOMIC_RELAXED);
+    myco_race_release(MYCO_RACE_NODES);
     struct node_post *head = __atomic_load_n(&node->posts, __ATOMIC_RELAXED);
     do {
         post->next = head;
@@ -65,6 +67,7 @@ static struct node_post *take_posted_tasks(struct myco *node)
 {
     struct node_post *newest = __atomic_exchange_n(&node->posts, NULL, __ATOMIC_ACQUIRE),
                      *oldest = NULL;
+    if (newest) myco_race_acquire(MYCO_RACE_NODES);
     while (newest) { /* Reverses the list, so that posts run in order. */
         struct node_post *next = newest->next;
         newest->next = oldest;

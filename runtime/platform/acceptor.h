@@ -7,6 +7,7 @@
 
 #include <uv.h>
 
+#include "platform/race_detector.h"
 #include "platform/socket.h"
 
 #define MYCO_OS_ACCEPT_RETRY_MS 100
@@ -20,6 +21,15 @@ int myco_os_listen(
 int myco_os_accept(struct myco_os_acceptor *acceptor, uv_tcp_t *client);
 /* Call this just before closing the server's handle. Accepts NULL. */
 void myco_os_acceptor_close(struct myco_os_acceptor *acceptor);
+
+/* Like uv_close(), which a host's ThreadSanitizer would not notice (race_detector.h). */
+static inline void myco_os_connection_close(uv_tcp_t *connection, uv_close_cb on_closed)
+{
+    myco_race_shortcut_begin();
+    myco_race_forget_descriptor(myco_os_socket_of(connection));
+    uv_close((uv_handle_t *)connection, on_closed);
+    myco_race_shortcut_end();
+}
 
 /* The system calls, for Lua, whose handles belong to luv. The second returns UV_EAGAIN if no
  * connection is waiting. On Windows, both return UV_ENOSYS. */

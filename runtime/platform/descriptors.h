@@ -21,6 +21,6 @@ uint64_t myco_os_raise_descriptor_limit(unsigned increase);
  * negative descriptor is ignored, and a closed one need not be unregistered. */
 void myco_os_close_on_fork(intptr_t descriptor);
 
-/* Makes each forked child release those descriptors, restore SIGPIPE (sigpipe.h), and then call
- * `in_child`, which may use only async-signal-safe functions. Call this once. */
+/* Makes each forked child restore SIGPIPE (sigpipe.h), and then call `in_child`, which may use only
+ * async-signal-safe functions. Call this once. */
 void myco_os_handle_forks(void (*in_child)(void));

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <uv.h>
 
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 
 #define THREADS_MAX 32
@@ -21,7 +22,7 @@ static unsigned thread_count; /* Atomic. */
 
 void myco_os_lookup_release(struct myco_os_lookup *lookup)
 {
-    if (lookup && __atomic_sub_fetch(&lookup->refcount, 1, __ATOMIC_ACQ_REL) == 0) free(lookup);
+    if (lookup && MYCO_DROP_REFERENCE(&lookup->refcount)) free(lookup);
 }
 
 static void *run_lookup(void *data)
@@ -29,6 +30,7 @@ static void *run_lookup(void *data)
     struct myco_os_lookup *lookup = data;
     int result =
         myco_os_resolve(lookup->host, lookup->family, lookup->addrs, MYCO_OS_LOOKUP_ADDRESSES_MAX);
+    myco_race_release(lookup);
     __atomic_store_n(&lookup->result, result, __ATOMIC_RELEASE);
     myco_os_lookup_release(lookup);
     __atomic_sub_fetch(&thread_count, 1, __ATOMIC_RELAXED);
@@ -57,5 +59,7 @@ int myco_os_lookup_start(const char *host, int family, struct myco_os_lookup **l
 int myco_os_lookup_poll(const struct myco_os_lookup *lookup, const struct myco_addr **addrs)
 {
     *addrs = lookup->addrs;
-    return __atomic_load_n(&lookup->result, __ATOMIC_ACQUIRE);
+    int result = __atomic_load_n(&lookup->result, __ATOMIC_ACQUIRE);
+    myco_race_acquire(lookup);
+    return result;
 }

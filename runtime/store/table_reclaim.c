@@ -15,6 +15,7 @@
 #include <ck_epoch.h>
 
 #include "base/mem.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "store/btree.h"
 #include "store/table_internal.h"
@@ -71,14 +72,15 @@ struct myco_reclaim_domain {
 };
 
 /* This thread's readers, one per reclamation domain. All other state is inside the domains. */
-static __thread struct myco_table_reader *thread_readers
-    /* The fastest thread-local storage model. This variable is small enough even for dlopen(). */
-    __attribute__((tls_model("initial-exec")));
+static __thread struct myco_table_reader *thread_readers;
 static __thread bool has_exit_hook;
 
 static void reader_release(struct myco_table_reader *reader, unsigned owner)
 {
-    if (__atomic_and_fetch(&reader->owner_flags, ~owner, __ATOMIC_ACQ_REL) == 0) myco_free(reader);
+    myco_race_release(reader);
+    if (__atomic_and_fetch(&reader->owner_flags, ~owner, __ATOMIC_ACQ_REL) != 0) return;
+    myco_race_acquire(reader);
+    myco_free(reader);
 }
 
 static void on_thread_exit(void *data)
@@ -162,6 +164,7 @@ static __attribute__((noinline)) struct myco_table_reader *register_and_enter(
 
 struct myco_table_reader *myco_domain_enter(struct myco_reclaim_domain *domain)
 {
+    myco_race_shortcut_begin();
     struct myco_table_reader *reader = thread_readers;
     while (reader != NULL && __atomic_load_n(&reader->domain, __ATOMIC_RELAXED) != domain) {
         reader = reader->next_in_thread;
@@ -173,6 +176,7 @@ void myco_domain_leave(struct myco_table_reader *reader)
 {
     TSAN_RELEASE(&reader->domain->epoch);
     ck_epoch_end(&reader->epoch_record, NULL);
+    myco_race_shortcut_end();
 }
 
 void **myco_table_reader_user_data(struct myco_table_reader *reader)

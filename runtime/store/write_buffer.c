@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "platform/race_detector.h"
 #include "store/table_lookup.h"
 
 #define SLOT_CLOSED UINT64_C(0)
@@ -104,6 +105,7 @@ int myco_write_buffer_add(
 {
     uint32_t large_size = payload_size_if_large(write);
     uint64_t empty_slot = empty_slot_marker(ticket);
+    myco_race_release(MYCO_RACE_NODES);
     write->number = ticket;
     write->previous = MYCO__LOAD(&buffer->buckets[bucket_index(write->hash)]);
     write->version = MYCO__LOAD(&buffer->first_version) + ticket;
@@ -171,6 +173,7 @@ size_t myco_write_buffer_peek(
 {
     size_t write_count = (size_t)(__atomic_load_n(&buffer->tail, __ATOMIC_SEQ_CST) - buffer->head);
     MYCO_ASSERT(write_count < MYCO_BUFFER_SLOTS);
+    myco_race_acquire(MYCO_RACE_NODES);
     for (size_t i = 0; i < write_count; i++) {
         writes[i] =
             (void *)(uintptr_t)MYCO__LOAD(&buffer->slots[(buffer->head + i) % MYCO_BUFFER_SLOTS]);

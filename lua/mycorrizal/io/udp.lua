@@ -1,10 +1,10 @@
 -- Datagrams: sockets that tasks send on and receive from, multicast included.
 
-local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local udp_port <const> = require "mycorrizal.io.udp_port"
 local uv <const> = require "luv"
 
 local M <const> = {}
@@ -70,7 +70,7 @@ function M.open(options)
   end
   local handle = assert(uv.new_udp())
   local self = setmetatable({ handle = handle, unread = {}, dropped = 0, closed = false }, Socket)
-  local ok, message = handle:bind(address.host, address.port, { reuseaddr = options.shared or false })
+  local ok, message = udp_port.bind(handle, address, { reuseaddr = options.shared or false })
   if ok and (options.group or options.multicast) then ok, message = join_group(handle, options) end
   if ok then
     ok, message = handle:recv_start(function(_, data, from) on_datagram(self, data, from) end)
@@ -79,7 +79,6 @@ function M.open(options)
     self:close()
     return nil, ("cannot open the UDP socket %s: %s"):format(options.bind or "", message), "EIO"
   end
-  core.own(handle:fileno())
   self.address = stream.format_address(handle:getsockname())
   return self
 end
@@ -127,7 +126,7 @@ end
 function Socket:close()
   if self.closed then return end
   self.closed = true
-  if not self.handle:is_closing() then self.handle:close() end
+  udp_port.close(self.handle)
   local waiting = self.waiting
   self.waiting = nil
   if waiting then loop.defer(function() waiting(true) end) end

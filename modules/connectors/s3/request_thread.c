@@ -11,6 +11,7 @@
 #include "curl/uv_client.h"
 #include "env/uv_env.h"
 #include "platform/clock.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "platform/uv_errno.h"
 #include "platform/wakeup.h"
@@ -57,7 +58,7 @@ struct s3_body *s3_body_ref(struct s3_body *body)
 
 void s3_body_unref(struct s3_body *body)
 {
-    if (body == NULL || __atomic_sub_fetch(&body->ref_count, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (body == NULL || !MYCO_DROP_REFERENCE(&body->ref_count)) return;
     myco_buf_free(&body->bytes);
     myco_free(body);
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "platform/race_detector.h"
 #include "platform/text.h"
 #include "platform/thread.h"
 #include "redis/formats/resp.h"
@@ -68,6 +69,7 @@ static void build_index(void)
         for (size_t k = 0; k < sizeof key_rules / sizeof *key_rules; k++)
             if (strcmp(key_rules[k].name, redis_specs[i].name) == 0) key_rule_of[i] = &key_rules[k];
     }
+    myco_race_release(&is_index_built);
     __atomic_store_n(&is_index_built, true, __ATOMIC_RELEASE);
 }
 
@@ -75,6 +77,7 @@ static inline void ensure_command_index(void)
 {
     if (!__atomic_load_n(&is_index_built, __ATOMIC_ACQUIRE))
         myco_call_once(&index_once, build_index);
+    myco_race_acquire(&is_index_built);
 }
 
 bool redis_is_word(struct myco_slice text, const char *word)

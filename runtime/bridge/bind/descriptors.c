@@ -6,6 +6,7 @@
 #include "base/descriptors.h"
 #include "bridge/bind/bind.h"
 #include "platform/acceptor.h"
+#include "platform/port.h"
 #include "platform/resolver.h"
 #include "platform/socket.h"
 
@@ -43,6 +44,26 @@ static int duplicate_socket(lua_State *L)
 static int close_socket(lua_State *L)
 {
     myco_os_socket_close((myco_socket_t)luaL_checkinteger(L, 1));
+    return 0;
+}
+
+/* release_listener(socket), release_udp(socket), share_released_port(socket, port): see port.h. */
+static int release_listener(lua_State *L)
+{
+    myco_os_port_release_listener((myco_socket_t)luaL_checkinteger(L, 1));
+    return 0;
+}
+
+static int release_udp(lua_State *L)
+{
+    myco_os_port_release_udp((myco_socket_t)luaL_optinteger(L, 1, MYCO_NO_SOCKET));
+    return 0;
+}
+
+static int share_released_port(lua_State *L)
+{
+    myco_os_port_share_released(
+        (myco_socket_t)luaL_checkinteger(L, 1), (uint16_t)luaL_checkinteger(L, 2));
     return 0;
 }
 
@@ -129,4 +150,5 @@ const luaL_Reg myco__descriptor_functions[] = {{"own", mark_close_on_fork},
     {"close_socket", close_socket}, {"listen_socket", listen_socket},
     {"accept_socket", accept_socket}, {"admit_descriptor", admit_descriptor},
     {"count_descriptor_shortage", count_descriptor_shortage}, {"name_servers", list_name_servers},
-    {NULL, NULL}};
+    {"release_listener", release_listener}, {"release_udp", release_udp},
+    {"share_released_port", share_released_port}, {NULL, NULL}};

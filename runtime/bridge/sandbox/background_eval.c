@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include "base/mem.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "sandbox/policy_source.h"
 
@@ -22,6 +23,7 @@ static void *evaluation_main(void *data)
     evaluation->status = myco__policy_evaluate(evaluation->kind, evaluation->name,
         myco_buf_as_slice(&evaluation->source), myco_buf_as_slice(&evaluation->input),
         &evaluation->result, NULL, &evaluation->err);
+    myco_race_release(evaluation);
     atomic_store(&evaluation->is_done, true);
     return NULL;
 }
@@ -58,6 +60,7 @@ bool myco__evaluation_is_done(const struct myco__background_eval *evaluation)
 int myco__evaluation_result(
     const struct myco__background_eval *evaluation, struct myco_buf *result, struct myco_err *err)
 {
+    myco_race_acquire(evaluation);
     if (evaluation->status) return myco_err(err, evaluation->status, "%s", evaluation->err.message);
     myco_buf_append(result, &evaluation->result);
     return result->failed

@@ -158,7 +158,9 @@ static enum core_direct_step add(
 {
     const struct core_outcome *outcome = &call->write.outcome;
     struct myco_result result = {.message = ""};
-    if (myco_value_copy(&changed->value, outcome->reply_value, 0, outcome->expires_in_ms))
+    if (call->is_plain) /* It returns no value. */
+        changed->value = (struct myco_value){.data = "", .expires_in_ms = outcome->expires_in_ms};
+    else if (myco_value_copy(&changed->value, outcome->reply_value, 0, outcome->expires_in_ms))
         return CORE_DIRECT_USE_LOOP;
     int rc = fill_slot(call, &result.version);
     if (rc) {

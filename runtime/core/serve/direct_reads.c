@@ -72,7 +72,8 @@ static __attribute__((noinline)) void record_sample(struct core_gates *gates,
 }
 
 /* Increments a counter. If only this thread writes it (`is_exclusive`), skips the atomic add. */
-static inline uint64_t increment_counter(uint64_t *counter, bool is_exclusive)
+static inline __attribute__((always_inline)) uint64_t increment_counter(
+    uint64_t *counter, bool is_exclusive)
 {
     if (!is_exclusive) return __atomic_add_fetch(counter, 1, __ATOMIC_RELAXED);
     uint64_t new_count = LOAD_RELAXED(counter) + 1;
@@ -80,8 +81,9 @@ static inline uint64_t increment_counter(uint64_t *counter, bool is_exclusive)
     return new_count;
 }
 
-static inline void count_call(struct core_gates *gates, const struct core_gate *gate,
-    struct myco_slice key, unsigned thread_index, enum core_call_count kind)
+static inline __attribute__((always_inline)) void count_call(struct core_gates *gates,
+    const struct core_gate *gate, struct myco_slice key, unsigned thread_index,
+    enum core_call_count kind)
 {
     bool owns_counters = thread_index < THREAD_COUNTERS;
     uint64_t *counts = gates->counters[owns_counters ? thread_index : THREAD_COUNTERS].counts;
@@ -96,8 +98,8 @@ void core_gate_count_call(struct core_gates *gates, const struct core_gate *gate
     count_call(gates, gate, key, myco_table_reader_index(reader), kind);
 }
 
-static inline void count_lookup(struct core_gates *gates, const struct core_gate *gate,
-    struct myco_slice key, unsigned thread_index, int status)
+static inline __attribute__((always_inline)) void count_lookup(struct core_gates *gates,
+    const struct core_gate *gate, struct myco_slice key, unsigned thread_index, int status)
 {
     if (status && status != MYCO_ENOTFOUND) return;
     count_call(gates, gate, key, thread_index, status ? CORE_COUNT_MISSES : CORE_COUNT_HITS);

@@ -2,6 +2,7 @@
  * during a callback or a copy, so the event loop never waits for the host. */
 #include "base/mem.h"
 #include "node/call.h"
+#include "platform/race_detector.h"
 #include "platform/wakeup.h"
 
 #define MIB                 ((size_t)1024 * 1024)
@@ -57,7 +58,7 @@ struct myco_callback_queue *node_queue_ref(struct myco_callback_queue *queue)
 
 void node_queue_unref(struct myco_callback_queue *queue)
 {
-    if (!queue || __atomic_sub_fetch(&queue->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (!queue || !MYCO_DROP_REFERENCE(&queue->refcount)) return;
     myco_cond_destroy(&queue->callback_ended);
     myco_mutex_destroy(&queue->mutex);
     myco_free(queue);

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/call.h"
+#include "platform/race_detector.h"
 
 #define SUBJECT_SIZE (sizeof "_channel.." + MYCO_STATE_NAME_MAX + 16)
 
@@ -140,7 +141,9 @@ struct channel_send_state {
 
 static void count_sends_completed(struct channel_send_state *send, size_t count)
 {
+    myco_race_release(send);
     if (__atomic_sub_fetch(&send->pending_count, count, __ATOMIC_ACQ_REL) > 0) return;
+    myco_race_acquire(send);
     struct myco_result result = {send->failure.code, send->failure.message};
     if (send->cb) send->cb(&result, send->data);
     myco_free(send);

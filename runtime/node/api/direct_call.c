@@ -4,6 +4,7 @@
 #include "core/client/direct_calls.h"
 #include "mycorrizal_ffi.h"
 #include "node/call.h"
+#include "platform/race_detector.h"
 #include "platform/thread.h"
 #include "store/table.h"
 
@@ -78,6 +79,7 @@ static bool send_call(struct myco_pending *pending, unsigned timeout_ms)
         pending->conn = myco_call_conn_acquire(node->call_pool, call->peer);
     if (pending->conn) {
         uint64_t tag;
+        myco_race_release(MYCO_RACE_NODES);
         struct myco_buf *request = myco_call_begin_request(pending->conn, &tag);
         core_direct_call_write_request(call, tag, timeout_ms, uv_hrtime(), request);
         if (myco_call_send(pending->conn, call->deadline_ns)) return true;
@@ -172,7 +174,9 @@ static void call_remotely(struct myco_pending *pending, unsigned *timeout_ms,
     struct myco_changed *changed, struct myco_err *err)
 {
     MYCO_DEFER_CANCEL();
+    myco_race_shortcut_begin();
     if (send_call(pending, *timeout_ms)) await_call(pending, UINT64_MAX, false, changed, err);
+    myco_race_shortcut_end();
     if (pending->call.step != CORE_DIRECT_DONE)
         *timeout_ms = core_direct_call_remaining_ms(&pending->call, *timeout_ms, uv_hrtime());
 }
@@ -215,9 +219,12 @@ int myco_change_begin(struct myco_septum *septum, const struct myco_change *chan
     if (!run_local_steps(&begun, septum, change, is_plain_put, changed, err))
         return begun.call.status;
     MYCO_DEFER_CANCEL();
-    if (!send_call(&begun, timeout_ms) ||
-        await_call(&begun, begun.call.started_ns + 2 * WAIT_STEP_NS, false, changed, err))
-        return begun.call.status;
+    myco_race_shortcut_begin();
+    bool has_ended =
+        !send_call(&begun, timeout_ms) ||
+        await_call(&begun, begun.call.started_ns + 2 * WAIT_STEP_NS, false, changed, err);
+    myco_race_shortcut_end();
+    if (has_ended) return begun.call.status;
     *pending = myco_memdup(&begun, sizeof begun);
     return 0;
 }
@@ -226,8 +233,11 @@ int myco_change_wait(
     struct myco_pending **pending, bool cancels, struct myco_changed *changed, struct myco_err *err)
 {
     MYCO_DEFER_CANCEL();
-    if (!await_call(*pending, cancels ? 0 : uv_hrtime() + WAIT_STEP_NS, cancels, changed, err))
-        return 0;
+    myco_race_shortcut_begin();
+    bool has_ended =
+        await_call(*pending, cancels ? 0 : uv_hrtime() + WAIT_STEP_NS, cancels, changed, err);
+    myco_race_shortcut_end();
+    if (!has_ended) return 0;
     int status = (*pending)->call.status;
     myco_free(*pending);
     *pending = NULL;

@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/call.h"
+#include "platform/race_detector.h"
 
 void node_handle_register(struct node_handle *handle, struct myco *node)
 {
@@ -26,7 +27,7 @@ static void free_handle(struct node_handle *handle)
 
 void node_handle_unref(struct node_handle *handle)
 {
-    if (__atomic_sub_fetch(&handle->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (!MYCO_DROP_REFERENCE(&handle->refcount)) return;
     if (handle->node) { /* The handle of the log callback has none. */
         myco_mutex_lock(&handle->node->mutex);
         myco_list_remove(&handle->link);

@@ -5,6 +5,9 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
+#include "platform/descriptors.h"
+#include "platform/port.h"
+
 #define ACCEPTS_PER_ITERATION_MAX 128
 
 struct myco_os_acceptor {
@@ -85,6 +88,7 @@ int myco_os_listen(
     }
     uv_timer_init(server->loop, &acceptor->retry_timer);
     acceptor->poll.data = acceptor->retry_timer.data = *out = acceptor;
+    myco_os_close_on_fork(myco_os_socket_of(server));
     resume(&acceptor->retry_timer);
     return 0;
 }
@@ -92,8 +96,10 @@ int myco_os_listen(
 int myco_os_accept(struct myco_os_acceptor *acceptor, uv_tcp_t *client)
 {
     int rc = uv_tcp_open(client, (int)acceptor->accepted);
-    if (rc == 0) acceptor->accepted = MYCO_NO_SOCKET;
-    return rc;
+    if (rc) return rc;
+    myco_os_close_on_fork(acceptor->accepted);
+    acceptor->accepted = MYCO_NO_SOCKET;
+    return 0;
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -105,6 +111,7 @@ static void on_closed(uv_handle_t *handle)
 void myco_os_acceptor_close(struct myco_os_acceptor *acceptor)
 {
     if (!acceptor) return;
+    myco_os_port_release_listener(myco_os_socket_of(acceptor->server));
     uv_close((uv_handle_t *)&acceptor->poll, on_closed);
     uv_close((uv_handle_t *)&acceptor->retry_timer, on_closed);
 }

@@ -9,7 +9,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "platform/race_detector.h"
 #include "platform/sigpipe.h"
+#include "platform/thread.h"
 
 #define LOOP_FD_COUNT   8     /* An event loop of libuv needs six, and two are spare. */
 #define TRACKED_FDS_MAX 65536 /* Higher descriptors stay open in a forked child. */
@@ -35,7 +37,7 @@ bool myco_os_has_descriptors_for_loop(void)
 {
     int probes[LOOP_FD_COUNT], count = 0;
     while (count < LOOP_FD_COUNT && (probes[count] = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)) >= 0)
-        count++;
+        myco_race_forget_descriptor(probes[count++]);
     bool is_exhausted = count < LOOP_FD_COUNT && errno == EMFILE;
     while (count > 0) close(probes[--count]);
     return !is_exhausted;
@@ -68,16 +70,6 @@ static uint64_t file_identity(int fd)
     return hash << 1 | 1;
 }
 
-void myco_os_close_on_fork(intptr_t descriptor)
-{
-    if (descriptor < 0 || descriptor >= TRACKED_FDS_MAX) return;
-    int fd = (int)descriptor, old_highest = __atomic_load_n(&highest_fd, __ATOMIC_RELAXED);
-    __atomic_store_n(&identities[fd], file_identity(fd), __ATOMIC_RELAXED);
-    while (fd > old_highest && !__atomic_compare_exchange_n(&highest_fd, &old_highest, fd, false,
-                                   __ATOMIC_RELAXED, __ATOMIC_RELAXED))
-        continue;
-}
-
 /* Replaces each registered descriptor with an unconnected socket, so that closing or polling its
  * number is harmless. */
 static void release_descriptors(void)
@@ -94,9 +86,26 @@ static void release_descriptors(void)
     if (placeholder_fd >= 0) close(placeholder_fd);
 }
 
+/* Each module has its own copy of this file, and so needs its own handler. */
+static void register_release(void)
+{
+    pthread_atfork(NULL, NULL, release_descriptors);
+}
+
+void myco_os_close_on_fork(intptr_t descriptor)
+{
+    static myco_once once = MYCO_ONCE_INIT;
+    if (descriptor < 0 || descriptor >= TRACKED_FDS_MAX) return;
+    myco_call_once(&once, register_release);
+    int fd = (int)descriptor, old_highest = __atomic_load_n(&highest_fd, __ATOMIC_RELAXED);
+    __atomic_store_n(&identities[fd], file_identity(fd), __ATOMIC_RELAXED);
+    while (fd > old_highest && !__atomic_compare_exchange_n(&highest_fd, &old_highest, fd, false,
+                                   __ATOMIC_RELAXED, __ATOMIC_RELAXED))
+        continue;
+}
+
 static void on_fork(void)
 {
-    release_descriptors();
     myco_os_sigpipe_unprotect_thread();
     fork_callback();
 }

@@ -9,6 +9,7 @@
 #include "platform/fopen_mode.h"
 #include "platform/path.h"
 #include "platform/posix/file_internal.h"
+#include "platform/race_detector.h"
 
 #if defined(__APPLE__)
 #define st_mtim st_mtimespec
@@ -44,7 +45,9 @@ FILE *myco_os_fopen(const char *path, const char *mode)
 int myco__os_open_at(int dir_fd, const char *path, int flags, int posix_flags)
 {
     mode_t mode = flags & MYCO_OS_PRIVATE ? 0600 : 0640;
-    return myco__os_result(openat(dir_fd, path, to_posix_flags(flags) | posix_flags, mode));
+    int fd = myco__os_result(openat(dir_fd, path, to_posix_flags(flags) | posix_flags, mode));
+    myco_race_forget_descriptor(fd);
+    return fd;
 }
 
 int myco_os_file_open(const char *path, int flags)
@@ -66,7 +69,9 @@ int myco_os_file_open_temporary(int flags)
 
 int myco_os_file_duplicate(int fd)
 {
-    return myco__os_result(fcntl(fd, F_DUPFD_CLOEXEC, 0));
+    int copy = myco__os_result(fcntl(fd, F_DUPFD_CLOEXEC, 0));
+    myco_race_forget_descriptor(copy);
+    return copy;
 }
 
 void myco_os_file_close(int fd)

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "platform/race_detector.h"
 #include "platform/socket_private.h"
 
 void myco__os_sockets_init(void)
@@ -25,6 +26,7 @@ void myco__os_socket_prepare_bind(myco_socket_t socket, int family)
 int myco_os_socket_duplicate(myco_socket_t socket, myco_socket_t *copy)
 {
     *copy = fcntl(socket, F_DUPFD_CLOEXEC, 0);
+    myco_race_forget_descriptor(*copy);
     return *copy < 0 ? -errno : 0;
 }
 

@@ -37,6 +37,7 @@ int myco_os_tree_open(const char *root, struct myco_os_tree **tree)
 
 void myco_os_tree_close(struct myco_os_tree *tree)
 {
+    flock(tree->fd, LOCK_UN); /* A child that has not yet called exec() shares the lock. */
     close(tree->fd);
     free(tree);
 }

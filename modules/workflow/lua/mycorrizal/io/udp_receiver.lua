@@ -1,11 +1,11 @@
 -- Receives UDP datagrams in batches. When the buffer is full, datagrams stay in the kernel, which counts those that it
 -- drops, so every loss can be reported.
 
-local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local platform <const> = require "mycorrizal.io.platform"
 local socket <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
+local udp_port <const> = require "mycorrizal.io.udp_port"
 local uv <const> = require "luv"
 
 local M <const> = {}
@@ -66,14 +66,13 @@ function M.open(host_port)
   local self = setmetatable({
     handle = handle, datagrams = {}, senders = {}, size = 0, size_max = BUFFERED_BYTES_MAX, dropped = 0,
   }, Receiver)
-  local ok, message = handle:bind(address.host, address.port)
+  local ok, message = udp_port.bind(handle, address)
   if ok then ok, message = start_receiving(self) end
   if not ok then
     handle:close()
     return socket.failure("cannot listen on UDP " .. host_port, message)
   end
   handle:recv_buffer_size(SOCKET_BUFFER_SIZE)
-  core.own(handle:fileno())
   self.address = socket.format_address(handle:getsockname())
   if platform.name == "linux" then
     self.proc_path = address.host:find(":", 1, true) and "/proc/net/udp6" or "/proc/net/udp"
@@ -141,7 +140,7 @@ end
 --- Closes the socket. take() still returns the buffered datagrams.
 function Receiver:close()
   if self.handle:is_closing() then return end
-  self.handle:close()
+  udp_port.close(self.handle)
   wake_waiter(self)
 end
 Receiver.__close = Receiver.close

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "bridge/bind/bind.h"
+#include "bridge/dependencies.h"
 #include "mycorrizal_lua.h"
 #include "platform/library.h"
 #include "sandbox/lua_path.h"
@@ -53,7 +54,8 @@ int luaopen_mycorrizal(struct lua_State *L)
     const void *caller = __builtin_return_address(0);
     if (!is_same_lua_library(caller)) return raise_version_error(L, caller);
     struct myco_err err = {0};
-    if (myco_lua_override_dir(NULL, path, &err)) return luaL_error(L, "%s", err.message);
+    if (myco_dependencies_check(true, &err) || myco_lua_override_dir(NULL, path, &err))
+        return luaL_error(L, "%s", err.message);
     myco__state_adopt(L, path);
     myco__load_library_lua_file(L, "mycorrizal/init.lua");
     lua_call(L, 0, 1);

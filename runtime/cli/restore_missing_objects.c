@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "cli/backup_stream_segments.h"
 #include "consensus/state/state.h"
+#include "object/manifest_catalog.h"
 
 /* Sets missing[i] to whether the store lacks object i of the manifest. */
 static int probe_objects(struct backup_store *store, const struct myco_manifest *manifest,
@@ -96,7 +97,7 @@ int backup_check_missing_objects(struct backup_store *store, struct myco_manifes
                 name);
         }
     }
-    if (rc == 0) myco_manifest_drop_unused_objects(manifest);
+    if (rc == 0) myco_manifest_drop_unused_objects(manifest, NULL);
     myco_free(is_missing);
     myco_state_free(state);
     return rc;

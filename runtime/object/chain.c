@@ -20,11 +20,6 @@ struct myco_chain *myco_chain_new(struct myco_object_store *store)
     return chain;
 }
 
-void myco_chain_set_delete_grace_ms(struct myco_chain *chain, uint64_t grace_ms)
-{
-    chain->deletion_grace_ms = grace_ms;
-}
-
 void myco_chain_set_incremental(struct myco_chain *chain)
 {
     chain->incremental = true;
@@ -58,12 +53,11 @@ static void on_manifest_written(struct chain_task *task);
 static void write_next_manifest(struct chain_task *task)
 {
     struct myco_chain *chain = task->chain;
-    char key[64];
     task->manifest.sequence = chain->next_sequence;
     myco_free(task->manifest.previous_key);
     task->manifest.previous_key = myco_strdup(chain->last_key);
-    myco_manifest_key(key, chain->epoch, chain->next_sequence);
-    myco__chain_put_manifest_if_absent(task, key, &task->manifest, on_manifest_written);
+    myco_manifest_key(task->key, chain->epoch, chain->next_sequence);
+    myco__chain_put_manifest_if_absent(task, &task->manifest, on_manifest_written);
 }
 
 static void advance_manifest_sequence(struct myco_chain *chain)
@@ -96,7 +90,7 @@ static void on_manifest_written(struct chain_task *task)
         MYCO_METRIC_ADD(chain->store->env->metrics, MANIFESTS, 1);
         myco__chain_finish(task, 0, "", NULL);
     } else if (task->status != MYCO_EEXISTS) {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     } else if (!task->found.is_seal && myco__chain_is_own_nonce(chain, task->found.nonce)) {
         /* The existing manifest is our own, from a write whose result was lost. Write the next. */
         advance_manifest_sequence(chain);
@@ -174,7 +168,7 @@ static void on_incarnation_claim_written(struct chain_task *task)
         struct myco_manifest result = {.incarnation = task->manifest.incarnation};
         myco__chain_finish(task, 0, "", &result);
     } else if (task->status != MYCO_EEXISTS || task->manifest.sealed_by) {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     } else if (++task->retry_count > MYCO_CHAIN_RETRIES_MAX) {
         myco__chain_fail(task, MYCO_EUNAVAILABLE,
             "cannot take ownership of the object store: other clusters keep trying to do so at the "
@@ -186,11 +180,10 @@ static void on_incarnation_claim_written(struct chain_task *task)
 
 static void claim_next_incarnation(struct chain_task *task)
 {
-    char key[64];
     task->manifest.is_seal = true;
     task->manifest.incarnation++;
-    snprintf(key, sizeof(key), "cluster/%" PRIu64, task->manifest.incarnation);
-    myco__chain_put_manifest_if_absent(task, key, &task->manifest, on_incarnation_claim_written);
+    snprintf(task->key, sizeof(task->key), "cluster/%" PRIu64, task->manifest.incarnation);
+    myco__chain_put_manifest_if_absent(task, &task->manifest, on_incarnation_claim_written);
 }
 
 /* Treats the store as unowned if the object that names its owner is corrupt or encrypted with a
@@ -206,9 +199,10 @@ static void ignore_unreadable_claim(struct chain_task *task)
 
 static void on_last_claim_read(struct chain_task *task)
 {
+    task->manifest.incarnation = task->highest_listed_incarnation;
     ignore_unreadable_claim(task);
     if (task->status != 0) {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     } else if (task->found.cluster != task->manifest.cluster && task->found.cluster != 0) {
         myco__chain_fail(
             task, MYCO_EWRONGCLUSTER, "the store belongs to another cluster (%s)", task->key);
@@ -217,39 +211,20 @@ static void on_last_claim_read(struct chain_task *task)
     }
 }
 
-static void on_claims_listed(struct chain_task *task)
-{
-    task->manifest.incarnation = task->highest_listed_incarnation;
-    if (task->status != 0)
-        myco__chain_finish(task, task->status, task->message, NULL);
-    else if (task->highest_listed_incarnation > 0)
-        myco__chain_read_claim(task, on_last_claim_read);
-    else
-        claim_next_incarnation(task);
-}
-
 static void on_owner_read(struct chain_task *task)
 {
     ignore_unreadable_claim(task);
-    myco__chain_finish(task, task->status, task->message, task->status == 0 ? &task->found : NULL);
-}
-
-static void on_owners_listed(struct chain_task *task)
-{
-    if (task->status != 0 || task->highest_listed_incarnation == 0)
-        myco__chain_finish(task, task->status, task->message, NULL);
-    else
-        myco__chain_read_claim(task, on_owner_read);
+    myco__chain_end(task, task->highest_listed_incarnation ? &task->found : NULL);
 }
 
 void myco_chain_read_owner(struct myco_chain *chain, myco_chain_cb cb, void *data)
 {
-    myco__chain_list(myco__chain_task_new(chain, cb, NULL, data), "cluster/", on_owners_listed);
+    myco__chain_read_newest_claim(myco__chain_task_new(chain, cb, NULL, data), on_owner_read);
 }
 
 static void list_cluster_markers(struct chain_task *task)
 {
-    myco__chain_list(task, "cluster/", on_claims_listed);
+    myco__chain_read_newest_claim(task, on_last_claim_read);
 }
 
 void myco_chain_claim_incarnation(
@@ -280,10 +255,9 @@ static void restore_epoch_claim(struct chain_task *task)
 {
     uint64_t epoch = task->chain->epoch;
     struct myco_manifest claim = {.is_seal = true, .sealed_by = epoch, .epoch = epoch};
-    char key[64];
-    myco_manifest_key(key, epoch, 0);
+    myco_manifest_key(task->key, epoch, 0);
     if (task->status == 0 || task->status == MYCO_EEXISTS)
-        myco__chain_put_manifest_if_absent(task, key, &claim, on_claims_restored);
+        myco__chain_put_manifest_if_absent(task, &claim, on_claims_restored);
     else
         on_claims_restored(task);
 }
@@ -292,8 +266,7 @@ void myco_chain_recreate_claims(
     struct myco_chain *chain, uint64_t cluster, uint64_t incarnation, myco_object_cb cb, void *data)
 {
     struct myco_manifest claim = {.is_seal = true, .cluster = cluster, .incarnation = incarnation};
-    char key[64];
-    snprintf(key, sizeof(key), "cluster/%" PRIu64, incarnation);
-    myco__chain_put_manifest_if_absent(
-        myco__chain_task_new(chain, NULL, cb, data), key, &claim, restore_epoch_claim);
+    struct chain_task *task = myco__chain_task_new(chain, NULL, cb, data);
+    snprintf(task->key, sizeof(task->key), "cluster/%" PRIu64, incarnation);
+    myco__chain_put_manifest_if_absent(task, &claim, restore_epoch_claim);
 }

@@ -22,9 +22,6 @@ typedef void (*myco_chain_cb)(
     int status, const char *message, struct myco_manifest *manifest, void *data);
 
 struct myco_chain *myco_chain_new(struct myco_object_store *store);
-/* Sets how long an object is kept once the backup no longer uses it (default: 10 minutes). A
- * shorter backup retention takes precedence. If no septum sets a retention, this is used as one. */
-void myco_chain_set_delete_grace_ms(struct myco_chain *chain, uint64_t grace_ms);
 /* Call this before closing the store. Calls in flight fail with ECANCELED before it returns. */
 void myco_chain_free(struct myco_chain *chain);
 /* Checks that the store supports put-if-absent, and fails with ENOTSUP if it does not. The

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/slice.h"
 #include "object/chain_private.h"
 
 static uint64_t key_hash(const char *key)
@@ -103,11 +104,9 @@ static void stage_object_deletions(struct myco_chain *chain, const struct myco_m
     struct myco_manifest *next, const struct myco_map *next_objects)
 {
     const struct myco_manifest *last = &chain->catalog.manifest;
-    for (uint32_t i = 0; i < next->dropped_count; i++) {
+    for (uint32_t i = 0; i < next->dropped_count; i++)
         stage_drop(chain, committed, next->dropped_keys[i]);
-        myco_free(next->dropped_keys[i]);
-    }
-    next->dropped_count = 0;
+    myco_manifest_clear_dropped_keys(next);
     for (uint32_t i = 0; i < last->object_count; i++)
         if (!find_object(next_objects, last->objects[i].key))
             stage_drop(chain, committed, last->objects[i].key);
@@ -205,11 +204,6 @@ static void encode_format_1(struct chain_task *task)
     myco_free(manifest_copy.dropped_keys);
 }
 
-static bool buffers_equal(const struct myco_buf *a, const struct myco_buf *b)
-{
-    return a->size == b->size && (!a->size || memcmp(a->data, b->data, a->size) == 0);
-}
-
 void myco__chain_encode_manifest(struct chain_task *task)
 {
     struct myco_chain *chain = task->chain;
@@ -221,7 +215,8 @@ void myco__chain_encode_manifest(struct chain_task *task)
         encode_format_1(task);
         return;
     }
-    if (!buffers_equal(&view.manifest.definitions, &task->manifest.definitions))
+    if (!myco__bytes_equal(myco_buf_unchecked_slice(&view.manifest.definitions),
+            myco_buf_unchecked_slice(&task->manifest.definitions)))
         chain->last_definition_sequence = sequence;
     task->checkpoint_seq = view.checkpoint_sequence =
         needs_catalog_checkpoint(task) ? sequence : view.checkpoint_sequence;

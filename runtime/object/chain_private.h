@@ -6,6 +6,8 @@
 #include "object/chain.h"
 #include "platform/text.h"
 
+/* How long an object is kept once the backup no longer uses it. A shorter backup retention takes
+ * precedence. If no septum sets a retention, this is used as one. */
 #define MYCO_CHAIN_DELETION_GRACE_MS (10 * 60 * 1000)
 /* With more objects awaiting deletion, old restore points are dropped. */
 #define MYCO_CHAIN_UNUSED_OBJECTS_MAX 262144
@@ -61,7 +63,7 @@ struct chain_task {
     myco_chain_cb manifest_cb;
     myco_object_cb status_cb;
     void *data;
-    chain_step_fn next, after_put, after_probe;
+    chain_step_fn next, after_put, after_probe, after_claim;
     /* The status and message of the last request to the object store. */
     int status;
     char message[252];
@@ -95,6 +97,8 @@ struct chain_task *myco__chain_task_new(
     struct myco_chain *chain, myco_chain_cb manifest_cb, myco_object_cb status_cb, void *data);
 void myco__chain_finish(
     struct chain_task *task, int status, const char *message, struct myco_manifest *manifest);
+/* Finishes the task with the result of its last request. Passes `manifest` only on success. */
+void myco__chain_end(struct chain_task *task, struct myco_manifest *manifest);
 void myco__chain_fail(struct chain_task *task, int status, const char *format, ...)
     MYCO_PRINTF(3, 4);
 /* Finishes the task in a later loop iteration, so the callback never runs inside the API call. */
@@ -103,23 +107,22 @@ void myco__chain_task_cancel(struct chain_task *task);
 uint64_t myco__chain_next_nonce(struct myco_chain *chain);
 bool myco__chain_is_own_nonce(const struct myco_chain *chain, uint64_t nonce);
 /* The asynchronous functions below set task->status and task->message, and then call `next`. */
-/* Reads the manifest at `key` into task->found. */
-void myco__chain_read(struct chain_task *task, const char *key, chain_step_fn next);
-/* Lists the objects under `prefix` into task->entries, and sets
- * task->highest_listed_incarnation. */
+/* Reads the manifest at task->key into task->found. */
+void myco__chain_read(struct chain_task *task, chain_step_fn next);
+/* Lists the objects under `prefix` into task->entries. An error fails the task. */
 void myco__chain_list(struct chain_task *task, const char *prefix, chain_step_fn next);
-/* Reads the newest ownership claim (`cluster/<n>`) of the last listing into task->found. */
-void myco__chain_read_claim(struct chain_task *task, chain_step_fn next);
+/* Sets task->highest_listed_incarnation to the n of the newest ownership claim (`cluster/<n>`), and
+ * reads that claim into task->found. If there is none, n and the status are 0. */
+void myco__chain_read_newest_claim(struct chain_task *task, chain_step_fn next);
 void myco__chain_delete_objects(
     struct chain_task *task, const char *const *keys, size_t count, chain_step_fn next);
 /* Reads a whole manifest into `loaded_catalog`. In contrast, myco__chain_read() reads only the
  * header of a manifest in format 2. */
-void myco__chain_load_whole_manifest(struct chain_task *task, const char *key, chain_step_fn next);
-/* Puts the manifest if the key is absent, and sets manifest->nonce. Status 0: it is stored.
- * EEXISTS: another manifest is stored, and is in `found`. Any other status: the outcome is
- * unknown. */
+void myco__chain_load_whole_manifest(struct chain_task *task, chain_step_fn next);
+/* Puts the manifest if task->key is absent, and sets manifest->nonce. Status 0: it is stored.
+ * EEXISTS: another manifest is stored, and is in `found`. Otherwise the outcome is unknown. */
 void myco__chain_put_manifest_if_absent(
-    struct chain_task *task, const char *key, struct myco_manifest *manifest, chain_step_fn next);
+    struct chain_task *task, struct myco_manifest *manifest, chain_step_fn next);
 /* Puts bytes with the given put `flags`. Unlike myco__chain_put_manifest_if_absent(), never reads
  * the object back. */
 void myco__chain_put_bytes(struct chain_task *task, const char *key, struct myco_slice bytes,

@@ -32,7 +32,7 @@ static void check_conditional_put_result(struct chain_task *task)
             "used: %.140s",
             task->message);
     } else {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     }
 }
 

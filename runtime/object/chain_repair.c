@@ -3,28 +3,23 @@
 
 #include "object/chain_private.h"
 
-static void finish_repair(struct chain_task *task, struct myco_manifest *claim)
-{
-    myco__chain_finish(task, task->status, task->message, task->status ? NULL : claim);
-}
-
 static void on_claim_reread(struct chain_task *task)
 {
-    finish_repair(task, &task->found);
+    myco__chain_end(task, &task->found);
 }
 
 static void on_repair_put(struct chain_task *task)
 {
     if (task->status)
-        finish_repair(task, NULL);
+        myco__chain_end(task, NULL);
     else
-        myco__chain_read(task, task->key, on_claim_reread);
+        myco__chain_read(task, on_claim_reread);
 }
 
 static void on_claim_read(struct chain_task *task)
 {
     if (!myco_chain_is_unreadable(task->status)) {
-        finish_repair(task, NULL);
+        myco__chain_end(task, NULL);
         return;
     }
     task->manifest.is_seal = true;
@@ -37,18 +32,10 @@ static void on_claim_read(struct chain_task *task)
         myco__chain_put_bytes(task, task->key, myco_buf_as_slice(&task->bytes), 0, on_repair_put);
 }
 
-static void on_claims_listed(struct chain_task *task)
-{
-    if (task->status || !task->highest_listed_incarnation)
-        finish_repair(task, NULL);
-    else
-        myco__chain_read_claim(task, on_claim_read);
-}
-
 void myco_chain_repair_claim(
     struct myco_chain *chain, uint64_t cluster, myco_chain_cb cb, void *data)
 {
     struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
     task->manifest.cluster = cluster;
-    myco__chain_list(task, "cluster/", on_claims_listed);
+    myco__chain_read_newest_claim(task, on_claim_read);
 }

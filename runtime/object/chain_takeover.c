@@ -13,19 +13,17 @@
 
 #include "object/chain_private.h"
 
-static void on_latest_manifest_listed(struct chain_task *task);
+static void load_next_candidate(struct chain_task *task);
 
 /* Lists the manifests again. A listed one was deleted meanwhile, so a newer one must exist. */
 static void retry_latest_listing(struct chain_task *task)
 {
     if (++task->retry_count <= MYCO_CHAIN_RETRIES_MAX)
-        myco__chain_list(task, "m/", on_latest_manifest_listed);
+        myco__chain_list(task, "m/", load_next_candidate);
     else
         myco__chain_fail(task, MYCO_EUNAVAILABLE,
             "cannot find the newest manifest: the store's listing keeps changing");
 }
-
-static void load_next_candidate(struct chain_task *task);
 
 static bool manifest_matches_key(const struct chain_task *task, uint64_t epoch, uint64_t sequence)
 {
@@ -41,7 +39,7 @@ static void on_takeover_manifest_loaded(struct chain_task *task)
     if (task->status == MYCO_ENOTFOUND) {
         retry_latest_listing(task);
     } else if (task->status != 0) {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     } else if (!manifest_matches_key(task, entry->epoch, entry->sequence)) {
         myco__chain_fail(
             task, MYCO_ECORRUPT, "the contents of manifest %s do not match its name", task->key);
@@ -63,33 +61,25 @@ static void load_next_candidate(struct chain_task *task)
     }
     const struct listed_manifest *entry = &task->entries[--task->index];
     myco_manifest_key(task->key, entry->epoch, entry->sequence);
-    myco__chain_load_whole_manifest(task, task->key, on_takeover_manifest_loaded);
-}
-
-static void on_latest_manifest_listed(struct chain_task *task)
-{
-    if (task->status != 0)
-        myco__chain_finish(task, task->status, task->message, NULL);
-    else
-        load_next_candidate(task);
+    myco__chain_load_whole_manifest(task, on_takeover_manifest_loaded);
 }
 
 void myco_chain_read_latest(struct myco_chain *chain, myco_chain_cb cb, void *data)
 {
-    myco__chain_list(myco__chain_task_new(chain, cb, NULL, data), "m/", on_latest_manifest_listed);
+    myco__chain_list(myco__chain_task_new(chain, cb, NULL, data), "m/", load_next_candidate);
 }
 
 static void on_segments_listed(struct chain_task *task)
 {
-    if (task->status == 0 && task->key_count > 0)
+    if (task->key_count > 0)
         myco__chain_finish(task, MYCO_EEXISTS, "the object store already holds backup data", NULL);
     else
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
 }
 
 static void on_data_objects_listed(struct chain_task *task)
 {
-    if (task->status == 0 && task->key_count == 0)
+    if (task->key_count == 0)
         myco__chain_list(task, "t/", on_segments_listed);
     else
         on_segments_listed(task);
@@ -151,7 +141,7 @@ static void load_older_manifest(struct chain_task *task)
         struct myco_chain_position listed = {task->entries[i].epoch, task->entries[i].sequence};
         if (listed.sequence == 0 || !myco_chain_position_before(listed, failed_position)) continue;
         myco_manifest_key(task->key, listed.epoch, listed.sequence);
-        myco__chain_load_whole_manifest(task, task->key, on_newest_loaded);
+        myco__chain_load_whole_manifest(task, on_newest_loaded);
         return;
     }
     complete_takeover(task);
@@ -165,7 +155,7 @@ static void on_newest_loaded(struct chain_task *task)
         task->chain->history.lost_objects += task->status != 0;
         load_older_manifest(task);
     } else {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     }
 }
 
@@ -173,7 +163,7 @@ static void load_newest_manifest(struct chain_task *task)
 {
     myco_manifest_key(task->key, task->newest_manifest.epoch, task->newest_manifest.sequence);
     if (task->newest_manifest.epoch > 0)
-        myco__chain_load_whole_manifest(task, task->key, on_newest_loaded);
+        myco__chain_load_whole_manifest(task, on_newest_loaded);
     else
         complete_takeover(task);
 }
@@ -207,7 +197,7 @@ static bool check_read_manifest(struct chain_task *task, uint64_t sequence)
     if (task->status == MYCO_ENOTFOUND) {
         retry_takeover_listing(task);
     } else if (task->status != 0) {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     } else if (!manifest_matches_key(task, task->walk_epoch, sequence)) {
         myco__chain_fail(
             task, MYCO_ECORRUPT, "the contents of manifest %s do not match its name", task->key);
@@ -242,7 +232,7 @@ static void on_chain_sealed(struct chain_task *task)
         load_newest_manifest(task);
     } else {
         myco_manifest_key(task->key, task->walk_epoch, last_sequence);
-        myco__chain_read(task, task->key, on_manifest_before_seal);
+        myco__chain_read(task, on_manifest_before_seal);
     }
 }
 
@@ -268,20 +258,19 @@ static void on_epoch_end_marker_written(struct chain_task *task)
     if (task->status == 0)
         on_chain_sealed(task);
     else if (task->status != MYCO_EEXISTS)
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     else
         handle_seal_key_conflict(task);
 }
 
 static void put_epoch_end_marker(struct chain_task *task)
 {
-    char key[64];
     struct myco_manifest seal = {.is_seal = true,
         .sealed_by = task->epoch,
         .epoch = task->walk_epoch,
         .sequence = task->seal_sequence};
-    myco_manifest_key(key, seal.epoch, seal.sequence);
-    myco__chain_put_manifest_if_absent(task, key, &seal, on_epoch_end_marker_written);
+    myco_manifest_key(task->key, seal.epoch, seal.sequence);
+    myco__chain_put_manifest_if_absent(task, &seal, on_epoch_end_marker_written);
 }
 
 /* Handles the last manifest of an older epoch, which may be the seal that ends that epoch. */
@@ -325,15 +314,11 @@ static void visit_older_chain(struct chain_task *task)
         return;
     }
     myco_manifest_key(task->key, task->walk_epoch, task->seal_sequence);
-    myco__chain_read(task, task->key, is_own ? on_own_chain_read : on_older_epoch_read);
+    myco__chain_read(task, is_own ? on_own_chain_read : on_older_epoch_read);
 }
 
 static void on_takeover_listed(struct chain_task *task)
 {
-    if (task->status != 0) {
-        myco__chain_finish(task, task->status, task->message, NULL);
-        return;
-    }
     uint64_t newest_epoch = task->index > 0 ? task->entries[task->index - 1].epoch : 0;
     if (newest_epoch > task->epoch)
         fail_fenced(task, newest_epoch);
@@ -355,16 +340,15 @@ static void on_epoch_claim_written(struct chain_task *task)
             " is claimed by another writer",
             task->epoch);
     } else {
-        myco__chain_finish(task, task->status, task->message, NULL);
+        myco__chain_end(task, NULL);
     }
 }
 
 static void put_epoch_claim(struct chain_task *task)
 {
     struct myco_manifest claim = {.is_seal = true, .sealed_by = task->epoch, .epoch = task->epoch};
-    char key[64];
-    myco_manifest_key(key, task->epoch, 0);
-    myco__chain_put_manifest_if_absent(task, key, &claim, on_epoch_claim_written);
+    myco_manifest_key(task->key, task->epoch, 0);
+    myco__chain_put_manifest_if_absent(task, &claim, on_epoch_claim_written);
 }
 
 void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_cb cb, void *data)

@@ -55,6 +55,11 @@ void myco__chain_finish(
     free_task(task);
 }
 
+void myco__chain_end(struct chain_task *task, struct myco_manifest *manifest)
+{
+    myco__chain_finish(task, task->status, task->message, task->status ? NULL : manifest);
+}
+
 void myco__chain_fail(struct chain_task *task, int status, const char *format, ...)
 {
     char message[252];
@@ -67,8 +72,7 @@ void myco__chain_fail(struct chain_task *task, int status, const char *format, .
 
 static void on_deferred_finish(void *data)
 {
-    struct chain_task *task = data;
-    myco__chain_finish(task, task->status, task->message, NULL);
+    myco__chain_end(data, NULL);
 }
 
 void myco__chain_finish_deferred(struct chain_task *task, int status, const char *message)
@@ -126,20 +130,28 @@ static void on_read(int status, const char *message, struct myco_buf *bytes, voi
     task->next(task);
 }
 
-void myco__chain_read(struct chain_task *task, const char *key, chain_step_fn next)
+void myco__chain_read(struct chain_task *task, chain_step_fn next)
 {
     struct myco_object_store *store = task->chain->store;
     myco_manifest_free(&task->found);
-    if (key != task->key) myco_text_copy(task->key, sizeof(task->key), key);
     task->next = next;
     task->request_in_flight = true;
     store->ops->get(store, task->key, 0, 0, on_read, task);
 }
 
-void myco__chain_read_claim(struct chain_task *task, chain_step_fn next)
+static void on_claims_listed(struct chain_task *task)
 {
     snprintf(task->key, sizeof(task->key), "cluster/%" PRIu64, task->highest_listed_incarnation);
-    myco__chain_read(task, task->key, next);
+    if (task->highest_listed_incarnation)
+        myco__chain_read(task, task->after_claim);
+    else
+        task->after_claim(task);
+}
+
+void myco__chain_read_newest_claim(struct chain_task *task, chain_step_fn next)
+{
+    task->after_claim = next;
+    myco__chain_list(task, "cluster/", on_claims_listed);
 }
 
 static void on_loaded(int status, const char *message, struct myco_catalog *catalog, void *data)
@@ -153,10 +165,9 @@ static void on_loaded(int status, const char *message, struct myco_catalog *cata
     task->next(task);
 }
 
-void myco__chain_load_whole_manifest(struct chain_task *task, const char *key, chain_step_fn next)
+void myco__chain_load_whole_manifest(struct chain_task *task, chain_step_fn next)
 {
     myco_catalog_free(&task->loaded_catalog);
-    if (key != task->key) myco_text_copy(task->key, sizeof(task->key), key);
     task->next = next;
     task->request_in_flight = true;
     myco_catalog_load(task->chain->store, task->key, on_loaded, task);
@@ -214,13 +225,14 @@ static void on_list(
     task->highest_listed_incarnation = 0;
     task->entries = myco_try_alloc((count + 1) * sizeof(*task->entries));
     if (task->entries == NULL) {
-        task->status = MYCO_ENOMEM;
-        myco_text_copy(task->message, sizeof(task->message), "out of memory for a listing");
-    } else if (task->status == 0) {
+        myco__chain_fail(task, MYCO_ENOMEM, "out of memory for a listing");
+    } else if (status) {
+        myco__chain_end(task, NULL);
+    } else {
         for (size_t i = 0; i < count; i++) add_listed_key(task, &infos[i]);
+        task->index = task->entry_count;
+        task->next(task);
     }
-    task->index = task->entry_count;
-    task->next(task);
 }
 
 void myco__chain_list(struct chain_task *task, const char *prefix, chain_step_fn next)
@@ -258,7 +270,7 @@ static void on_put_response(struct chain_task *task)
     if (task->status == 0 || task->status == MYCO_ECANCELED) /* ECANCELED: the store is closing. */
         task->after_put(task);
     else
-        myco__chain_read(task, task->key, resolve_put_outcome);
+        myco__chain_read(task, resolve_put_outcome);
 }
 
 void myco__chain_put_bytes(struct chain_task *task, const char *key, struct myco_slice bytes,
@@ -291,10 +303,9 @@ static void run_after_put(void *data)
 }
 
 void myco__chain_put_manifest_if_absent(
-    struct chain_task *task, const char *key, struct myco_manifest *manifest, chain_step_fn next)
+    struct chain_task *task, struct myco_manifest *manifest, chain_step_fn next)
 {
     manifest->nonce = task->nonce = myco__chain_next_nonce(task->chain);
-    myco_text_copy(task->key, sizeof(task->key), key);
     myco_buf_clear(&task->bytes);
     if (manifest->is_seal)
         myco_manifest_encode(manifest, &task->bytes);
@@ -310,5 +321,5 @@ void myco__chain_put_manifest_if_absent(
     if (task->chain->store->ops->has_put_if_absent)
         upload_encoded_manifest(task);
     else
-        myco__chain_read(task, task->key, put_if_not_found);
+        myco__chain_read(task, put_if_not_found);
 }

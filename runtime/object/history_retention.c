@@ -54,32 +54,17 @@ void myco_chain_set_history_thinning_rules(
     chain->thinning_rule_count = count;
 }
 
-static struct myco_septum_backup_retention *find_retention(
-    const struct myco_chain *chain, uint64_t septum)
-{
-    const struct myco_catalog *catalog = &chain->catalog;
-    size_t low = 0, high = catalog->retention_count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (catalog->retentions[middle].septum == septum) return &catalog->retentions[middle];
-        if (catalog->retentions[middle].septum < septum)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return NULL;
-}
-
 uint64_t myco_chain_retention_ms(const struct myco_chain *chain, uint64_t septum)
 {
-    const struct myco_septum_backup_retention *retention = find_retention(chain, septum);
+    const struct myco_septum_backup_retention *retention =
+        myco_catalog_find_retention(&chain->catalog, septum);
     return retention ? retention->retain_ms : 0;
 }
 
 void myco_chain_set_retention(struct myco_chain *chain, uint64_t septum, uint64_t retain_ms)
 {
     struct myco_catalog *catalog = &chain->catalog;
-    struct myco_septum_backup_retention *retention = find_retention(chain, septum);
+    struct myco_septum_backup_retention *retention = myco_catalog_find_retention(catalog, septum);
     if (retention && retention->retain_ms == retain_ms && !retention->deleted_ms) return;
     if (!retention) {
         catalog->retentions =

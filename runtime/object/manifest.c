@@ -13,6 +13,7 @@
 #include "object/manifest.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/array.h"
 #include "base/err.h"
@@ -31,11 +32,17 @@ enum {
     DROPPED_SIZE_MIN = 4
 };
 
+void myco_manifest_clear_dropped_keys(struct myco_manifest *manifest)
+{
+    for (uint32_t i = 0; i < manifest->dropped_count; i++) myco_free(manifest->dropped_keys[i]);
+    manifest->dropped_count = 0;
+}
+
 void myco_manifest_free(struct myco_manifest *manifest)
 {
     for (uint32_t i = 0; i < manifest->object_count; i++) myco_free(manifest->objects[i].key);
     for (uint32_t i = 0; i < manifest->shard_count; i++) myco_free(manifest->shards[i].sections);
-    for (uint32_t i = 0; i < manifest->dropped_count; i++) myco_free(manifest->dropped_keys[i]);
+    myco_manifest_clear_dropped_keys(manifest);
     myco_free(manifest->objects);
     myco_free(manifest->shards);
     myco_free(manifest->dropped_keys);
@@ -68,46 +75,20 @@ void myco_manifest_copy(struct myco_manifest *to, const struct myco_manifest *fr
         to->dropped_keys[i] = myco_strdup(from->dropped_keys[i]);
 }
 
-void myco_manifest_drop_unused_objects(struct myco_manifest *manifest)
-{
-    uint32_t *new_indexes = myco_alloc((manifest->object_count + 1) * sizeof *new_indexes),
-             kept_count = 0;
-    MYCO_MANIFEST_EACH_SECTION (section, manifest) new_indexes[section->object] = 1;
-    for (uint32_t i = 0; i < manifest->object_count; i++) {
-        if (new_indexes[i]) {
-            new_indexes[i] = kept_count;
-            manifest->objects[kept_count++] = manifest->objects[i];
-            continue;
-        }
-        MYCO_ARRAY_APPEND(
-            manifest->dropped_keys, manifest->dropped_count, manifest->objects[i].key);
-    }
-    manifest->object_count = kept_count;
-    MYCO_MANIFEST_EACH_SECTION (section, manifest) section->object = new_indexes[section->object];
-    myco_free(new_indexes);
-}
-
 void myco_manifest_key(char key[64], uint64_t epoch, uint64_t sequence)
 {
     snprintf(key, 64, "m/%016llx/%016llx", (unsigned long long)epoch, (unsigned long long)sequence);
 }
 
-static bool parse_hex(const char *text, uint64_t *value)
-{
-    *value = 0;
-    for (int i = 0; i < 16; i++) {
-        const char *digits = "0123456789abcdef";
-        const char *digit = text[i] != '\0' ? strchr(digits, text[i]) : NULL;
-        if (digit == NULL) return false;
-        *value = *value << 4 | (uint64_t)(digit - digits);
-    }
-    return true;
-}
-
 bool myco_manifest_key_parse(const char *key, uint64_t *epoch, uint64_t *sequence)
 {
-    return strlen(key) == 2 + 16 + 1 + 16 && key[0] == 'm' && key[1] == '/' && key[18] == '/' &&
-           parse_hex(key + 2, epoch) && parse_hex(key + 19, sequence);
+    static const char digits[] = "0123456789abcdef";
+    if (strlen(key) != 2 + 16 + 1 + 16 || strncmp(key, "m/", 2) != 0 || key[18] != '/' ||
+        strspn(key + 2, digits) != 16 || strspn(key + 19, digits) != 16)
+        return false;
+    *epoch = strtoull(key + 2, NULL, 16);
+    *sequence = strtoull(key + 19, NULL, 16);
+    return true;
 }
 
 static void put_section(struct myco_buf *out, const struct myco_backup_section *section)
@@ -181,14 +162,13 @@ static void *read_items(
     *count = 0;
     if (reader->failed || encoded_count == 0) return NULL;
     if (encoded_count <= myco_read_left(reader) / wire_size) {
-        items = myco_try_alloc(encoded_count * size);
+        items = myco_try_array(encoded_count, size);
         *lacks_memory |= items == NULL;
     }
     if (items == NULL) {
         reader->failed = true;
         return NULL;
     }
-    memset(items, 0, encoded_count * size);
     *count = encoded_count;
     return items;
 }

@@ -65,8 +65,7 @@ struct myco_manifest {
 enum { MYCO_MANIFEST_FULL = 1, MYCO_MANIFEST_INCREMENTAL = 2, MYCO_MANIFEST_SIZED = 3 };
 
 void myco_manifest_copy(struct myco_manifest *to, const struct myco_manifest *from);
-/* Moves the objects that no section refers to into `dropped_keys`. */
-void myco_manifest_drop_unused_objects(struct myco_manifest *manifest);
+void myco_manifest_clear_dropped_keys(struct myco_manifest *manifest);
 void myco_manifest_free(struct myco_manifest *manifest); /* Frees the contents and zeroes it. */
 /* Encodes and decodes format 1 only. To read a manifest of any format, see manifest_catalog.h. */
 void myco_manifest_encode(const struct myco_manifest *manifest, struct myco_buf *out);

@@ -293,6 +293,15 @@ static int compare_retentions(const void *a, const void *b)
     return (first->septum > second->septum) - (first->septum < second->septum);
 }
 
+struct myco_septum_backup_retention *myco_catalog_find_retention(
+    const struct myco_catalog *catalog, uint64_t septum)
+{
+    struct myco_septum_backup_retention key = {.septum = septum};
+    if (!catalog->retention_count) return NULL;
+    return bsearch(
+        &key, catalog->retentions, catalog->retention_count, sizeof key, compare_retentions);
+}
+
 static void read_definitions(struct body_reader *reader, struct myco_catalog *catalog)
 {
     struct myco_reader *in = &reader->in;
@@ -399,20 +408,20 @@ static void read_checkpoints(struct body_reader *reader, struct myco_catalog *ca
         catalog, (struct myco_chain_position){manifest->epoch, manifest->sequence});
 }
 
-/* Removes the objects that no section refers to any longer, after a delta was applied. */
-static void remove_unused_objects(struct myco_catalog *catalog)
+void myco_manifest_drop_unused_objects(
+    struct myco_manifest *manifest, struct myco_backup_object_provenance *origins)
 {
-    struct myco_manifest *manifest = &catalog->manifest;
     uint32_t *new_indexes = myco_alloc((manifest->object_count + 1) * sizeof *new_indexes);
     uint32_t kept_count = 0;
     MYCO_MANIFEST_EACH_SECTION (section, manifest) new_indexes[section->object] = 1;
     for (uint32_t i = 0; i < manifest->object_count; i++) {
         if (!new_indexes[i]) {
-            myco_free(manifest->objects[i].key);
+            MYCO_ARRAY_APPEND(
+                manifest->dropped_keys, manifest->dropped_count, manifest->objects[i].key);
             continue;
         }
         new_indexes[i] = kept_count;
-        catalog->origins[kept_count] = catalog->origins[i];
+        if (origins) origins[kept_count] = origins[i];
         manifest->objects[kept_count++] = manifest->objects[i];
     }
     manifest->object_count = kept_count;
@@ -439,7 +448,8 @@ static int read_manifest_body(
     const char *problem =
         myco_read_done(&reader.in) ? myco__manifest_find_error(manifest) : "malformed body";
     if (problem) return myco_err(err, MYCO_ECORRUPT, "manifest: %s", problem);
-    if (is_delta) remove_unused_objects(catalog);
+    if (is_delta) myco_manifest_drop_unused_objects(manifest, catalog->origins);
+    myco_manifest_clear_dropped_keys(manifest); /* catalog->drops lists them. */
     return 0;
 }
 

@@ -66,6 +66,12 @@ void myco_catalog_add_dropped_object(struct myco_catalog *catalog,
     struct myco_dropped_object drop); /* Takes ownership of `drop.key`. */
 void myco_catalog_add_checkpoint(struct myco_catalog *catalog, struct myco_chain_position position);
 
+/* Returns the septum's retention setting, or NULL. */
+struct myco_septum_backup_retention *myco_catalog_find_retention(
+    const struct myco_catalog *catalog, uint64_t septum);
+/* Moves the objects that no section refers to into `dropped_keys`. `origins` may be NULL. */
+void myco_manifest_drop_unused_objects(
+    struct myco_manifest *manifest, struct myco_backup_object_provenance *origins);
 /* Fills `path` with the sequence numbers of the manifests needed to rebuild manifest `sequence`:
  * the full one (`checkpoint`), then the incremental ones. Returns their count. */
 unsigned myco_catalog_delta_path(

@@ -343,12 +343,6 @@ static bool is_first_cluster_backup(const struct core_backup *backup)
            !backup->core->state->store.claimed_incarnation;
 }
 
-static void clear_dropped_keys(struct myco_manifest *manifest)
-{
-    for (uint32_t i = 0; i < manifest->dropped_count; i++) myco_free(manifest->dropped_keys[i]);
-    manifest->dropped_count = 0;
-}
-
 static void on_takeover(int status, const char *message, struct myco_manifest *manifest, void *data)
 {
     struct core_backup *backup = data;
@@ -383,7 +377,7 @@ static void on_takeover(int status, const char *message, struct myco_manifest *m
     } else if (!is_first_cluster_backup(backup)) {
         add_missing_shards(&backup->manifest, core->state);
     }
-    clear_dropped_keys(&backup->manifest); /* `chain` now tracks the objects that await deletion. */
+    myco_manifest_clear_dropped_keys(&backup->manifest); /* `chain` now tracks them. */
     backup->uploads->owns_chain = backup->manifest_dirty = true;
     MYCO_INFO(core->env->log, "mycel", "this node now coordinates backups", "epoch=%llx hyphae=%u",
         (unsigned long long)backup->uploads->epoch, backup->manifest.shard_count);
@@ -397,7 +391,7 @@ static void on_manifest_written(int status, const char *message, void *data)
     backup->writing_manifest = false;
     if (status == 0) {
         MYCO_METRIC_ADD(core->env->metrics, MANIFESTS, 1);
-        clear_dropped_keys(&backup->manifest);
+        myco_manifest_clear_dropped_keys(&backup->manifest);
         backup_record_success(backup->core);
         core_store_on_upload_succeeded(core, true);
         backup_on_manifest_committed(backup);
@@ -448,7 +442,7 @@ static void write_manifest(struct core_backup *backup)
     struct myco_manifest *manifest = &backup->manifest;
     backup->maintenance->writing_since_ms = myco_now_ms(core->env);
     drop_deleted_septa(backup);
-    myco_manifest_drop_unused_objects(manifest);
+    myco_manifest_drop_unused_objects(manifest, NULL);
     drop_unused_segments(backup);
     myco_buf_clear(&manifest->definitions);
     myco_state_write_backup_definitions(

@@ -1,7 +1,7 @@
 /* Helpers for test_chain.c: they run one operation of a manifest chain to its end. */
 #pragma once
 
-#include "object/chain.h"
+#include "object/chain_private.h"
 
 #include "chain_sweep.h"
 #include "object_conformance.h"

@@ -217,7 +217,7 @@ static void test_gc(void)
     struct myco_manifest manifest = {0};
     const char *keys[] = {"d/1/1-1", "d/1/1-2", "d/1/1-3", "d/1/1-4"};
     for (int i = 0; i < 4; i++) put_key(keys[i], myco_str("data"));
-    myco_chain_set_delete_grace_ms(chain, 60000);
+    chain->deletion_grace_ms = 60000;
     take_over(chain, 1, &result);
     is_int(write_dropping(chain, "a", keys[0]), 0, "a manifest drops an object");
     collect(chain, store);
@@ -232,7 +232,7 @@ static void test_gc(void)
 
     write_text(chain, "d");
     struct myco_chain *heir = myco_chain_new(store);
-    myco_chain_set_delete_grace_ms(heir, 60000);
+    heir->deletion_grace_ms = 60000;
     take_over(heir, 2, &result);
     ok(myco_chain_is_dropped(heir, keys[1]) && !myco_chain_is_dropped(heir, keys[0]),
         "a new writer knows what is dropped and not yet deleted");
@@ -253,7 +253,7 @@ static void test_gc(void)
     collect(heir, store);
     ok(!exists(keys[1]) && exists(keys[2]) && exists(keys[3]), "the new one does");
 
-    myco_chain_set_delete_grace_ms(heir, 0);
+    heir->deletion_grace_ms = 0;
     write_dropping(heir, "x", keys[2]);
     sweep(heir, store);
     sweep(heir, store);
@@ -484,7 +484,7 @@ static void test_cancelled_drops(void)
     take_over(chain, 1, &result);
     write_dropping(chain, "a", "t/1/needed");
     write_dropping(chain, "b", "t/2/unused");
-    myco_chain_set_delete_grace_ms(restorer, 0);
+    restorer->deletion_grace_ms = 0;
     take_over(restorer, 2, &result);
     myco_chain_cancel_drops_with_prefix(restorer, "t/1/");
     write_text(restorer, "c");
@@ -504,7 +504,7 @@ static void test_prune_backlog(void)
     struct result result = {0};
     struct myco_object_store *store = open_store();
     struct myco_chain *chain = myco_chain_new(store);
-    myco_chain_set_delete_grace_ms(chain, 0);
+    chain->deletion_grace_ms = 0;
     take_over(chain, 1, &result);
     for (int i = 0; i < 0x410; i++) write_text(chain, "x");
     sweep(chain, store);
@@ -523,7 +523,7 @@ static void test_prune(void)
     struct result result = {0};
     struct myco_object_store *store = open_store();
     struct myco_chain *old = myco_chain_new(store), *chain = myco_chain_new(store);
-    myco_chain_set_delete_grace_ms(chain, 10 * 60000);
+    chain->deletion_grace_ms = 10 * 60000;
     take_over(old, 1, &result);
     for (int i = 0; i < 3; i++) write_text(old, "x");
     take_over(chain, 2, &result);

@@ -10,7 +10,7 @@
 #include <inttypes.h>
 
 #include "base/map.h"
-#include "object/chain.h"
+#include "object/chain_private.h"
 #include "object_faulty.h"
 #include "object_world.h"
 
@@ -203,7 +203,7 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
     writer->faulty->late_ppm = 80000;
     writer->faulty->delay_ms_max = 20;
     writer->chain = myco_chain_new(&writer->faulty->base);
-    myco_chain_set_delete_grace_ms(writer->chain, GRACE_MS);
+    writer->chain->deletion_grace_ms = GRACE_MS;
     myco_timer_init(&writer->timer, env, on_timer, writer);
     later(writer, 1000, campaign);
     world->writers[host] = writer;

@@ -11,6 +11,14 @@
 
 #define CAPACITY_MIN 64
 
+struct myco_buf myco_buf_message(uint8_t kind, uint64_t value)
+{
+    struct myco_buf out = {0};
+    myco_buf_u8(&out, kind);
+    myco_buf_u64(&out, value);
+    return out;
+}
+
 void myco_buf_free(struct myco_buf *buf)
 {
     if (buf->data) myco_free(buf->data);

@@ -20,6 +20,8 @@ struct myco_buf {
     bool lacks_memory; /* If `failed` is set: an allocation was the cause. */
 };
 
+/* Returns a new buffer with the header that most messages have: a u8 kind and a u64. */
+struct myco_buf myco_buf_message(uint8_t kind, uint64_t value);
 void myco_buf_free(struct myco_buf *buf);  /* leaves it empty and reusable */
 void myco_buf_clear(struct myco_buf *buf); /* retains the memory, and resets `failed` */
 bool myco_buf_reserve(struct myco_buf *buf, size_t more);

@@ -1,6 +1,8 @@
 /* The results of these hash functions are stored, so they must never change. */
 #include "base/hash.h"
 
+#include <string.h>
+
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
@@ -13,6 +15,11 @@ static __attribute__((noinline)) uint64_t hash_long(const void *bytes, size_t si
 uint64_t myco_hash(const void *bytes, size_t size)
 {
     return size <= 16 ? XXH3_64bits(bytes, size) : hash_long(bytes, size);
+}
+
+uint64_t myco_hash_str(const char *text)
+{
+    return myco_hash(text, strlen(text));
 }
 
 /* Uses the finaliser of Austin Appleby's public-domain MurmurHash3, so that every bit of `a` and

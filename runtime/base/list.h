@@ -51,3 +51,11 @@ static inline struct myco_list *myco_list_pop(struct myco_list *head) /* NULL wh
 #define MYCO_LIST_EACH(item, head)                                                                 \
     for (struct myco_list *item = (head)->next, *item##_next = item->next; item != (head);         \
          item = item##_next, item##_next = item->next)
+
+/* Like MYCO_LIST_EACH(), but `item` is the `type` whose field `member` is in the list. */
+#define MYCO_LIST_EACH_OF(type, item, head, member)                                                \
+    for (type * item, *item##_next = MYCO__LIST_AFTER(head, head, type, member);                   \
+         (item = item##_next) &&                                                                   \
+         (item##_next = MYCO__LIST_AFTER(&item->member, head, type, member), true);)
+#define MYCO__LIST_AFTER(link, head, type, member)                                                 \
+    ((link)->next == (head) ? NULL : MYCO_CONTAINER((link)->next, type, member))

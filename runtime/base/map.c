@@ -121,6 +121,13 @@ void *myco_map_put(struct myco_map *map, uint64_t key, void *value)
     return (void *)(uintptr_t)myco_map_put_u64(map, key, (uintptr_t)value);
 }
 
+void *myco_map_ensure(struct myco_map *map, uint64_t key, size_t size)
+{
+    void *value = myco_map_get(map, key);
+    if (!value) myco_map_put(map, key, value = myco_alloc(size));
+    return value;
+}
+
 void *myco_map_del(struct myco_map *map, uint64_t key)
 {
     return (void *)(uintptr_t)myco_map_del_u64(map, key);

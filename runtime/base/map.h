@@ -20,6 +20,8 @@ void *myco_map_put(
     /* Sets `key` to `value`, which must not be NULL. Returns the previous value or NULL. */
     struct myco_map *map, uint64_t key, void *value);
 void *myco_map_del(struct myco_map *map, uint64_t key); /* returns the old value or NULL */
+/* Returns the key's value. If the key is absent, first adds `size` zeroed bytes as its value. */
+void *myco_map_ensure(struct myco_map *map, uint64_t key, size_t size);
 /* Returns the next value, or NULL at the end. Start with *cursor = 0. While iterating, the caller
  * may remove the current entry, but must not add any. */
 void *myco_map_next(const struct myco_map *map, uint32_t *cursor, uint64_t *key);
@@ -34,6 +36,15 @@ uint64_t myco_map_next_u64(const struct myco_map *map, uint32_t *cursor, uint64_
 #define MYCO_MAP_EACH(type, item, map)                                                             \
     for (uint32_t item##_at = 0, item##_once = 1; item##_once; item##_once = 0)                    \
         for (type * item; (item = myco_map_next((map), &item##_at, NULL));)
+
+#define MYCO_MAP_EACH_KEY(key, map)                                                                \
+    for (uint64_t key, key##_once = 1; key##_once; key##_once = 0)                                 \
+        for (uint32_t key##_at = 0; myco_map_next_u64((map), &key##_at, &key);)
+
+#define MYCO_MAP_EACH_PAIR(type, item, key, map)                                                   \
+    for (uint64_t key, key##_once = 1; key##_once; key##_once = 0)                                 \
+        for (uint32_t key##_at = 0; key##_once; key##_once = 0)                                    \
+            for (type * item; (item = myco_map_next((map), &key##_at, &key));)
 
 /* For a map whose keys are hashes: items with the same hash form a list through their member `next`.
  * Add an item with `item->next = myco_map_put(map, hash, item)`. This removes one that was added. */

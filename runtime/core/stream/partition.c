@@ -221,11 +221,6 @@ static uint64_t dedup_window_ms(const struct core_replica *replica)
     return options && options->dedupe_ms ? options->dedupe_ms : DEFAULT_DEDUP_WINDOW_MS;
 }
 
-static uint64_t saturating_sub(uint64_t value, uint64_t amount)
-{
-    return value > amount ? value - amount : 0;
-}
-
 void core_partition_remember_id(
     struct core_partition *partition, uint64_t offset, const struct myco_stream_entry *entry)
 {

@@ -66,7 +66,7 @@ static void check_partition(const struct core_partition *partition)
     MYCO_ASSERT_IF(storage->staged.count, storage->staged.last <= storage->sealed_offset);
     MYCO_ASSERT_IF(core_partition_is_primary(partition), partition->next > partition->last);
     if (myco_invariants_sample(storage->segments.run_count)) check_segments(partition);
-    if (!myco_invariants_sample(partition->group_count)) return;
+    if (!myco_invariants_sample(partition->groups_by_name.count)) return;
     MYCO_LIST_EACH (item, &partition->groups) {
         const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
         MYCO_ASSERT(group->partition == partition);
@@ -74,7 +74,7 @@ static void check_partition(const struct core_partition *partition)
         myco_group_check_invariants(group->state);
         group_count++;
     }
-    MYCO_ASSERT(group_count == partition->group_count);
+    MYCO_ASSERT(group_count == partition->groups_by_name.count);
 }
 
 static void check_outbox_queue_invariants(const struct core_lane *lane)
@@ -164,7 +164,7 @@ static void check_replicas(const struct myco_core *core)
 
 static void check_backup_invariants(const struct core_backup *backup)
 {
-    MYCO_ASSERT(backup->queued_count <= BACKUP_QUEUED_REPORTS_MAX);
+    MYCO_ASSERT(backup->queued_reports.count <= BACKUP_QUEUED_REPORTS_MAX);
     MYCO_ASSERT(myco_list_empty(&backup->pending_acks) == !backup->uploads->pending_ack_count);
     MYCO_ASSERT_IF(backup->uploads->owns_chain || backup->writing_manifest,
         backup->uploads->chain && backup->uploads->epoch);

@@ -22,7 +22,8 @@ typedef void (*myco_chain_cb)(
     int status, const char *message, struct myco_manifest *manifest, void *data);
 
 struct myco_chain *myco_chain_new(struct myco_object_store *store);
-/* Call this before closing the store. Calls in flight fail with ECANCELED before it returns. */
+/* Call this before closing the store. Calls in flight fail with ECANCELED before it returns. A
+ * callback may free the chain, unless it reports that error. */
 void myco_chain_free(struct myco_chain *chain);
 /* Checks that the store supports put-if-absent, and fails with ENOTSUP if it does not. The
  * functions that take over or claim the store run this check themselves. */

@@ -8,11 +8,6 @@
 #include "base/slice.h"
 #include "object/chain_private.h"
 
-static uint64_t key_hash(const char *key)
-{
-    return myco_hash(key, strlen(key));
-}
-
 static uint64_t septum_mask_bit(uint64_t septum)
 {
     return UINT64_C(1) << (septum % 64);
@@ -25,7 +20,8 @@ void myco__chain_reindex_dropped_objects(struct myco_chain *chain)
     myco_map_free(&chain->drop_index);
     for (size_t i = 0; i < catalog->drop_count; i++) {
         if (!catalog->drops[i].key) continue;
-        myco_map_put(&chain->drop_index, key_hash(catalog->drops[i].key), catalog->drops[i].key);
+        myco_map_put(
+            &chain->drop_index, myco_hash_str(catalog->drops[i].key), catalog->drops[i].key);
         catalog->drops[kept_count++] = catalog->drops[i];
     }
     catalog->drop_count = kept_count;
@@ -39,7 +35,7 @@ void myco__chain_forget_dropped_object(struct myco_dropped_object *drop)
 
 bool myco_chain_is_dropped(const struct myco_chain *chain, const char *key)
 {
-    const char *dropped_key = myco_map_get(&chain->drop_index, key_hash(key));
+    const char *dropped_key = myco_map_get(&chain->drop_index, myco_hash_str(key));
     return dropped_key != NULL && strcmp(dropped_key, key) == 0;
 }
 
@@ -57,12 +53,12 @@ void myco_chain_cancel_drops_with_prefix(struct myco_chain *chain, const char *p
 static void index_objects(const struct myco_manifest *manifest, struct myco_map *map)
 {
     for (uint32_t i = 0; i < manifest->object_count; i++)
-        myco_map_put(map, key_hash(manifest->objects[i].key), &manifest->objects[i]);
+        myco_map_put(map, myco_hash_str(manifest->objects[i].key), &manifest->objects[i]);
 }
 
 static const struct myco_manifest_object *find_object(const struct myco_map *map, const char *key)
 {
-    const struct myco_manifest_object *object = myco_map_get(map, key_hash(key));
+    const struct myco_manifest_object *object = myco_map_get(map, myco_hash_str(key));
     return object && strcmp(object->key, key) == 0 ? object : NULL;
 }
 
@@ -96,7 +92,7 @@ static void stage_drop(struct myco_chain *chain, const struct myco_map *committe
         .origin = object_origin(chain, committed, key),
         .is_uncommitted = true};
     myco_catalog_add_dropped_object(&chain->catalog, drop);
-    myco_map_put(&chain->drop_index, key_hash(key), drop.key);
+    myco_map_put(&chain->drop_index, myco_hash_str(key), drop.key);
 }
 
 /* Marks for deletion next->dropped_keys, and every object that only the previous manifest lists. */

@@ -209,8 +209,7 @@ static void file_del(struct myco_object_store *base, const char *key, myco_objec
 static void file_close(struct myco_object_store *base)
 {
     struct file_store *store = as_file_store(base);
-    MYCO_LIST_EACH (item, &store->requests) {
-        struct file_request *request = MYCO_CONTAINER(item, struct file_request, link);
+    MYCO_LIST_EACH_OF (struct file_request, request, &store->requests, link) {
         invoke_callback(request, MYCO_ECANCELED, NULL, NULL, 0);
         if (!request->has_invalid_key) continue;
         myco_defer_cancel(&request->deferred);

@@ -9,6 +9,7 @@
  * with data in it has ended. A manifest protects its objects even during the cleanup that deletes
  * it, so it always disappears before them. All ages are measured by the store's clock. */
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "object/chain_private.h"
 
@@ -43,7 +44,7 @@ static struct myco_chain_position entry_position(const struct listed_manifest *e
 
 static uint64_t elapsed_ms(const struct prune_sweep *sweep, uint64_t time_ms)
 {
-    return sweep->now_ms > time_ms ? sweep->now_ms - time_ms : 0;
+    return saturating_sub(sweep->now_ms, time_ms);
 }
 
 void myco_chain_set_history_thinning_rules(
@@ -264,10 +265,8 @@ static void forget_deleted_checkpoints(struct prune_sweep *sweep, struct myco_ch
 static uint64_t longest_retention_ms(const struct prune_sweep *sweep, uint64_t septum_mask)
 {
     uint64_t retain_ms = septum_mask ? 0 : sweep->longest_retain_ms;
-    for (; septum_mask; septum_mask &= septum_mask - 1) {
-        uint64_t bit_ms = sweep->retain_ms[__builtin_ctzll(septum_mask)];
-        if (bit_ms > retain_ms) retain_ms = bit_ms;
-    }
+    for (; septum_mask; septum_mask &= septum_mask - 1)
+        retain_ms = max_u64(retain_ms, sweep->retain_ms[__builtin_ctzll(septum_mask)]);
     return retain_ms;
 }
 
@@ -375,8 +374,7 @@ static void delete_next_batch(struct chain_task *task)
         forget_deleted_objects(task);
         return;
     }
-    size_t size_max = next_batch_size_max(task);
-    task->batch_size = deletes_left < size_max ? deletes_left : size_max;
+    task->batch_size = min_u64(deletes_left, next_batch_size_max(task));
     myco__chain_delete_objects(task, (const char *const *)task->keys_to_delete + task->index,
         task->batch_size, on_batch_deleted);
 }

@@ -15,7 +15,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/array.h"
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"

@@ -13,6 +13,7 @@
 
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/backup/maintenance.h"
 #include "core/object_store/same_store_proof.h"
@@ -53,7 +54,7 @@ static struct backup_needed_object *add_needed_object(
     struct core_backup *backup, const char *key, uint64_t size)
 {
     struct backup_verification *verification = verification_of(backup);
-    uint64_t hash = backup_hash_key(key);
+    uint64_t hash = myco_hash_str(key);
     struct backup_needed_object *object = myco_map_get(&verification->needed_objects, hash);
     if (!object) {
         myco_map_put(&verification->needed_objects, hash, object = myco_alloc(sizeof *object));
@@ -98,14 +99,12 @@ static void add_needed_segment(
 static void collect_needed_objects(struct core_backup *backup)
 {
     struct backup_verification *verify = verification_of(backup);
-    struct backup_needed_object *object;
-    uint64_t hash;
     verify->has_segments = false;
     if (verify->epoch)
         myco_chain_each_needed_object(backup->uploads->chain, add_manifest_object, backup);
     MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas)
         core_stream_each_uploaded_segment(replica, add_needed_segment);
-    for (uint32_t cursor = 0; (object = myco_map_next(&verify->needed_objects, &cursor, &hash));)
+    MYCO_MAP_EACH_PAIR (struct backup_needed_object, object, hash, &verify->needed_objects)
         if (object->needed_pass != verify->passes_begun)
             myco_free(myco_map_del(&verify->needed_objects, hash));
 }
@@ -249,9 +248,8 @@ static const char *verify_piece(struct backup_object_read *reading, const struct
     }
     for (size_t i = 0; i < reading->range_count; i++) {
         struct backup_checksum_range *range = &reading->ranges[i];
-        uint64_t from = range->offset > offset ? range->offset : offset,
-                 to = range->offset + range->size;
-        if (to > end) to = end;
+        uint64_t from = max_u64(range->offset, offset),
+                 to = min_u64(range->offset + range->size, end);
         if (from < to)
             range->actual_crc =
                 myco_crc32c(range->actual_crc, bytes->data + (from - offset), to - from);

@@ -2,8 +2,7 @@
  * policy, and reports the uploads to the node that writes the manifest. */
 #include <string.h>
 
-#include "base/array.h"
-#include "base/hash.h"
+#include "base/numbers.h"
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
@@ -15,20 +14,16 @@
 /* Makes a disk buffer chunk as large as a shard's in-memory log. */
 #define SPOOL_CHUNKS_PER_OBJECT 12
 
-uint64_t backup_hash_key(const char *key)
-{
-    return myco_hash(key, strlen(key));
-}
-
 const char *backup_septum_name(const struct core_backup *backup, uint64_t id)
 {
     const struct myco_septum_record *septum = myco_state_septum(backup->core->state, id);
     return septum ? septum->name : "";
 }
 
-static void encode_report(struct myco_buf *out, const struct upload_report *report)
+static void encode_report(
+    struct myco_buf *out, const struct upload_report *report, const struct myco_state *state)
 {
-    myco_buf_u64(out, report->serial);
+    bool has_large_data = myco_state_feature(state, MYCO_FEATURE_LARGE_DATA);
     myco_buf_str(out, report->key);
     myco_buf_u64(out, report->object_size);
     myco_buf_u32(out, report->section_count);
@@ -43,6 +38,13 @@ static void encode_report(struct myco_buf *out, const struct upload_report *repo
         myco_buf_u64(out, section->section.offset);
         myco_buf_u64(out, section->section.size);
         myco_buf_u32(out, section->section.crc);
+    }
+    if (has_large_data || myco_state_feature(state, MYCO_FEATURE_BACKUP_HISTORY))
+        myco_buf_u16(out, report->max_delay_ms);
+    for (uint32_t i = 0; has_large_data && i < report->section_count; i++) {
+        myco_buf_u64(out, report->sections[i].object_number);
+        myco_buf_u32(out, report->sections[i].section.memory_kib);
+        myco_buf_u32(out, report->sections[i].section.disk_kib);
     }
 }
 
@@ -77,11 +79,6 @@ static bool decode_report(struct myco_reader *in, struct upload_report *report)
     return myco_read_done(in);
 }
 
-void backup_report_add_section(struct upload_report *report, const struct backup_section *section)
-{
-    MYCO_ARRAY_APPEND(report->sections, report->section_count, *section);
-}
-
 void backup_report_free(struct upload_report *report)
 {
     myco_free(report->sections);
@@ -90,9 +87,7 @@ void backup_report_free(struct upload_report *report)
 
 void backup_broadcast(struct core_backup *backup, struct myco_buf *payload)
 {
-    uint32_t cursor = 0;
-    uint64_t peer;
-    while (myco_map_next(&backup->core->peers, &cursor, &peer)) {
+    MYCO_MAP_EACH_KEY (peer, &backup->core->peers) {
         struct myco_buf duplicate = {0};
         myco_buf_append(&duplicate, payload);
         backup_send(backup->core, peer, &duplicate);
@@ -105,28 +100,13 @@ void core_backup_request_manifest(struct myco_core *core)
     if (core->backup) core->backup->manifest_dirty = true;
 }
 
-static void encode_feature_gated_report_fields(
-    struct myco_buf *out, const struct upload_report *report, const struct myco_state *state)
-{
-    bool has_large_data = myco_state_feature(state, MYCO_FEATURE_LARGE_DATA);
-    if (has_large_data || myco_state_feature(state, MYCO_FEATURE_BACKUP_HISTORY))
-        myco_buf_u16(out, report->max_delay_ms);
-    for (uint32_t i = 0; has_large_data && i < report->section_count; i++) {
-        myco_buf_u64(out, report->sections[i].object_number);
-        myco_buf_u32(out, report->sections[i].section.memory_kib);
-        myco_buf_u32(out, report->sections[i].section.disk_kib);
-    }
-}
-
 static void send_upload_report_to_leader(struct core_backup *backup)
 {
     uint64_t leader = backup_leader_id(backup->core);
-    struct myco_buf out = {0};
     backup->report_sent_ms = myco_now_ms(backup->core->env);
     if (!leader || !core_store_is_usable(backup->core)) return;
-    myco_buf_u8(&out, BACKUP_MSG_REPORT);
-    encode_report(&out, &backup->report);
-    encode_feature_gated_report_fields(&out, &backup->report, backup->core->state);
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_REPORT, backup->report.serial);
+    encode_report(&out, &backup->report, backup->core->state);
     backup_send(backup->core, leader, &out);
 }
 
@@ -327,10 +307,7 @@ static void on_tick(void *data)
 
 static void forget_uploaded_offsets(struct core_backup *backup)
 {
-    struct backup_shard_state *entry;
-    uint64_t key;
-    for (uint32_t cursor = 0;
-         (entry = myco_map_next(&backup->uploads->shard_states, &cursor, &key));) {
+    MYCO_MAP_EACH_PAIR (struct backup_shard_state, entry, key, &backup->uploads->shard_states) {
         entry->end_offset = entry->epoch = entry->section_count = 0;
         entry->rewrite = BACKUP_REWRITE_NO;
         entry->is_damaged = false;
@@ -350,10 +327,8 @@ static void receive_upload_report(struct core_backup *backup, uint64_t from, str
     for (uint32_t n = myco_read_u32(in); n > 0 && !in->failed; n--) {
         uint64_t septum = myco_read_u64(in);
         uint64_t key = backup_shard_key(septum, myco_read_u32(in));
-        struct backup_shard_state *uploaded = myco_map_get(&backup->uploads->shard_states, key);
-        if (!uploaded)
-            myco_map_put(
-                &backup->uploads->shard_states, key, uploaded = myco_alloc(sizeof *uploaded));
+        struct backup_shard_state *uploaded =
+            myco_map_ensure(&backup->uploads->shard_states, key, sizeof *uploaded);
         uploaded->end_offset = myco_read_u64(in);
         uploaded->section_count = myco_read_u32(in);
     }
@@ -408,8 +383,7 @@ void core_backup_open(struct myco_core *core)
     backup->are_plans_stale = true;
     backup->maintenance = myco_alloc(sizeof *backup->maintenance);
     myco_list_init(&backup->maintenance->requests);
-    backup->object_size = core->options.backup_object_size ? core->options.backup_object_size
-                                                           : BACKUP_OBJECT_SIZE_MAX;
+    backup->object_size = or_default(core->options.backup_object_size, BACKUP_OBJECT_SIZE_MAX);
     backup->spool = backup_spool_new(core->env, core->options.disk,
         core->options.disk_reserve_bytes, backup->object_size / SPOOL_CHUNKS_PER_OBJECT);
     myco_list_init(&backup->exports);
@@ -420,31 +394,11 @@ void core_backup_open(struct myco_core *core)
     if (backup->uploads->store) myco_timer_start_aligned(&backup->tick_timer, TICK_MS);
 }
 
-static void free_retired_chains(void *data)
-{
-    struct core_backup *backup = data;
-    for (uint32_t i = 0; i < backup->retired_count; i++) myco_chain_free(backup->retired_chains[i]);
-    backup->retired_count = 0;
-}
-
-void core_backup_free_chain_later(struct myco_core *core, struct myco_chain *chain)
-{
-    struct core_backup *backup = core->backup;
-    if (!backup ||
-        backup->retired_count == sizeof backup->retired_chains / sizeof *backup->retired_chains)
-        return; /* The component is being freed. */
-    backup->retired_chains[backup->retired_count++] = chain;
-    if (backup->retired_count == 1)
-        myco_defer(core->env, &backup->free_chains_work, free_retired_chains, backup);
-}
-
 /* Closes the store. Requests in flight fail with ECANCELED. */
 static void close_store(struct core_backup *backup)
 {
     myco_timer_stop(&backup->tick_timer);
     myco_timer_stop(&backup->uploads->upload_timer);
-    myco_defer_cancel(&backup->free_chains_work);
-    free_retired_chains(backup);
     backup_leader_stop(backup);
     struct myco_object_store *store = backup->uploads->store;
     backup->uploads->store = NULL;

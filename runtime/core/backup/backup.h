@@ -3,13 +3,9 @@
 
 #include "core/object_store/uploads.h"
 
-struct myco_chain;
-
 void core_backup_receive(struct myco_core *core, uint64_t from, struct myco_slice payload);
 /* Returns whether this node still has data or a manifest to write to the store. */
 bool core_backup_has_pending_work(struct myco_core *core);
-/* Frees `chain` (the manifest reader and writer) later, so the chain's callbacks may call this. */
-void core_backup_free_chain_later(struct myco_core *core, struct myco_chain *chain);
 
 void core_backup_load_shard(struct myco_core *core, struct core_replica *replica);
 /* Schedules more work on loading shards from the object store. Call it after each journal sync. */
@@ -35,8 +31,7 @@ const char *core_backup_describe_gap(const struct myco_core *core);
 
 void core_backup_inspect(struct myco_core *core, struct msgpack_packer *pack); /* Topic "backup". */
 
-void backup_upload_backlog_on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
+void backup_upload_backlog_on_commit(struct core_replica *replica, const struct myco_write *write);
 void core_backup_pack_store_status(struct myco_core *core, struct msgpack_packer *pack);
 
 /* See myco_backup_async(). */

@@ -89,11 +89,6 @@ struct upload_report {
 };
 
 #define BACKUP_QUEUED_REPORTS_MAX 256
-/* A report that arrived during a manifest write, and goes into the next manifest. One per node. */
-struct backup_queued_report {
-    uint64_t sender_id;
-    struct upload_report report;
-};
 
 /* The backup object, shared by several shards, being built for upload (upload_batch.c). */
 struct backup_batch {
@@ -155,8 +150,8 @@ struct core_backup {
     bool leader_accepts_rewrites; /* The leader lets an upload replace earlier backup sections. */
     struct backup_maintenance_state *maintenance;
     /* The following fields are used only while this node writes the manifests. */
-    struct backup_queued_report queued_reports[BACKUP_QUEUED_REPORTS_MAX];
-    uint32_t queued_count;
+    /* Node ID → struct upload_report that arrived during a manifest write, for the next one. */
+    struct myco_map queued_reports;
     /* The encoded keys of the unused stream segments that the next manifest drops. */
     struct myco_buf unused_segments;
     bool taking_over, writing_manifest, manifest_dirty;
@@ -176,15 +171,10 @@ struct core_backup {
     /* The callback of a core_backup_begin_flush() in progress. */
     void (*flush_cb)(void *data);
     void *flush_data;
-    struct myco_chain *retired_chains[8];
-    uint32_t retired_count;
-    struct myco_deferred free_chains_work;
 };
 
-void backup_report_add_section(struct upload_report *report, const struct backup_section *section);
 void backup_report_free(struct upload_report *report);
 void backup_broadcast(struct core_backup *backup, struct myco_buf *payload);
-uint64_t backup_hash_key(const char *key);
 bool backup_manifest_has_object(const struct myco_manifest *manifest, const char *key);
 /* Returns the septum's name, or "" if the septum does not exist. */
 const char *backup_septum_name(const struct core_backup *backup, uint64_t id);

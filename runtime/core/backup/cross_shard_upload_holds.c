@@ -34,8 +34,7 @@ static struct core_replica *find_serving_replica(struct core_backup *backup, uin
 /* Lets a shard's upload proceed. Its next upload waits for the moved data not backed up yet. */
 static void end_upload_hold(struct move_source *source)
 {
-    uint64_t shard;
-    for (uint32_t cursor = 0; myco_map_next(&source->awaited_targets, &cursor, &shard);)
+    MYCO_MAP_EACH_KEY (shard, &source->awaited_targets)
         backup_add_move_target(&source->move_targets, shard);
     myco_map_free_with_values(&source->awaited_targets);
     source->is_upload_delayed = false;
@@ -67,17 +66,17 @@ static void record_possible_moves_of_old_primary(
 
 static void query_move_targets(struct core_backup *backup, uint64_t key, struct move_source *source)
 {
-    uint64_t now_ms = myco_now_ms(backup->core->env), shard;
+    uint64_t now_ms = myco_now_ms(backup->core->env);
     const struct core_replica *replica = find_serving_replica(backup, key);
     bool is_overdue = now_ms - source->since_ms >= FORCE_UPLOAD_AFTER_MS ||
                       (replica && core_backup_has_pending_acks(replica));
     source->next_query_ms = now_ms + QUERY_INTERVAL_MS;
-    for (uint32_t cursor = 0; myco_map_next(&source->awaited_targets, &cursor, &shard);) {
+    MYCO_MAP_EACH_KEY (shard, &source->awaited_targets) {
         const struct myco_septum_record *septum =
             myco_state_septum(backup->core->state, septum_of_key(shard));
         uint64_t primary = septum ? septum->shards[(uint32_t)shard].set.primary : 0;
         if (!primary) continue;
-        struct myco_buf out = backup_begin_message(BACKUP_MSG_TARGET_QUERY, source->serial);
+        struct myco_buf out = myco_buf_message(BACKUP_MSG_TARGET_QUERY, source->serial);
         myco_buf_u64(&out, key);
         myco_buf_u64(&out, shard);
         myco_buf_u8(&out, is_overdue);
@@ -87,9 +86,8 @@ static void query_move_targets(struct core_backup *backup, uint64_t key, struct 
 
 static bool waits_for_septum(const struct move_source *source, uint64_t septum)
 {
-    uint64_t shard;
     if (!source) return false;
-    for (uint32_t cursor = 0; myco_map_next(&source->awaited_targets, &cursor, &shard);)
+    MYCO_MAP_EACH_KEY (shard, &source->awaited_targets)
         if (septum_of_key(shard) == septum) return true;
     return false;
 }
@@ -114,7 +112,7 @@ void backup_upload_holds_receive(
     const struct core_replica *replica = find_serving_replica(backup, shard);
     if (!replica) return;
     if (is_overdue_or_waiting) backup_upload_now(backup->core, replica->septum);
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_TARGET_OFFSET, serial);
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_TARGET_OFFSET, serial);
     myco_buf_u64(&out, key);
     myco_buf_u64(&out, shard);
     myco_buf_u64(&out, myco_shard_applied_offset(replica->shard));
@@ -128,10 +126,8 @@ void backup_upload_holds_receive(
 static uint64_t find_target_needing_upload_first(
     struct core_backup *backup, uint64_t key, struct move_source *source)
 {
-    struct move_target *target;
-    uint64_t shard, missing = 0;
-    uint32_t cursor = 0;
-    while ((target = myco_map_next(&source->awaited_targets, &cursor, &shard))) {
+    uint64_t missing = 0;
+    MYCO_MAP_EACH_PAIR (struct move_target, target, shard, &source->awaited_targets) {
         uint64_t septum = septum_of_key(shard);
         if (myco_state_septum_is_deleted(backup->core->state, septum) ||
             core_backup_offset(backup->core, septum, (uint32_t)shard) >= target->offset)
@@ -163,14 +159,10 @@ static void check_upload_hold(struct core_backup *backup, uint64_t key, struct m
 
 void backup_upload_holds_tick(struct core_backup *backup)
 {
-    struct move_source *source;
-    uint64_t key;
-    for (uint32_t cursor = 0;
-         (source = myco_map_next(&backup->uploads->move_sources, &cursor, &key));) {
+    MYCO_MAP_EACH_PAIR (struct move_source, source, key, &backup->uploads->move_sources) {
         const struct core_replica *replica =
             core_replica_find(backup->core, septum_of_key(key), (uint32_t)key);
-        if (!replica ||
-            myco_shard_replica_set(replica->shard)->primary != backup->core->identity.id ||
+        if (!replica || !core_replica_is_primary(replica) ||
             (!source->is_upload_delayed && !source->move_targets.count))
             free_source(myco_map_del(&backup->uploads->move_sources, key));
         else if (source->is_upload_delayed)

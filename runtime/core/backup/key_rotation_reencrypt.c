@@ -57,17 +57,16 @@ static void send_more_requests(struct backup_reencryption_state *reencrypt)
         myco_err(&reencrypt->err, MYCO_ENOTLEADER,
             "another node took over coordinating backups: repeat the command");
     while (!reencrypt->err.code && reencrypt->requests_in_flight < REWRITES_IN_FLIGHT_MAX &&
-           reencrypt->keys_read_offset < reencrypt->keys.size) {
+           myco_read_left(&reencrypt->unsent_keys)) {
         struct reencrypt_request next = {.reencrypt = reencrypt};
-        struct myco_reader in = myco_reader(reencrypt->keys.data + reencrypt->keys_read_offset,
-            reencrypt->keys.size - reencrypt->keys_read_offset);
+        struct myco_reader in = reencrypt->unsent_keys;
         myco_read_str(&in, next.key, sizeof next.key);
         next.size = myco_read_u64(&in);
         if (reencrypt->requests_in_flight &&
             reencrypt->in_flight_bytes + next.size > IN_FLIGHT_BYTES_MAX)
             break;
         if (check_object_fits_in_memory(backup, &next, &reencrypt->err)) break;
-        reencrypt->keys_read_offset = reencrypt->keys.size - myco_read_left(&in);
+        reencrypt->unsent_keys = in;
         reencrypt->requests_in_flight++;
         reencrypt->in_flight_bytes += next.size;
         backup->uploads->store->ops->reencrypt(
@@ -98,6 +97,7 @@ static void on_objects_listed(
     }
     if (reencrypt->keys.failed)
         myco_err(&reencrypt->err, MYCO_ENOMEM, "not enough memory to list the object store");
+    reencrypt->unsent_keys = myco_reader(reencrypt->keys.data, reencrypt->keys.size);
     send_more_requests(reencrypt);
 }
 

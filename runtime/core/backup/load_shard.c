@@ -175,8 +175,7 @@ static void submit_load_completed(struct core_replica *replica)
 /* Ends the loads whose data is on disk. If `is_tick`, also ends those whose replica is gone. */
 static void finish_restored_loads(struct core_backup *backup, bool is_tick)
 {
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (!load->is_restored && !is_tick) continue;
         struct core_replica *replica = find_replica(load);
         if (replica && !(load->is_restored && myco_shard_is_restored(replica->shard))) continue;
@@ -219,7 +218,7 @@ static int check_memory_and_disk_space(
 {
     uint64_t free_memory_bytes = core_memory_headroom(core, CORE_PRESSURE_CRITICAL, 0);
     uint64_t free_disk = myco_disk_free_space(core->options.disk);
-    free_disk -= reserved_disk < free_disk ? reserved_disk : free_disk;
+    free_disk = saturating_sub(free_disk, reserved_disk);
     if (needed.memory < BACKUP_SPACE_CHECK_MIN) return 0;
     if (needed.memory > free_memory_bytes)
         return myco_err(err, MYCO_ENOMEM,
@@ -242,8 +241,7 @@ static void start_septum_loads_if_fit(struct backup_load *first)
     struct myco_space needed_space = {0};
     struct myco_err err = {0};
     uint64_t reserved_disk = 0, largest = 0;
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        const struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (const struct backup_load, load, &backup->shard_loads, link) {
         if (load->has_passed_space_check && !load->is_restored) reserved_disk += load->space.disk;
         if (!awaits_septum_admission(load, first)) continue;
         needed_space.memory += load->space.memory;
@@ -253,8 +251,7 @@ static void start_septum_loads_if_fit(struct backup_load *first)
     needed_space.disk += largest;
     int rc = check_memory_and_disk_space(backup->core, needed_space, reserved_disk, &err);
     if (rc) fail_load(first, "space", err.message);
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (!awaits_septum_admission(load, first)) continue;
         load->has_passed_space_check = rc == 0;
         if (rc == 0) continue;
@@ -396,8 +393,7 @@ static void run_loads(void *data)
     struct core_backup *backup = data;
     uint64_t began_ns = myco_now_ns(backup->core->env);
     size_t bytes_done = 0;
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (advance_load(load, began_ns, &bytes_done)) continue;
         core_backup_schedule_loads(backup);
         break;
@@ -456,8 +452,7 @@ static void request_piece(struct backup_load *load)
 static void request_pieces(struct core_backup *backup)
 {
     uint64_t now_ms = myco_now_ms(backup->core->env);
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (backup->download_ranges_in_flight >= PIECES_IN_FLIGHT_MAX) return;
         if (load->section_count && !load->has_passed_space_check && now_ms >= load->retry_at_ms)
             start_septum_loads_if_fit(load);
@@ -502,8 +497,7 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
     struct core_backup *backup = data;
     if (status == MYCO_ECANCELED) return;
     backup->reading_manifest = false;
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (!load->awaits_manifest) continue;
         load->awaits_manifest = false;
         if (status)
@@ -520,8 +514,7 @@ static void read_manifest_for_shard_loads(struct core_backup *backup, uint64_t n
 {
     const struct myco_septum_restore_source *source = NULL;
     if (backup->reading_manifest) return;
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (load->has_sections || now_ms < load->retry_at_ms) continue;
         /* Wait until the store is verified: it could be an outdated copy of the bucket. */
         if (!load->source.epoch && !core_store_is_usable(backup->core)) continue;
@@ -577,18 +570,15 @@ void core_backup_load_shard(struct myco_core *core, struct core_replica *replica
 static uint32_t count_failing_loads(struct core_backup *backup)
 {
     uint32_t failing_count = 0;
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link)
         failing_count += load->failure_text[0] && find_replica(load);
-    }
     return failing_count;
 }
 
 void backup_pack_failing_loads(struct core_backup *backup, msgpack_packer *pack)
 {
     msgpack_pack_array(pack, count_failing_loads(backup));
-    MYCO_LIST_EACH (item, &backup->shard_loads) {
-        struct backup_load *load = MYCO_CONTAINER(item, struct backup_load, link);
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
         if (!load->failure_text[0] || !find_replica(load)) continue;
         msgpack_pack_map(pack, 5);
         myco_pack_key_str(pack, "septum", backup_septum_name(backup, load->septum));
@@ -610,6 +600,5 @@ void backup_loads_tick(struct core_backup *backup)
 void backup_loads_close(struct core_backup *backup)
 {
     myco_defer_cancel(&backup->deferred_load_step);
-    while (!myco_list_empty(&backup->shard_loads))
-        free_load(MYCO_CONTAINER(backup->shard_loads.next, struct backup_load, link));
+    MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) free_load(load);
 }

@@ -91,7 +91,7 @@ struct backup_verification {
 struct backup_reencryption_state {
     struct core_backup *backup;
     struct myco_buf keys; /* A sequence of encoded keys, each followed by its object's size. */
-    size_t keys_read_offset;
+    struct myco_reader unsent_keys;
     unsigned requests_in_flight;
     uint64_t in_flight_bytes;
     bool is_running;

@@ -4,6 +4,8 @@
  *
  * Every ten minutes the leader has small objects merged, and then writes a checkpoint (a full, not
  * incremental, manifest). Old restore points are checkpoints, so each needs only a few objects. */
+#include "base/hash.h"
+#include "base/numbers.h"
 #include "core/backup/maintenance.h"
 
 /* A node that has not uploaded for this long is not waited for. */
@@ -27,12 +29,11 @@ void backup_round_add_report(
     struct core_backup *backup, uint64_t node, const struct upload_report *report, bool is_new)
 {
     struct backup_maintenance_state *maintenance = backup->maintenance;
-    struct uploader_round_state *uploader = myco_map_get(&maintenance->uploaders, node);
+    struct uploader_round_state *uploader =
+        myco_map_ensure(&maintenance->uploaders, node, sizeof *uploader);
     uint64_t now_ms = myco_now_ms(backup->core->env), until_ms = now_ms + report->max_delay_ms;
-    if (!uploader)
-        myco_map_put(&maintenance->uploaders, node, uploader = myco_alloc(sizeof *uploader));
     uploader->reported_ms = now_ms;
-    uploader->key_hash = backup_hash_key(report->key);
+    uploader->key_hash = myco_hash_str(report->key);
     if (!is_new) return;
     uploader->is_in_round = true;
     if (!backup->manifest_dirty || until_ms < maintenance->defer_until_ms)
@@ -57,15 +58,12 @@ bool backup_round_awaits_uploads(const struct core_backup *backup)
 void backup_on_manifest_committed(struct core_backup *backup)
 {
     struct backup_maintenance_state *maintenance = backup->maintenance;
-    struct uploader_round_state *uploader;
-    uint64_t node;
     maintenance->committed_ms = myco_now_ms(backup->core->env);
     maintenance->write_latency_ms = maintenance->committed_ms - maintenance->writing_since_ms;
     maintenance->defer_until_ms = 0;
     maintenance->manifests_written++;
     backup_record_store_latency(backup, maintenance->writing_since_ms);
-    for (uint32_t cursor = 0;
-         (uploader = myco_map_next(&maintenance->uploaders, &cursor, &node));) {
+    MYCO_MAP_EACH_PAIR (struct uploader_round_state, uploader, node, &maintenance->uploaders) {
         if (!uploader->is_in_round &&
             maintenance->committed_ms - uploader->reported_ms >= RECENT_UPLOAD_MS)
             myco_free(myco_map_del(&maintenance->uploaders, node));
@@ -173,7 +171,7 @@ void backup_rounds_encode_leader_state(const struct core_backup *backup, struct 
 
 void backup_rounds_decode_leader_state(struct core_backup *backup, struct myco_reader *in)
 {
-    uint64_t own_report_hash = backup_hash_key(backup->report.key);
+    uint64_t own_report_hash = myco_hash_str(backup->report.key);
     backup->leader_accepts_rewrites = myco_read_left(in) > 0;
     if (!backup->leader_accepts_rewrites) return;
     backup->clock_offset_ms = myco_read_u64(in) - myco_now_ms(backup->core->env);
@@ -188,9 +186,8 @@ void backup_rounds_decode_leader_state(struct core_backup *backup, struct myco_r
 
 void backup_record_store_latency(struct core_backup *backup, uint64_t began_ms)
 {
-    uint64_t elapsed_ms = myco_now_ms(backup->core->env) - began_ms;
-    if (elapsed_ms > STORE_LATENCY_SAMPLE_MS_MAX) elapsed_ms = STORE_LATENCY_SAMPLE_MS_MAX;
-    backup->uploads->latency_ms = elapsed_ms > backup->uploads->latency_ms
-                                      ? elapsed_ms
-                                      : (3 * backup->uploads->latency_ms + elapsed_ms) / 4;
+    uint64_t elapsed_ms =
+        min_u64(myco_now_ms(backup->core->env) - began_ms, STORE_LATENCY_SAMPLE_MS_MAX);
+    backup->uploads->latency_ms =
+        max_u64(elapsed_ms, (3 * backup->uploads->latency_ms + elapsed_ms) / 4);
 }

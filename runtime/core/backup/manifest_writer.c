@@ -35,7 +35,7 @@ static uint32_t count_exports(const struct myco_manifest_shard *shard)
 void backup_leader_announce_uploads(struct core_backup *backup, uint64_t to)
 {
     if (!backup->uploads->owns_chain) return;
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_UPLOADED, backup->uploads->epoch);
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_UPLOADED, backup->uploads->epoch);
     const struct myco_manifest *manifest = &backup->manifest;
     myco_buf_u32(&out, manifest->shard_count);
     for (uint32_t i = 0; i < manifest->shard_count; i++) {
@@ -104,11 +104,9 @@ static bool is_section_acceptable(
 
 static uint32_t add_object(struct myco_manifest *manifest, const char *key, uint64_t size)
 {
-    manifest->objects =
-        myco_realloc(manifest->objects, (manifest->object_count + 1) * sizeof *manifest->objects);
-    manifest->objects[manifest->object_count] =
-        (struct myco_manifest_object){myco_strdup(key), size};
-    return manifest->object_count++;
+    MYCO_ARRAY_APPEND(manifest->objects, manifest->object_count,
+        (struct myco_manifest_object){myco_strdup(key), size});
+    return manifest->object_count - 1;
 }
 
 /* Builds the object key of one part of a large export, by replacing the counter in report->key. */
@@ -127,10 +125,9 @@ static void add_shard_sections(
     struct myco_manifest_shard *shard =
         backup_find_manifest_shard(manifest, added->septum, added->shard);
     if (!shard) {
-        manifest->shards =
-            myco_realloc(manifest->shards, (manifest->shard_count + 1) * sizeof *manifest->shards);
-        shard = &manifest->shards[manifest->shard_count++];
-        *shard = (struct myco_manifest_shard){.septum = added->septum, .shard = added->shard};
+        MYCO_ARRAY_APPEND(manifest->shards, manifest->shard_count,
+            (struct myco_manifest_shard){.septum = added->septum, .shard = added->shard});
+        shard = &manifest->shards[manifest->shard_count - 1];
     }
     uint32_t kept_before = first->is_snapshot ? 0 : count_sections_up_to(shard, first->from),
              kept_after = 0;
@@ -193,12 +190,6 @@ static void drop_unused_segments(struct core_backup *backup)
     myco_buf_clear(&backup->unused_segments);
 }
 
-static void reject_upload_report(struct core_backup *backup, uint64_t to, uint64_t serial)
-{
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_REJECTED, serial);
-    backup_send(backup->core, to, &out);
-}
-
 bool backup_manifest_has_object(const struct myco_manifest *manifest, const char *key)
 {
     for (uint32_t i = 0; i < manifest->object_count; i++)
@@ -210,14 +201,11 @@ bool backup_manifest_has_object(const struct myco_manifest *manifest, const char
  * report. If the queue is full, the report is dropped, and the node resends it after a second. */
 static void enqueue_report(struct core_backup *backup, uint64_t from, struct upload_report *report)
 {
-    uint32_t index = 0;
-    while (index < backup->queued_count && backup->queued_reports[index].sender_id != from) index++;
-    if (index == BACKUP_QUEUED_REPORTS_MAX) return;
-    if (index == backup->queued_count)
-        backup->queued_count++;
-    else
-        backup_report_free(&backup->queued_reports[index].report);
-    backup->queued_reports[index] = (struct backup_queued_report){from, *report};
+    struct myco_map *queue = &backup->queued_reports;
+    if (queue->count == BACKUP_QUEUED_REPORTS_MAX && !myco_map_get(queue, from)) return;
+    struct upload_report *queued = myco_map_ensure(queue, from, sizeof *queued);
+    backup_report_free(queued);
+    *queued = *report;
     memset(report, 0, sizeof *report);
 }
 
@@ -245,7 +233,8 @@ static void merge_report(struct core_backup *backup, uint64_t from, struct uploa
     struct myco_manifest *manifest = &backup->manifest;
     char key[BACKUP_OBJECT_KEY_SIZE];
     if (!is_report_valid(backup, from, report)) {
-        reject_upload_report(backup, from, report->serial);
+        struct myco_buf out = myco_buf_message(BACKUP_MSG_REJECTED, report->serial);
+        backup_send(backup->core, from, &out);
         return;
     }
     backup_round_add_report(backup, from, report, true);
@@ -263,15 +252,19 @@ static void merge_report(struct core_backup *backup, uint64_t from, struct uploa
     backup->manifest_dirty = true;
 }
 
+static void drop_queued_reports(struct core_backup *backup)
+{
+    MYCO_MAP_EACH (struct upload_report, report, &backup->queued_reports)
+        backup_report_free(report);
+    myco_map_free_with_values(&backup->queued_reports);
+}
+
 static void merge_queued_reports(struct core_backup *backup)
 {
-    for (uint32_t i = 0; i < backup->queued_count; i++) {
-        struct backup_queued_report *queued = &backup->queued_reports[i];
-        if (!backup_manifest_has_object(&backup->manifest, queued->report.key))
-            merge_report(backup, queued->sender_id, &queued->report);
-        backup_report_free(&queued->report);
-    }
-    backup->queued_count = 0;
+    MYCO_MAP_EACH_PAIR (struct upload_report, report, from, &backup->queued_reports)
+        if (!backup_manifest_has_object(&backup->manifest, report->key))
+            merge_report(backup, from, report);
+    drop_queued_reports(backup);
 }
 
 void backup_leader_on_report(
@@ -296,9 +289,7 @@ void backup_leader_on_report(
 void backup_leader_stop(struct core_backup *backup)
 {
     struct myco_chain *chain = backup->uploads->chain;
-    for (uint32_t i = 0; i < backup->queued_count; i++)
-        backup_report_free(&backup->queued_reports[i].report);
-    backup->queued_count = 0;
+    drop_queued_reports(backup);
     myco_buf_free(&backup->unused_segments);
     backup->uploads->chain = NULL;
     backup->uploads->epoch = 0;
@@ -308,7 +299,7 @@ void backup_leader_stop(struct core_backup *backup)
     backup_on_demand_job_stop(backup);
     backup_rounds_stop(backup);
     myco_map_free_with_values(&backup->maintenance->watermarks);
-    if (chain) myco_chain_free(chain);
+    myco_chain_free(chain);
 }
 
 /* Adds an entry without data for each shard that the manifest lacks, so that readers can tell that

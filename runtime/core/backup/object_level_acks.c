@@ -63,8 +63,8 @@ bool core_backup_has_pending_acks(const struct core_replica *replica)
     struct core_backup *backup = replica->core->backup;
     char reason[160];
     if (!backup) return false;
-    MYCO_LIST_EACH (item, &backup->pending_acks)
-        if (MYCO_CONTAINER(item, struct pending_ack, link)->replica_id == replica->journal_stream)
+    MYCO_LIST_EACH_OF (struct pending_ack, ack, &backup->pending_acks, link)
+        if (ack->replica_id == replica->journal_stream)
             return !backup_are_uploads_blocked(backup->core, reason, sizeof reason);
     return false;
 }
@@ -95,8 +95,7 @@ void backup_check_pending_acks(struct core_backup *backup)
     struct myco_core *core = backup->core;
     uint64_t now_ms = myco_now_ms(core->env);
     char reason[160], message[240];
-    MYCO_LIST_EACH (item, &backup->pending_acks) {
-        struct pending_ack *ack = MYCO_CONTAINER(item, struct pending_ack, link);
+    MYCO_LIST_EACH_OF (struct pending_ack, ack, &backup->pending_acks, link) {
         const struct core_replica *replica =
             is_still_primary(core, ack) ? myco_map_get(&core->replicas, ack->replica_id) : NULL;
         if (backup_has_record(backup_find_shard_state(backup->core, ack->septum, ack->shard),

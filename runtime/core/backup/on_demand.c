@@ -20,6 +20,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/err.h"
 #include "base/hash.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
@@ -52,18 +53,12 @@ static uint64_t backup_now_ms(const struct core_backup *backup)
 
 /* ── On a primary ── */
 
-static bool is_store_failing(const struct core_backup *backup)
-{
-    return backup->uploads->failing_since_ms &&
-           backup_now_ms(backup) - backup->uploads->failing_since_ms >= STORE_FAILURE_TIMEOUT_MS;
-}
-
 static void answer_flush_request(
     struct core_backup *backup, uint64_t leader, struct myco_reader *in)
 {
     uint64_t serial = myco_read_u64(in);
     bool checks_segments = myco_read_left(in);
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_OFFSETS, serial), offsets = {0};
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_OFFSETS, serial), offsets = {0};
     struct backup_segment_report segments = {0};
     if (checks_segments) backup_segment_check_begin(backup, serial, myco_read_u8(in));
     MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas) {
@@ -76,7 +71,9 @@ static void answer_flush_request(
     bool is_busy = backup->batch_upload.object_key_counter || backup->batch.in_progress ||
                    backup_has_multipart_uploads(backup) || segments.is_busy;
     myco_buf_u8(&out, is_busy && !backup->uploads->failing_since_ms);
-    myco_buf_str(&out, is_store_failing(backup) ? backup->uploads->last_error : "");
+    myco_buf_str(&out, backup_has_failed_for(backup->core, STORE_FAILURE_TIMEOUT_MS)
+                           ? backup->uploads->last_error
+                           : "");
     if (checks_segments) {
         myco_buf_u32(&out, (uint32_t)-segments.problem.code);
         myco_buf_str(&out, segments.problem.message);
@@ -92,7 +89,7 @@ static void answer_flush_request(
 static void send_outcome(
     struct core_backup *backup, uint64_t node, uint64_t request, const struct myco_result *result)
 {
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_OUTCOME, request);
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_OUTCOME, request);
     myco_buf_u8(&out, result != NULL);
     myco_buf_u32(&out, result ? (uint32_t)-result->status : 0);
     myco_buf_str(&out, result ? result->message : "");
@@ -266,7 +263,7 @@ static void run_upload_stage(struct core_backup *backup)
             "shard %u of septum %.63s has no primary that can upload it: run pulse doctor", shard,
             septum);
     } else if (backup_now_ms(backup) - job->flush_sent_ms >= FLUSH_RESEND_MS) {
-        struct myco_buf out = backup_begin_message(BACKUP_MSG_FLUSH, job->serial);
+        struct myco_buf out = myco_buf_message(BACKUP_MSG_FLUSH, job->serial);
         if (job->checks_segments) myco_buf_u8(&out, job->is_full);
         job->flush_sent_ms = backup_now_ms(backup);
         backup_broadcast(backup, &out);
@@ -320,7 +317,7 @@ static void backup_job_tick(struct core_backup *backup)
     if (backup->uploads->fenced && is_past_grace_period)
         fail_job(backup, MYCO_EFENCED,
             "another cluster has taken over the object store: run pulse doctor");
-    else if (is_store_failing(backup) && is_past_grace_period)
+    else if (backup_has_failed_for(backup->core, STORE_FAILURE_TIMEOUT_MS) && is_past_grace_period)
         fail_job(
             backup, MYCO_EIO, "cannot write to the object store: %s", backup->uploads->last_error);
     else if ((!backup->uploads->owns_chain || !core_store_is_usable(backup->core)) &&
@@ -366,8 +363,7 @@ static void receive_on_demand_result(struct core_backup *backup, struct myco_rea
     struct myco_result result = {.status = -(int)(myco_read_u32(in) & 0xffff), .message = message};
     myco_read_str(in, message, sizeof message);
     result.value = myco_read_slice(in);
-    MYCO_LIST_EACH (item, &backup->maintenance->requests) {
-        struct backup_request *request = MYCO_CONTAINER(item, struct backup_request, link);
+    MYCO_LIST_EACH_OF (struct backup_request, request, &backup->maintenance->requests, link) {
         if (request->id != id || in->failed) continue;
         request->last_reply_ms = backup_now_ms(backup);
         if (is_done) end_request(backup, request, &result);
@@ -391,39 +387,31 @@ static void request_tick(struct core_backup *backup, struct backup_request *requ
         end_request_with_status(backup, request, MYCO_EUNAVAILABLE,
             "the node that coordinates backups does not respond: run pulse doctor");
     } else if (!request->awaited_pass && leader && now_ms - request->sent_ms >= FLUSH_RESEND_MS) {
-        struct myco_buf out = backup_begin_message(BACKUP_MSG_START, request->id);
+        struct myco_buf out = myco_buf_message(BACKUP_MSG_START, request->id);
         myco_buf_u8(&out, request->is_full_backup);
         request->sent_ms = now_ms;
         backup_send(backup->core, leader, &out);
     }
 }
 
-static int check_request_allowed(const struct myco_core *core, unsigned flags, const char **message)
+static int check_request_allowed(const struct myco_core *core, unsigned flags, struct myco_err *err)
 {
-    if (!core->backup || !core->uploads->store) {
-        *message = "this node has no object store: start it with --store";
-        return MYCO_ENOTSUP;
-    }
-    if (flags <= MYCO_BACKUP_FULL &&
-        !myco_state_feature(core->state, MYCO_FEATURE_BACKUP_HISTORY)) {
-        *message = "some nodes run an older release: finish the upgrade first";
-        return MYCO_EVERSION;
-    }
-    *message = "too many backup requests are waiting: try again later";
-    return core->backup->maintenance->request_count < PENDING_REQUESTS_MAX ? 0 : MYCO_EBUSY;
+    if (!core->backup || !core->uploads->store)
+        return myco_err(err, MYCO_ENOTSUP, "this node has no object store: start it with --store");
+    if (flags <= MYCO_BACKUP_FULL && !myco_state_feature(core->state, MYCO_FEATURE_BACKUP_HISTORY))
+        return myco_err(
+            err, MYCO_EVERSION, "some nodes run an older release: finish the upgrade first");
+    if (core->backup->maintenance->request_count < PENDING_REQUESTS_MAX) return 0;
+    return myco_err(err, MYCO_EBUSY, "too many backup requests are waiting: try again later");
 }
 
 void myco_core_backup(
     struct myco_core *core, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct core_backup *backup = core->backup;
-    struct myco_result result = {0};
     struct myco_err err;
-    result.status = core_check_formed(core, &err);
-    result.message = err.message;
-    if (!result.status) result.status = check_request_allowed(core, flags, &result.message);
-    if (result.status) {
-        cb(&result, data);
+    if (core_check_formed(core, &err) || check_request_allowed(core, flags, &err)) {
+        core_call_back_with_error(err.code, err.message, cb, data);
         return;
     }
     struct backup_request *request = myco_alloc(sizeof *request);
@@ -439,7 +427,7 @@ void myco_core_backup(
     if (flags > MYCO_BACKUP_FULL)
         request->awaited_pass = backup_request_verification(backup, BACKUP_VERIFY_SAMPLE);
     if (flags != MYCO_BACKUP_VERIFY) return;
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_VERIFY, 0);
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_VERIFY, 0);
     backup_broadcast(backup, &out);
 }
 
@@ -461,8 +449,8 @@ void backup_on_demand_receive(
 
 void backup_on_demand_tick(struct core_backup *backup)
 {
-    MYCO_LIST_EACH (item, &backup->maintenance->requests)
-        request_tick(backup, MYCO_CONTAINER(item, struct backup_request, link));
+    MYCO_LIST_EACH_OF (struct backup_request, request, &backup->maintenance->requests, link)
+        request_tick(backup, request);
     if (backup->maintenance->job.stage) backup_job_tick(backup);
 }
 

@@ -10,6 +10,7 @@
  * itself, one deleted stream at a time. */
 #include <stdio.h>
 
+#include "base/hash.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
 
@@ -33,18 +34,16 @@ void backup_send_upload_watermark(struct core_backup *backup)
     if (!backup->object_counter || !leader ||
         now_ms < backup->watermark_sent_ms + WATERMARK_INTERVAL_MS)
         return;
-    MYCO_LIST_EACH (item, &backup->exports) {
-        const struct backup_export *export = MYCO_CONTAINER(item, struct backup_export, link);
+    MYCO_LIST_EACH_OF (const struct backup_export, export, &backup->exports, link)
         if (export->part_count && export->parts[0].object_number < lowest_counter)
             lowest_counter = export->parts[0].object_number;
-    }
     if (lowest_counter == backup->watermark &&
         backup->uploads->known_epoch == backup->watermark_epoch)
         return;
     backup->watermark = lowest_counter;
     backup->watermark_epoch = backup->uploads->known_epoch;
     backup->watermark_sent_ms = now_ms;
-    struct myco_buf out = backup_begin_message(BACKUP_MSG_WATERMARK, core->identity.generation);
+    struct myco_buf out = myco_buf_message(BACKUP_MSG_WATERMARK, core->identity.generation);
     myco_buf_u64(&out, lowest_counter);
     backup_send(backup->core, leader, &out);
 }
@@ -67,8 +66,7 @@ static bool is_object_below_upload_watermark(
     const struct core_backup *backup, uint64_t node, uint64_t generation, uint64_t counter)
 {
     const struct upload_watermark *watermark = myco_map_get(&backup->maintenance->watermarks, node);
-    for (uint32_t i = 0; i < backup->queued_count; i++)
-        if (backup->queued_reports[i].sender_id == node) return false;
+    if (myco_map_get(&backup->queued_reports, node)) return false;
     return watermark && watermark->generation == generation && counter < watermark->counter;
 }
 
@@ -84,7 +82,7 @@ static bool is_orphan(
 {
     unsigned long long node, generation, counter;
     int parsed_size = 0;
-    if (myco_map_get(in_manifest, backup_hash_key(key)) ||
+    if (myco_map_get(in_manifest, myco_hash_str(key)) ||
         myco_chain_is_dropped(backup->uploads->chain, key))
         return false;
     if (sscanf(key, "d/%16llx/%llu-%llu%n", &node, &generation, &counter, &parsed_size) != 3 ||
@@ -121,7 +119,7 @@ static void delete_orphans(
     struct myco_map manifest_keys = {0};
     unsigned orphan_count = 0;
     for (uint32_t i = 0; i < backup->manifest.object_count; i++)
-        myco_map_put(&manifest_keys, backup_hash_key(backup->manifest.objects[i].key), backup);
+        myco_map_put(&manifest_keys, myco_hash_str(backup->manifest.objects[i].key), backup);
     for (size_t i = 0; i < count && orphan_count < ORPHAN_DELETES_MAX; i++) {
         if (now_ms - infos[i].modified_ms < ORPHAN_MIN_AGE_MS ||
             !is_orphan(backup, &manifest_keys, infos[i].key))

@@ -2,6 +2,7 @@
  * UPLOADED message lists the shards with data in marked objects, and the offset from which each
  * must be uploaded again. The list is derived from the manifest each time, so lost messages and new
  * primaries need no special case. An object is unmarked once it has left the manifest. */
+#include "base/hash.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
@@ -16,9 +17,8 @@ struct reupload_mark {
 static void mark_object_for_reupload(struct backup_maintenance_state *maintenance, const char *key,
     enum backup_rewrite_reason reason)
 {
-    uint64_t hash = backup_hash_key(key);
-    struct reupload_mark *mark = myco_map_get(&maintenance->rewrite_marks, hash);
-    if (!mark) myco_map_put(&maintenance->rewrite_marks, hash, mark = myco_alloc(sizeof *mark));
+    uint64_t hash = myco_hash_str(key);
+    struct reupload_mark *mark = myco_map_ensure(&maintenance->rewrite_marks, hash, sizeof *mark);
     if (reason <= mark->reason) return;
     if (mark->reason) maintenance->mark_counts[mark->reason]--;
     maintenance->mark_counts[mark->reason = reason]++;
@@ -45,14 +45,13 @@ void backup_rewrite_mark_all(struct core_backup *backup, enum backup_rewrite_rea
 void backup_rewrite_prune_marks(struct core_backup *backup, enum backup_rewrite_reason max_reason)
 {
     struct backup_maintenance_state *maintenance = backup->maintenance;
-    struct reupload_mark *mark;
-    uint64_t hash;
-    for (uint32_t i = 0; maintenance->rewrite_marks.count && i < backup->manifest.object_count; i++)
-        if ((mark = myco_map_get(
-                 &maintenance->rewrite_marks, backup_hash_key(backup->manifest.objects[i].key))))
-            mark->is_in_manifest = true;
-    for (uint32_t cursor = 0;
-         (mark = myco_map_next(&maintenance->rewrite_marks, &cursor, &hash));) {
+    for (uint32_t i = 0; maintenance->rewrite_marks.count && i < backup->manifest.object_count;
+         i++) {
+        uint64_t hash = myco_hash_str(backup->manifest.objects[i].key);
+        struct reupload_mark *mark = myco_map_get(&maintenance->rewrite_marks, hash);
+        if (mark) mark->is_in_manifest = true;
+    }
+    MYCO_MAP_EACH_PAIR (struct reupload_mark, mark, hash, &maintenance->rewrite_marks) {
         if (mark->is_in_manifest && mark->reason > max_reason) {
             mark->is_in_manifest = false;
             continue;
@@ -84,7 +83,7 @@ enum backup_rewrite_reason backup_shard_rewrite_reason(
     for (uint32_t i = shard->section_count; i-- > 0 && (is_tail || !only_compacts);) {
         const struct myco_backup_section *section = &shard->sections[i];
         const struct reupload_mark *mark = myco_map_get(&maintenance->rewrite_marks,
-            backup_hash_key(backup->manifest.objects[section->object].key));
+            myco_hash_str(backup->manifest.objects[section->object].key));
         is_tail &= mark != NULL && !myco_section_is_continuation(section);
         if (!mark ||
             (mark->reason == BACKUP_REASON_COMPACT && (!is_tail || strongest > mark->reason)))
@@ -132,8 +131,7 @@ void backup_rewrite_state_encode(const struct core_backup *backup, struct myco_b
 static bool can_start_rewrite(struct core_backup *backup, uint64_t septum, uint32_t shard)
 {
     const struct core_replica *replica = core_replica_find(backup->core, septum, shard);
-    return replica &&
-           myco_shard_replica_set(replica->shard)->primary == backup->core->identity.id &&
+    return replica && core_replica_is_primary(replica) &&
            !backup_snapshot_is_pending(backup, replica);
 }
 

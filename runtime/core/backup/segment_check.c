@@ -6,6 +6,7 @@
  * The backup then reaches that offset, so it needs no segment that was dropped before its check. */
 #include <inttypes.h>
 
+#include "base/hash.h"
 #include "core/backup/maintenance.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
@@ -82,7 +83,7 @@ static void check_segment(
     struct partition_check *check = data;
     const struct backup_verification *verify = &check->backup->maintenance->verify;
     const struct backup_needed_object *object =
-        myco_map_get(&verify->needed_objects, backup_hash_key(segment->name));
+        myco_map_get(&verify->needed_objects, myco_hash_str(segment->name));
     if (state == CORE_UPLOAD_IMPOSSIBLE) {
         report_loss(check, segment, "missing or corrupted");
     } else if (state != CORE_UPLOAD_DONE) {
@@ -100,9 +101,7 @@ bool backup_segment_check_is_done(
 {
     struct myco_map *end_offsets = &backup->maintenance->verify.segments.end_offsets;
     struct partition_check check = {.backup = backup, .report = report, .septum = replica->septum};
-    uint64_t *end = myco_map_get(end_offsets, backup_replica_map_key(replica));
-    if (!end)
-        myco_map_put(end_offsets, backup_replica_map_key(replica), end = myco_alloc(sizeof *end));
+    uint64_t *end = myco_map_ensure(end_offsets, backup_replica_map_key(replica), sizeof *end);
     return core_stream_each_needed_segment(replica, end, check_segment, &check) &&
            !check.is_pending;
 }

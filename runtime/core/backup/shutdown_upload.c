@@ -4,6 +4,7 @@
  *
  * The last upload then has the store listed (background_verify.c), and waits for the repair of any
  * object that is missing or has changed. A store that cannot be listed is assumed to be intact. */
+#include "base/hash.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
@@ -36,8 +37,7 @@ static uint32_t count_unflushed_primaries(const struct myco_core *core)
 {
     uint32_t count = 0;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
-        count += myco_shard_replica_set(replica->shard)->primary == core->identity.id &&
-                 core_backup_lacks_writes(replica);
+        count += core_replica_is_primary(replica) && core_backup_lacks_writes(replica);
     return count;
 }
 
@@ -63,7 +63,7 @@ static void survey_segment(
 {
     struct segment_survey *survey = data;
     const struct backup_needed_object *object = myco_map_get(
-        &survey->backup->maintenance->verify.needed_objects, backup_hash_key(segment->name));
+        &survey->backup->maintenance->verify.needed_objects, myco_hash_str(segment->name));
     survey->has_pending |= state == CORE_UPLOAD_WAITING || state == CORE_UPLOAD_RUNNING;
     survey->has_lost |= state == CORE_UPLOAD_IMPOSSIBLE ||
                         (state == CORE_UPLOAD_DONE && object && object->corruption_reason);

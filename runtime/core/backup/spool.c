@@ -189,8 +189,7 @@ static void read_ahead(struct backup_spool_queue *queue, size_t size)
     struct backup_spool *spool = queue->spool;
     size_t covered_bytes = 0;
     if (myco_now_ms(spool->env) < spool->read_retry_ms) return;
-    MYCO_LIST_EACH (item, &queue->chunks) {
-        struct spool_chunk *chunk = MYCO_CONTAINER(item, struct spool_chunk, link);
+    MYCO_LIST_EACH_OF (struct spool_chunk, chunk, &queue->chunks, link) {
         if (covered_bytes >= size || covered_bytes >= READ_AHEAD_CHUNKS * spool->chunk_size) return;
         covered_bytes += chunk->size - chunk->consumed;
         if (chunk->state != CHUNK_ON_DISK) continue;
@@ -209,8 +208,7 @@ void backup_spool_queue_init(struct backup_spool_queue *queue, struct backup_spo
 
 void backup_spool_queue_clear(struct backup_spool_queue *queue)
 {
-    MYCO_LIST_EACH (item, &queue->chunks)
-        discard_chunk(MYCO_CONTAINER(item, struct spool_chunk, link));
+    MYCO_LIST_EACH_OF (struct spool_chunk, chunk, &queue->chunks, link) discard_chunk(chunk);
     queue->size = 0;
 }
 

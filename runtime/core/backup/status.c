@@ -1,5 +1,6 @@
 /* Reports this node's view of the backup in the inspection topic "backup" and in the metrics. Only
  * the node that writes the manifests knows about them, the data objects and the history. */
+#include "base/numbers.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
 #include "core/object_store/same_store_proof.h"
@@ -42,9 +43,8 @@ static uint64_t slowest_store_request_ms(const struct core_backup *backup)
     if (now_ms - maintenance->committed_ms < WRITE_LATENCY_TTL_MS &&
         maintenance->write_latency_ms > slowest_ms)
         slowest_ms = maintenance->write_latency_ms;
-    if (verify->list_began_ms && (now_ms - verify->list_began_ms) / page_count > slowest_ms)
-        slowest_ms = (now_ms - verify->list_began_ms) / page_count;
-    return slowest_ms;
+    if (!verify->list_began_ms) return slowest_ms;
+    return max_u64(slowest_ms, (now_ms - verify->list_began_ms) / page_count);
 }
 
 void backup_update_metrics(struct core_backup *backup)

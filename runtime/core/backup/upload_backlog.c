@@ -1,6 +1,7 @@
 /* Queues each shard's new records, and decides whether to upload them or a snapshot. */
 #include "core/backup/upload_backlog.h"
 
+#include "base/numbers.h"
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
 #include "core/capacity/free_space_report.h"
@@ -50,11 +51,7 @@ struct backup_shard_state *backup_get_shard_state(
     struct core_backup *backup, const struct core_replica *replica)
 {
     uint64_t key = backup_replica_map_key(replica);
-    struct backup_shard_state *shard_state = myco_map_get(&backup->uploads->shard_states, key);
-    if (!shard_state)
-        myco_map_put(
-            &backup->uploads->shard_states, key, shard_state = myco_alloc(sizeof *shard_state));
-    return shard_state;
+    return myco_map_ensure(&backup->uploads->shard_states, key, sizeof(struct backup_shard_state));
 }
 
 /* Returns whether the shard has lost records that its backup has, which can happen below
@@ -172,16 +169,13 @@ static void speed_up_snapshot_after_write(
 
 /* Copies committed records to the upload queue once they fill half of the shard's in-memory log,
  * before the log can drop them. If there are fewer, they are copied only at the next upload. */
-void backup_upload_backlog_on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
+void backup_upload_backlog_on_commit(struct core_replica *replica, const struct myco_write *write)
 {
     struct core_backup *backup = replica->core->backup;
-    (void)time_ms;
     if (!backup || !backup->uploads->store) return;
     struct backup_shard_state *uploaded =
         myco_map_get(&backup->uploads->shard_states, backup_replica_map_key(replica));
-    if (!uploaded || myco_shard_replica_set(replica->shard)->primary != replica->core->identity.id)
-        return;
+    if (!uploaded || !core_replica_is_primary(replica)) return;
     struct shard_backlog *outbox =
         myco_list_empty(&backup->exports) ? NULL : find_upload_queue(backup, replica);
     if (outbox && outbox->snapshot && outbox->snapshot->image)
@@ -309,9 +303,7 @@ static int read_snapshot_into_queue(struct backup_export *export, size_t size)
     myco_buf_reserve(&bytes, 2 * size);
     int rc = myco_image_read(export->image, size, &bytes, &is_complete);
     if (rc == 0) rc = backup_spool_queue_append(&export->queue, myco_buf_as_slice(&bytes));
-    uint64_t bytes_read = bytes.size > size ? bytes.size : size;
-    export->bytes_to_read -=
-        bytes_read < export->bytes_to_read ? bytes_read : export->bytes_to_read;
+    export->bytes_to_read = saturating_sub(export->bytes_to_read, max_u64(bytes.size, size));
     myco_buf_free(&bytes);
     if (!is_complete) return rc;
     myco_shard_image_free(export->image);
@@ -335,14 +327,12 @@ int backup_export_read(struct core_backup *backup, struct backup_export *export,
 
 void backup_exports_read_snapshots(struct core_backup *backup)
 {
-    MYCO_LIST_EACH (item, &backup->exports) {
-        struct backup_export *export = MYCO_CONTAINER(item, struct backup_export, link);
+    MYCO_LIST_EACH_OF (struct backup_export, export, &backup->exports, link) {
         int rc = 0;
         while (rc == 0 && export->image && export->bytes_to_read &&
                !backup_spool_is_disk_behind(backup->spool))
-            rc = read_snapshot_into_queue(export, export->bytes_to_read < MYCO_TIME_SLICE_CHUNK
-                                                      ? export->bytes_to_read
-                                                      : MYCO_TIME_SLICE_CHUNK);
+            rc = read_snapshot_into_queue(
+                export, min_u64(export->bytes_to_read, MYCO_TIME_SLICE_CHUNK));
         if (rc) fail_export(backup, export, rc);
     }
 }
@@ -535,15 +525,14 @@ void backup_upload_queues_tick(struct core_backup *backup)
         bool is_empty = !outbox->records && !outbox->snapshot && !outbox->spooled_records.size;
         if ((is_empty && is_idle) || !backlog_replica(backup, outbox)) free_outbox(backup, outbox);
     }
-    MYCO_LIST_EACH (item, &backup->exports)
-        tick_export(backup, MYCO_CONTAINER(item, struct backup_export, link));
+    MYCO_LIST_EACH_OF (struct backup_export, export, &backup->exports, link)
+        tick_export(backup, export);
     backup_spool_tick(backup->spool);
 }
 
 bool backup_has_multipart_uploads(const struct core_backup *backup)
 {
-    MYCO_LIST_EACH (item, &backup->exports) {
-        const struct backup_export *export = MYCO_CONTAINER(item, struct backup_export, link);
+    MYCO_LIST_EACH_OF (const struct backup_export, export, &backup->exports, link) {
         if (export->state == EXPORT_SMALL) continue;
         if (!backup_export_is_drained(export) || export->stored_count < export->part_count)
             return true;

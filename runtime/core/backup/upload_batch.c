@@ -2,6 +2,7 @@
  * objects. It works in short time slices, and starts another object when one is full. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
@@ -36,7 +37,7 @@ static bool copy_export_to_batch(struct core_backup *backup, struct backup_time_
     section.section.crc = batch->crc;
     if (!batch->report.section_count || batch->max_delay_ms < batch->report.max_delay_ms)
         batch->report.max_delay_ms = (uint16_t)batch->max_delay_ms;
-    backup_report_add_section(&batch->report, &section);
+    MYCO_ARRAY_APPEND(batch->report.sections, batch->report.section_count, section);
     batch->section_start_offset = batch->bytes.size;
     backup_export_free(backup, export);
     return true;

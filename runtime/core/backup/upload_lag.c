@@ -3,10 +3,11 @@
  *
  * While the store is unreachable, a shard's new records are queued (upload_backlog.h). A queue that
  * outgrows the shard's data is discarded, and the shard's next upload is a snapshot. */
+#include "base/numbers.h"
 #include "core/backup/maintenance.h"
 #include "core/common/event_log.h"
 #include "core/shards/active_replicas.h"
-#include "core/stream/segment_upload.h"
+#include "core/stream/stream.h"
 
 #define MEASURE_INTERVAL_MS 1000
 
@@ -16,10 +17,8 @@ void backup_lag_on_stored(struct core_backup *backup, const struct backup_sectio
     bool is_newest =
         section->section.to >= core_backup_offset(backup->core, section->septum, section->shard);
     if (!replica || !is_newest) return;
-    uint64_t lag_bytes = replica->backup_lag_bytes;
     bool has_more = myco_shard_applied_offset(replica->shard) > section->section.to;
-    replica->backup_lag_bytes =
-        lag_bytes > replica->uploading_bytes ? lag_bytes - replica->uploading_bytes : 0;
+    replica->backup_lag_bytes = saturating_sub(replica->backup_lag_bytes, replica->uploading_bytes);
     replica->backup_lag_since_ms = has_more ? replica->uploading_since_ms : 0;
     replica->uploading_bytes = 0;
 }
@@ -89,12 +88,9 @@ static uint64_t overdue_ms(struct core_backup *backup, struct backup_plan *plan,
         uint64_t due_ms = myco_cron_next(&plan->cron, plan->zone, written_ms);
         if (due_ms && due_ms - written_ms < delay_ms) delay_ms = due_ms - written_ms;
     }
-    if (is_full) {
-        uint64_t full_ms = now_ms - plan->backlog_full_since_ms;
-        uint64_t filling_ms = age_ms > full_ms ? age_ms - full_ms : 0;
-        if (filling_ms < delay_ms) delay_ms = filling_ms;
-    }
-    return age_ms > delay_ms ? age_ms - delay_ms : 0;
+    if (is_full)
+        delay_ms = min_u64(delay_ms, saturating_sub(age_ms, now_ms - plan->backlog_full_since_ms));
+    return saturating_sub(age_ms, delay_ms);
 }
 
 static void add_replica_lag_to_plan(
@@ -131,16 +127,13 @@ void backup_measure_lag(struct core_backup *backup)
         add_replica_lag_to_plan(backup, replica, stored_offset);
     }
     uint64_t most_overdue_ms = 0;
-    for (uint32_t i = 0; i < backup->upload_plan_count; i++) {
-        uint64_t late_ms = overdue_ms(backup, &backup->plans[i], now_ms);
-        if (late_ms > most_overdue_ms) most_overdue_ms = late_ms;
-    }
+    for (uint32_t i = 0; i < backup->upload_plan_count; i++)
+        most_overdue_ms = max_u64(most_overdue_ms, overdue_ms(backup, &backup->plans[i], now_ms));
     MYCO_METRIC_SET(core->env->metrics, STORE_OVERDUE_MS, most_overdue_ms);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_BYTES, bytes);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now_ms + 1 - oldest_ms);
     backup_update_metrics(backup);
     forget_failure_without_retry(backup, now_ms);
-    bool is_unreachable = backup->uploads->failing_since_ms &&
-                          now_ms - backup->uploads->failing_since_ms >= BACKUP_UNREACHABLE_MS;
-    if (is_unreachable && !backup->uploads->outage_reported) report_outage(backup, bytes);
+    if (backup_has_failed_for(core, BACKUP_UNREACHABLE_MS) && !backup->uploads->outage_reported)
+        report_outage(backup, bytes);
 }

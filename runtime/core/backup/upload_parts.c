@@ -18,12 +18,10 @@ static struct backup_export *next_export(struct core_backup *backup)
     if (snapshot && backup_export_is_drained(snapshot)) snapshot = NULL;
     backup->prefer_snapshot = !backup->prefer_snapshot;
     if (snapshot && backup->prefer_snapshot) return snapshot;
-    MYCO_LIST_EACH (item, &backup->exports) {
-        struct backup_export *export = MYCO_CONTAINER(item, struct backup_export, link);
+    MYCO_LIST_EACH_OF (struct backup_export, export, &backup->exports, link)
         if (export->state == EXPORT_LARGE && !export->head.section.is_snapshot &&
             !backup_export_is_drained(export))
             return export;
-    }
     return snapshot;
 }
 
@@ -76,14 +74,14 @@ bool backup_upload_parts(struct core_backup *backup)
 
 static void collect_fully_uploaded_exports(struct core_backup *backup, bool snapshots)
 {
-    MYCO_LIST_EACH (item, &backup->exports) {
-        struct backup_export *export = MYCO_CONTAINER(item, struct backup_export, link);
+    MYCO_LIST_EACH_OF (struct backup_export, export, &backup->exports, link) {
         if (export->state != EXPORT_LARGE || export->head.section.is_snapshot != snapshots ||
             !backup_export_is_drained(export) || export->stored_count < export->part_count ||
             !backup_export_may_be_listed(backup, export))
             continue;
         for (uint32_t i = 0; i < export->part_count; i++)
-            backup_report_add_section(&backup->report, &export->parts[i]);
+            MYCO_ARRAY_APPEND(
+                backup->report.sections, backup->report.section_count, export->parts[i]);
         backup_export_free(backup, export);
     }
 }

@@ -4,6 +4,7 @@
 #include "base/system_files.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
+#include "core/common/policy_call.h"
 #include "core/shards/active_replicas.h"
 
 #define DEFAULT_UPLOAD_INTERVAL_MS       5000
@@ -77,10 +78,8 @@ static void evaluate_persistence_policy(
     struct core_backup *backup, const struct myco_septum_record *septum, struct backup_plan *plan)
 {
     struct myco_policy_engine *policy = &backup->core->options.policy;
-    struct myco_buf policy_input = {0}, result = {0};
-    struct myco_err err = {0};
+    struct core_policy_call call = {0};
     msgpack_packer pack;
-    msgpack_unpacked doc;
     bool has_policy = myco_policy_decides(policy, backup->core->state, MYCO_POLICY_PERSISTENCE);
     *plan = (struct backup_plan){.septum = septum->id,
         .is_object_level = septum->options.object_level,
@@ -92,26 +91,22 @@ static void evaluate_persistence_policy(
         .must_keep_history = has_policy || was_rolled_back_automatically(backup),
         .log_uploads_per_snapshot = DEFAULT_LOG_UPLOADS_PER_SNAPSHOT};
     if (!has_policy) return;
-    myco_pack_init(&pack, &policy_input);
+    myco_pack_init(&pack, &call.input);
     msgpack_pack_map(&pack, 4);
     myco_pack_key_str(&pack, "septum", septum->name);
     myco_pack_key_str(
         &pack, "kind", septum->options.kind == MYCO_SEPTUM_DURABLE ? "durable" : "cache");
     myco_pack_key_str(&pack, "level", myco_septum_level_name(&septum->options));
     myco_pack_key_u64(&pack, "hyphae", septum->options.shard_count);
-    msgpack_unpacked_init(&doc);
-    if (policy->evaluate(MYCO_POLICY_PERSISTENCE, myco_buf_as_slice(&policy_input), &result, &err,
-            policy->data) == 0 &&
-        msgpack_unpack_next(&doc, (const char *)result.data, result.size, NULL) ==
-            MSGPACK_UNPACK_SUCCESS)
-        read_policy_result(backup, plan, &doc.data, septum->name);
+    const msgpack_object *result =
+        core_policy_call_run(&call, backup->core, MYCO_POLICY_PERSISTENCE);
+    if (result)
+        read_policy_result(backup, plan, result, septum->name);
     else
         MYCO_WARN(backup->core->env->log, "policy",
             "the persistence policy failed; using the built-in rule", "septum=%s reason=\"%s\"",
-            septum->name, err.message);
-    msgpack_unpacked_destroy(&doc);
-    myco_buf_free(&policy_input);
-    myco_buf_free(&result);
+            septum->name, call.err.message);
+    core_policy_call_free(&call);
 }
 
 static uint64_t wall_ms(const struct core_backup *backup)

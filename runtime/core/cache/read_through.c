@@ -14,10 +14,10 @@
  * known to be current. For later callers, the load starts again. */
 #include "core/cache/read_through.h"
 
-#include <string.h>
-
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
+#include "base/slice.h"
 #include "core/cache/cache_internal.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client.h"
@@ -169,8 +169,7 @@ static void read_at_primary(struct key_load *load);
 
 static unsigned remaining_ms(const struct key_load *load)
 {
-    uint64_t now_ms = myco_now_ms(load->loader->core->env);
-    return now_ms < load->deadline_ms ? (unsigned)(load->deadline_ms - now_ms) : 0;
+    return (unsigned)saturating_sub(load->deadline_ms, myco_now_ms(load->loader->core->env));
 }
 
 static void on_claim_result(const struct myco_result *result, void *data)
@@ -211,8 +210,7 @@ static void load_claim_key(struct key_load *load)
 
 static void schedule_renewal(struct key_load *load)
 {
-    unsigned left_ms = remaining_ms(load);
-    myco_timer_start(&load->timer, left_ms < CLAIM_RENEW_MS ? left_ms : CLAIM_RENEW_MS, 0);
+    myco_timer_start(&load->timer, min_u64(remaining_ms(load), CLAIM_RENEW_MS), 0);
 }
 
 static void call_loader(struct key_load *load)
@@ -417,7 +415,7 @@ static struct key_load *new_load(struct core_loader *loader, struct myco_buf *ke
 
 static bool is_load_of(const struct key_load *load, const struct myco_buf *key)
 {
-    return load->key.size == key->size && memcmp(load->key.data, key->data, key->size) == 0;
+    return myco__bytes_equal(load->host_load.key, myco_buf_as_slice(key));
 }
 
 static void on_cache_lookup(const struct myco_result *result, void *data)
@@ -469,10 +467,10 @@ static void detach_waiter(struct load_waiter *waiter, const struct myco_result *
 
 static void move_caller_waiters(struct myco_list *from, const void *caller, struct myco_list *to)
 {
-    MYCO_LIST_EACH (item, from) {
-        if (MYCO_CONTAINER(item, struct load_waiter, link)->data != caller) continue;
-        myco_list_remove(item);
-        myco_list_append(to, item);
+    MYCO_LIST_EACH_OF (struct load_waiter, waiter, from, link) {
+        if (waiter->data != caller) continue;
+        myco_list_remove(&waiter->link);
+        myco_list_append(to, &waiter->link);
     }
 }
 
@@ -484,8 +482,7 @@ void core_loaders_cancel_gets_of_caller(struct myco_core *core, const void *call
     struct myco_list reading, waiting, *item;
     myco_list_init(&reading);
     myco_list_init(&waiting);
-    MYCO_LIST_EACH (link, &core->cache->loaders) {
-        struct core_loader *loader = MYCO_CONTAINER(link, struct core_loader, link);
+    MYCO_LIST_EACH_OF (struct core_loader, loader, &core->cache->loaders, link) {
         move_caller_waiters(&loader->waiters, caller, &reading);
         MYCO_MAP_EACH (struct key_load, load, &loader->loads_by_hash)
             move_caller_waiters(&load->waiters, caller, &waiting);
@@ -530,12 +527,10 @@ void core_loader_free(struct core_loader *loader)
 {
     struct myco_result result = {.status = MYCO_ECLOSED, .message = "the loader is closed"};
     loader->closed = true;
-    MYCO_LIST_EACH (item, &loader->waiters)
-        detach_waiter(MYCO_CONTAINER(item, struct load_waiter, link), &result);
-    MYCO_LIST_EACH (item, &loader->queue)
-        close_load(MYCO_CONTAINER(item, struct key_load, link), &result);
-    MYCO_LIST_EACH (item, &loader->loads)
-        close_load(MYCO_CONTAINER(item, struct key_load, link), &result);
+    MYCO_LIST_EACH_OF (struct load_waiter, waiter, &loader->waiters, link)
+        detach_waiter(waiter, &result);
+    MYCO_LIST_EACH_OF (struct key_load, load, &loader->queue, link) close_load(load, &result);
+    MYCO_LIST_EACH_OF (struct key_load, load, &loader->loads, link) close_load(load, &result);
     unref_loader(loader);
 }
 
@@ -543,29 +538,24 @@ void core_loader_free(struct core_loader *loader)
 static void close_loader(struct core_loader *loader)
 {
     loader->refcount++;
-    MYCO_LIST_EACH (item, &loader->loads)
-        MYCO_CONTAINER(item, struct key_load, link)->claimed = false;
+    MYCO_LIST_EACH_OF (struct key_load, load, &loader->loads, link) load->claimed = false;
     if (!loader->closed) core_loader_free(loader);
-    MYCO_LIST_EACH (item, &loader->loads) {
-        struct key_load *load = MYCO_CONTAINER(item, struct key_load, link);
+    MYCO_LIST_EACH_OF (struct key_load, load, &loader->loads, link)
         if (load->stage == ABANDONED) free_load(load);
-    }
     unref_loader(loader);
 }
 
 void core_loaders_take(struct myco_core *core, struct myco_core *old)
 {
-    MYCO_LIST_EACH (link, &old->cache->loaders) {
-        struct core_loader *loader = MYCO_CONTAINER(link, struct core_loader, link);
+    MYCO_LIST_EACH_OF (struct core_loader, loader, &old->cache->loaders, link) {
         loader->core = core;
-        MYCO_LIST_EACH (item, &loader->loads)
-            MYCO_CONTAINER(item, struct key_load, link)->claimed = false;
+        MYCO_LIST_EACH_OF (struct key_load, load, &loader->loads, link) load->claimed = false;
     }
     myco_list_move_all(&core->cache->loaders, &old->cache->loaders);
 }
 
 void core_loaders_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->cache->loaders)
-        close_loader(MYCO_CONTAINER(link, struct core_loader, link));
+    MYCO_LIST_EACH_OF (struct core_loader, loader, &core->cache->loaders, link)
+        close_loader(loader);
 }

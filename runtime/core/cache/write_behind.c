@@ -18,8 +18,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/backoff.h"
 #include "base/hash.h"
+#include "base/slice.h"
 #include "core/cache/cache_internal.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client.h"
@@ -95,26 +97,15 @@ static void free_changes(struct change_list *changes)
 
 static void add_change(struct change_list *changes, const struct myco_change_event *event)
 {
-    size_t key_size = event->key.size, value_size = event->value.size;
-    if (changes->count == changes->capacity) {
-        changes->capacity = changes->capacity ? 2 * changes->capacity : 64;
-        changes->items = myco_realloc(changes->items, changes->capacity * sizeof changes->items[0]);
-    }
-    char *bytes = myco_try_alloc(key_size + value_size);
+    struct myco_change_event added = *event;
+    size_t size = event->key.size + event->value.size;
+    char *bytes = myco_try_alloc(size);
     changes->is_incomplete |= !bytes;
     if (!bytes) return;
-    memcpy(bytes, event->key.data, key_size);
-    if (value_size) memcpy(bytes + key_size, event->value.data, value_size);
-    struct myco_change_event *added = &changes->items[changes->count++];
-    *added = *event;
-    added->key = myco_bytes(bytes, key_size);
-    added->value = myco_bytes(bytes + key_size, value_size);
-    changes->bytes += key_size + value_size;
-}
-
-static bool same_key(const struct myco_change_event *a, const struct myco_change_event *b)
-{
-    return a->key.size == b->key.size && memcmp(a->key.data, b->key.data, a->key.size) == 0;
+    added.key = myco__bytes_copy(&bytes, event->key);
+    added.value = myco__bytes_copy(&bytes, event->value);
+    MYCO_ARRAY_PUSH(changes->items, changes->count, changes->capacity, added);
+    changes->bytes += size;
 }
 
 /* Keeps only the newest change of each key, because the database needs only the final state. */
@@ -126,7 +117,7 @@ static void coalesce_changes(struct change_list *changes)
     for (size_t i = changes->count; i-- > 0;) {
         uint64_t hash = myco_hash(items[i].key.data, items[i].key.size);
         const struct myco_change_event *newer = myco_map_get(&newest_by_key, hash);
-        if (newer && same_key(newer, &items[i])) {
+        if (newer && myco__bytes_equal(newer->key, items[i].key)) {
             myco_free((void *)items[i].key.data);
             continue;
         }
@@ -175,15 +166,6 @@ static void end_leadership_term(struct writer_leadership *term)
     if (!term->has_pending_work) free_writer_term(term);
 }
 
-/* Call when an operation or batch returns. If leadership ended, frees `term` and returns false. */
-static bool finish_operation_and_check_leadership(struct writer_leadership *term)
-{
-    bool is_still_leader = !term->has_ended;
-    term->has_pending_work = false;
-    if (!is_still_leader) free_writer_term(term);
-    return is_still_leader;
-}
-
 static void restart_term(struct writer_leadership *term, const char *reason)
 {
     MYCO_WARN(term->writer->core->env->log, "mycel", "restarting write-behind",
@@ -194,6 +176,19 @@ static void restart_term(struct writer_leadership *term, const char *reason)
     myco_buf_clear(&term->cursor); /* An interrupted scan restarts from the beginning. */
     term->stage = WAITING;
     myco_timer_start(&term->timer, RETRY_MS, 0);
+}
+
+/* Call when an operation or batch returns. Returns whether to continue. If leadership ended, frees
+ * `term`. Otherwise restarts it if `status` is an error. */
+static bool finish_operation(struct writer_leadership *term, int status, const char *message)
+{
+    bool may_continue = !term->has_ended && !status;
+    term->has_pending_work = false;
+    if (term->has_ended)
+        free_writer_term(term);
+    else if (status)
+        restart_term(term, message);
+    return may_continue;
 }
 
 /* ── Changes from a watch ── */
@@ -242,12 +237,7 @@ static void capture_resume_position(struct writer_leadership *term)
 
 static void on_position_saved(const struct myco_result *result, void *data)
 {
-    struct writer_leadership *leadership = data;
-    if (!finish_operation_and_check_leadership(leadership)) return;
-    if (result->status)
-        restart_term(leadership, result->message);
-    else
-        collect_changes(leadership);
+    if (finish_operation(data, result->status, result->message)) collect_changes(data);
 }
 
 static void save_position(struct writer_leadership *term)
@@ -280,11 +270,7 @@ static void call_write_behind_writer(struct writer_leadership *term)
 static void on_scan_page(const struct myco_page *page, void *data)
 {
     struct writer_leadership *leadership = data;
-    if (!finish_operation_and_check_leadership(leadership)) return;
-    if (page->status) {
-        restart_term(leadership, page->message);
-        return;
-    }
+    if (!finish_operation(leadership, page->status, page->message)) return;
     for (size_t i = 0; i < page->count; i++) {
         const struct myco_scan_item *item = &page->items[i];
         struct myco_change_event event = {.kind = page->types[i] ? MYCO_WATCH_EDIT : MYCO_WATCH_PUT,
@@ -347,7 +333,7 @@ static void deliver_changes(struct writer_leadership *term)
 void core_writer_complete_batch(struct myco_batch *batch, int status, const char *message)
 {
     struct writer_leadership *term = MYCO_CONTAINER(batch, struct writer_leadership, host_batch);
-    if (!finish_operation_and_check_leadership(term)) return;
+    if (!finish_operation(term, 0, NULL)) return;
     if (status) {
         MYCO_WARN(term->writer->core->env->log, "mycel",
             "write-behind failed to write a batch and will retry",
@@ -454,14 +440,9 @@ static void on_position_read(const struct myco_result *result, void *data)
     struct writer_leadership *term = data;
     struct core_writer *writer = term->writer;
     struct myco_err err = {0};
-    if (!finish_operation_and_check_leadership(term)) return;
-    if (result->status && result->status != MYCO_ENOTFOUND) {
-        restart_term(term, result->message);
-        return;
-    }
-    bool has_backlog_marker =
-        result->value.size == strlen(BACKLOG_POSITION_MARKER) &&
-        memcmp(result->value.data, BACKLOG_POSITION_MARKER, result->value.size) == 0;
+    int status = result->status == MYCO_ENOTFOUND ? 0 : result->status;
+    if (!finish_operation(term, status, result->message)) return;
+    bool has_backlog_marker = myco__bytes_equal(result->value, myco_str(BACKLOG_POSITION_MARKER));
     bool has_position = !result->status && !has_backlog_marker;
     term->source = core_registration_needs_watch(writer->registration) ? FROM_LOG
                    : has_position                                      ? REST_OF_LOG
@@ -492,11 +473,7 @@ static void on_position_read(const struct myco_result *result, void *data)
 static void on_positions_opened(const struct myco_result *result, void *data)
 {
     struct writer_leadership *leadership = data;
-    if (!finish_operation_and_check_leadership(leadership)) return;
-    if (result->status) {
-        restart_term(leadership, result->message);
-        return;
-    }
+    if (!finish_operation(leadership, result->status, result->message)) return;
     leadership->positions_septum = result->version;
     read_saved_position(leadership, false);
 }
@@ -558,8 +535,7 @@ int core_writer_check_options(const char *septum, const char *name,
 
 static bool prefixes_overlap(struct myco_slice a, struct myco_slice b)
 {
-    size_t common_size = a.size < b.size ? a.size : b.size;
-    return !common_size || memcmp(a.data, b.data, common_size) == 0;
+    return myco__bytes_start_with(a, b) || myco__bytes_start_with(b, a);
 }
 
 /* Returns whether the election's recorded leader is another process that is still alive. */
@@ -582,12 +558,10 @@ int core_writer_check_prefix(struct myco_core *core, uint64_t septum_id, const c
     bool has_conflict = registered &&
                         !prefixes_overlap(prefix, myco_buf_as_slice(&registered->prefix)) &&
                         is_led_elsewhere(core, election);
-    MYCO_LIST_EACH (link, &core->cache->writers) {
-        const struct core_writer *other = MYCO_CONTAINER(link, struct core_writer, link);
+    MYCO_LIST_EACH_OF (const struct core_writer, other, &core->cache->writers, link)
         has_conflict |= other->registration && strcmp(other->election, election) == 0 &&
                         myco_state_visible_septum(core->state, other->septum) == record &&
                         !prefixes_overlap(prefix, other->options.prefix);
-    }
     if (!has_conflict) return 0;
     return myco_err(err, MYCO_ECONFLICT,
         "cannot start the write-behind writer %s: it is already open with a different prefix. Use "
@@ -628,20 +602,17 @@ void core_writer_free(struct core_writer *writer)
 
 bool core_has_open_writer(const struct myco_core *core, const struct myco_septum_record *septum)
 {
-    MYCO_LIST_EACH (link, &core->cache->writers) {
-        const struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
+    MYCO_LIST_EACH_OF (const struct core_writer, writer, &core->cache->writers, link)
         if (writer->registration &&
             myco_state_visible_septum(core->state, writer->septum) == septum)
             return true;
-    }
     return false;
 }
 
 bool core_writers_deliver_now(struct myco_core *core, uint64_t septum_id, uint64_t since_ms)
 {
     bool has_unwritten_changes = false;
-    MYCO_LIST_EACH (link, &core->cache->writers) {
-        struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
+    MYCO_LIST_EACH_OF (struct core_writer, writer, &core->cache->writers, link) {
         const struct myco_septum_record *septum =
             myco_state_visible_septum(core->state, writer->septum);
         if (!writer->term || !septum || septum->options.kind != MYCO_SEPTUM_CACHE) continue;
@@ -656,8 +627,7 @@ bool core_writers_deliver_now(struct myco_core *core, uint64_t septum_id, uint64
 
 void core_writers_take(struct myco_core *core, struct myco_core *old)
 {
-    MYCO_LIST_EACH (link, &old->cache->writers) {
-        struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
+    MYCO_LIST_EACH_OF (struct core_writer, writer, &old->cache->writers, link) {
         writer->core = core;
         if (writer->registration)
             writer->registration = core_registration_move(writer->registration, core);
@@ -667,8 +637,7 @@ void core_writers_take(struct myco_core *core, struct myco_core *old)
 
 void core_writers_stop(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->cache->writers) {
-        struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
+    MYCO_LIST_EACH_OF (struct core_writer, writer, &core->cache->writers, link) {
         core_registration_free(writer->registration);
         writer->registration = NULL;
         if (writer->term) end_leadership_term(writer->term);
@@ -678,12 +647,10 @@ void core_writers_stop(struct myco_core *core)
 /* Closes all writers. Also frees state that awaits a batch, as the host completes no more. */
 void core_writers_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->cache->writers) {
-        struct core_writer *writer = MYCO_CONTAINER(link, struct core_writer, link);
-        struct myco_list *terms = &writer->leader_terms;
+    MYCO_LIST_EACH_OF (struct core_writer, writer, &core->cache->writers, link) {
         writer->is_closed = false;
-        while (!myco_list_empty(terms))
-            free_writer_term(MYCO_CONTAINER(terms->next, struct writer_leadership, link));
+        MYCO_LIST_EACH_OF (struct writer_leadership, term, &writer->leader_terms, link)
+            free_writer_term(term);
         writer->is_closed = true;
         free_writer_if_unused(writer);
     }

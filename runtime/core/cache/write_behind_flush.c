@@ -32,16 +32,12 @@ struct flush_cutoff {
 /* Returns the shard time up to which the flush waits for changes. It is set once per epoch. */
 static uint64_t flush_cutoff_ms(struct writer_flush *flush, const struct core_replica *replica)
 {
-    struct flush_cutoff current_cutoff = {
+    struct flush_cutoff current = {
         myco_shard_replica_set(replica->shard)->epoch, core_expiry_now(replica)};
-    struct flush_cutoff *cutoff = myco_map_get(&flush->shard_cutoffs, replica->journal_stream);
-    if (cutoff && cutoff->epoch == current_cutoff.epoch) return cutoff->time_ms;
-    if (!cutoff) {
-        cutoff = myco_alloc(sizeof *cutoff);
-        myco_map_put(&flush->shard_cutoffs, replica->journal_stream, cutoff);
-    }
-    *cutoff = current_cutoff;
-    return current_cutoff.time_ms;
+    struct flush_cutoff *cutoff =
+        myco_map_ensure(&flush->shard_cutoffs, replica->journal_stream, sizeof *cutoff);
+    if (!cutoff->time_ms || cutoff->epoch != current.epoch) *cutoff = current;
+    return cutoff->time_ms;
 }
 
 static bool has_old_changes(
@@ -117,7 +113,6 @@ void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb 
 void core_writers_flush_stop(struct myco_core *core)
 {
     struct myco_result closed = core_closing_result(core);
-    MYCO_LIST_EACH (link, &core->cache->writer_flushes)
-        finish_flush(
-            MYCO_CONTAINER(link, struct writer_flush, link), closed.status, closed.message);
+    MYCO_LIST_EACH_OF (struct writer_flush, flush, &core->cache->writer_flushes, link)
+        finish_flush(flush, closed.status, closed.message);
 }

@@ -79,11 +79,6 @@ static bool space_differs(struct myco_space a, struct myco_space b, uint64_t ste
     return differs_noticeably(a.memory, b.memory, step) || differs_noticeably(a.disk, b.disk, step);
 }
 
-static bool is_primary(const struct core_replica *replica)
-{
-    return myco_shard_replica_set(replica->shard)->primary == replica->core->identity.id;
-}
-
 static struct myco_space size_to_report(struct core_replica *replica)
 {
     struct myco_space size = replica_size(replica);
@@ -94,7 +89,7 @@ static struct myco_space size_to_report(struct core_replica *replica)
 static bool has_shard_grown_rapidly(struct myco_core *core)
 {
     CORE_EACH_ACTIVE (replica, core) {
-        if (!is_primary(replica)) continue;
+        if (!core_replica_is_primary(replica)) continue;
         struct myco_space known = core_capacity_shard_size(core, replica->septum, replica->index);
         struct myco_space size = size_to_report(replica);
         if (size.memory > known.memory && space_differs(known, size, RAPID_GROWTH_MIN)) return true;
@@ -106,7 +101,7 @@ static bool has_shard_grown_rapidly(struct myco_core *core)
 static void write_shard_sizes(struct myco_core *core, bool all, struct myco_buf *report)
 {
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        if (!is_primary(replica)) continue;
+        if (!core_replica_is_primary(replica)) continue;
         struct myco_space known = core_capacity_shard_size(core, replica->septum, replica->index);
         struct myco_space size = size_to_report(replica);
         if (space_differs(known, size, SIZE_CHANGE_MIN) || (all && (known.memory || known.disk)))
@@ -143,10 +138,8 @@ static void report_capacity(struct myco_core *core)
     if (was_lost || report.size > header_size ||
         space_differs(reported_headroom.soft_limit, headroom.soft_limit, HEADROOM_CHANGE_MIN) ||
         space_differs(reported_headroom.hard, headroom.hard, HEADROOM_CHANGE_MIN)) {
-        uint64_t node;
         myco_capacity_receive_report(capacity, core->identity.id, myco_buf_as_slice(&report));
-        for (uint32_t cursor = 0; myco_map_next(&core->peers, &cursor, &node);)
-            send_report(core, node, &report);
+        MYCO_MAP_EACH_KEY (node, &core->peers) send_report(core, node, &report);
     }
     myco_buf_free(&report);
 }
@@ -209,15 +202,6 @@ struct myco_space core_capacity_available_space(struct myco_core *core, uint64_t
     struct myco_space available = myco_ledger_unassigned_space(&ledger, node);
     myco_ledger_free(&ledger);
     return available;
-}
-
-int core_capacity_check_node(
-    struct myco_core *core, uint64_t node, struct myco_space need, struct myco_err *err)
-{
-    struct myco_space_ledger ledger = open_space_ledger(core);
-    int rc = myco_ledger_check_space_available(&ledger, node, need, err);
-    myco_ledger_free(&ledger);
-    return rc;
 }
 
 /* Returns the space for `node`'s shards, plus the largest snapshot (one is written at a time). */

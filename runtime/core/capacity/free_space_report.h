@@ -23,11 +23,8 @@ struct myco_space core_capacity_shard_size(struct myco_core *core, uint64_t sept
 /* Returns how much more the node can store, after the replicas now being copied to it, before it
  * rejects writes or reaches its disk reserve. UINT64_MAX means no known limit. */
 struct myco_space core_capacity_available_space(struct myco_core *core, uint64_t node);
-/* Returns 0 if the node has room for `need`. Else ENOMEM or ENOSPC, with advice in `err`. */
-int core_capacity_check_node(
-    struct myco_core *core, uint64_t node, struct myco_space need, struct myco_err *err);
-/* Like core_capacity_check_node(), for all nodes of a new septum. sizes[i] is the size of shard
- * i. */
+/* Returns 0 if all nodes of a new septum have room for their shards, of which shard i takes
+ * sizes[i]. Else ENOMEM or ENOSPC, with advice in `err`. */
 int core_capacity_check_shards(struct myco_core *core, const struct myco_septum_record *septum,
     const struct myco_space *sizes, struct myco_err *err);
 

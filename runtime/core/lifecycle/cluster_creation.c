@@ -38,7 +38,7 @@ static void end_bootstrap(struct core_bootstrap *bootstrap, bool retry)
         core_store_lease_set_claim(core, 0);
     core->lifecycle->bootstrap_attempt_ms = myco_now_ms(core->env);
     core->lifecycle->bootstrap = NULL;
-    core_backup_free_chain_later(core, bootstrap->chain); /* Its callback may be running. */
+    myco_chain_free(bootstrap->chain);
     myco_free(bootstrap);
 }
 
@@ -101,7 +101,7 @@ static void on_store_probed(int status, const char *message, void *data)
     /* The node is closing, and core_bootstrap_close() frees `bootstrap`. */
     if (status == MYCO_ECANCELED) return;
     core->lifecycle->bootstrap = NULL;
-    core_backup_free_chain_later(core, bootstrap->chain);
+    myco_chain_free(bootstrap->chain);
     myco_free(bootstrap);
     if (status == MYCO_ENOTSUP) core_fail_node_permanently(core, status, message);
     core_schedule_state_refresh(core);

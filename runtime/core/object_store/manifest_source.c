@@ -28,11 +28,8 @@ bool backup_manifest_is_ours(const struct myco_core *core, const struct myco_man
 const struct myco_manifest_shard *backup_manifest_shard(
     const struct myco_manifest *manifest, uint64_t septum, uint32_t index)
 {
-    for (uint32_t i = 0; i < manifest->shard_count; i++) {
-        const struct myco_manifest_shard *shard = &manifest->shards[i];
-        if (shard->septum == septum && shard->shard == index && shard->section_count) return shard;
-    }
-    return NULL;
+    const struct myco_manifest_shard *shard = backup_find_manifest_shard(manifest, septum, index);
+    return shard && shard->section_count ? shard : NULL;
 }
 
 bool backup_is_shard_incomplete(

@@ -281,7 +281,7 @@ static void on_markers_listed(
     }
 }
 
-static void begin_store_check(
+void store_start_identity_check(
     struct core_store *store, const struct store_facts *facts, uint64_t verifier, bool is_probe)
 {
     struct myco_core *core = store->core;
@@ -296,12 +296,6 @@ static void begin_store_check(
         .verifier = verifier,
         .last_step_ms = myco_now_ms(core->env)};
     object_store->ops->list(object_store, MYCO_MARKER_PREFIX, on_markers_listed, store);
-}
-
-void store_start_identity_check(
-    struct core_store *store, const struct store_facts *facts, uint64_t verifier)
-{
-    begin_store_check(store, facts, verifier, false);
 }
 
 static bool is_store_probe_due(const struct core_store *store, uint64_t now_ms)
@@ -330,7 +324,7 @@ static void start_store_check_if_due(struct core_store *store, uint64_t now_ms)
     }
     if (!needs_proof && !is_store_probe_due(store, now_ms)) return;
     struct store_facts facts = store_cluster_info_for(core, core->identity.id);
-    begin_store_check(store, &facts, verifier_id, !needs_proof);
+    store_start_identity_check(store, &facts, verifier_id, !needs_proof);
 }
 
 void core_store_proof_tick(struct myco_core *core)

@@ -41,9 +41,7 @@ static struct store_shard *get_or_add_shard(
     struct store_rollback_check *rollback, uint64_t septum, uint32_t index)
 {
     uint64_t key = backup_shard_key(septum, index);
-    struct store_shard *shard = myco_map_get(&rollback->shards_by_key, key);
-    if (!shard) myco_map_put(&rollback->shards_by_key, key, shard = myco_alloc(sizeof *shard));
-    return shard;
+    return myco_map_ensure(&rollback->shards_by_key, key, sizeof(struct store_shard));
 }
 
 static void remember_stored_manifest(

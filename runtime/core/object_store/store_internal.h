@@ -143,7 +143,7 @@ struct store_facts store_cluster_info_for(const struct myco_core *core, uint64_t
 void store_confirm_ownership(struct core_store *store);
 /* Starts to check that our store is the cluster's, via `verifier`, or if 0 the ownership marker. */
 void store_start_identity_check(
-    struct core_store *store, const struct store_facts *facts, uint64_t verifier);
+    struct core_store *store, const struct store_facts *facts, uint64_t verifier, bool is_probe);
 void store_on_verdict(struct core_store *store, enum store_check_result verdict);
 
 void store_send_verifier_query(struct core_store *store, uint64_t peer, uint64_t id);

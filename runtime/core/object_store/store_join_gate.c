@@ -113,7 +113,7 @@ static void begin_store_access_proof(struct core_store *store, uint64_t leader)
     } else if (admission->is_leader_store_confirmed || store_find_verifier(store, &verifier)) {
         if (verifier || admission->facts.is_only_member ||
             now_ms >= admission->facts_received_ms + STORE_VERIFIER_SEARCH_TIMEOUT_MS)
-            store_start_identity_check(store, &admission->facts, verifier);
+            store_start_identity_check(store, &admission->facts, verifier, false);
         else
             store->next_check_ms = now_ms + QUERY_INTERVAL_MS;
     }

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/leader/lease.h"
 #include "core/object_store/store_internal.h"
@@ -136,9 +137,7 @@ static void measure_silence(const struct lease_request *request, const struct le
     silence->listed_ns = now_ns;
     lease->listing_began_ns = request->began_ns;
     /* A rival that has just claimed the store gets a period in which to write its first object. */
-    uint64_t since_ns = !request->incarnation && silence->claimed_ns > silence->since_ns
-                            ? silence->claimed_ns
-                            : silence->since_ns;
+    uint64_t since_ns = max_u64(silence->since_ns, request->incarnation ? 0 : silence->claimed_ns);
     /* A member waits even if there is no lease object, as its cluster may be electing a leader. */
     uint64_t period_ms = leases->signature || !core->joined ? leases->period_ms : own_period_ms;
     lease->has_expired = !period_ms || request->began_ns >= since_ns + myco_lease_add_clock_drift(
@@ -226,8 +225,7 @@ static void renew(struct myco_core *core, uint64_t incarnation, uint64_t term)
     uint32_t period_ms_min = NODE_LEASES_PER_PERIOD * core->state->lease.longest_running_lease_ms;
     request->incarnation = incarnation;
     request->term = lease->term = term;
-    request->period_ms =
-        core->options.store_lease_ms > period_ms_min ? core->options.store_lease_ms : period_ms_min;
+    request->period_ms = (uint32_t)max_u64(core->options.store_lease_ms, period_ms_min);
     snprintf(request->key, sizeof request->key,
         LEASE_PREFIX "%04x-%016" PRIx64 "-%08" PRIx32 "-%" PRIu32, (unsigned)incarnation, term,
         ++lease->renewal_count, request->period_ms);

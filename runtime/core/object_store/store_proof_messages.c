@@ -24,7 +24,7 @@ enum { MSG_QUERY = 1, MSG_FACTS, MSG_PROOF, MSG_VERDICT };
 
 void store_send_verifier_query(struct core_store *store, uint64_t peer, uint64_t id)
 {
-    struct myco_buf out = backup_begin_message(MSG_QUERY, id);
+    struct myco_buf out = myco_buf_message(MSG_QUERY, id);
     core_send(store->core, peer, MYCO_MESSAGE_STORE, &out);
 }
 
@@ -32,12 +32,10 @@ static void begin_verifier_search(struct core_store *store)
 {
     struct myco_core *core = store->core;
     struct store_verifier_search *search = &store->search;
-    uint32_t peer_cursor = 0;
-    uint64_t peer;
     *search = (struct store_verifier_search){
         .query_id = myco_random_u64(core->env) | 1, .began_ms = myco_now_ms(core->env)};
-    while (search->pending_replies < QUERIED_PEERS_MAX &&
-           myco_map_next(&core->peers, &peer_cursor, &peer)) {
+    MYCO_MAP_EACH_KEY (peer, &core->peers) {
+        if (search->pending_replies == QUERIED_PEERS_MAX) return;
         if (!core_peer_supports(core, peer, MYCO_FEATURE_STORE_IDENTITY)) continue;
         search->pending_replies++;
         store_send_verifier_query(store, peer, search->query_id);
@@ -65,7 +63,7 @@ static void on_store_facts_query(struct core_store *store, uint64_t from, uint64
     if (!id && (!facts.cluster || !myco_raft_log_can_grant_leases(core->log))) return;
     core_store_proof_tick(
         core); /* Lets a cluster's founder confirm its store before anyone joins. */
-    struct myco_buf out = backup_begin_message(MSG_FACTS, id);
+    struct myco_buf out = myco_buf_message(MSG_FACTS, id);
     myco_buf_u64(&out, facts.cluster);
     myco_buf_u64(&out, facts.incarnation);
     myco_buf_u64(&out, facts.store.bound_incarnation);
@@ -151,7 +149,7 @@ void store_proof_key(char key[64], uint64_t node, uint64_t nonce)
 void store_request_proof_check(
     struct core_store *store, uint64_t verifier, uint64_t nonce, unsigned flags)
 {
-    struct myco_buf out = backup_begin_message(MSG_PROOF, nonce);
+    struct myco_buf out = myco_buf_message(MSG_PROOF, nonce);
     myco_buf_u8(&out, (uint8_t)flags);
     myco_buf_str(&out, store->core->name);
     core_send(store->core, verifier, MYCO_MESSAGE_STORE, &out);
@@ -161,7 +159,7 @@ static void send_verdict(const struct proof_request *request, enum store_check_r
 {
     if (request->flags & STORE_JOINING && verdict >= STORE_WRONG_STORE)
         remember_rejection(request->store, request->name, verdict);
-    struct myco_buf out = backup_begin_message(MSG_VERDICT, request->nonce);
+    struct myco_buf out = myco_buf_message(MSG_VERDICT, request->nonce);
     myco_buf_u8(&out, (uint8_t)verdict);
     core_send(request->store->core, request->node, MYCO_MESSAGE_STORE, &out);
 }

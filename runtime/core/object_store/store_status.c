@@ -56,7 +56,6 @@ void store_record_success(struct core_store *store, struct store_failure_streak 
 /* Returns the store's last error if requests have been failing for a while, otherwise NULL. */
 static const char *persistent_error(const struct core_store *store)
 {
-    const struct core_backup_progress *uploads = store->core->uploads;
     const struct store_identity_check *run = &store->run;
     uint64_t now_ms = myco_now_ms(store->core->env);
     const struct store_failure_streak *failures[] = {&store->write_failure, &store->read_failure,
@@ -64,8 +63,8 @@ static const char *persistent_error(const struct core_store *store)
     for (size_t i = 0; i < sizeof failures / sizeof *failures; i++)
         if (failures[i]->since_ms && now_ms >= failures[i]->since_ms + BACKUP_UNREACHABLE_MS)
             return failures[i]->message;
-    if (uploads->failing_since_ms && now_ms >= uploads->failing_since_ms + BACKUP_UNREACHABLE_MS)
-        return uploads->last_error;
+    if (backup_has_failed_for(store->core, BACKUP_UNREACHABLE_MS))
+        return store->core->uploads->last_error;
     bool timed_out =
         (run->active && !run->awaits_verdict && now_ms >= run->last_step_ms + REPLY_TIMEOUT_MS) ||
         (store->heartbeat.writing && now_ms >= store->heartbeat.began_ms + REPLY_TIMEOUT_MS) ||

@@ -57,14 +57,6 @@ uint64_t backup_leader_id(const struct myco_core *core)
     return election ? election->holder : 0;
 }
 
-struct myco_buf backup_begin_message(uint8_t kind, uint64_t value)
-{
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, kind);
-    myco_buf_u64(&out, value);
-    return out;
-}
-
 void backup_send(struct myco_core *core, uint64_t to, struct myco_buf *payload)
 {
     if (to != core->identity.id) {
@@ -121,6 +113,12 @@ void backup_record_success(struct myco_core *core)
         (unsigned long long)outage_seconds);
 }
 
+bool backup_has_failed_for(const struct myco_core *core, uint64_t ms)
+{
+    uint64_t since_ms = core->uploads->failing_since_ms;
+    return since_ms && myco_now_ms(core->env) - since_ms >= ms;
+}
+
 uint64_t core_backup_extra_timeout_ms(const struct myco_core *core)
 {
     if (core->uploads->failing_since_ms) return 0;
@@ -135,8 +133,7 @@ bool backup_are_uploads_blocked(struct myco_core *core, char *reason, size_t siz
         snprintf(reason, size, "the primary has no object store: start it with --store");
         return true;
     }
-    if (core->uploads->failing_since_ms &&
-        now_ms - core->uploads->failing_since_ms >= BACKUP_UNREACHABLE_MS) {
+    if (backup_has_failed_for(core, BACKUP_UNREACHABLE_MS)) {
         snprintf(reason, size, "the object store has been unreachable for %llu s: %.90s",
             (unsigned long long)(now_ms - core->uploads->failing_since_ms) / 1000,
             core->uploads->last_error);
@@ -164,9 +161,6 @@ int core_backup_check_writable(struct myco_core *core, char *reason, size_t size
     return MYCO_EFULL;
 }
 
-/* Returns whether the backup has the record that this node wrote at `offset` as the primary of
- * `epoch`. The backup may have reached that offset on a diverged log, so epochs are compared too,
- * unless the leader's release is too old to report them. `replica` is NULL if `epoch` is over. */
 bool backup_has_record(const struct backup_shard_state *uploaded,
     const struct core_replica *replica, uint64_t epoch, uint64_t offset)
 {
@@ -198,9 +192,7 @@ void core_backup_record_data_move(struct core_replica *replica, uint64_t septum,
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (!core_backup_store(core) || !record || record->options.kind != MYCO_SEPTUM_DURABLE) return;
     uint64_t key = backup_replica_map_key(replica);
-    struct move_source *source = myco_map_get(&core->uploads->move_sources, key);
-    if (!source)
-        myco_map_put(&core->uploads->move_sources, key, source = myco_alloc(sizeof *source));
+    struct move_source *source = myco_map_ensure(&core->uploads->move_sources, key, sizeof *source);
     if (!source->is_upload_delayed && !source->move_targets.count)
         source->uploadable_offset = myco_shard_applied_offset(replica->shard);
     for (uint32_t i = 0; i < record->options.shard_count; i++) {

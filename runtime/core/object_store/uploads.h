@@ -98,7 +98,8 @@ uint64_t core_backup_offset(struct myco_core *core, uint64_t septum, uint32_t sh
 /* Returns the offset up to which the backup contains this primary's log. */
 uint64_t core_backup_backed_up_offset(const struct core_replica *replica);
 /* Returns whether the backup has the record that this node wrote at `offset` as the primary of
- * `epoch`. `replica` is NULL if that epoch is over. */
+ * `epoch`. The backup may have reached that offset on a diverged log, so epochs are compared too,
+ * unless the leader's release is too old to report them. `replica` is NULL if `epoch` is over. */
 bool backup_has_record(const struct backup_shard_state *uploaded,
     const struct core_replica *replica, uint64_t epoch, uint64_t offset);
 /* Returns whether a newer epoch's snapshot may replace a backup that reaches a higher offset. That
@@ -119,6 +120,8 @@ uint64_t core_backup_extra_timeout_ms(const struct myco_core *core);
 bool backup_are_uploads_blocked(struct myco_core *core, char *reason, size_t size);
 /* Returns EUNAVAILABLE or EFULL, with a `reason`, if a level=object septum cannot take writes. */
 int core_backup_check_writable(struct myco_core *core, char *reason, size_t size);
+/* Returns whether requests to the store have failed continuously for at least `ms`. */
+bool backup_has_failed_for(const struct myco_core *core, uint64_t ms);
 /* These record the outcome of an object store request. A run of failures is logged only once. */
 void backup_record_failure(struct myco_core *core, const char *log_message, const char *message);
 void backup_record_success(struct myco_core *core);
@@ -135,7 +138,5 @@ void backup_add_move_target(struct myco_map *targets, uint64_t shard);
 /* Tells the manifest's writer that `count` objects are unused. Frees `names`, their keys. */
 void core_backup_report_unused_keys(struct myco_core *core, uint32_t count, struct myco_buf *names);
 uint64_t backup_leader_id(const struct myco_core *core); /* 0 if there is no leader. */
-/* Returns a message that begins with its kind and a u64. */
-struct myco_buf backup_begin_message(uint8_t kind, uint64_t value);
 /* Sends a backup message and frees it. `to` may be this node. */
 void backup_send(struct myco_core *core, uint64_t to, struct myco_buf *payload);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/client/op.h"
 #include "core/common/publish.h"
@@ -86,9 +87,7 @@ static void on_delivered(const struct myco_result *result, void *data)
     }
     MYCO_METRIC_ADD(replica->core->env->metrics, OUTBOX_DELIVERED, lane->entries_in_flight);
     lane->last_progress_ms = myco_now_ms(replica->core->env);
-    lane->window_entries = 2 * lane->window_entries < CORE_OUTBOX_ITEMS_MAX
-                               ? 2 * lane->window_entries
-                               : CORE_OUTBOX_ITEMS_MAX;
+    lane->window_entries = (uint32_t)min_u64(2 * lane->window_entries, CORE_OUTBOX_ITEMS_MAX);
     lane->has_rejected_transaction = false;
     lane->error[0] = 0;
     core_lane_remove_first(lane, lane->entries_in_flight);

@@ -1,7 +1,7 @@
 /* Discards the entries that wait for one stream or queue, in all shards of a septum. */
-#include <stdio.h>
 #include <string.h>
 
+#include "base/err.h"
 #include "core/client/op.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
@@ -60,8 +60,8 @@ int core_outbox_serve_discard(
 
 struct discard_request {
     uint32_t shards_left;
-    struct myco_result result;
-    char message[CORE_ERROR_MESSAGE_SIZE];
+    uint64_t count;
+    struct myco_err first_error;
     myco_result_cb cb;
     void *data;
 };
@@ -69,14 +69,12 @@ struct discard_request {
 static void on_discarded(const struct myco_result *result, void *data)
 {
     struct discard_request *request = data;
-    if (result->status && !request->result.status) {
-        request->result.status = result->status;
-        snprintf(request->message, sizeof request->message, "%s", result->message);
-    }
-    request->result.count += result->count;
+    struct myco_err *err = &request->first_error;
+    if (result->status && !err->code) myco_err(err, result->status, "%s", result->message);
+    request->count += result->count;
     if (--request->shards_left) return;
-    request->result.message = request->message;
-    request->cb(&request->result, request->data);
+    struct myco_result total = {err->code, err->message, .count = request->count};
+    request->cb(&total, request->data);
     myco_free(request);
 }
 

@@ -1,4 +1,5 @@
 /* The hooks of the outbox component (core/common/subsystem.h), and its metrics and report. */
+#include "base/numbers.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/subsystem.h"
 #include "core/outbox/lanes.h"
@@ -11,9 +12,7 @@
 
 static uint64_t oldest_entry_age_ms(const struct core_lane *lane)
 {
-    uint64_t now_ms = core_expiry_now(lane->outbox->replica),
-             time_ms = core_lane_first(lane)->time_ms;
-    return now_ms > time_ms ? now_ms - time_ms : 0;
+    return saturating_sub(core_expiry_now(lane->outbox->replica), core_lane_first(lane)->time_ms);
 }
 
 static bool is_outbox_needed(const struct core_outbox *outbox)

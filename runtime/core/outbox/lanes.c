@@ -218,8 +218,8 @@ void core_outbox_reassign_lanes(struct core_outbox *outbox)
     struct core_outbox_entry *entries = myco_alloc(outbox->count * sizeof *entries);
     size_t entry_count = 0;
     MYCO_MAP_EACH (struct core_lane, lane, &outbox->lanes)
-        MYCO_LIST_EACH (link, &lane->entries)
-            entries[entry_count++] = *MYCO_CONTAINER(link, struct core_outbox_entry, link);
+        MYCO_LIST_EACH_OF (struct core_outbox_entry, entry, &lane->entries, link)
+            entries[entry_count++] = *entry;
     remove_all_entries(outbox);
     fill_lanes(outbox, entries, entry_count);
     myco_free(entries);
@@ -253,8 +253,7 @@ bool core_outbox_was_used(const struct core_replica *replica)
 bool core_outbox_has_entries(const struct core_replica *replica)
 {
     if (replica->outbox && replica->outbox->count) return true;
-    return stored_entry_count(replica) &&
-           myco_shard_replica_set(replica->shard)->primary == replica->core->identity.id;
+    return stored_entry_count(replica) && core_replica_is_primary(replica);
 }
 
 bool core_outbox_is_stalled(const struct core_replica *replica)

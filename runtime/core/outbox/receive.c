@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
 #include "core/schedule/schedule.h"
@@ -90,8 +91,7 @@ static int read_last_producer_sequence(
 
 static uint64_t dedup_mark_after(const struct delivery *delivery, uint64_t previous_mark)
 {
-    uint64_t last_item_number = delivery->items[delivery->item_count - 1].number;
-    return last_item_number > previous_mark ? last_item_number : previous_mark;
+    return max_u64(delivery->items[delivery->item_count - 1].number, previous_mark);
 }
 
 /* Selects the messages to append: those above the sequence number `mark`, and with a new ID. */

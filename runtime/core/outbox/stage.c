@@ -77,11 +77,9 @@ static int check_per_subject_limit(struct core_outbox_staged *staged, const stru
         myco_state_septum_named(staged->outbox->replica->core->state, value->stream);
     if (!stream->options.per_subject_max || !stream->options.reject_full_subject) return 0;
     uint64_t hash = lane->hash ^ myco_hash(value->item.name.data, value->item.name.size);
-    uint32_t *message_count = myco_map_get(&staged->subject_counts, hash);
-    if (!message_count)
-        myco_map_put(
-            &staged->subject_counts, hash, message_count = myco_alloc(sizeof *message_count));
-    if (++*message_count <= stream->options.per_subject_max) return 0;
+    myco_map_add_u64(&staged->subject_counts, hash, 1);
+    if (myco_map_get_u64(&staged->subject_counts, hash) <= stream->options.per_subject_max)
+        return 0;
     return myco_err(err, MYCO_ETOOBIG,
         "the transaction has more messages on one subject than the option per_subject of the "
         "stream %.40s allows",
@@ -210,7 +208,7 @@ void core_outbox_staged_end(struct core_outbox_staged *staged)
         else
             core_lane_remove(staged->entries[i].lane, staged->entries[i].entry);
     }
-    myco_map_free_with_values(&staged->subject_counts);
+    myco_map_free(&staged->subject_counts);
     myco_free(staged->entries);
     myco_buf_free(&staged->values);
 }

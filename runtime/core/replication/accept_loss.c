@@ -12,6 +12,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
+#include "base/err.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/election/election.h"
@@ -131,15 +134,12 @@ static int compare_positions(const struct surviving_replica *a, const struct sur
 /* Inserts in sorted order, and ignores a second report from the same node. */
 static void add_replica(struct lost_shard *lost, const struct surviving_replica *replica)
 {
-    for (uint32_t i = 0; i < lost->replica_count; i++)
+    uint32_t index = 0;
+    for (uint32_t i = 0; i < lost->replica_count; i++) {
         if (lost->replicas[i].node == replica->node) return;
-    lost->replicas =
-        myco_realloc(lost->replicas, (lost->replica_count + 1) * sizeof *lost->replicas);
-    uint32_t insert_index = lost->replica_count++;
-    for (; insert_index > 0 && compare_positions(replica, &lost->replicas[insert_index - 1]) < 0;
-         insert_index--)
-        lost->replicas[insert_index] = lost->replicas[insert_index - 1];
-    lost->replicas[insert_index] = *replica;
+        index += compare_positions(&lost->replicas[i], replica) < 0;
+    }
+    MYCO_ARRAY_INSERT(lost->replicas, lost->replica_count, index, *replica);
 }
 
 static void read_replica_positions(
@@ -160,9 +160,7 @@ static void read_replica_positions(
 static void send_response(
     struct myco_core *core, uint64_t to, uint64_t request, struct myco_reader *in)
 {
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, RESPONSE);
-    myco_buf_u64(&out, request);
+    struct myco_buf out = myco_buf_message(RESPONSE, request);
     for (uint32_t i = 0; myco_read_left(in) && i < MYCO_ACCEPT_LOSS_SHARDS_MAX; i++) {
         uint64_t septum = myco_read_u64(in);
         uint32_t index = myco_read_u32(in);
@@ -188,8 +186,7 @@ void core_accept_loss_receive(struct myco_core *core, uint64_t from, struct myco
         send_response(core, from, request_id, &in);
         return;
     }
-    MYCO_LIST_EACH (item, &core->replication->loss_requests) {
-        struct core_loss_request *loss = MYCO_CONTAINER(item, struct core_loss_request, link);
+    MYCO_LIST_EACH_OF (struct core_loss_request, loss, &core->replication->loss_requests, link) {
         if (loss->request_id != request_id || !myco_map_get(&loss->awaited_nodes, from)) continue;
         read_replica_positions(loss, from, &in);
         myco_map_del(&loss->awaited_nodes, from);
@@ -202,18 +199,14 @@ static void request_replica_positions(struct core_loss_request *loss)
 {
     struct myco_core *core = loss->core;
     struct myco_buf own_positions = {0};
-    uint32_t cursor = 0;
-    uint64_t peer;
     for (uint32_t i = 0; i < loss->lost_shard_count; i++)
         write_replica_position(core, loss->septum, loss->lost_shards[i].loss.index, &own_positions);
     struct myco_reader in = myco_reader(own_positions.data, own_positions.size);
     read_replica_positions(loss, core->identity.id, &in);
     myco_buf_free(&own_positions);
-    while (myco_map_next(&core->peers, &cursor, &peer)) {
+    MYCO_MAP_EACH_KEY (peer, &core->peers) {
         if (!core_peer_supports(core, peer, MYCO_FEATURE_ACCEPT_LOSS)) continue;
-        struct myco_buf out = {0};
-        myco_buf_u8(&out, REQUEST);
-        myco_buf_u64(&out, loss->request_id);
+        struct myco_buf out = myco_buf_message(REQUEST, loss->request_id);
         for (uint32_t i = 0; i < loss->lost_shard_count; i++) {
             myco_buf_u64(&out, loss->septum);
             myco_buf_u32(&out, loss->lost_shards[i].loss.index);
@@ -251,8 +244,8 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
     struct manifest_read_context read = *(struct manifest_read_context *)data;
     myco_free(data);
     if (status == MYCO_ECANCELED) return;
-    MYCO_LIST_EACH (item, &read.core->replication->loss_requests) {
-        struct core_loss_request *loss = MYCO_CONTAINER(item, struct core_loss_request, link);
+    MYCO_LIST_EACH_OF (
+        struct core_loss_request, loss, &read.core->replication->loss_requests, link) {
         if (loss->request_id != read.request_id) continue;
         loss->is_reading_store = false;
         if (status)
@@ -296,13 +289,10 @@ static void poll_responses(void *data)
 {
     struct core_loss_request *loss = data;
     struct myco_core *core = loss->core;
-    uint32_t cursor = 0;
-    uint64_t peer;
     bool is_waiting = false;
     if (loss->is_reading_store && myco_now_ms(core->env) < loss->store_deadline_ms) return;
     if (loss->is_reading_store) strcpy(loss->store_error, "the object store does not reply");
-    while (myco_map_next(&loss->awaited_nodes, &cursor, &peer))
-        is_waiting |= core_peer_is_up(core, peer);
+    MYCO_MAP_EACH_KEY (peer, &loss->awaited_nodes) is_waiting |= core_peer_is_up(core, peer);
     if (!is_waiting || myco_now_ms(core->env) >= loss->deadline_ms) decide_loss_request(loss);
 }
 
@@ -328,9 +318,7 @@ static uint64_t choose_primary(
 static uint64_t restarted_log_offset(
     const struct myco_shard_record *shard, const struct lost_shard *lost)
 {
-    uint64_t highest_offset = shard->set.offset_floor > lost->backup_offset
-                                  ? shard->set.offset_floor
-                                  : lost->backup_offset;
+    uint64_t highest_offset = max_u64(shard->set.offset_floor, lost->backup_offset);
     for (uint32_t i = 0; i < lost->replica_count; i++)
         if (lost->replicas[i].offset > highest_offset) highest_offset = lost->replicas[i].offset;
     return (highest_offset | UINT32_MAX) + 1;
@@ -528,23 +516,16 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     size_t count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data)
 {
-    char message[160];
-    struct myco_err err;
+    struct myco_err err = {0};
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
-    if (core_check_formed(core, &err)) {
+    if (!core_check_formed(core, &err) && !septum)
+        myco_err(&err, MYCO_ENOTFOUND, "there is no septum '%.64s'", name);
+    for (size_t i = 0; !err.code && i < count; i++)
+        if (shards[i] >= septum->options.shard_count)
+            myco_err(&err, MYCO_ENOTFOUND, "%.64s has no shard %u: its shards are numbered 0 to %u",
+                name, shards[i], septum->options.shard_count - 1);
+    if (err.code) {
         core_call_back_with_error(err.code, err.message, cb, data);
-        return;
-    }
-    if (!septum) {
-        snprintf(message, sizeof message, "there is no septum '%.64s'", name);
-        core_call_back_with_error(MYCO_ENOTFOUND, message, cb, data);
-        return;
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (shards[i] < septum->options.shard_count) continue;
-        snprintf(message, sizeof message, "%.64s has no shard %u: its shards are numbered 0 to %u",
-            name, shards[i], septum->options.shard_count - 1);
-        core_call_back_with_error(MYCO_ENOTFOUND, message, cb, data);
         return;
     }
     struct core_loss_request *loss = myco_alloc(sizeof *loss);

@@ -34,10 +34,7 @@ void core_replicas_remove_dead(struct myco_core *core)
         myco_command_change_set(&body, MYCO_SET_SHRINK, replica->septum, replica->index, set->epoch,
             set->version, node, 0);
     }
-    if (body.size)
-        myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 5000, NULL, NULL);
-    else
-        myco_buf_free(&body);
+    if (body.size) myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 5000, NULL, NULL);
 }
 
 /* Returns whether this is the only reachable one of several in-sync replicas. If this node left

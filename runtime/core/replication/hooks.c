@@ -4,7 +4,6 @@
 #include "core/capacity/free_space_report.h"
 #include "core/member/loop_lag_and_slow_node.h"
 #include "core/member/member.h"
-#include "core/replication/rebalance_throttle.h"
 #include "core/replication/replica_compare.h"
 #include "core/replication/replication_internal.h"
 #include "core/serve/maintenance.h"

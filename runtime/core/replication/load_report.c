@@ -30,7 +30,7 @@ void core_load_report_tick(struct myco_core *core)
     core->replication->load_since_ms = now_ms;
     struct myco_buf report = {0};
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        bool primary = myco_shard_replica_set(replica->shard)->primary == core->identity.id;
+        bool primary = core_replica_is_primary(replica);
         /* A rate is valid only if this node was the primary for the whole interval. */
         if (period_start_ms && primary && replica->counted_as_primary) {
             struct myco_shard_sample sample = {.septum = replica->septum,

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/numbers.h"
 #include "core/common/subsystem.h"
 #include "core/object_store/uploads.h"
 #include "core/outbox/outbox.h"
@@ -45,8 +46,7 @@ static bool needs_handover_or_backup(struct core_replica *replica)
 {
     struct myco_core *core = replica->core;
     const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
-    if (!septum || myco_shard_replica_set(replica->shard)->primary != core->identity.id)
-        return false;
+    if (!septum || !core_replica_is_primary(replica)) return false;
     const struct myco_shard_record *record = &septum->shards[replica->index];
     if (record->target_count && record->target_nodes[0] != core->identity.id) return true;
     return core_backup_store(core) && septum->options.kind == MYCO_SEPTUM_DURABLE &&
@@ -69,9 +69,8 @@ static void deactivate_if_idle(struct core_replica *replica, uint64_t now_ms)
     replica->was_used = false;
     if (now_ms - replica->touched_ms < CORE_ACTIVE_AFTER_LAST_USE_MS || is_replica_busy(replica))
         return;
-    uint64_t expiry_ms = core_expire_delay_ms(replica),
-             stream_ms = core_partition_maintenance_delay_ms(replica);
-    uint64_t next_work_delay_ms = expiry_ms < stream_ms ? expiry_ms : stream_ms;
+    uint64_t next_work_delay_ms =
+        min_u64(core_expire_delay_ms(replica), core_partition_maintenance_delay_ms(replica));
     if (next_work_delay_ms == 0 || !core_write_buffer_close(replica) || replica->was_used) return;
     core_write_buffer_discard(replica);
     /* Direct reads would record stale last-use times, so the next read must reactivate it. */

@@ -6,11 +6,10 @@
  * token bucket. Under-replicated shards go first, then the policy's order of septa decides, then
  * the smaller size. Concurrent writes, and the extra scanning that they trigger
  * (store/shard_streaming_snapshot.c), count as replication and are not paced. */
-#include <string.h>
 
+#include "base/numbers.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/member/member.h"
-#include "core/replication/rebalance_throttle.h"
 #include "core/replication/replication_internal.h"
 #include "core/serve/memory_pressure.h"
 #include "core/shards/active_replicas.h"
@@ -33,11 +32,6 @@ struct core_moves {
     uint64_t budget_bytes, refilled_ns;
     uint64_t slice_bytes, slice_ns; /* The most bytes per step, and the time they should take. */
 };
-
-static struct core_replica *replica_at(struct myco_list *link)
-{
-    return MYCO_CONTAINER(link, struct core_replica, transfer_link);
-}
 
 struct move_rank {
     bool is_rebalance; /* The shard already has all its replicas. */
@@ -68,8 +62,7 @@ static struct core_replica *pick_next_move(struct core_moves *moves)
 {
     struct core_replica *best_replica = NULL;
     struct move_rank best_rank = {0};
-    MYCO_LIST_EACH (item, &moves->queue) {
-        struct core_replica *replica = replica_at(item);
+    MYCO_LIST_EACH_OF (struct core_replica, replica, &moves->queue, transfer_link) {
         if (!myco_shard_list_full_syncs(replica->shard, NULL, 0)) {
             myco_list_remove(&replica->transfer_link); /* The transfer is no longer needed. */
             continue;
@@ -84,10 +77,8 @@ static struct core_replica *pick_next_move(struct core_moves *moves)
 
 static void release_idle_transfer_slots(struct core_moves *moves)
 {
-    MYCO_LIST_EACH (item, &moves->active) {
-        struct core_replica *replica = replica_at(item);
+    MYCO_LIST_EACH_OF (struct core_replica, replica, &moves->active, transfer_link)
         if (!myco_shard_list_full_syncs(replica->shard, NULL, 0)) core_move_release_slot(replica);
-    }
 }
 
 static void refill_transfer_budget(struct core_moves *moves)
@@ -117,9 +108,9 @@ static uint64_t transfer_loop_time_percent(const struct core_moves *moves)
     if (moves->limits->loop_time_percent_max >= LOOP_TIME_PERCENT_MAX)
         return moves->limits->loop_time_percent_max;
     if (moves->core->leaving) return LOOP_TIME_PERCENT_MAX; /* Full speed: shutdown is waiting. */
-    MYCO_LIST_EACH (item, &moves->active)
-        if (!rank_of(moves, replica_at(item)).is_rebalance)
-            return urgent_percent < LOOP_TIME_PERCENT_MAX ? urgent_percent : LOOP_TIME_PERCENT_MAX;
+    MYCO_LIST_EACH_OF (struct core_replica, replica, &moves->active, transfer_link)
+        if (!rank_of(moves, replica).is_rebalance)
+            return min_u64(urgent_percent, LOOP_TIME_PERCENT_MAX);
     return moves->limits->loop_time_percent_max;
 }
 
@@ -149,7 +140,8 @@ static void pace_moves(void *data)
     /* Resume all transfers, then rotate the list, so that each goes first equally often. */
     struct myco_list *first_link = moves->active.next;
     uint64_t budget_before = moves->budget_bytes;
-    MYCO_LIST_EACH (item, &moves->active) myco_shard_resume_full_syncs(replica_at(item)->shard);
+    MYCO_LIST_EACH_OF (struct core_replica, moving, &moves->active, transfer_link)
+        myco_shard_resume_full_syncs(moving->shard);
     uint64_t duration_ns = myco_now_ns(moves->core->env) - started_ns,
              share = transfer_loop_time_percent(moves);
     moves->slice_ns = share * 10000 > STEP_BUDGET_NS_MIN ? share * 10000 : STEP_BUDGET_NS_MIN;
@@ -231,7 +223,7 @@ void core_moves_pack_delay_reasons(struct myco_core *core, msgpack_packer *pack)
     myco_pack_init(&entries_packer, &entries);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
-        if (septum && myco_shard_replica_set(replica->shard)->primary == core->identity.id)
+        if (septum && core_replica_is_primary(replica))
             obstacle_count += pack_transfer_delays(replica, septum, &ledger, &entries_packer);
     }
     msgpack_pack_array(pack, entries.failed ? 0 : obstacle_count);
@@ -290,14 +282,13 @@ void core_move_release_slot(struct core_replica *replica)
 
 void core_moves_open(struct myco_core *core)
 {
-    core->replication->moves = myco_alloc(sizeof *core->replication->moves);
-    core->replication->moves->core = core;
-    core->replication->moves->limits = &core->shards->transfer_limits;
-    core->replication->moves->slice_bytes = CHUNK_BYTES_MIN;
-    myco_list_init(&core->replication->moves->queue);
-    myco_list_init(&core->replication->moves->active);
-    myco_timer_init(
-        &core->replication->moves->pacing_timer, core->env, pace_moves, core->replication->moves);
+    struct core_moves *moves = core->replication->moves = myco_alloc(sizeof *moves);
+    moves->core = core;
+    moves->limits = &core->shards->transfer_limits;
+    moves->slice_bytes = CHUNK_BYTES_MIN;
+    myco_list_init(&moves->queue);
+    myco_list_init(&moves->active);
+    myco_timer_init(&moves->pacing_timer, core->env, pace_moves, moves);
 }
 
 void core_moves_close(struct myco_core *core)

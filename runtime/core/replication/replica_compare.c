@@ -27,8 +27,6 @@
  * the set is deleted only after a serving primary has confirmed that it has the same records. */
 #include "core/replication/replica_compare.h"
 
-#include <string.h>
-
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/lease.h"
 #include "consensus/state/replica_sets.h"
@@ -50,8 +48,7 @@
 
 static bool is_primary(const struct core_replica *replica)
 {
-    return !replica->frozen_barrier &&
-           myco_shard_replica_set(replica->shard)->primary == replica->core->identity.id;
+    return !replica->frozen_barrier && core_replica_is_primary(replica);
 }
 
 static bool is_in_sync(const struct core_replica *replica, const struct myco_replica_set *set)
@@ -488,8 +485,8 @@ static void run_comparison_round(void *data)
     struct core_replica_comparisons *compare = core->replication->compare;
     struct compare_round round = {.now_ms = myco_now_ms(core->env)};
     if (core->failed || !compare->are_replicas_configured || !core->journal) return;
-    MYCO_LIST_EACH (link, &compare->comparisons)
-        step_comparison(&round, MYCO_CONTAINER(link, struct core_comparison, link));
+    MYCO_LIST_EACH_OF (struct core_comparison, comparison, &compare->comparisons, link)
+        step_comparison(&round, comparison);
     if (round.unverified) drop_surplus_replicas(&round, core);
     core_compare_send_requests(core, &round.requests_by_node);
     /* No callback is needed: the next comparison proposes a rejected or lost change again. */

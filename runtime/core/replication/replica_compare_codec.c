@@ -39,8 +39,7 @@ void core_compare_add_request(
 {
     struct myco_core *core = replica->core;
     if (!core_peer_supports(core, node, MYCO_FEATURE_COMPARE_REPLICAS)) return;
-    struct myco_buf *out = myco_map_get(requests, node);
-    if (!out) myco_map_put(requests, node, out = myco_alloc(sizeof *out));
+    struct myco_buf *out = myco_map_ensure(requests, node, sizeof *out);
     if (out->size >= MESSAGE_SIZE_MAX) {
         core_send(core, node, MYCO_MESSAGE_COMPARE, out);
         *out = (struct myco_buf){0};
@@ -52,10 +51,7 @@ void core_compare_add_request(
 
 void core_compare_send_requests(struct myco_core *core, struct myco_map *requests)
 {
-    struct myco_buf *out;
-    uint32_t cursor = 0;
-    uint64_t node;
-    while ((out = myco_map_next(requests, &cursor, &node)))
+    MYCO_MAP_EACH_PAIR (struct myco_buf, out, node, requests)
         core_send(core, node, MYCO_MESSAGE_COMPARE, out);
     myco_map_free_with_values(requests);
 }
@@ -94,8 +90,5 @@ void core_compare_receive(struct myco_core *core, uint64_t from, struct myco_sli
             core_compare_on_response(replica, &report);
     }
     if (in.failed) MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
-    if (out.size)
-        core_send(core, from, MYCO_MESSAGE_COMPARE, &out);
-    else
-        myco_buf_free(&out);
+    if (out.size) core_send(core, from, MYCO_MESSAGE_COMPARE, &out);
 }

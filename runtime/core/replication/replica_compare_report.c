@@ -29,9 +29,7 @@ void core_compare_update_metrics(struct myco_core *core)
 {
     struct core_replica_comparisons *compare = core->replication->compare;
     uint32_t waiting_count = 0, incomplete = 0;
-    MYCO_LIST_EACH (link, &compare->comparisons) {
-        const struct core_comparison *comparison =
-            MYCO_CONTAINER(link, struct core_comparison, link);
+    MYCO_LIST_EACH_OF (const struct core_comparison, comparison, &compare->comparisons, link) {
         if (!needs_operator_report(comparison)) continue;
         incomplete += is_incomplete(comparison);
         waiting_count += !is_incomplete(comparison);
@@ -80,13 +78,11 @@ void core_compare_pack_status(struct myco_core *core, msgpack_packer *pack)
 {
     struct myco_list *comparisons = &core->replication->compare->comparisons;
     uint32_t reported_count = 0;
-    MYCO_LIST_EACH (link, comparisons)
-        reported_count += needs_operator_report(MYCO_CONTAINER(link, struct core_comparison, link));
+    MYCO_LIST_EACH_OF (struct core_comparison, comparison, comparisons, link)
+        reported_count += needs_operator_report(comparison);
     if (reported_count > LISTED_SHARDS_MAX) reported_count = LISTED_SHARDS_MAX;
     msgpack_pack_array(pack, reported_count);
-    MYCO_LIST_EACH (link, comparisons) {
-        const struct core_comparison *comparison =
-            MYCO_CONTAINER(link, struct core_comparison, link);
+    MYCO_LIST_EACH_OF (const struct core_comparison, comparison, comparisons, link) {
         if (reported_count == 0 || !needs_operator_report(comparison)) continue;
         pack_shard(pack, comparison);
         reported_count--;
@@ -100,11 +96,8 @@ bool core_compare_blocks_readiness(struct myco_core *core, char *reason, size_t 
     const struct core_replica_comparisons *compare = core->replication->compare;
     uint32_t unverified_count = 0;
     if (myco_now_ms(core->env) - core->joined_ms > CORE_REPLICA_COMPARE_WAIT_MS) return false;
-    MYCO_LIST_EACH (link, &compare->comparisons) {
-        const struct core_comparison *comparison =
-            MYCO_CONTAINER(link, struct core_comparison, link);
+    MYCO_LIST_EACH_OF (const struct core_comparison, comparison, &compare->comparisons, link)
         unverified_count += comparison->is_unverified && !is_incomplete(comparison);
-    }
     if (unverified_count)
         snprintf(reason, size,
             "%u shards are waiting to be compared with their replicas after a restart",

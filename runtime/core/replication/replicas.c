@@ -8,7 +8,6 @@
 #include "core/common/subsystem.h"
 #include "core/election/election.h"
 #include "core/outbox/outbox.h"
-#include "core/replication/rebalance_throttle.h"
 #include "core/replication/replica_compare.h"
 #include "core/replication/replication_internal.h"
 #include "core/reshard/reshard.h"
@@ -202,9 +201,9 @@ static void on_commit(
         if (replica->backlog) core_backlog_on_commit(replica, write, offset, time_ms);
         core_serve_on_commit(replica, write);
         if (replica->due_index) core_timed_on_commit(replica, write);
-        core_partition_on_commit(replica, write, time_ms);
+        core_partition_on_commit(replica, write);
     }
-    backup_upload_backlog_on_commit(replica, write, time_ms);
+    backup_upload_backlog_on_commit(replica, write);
     if (replica->sender && !write->is_internal && write->key.size)
         core_sender_on_commit(replica->sender, write, time_ms);
     if (core->events.on_trace)
@@ -264,10 +263,7 @@ static struct core_replica *create_replica(struct myco_core *core, uint64_t stre
     myco_map_put(&core->replicas, stream, replica);
     MYCO_DEBUG(core->env->log, "mycel", "creating a shard replica", "stream=%llx",
         (unsigned long long)stream);
-    uint32_t cursor = 0;
-    uint64_t id;
-    const struct core_peer *peer;
-    while ((peer = myco_map_next(&core->peers, &cursor, &id)))
+    MYCO_MAP_EACH_PAIR (const struct core_peer, peer, id, &core->peers)
         myco_shard_peer_up(replica->shard, id, peer->generation);
     return replica;
 }
@@ -505,8 +501,8 @@ static void on_journal_synced(uint64_t sequence, void *data)
 {
     struct myco_core *core = data;
     core->shards->space.journal_error = 0;
-    MYCO_LIST_EACH (item, &core->replication->dirty_replicas) {
-        struct core_replica *replica = MYCO_CONTAINER(item, struct core_replica, dirty_link);
+    MYCO_LIST_EACH_OF (
+        struct core_replica, replica, &core->replication->dirty_replicas, dirty_link) {
         if (replica->last_sequence <= sequence) myco_list_remove(&replica->dirty_link);
         myco_shard_on_durable(replica->shard, sequence);
     }

@@ -35,3 +35,11 @@ void core_load_report_tick(struct myco_core *core);
 void core_reserve_shard_log_offsets(struct myco_core *core); /* Called at each tick. */
 
 void core_accept_loss_close(struct myco_core *core);
+
+/* rebalance_throttle.c */
+void core_moves_open(struct myco_core *core);
+void core_moves_close(struct myco_core *core);
+/* Returns how many bytes of its table the shard may send to a joining replica now. */
+size_t core_move_allowance_bytes(void *replica);
+void core_transfer_on_lag(const struct myco_full_sync_status *move, void *replica);
+void core_move_release_slot(struct core_replica *replica); /* Stops counting it as transferring. */

@@ -270,7 +270,6 @@ static void on_tick(struct myco_core *core)
 static void on_replica_removed(struct core_replica *replica)
 {
     core_reshard_sender_free(replica);
-    core_reshard_forget_import_totals(replica);
     myco_free(replica->import_round_by_shard);
 }
 
@@ -288,7 +287,6 @@ static void stop_reshard_component(struct myco_core *core)
 
 static void free_reshard(struct myco_core *core)
 {
-    myco_map_free(&core->reshard->import_totals);
     myco_free(core->reshard);
 }
 

@@ -110,7 +110,10 @@ static int import_batch(struct core_replica *replica, const struct myco_septum_r
     }
     if (rc == 0) rc = myco_shard_write_group(replica->shard, batch->writes, batch->count, token_id);
     myco_shard_unfreeze_clock(replica->shard);
-    if (rc == 0) core_reshard_add_imported(replica, batch->counted_keys, batch->counted_bytes);
+    if (rc == 0) {
+        replica->imported_keys += batch->counted_keys;
+        replica->imported_bytes += batch->counted_bytes;
+    }
     myco_free(batch);
     return rc;
 }

@@ -24,7 +24,6 @@ struct core_reshard {
     /* Totals over all senders: bytes of unsent changes, and bytes of requests in flight. */
     size_t backlog_bytes, in_flight_bytes;
     size_t bytes_since_space_check; /* Bytes imported since the free disk space was checked. */
-    struct myco_map import_totals;  /* Replica ID → struct import_totals. */
     bool is_stopped;
 };
 
@@ -125,5 +124,3 @@ int core_reshard_check_import_space(
 /* Checks that a new shard can take these keys within its share of the septum's limits. */
 int core_reshard_check_quota(
     const struct core_replica *replica, uint64_t keys, uint64_t bytes, struct myco_err *err);
-void core_reshard_add_imported(const struct core_replica *replica, uint64_t keys, uint64_t bytes);
-void core_reshard_forget_import_totals(const struct core_replica *replica);

@@ -198,8 +198,7 @@ static void send_request(struct import_request *request)
 static struct myco_buf *add_import_entry(
     struct core_round *round, uint32_t shard, unsigned op, const struct myco_table_item *item)
 {
-    struct import_request *request = myco_map_get(&round->requests, shard + 1);
-    if (!request) myco_map_put(&round->requests, shard + 1, request = myco_alloc(sizeof *request));
+    struct import_request *request = myco_map_ensure(&round->requests, shard + 1, sizeof *request);
     request->shard = shard;
     myco_buf_u8(&request->entries, (uint8_t)(op | (item->from_loader ? CORE_IMPORT_LOADED : 0)));
     myco_buf_u64(&request->entries, item->version);

@@ -9,11 +9,6 @@
 
 #define MIB (UINT64_C(1) << 20)
 
-/* The number and size of the keys that resharding copied to a new shard, even if since evicted. */
-struct import_totals {
-    uint64_t keys, bytes;
-};
-
 int core_reshard_check_node_space(
     struct myco_core *core, const struct myco_septum_record *septum, struct myco_err *err)
 {
@@ -88,12 +83,11 @@ int core_reshard_check_quota(
     const struct core_replica *replica, uint64_t keys, uint64_t bytes, struct myco_err *err)
 {
     const struct myco_septum_options *options = &core_septum_of(replica)->options;
-    const struct import_totals *totals =
-        myco_map_get(&replica->core->reshard->import_totals, replica->journal_stream);
     uint64_t entries_max = (options->entries_max + options->shard_count - 1) / options->shard_count;
     uint64_t size_max = options->size_max / options->shard_count;
     if (!keys) return 0;
-    if (totals) keys += totals->keys, bytes += totals->bytes;
+    keys += replica->imported_keys;
+    bytes += replica->imported_bytes;
     if (options->entries_max && exceeds_expected_key_count((double)keys, (double)entries_max))
         return myco_err(err, MYCO_ENOSPC,
             "shard %u would get at least %llu keys, but may hold %llu: raise the option entries, "
@@ -106,20 +100,4 @@ int core_reshard_check_quota(
             "spread the keys evenly",
             replica->index, (unsigned long long)bytes, (unsigned long long)size_max);
     return 0;
-}
-
-void core_reshard_add_imported(const struct core_replica *replica, uint64_t keys, uint64_t bytes)
-{
-    struct myco_map *by_replica = &replica->core->reshard->import_totals;
-    struct import_totals *totals = myco_map_get(by_replica, replica->journal_stream);
-    if (!keys) return;
-    if (!totals)
-        myco_map_put(by_replica, replica->journal_stream, totals = myco_alloc(sizeof *totals));
-    totals->keys += keys;
-    totals->bytes += bytes;
-}
-
-void core_reshard_forget_import_totals(const struct core_replica *replica)
-{
-    myco_free(myco_map_del(&replica->core->reshard->import_totals, replica->journal_stream));
 }

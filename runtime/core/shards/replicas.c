@@ -18,6 +18,11 @@ struct core_replica *core_replica_find(struct myco_core *core, uint64_t septum, 
     return NULL;
 }
 
+bool core_replica_is_primary(const struct core_replica *replica)
+{
+    return myco_shard_replica_set(replica->shard)->primary == replica->core->identity.id;
+}
+
 bool core_replica_uses_journal(const struct core_replica *replica)
 {
     return (replica->journal_stream >> 24 & 0xff) != MYCO_LEVEL_MEMORY;

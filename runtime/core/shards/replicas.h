@@ -91,6 +91,7 @@ struct core_replica {
     struct core_sender *sender; /* Set while resharding copies its keys (core/reshard/). */
     /* Resharding: the last copy attempt seen from each old shard. */
     uint64_t *import_round_by_shard;
+    uint64_t imported_keys, imported_bytes; /* Copied here by resharding, even if since evicted. */
     uint64_t retire_at_ms;  /* Resharding: when watches no longer need the old shards. */
     struct core_gate *gate; /* Lets other threads access it. NULL until one uses the septum. */
     struct core_write_buffer buffer;
@@ -138,6 +139,8 @@ uint64_t core_journal_stream_id(uint64_t septum, enum myco_durability_level leve
 const struct core_transfer_limits *core_transfer_limits(struct myco_core *core);
 struct core_replica *core_replica_find(struct myco_core *core, uint64_t septum, uint32_t index);
 bool core_replica_uses_journal(const struct core_replica *replica); /* True unless memory-only. */
+/* Returns whether the shard's replica set names this node as its primary. It may not serve yet. */
+bool core_replica_is_primary(const struct core_replica *replica);
 uint32_t core_primary_count(struct myco_core *core);
 
 /* Writes a note to disk that the journal may have lost acknowledged writes. */

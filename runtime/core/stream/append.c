@@ -2,9 +2,10 @@
 #include "core/stream/append.h"
 
 #include <stdio.h>
-#include <string.h>
 
+#include "base/numbers.h"
 #include "base/parse_units.h"
+#include "base/slice.h"
 #include "core/serve/producer_marks.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/message_ttl.h"
@@ -89,8 +90,7 @@ static uint64_t find_duplicate(const struct core_partition *partition, struct my
     if (!offset) return 0;
     if (!core_partition_find_latest_message(partition, offset, &entry))
         return core_ids_is_committed(&partition->ids, id) ? offset : 0;
-    bool is_same_id = entry.id.size == id.size && memcmp(entry.id.data, id.data, id.size) == 0;
-    return is_same_id ? offset : 0;
+    return myco__bytes_equal(entry.id, id) ? offset : 0;
 }
 
 /* Returns whether a duplicate check must wait: the ID's message is uncommitted, yet replaced. */
@@ -122,7 +122,7 @@ static bool is_last_message_id(const struct core_partition *partition, struct my
     struct myco_stream_entry entry;
     if (!core_partition_find_latest_message(partition, partition->next - 1, &entry))
         return partition->next > 1 && find_duplicate(partition, id) == partition->next - 1;
-    return entry.id.size == id.size && memcmp(entry.id.data, id.data, id.size) == 0;
+    return myco__bytes_equal(entry.id, id);
 }
 
 /* Delays the reply until the last write to `key` has committed, because the reply depends on that
@@ -283,13 +283,12 @@ static bool has_seen_newer_fence(
 static bool is_too_large(
     const struct core_partition *partition, const struct append_request *request)
 {
-    size_t largest_size = 0;
+    uint64_t size_max = partition->replica->core->options.value_size_max;
+    size_max = min_u64(
+        size_max, or_default(core_partition_options(partition)->payload_size_max, size_max));
     for (uint32_t i = 0; i < request->message_count; i++)
-        if (request->messages[i].data.size > largest_size)
-            largest_size = request->messages[i].data.size;
-    uint32_t size_limit = core_partition_options(partition)->payload_size_max;
-    return (size_limit && largest_size > size_limit) ||
-           largest_size > partition->replica->core->options.value_size_max;
+        if (request->messages[i].data.size > size_max) return true;
+    return false;
 }
 
 static int collect_rollup(struct core_partition *partition, struct append_request *request)
@@ -343,9 +342,8 @@ static int index_messages(struct core_partition *partition, struct append_reques
 static void remove_superseded(
     struct core_partition *partition, const struct append_request *request)
 {
-    struct core_token no_client = {0};
     if (request->superseded.count)
-        (void)core_partition_remove(partition, &request->superseded, &no_client, NULL, 0);
+        (void)core_partition_remove(partition, &request->superseded, NULL, NULL, 0);
 }
 
 /* Returns whether an append replaces at least as much as it adds. A full stream accepts it, because
@@ -462,18 +460,6 @@ int core_append_reject(struct core_partition *partition, struct core_token *toke
     return reply_after_commit(partition, token, &no_fence, offset, status, reason);
 }
 
-static int admit_if_last_matches(struct core_partition *partition, struct append_request *request,
-    const struct myco_fence *fence, struct core_token *token)
-{
-    uint64_t last_offset;
-    int rc = core_append_find_newest_matching(partition, request->if_subject, &last_offset);
-    if (rc) return rc;
-    if (last_offset == request->if_subject_last)
-        return admit_append(partition, request, fence, token);
-    return reply_after_commit(partition, token, fence, last_offset, MYCO_ECONFLICT,
-        "cannot append: the subject's last offset is not the expected one");
-}
-
 static int check_and_append(struct core_partition *partition, struct append_request *request,
     const struct myco_fence *fence, struct core_token *token)
 {
@@ -496,8 +482,14 @@ static int check_and_append(struct core_partition *partition, struct append_requ
     if (request->if_last_id.size && !is_last_message_id(partition, request->if_last_id))
         return reply_after_commit(partition, token, fence, partition->next - 1, MYCO_ECONFLICT,
             "cannot append: the ID of the stream's last message is not the expected one");
-    return (request->if_subject.size ? admit_if_last_matches : admit_append)(
-        partition, request, fence, token);
+    if (!request->if_subject.size) return admit_append(partition, request, fence, token);
+    uint64_t last_offset;
+    int rc = core_append_find_newest_matching(partition, request->if_subject, &last_offset);
+    if (rc) return rc;
+    if (last_offset != request->if_subject_last)
+        return reply_after_commit(partition, token, fence, last_offset, MYCO_ECONFLICT,
+            "cannot append: the subject's last offset is not the expected one");
+    return admit_append(partition, request, fence, token);
 }
 
 int core_partition_append(struct core_partition *partition, struct myco_slice key,

@@ -4,6 +4,7 @@
  * only changes which node receives the requests. */
 #include <stdio.h>
 
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/client/op.h"
 #include "core/common/publish.h"
@@ -92,8 +93,7 @@ static void send_fetches_and_acks(void *data)
         } else if (consumer->cb && !is_paused && capacity && capacity >= min_capacity &&
                    consumer->joined_count == consumer->partition_count) {
             consumer->next_partition = partition->index + 1;
-            core_consumer_send_fetch(
-                partition, capacity < partition_quota ? capacity : partition_quota, wait_ms);
+            core_consumer_send_fetch(partition, min_u64(capacity, partition_quota), wait_ms);
         }
     }
     if (!consumer->cb) core_pull_advance_fetch(consumer);
@@ -391,8 +391,7 @@ void core_consumer_close(struct core_consumer *consumer)
 /* Each consumer joins its group again. Messages whose acknowledgements are lost are redelivered. */
 void core_consumers_take(struct myco_core *core, struct myco_core *old)
 {
-    MYCO_LIST_EACH (item, &old->streams->consumers) {
-        struct core_consumer *consumer = MYCO_CONTAINER(item, struct core_consumer, link);
+    MYCO_LIST_EACH_OF (struct core_consumer, consumer, &old->streams->consumers, link) {
         consumer->core = core;
         consumer->joined_count = 0;
         myco_map_free(&consumer->ack_deadlines);
@@ -408,8 +407,7 @@ void core_consumers_take(struct myco_core *core, struct myco_core *old)
 void core_consumers_close(struct myco_core *core)
 {
     struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
-    MYCO_LIST_EACH (item, &core->streams->consumers) {
-        struct core_consumer *consumer = MYCO_CONTAINER(item, struct core_consumer, link);
+    MYCO_LIST_EACH_OF (struct core_consumer, consumer, &core->streams->consumers, link) {
         for (uint32_t i = 0; i < consumer->partition_count; i++) {
             if (consumer->partitions[i].fetch) core_op_cancel(consumer->partitions[i].fetch);
             if (consumer->partitions[i].ack_op) core_op_cancel(consumer->partitions[i].ack_op);

@@ -6,7 +6,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/numbers.h"
 #include "base/parse_units.h"
+#include "base/slice.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/stream_internal.h"
@@ -19,21 +21,14 @@
 #define TIMER_MS_MAX         1000 /* Later deadlines get no timer: the periodic tick finds them. */
 
 struct member {
-    struct myco_list link;
     uint64_t id, node, last_seen_ms;
     uint32_t fetch_number;        /* The sequence number of the member's latest fetch. */
     struct myco_buf sent_offsets; /* The offsets (u64) in the reply to its latest fetch. */
 };
 
-static uint64_t name_hash(const char *name)
-{
-    return myco_hash(name, strlen(name));
-}
-
 static void member_free(struct core_group *group, struct member *member)
 {
     myco_map_del(&group->members_by_id, member->id);
-    myco_list_remove(&member->link);
     myco_buf_free(&member->sent_offsets);
     myco_free(member);
 }
@@ -41,14 +36,12 @@ static void member_free(struct core_group *group, struct member *member)
 static void group_free(struct core_group *group)
 {
     core_partition_fail_parked_requests(group->partition, group);
-    MYCO_LIST_EACH (item, &group->members)
-        member_free(group, MYCO_CONTAINER(item, struct member, link));
+    MYCO_MAP_EACH (struct member, member, &group->members_by_id) member_free(group, member);
     myco_map_free(&group->members_by_id);
     myco_map_free(&group->fetches_by_member);
-    myco_map_del(&group->partition->groups_by_name, name_hash(group->name));
+    myco_map_del(&group->partition->groups_by_name, myco_hash_str(group->name));
     core_stream_waiter_close(&group->partition->wakeups, &group->waiter);
     myco_timer_stop(&group->redelivery_timer);
-    group->partition->group_count--;
     myco_list_remove(&group->link);
     myco_group_free(group->state);
     myco_free(group);
@@ -59,8 +52,7 @@ void core_groups_close(struct core_partition *partition)
     core_partition_fail_parked_requests(partition, NULL);
     core_message_retention_reset(partition);
     partition->has_corrupt_group = false;
-    MYCO_LIST_EACH (item, &partition->groups)
-        group_free(MYCO_CONTAINER(item, struct core_group, link));
+    MYCO_LIST_EACH_OF (struct core_group, group, &partition->groups, link) group_free(group);
     myco_map_free(&partition->groups_by_name);
     core_wakeups_clear(&partition->wakeups);
 }
@@ -91,8 +83,7 @@ void core_group_requeue_overdue(struct core_group *group)
     /* No timer is needed if a redelivery is overdue (it awaits a commit), or so far off that the
      * periodic tick will see it. */
     if (due_ms <= now_ms || due_ms > now_ms + TIMER_MS_MAX) return;
-    myco_timer_start(&group->redelivery_timer,
-        due_ms - now_ms < TIMER_GRANULARITY_MS ? TIMER_GRANULARITY_MS : due_ms - now_ms, 0);
+    myco_timer_start(&group->redelivery_timer, max_u64(due_ms - now_ms, TIMER_GRANULARITY_MS), 0);
 }
 
 static struct core_group *group_add(struct core_partition *partition, const char *name,
@@ -108,10 +99,8 @@ static struct core_group *group_add(struct core_partition *partition, const char
     core_stream_waiter_init(&group->waiter, true);
     myco_list_init(&group->fetches);
     myco_list_init(&group->commit_waits);
-    myco_map_put(&partition->groups_by_name, name_hash(name), group);
-    myco_list_init(&group->members);
+    myco_map_put(&partition->groups_by_name, myco_hash_str(name), group);
     myco_list_append(&partition->groups, &group->link);
-    partition->group_count++;
     myco_group_on_messages_trimmed(state, partition->first - 1);
     myco_group_reconcile(state, &partition->live, partition->last);
     group->ack_floor = myco_group_ack_floor(state);
@@ -120,7 +109,7 @@ static struct core_group *group_add(struct core_partition *partition, const char
 
 struct core_group *core_group_find(const struct core_partition *partition, const char *name)
 {
-    struct core_group *group = myco_map_get(&partition->groups_by_name, name_hash(name));
+    struct core_group *group = myco_map_get(&partition->groups_by_name, myco_hash_str(name));
     return group && strcmp(group->name, name) == 0 ? group : NULL;
 }
 
@@ -142,10 +131,11 @@ int core_group_open(struct core_partition *partition, const char *name,
 {
     struct core_group_stored_size stored_size;
     *group = core_group_find(partition, name);
-    if (!*group && myco_map_get(&partition->groups_by_name, name_hash(name))) return MYCO_EEXISTS;
+    if (!*group && myco_map_get(&partition->groups_by_name, myco_hash_str(name)))
+        return MYCO_EEXISTS;
     int rc = *group ? 0 : load_group(partition, name, &stored_size, group);
     if (rc && !options) return rc;
-    if (!*group && partition->group_count >= CORE_CONSUMER_GROUPS_PER_PARTITION_MAX)
+    if (!*group && partition->groups_by_name.count >= CORE_CONSUMER_GROUPS_PER_PARTITION_MAX)
         return MYCO_ETOOBIG;
     if (!*group) *group = group_add(partition, name, myco_group_new(begin - 1), &stored_size);
     struct myco_group *group_state = (*group)->state;
@@ -228,10 +218,8 @@ void core_group_on_removed(struct core_group *group, uint64_t first, uint64_t la
 uint64_t core_groups_min_ack_floor(const struct core_partition *partition)
 {
     uint64_t lowest_floor = UINT64_MAX;
-    MYCO_LIST_EACH (item, &partition->groups) {
-        const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+    MYCO_LIST_EACH_OF (const struct core_group, group, &partition->groups, link)
         if (group->ack_floor < lowest_floor) lowest_floor = group->ack_floor;
-    }
     if (lowest_floor == UINT64_MAX) return 0;
     /* A group's start offset can be beyond the partition's last message. */
     return lowest_floor < partition->last ? lowest_floor : partition->last;
@@ -280,14 +268,8 @@ static struct member *find_member(const struct core_group *group, uint64_t id)
 
 void core_group_touch_member(struct core_group *group, uint64_t id, uint64_t node)
 {
-    struct member *member = find_member(group, id);
-    if (!member) {
-        member = myco_alloc(sizeof *member);
-        member->id = id;
-        member->node = node;
-        myco_list_append(&group->members, &member->link);
-        myco_map_put(&group->members_by_id, id, member);
-    }
+    struct member *member = myco_map_ensure(&group->members_by_id, id, sizeof *member);
+    if (!member->id) *member = (struct member){.id = id, .node = node};
     member->last_seen_ms = group->last_request_ms =
         myco_now_ms(group->partition->replica->core->env);
 }
@@ -321,8 +303,7 @@ static void expire_members(struct core_group *group)
 {
     struct myco_core *core = group->partition->replica->core;
     uint64_t now_ms = myco_now_ms(core->env);
-    MYCO_LIST_EACH (item, &group->members) {
-        struct member *member = MYCO_CONTAINER(item, struct member, link);
+    MYCO_MAP_EACH (struct member, member, &group->members_by_id) {
         bool is_disconnected =
             member->node != core->identity.id && !core_peer_is_up(core, member->node);
         if (is_disconnected)
@@ -344,7 +325,7 @@ static bool is_for_group(const struct core_group *group, struct myco_slice heade
     struct myco_msg msg = {.headers = headers};
     struct myco_slice name;
     if (!headers.size || !myco_msg_header(&msg, "For-Group", &name)) return true;
-    return name.size == strlen(group->name) && memcmp(name.data, group->name, name.size) == 0;
+    return myco__bytes_equal(name, myco_str(group->name));
 }
 
 static enum myco_group_verdict classify_message(uint64_t offset, uint64_t *key, void *data)
@@ -485,14 +466,10 @@ void core_group_apply_acks(struct core_group *group, uint64_t member, struct myc
 void core_group_pack_members(struct msgpack_packer *pack, const struct core_group *group)
 {
     const struct myco_core *core = group->partition->replica->core;
-    uint32_t member_count = 0;
-    MYCO_LIST_EACH (item, &group->members) member_count++;
     myco_pack_str(pack, "members");
-    msgpack_pack_array(pack, member_count);
-    MYCO_LIST_EACH (item, &group->members) {
-        const struct member *member = MYCO_CONTAINER(item, struct member, link);
+    msgpack_pack_array(pack, group->members_by_id.count);
+    MYCO_MAP_EACH (const struct member, member, &group->members_by_id)
         myco_pack_str(pack, core_member_name_or(core, member->node, "?"));
-    }
 }
 
 /* Returns whether clients of a `relayed` group hold messages, which can outlast its members. */
@@ -514,8 +491,7 @@ static bool is_past_idle_timeout(const struct core_group *group)
 void core_groups_tick(struct core_partition *partition)
 {
     struct myco_core *core = partition->replica->core;
-    MYCO_LIST_EACH (item, &partition->groups) {
-        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+    MYCO_LIST_EACH_OF (struct core_group, group, &partition->groups, link) {
         if (is_past_idle_timeout(group) && relay_clients_hold_messages(group))
             group->last_request_ms = myco_now_ms(core->env);
         if (is_past_idle_timeout(group)) {
@@ -539,10 +515,8 @@ void core_groups_tick(struct core_partition *partition)
         if (myco_group_pending_count(group->state) || !group->waiter.is_asleep)
             core_group_schedule_save_and_delivery(group);
     }
-    MYCO_LIST_EACH (item, &partition->parked) {
-        struct core_parked_request *parked = MYCO_CONTAINER(item, struct core_parked_request, link);
+    MYCO_LIST_EACH_OF (struct core_parked_request, parked, &partition->parked, link)
         if (parked->deadline_ms <= myco_now_ms(core->env))
             core_waiter_enqueue(&partition->wakeups, &parked->waiter);
-    }
     core_partition_schedule_pending_work(partition);
 }

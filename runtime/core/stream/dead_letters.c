@@ -164,8 +164,7 @@ void core_group_process_dead_letters(struct core_group *group)
 
 void core_groups_record_dead_letter_moves(struct core_replica *replica)
 {
-    MYCO_LIST_EACH (link, &replica->partition->groups) {
-        const struct core_group *group = MYCO_CONTAINER(link, struct core_group, link);
+    MYCO_LIST_EACH_OF (const struct core_group, group, &replica->partition->groups, link) {
         const struct myco_septum_record *target = myco_state_septum_named(
             replica->core->state, myco_group_options(group->state)->dead_letter_stream);
         if (target) core_backup_record_data_move(replica, target->id, CORE_MOVE_ANY_SHARD);

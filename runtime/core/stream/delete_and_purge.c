@@ -157,10 +157,10 @@ int core_partition_remove(struct core_partition *partition, const struct myco_of
     if (!rc)
         rc = core_removed_ids_save(
             partition, victims, partition->storage.pending_sealed + 1, UINT64_MAX);
-    if (rc)
-        core_reply_free(token->reply);
-    else
+    if (!rc)
         rc = core_writes_append_to_log(&record_writes, partition, token);
+    else if (token)
+        core_reply_free(token->reply);
     core_writes_free(&record_writes);
     if (rc) return rc;
     MYCO_OFFSET_RUNS_EACH (run, victims, 1)
@@ -188,9 +188,9 @@ uint64_t core_last_removable_offset(const struct core_partition *partition, uint
 
 void core_partition_on_removed(struct core_partition *partition, uint64_t first, uint64_t last)
 {
-    MYCO_LIST_EACH (item, &partition->groups)
-        core_group_on_removed(MYCO_CONTAINER(item, struct core_group, link), first, last,
-            last < partition->pending_first || last < partition->evicted_first);
+    MYCO_LIST_EACH_OF (struct core_group, group, &partition->groups, link)
+        core_group_on_removed(
+            group, first, last, last < partition->pending_first || last < partition->evicted_first);
     core_deadlines_on_removed(partition, first, last);
     core_storage_remove_messages(partition, first, last);
     myco_offsets_remove(&partition->pending_removals, first, last);

@@ -1,6 +1,6 @@
 /* Status documents and metrics of partitions and their consumer groups. */
-#include <stdio.h>
 
+#include "base/err.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/op.h"
 #include "core/stream/segments.h"
@@ -44,9 +44,9 @@ static void pack_groups(
 {
     struct core_group *group;
     if (!only_group) {
-        msgpack_pack_array(pack, partition->group_count);
-        MYCO_LIST_EACH (item, &partition->groups)
-            pack_group(pack, MYCO_CONTAINER(item, struct core_group, link));
+        msgpack_pack_array(pack, partition->groups_by_name.count);
+        MYCO_LIST_EACH_OF (struct core_group, each, &partition->groups, link)
+            pack_group(pack, each);
     } else if (*only_group && core_group_open(partition, only_group, NULL, 0, &group) == 0) {
         msgpack_pack_array(pack, 1);
         pack_group(pack, group);
@@ -106,9 +106,8 @@ void core_partition_update_metrics(struct core_replica *replica)
         report_lag(replica, 0);
         return;
     }
-    MYCO_LIST_EACH (item, &replica->partition->groups) {
+    MYCO_LIST_EACH_OF (struct core_group, group, &replica->partition->groups, link) {
         struct myco_group_counts counts;
-        struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
         total_lag += group_lag(group, &counts);
         MYCO_METRIC_ADD(replica->core->env->metrics, STREAM_FAILURES,
             counts.failure_count - group->failures_in_metrics);
@@ -127,14 +126,13 @@ void core_consumer_lag_pack(struct myco_core *core, msgpack_packer *pack)
 {
     size_t group_count = 0;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
-        if (stream_name(replica)) group_count += replica->partition->group_count;
+        if (stream_name(replica)) group_count += replica->partition->groups_by_name.count;
     msgpack_pack_array(pack, group_count);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         const char *stream = stream_name(replica);
         if (!stream) continue;
-        MYCO_LIST_EACH (item, &replica->partition->groups) {
+        MYCO_LIST_EACH_OF (const struct core_group, group, &replica->partition->groups, link) {
             struct myco_group_counts counts;
-            const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
             msgpack_pack_map(pack, 5);
             myco_pack_key_str(pack, "stream", stream);
             myco_pack_key_str(pack, "group", group->name);
@@ -155,46 +153,39 @@ void core_streams_tick(struct myco_core *core)
 
 struct fan_out {
     uint32_t remaining, count;
-    int status;
-    char message[160];
-    struct myco_buf *replies;
+    struct myco_err first_error;
     myco_result_cb cb;
     void *data;
-};
-
-struct fan_out_request {
-    struct fan_out *fan_out;
-    uint32_t partition;
+    struct partition_reply {
+        struct fan_out *fan_out;
+        struct myco_buf value;
+    } replies[];
 };
 
 static void finish_fan_out(struct fan_out *fan_out)
 {
     struct myco_buf out = {0};
     msgpack_packer pack;
-    struct myco_result result = {.status = fan_out->status, .message = fan_out->message};
+    struct myco_result result = {fan_out->first_error.code, fan_out->first_error.message};
     myco_pack_init(&pack, &out);
     msgpack_pack_array(&pack, fan_out->count);
     for (uint32_t i = 0; i < fan_out->count; i++) {
-        myco_buf_append(&out, &fan_out->replies[i]);
-        myco_buf_free(&fan_out->replies[i]);
+        myco_buf_append(&out, &fan_out->replies[i].value);
+        myco_buf_free(&fan_out->replies[i].value);
     }
     if (!result.status) myco_result_set_value(&result, &out);
     fan_out->cb(&result, fan_out->data);
     myco_buf_free(&out);
-    myco_free(fan_out->replies);
     myco_free(fan_out);
 }
 
 static void on_partition_reply(const struct myco_result *result, void *data)
 {
-    struct fan_out_request *context = data;
-    struct fan_out *fan_out = context->fan_out;
-    if (result->status && !fan_out->status) {
-        fan_out->status = result->status;
-        snprintf(fan_out->message, sizeof fan_out->message, "%s", result->message);
-    }
-    myco_buf_bytes(&fan_out->replies[context->partition], result->value.data, result->value.size);
-    myco_free(context);
+    struct partition_reply *reply = data;
+    struct fan_out *fan_out = reply->fan_out;
+    if (result->status && !fan_out->first_error.code)
+        myco_err(&fan_out->first_error, result->status, "%s", result->message);
+    myco_buf_bytes(&reply->value, result->value.data, result->value.size);
     if (--fan_out->remaining == 0) finish_fan_out(fan_out);
 }
 
@@ -206,18 +197,18 @@ void core_stream_request_all(struct myco_core *core, uint64_t septum, enum core_
         core_call_back_with_error(MYCO_ECLOSED, "the stream was deleted: open it again", cb, data);
         return;
     }
-    struct fan_out *fan_out = myco_alloc(sizeof *fan_out);
+    uint32_t count = record->options.shard_count;
+    struct fan_out *fan_out = myco_alloc(sizeof *fan_out + count * sizeof *fan_out->replies);
     fan_out->cb = cb;
     fan_out->data = data;
-    fan_out->remaining = fan_out->count = record->options.shard_count;
-    fan_out->replies = myco_alloc((fan_out->count + 1) * sizeof *fan_out->replies);
-    for (uint32_t i = 0; i < fan_out->count; i++) {
-        struct fan_out_request *context = myco_alloc(sizeof *context);
+    fan_out->remaining = fan_out->count = count;
+    for (uint32_t i = 0; i < count; i++) {
+        struct partition_reply *reply = &fan_out->replies[i];
         struct myco_buf request = {0};
-        *context = (struct fan_out_request){fan_out, i};
+        reply->fan_out = fan_out;
         myco_buf_u8(&request, verb);
         if (producer) myco_buf_str(&request, producer);
-        core_stream_request(core, septum, i, &request, timeout_ms, on_partition_reply, context)
+        core_stream_request(core, septum, i, &request, timeout_ms, on_partition_reply, reply)
             ->cancel_key = data;
     }
 }

@@ -12,19 +12,14 @@
 /* Old message IDs and silent group members are dropped this often. */
 #define CLEANUP_INTERVAL_MS 60000
 
-static uint64_t ms_until(uint64_t due_ms, uint64_t now_ms)
-{
-    return due_ms > now_ms ? due_ms - now_ms : 0;
-}
-
 static uint64_t group_wakeup_delay_ms(const struct core_group *group, uint64_t now_ms)
 {
     if (group->pending_change_number || group->dead_letter_offset ||
         myco_group_pending_count(group->state))
         return 0;
     uint32_t idle_ms = myco_group_options(group->state)->idle_ms;
-    uint64_t delay_ms = myco_list_empty(&group->members) ? UINT64_MAX : CLEANUP_INTERVAL_MS;
-    return idle_ms ? min_u64(delay_ms, ms_until(group->last_request_ms + idle_ms, now_ms))
+    uint64_t delay_ms = group->members_by_id.count ? CLEANUP_INTERVAL_MS : UINT64_MAX;
+    return idle_ms ? min_u64(delay_ms, saturating_sub(group->last_request_ms + idle_ms, now_ms))
                    : delay_ms;
 }
 
@@ -33,7 +28,7 @@ static uint64_t ms_until_oldest_expires(const struct core_partition *partition, 
 {
     if (!ttl_ms || ttl_ms > UINT64_MAX / 2 || partition->first > partition->last) return UINT64_MAX;
     if (partition->oldest.offset != partition->first) return 0;
-    return ms_until(partition->oldest.time_ms + ttl_ms, core_expiry_now(partition->replica));
+    return saturating_sub(partition->oldest.time_ms + ttl_ms, core_expiry_now(partition->replica));
 }
 
 static bool storage_has_work(
@@ -60,15 +55,11 @@ static uint64_t next_primary_work_in_ms(
     if (!core_expires_ttl_per_message(partition, options))
         delay_ms = min_u64(delay_ms, ms_until_oldest_expires(partition, options->ttl_ms));
     delay_ms = min_u64(delay_ms, core_uploads_delay_ms(partition));
-    MYCO_LIST_EACH (item, &partition->groups) {
-        const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+    MYCO_LIST_EACH_OF (const struct core_group, group, &partition->groups, link)
         delay_ms = min_u64(delay_ms, group_wakeup_delay_ms(group, now_ms));
-    }
-    MYCO_LIST_EACH (item, &partition->parked) {
-        const struct core_parked_request *request =
-            MYCO_CONTAINER(item, struct core_parked_request, link);
+    MYCO_LIST_EACH_OF (const struct core_parked_request, request, &partition->parked, link) {
         if (request->is_loading || request->awaited_change) return 0;
-        delay_ms = min_u64(delay_ms, ms_until(request->deadline_ms, now_ms));
+        delay_ms = min_u64(delay_ms, saturating_sub(request->deadline_ms, now_ms));
     }
     return delay_ms;
 }

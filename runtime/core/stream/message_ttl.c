@@ -5,7 +5,9 @@
  * would take at least 24. It would win only at low rates: 1 message per millisecond takes 101. */
 #include "core/stream/message_ttl.h"
 
+#include "base/numbers.h"
 #include "core/stream/delete_and_purge.h"
+#include "core/stream/record_builder.h"
 #include "core/stream/stream_internal.h"
 #include "core/stream/subject_index_build.h"
 #include "stream/subject_index.h"
@@ -21,11 +23,6 @@ struct deadline_slot {
     struct myco_offsets offsets;
 };
 
-static struct myco_slice deadline_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
-{
-    return myco_offset_key(CORE_DEADLINE_KEY_PREFIX, offset, key);
-}
-
 static uint64_t deadline_after(uint64_t time_ms, uint64_t ttl_ms)
 {
     return ttl_ms < NO_DEADLINE - time_ms ? time_ms + ttl_ms : NO_DEADLINE;
@@ -38,7 +35,7 @@ struct myco_write core_make_deadline_write(const struct core_partition *partitio
     for (int i = 0; i < 8; i++) bytes->value[i] = (uint8_t)(due_ms >> 8 * i);
     bytes->value[8] = is_tombstone;
     return (struct myco_write){.op = MYCO_OP_PUT,
-        .key = deadline_key(offset, bytes->key),
+        .key = myco_offset_key(CORE_DEADLINE_KEY_PREFIX, offset, bytes->key),
         .value = myco_bytes(bytes->value, sizeof bytes->value)};
 }
 
@@ -146,7 +143,6 @@ static int expire_messages(
     struct core_partition *partition, const struct myco_offsets *due, bool writes_markers)
 {
     struct myco_offsets victims = {0};
-    struct core_token no_client = {0};
     uint64_t last_removable = core_last_removable_offset(partition, myco_offsets_next(due, 1));
     int rc = writes_markers ? core_index_ensure_built(partition) : 0;
     MYCO_OFFSETS_EACH (offset, due, 1, last_removable) {
@@ -161,27 +157,21 @@ static int expire_messages(
         rc = core_partition_append_expiry_marker(partition, subject->name, &victims);
         myco_offsets_free(&victims);
     }
-    if (!rc && victims.count) rc = core_partition_remove(partition, &victims, &no_client, NULL, 0);
+    if (!rc && victims.count) rc = core_partition_remove(partition, &victims, NULL, NULL, 0);
     myco_offsets_free(&victims);
     return rc;
 }
 
 static void delete_deadlines(struct core_partition *partition, const struct myco_offsets *obsolete)
 {
-    struct myco_write *writes = myco_alloc(obsolete->count * sizeof *writes);
-    uint8_t(*keys)[MYCO_ENTRY_KEY_SIZE] = myco_alloc(obsolete->count * sizeof *keys);
-    struct core_token no_client = {0};
+    struct core_writes writes = {0};
     struct myco_table_item item;
-    size_t write_count = 0;
-    MYCO_OFFSETS_EACH (offset, obsolete, 1, UINT64_MAX) {
-        writes[write_count] =
-            (struct myco_write){.op = MYCO_OP_DEL, .key = deadline_key(offset, keys[write_count])};
-        write_count +=
-            myco_shard_find_latest(partition->replica->shard, writes[write_count].key, &item);
-    }
-    if (write_count) core_partition_write(partition, &no_client, writes, write_count);
-    myco_free(keys);
-    myco_free(writes);
+    MYCO_OFFSETS_EACH (offset, obsolete, 1, UINT64_MAX)
+        if (core_partition_item_with_uncommitted(
+                partition, CORE_DEADLINE_KEY_PREFIX, offset, &item))
+            core_writes_delete(&writes, CORE_DEADLINE_KEY_PREFIX, offset);
+    if (core_writes_count(&writes)) core_writes_append_to_log(&writes, partition, NULL);
+    core_writes_free(&writes);
 }
 
 static void collect_offsets_past_deadline(
@@ -238,13 +228,10 @@ uint64_t core_deadlines_delay_ms(
     uint64_t due_ms =
         deadlines->by_time.count ? myco_offsets_next(&deadlines->by_time, 1) : NO_DEADLINE;
     if (core_expires_ttl_per_message(partition, options) &&
-        myco_offsets_next(&partition->live, deadlines->no_expiry_offset + 1)) {
-        uint64_t old_ms = deadline_after(deadlines->oldest_ms, options->ttl_ms);
-        if (old_ms < due_ms) due_ms = old_ms;
-    }
+        myco_offsets_next(&partition->live, deadlines->no_expiry_offset + 1))
+        due_ms = min_u64(due_ms, deadline_after(deadlines->oldest_ms, options->ttl_ms));
     if (due_ms == NO_DEADLINE) return UINT64_MAX;
-    uint64_t now_ms = core_expiry_now(partition->replica);
-    return due_ms > now_ms ? due_ms - now_ms : 0;
+    return saturating_sub(due_ms, core_expiry_now(partition->replica));
 }
 
 void core_deadlines_run(struct core_partition *partition, const struct myco_septum_options *options)

@@ -234,9 +234,7 @@ void core_partition_remember_id(
  * MESSAGE_IDS_LOADED_MIN back, as log times may be inexact. For segments, see removed_ids.h. */
 uint64_t core_partition_deduplication_start_offset(const struct core_partition *partition)
 {
-    uint64_t from_offset = partition->first > partition->storage.sealed_offset
-                               ? partition->first
-                               : partition->storage.sealed_offset + 1;
+    uint64_t from_offset = max_u64(partition->first, partition->storage.sealed_offset + 1);
     uint64_t latest_start = saturating_sub(partition->last + 1, MESSAGE_IDS_LOADED_MIN);
     uint64_t since_ms =
         saturating_sub(core_expiry_now(partition->replica), dedup_window_ms(partition->replica));
@@ -362,11 +360,9 @@ static uint64_t decode_u64_value(const struct myco_write *write)
     return myco_read_u64(&in);
 }
 
-void core_partition_on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms)
+void core_partition_on_commit(struct core_replica *replica, const struct myco_write *write)
 {
     struct core_partition *partition = replica->partition;
-    (void)time_ms;
     if (!partition) return;
     const char *key_kind = write->key.data;
     uint64_t offset = myco_offset_from_key((uint8_t)*key_kind, write->key);
@@ -411,12 +407,13 @@ struct core_reply *core_partition_new_reply(
     return reply;
 }
 
-/* Logs the writes as one record. The first write's `fence_name` must be NUL-terminated. */
 int core_partition_write(struct core_partition *partition, struct core_token *token,
     const struct myco_write *writes, size_t count)
 {
     struct myco_core *core = partition->replica->core;
     struct myco_fence fence = {writes->fence_name.data, writes->fence_epoch};
+    struct core_token no_client = {0};
+    if (!token) token = &no_client;
     token->fence = core_fence_new(partition->replica, &fence);
     int rc = count > 1 || writes->is_internal
                  ? core_log_group(core, partition->replica, writes, count, token)

@@ -9,18 +9,6 @@
 
 #define PAGE_WAIT_MS 250
 
-void core_query_write(const struct core_query *query, struct myco_buf *out)
-{
-    myco_buf_slice(out, query->filter);
-    myco_buf_u64(out, query->first);
-    myco_buf_u64(out, query->last);
-    myco_buf_u64(out, query->latest_at);
-    myco_buf_u64(out, query->keep_newest);
-    myco_buf_u32(out, query->count);
-    myco_buf_u32(out, query->wait_ms);
-    myco_buf_u8(out, query->is_reverse);
-}
-
 bool core_query_read(struct myco_reader *in, struct core_query *query)
 {
     query->filter = myco_read_slice(in);

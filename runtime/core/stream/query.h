@@ -10,7 +10,6 @@ struct core_query;
 
 /* ── query.c ── */
 
-void core_query_write(const struct core_query *query, struct myco_buf *out);
 /* Decodes a query, whose filter then points into `in`. Returns false if it is malformed. */
 bool core_query_read(struct myco_reader *in, struct core_query *query);
 /* Writes the reply to a READ or SELECT: u64 next offset, then a page of messages. Sets

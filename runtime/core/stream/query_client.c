@@ -1,21 +1,19 @@
 /* Sends queries to the primary of a partition: see query.h. */
-#include "core/stream/query.h"
 #include "core/stream/stream_internal.h"
 
 static struct myco_buf encode_query(
     enum core_stream_verb verb, const struct myco_stream_query *source)
 {
     struct myco_buf request = {0};
-    struct core_query query = {.filter = myco_str(source->filter),
-        .first = source->first,
-        .last = source->last,
-        .latest_at = source->latest_at,
-        .keep_newest = source->keep,
-        .count = source->count,
-        .wait_ms = source->wait_ms,
-        .is_reverse = source->reverse};
     myco_buf_u8(&request, verb);
-    core_query_write(&query, &request);
+    myco_buf_slice(&request, myco_str(source->filter));
+    myco_buf_u64(&request, source->first);
+    myco_buf_u64(&request, source->last);
+    myco_buf_u64(&request, source->latest_at);
+    myco_buf_u64(&request, source->keep);
+    myco_buf_u32(&request, source->count);
+    myco_buf_u32(&request, source->wait_ms);
+    myco_buf_u8(&request, source->reverse);
     return request;
 }
 

@@ -45,7 +45,6 @@ size_t core_writes_count(const struct core_writes *writes)
 int core_writes_append_to_log(
     struct core_writes *writes, struct core_partition *partition, struct core_token *token)
 {
-    struct core_token no_client = {0};
     struct myco_write *items = (void *)writes->items.data;
     const uint8_t *cursor = writes->key_and_value_bytes.data;
     size_t write_count = core_writes_count(writes);
@@ -57,7 +56,7 @@ int core_writes_append_to_log(
         cursor += items[i].key.size + items[i].value.size;
     }
     if (!rc)
-        rc = core_partition_write(partition, token ? token : &no_client, items, write_count);
+        rc = core_partition_write(partition, token, items, write_count);
     else if (token)
         core_reply_free(token->reply);
     core_writes_free(writes);

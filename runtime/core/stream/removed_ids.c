@@ -1,7 +1,9 @@
 /* Stores the IDs of removed stream messages, so that duplicates are still detected. */
 #include "core/stream/removed_ids.h"
 
+#include "core/stream/record_builder.h"
 #include "core/stream/stream_internal.h"
+#include "platform/bytes.h"
 
 #define IDS_PER_BLOCK     512u
 #define RECORD_WRITES_MAX 128u
@@ -16,18 +18,10 @@ struct removed_id_block {
 };
 
 struct removed_id_log_record {
-    struct myco_write writes[RECORD_WRITES_MAX];
-    uint8_t keys[RECORD_WRITES_MAX][MYCO_ENTRY_KEY_SIZE];
-    /* The writes' values. Growing moves this buffer, so pointers into it are set last. */
-    struct myco_buf write_values;
-    size_t write_count;
-    uint64_t first_offset; /* The lowest message offset among the IDs that it writes. */
+    struct core_writes writes;
+    size_t write_count, value_bytes; /* Of the new blocks, without the deletions. */
+    uint64_t first_offset;           /* The lowest message offset among the IDs that it writes. */
 };
-
-static struct myco_slice id_block_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
-{
-    return myco_offset_key(CORE_REMOVED_ID_KEY_PREFIX, offset, key);
-}
 
 uint32_t core_removed_id_load(struct core_partition *partition, uint64_t offset)
 {
@@ -74,40 +68,24 @@ static uint64_t next_expired_block(const struct core_partition *partition, uint6
     return offset <= partition->ids.floor || !partition->ids.count_bound ? offset : 0;
 }
 
-static void init_removed_id_record(struct removed_id_log_record *record)
-{
-    record->write_values = (struct myco_buf){0};
-    record->write_count = 0;
-}
-
 /* Fills the rest of the record with deletions of expired IDs, logs it and empties it. New IDs take
  * at most half of a record, so deletions keep up however fast IDs arrive. */
 static int log_removed_ids(struct core_partition *partition, struct removed_id_log_record *record)
 {
     struct core_removed_ids *ids = &partition->removed_ids;
-    struct core_token no_client = {0};
     uint64_t pruned_offset = ids->pruned_offset;
-    size_t write_count = record->write_count;
-    for (size_t i = 0, offset = 0; i < write_count && !record->write_values.failed; i++) {
-        record->writes[i].value.data = record->write_values.data + offset;
-        offset += record->writes[i].value.size;
-    }
-    for (uint64_t offset;
-         write_count < RECORD_WRITES_MAX && (offset = next_expired_block(partition, pruned_offset));
-         write_count++) {
-        record->writes[write_count] = (struct myco_write){
-            .op = MYCO_OP_DEL, .key = id_block_key(offset, record->keys[write_count])};
+    for (uint64_t count = record->write_count, offset;
+         count < RECORD_WRITES_MAX && (offset = next_expired_block(partition, pruned_offset));
+         count++) {
+        core_writes_delete(&record->writes, CORE_REMOVED_ID_KEY_PREFIX, offset);
         pruned_offset = offset;
     }
-    int rc = record->write_values.failed
-                 ? MYCO_ENOMEM
-                 : core_partition_write(partition, &no_client, record->writes, write_count);
+    int rc = core_writes_append_to_log(&record->writes, partition, NULL);
     if (!rc)
         ids->pruned_offset = pruned_offset;
     else if (record->write_count)
         myco_offsets_remove(&ids->logged_offsets, record->first_offset, UINT64_MAX);
-    myco_buf_free(&record->write_values);
-    record->write_count = 0;
+    record->write_count = record->value_bytes = 0;
     return rc;
 }
 
@@ -116,27 +94,26 @@ static int log_removed_ids(struct core_partition *partition, struct removed_id_l
 static int add_id_block(struct core_partition *partition, struct removed_id_log_record *record,
     struct removed_id_block *block)
 {
-    struct myco_buf *values = &record->write_values;
+    uint8_t value[16 + 9 * (IDS_PER_BLOCK - 1)], *end = value;
     uint32_t id_count = block->id_count;
-    size_t value_start = values->size;
     struct myco_table_item item;
     block->id_count = 0;
     while (id_count && core_partition_item_with_uncommitted(partition, CORE_REMOVED_ID_KEY_PREFIX,
                            block->offsets[id_count - 1], &item))
         id_count--;
     if (!id_count) return 0;
-    myco_buf_u64(values, block->hashes[id_count - 1]);
-    myco_buf_u64(values, block->time_ms);
+    end = myco_store_le(end, block->hashes[id_count - 1], 8);
+    end = myco_store_le(end, block->time_ms, 8);
     for (uint32_t i = id_count - 1; i > 0; i--) {
-        myco_buf_u8(values, (uint8_t)(block->offsets[i] - block->offsets[i - 1]));
-        myco_buf_u64(values, block->hashes[i - 1]);
+        *end++ = (uint8_t)(block->offsets[i] - block->offsets[i - 1]);
+        end = myco_store_le(end, block->hashes[i - 1], 8);
     }
     if (!record->write_count) record->first_offset = block->offsets[0];
-    record->writes[record->write_count] = (struct myco_write){.op = MYCO_OP_PUT,
-        .key = id_block_key(block->offsets[id_count - 1], record->keys[record->write_count]),
-        .value.size = values->size - value_start};
+    core_writes_put(&record->writes, CORE_REMOVED_ID_KEY_PREFIX, block->offsets[id_count - 1],
+        myco_bytes(value, (size_t)(end - value)));
+    record->value_bytes += (size_t)(end - value);
     bool is_full =
-        ++record->write_count == RECORD_WRITES_MAX / 2 || values->size >= RECORD_BYTES_MAX;
+        ++record->write_count == RECORD_WRITES_MAX / 2 || record->value_bytes >= RECORD_BYTES_MAX;
     return is_full ? log_removed_ids(partition, record) : 0;
 }
 
@@ -160,10 +137,9 @@ int core_removed_ids_save(struct core_partition *partition, const struct myco_of
     uint32_t block_ids =
         myco_state_feature(partition->replica->core->state, MYCO_FEATURE_LARGE_DATA) ? IDS_PER_BLOCK
                                                                                      : 1;
-    struct removed_id_log_record record;
+    struct removed_id_log_record record = {0};
     struct removed_id_block block;
     struct core_message_id id;
-    init_removed_id_record(&record);
     block.id_count = 0;
     if (partition->removed_ids.epoch != partition->epoch)
         myco_offsets_free(&partition->removed_ids.logged_offsets);
@@ -192,8 +168,7 @@ bool core_removed_ids_have_work(const struct core_partition *partition)
 
 void core_removed_ids_prune(struct core_partition *partition)
 {
-    struct removed_id_log_record record;
-    init_removed_id_record(&record);
+    struct removed_id_log_record record = {0};
     myco_offsets_remove(&partition->removed_ids.logged_offsets, 1, partition->ids.floor);
     for (unsigned i = 0; i < PRUNE_RECORDS_MAX && core_removed_ids_have_work(partition); i++)
         if (log_removed_ids(partition, &record)) return; /* The next tick tries again. */

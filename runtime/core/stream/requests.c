@@ -14,8 +14,9 @@
 /* A fetch waits at least this long for a segment to load, even if it asked not to wait. */
 #define READ_GRACE_MS 200
 
-void core_parked_request_free(struct core_parked_request *request)
+static void free_request(void *data)
 {
+    struct core_parked_request *request = data;
     struct core_group *group = request->group;
     myco_list_remove(&request->link);
     myco_list_remove(&request->group_link);
@@ -26,11 +27,6 @@ void core_parked_request_free(struct core_parked_request *request)
         myco_map_del(&group->fetches_by_member, request->member);
     myco_buf_free(&request->page.bytes);
     myco_free(request);
-}
-
-static void cancel_parked_request(void *request)
-{
-    core_parked_request_free(request);
 }
 
 static void send_reply(struct core_parked_request *request, int status, struct myco_slice value)
@@ -44,11 +40,10 @@ static void send_reply(struct core_parked_request *request, int status, struct m
 
 void core_partition_fail_parked_requests(struct core_partition *partition, struct core_group *group)
 {
-    MYCO_LIST_EACH (item, &partition->parked) {
-        struct core_parked_request *parked = MYCO_CONTAINER(item, struct core_parked_request, link);
+    MYCO_LIST_EACH_OF (struct core_parked_request, parked, &partition->parked, link) {
         if (group && parked->group != group) continue;
         send_reply(parked, MYCO_EUNAVAILABLE, myco_bytes(NULL, 0));
-        core_parked_request_free(parked);
+        free_request(parked);
     }
 }
 
@@ -98,14 +93,14 @@ static bool try_reply(struct core_parked_request *request)
     uint64_t now_ms = myco_now_ms(core->env);
     uint32_t message_count = 0;
     if (request->token.node && !core_peer_is_up(core, request->token.node)) {
-        core_parked_request_free(request);
+        free_request(request);
         return true;
     }
     if (!request->group) {
         int rc = read_page(request, &out, &message_count);
         if (rc) {
             send_reply(request, rc, myco_bytes(NULL, 0));
-            core_parked_request_free(request);
+            free_request(request);
             return true;
         }
     } else if (request->max_count) {
@@ -130,7 +125,7 @@ static bool try_reply(struct core_parked_request *request)
     }
     myco_buf_free(&out);
     if (has_replied)
-        core_parked_request_free(request);
+        free_request(request);
     else if (request->is_loading) /* Stay queued, to retry until the segment has loaded. */
         core_waiter_enqueue(&request->partition->wakeups,
             request->group ? &request->group->waiter : &request->waiter);
@@ -143,11 +138,8 @@ static bool try_reply(struct core_parked_request *request)
 /* Replies in order, and stops at a request that must wait, unless just its consumer is blocked. */
 static void reply_in_order(struct core_group *group, struct myco_list *requests)
 {
-    MYCO_LIST_EACH (item, requests) {
-        struct core_parked_request *request =
-            MYCO_CONTAINER(item, struct core_parked_request, group_link);
+    MYCO_LIST_EACH_OF (struct core_parked_request, request, requests, group_link)
         if (!try_reply(request) && !myco_group_is_blocked(group->state, request->member)) return;
-    }
 }
 
 static void serve_due_waiters(struct core_partition *partition)
@@ -227,7 +219,7 @@ static int park_request(struct core_partition *partition, const struct core_toke
         core_group_schedule_save_and_delivery(group);
     }
     core_waiter_enqueue(&partition->wakeups, &request->waiter);
-    if (token->wait) *token->wait = (struct core_wait){cancel_parked_request, request};
+    if (token->wait) *token->wait = (struct core_wait){free_request, request};
     core_partition_schedule_pending_work(partition);
     return 0;
 }
@@ -273,7 +265,7 @@ static int serve_query(struct core_partition *partition, enum core_stream_verb v
 static void drop_previous_fetch(struct core_group *group, uint64_t member)
 {
     struct core_parked_request *request = myco_map_get(&group->fetches_by_member, member);
-    if (request && request->token.node) core_parked_request_free(request);
+    if (request && request->token.node) free_request(request);
 }
 
 static bool group_has_other_owner(const struct core_group *group, uint64_t owner)
@@ -408,7 +400,7 @@ static void end_member_fetch(struct core_group *group, uint64_t member)
     struct core_parked_request *request = myco_map_get(&group->fetches_by_member, member);
     if (!request) return;
     send_reply(request, 0, myco_bytes(NULL, 0));
-    core_parked_request_free(request);
+    free_request(request);
 }
 
 static int serve_leave_consumer_group(

@@ -13,6 +13,7 @@
 #include "core/stream/scrub.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 #include "consensus/raft/scrub.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/closing.h"
@@ -315,8 +316,7 @@ static void begin_pass(struct myco_core *core)
     scrub->resume = (struct scrub_position){0};
     scrub->retry_at_ms = 0;
     scrub->pending_repairs = UINT64_MAX;
-    for (struct myco_list *link; (link = myco_list_pop(&scrub->queued_requests));)
-        myco_list_append(&scrub->requests, link);
+    myco_list_move_all(&scrub->requests, &scrub->queued_requests);
     begin_stage(scrub, CONSENSUS);
     myco_journal_rewrite_inventory(core->journal);
 }
@@ -455,8 +455,7 @@ void core_scrub_tick(struct myco_core *core)
     save_position(core);
     MYCO_METRIC_SET(core->env->metrics, SCRUB_UNREPAIRED, scrub->damaged_log_files);
     MYCO_METRIC_SET(core->env->metrics, SCRUB_AGE,
-        now_wall_ms > scrub->completed_wall_ms ? (now_wall_ms - scrub->completed_wall_ms) / 1000
-                                               : 0);
+        saturating_sub(now_wall_ms, scrub->completed_wall_ms) / 1000);
     await_repairs(core);
 }
 

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/numbers.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/delete_and_purge.h"
@@ -32,10 +33,9 @@ static uint64_t local_bytes_limit(const struct myco_septum_options *options)
 uint64_t core_segment_target_size(
     const struct core_partition *partition, const struct myco_septum_options *options)
 {
-    uint64_t bytes = partition->replica->core->options.segment_size,
-             limit = local_bytes_limit(options) / 2;
-    if (!bytes) bytes = DEFAULT_SEGMENT_BYTES;
-    return bytes < limit ? bytes : limit;
+    uint64_t bytes =
+        or_default(partition->replica->core->options.segment_size, DEFAULT_SEGMENT_BYTES);
+    return min_u64(bytes, local_bytes_limit(options) / 2);
 }
 
 static uint64_t fit_memory_limit(const struct myco_core *core, uint64_t bytes, unsigned divisor)
@@ -175,8 +175,8 @@ static void add_oldest_messages(struct core_partition *partition, uint64_t bytes
 {
     const struct myco_segment *record = &builder->segment;
     uint64_t first_unsealed = partition->storage.sealed_offset + 1;
-    MYCO_OFFSET_RUNS_EACH (run, &partition->live,
-        first_unsealed > partition->pending_first ? first_unsealed : partition->pending_first) {
+    MYCO_OFFSET_RUNS_EACH (
+        run, &partition->live, max_u64(first_unsealed, partition->pending_first)) {
         for (uint64_t offset = run.first; offset <= run.last; offset++) {
             struct myco_table_item item;
             if (myco_offsets_has(&partition->pending_removals, offset)) continue;
@@ -211,9 +211,8 @@ static void seal_segment(struct core_partition *partition, uint64_t bytes)
 static uint64_t bytes_to_offload(
     const struct core_partition *partition, const struct myco_septum_options *options)
 {
-    uint64_t bytes = partition->storage.unsealed_bytes + partition->storage.local_bytes,
-             limit = local_bytes_limit(options);
-    return bytes > limit ? bytes - limit : 0;
+    uint64_t bytes = partition->storage.unsealed_bytes + partition->storage.local_bytes;
+    return saturating_sub(bytes, local_bytes_limit(options));
 }
 
 /* Verifies the objects of the oldest local segments, as far as they have to be offloaded. Returns

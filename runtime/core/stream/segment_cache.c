@@ -105,8 +105,8 @@ static void insert_extent(struct cached_extent *extent)
 void core_segment_cache_tick(struct myco_core *core)
 {
     uint64_t now_ms = myco_now_ms(core->env);
-    MYCO_LIST_EACH (item, &core->streams->storage.cache.extents) {
-        struct cached_extent *extent = MYCO_CONTAINER(item, struct cached_extent, io.link);
+    MYCO_LIST_EACH_OF (
+        struct cached_extent, extent, &core->streams->storage.cache.extents, io.link) {
         if (extent->last_used_ms + IDLE_EVICTION_MS > now_ms) return;
         if (extent->last_used_ms + IDLE_EVICTION_MS + retry_delay_ms(extent) > now_ms) continue;
         if (extent->failure_count) core_activate(extent->io.segment->partition->replica);

@@ -61,8 +61,7 @@ static void on_reply(
     uint64_t expires_ms = may_delete ? myco_now_ms(core->env) + CORE_JUST_VERIFIED_MS : 0;
     for (unsigned i = 0; i < CORE_DELETION_QUEUE_COUNT; i++) {
         unsigned position = 0;
-        MYCO_LIST_EACH (item, &deletion_of(core)->queues[i]) {
-            struct pending_deletion *file = MYCO_CONTAINER(item, struct pending_deletion, link);
+        MYCO_LIST_EACH_OF (struct pending_deletion, file, &deletion_of(core)->queues[i], link) {
             if (position++ == QUEUE_WINDOW) break;
             if (file->verifier != verifier || (request_id && file->request_id != request_id))
                 continue;
@@ -75,13 +74,11 @@ static void on_reply(
 
 static void reply(struct myco_core *core, uint64_t requester, uint64_t request_id, uint8_t result)
 {
-    struct myco_buf out = {0};
     if (requester == core->identity.id) {
         on_reply(core, requester, request_id, result == CORE_COPY_VERIFIED);
         return;
     }
-    myco_buf_u8(&out, CORE_SEGMENT_DELETE_REPLY);
-    myco_buf_u64(&out, request_id);
+    struct myco_buf out = myco_buf_message(CORE_SEGMENT_DELETE_REPLY, request_id);
     myco_buf_u8(&out, result);
     core_send(core, requester, MYCO_MESSAGE_SEGMENT, &out);
 }
@@ -145,21 +142,15 @@ static void verify_copy(struct core_segment *segment, struct verification reques
     struct myco_core *core = segment->partition->replica->core;
     struct myco_object_store *store = core_backup_store(core);
     struct verification *verification = core_segment_io_new(core, segment, sizeof *verification);
-    char path[CORE_SEGMENT_PATH_SIZE];
-    verification->requester = request.requester;
-    verification->request_id = request.request_id;
-    verification->last_offset = request.last_offset;
-    verification->reads_object = request.reads_object;
-    verification->has_lost_segment = request.has_lost_segment;
+    request.io = verification->io;
+    *verification = request;
     deletion_of(core)->verifications++;
     if (request.reads_object) {
         segment->is_verifying_object = true;
         store->ops->get(store, segment->record.name, 0, 0, on_copy_read, verification);
         return;
     }
-    core_segment_path(segment->record.name, path);
-    core->options.disk->ops->get(
-        core->options.disk, path, 0, segment->record.file_size + 1, on_file_read, verification);
+    core_segment_file_read(segment, on_file_read, verification);
 }
 
 bool core_segment_verify_object(struct core_segment *segment)
@@ -279,9 +270,7 @@ static enum file_use classify(struct myco_core *core, const struct core_segment_
 void core_segment_request_verification(struct myco_core *core, const struct myco_replica_set *set,
     uint64_t request_id, const char *path)
 {
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, CORE_SEGMENT_DELETE_REQUEST);
-    myco_buf_u64(&out, request_id);
+    struct myco_buf out = myco_buf_message(CORE_SEGMENT_DELETE_REQUEST, request_id);
     myco_buf_u64(&out, set->epoch);
     myco_buf_str(&out, path);
     core_send(core, set->primary, MYCO_MESSAGE_SEGMENT, &out);
@@ -326,21 +315,15 @@ static enum verdict apply_deletion_rule(struct myco_core *core, struct pending_d
     return file->is_permitted ? DELETE_NOW : WAIT;
 }
 
-static uint64_t path_hash(const char *path)
-{
-    return myco_hash(path, strlen(path));
-}
-
 static void run_queue(struct myco_core *core, struct myco_list *queue)
 {
     unsigned waiting_count = 0;
-    MYCO_LIST_EACH (item, queue) {
-        struct pending_deletion *file = MYCO_CONTAINER(item, struct pending_deletion, link);
+    MYCO_LIST_EACH_OF (struct pending_deletion, file, queue, link) {
         enum verdict verdict = apply_deletion_rule(core, file);
         if (verdict == KEEP ||
             (verdict == DELETE_NOW && core_segment_file_try_delete(core, file->path))) {
-            myco_map_del(&deletion_of(core)->queued_paths, path_hash(file->path));
-            myco_list_remove(item);
+            myco_map_del(&deletion_of(core)->queued_paths, myco_hash_str(file->path));
+            myco_list_remove(&file->link);
             myco_free(file);
         } else if (++waiting_count == QUEUE_WINDOW) {
             return;
@@ -360,13 +343,14 @@ static void enqueue(
     struct myco_core *core, enum file_use use, const struct core_replica *replica, const char *path)
 {
     struct core_segment_deletion *deletion = deletion_of(core);
-    if (core->streams->is_stopped || myco_map_get(&deletion->queued_paths, path_hash(path))) return;
+    if (core->streams->is_stopped || myco_map_get(&deletion->queued_paths, myco_hash_str(path)))
+        return;
     struct pending_deletion *file = myco_alloc(sizeof *file);
     file->offset = replica ? myco_shard_applied_offset(replica->shard) : 0;
     file->is_obsolete = use == FILE_OBSOLETE;
     myco_text_copy(file->path, sizeof file->path, path);
     myco_list_append(&deletion->queues[use], &file->link);
-    myco_map_put(&deletion->queued_paths, path_hash(path), file);
+    myco_map_put(&deletion->queued_paths, myco_hash_str(path), file);
 }
 
 void core_segment_deletion_add(const struct core_segment *segment)

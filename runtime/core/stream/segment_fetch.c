@@ -131,18 +131,16 @@ static void request_from_peer(struct core_segment_fetch *fetch, uint64_t peer, c
 {
     struct myco_core *core = fetch->io.core;
     const struct myco_segment *record = &fetch->io.segment->record;
-    struct myco_buf out = {0};
     fetch->peer = peer;
     fetch->request_id = ++core->streams->storage.fetcher.last_request_id;
     fetch->deadline_ms = myco_now_ms(core->env) + TIMEOUT_MS + record->file_size / BYTES_PER_MS_MIN;
-    myco_buf_u8(&out, CORE_SEGMENT_FETCH_REQUEST);
-    myco_buf_u64(&out, fetch->request_id);
+    struct myco_buf out = myco_buf_message(CORE_SEGMENT_FETCH_REQUEST, fetch->request_id);
     myco_buf_str(&out, name);
     core_send(core, peer, MYCO_MESSAGE_SEGMENT, &out);
 }
 
 static void on_object_read(int status, const char *message, struct myco_buf *bytes, void *data);
-static void on_file_read(int status, struct myco_buf *bytes, void *data);
+static void on_copy_read(int status, struct myco_buf *bytes, void *data);
 
 /* Advances `last_member` to the next member outside the replica set. False if there is none. */
 static bool select_next_member(struct core_segment_fetch *fetch)
@@ -200,7 +198,7 @@ static bool request_predecessor(struct core_segment_fetch *fetch)
     fetch->predecessor_offset = first;
     if (file->node == core->identity.id)
         core->options.disk->ops->get(
-            core->options.disk, file->path, 0, FILE_SIZE_MAX, on_file_read, fetch);
+            core->options.disk, file->path, 0, FILE_SIZE_MAX, on_copy_read, fetch);
     else if (core_peer_is_up(core, file->node))
         request_from_peer(fetch, file->node, strchr(file->path, '/') + 1);
     else
@@ -329,9 +327,10 @@ static struct myco_buf *add_predecessor_messages(
     return intact_merger(fetch);
 }
 
-static void on_fetch_attempt_done(
-    struct core_segment_fetch *fetch, int status, struct myco_buf *copy)
+/* Handles the result from any source. */
+static void on_copy_read(int status, struct myco_buf *copy, void *data)
 {
+    struct core_segment_fetch *fetch = data;
     struct core_segment *segment = fetch->io.segment;
     bool is_local_file_result = !fetch->has_read_file;
     fetch->has_read_file = true;
@@ -370,12 +369,7 @@ static void on_fetch_attempt_done(
 static void on_object_read(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     (void)message;
-    on_fetch_attempt_done(data, status, bytes);
-}
-
-static void on_file_read(int status, struct myco_buf *bytes, void *data)
-{
-    on_fetch_attempt_done(data, status, bytes);
+    on_copy_read(status, bytes, data);
 }
 
 static void begin_fetch(struct core_segment *segment)
@@ -384,7 +378,6 @@ static void begin_fetch(struct core_segment *segment)
     struct myco_core *core = replica->core;
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     struct core_segment_fetch *fetch = core_segment_io_new(core, segment, sizeof *fetch);
-    char path[CORE_SEGMENT_PATH_SIZE];
     core->streams->storage.fetcher.current = fetch;
     for (uint8_t i = 0; i < set->joining_count; i++)
         if (set->joining[i].node != core->identity.id &&
@@ -395,9 +388,7 @@ static void begin_fetch(struct core_segment *segment)
             fetch->peers[fetch->untried_peer_count++] = set->in_sync[i].node;
     fetch->peer_count = fetch->untried_peer_count;
     fetch->is_for_object = segment->record.is_offloaded;
-    core_segment_path(segment->record.name, path);
-    core->options.disk->ops->get(
-        core->options.disk, path, 0, segment->record.file_size + 1, on_file_read, fetch);
+    core_segment_file_read(segment, on_copy_read, fetch);
 }
 
 static bool is_fetch_due(const struct core_segment *segment, bool is_wanted)
@@ -457,14 +448,14 @@ void core_segment_fetch_on_peer_up(struct myco_core *core, uint64_t peer, uint64
 void core_segment_fetch_on_peer_down(struct myco_core *core, uint64_t peer)
 {
     struct core_segment_fetch *fetch = core->streams->storage.fetcher.current;
-    if (fetch && fetch->peer == peer) on_fetch_attempt_done(fetch, MYCO_ENOTCONN, NULL);
+    if (fetch && fetch->peer == peer) on_copy_read(MYCO_ENOTCONN, NULL, fetch);
 }
 
 void core_segment_fetch_tick(struct myco_core *core)
 {
     struct core_segment_fetch *fetch = core->streams->storage.fetcher.current;
     if (fetch && fetch->peer && fetch->deadline_ms <= myco_now_ms(core->env))
-        on_fetch_attempt_done(fetch, MYCO_ETIMEDOUT, NULL);
+        on_copy_read(MYCO_ETIMEDOUT, NULL, fetch);
 }
 
 void core_segment_fetch_stop(struct myco_core *core)
@@ -482,9 +473,7 @@ struct peer_segment_read {
 static void send_reply(struct myco_core *core, uint64_t peer, uint64_t request_id, int status,
     const struct myco_buf *file)
 {
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, CORE_SEGMENT_FETCH_REPLY);
-    myco_buf_u64(&out, request_id);
+    struct myco_buf out = myco_buf_message(CORE_SEGMENT_FETCH_REPLY, request_id);
     myco_buf_u32(&out, (uint32_t)(status == MYCO_EIO ? MYCO_ECORRUPT : status));
     if (!status) myco_buf_append(&out, file);
     if (out.failed)
@@ -539,6 +528,6 @@ void core_segment_fetch_receive(struct myco_core *core, uint64_t peer, struct my
     int status = (int)myco_read_u32(&in);
     myco_buf_bytes(&file, in.at, myco_read_left(&in));
     if (file.failed) status = MYCO_ENOMEM;
-    on_fetch_attempt_done(fetch, in.failed ? MYCO_EPROTO : status, &file);
+    on_copy_read(in.failed ? MYCO_EPROTO : status, &file, fetch);
     myco_buf_free(&file);
 }

@@ -179,6 +179,14 @@ bool core_segment_files_can_write(const struct myco_core *core)
            files->retry_at_ms <= myco_now_ms(core->env);
 }
 
+void core_segment_file_read(const struct core_segment *segment, myco_disk_read_cb cb, void *data)
+{
+    struct myco_disk *disk = segment->partition->replica->core->options.disk;
+    char path[CORE_SEGMENT_PATH_SIZE];
+    core_segment_path(segment->record.name, path);
+    disk->ops->get(disk, path, 0, segment->record.file_size + 1, cb, data);
+}
+
 void core_segment_file_write(struct core_segment *segment, struct myco_buf *file)
 {
     struct myco_core *core = segment->partition->replica->core;

@@ -43,8 +43,7 @@ static void drop_file(struct unverified_file *file)
 void core_segment_handover_reset(struct myco_core *core)
 {
     struct core_segment_handover *handover = handover_of(core);
-    MYCO_LIST_EACH (item, &handover->files)
-        drop_file(MYCO_CONTAINER(item, struct unverified_file, link));
+    MYCO_LIST_EACH_OF (struct unverified_file, file, &handover->files, link) drop_file(file);
     if (handover->stage == HANDOVER_LISTED) handover->stage = HANDOVER_UNLISTED;
 }
 
@@ -88,8 +87,7 @@ static void send_due_requests(struct myco_core *core)
 {
     struct core_segment_file_owner owner;
     unsigned waiting_count = 0, postponed_count = 0;
-    MYCO_LIST_EACH (item, &handover_of(core)->files) {
-        struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
+    MYCO_LIST_EACH_OF (struct unverified_file, file, &handover_of(core)->files, link) {
         core_segment_file_find_owner(core, file->path, &owner);
         const struct myco_replica_set *set = core_segment_file_replica_set(core, &owner);
         if (!set || !can_verify(core, set->primary)) {
@@ -97,8 +95,8 @@ static void send_due_requests(struct myco_core *core)
             continue;
         }
         if (!core_peer_is_up(core, set->primary)) {
-            myco_list_remove(item);
-            myco_list_append(&handover_of(core)->files, item);
+            myco_list_remove(&file->link);
+            myco_list_append(&handover_of(core)->files, &file->link);
             if (++postponed_count == POSTPONED_MAX) return;
             continue;
         }
@@ -114,16 +112,15 @@ void core_segment_handover_on_reply(struct myco_core *core, uint64_t request_id,
 {
     struct core_segment_handover *handover = handover_of(core);
     unsigned position = 0;
-    MYCO_LIST_EACH (item, &handover->files) {
-        struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
+    MYCO_LIST_EACH_OF (struct unverified_file, file, &handover->files, link) {
         if (position++ == REQUESTS_MAX) return;
         if (file->request_id != request_id) continue;
         /* The other files go first while this one is repaired or its primary gets ready. */
         if (result == CORE_COPY_UNVERIFIED || result == CORE_COPY_NOT_READY) {
             file->has_failed |= result == CORE_COPY_UNVERIFIED;
             file->due_ms = myco_now_ms(core->env) + RETRY_DELAY_MS;
-            myco_list_remove(item);
-            myco_list_append(&handover->files, item);
+            myco_list_remove(&file->link);
+            myco_list_append(&handover->files, &file->link);
             return;
         }
         drop_file(file);
@@ -144,8 +141,7 @@ static bool advance(struct myco_core *core)
 static void skip_unchecked_files(struct myco_core *core)
 {
     unsigned skipped_count = 0;
-    MYCO_LIST_EACH (item, &handover_of(core)->files) {
-        struct unverified_file *file = MYCO_CONTAINER(item, struct unverified_file, link);
+    MYCO_LIST_EACH_OF (struct unverified_file, file, &handover_of(core)->files, link) {
         if (file->has_failed) continue;
         drop_file(file);
         skipped_count++;

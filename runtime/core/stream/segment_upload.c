@@ -6,12 +6,12 @@
  * lost objects, a replaced store, and objects that no segment uses. Names are never reused, so the
  * primary reports unused objects to the leader of `mycel` once the backup has the log up to the
  * time of the listing. The leader deletes them when no retained manifest can need them. */
-#include "core/stream/segment_upload.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/numbers.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
@@ -70,11 +70,6 @@ struct object_listing {
     uint64_t replica_id, number;
 };
 
-static uint64_t name_hash(const char *name)
-{
-    return myco_hash(name, strlen(name));
-}
-
 /* Returns whether a later primary wrote the object, which this one must not report as unused. */
 static bool is_of_later_epoch(const struct core_partition *partition, const char *name)
 {
@@ -92,9 +87,9 @@ static void find_unused_objects(
     size_t unused_count = 0;
     MYCO_OFFSET_RUNS_EACH (run, &partition->storage.segments, 1)
         myco_map_put(
-            &used_names, name_hash(((struct core_segment *)run.value)->record.name), partition);
+            &used_names, myco_hash_str(((struct core_segment *)run.value)->record.name), partition);
     for (size_t i = 0; i < count && uploads->unused_count < UNUSED_KEYS_REPORT_MAX; i++) {
-        if (myco_map_get(&used_names, name_hash(infos[i].key)) ||
+        if (myco_map_get(&used_names, myco_hash_str(infos[i].key)) ||
             is_of_later_epoch(partition, infos[i].key) || unused_count++ < uploads->reported_count)
             continue;
         myco_buf_str(&uploads->unused_keys, infos[i].key);
@@ -212,12 +207,10 @@ static void on_segment_file_read(int status, struct myco_buf *bytes, void *data)
 static void upload_segment(struct core_segment *segment)
 {
     struct myco_core *core = segment->partition->replica->core;
-    char path[CORE_SEGMENT_PATH_SIZE];
     core->streams->storage.uploads++;
     segment->is_uploading = true;
-    core_segment_path(segment->record.name, path);
-    core->options.disk->ops->get(core->options.disk, path, 0, segment->record.file_size + 1,
-        on_segment_file_read, core_segment_io_new(core, segment, sizeof(struct core_segment_io)));
+    core_segment_file_read(segment, on_segment_file_read,
+        core_segment_io_new(core, segment, sizeof(struct core_segment_io)));
 }
 
 void core_uploads_run(struct core_partition *partition)
@@ -244,8 +237,7 @@ uint64_t core_uploads_delay_ms(const struct core_partition *partition)
         uploads->listing_in_flight)
         return 0;
     if (!uploads->list_at_ms) return UINT64_MAX;
-    return uploads->list_at_ms > current_ms(partition) ? uploads->list_at_ms - current_ms(partition)
-                                                       : 0;
+    return saturating_sub(uploads->list_at_ms, current_ms(partition));
 }
 
 bool core_streams_await_store(struct myco_core *core)

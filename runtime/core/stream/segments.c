@@ -242,10 +242,9 @@ static void free_segment(struct core_segment *segment)
     for (unsigned mark = 0; mark < CORE_MARK_COUNT; mark++)
         core_segment_set_flag(segment, (enum core_segment_flag)mark, false);
     core_segment_cache_evict(segment);
-    MYCO_LIST_EACH (item, &segment->partition->replica->core->streams->storage.io_requests) {
-        struct core_segment_io *io = MYCO_CONTAINER(item, struct core_segment_io, link);
+    MYCO_LIST_EACH_OF (struct core_segment_io, io,
+        &segment->partition->replica->core->streams->storage.io_requests, link)
         if (io->segment == segment) io->segment = NULL;
-    }
     MYCO_OFFSET_RUNS_EACH (run, &segment->predecessors, 1) myco_free(run.value);
     myco_offsets_free(&segment->predecessors);
     myco_offsets_free(&segment->sizes);

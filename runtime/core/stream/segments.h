@@ -27,6 +27,7 @@
 #pragma once
 
 #include "core/stream/stream_internal.h"
+#include "env/disk.h"
 #include "stream/segment.h"
 
 struct core_writes;
@@ -228,6 +229,8 @@ bool core_segment_table_is_current(const struct core_replica *replica);
 void core_segment_path(const char *name, char path[CORE_SEGMENT_PATH_SIZE]);
 bool core_segment_is_intact(const struct myco_segment *record, struct myco_slice file);
 bool core_segment_files_can_write(const struct myco_core *core);
+/* Reads the segment's file, and one byte more if the file is too long. */
+void core_segment_file_read(const struct core_segment *segment, myco_disk_read_cb cb, void *data);
 /* Writes the segment's file, and takes ownership of its bytes. */
 void core_segment_file_write(struct core_segment *segment, struct myco_buf *file);
 /* Reports a failed read of the file. If the error indicates corruption, the file is replaced. */

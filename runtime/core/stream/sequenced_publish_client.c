@@ -1,16 +1,15 @@
 /* Publishes a producer's numbered messages. Each partition receives its share, and stores the
  * number up to which it has all of its messages. If a batch is interrupted at any point, the
  * producer can resume from the lowest number that any partition has stored. */
-#include <stdio.h>
 
+#include "base/err.h"
 #include "core/client/op.h"
 #include "core/stream/stream.h"
 #include "stream/subjects.h"
 
 struct sequenced_publish {
     uint32_t pending_replies;
-    int status;
-    char message[160];
+    struct myco_err first_error;
     uint64_t lowest_mark; /* The lowest sequence number that a partition has confirmed. */
     myco_result_cb cb;
     void *data;
@@ -20,14 +19,11 @@ static void on_partition_reply(const struct myco_result *result, void *data)
 {
     struct sequenced_publish *publish = data;
     bool has_mark = !result->status || result->status == MYCO_ECONFLICT;
-    if (result->status && !publish->status) {
-        publish->status = result->status;
-        snprintf(publish->message, sizeof publish->message, "%s", result->message);
-    }
+    struct myco_err *err = &publish->first_error;
+    if (result->status && !err->code) myco_err(err, result->status, "%s", result->message);
     if (has_mark && result->version < publish->lowest_mark) publish->lowest_mark = result->version;
     if (--publish->pending_replies) return;
-    struct myco_result combined = {
-        .status = publish->status, .message = publish->message, .version = publish->lowest_mark};
+    struct myco_result combined = {err->code, err->message, .version = publish->lowest_mark};
     publish->cb(&combined, publish->data);
     myco_free(publish);
 }

@@ -253,6 +253,9 @@ enum core_upload_state {
 bool core_stream_each_needed_segment(struct core_replica *replica, uint64_t *end,
     void (*visit)(const struct myco_segment *segment, enum core_upload_state state, void *data),
     void *data);
+/* Returns whether a segment or a backup waits for an upload or a listing by this node. Such a
+ * request is retried until it succeeds. */
+bool core_streams_await_store(struct myco_core *core);
 /* Returns whether the shard has a segment whose damaged object has yet to be uploaded again. */
 bool core_stream_awaits_reupload(const struct core_replica *replica);
 /* Reports that the backup object `key` (a segment ending at offset `last`) is missing or corrupt,
@@ -260,8 +263,7 @@ bool core_stream_awaits_reupload(const struct core_replica *replica);
 bool core_stream_on_corrupt_object(
     const struct core_replica *replica, uint64_t last, const char *key);
 /* ── core/stream/partition.c ── */
-void core_partition_on_commit(
-    struct core_replica *replica, const struct myco_write *write, uint64_t time_ms);
+void core_partition_on_commit(struct core_replica *replica, const struct myco_write *write);
 
 /* Creates or opens a stream. The callback receives the ID of its septum in result->version. */
 void myco_core_stream_open(struct myco_core *core, const char *name, const char *spec,

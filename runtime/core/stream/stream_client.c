@@ -10,13 +10,6 @@
 #define APPEND_OVERHEAD 48 /* Bytes that an append request needs for its integers and lengths. */
 #define RECORD_SIZE_MIN 32 /* No encoded message of a page is shorter. */
 
-static bool changes_partition(enum core_stream_verb verb)
-{
-    return verb == CORE_VERB_ACK || verb == CORE_VERB_ACK_UP_TO || verb == CORE_VERB_SEEK ||
-           verb == CORE_VERB_LEAVE || verb == CORE_VERB_DROP || verb == CORE_VERB_TRIM ||
-           verb == CORE_VERB_PURGE || verb == CORE_VERB_DELETE_MARK;
-}
-
 static bool prepare_request(struct core_op *op)
 {
     if (op->is_keyed || !op->value.size) return true;
@@ -43,20 +36,19 @@ struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uin
     struct myco_buf *request, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct core_op *op = core_op_new(core, MYCO_REQUEST_STREAM, septum, timeout_ms, cb, data);
+    uint8_t verb = request->size ? request->data[0] : 0;
     op->shard = partition;
-    op->is_write = request->size && changes_partition((enum core_stream_verb)request->data[0]);
-    op->is_repeatable = op->is_write && (request->data[0] == CORE_VERB_ACK ||
-                                            request->data[0] == CORE_VERB_ACK_UP_TO);
+    op->is_repeatable = verb == CORE_VERB_ACK || verb == CORE_VERB_ACK_UP_TO;
+    op->is_write = op->is_repeatable || verb == CORE_VERB_SEEK || verb == CORE_VERB_LEAVE ||
+                   verb == CORE_VERB_DROP || verb == CORE_VERB_TRIM || verb == CORE_VERB_PURGE ||
+                   verb == CORE_VERB_DELETE_MARK;
     /* A closing consumer neither waits for the node's appends, nor delays them. */
-    op->is_unordered = op->is_write && request->data[0] == CORE_VERB_LEAVE;
+    op->is_unordered = verb == CORE_VERB_LEAVE;
     /* A trim takes effect in steps, so one that has no receipt may still have had an effect. */
-    op->is_idempotent = op->is_repeatable || (op->is_write && request->data[0] == CORE_VERB_TRIM);
-    if (request->size && request->data[0] >= CORE_VERB_TRIM)
-        op->required_feature = MYCO_FEATURE_READERS;
-    if (request->size && request->data[0] >= CORE_VERB_APPEND_SEQUENCED)
-        op->required_feature = MYCO_FEATURE_PRODUCERS;
-    if (request->size && request->data[0] >= CORE_VERB_APPEND_OPTIONS)
-        op->required_feature = MYCO_FEATURE_SUBJECT_INDEX;
+    op->is_idempotent = op->is_repeatable || verb == CORE_VERB_TRIM;
+    if (verb >= CORE_VERB_TRIM) op->required_feature = MYCO_FEATURE_READERS;
+    if (verb >= CORE_VERB_APPEND_SEQUENCED) op->required_feature = MYCO_FEATURE_PRODUCERS;
+    if (verb >= CORE_VERB_APPEND_OPTIONS) op->required_feature = MYCO_FEATURE_SUBJECT_INDEX;
     myco_buf_move(&op->value, request);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (record && partition >= record->options.shard_count)
@@ -254,9 +246,7 @@ void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partitio
 void core_stream_delete_message(struct myco_core *core, uint64_t septum,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    struct myco_buf request = {0};
-    myco_buf_u8(&request, CORE_VERB_DROP);
-    myco_buf_u64(&request, position->offset);
+    struct myco_buf request = myco_buf_message(CORE_VERB_DROP, position->offset);
     core_stream_request(core, septum, position->partition, &request, timeout_ms, cb, data);
 }
 
@@ -295,9 +285,7 @@ static void on_trimmed(const struct myco_result *result, void *data)
 
 static void send_trim(struct trim_state *state, unsigned timeout_ms)
 {
-    struct myco_buf request = {0};
-    myco_buf_u8(&request, CORE_VERB_TRIM);
-    myco_buf_u64(&request, state->to.offset);
+    struct myco_buf request = myco_buf_message(CORE_VERB_TRIM, state->to.offset);
     core_stream_request(
         state->core, state->septum, state->to.partition, &request, timeout_ms, on_trimmed, state);
 }

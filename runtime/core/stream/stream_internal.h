@@ -113,7 +113,7 @@ struct core_partition {
         uint64_t next; /* The partition's next offset when retention last dropped messages. */
         bool is_due, is_behind; /* `is_behind`: retention still has messages to drop. */
     } retention;
-    uint32_t group_count, parked_count;
+    uint32_t parked_count;
     /* core_partition_schedule_pending_work() has scheduled its pending work. */
     bool has_scheduled_work;
     bool has_corrupt_group; /* The stored state of a consumer group is malformed. */
@@ -121,7 +121,7 @@ struct core_partition {
 
 /* A consumer group on the partition's primary. */
 struct core_group {
-    struct myco_list link, members;
+    struct myco_list link;
     struct myco_list fetches, commit_waits; /* Requests that await messages, or a commit. */
     struct myco_map members_by_id, fetches_by_member;
     struct core_waiter waiter;
@@ -212,6 +212,8 @@ void core_partition_remember_id(
 /* Allocates token->reply with this partition's number and `offset`, and returns it. */
 struct core_reply *core_partition_new_reply(
     const struct core_partition *partition, struct core_token *token, uint64_t offset);
+/* Logs the writes as one record. `token`, for the reply, may be NULL. The first write's
+ * `fence_name` must be NUL-terminated. */
 int core_partition_write(struct core_partition *partition, struct core_token *token,
     const struct myco_write *writes, size_t count);
 /* CORE_LOADING: a segment is being read, and the partition's background work resumes afterwards. */
@@ -356,5 +358,4 @@ bool core_unsealed_copy_is_current(const struct core_partition *partition);
 
 /* ── core/stream/consumer.c ── */
 void core_consumers_close(struct myco_core *core);
-void core_parked_request_free(struct core_parked_request *request);
 void core_consumers_take(struct myco_core *core, struct myco_core *old);

@@ -3,6 +3,7 @@
  * change. */
 #include <string.h>
 
+#include "base/slice.h"
 #include "core/election/election.h"
 #include "core/stream/stream_internal.h"
 #include "stream/subjects.h"
@@ -63,9 +64,7 @@ static void store_matched_septum(void *value, void *data)
 /* Admin messages between nodes are never stored, because other clients must not read them. */
 static bool is_admin_subject(struct myco_slice subject)
 {
-    static const char prefix[] = "_admin.";
-    return subject.size >= sizeof prefix - 1 &&
-           memcmp(subject.data, prefix, sizeof prefix - 1) == 0;
+    return myco__bytes_start_with(subject, myco_str("_admin."));
 }
 
 uint64_t core_stream_id_for_subject(struct myco_core *core, struct myco_slice subject)
@@ -85,9 +84,7 @@ void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subje
     struct myco_buf body = {0};
     struct myco_err err;
     if (!record) {
-        result.status = MYCO_ECLOSED;
-        result.message = "the stream was deleted: open it again";
-        cb(&result, data);
+        core_call_back_with_error(MYCO_ECLOSED, "the stream was deleted: open it again", cb, data);
     } else if (myco_state_check_subjects_size(core->state, subjects, &err)) {
         cb(&(struct myco_result){.status = err.code, .message = err.message}, data);
     } else if (strcmp(record->subjects ? record->subjects : "", subjects) == 0) {

@@ -27,8 +27,7 @@ void core_wakeups_on_append(
 {
     if (wakeups->patterns)
         myco_trie_match(wakeups->patterns, subject, collect_waiter, &wakeups->unfiltered_waiters);
-    MYCO_LIST_EACH (item, &wakeups->unfiltered_waiters) {
-        struct core_waiter *waiter = MYCO_CONTAINER(item, struct core_waiter, sleep_link);
+    MYCO_LIST_EACH_OF (struct core_waiter, waiter, &wakeups->unfiltered_waiters, sleep_link) {
         core_waiter_cancel_wait(wakeups, waiter);
         core_waiter_enqueue(wakeups, waiter);
         waiter->woken_by_offset = offset;

@@ -78,9 +78,8 @@ static void remove_candidates(
     struct core_partition *partition, struct myco_offsets *candidates, bool needs_review)
 {
     struct myco_offsets victims = {0};
-    struct core_token no_client = {0};
     uint64_t last_examined = collect_removals(partition, candidates, needs_review, &victims);
-    if (!victims.count || core_partition_remove(partition, &victims, &no_client, NULL, 0) == 0) {
+    if (!victims.count || core_partition_remove(partition, &victims, NULL, NULL, 0) == 0) {
         myco_offsets_remove(candidates, 1, last_examined);
         if (last_examined < partition->last) core_partition_schedule_pending_work(partition);
     }

@@ -216,8 +216,10 @@ static void test_refused_drain(void)
     begin(TIGHT, TIGHT);
     struct myco_space size = core_capacity_shard_size(nodes[1].core, septum()->id, 0);
     ok(size.memory / MIB == KEYS && size.disk / MIB == KEYS, "every node knows the shard's size");
-    is_int(core_capacity_check_node(nodes[1].core, nodes[2].identity.id, size, &err), MYCO_ENOMEM,
-        "and that it does not fit on another: %s", err.message);
+    struct myco_space_ledger ledger = {.controller = nodes[1].core->controller};
+    is_int(myco_ledger_check_space_available(&ledger, nodes[2].identity.id, size, &err),
+        MYCO_ENOMEM, "and that it does not fit on another: %s", err.message);
+    myco_ledger_free(&ledger);
     is_int(core_capacity_check_shards(nodes[1].core, septum(), &size, &err), 0,
         "but once more on its own");
     is_int(drain(&reply), MYCO_EBUSY, "a drain without enough memory is rejected");

@@ -99,6 +99,34 @@ describe("the example", function()
     end)
   end)
 
+  it("notes shares notes and changes between libevent loops, and hands its leadership over", function()
+    local function curl(instance, path, ...)
+      local url <const> = ("http://127.0.0.1:%d%s"):format(8100 + instance, path)
+      return helper.run_program({ "curl", "--silent", "--noproxy", "*", "--write-out", "|%{http_code}", url, ... }).out
+    end
+    local function find_leader()
+      for instance in pairs(running) do
+        if curl(instance, "/"):find "^leader" then return instance end
+      end
+    end
+    start "notes"
+    for instance = 1, 3 do
+      helper.wait_until("the service", 30, function() return curl(instance, "/"):find "|200$" end)
+    end
+    assert.matches("|404$", curl(1, "/shopping"))
+    assert.equal("|200", curl(1, "/shopping", "--request", "PUT", "--data", "tea"))
+    assert.equal("tea|200", curl(2, "/shopping"))
+    helper.wait_until("the change", 10, function() return curl(3, "/"):find "last change: /shopping" end)
+
+    local first <const> = helper.wait_until("a leader", 20, find_leader)
+    local stopped <const> = running[first]
+    running[first] = nil
+    stopped:kill("sigterm")
+    stopped:wait_end()
+    assert.equal(0, stopped.status)
+    assert.equal("tea|200", curl(helper.wait_until("another leader", 20, find_leader), "/shopping"))
+  end)
+
   it("scheduler goes on with the next day when the one who closes the books dies", function()
     start "scheduler"
     local function last(instance)

@@ -1,7 +1,13 @@
 /* Callback queues: every callback runs on the host's thread, within the queue's limits. */
+#include "base/mem.h"
 #include "node/call.h"
 /* This comes last, because its macros have short names that the other headers use too. */
 #include "api_row_runner.h"
+
+#ifdef __linux__
+#include <sys/epoll.h>
+#include <unistd.h>
+#endif
 
 #define BACKLOG_ENTRIES 8192
 
@@ -50,6 +56,13 @@ static void drain(void)
 {
     myco_access_version(live.node);
     while (myco_callback_queue_run(queue) > 0) continue;
+}
+
+static void hold_loop(struct kit_hold *hold)
+{
+    myco_callback_queue_use(NULL);
+    kit_hold(live.septum, hold);
+    myco_callback_queue_use(queue);
 }
 
 static size_t queued(void *handle)
@@ -131,6 +144,22 @@ static void test_call_limit(void)
     RUN_UNTIL(completed == accepted + 1);
 }
 
+static void test_edge_triggered_poll(void)
+{
+#ifdef __linux__
+    enum { CALLS = 3000 };
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET};
+    int epoll = epoll_create1(EPOLL_CLOEXEC);
+    MUST(epoll_ctl(epoll, EPOLL_CTL_ADD, (int)myco_callback_queue_fd(queue), &event));
+    completed = 0;
+    for (int i = 0; i < CALLS; i++) MUST(myco_access_version_async(live.node, count_result, NULL));
+    myco_access_version(live.node);
+    while (epoll_wait(epoll, &event, 1, 0) == 1) myco_callback_queue_run(queue);
+    is_int(completed, CALLS, "an edge-triggered poll reports callbacks until none is left");
+    close(epoll);
+#endif
+}
+
 static unsigned failed_pages;
 
 static void count_page(const struct myco_page *page, void *data)
@@ -164,9 +193,7 @@ static void test_byte_limit(void)
     MUST(myco_stream(live.node, "large", "", &stream, NULL));
     MUST(myco_stream_publish(stream, "a", value, NULL, NULL, NULL));
     completed = replaced = 0;
-    myco_callback_queue_use(NULL);
-    kit_hold(live.septum, &hold);
-    myco_callback_queue_use(queue);
+    hold_loop(&hold);
     for (int i = 0; i < GETS; i++) MUST(myco_get_async(live.septum, key, 0, count_result, NULL));
     MUST(myco_get_many_async(live.septum, &key, 1, count_results, NULL));
     MUST(myco_scan_async(live.septum, key, EMPTY, 0, false, 0, count_page, NULL));
@@ -273,6 +300,39 @@ static void test_flood(void)
         "dropped messages are reported in their place");
     ok(lossless.received == COUNT && !lossless.disordered, "a lossless subscription gets all");
     for (int i = 0; i < 3; i++) myco_unsubscribe(subs[i], NULL, NULL);
+}
+
+static void fail_next_allocation(struct myco *node, struct node_post *post, bool closed)
+{
+    (void)node, (void)post, (void)closed;
+    myco_mem_fail_nth_allocation(1);
+}
+
+static void publish_without_memory(void)
+{
+    static const char large[2 * MYCO_SMALL_BLOCK_SIZE_MAX];
+    struct node_post post = {.run = fail_next_allocation};
+    struct kit_hold hold;
+    hold_loop(&hold);
+    MUST(node_post(live.node, &post));
+    MUST(myco_publish_async(live.node, "n", myco_bytes(large, sizeof large), NULL, NULL, NULL));
+    kit_go_on(&hold);
+    drain();
+}
+
+static void test_message_without_memory(void)
+{
+    for (unsigned window = 0; window < 2; window++) {
+        struct inbox inbox = {0};
+        struct myco_sub *sub;
+        struct myco_sub_options options = {.window = window, .gap = receive_gap};
+        MUST(myco_subscribe(live.node, "n", &options, receive, &inbox, &sub, NULL));
+        publish_without_memory();
+        publish_numbers(1);
+        RUN_UNTIL(inbox.received);
+        is_int(inbox.missed, 1, "a message that cannot be copied is a gap");
+        myco_unsubscribe(sub, NULL, NULL);
+    }
 }
 
 static void receive_on_channel(uint64_t from, struct myco_slice data, void *inbox)
@@ -565,6 +625,30 @@ static void test_stale_leadership(void)
     is_int(late.gains + locked.gains, 0, "a gain that has been lost again is skipped");
 }
 
+static int fail_module(struct myco *node, void *arg)
+{
+    (void)arg;
+    node_on_module_status("example", MYCO_EIO, "it broke", node);
+    return 0;
+}
+
+static void describe_failure(const struct myco_failure *failure, void *text)
+{
+    check_thread(NULL);
+    snprintf(text, 64, "%s: %s", failure->module, failure->message);
+}
+
+static void test_failure(void)
+{
+    struct myco_failure_watch *watch;
+    char text[64] = "";
+    MUST(myco_watch_failures(live.node, describe_failure, text, &watch, NULL));
+    MUST(node_call(live.node, fail_module, NULL));
+    RUN_UNTIL(*text);
+    is_str(text, "example: it broke", "a failure is delivered");
+    myco_unwatch_failures(watch, NULL, NULL);
+}
+
 static void close_in_callback(const struct myco_result *result, void *node)
 {
     (void)result;
@@ -610,17 +694,19 @@ static void test_backlogs_and_blocking_close(void)
 int main(void)
 {
     host_thread = myco_thread_self();
+    on_any_callback = check_thread_of_row;
     open_fixture(kit_single("solo"));
     MUST(myco_callback_queue_open(&queue, NULL));
     MUST(uv_loop_init(&loop) || uv_timer_init(&loop, &deadline));
     MUST(uv_poll_init_socket(&loop, &poller, (uv_os_sock_t)myco_callback_queue_fd(queue)));
     MUST(uv_poll_start(&poller, UV_READABLE, on_readable));
-    on_any_callback = check_thread_of_row;
     test_all_rows();
     test_call_limit();
+    test_edge_triggered_poll();
     test_byte_limit();
     test_requests();
     test_flood();
+    test_message_without_memory();
     test_channel();
     test_consumer();
     test_no_callback_after_close();
@@ -628,6 +714,7 @@ int main(void)
     test_watch();
     test_backing();
     test_closed_queue();
+    test_failure();
     test_stale_leadership();
     test_backlogs_and_blocking_close();
     myco_close(live.node);

@@ -140,7 +140,7 @@ static void on_election(const struct myco_election_state *state, void *data)
     is_leader = state->held;
 }
 
-static int join_cluster(int number, struct myco_err *err)
+static bool join_cluster(int number, struct myco_err *err)
 {
     struct myco_options options = MYCO_OPTIONS_INIT;
     struct myco_sub *changes;
@@ -158,10 +158,10 @@ static int join_cluster(int number, struct myco_err *err)
             node, "notes.changed", NULL, on_change, NULL, on_started, NULL, &changes, err) ||
         myco_campaign_async(
             node, "notes", NULL, on_election, NULL, on_started, NULL, &election, err))
-        return err->code;
+        return false;
     int rc = myco_wait_ready_async(node, 60000, on_ready, NULL);
     if (rc) *err = *myco_last_error(rc);
-    return rc;
+    return rc == 0;
 }
 
 static void run_callbacks(evutil_socket_t fd, short events, void *queue)
@@ -195,7 +195,7 @@ int main(int argc, char **argv)
         perror("cannot start the HTTP server");
         return 1;
     }
-    if (join_cluster(number, &err)) return myco_perror(&err);
+    if (!join_cluster(number, &err)) return myco_perror(&err);
     event_base_dispatch(loop);
 
     evhttp_free(http);

@@ -11,6 +11,7 @@ local TOPICS <const> = {
   "features",
   "machine",
   "members",
+  "modules",
   "outbox",
   "policies",
   "restarts",

@@ -106,6 +106,25 @@ local _, outside = pcall(testing.node)
 it("outside a test", function() error(outside) end)
 ]]
 
+FILES.scripts = [[
+local function load(body)
+  local script = ("return { start = function(node) assert(node:ready()) %s return { stop = print } end }"):format(body)
+  local path = testing.directory { ["app.lua"] = script } .. "/app.lua"
+  return testing.node { config = ("return { modules = { %q } }"):format(path) }
+end
+local HANDLER = 'node.cytoplasm:subscribe("a", function() error "in the handler" end)'
+it("script cannot start", function() load 'error "in start"' end)
+it("script's handler", function() load(HANDLER).cytoplasm:request("a", 1) end)
+it("script's expected error", function()
+  testing.expect_error "in the handler"
+  assert(load(HANDLER).cytoplasm:publish("a", 1))
+end)
+it("script's task", function()
+  load 'local task = require "mycorrizal.task" task.spawn(function() task.sleep "50ms" error "in a task" end)'
+  task.sleep "1h"
+end)
+]]
+
 local BUILD <const> = assert(uv.fs_realpath(helper.build))
 
 local function run(project, command)
@@ -144,6 +163,9 @@ for name, interpreter in pairs { ["mycorrizal lua"] = BUILD .. "/bin/mycorrizal 
       ["missing error"] = "^failures: .*never raised",
       ["block inner finally waits"] = "^successes", ["block outlives its tests"] = "^successes",
       ["block is closed"] = "^successes", ["second file has a node"] = "^successes",
+      ["script cannot start"] = "^failures: .*module app on the node test: .*in start",
+      ["script's handler"] = "^failures: .*in the handler", ["script's task"] = "^failures: .*in a task",
+      ["script's expected error"] = "^successes",
       ["outside a test"] = "cannot call testing.node%(%) here",
     } do
       it("reports the test: " .. test, function() assert.matches(pattern, outcomes[test]) end)

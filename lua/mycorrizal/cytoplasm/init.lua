@@ -5,6 +5,7 @@ local core <const> = require "mycorrizal.core"
 local fence <const> = require "mycorrizal.nodosum.fence"
 local known <const> = require "mycorrizal.util.unknown_options"
 local later <const> = require "mycorrizal.cytoplasm.scheduling"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local subscription <const> = require "mycorrizal.cytoplasm.subscription"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -184,6 +185,8 @@ function Cytoplasm:gather(subject, item, options)
   local traced, begun = self.node.traces.on, nil
   if traced then begun, headers = traced:send("request", subject, bytes, options) end
   local span <close> = begun
+  local owner <const> = session_resources.owner_of()
+  local _ <close> = owner and owner.handover and owner.handover:admit_request(subject)
   local done
   done, message, code = task.await(core.gather, self.node.handle, subject, bytes, text.optional_ms(options, "timeout"),
     options and options.count, headers, function(msg)

@@ -23,12 +23,17 @@ local M <const> = {}
 ---@field subject string The subject, which may contain wildcards.
 ---@field group string? Queue group of the subscription.
 ---@field missed integer Number of messages that were dropped because the handler or its node was too slow.
+---@field package feed myco.feed? It is nil once the subscription is closed.
+---@field package allowance number How many more messages it may handle. It is finite only during a reload.
+---@field package own_requests integer Requests of its own script, which it handles regardless of `allowance`.
+---@field package handover myco.handover?
 local Subscription <const> = {}
 Subscription.__index = Subscription
 Subscription.__tostring = function(self) return ("subscription to %s"):format(self.subject) end
 
 local WINDOW <const> = 64
 local check <const> = known("subscribe", { "queue", "slow" }, { "waiting", "on_gap" })
+local check_drain <const> = known("drain", {}, { "timeout" })
 local SLOW <const> = { block = 1, drop_oldest = 2, drop_newest = 3, disconnect = 4 }
 
 -- `false` is a valid reply, so only nil can precede the message of a failure.
@@ -65,31 +70,88 @@ local function handle(subscription, item)
   if span and not ok then span:fail(reason, code) end
 end
 
-local function has_work(subscription) return subscription.first <= subscription.last and subscription.held end
+local function has_work(subscription)
+  local feed <const> = subscription.feed
+  return feed and feed.first <= feed.last and (subscription.allowance > 0 or subscription.own_requests > 0)
+end
+
+local function finish_call(call)
+  local item <const>, feed <const> = call.item, call.feed
+  call.item = nil
+  if not item.missed and feed.held then core.handled(feed.held, 1) end
+end
+
+-- Holds a message while its handler runs, so that the requester learns if the task is cancelled.
+local Call <const> = {}
+
+function Call:__close()
+  local item <const> = self.item
+  if not item then return end
+  finish_call(self)
+  if item.reply then item:respond_failure("the handler was cancelled, because its owner has stopped", "ECANCELED") end
+end
 
 local function work(subscription)
+  local call <close> = subscription.call
+  local feed <const> = call.feed
   while has_work(subscription) do
-    local item = subscription.queue[subscription.first]
-    subscription.queue[subscription.first] = nil
-    subscription.first = subscription.first + 1
+    local item <const> = feed.queue[feed.first]
+    feed.queue[feed.first], feed.first, call.item = nil, feed.first + 1, item
     handle(subscription, item)
-    if not item.missed and subscription.held then core.handled(subscription.held, 1) end
+    if not item.missed then subscription.allowance = subscription.allowance - 1 end
+    finish_call(call)
   end
 end
 
-local function receive(subscription, item)
-  subscription.last = subscription.last + 1
-  subscription.queue[subscription.last] = item
-  task.serve(subscription, has_work, work)
+--- Starts the handler's task if a message is waiting for it.
+---@private
+function Subscription:serve() task.serve(self, has_work, work) end
+
+local function receive(feed, item)
+  feed.last = feed.last + 1
+  feed.queue[feed.last] = item
+  if feed.subscription then task.serve(feed.subscription, has_work, work) end
 end
 
-local function note_gap(subscription, missed, ended)
-  if subscription.missed == 0 or ended then
-    core.report(("%s: the handler is too slow, so %d messages were dropped%s"):format(
-      subscription, missed, ended and ", and the subscription was closed" or ""))
+local function note_gap(feed, missed, ended)
+  if feed.missed == 0 or ended then
+    core.report(("subscription to %s: the handler is too slow, so %d messages were dropped%s"):format(
+      feed.subject, missed, ended and ", and the subscription was closed" or ""))
   end
-  subscription.missed = subscription.missed + missed
-  receive(subscription, { missed = missed, ended = ended })
+  feed.missed, feed.is_ending = feed.missed + missed, feed.is_ending or ended
+  if feed.subscription then feed.subscription.missed = feed.missed end
+  receive(feed, { missed = missed, ended = ended })
+end
+
+-- A feed holds the subscription in C and its messages: see handover.lua.
+local function open_feed(node, subject, group, slow, waiting, wrap)
+  local handover <const> = (belongings.owner_of() or {}).handover
+  local feed = handover and handover:take(node, subject, group)
+  if feed then
+    core.set_queue_limit(feed.held, slow, waiting)
+    return feed
+  end
+  feed = { node = node, subject = subject, group = group, queue = {}, first = 1, last = 0, missed = 0 }
+  local held <const>, message <const>, code <const> = core.subscribe(node.handle, subject, group, WINDOW, slow, waiting,
+    function(msg) receive(feed, wrap(msg)) end, function(missed, ended) note_gap(feed, missed, ended) end)
+  if not held then return nil, message, code end
+  feed.held = held
+  return feed
+end
+
+--- Creates the subscription that handles the messages of a feed.
+---@param feed myco.feed
+---@param handler fun(msg: myco.message): any
+---@param on_gap function?
+---@return myco.subscription
+function M.attach(feed, handler, on_gap)
+  feed.subscription = belongings.track(setmetatable({
+    subject = feed.subject, group = feed.group, handler = handler, on_gap = on_gap, missed = feed.missed, feed = feed,
+    call = setmetatable({ feed = feed }, Call), working = 0, allowance = math.huge, own_requests = 0,
+    traces = feed.node.traces,
+  }, Subscription))
+  feed.subscription:serve()
+  return feed.subscription
 end
 
 --- Subscribes; `wrap` makes a message of what C gives.
@@ -109,24 +171,75 @@ function M.new(node, subject, handler, options, wrap)
     error(("invalid value '%s' for the option `slow`: use block, drop_oldest, drop_newest or disconnect")
       :format(options.slow), 3)
   end
-  local subscription = setmetatable({
-    subject = subject, handler = handler, on_gap = options.on_gap, queue = {}, first = 1, last = 0, missed = 0,
-    working = 0, group = options.queue, traces = node.traces,
-  }, Subscription)
-  local held, message, code = core.subscribe(node.handle, subject, options.queue, WINDOW, slow or 0,
-    options.waiting and text.size_bytes(options.waiting) or 0,
-    function(msg) receive(subscription, wrap(msg)) end,
-    function(missed, ended) note_gap(subscription, missed, ended) end)
-  if not held then return nil, message, code end
-  subscription.held = held
-  return belongings.track(subscription)
+  local feed <const>, message <const>, code <const> = open_feed(
+    node, subject, options.queue, slow or 0, options.waiting and text.size_bytes(options.waiting) or 0, wrap)
+  if not feed then return nil, message, code end
+  return M.attach(feed, handler, options.on_gap)
+end
+
+local function is_handed_over(subscription)
+  return subscription.handover and subscription.handover.feeds and not subscription.feed.is_ending
 end
 
 --- Cancels the subscription. The handler is not called for any further messages.
 function Subscription:unsubscribe()
   belongings.untrack(self)
-  if self.held then core.release(self.held) end
-  self.held = nil
+  local feed <const> = self.feed
+  if not feed then return end
+  if is_handed_over(self) then
+    table.insert(self.handover.feeds, feed)
+  else
+    core.release(feed.held)
+    feed.held = nil
+  end
+  self.feed, feed.subscription = nil, nil
+end
+
+local function is_in_handler(subscription)
+  local running = task.current()
+  while running and running.parent do running = running.parent end
+  return running and running.serves == subscription
+end
+
+local function drain(subscription, timeout_ms)
+  local feed <const> = subscription.feed
+  if not feed then return true end
+  feed.is_ending = true
+  local _ <close> = subscription
+  return task.await(core.drain_subscription, feed.held, timeout_ms)
+end
+
+--- Ends the subscription without losing messages. It stops receiving new messages, and the call waits until the handler
+--- has processed those that are queued or in flight from other nodes. After the timeout, the remaining messages are
+--- discarded, and the call fails with ETIMEDOUT. Fails with EBUSY if the subscription is already draining, and with
+--- ECANCELED if it is closed meanwhile. In the subscription's own handler, the call starts the drain and returns true.
+---@param options { timeout: number|string? }? `timeout` is the time limit. (default: the node's timeout)
+---@return true?
+---@return string? message
+---@return string? code
+function Subscription:drain(options)
+  check_drain(options)
+  local timeout_ms <const> = text.optional_ms(options, "timeout")
+  if self.feed and is_handed_over(self) then self:unsubscribe() end -- The reload has drained it.
+  if not self.feed then return true end
+  if self.is_draining then return nil, ("cannot drain the %s: it is already draining"):format(self), "EBUSY" end
+  self.is_draining = true
+  if not is_in_handler(self) then return drain(self, timeout_ms) end
+  handlers.start(self, handlers.notify, self, drain, self, timeout_ms)
+  return true
+end
+
+--- Returns whether the handler is running, or must still handle messages before a reload.
+---@private
+function Subscription:is_busy()
+  return self.working > 0 or self.feed and self.allowance > 0 and core.unhandled(self.feed.held) > 0
+end
+
+--- Continues after a reload has paused the subscription.
+---@private
+function Subscription:resume()
+  self.allowance = math.huge
+  self:serve()
 end
 
 --- An alias of `subscription:unsubscribe()`.

@@ -1,6 +1,7 @@
 -- Datagrams: sockets that tasks send on and receive from, multicast included.
 
 local loop <const> = require "mycorrizal.io.loop"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -80,7 +81,7 @@ function M.open(options)
     return nil, ("cannot open the UDP socket %s: %s"):format(options.bind or "", message), "EIO"
   end
   self.address = stream.format_address(handle:getsockname())
-  return self
+  return session_resources.track(self)
 end
 
 --- Sends one datagram; what the system does not take at once is lost, as on the network.
@@ -126,6 +127,7 @@ end
 function Socket:close()
   if self.closed then return end
   self.closed = true
+  session_resources.untrack(self)
   udp_port.close(self.handle)
   local waiting = self.waiting
   self.waiting = nil

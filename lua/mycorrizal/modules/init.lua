@@ -1,17 +1,17 @@
 -- The modules of a node: what its configuration names, started with it and stopped when it closes.
 --
 -- What can be known beforehand (no such module, no such option, a wrong type) refuses the node's
--- start. A module that fails when it starts, or later, is reported and stopped; the node goes on.
+-- start. A module that fails when it starts, or later, is reported (supervisor.lua); the node goes on.
 
 local core <const> = require "mycorrizal.core"
-local files <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local module <const> = require "mycorrizal.modules.loader"
+local retirement <const> = require "mycorrizal.modules.retire"
+local supervisor <const> = require "mycorrizal.modules.supervisor"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local STOP_LIMIT <const> = "1s"
 local DRAIN_LIMIT <const> = "3s"
 
 ---@class myco.running_module A module that the node has started. `node.modules` lists these modules by name.
@@ -20,7 +20,8 @@ local DRAIN_LIMIT <const> = "3s"
 ---@field options table The module's options, including the defaults.
 ---@field given table The options that were set explicitly.
 ---@field status "starting"|"running"|"failed"|"stopped" The current state.
----@field error string? The error message, if the module failed.
+---@field error string? The error message, if the module has failed, could not be reloaded, or was restarted in the
+--- last minute.
 ---@field handle table? The value that the module's start() function returned.
 ---@field file string? Path of the script, if the module is a script. The node reloads the script when it changes.
 ---@field loads integer Number of times that the module has been loaded.
@@ -39,8 +40,10 @@ local function split_item(item)
 end
 
 -- The command line repeats by name alone what the configuration names with options.
-local function add(entries, kind, given)
+local function add(entries, version, owner, given)
+  local kind <const> = version.kind
   local before = entries[kind.name]
+  if before then retirement.close_owner(next(given) == nil and owner or before.owner) end
   if before and next(given) == nil then return true end
   if before and next(before.given) ~= nil then
     return nil, ("module %s is declared twice with options: declare it once"):format(kind.name), "EINVAL"
@@ -48,7 +51,7 @@ local function add(entries, kind, given)
   local options, message, code = module.settle(kind, given)
   if not options then return nil, message, code end
   local entry = before or { order = #entries + 1 }
-  entry.kind, entry.given, entry.options = kind, given, options
+  entry.version, entry.owner, entry.given, entry.options = version, owner, given, options
   entries[kind.name], entries[entry.order] = entry, entry
   return true
 end
@@ -70,9 +73,10 @@ function M.resolve(declared)
   for _, item in ipairs(declared or {}) do
     local word, given = split_item(item)
     if not word then return nil, 'modules: each item must be "NAME" or { "NAME", option = … }', "EINVAL" end
-    local kind, message, code = module.load(word)
-    local added = kind and true
-    if kind then added, message, code = add(entries, kind, given) end
+    local version <const> = { word = word }
+    local owner, message, code = supervisor.load(version)
+    local added = owner and true
+    if owner then added, message, code = add(entries, version, owner, given) end
     if not added then return nil, message, code end
   end
   return entries
@@ -80,78 +84,25 @@ end
 
 -- ── Running ──
 
--- Returns what its stop() returned.
-local function stop_handle(running)
-  local handle = running.handle
-  running.handle = nil
-  if not handle then return nil end
-  local ok, stopped, _, code = pcall(task.deadline, STOP_LIMIT, handle.stop, handle)
-  if not ok then core.report(("module %s failed to stop: %s"):format(running.name, stopped)) end
-  if code == "ETIMEDOUT" then
-    core.report(("module %s did not stop in time during its shutdown"):format(running.name))
-  end
-  return ok and stopped or nil
-end
-
-local launch
-
-local function fail(node, running, message, code)
-  core.report(("module %s: %s"):format(running.name, message))
-  running.error = tostring(message):match("^[^\n]*")
-  local former = running.former
-  if former then -- the new version of a script did not start
-    running.options = former.options
-    return launch(node, running, former.kind, former.state)
-  end
-  running.status = "failed"
-  node.report_module_status(running.name, running.error, type(code) == "string" and code or nil)
-  task.start(stop_handle, running)
-end
-
-local function run(node, running, kind, state)
-  local handle, message, code = kind.start(node, running.options, state)
-  if handle == nil and message then return fail(node, running, ("%s (%s)"):format(message, code), code) end
-  if type(handle) ~= "table" or type(handle.stop) ~= "function" then
-    return fail(node, running, "the module's start() function must return a handle with a function 'stop'")
-  end
-  running.handle = handle
-  if running.status == "stopped" then return stop_handle(running) end
-  running.status, running.kind, running.former = "running", kind, nil
-  node.report_module_status(running.name)
-end
-
--- The task lasts as long as those that the module spawned: an error in one of them is the module's.
-function launch(node, running, kind, state, former)
-  running.status, running.former = "starting", former
-  local started = task.start(run, node, running, kind, state)
-  running.task = started
-  started.joined = true -- its error is reported here
-  started.on_end[1] = function()
-    if started == running.task and started.status == "failed" and running.status ~= "stopped" then
-      fail(node, running, started.traceback or started.error)
-    end
-  end
-end
-
-local function start(node, entry, order)
-  local kind = entry.kind
-  local running = {
-    name = kind.name, doc = kind.doc, options = entry.options, given = entry.given, order = order,
-    file = kind.file, loads = 1,
-  }
-  node.modules[kind.name] = running
-  local function reload()
-    require("mycorrizal.modules.hot_reload").schedule_reload(node, running, launch, stop_handle)
-  end
-  if kind.file then running.unwatch = files.watch(kind.file, reload) end
-  launch(node, running, kind)
-end
-
 --- Starts what resolve() gave, in order, each in a task of its own. They are then in node.modules.
 ---@param node myco.node
 ---@param entries table[]
 function M.start(node, entries)
-  for i, entry in ipairs(entries) do start(node, entry, i) end
+  for _, entry in ipairs(entries) do supervisor.start(node, entry) end
+end
+
+--- Describes the modules that have an error, for `pulse doctor`.
+---@param node myco.node
+---@return table[]
+function M.list_failing(node)
+  local list <const> = {}
+  for name, running in pairs(node.modules --[[@as table<string, myco.supervised_module>]]) do
+    list[#list + 1] = running.error and {
+      name = name, file = running.file, status = running.status, run_error = running.run_error,
+      reload_error = running.reload_error,
+    }
+  end
+  return list
 end
 
 ---@param name string
@@ -184,12 +135,7 @@ local function stop_all(node)
   local all = {}
   for _, running in pairs(node.modules) do all[#all + 1] = running end
   table.sort(all, function(a, b) return a.order > b.order end)
-  for _, running in ipairs(all) do
-    if running.unwatch then running.unwatch() end
-    if running.status ~= "failed" then running.status = "stopped" end
-    stop_handle(running)
-    running.task:cancel()
-  end
+  for _, running in ipairs(all) do supervisor.stop(running) end
 end
 
 --- Stops all, the last one first, each for at most a second; then calls back.

@@ -10,6 +10,8 @@ local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local library <const> = require "mycorrizal.library_files"
 local paths <const> = require "mycorrizal.io.path"
+local session_resources <const> = require "mycorrizal.util.session_resources"
+local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
@@ -23,6 +25,8 @@ local M <const> = {}
 ---@field start fun(node: myco.node, options: table, state: any): table?, string?, string? Starts the module, and
 --- returns a handle that has a stop() method. When a script is reloaded, the value that the old version's stop()
 --- returns is passed to the new version's start() as the argument `state`.
+---@field start_timeout number|string? How long start() may take when the script is reloaded. (default: 10 s, plus twice
+--- the time that the previous version took)
 ---@field file string? Path of the script, if the module is a script.
 
 -- ── Finding ──
@@ -84,7 +88,10 @@ local GLOBALS <const> = {
 
 -- Its own files; those of a group also see each other's: connectors.postgres-changes speaks to a server as
 -- connectors.postgres does.
-local function find_own(name, folder, wanted)
+local function find_own(name, folder, wanted, is_script)
+  if is_script and wanted:sub(1, #name + 1) == name .. "." then -- A file that is missing is watched too.
+    return ("%s/%s.lua"):format(folder, wanted:sub(#name + 2):gsub("%.", "/"))
+  end
   local group = name:match("^(.+%.)[^.]+$")
   if group and wanted:sub(1, #group) == group then
     return package.searchpath(wanted:sub(#group + 1), folder .. "/../?.lua")
@@ -92,17 +99,36 @@ local function find_own(name, folder, wanted)
   return wanted:sub(1, #name + 1) == name .. "." and package.searchpath(wanted:sub(#name + 2), folder .. "/?.lua")
 end
 
-local function new_require(name, folder, env)
+-- A script keeps the code of its files, so that its version can be loaded again after the files have changed.
+local function compile(path, env, version)
+  local saved <const> = version and version.files
+  if not saved then return loadfile(path, "t", env) end
+  if saved[path] then return load(saved[path], path, "b", env) end
+  if version.on_file then version.on_file(path) end
+  local chunk <const>, message <const> = loadfile(path, "t", env)
+  saved[path] = chunk and string.dump(chunk) or false
+  return chunk, message
+end
+
+local function execute(version, chunk, ...)
+  local opened_count <const> = session_resources.opened_count()
+  local result <const> = chunk(...)
+  if version and session_resources.opened_count() > opened_count then version.opens_at_load = true end
+  return result
+end
+
+local function new_require(name, folder, env, version)
   local loaded = {}
   return function(wanted)
+    if version and wanted == "mycorrizal.io.loop" then return (require "mycorrizal.modules.owned_timers") end
     if wanted == "mycorrizal" or wanted:find("^mycorrizal%.") then return require(wanted) end
-    local path = find_own(name, folder, wanted)
+    local path = find_own(name, folder, wanted, version and version.files)
     if not path then
       error(("cannot require '%s': a module can load only the library (mycorrizal.*) and its own files (%s.*)")
         :format(wanted, name), 2)
     end
     if loaded[wanted] == nil then
-      local value = assert(loadfile(path, "t", env))(wanted, path)
+      local value = execute(version, assert(compile(path, env, version)), wanted, path)
       loaded[wanted] = value == nil and true or value
     end
     return loaded[wanted]
@@ -118,13 +144,13 @@ local function new_print(name)
 end
 
 -- Globals that a module assigns stay its own; print() writes into the node's log, or else to standard error.
-local function new_env(name, folder)
+local function new_env(name, folder, version)
   local env = { print = new_print(name) }
   for _, global in ipairs(GLOBALS) do env[global] = _G[global] end
   local function exit() error("a module must not exit the process, because that would stop the node", 2) end
   env.os = setmetatable({ exit = exit }, { __index = os })
   env.load = function(chunk, title, mode, own) return load(chunk, title, mode, own or env) end
-  env.require = new_require(name, folder, env)
+  env.require = new_require(name, folder, env, version)
   env._G = env
   return env
 end
@@ -132,7 +158,9 @@ end
 -- ── Checking ──
 
 local TYPES <const> = { string = true, number = true, integer = true, boolean = true }
-local FIELDS <const> = { name = true, doc = true, options = true, check = true, start = true, file = true }
+local FIELDS <const> = {
+  name = true, doc = true, options = true, check = true, start = true, start_timeout = true, file = true,
+}
 
 local function fits(wanted, value)
   if wanted == "integer" then return math.type(value) == "integer" end
@@ -160,7 +188,7 @@ local function check_module(module, name)
   if type(module) ~= "table" then return "the module's file does not return a table" end
   for field in pairs(module) do
     if not FIELDS[field] then
-      return ("unknown field '%s' (known: name, doc, options, check, start)"):format(tostring(field))
+      return ("unknown field '%s' (known: name, doc, options, check, start, start_timeout)"):format(tostring(field))
     end
   end
   if module.name ~= name then
@@ -169,6 +197,9 @@ local function check_module(module, name)
   if not is_text(module.doc) then return "the field 'doc' is missing" end
   if type(module.start) ~= "function" then return "the function 'start' is missing" end
   if module.check and type(module.check) ~= "function" then return "the field 'check' must be a function" end
+  if module.start_timeout and not pcall(text.duration_ms, module.start_timeout) then
+    return "the field 'start_timeout' must be a duration, such as \"1m\""
+  end
   if type(module.options or {}) ~= "table" then return "the module's field 'options' must be a table" end
   for option, described in pairs(module.options or {}) do
     local wrong = check_described(option, described)
@@ -185,10 +216,10 @@ local function as_module(script, name, file)
 end
 
 -- What the file of a module returns, as it is; nil, message, code.
-local function run(folder, name, script)
-  local chunk, message = loadfile(script or folder .. "/init.lua", "t", new_env(name, folder))
+local function run(folder, name, script, version)
+  local chunk, message = compile(script or folder .. "/init.lua", new_env(name, folder, version), version)
   if not chunk then return nil, ("module %s: %s"):format(name, message), "ELUA" end
-  local ok, returned = xpcall(chunk, script and debug.traceback or tostring)
+  local ok, returned = xpcall(execute, script and debug.traceback or tostring, version, chunk)
   if not ok then return nil, ("module %s: %s"):format(name, tostring(returned)), "EINVAL" end
   return returned
 end
@@ -230,10 +261,11 @@ end
 
 --- Loads a module by its name, or by the path of its folder, or of a script.
 ---@param word string
+---@param version myco.module_version? Records the files, if the node will run the module.
 ---@return myco.module?
 ---@return string? message
 ---@return string? code
-function M.load(word)
+function M.load(word, version)
   local folder, name, script = find(word)
   if not folder and script then return nil, ("the script %s does not exist"):format(script), "ENOTFOUND" end
   if not folder and not M.available()[1] then
@@ -244,7 +276,8 @@ function M.load(word)
     return nil, ("unknown module '%s'; available modules: %s"):format(word, table.concat(M.available(), ", ")),
       "ENOTFOUND"
   end
-  local module, message, code = run(folder, name, script)
+  if version then version.path, version.files = folder, script and (version.files or {}) end
+  local module, message, code = run(folder, name, script, version)
   if message then return nil, message, code end
   if script then module = as_module(module, name, script) end
   local wrong = check_module(module, name)

@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"context"
+	"sync/atomic"
 )
 
 // A Header holds the headers of a message, such as a trace ID.
@@ -103,25 +104,60 @@ func (n *Node) Subscribe(ctx context.Context, subject string, o *SubscribeOption
 		h.close(err)
 		return nil, err
 	}
-	return newSubscription(h, (&subscriber{handle: h, c: sub}).fetch), nil
+	s := &subscriber{handle: h, c: sub}
+	subscription := newSubscription(h, s.fetch)
+	subscription.drain = s.drain
+	return subscription, nil
 }
 
 type subscriber struct {
 	handle      *handle
 	c           *C.struct_myco_sub
-	unconfirmed C.uint
+	hasMessage  bool          // The last fetch returned a message.
+	unconfirmed atomic.Uint32 // Handled messages that the library does not know of yet.
+	draining    atomic.Bool
+}
+
+func (s *subscriber) confirm() error {
+	return s.handle.enter(nil, func(*arguments) C.int {
+		C.myco_sub_ack(s.c, C.uint(s.unconfirmed.Swap(0)))
+		return 0
+	})
+}
+
+func (s *subscriber) drain(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if s.draining.Swap(true) {
+		return errorf(ErrBusy, "cannot drain the subscription: Drain was already called")
+	}
+	defer s.handle.close(errorf(ErrClosed, "the subscription was drained"))
+	if err := s.confirm(); err != nil {
+		return err
+	}
+	f := newFuture()
+	err := s.handle.enter(&f.receiver, func(a *arguments) C.int {
+		return C.myco_sub_drain_async(s.c, a.timeout(ctx), onResult, a.data)
+	})
+	if err != nil {
+		return err
+	}
+	e, err := receive(ctx, s.handle, f.done)
+	if err != nil {
+		return err
+	}
+	return withContext(ctx, e.status())
 }
 
 func (s *subscriber) fetch(ctx context.Context) ([]Message, error) {
-	if s.unconfirmed >= messageWindow/2 {
-		err := s.handle.enter(nil, func(*arguments) C.int {
-			C.myco_sub_ack(s.c, s.unconfirmed)
-			return 0
-		})
-		if err != nil {
-			return nil, err
+	if s.hasMessage {
+		s.hasMessage = false
+		if s.unconfirmed.Add(1) >= messageWindow/2 || s.draining.Load() {
+			if err := s.confirm(); err != nil {
+				return nil, err
+			}
 		}
-		s.unconfirmed = 0
 	}
 	e, err := s.handle.next(ctx)
 	if e != nil && isFinal(err) {
@@ -130,6 +166,6 @@ func (s *subscriber) fetch(ctx context.Context) ([]Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.unconfirmed++
+	s.hasMessage = true
 	return []Message{{e.string(), e.bytes(), e.header(), e.string(), e.string(), e.token()}}, nil
 }

@@ -24,6 +24,30 @@ func TestPublishSubscribe(t *testing.T) {
 	is(t, failure(node.Subscribe(ctx, "a..b", nil)), ErrInvalid)
 }
 
+func TestDrain(t *testing.T) {
+	ctx, node := start(t)
+	sub := must(node.Subscribe(ctx, "a", nil))
+	const count = 3*messageWindow + 5
+	for range count {
+		check(node.Publish(ctx, "a", nil))
+	}
+	must(sub.Next(ctx))
+	drained := async(func() error { return sub.Drain(ctx) })
+	for range count - 1 {
+		must(sub.Next(ctx))
+	}
+	is(t, failure(sub.Next(ctx)), ErrClosed)
+	check(<-drained)
+	is(t, sub.Drain(ctx), ErrBusy)
+	is(t, failure(node.Request(ctx, "a", nil)), ErrNoResponders)
+
+	unread := must(node.Subscribe(ctx, "b", nil))
+	check(node.Publish(ctx, "b", nil))
+	is(t, unread.Drain(briefly(t)), context.DeadlineExceeded)
+	is(t, failure(unread.Next(ctx)), ErrClosed)
+	is(t, new(Subscription[Message]).Drain(ctx), ErrInvalid)
+}
+
 func TestSlowSubscriber(t *testing.T) {
 	ctx, node := start(t)
 	dropping := must(node.Subscribe(ctx, ">", &SubscribeOptions{BufferBytes: 10_000, Overflow: OverflowDropOldest}))

@@ -14,6 +14,7 @@ type Subscription[T any] struct {
 	turn    chan struct{}                      // Holds one token, whose owner may use the fields below.
 	fetch   func(context.Context) ([]T, error) // Items may accompany ErrMissed, and follow it.
 	pending []T
+	drain   func(context.Context) error // Nil unless the subscription is from Node.Subscribe.
 }
 
 func newSubscription[T any](h *handle, fetch func(context.Context) ([]T, error)) *Subscription[T] {
@@ -52,6 +53,18 @@ func (s *Subscription[T]) All(ctx context.Context) iter.Seq2[T, error] {
 			}
 		}
 	}
+}
+
+// Drain ends a subscription from [Node.Subscribe] without losing messages. It stops new messages,
+// and waits until those that are queued or in flight have been handled. A message counts as handled
+// when Next is called again, so another goroutine must keep reading until it gets [ErrClosed]. If the
+// context or the node's timeout ends first, Drain fails, and discards the remaining messages.
+// For watches and consumers, which can resume instead, it fails with [ErrInvalid].
+func (s *Subscription[T]) Drain(ctx context.Context) error {
+	if s.drain == nil {
+		return errorf(ErrInvalid, "cannot drain a watch or a consumer: close it instead")
+	}
+	return s.drain(ctx)
 }
 
 // Close ends the subscription, and discards its unread items. Waiting and later calls of Next fail

@@ -1,5 +1,7 @@
 /* Lua bindings for cluster events, failures, Raft leadership transfer and gossip key rotation. */
+#include "base/metric.h"
 #include "bridge/bind/bind.h"
+#include "bridge/script_support.h"
 #include "sandbox/msgpack.h"
 
 static int push_event(lua_State *L, const void *payload)
@@ -110,6 +112,24 @@ static int change_gossip_keys(lua_State *L)
     return myco__push_status(L, rc, &err);
 }
 
+/* module_event(node, name, event, reason or nil): records the event "module.EVENT". */
+static int report_module_event(lua_State *L)
+{
+    static const char *const events[] = {
+        "starting", "started", "failed", "reload_failed", "error", NULL};
+    myco__report_module(myco__check_node(L, 1), myco__check_text(L, 2),
+        (unsigned)luaL_checkoption(L, 3, NULL, events), myco__optional_message(L, 4, ""));
+    return 0;
+}
+
+/* set_failing_modules(count): sets the gauge of this Lua state's node. */
+static int set_failing_modules(lua_State *L)
+{
+    MYCO_METRIC_SET(myco__state_of(L)->metrics, MODULES_FAILING, luaL_checkinteger(L, 1));
+    return 0;
+}
+
 const luaL_Reg myco__cluster_event_functions[] = {{"follow", watch_events},
     {"watch_failures", watch_failures}, {"failure", check_failure},
+    {"module_event", report_module_event}, {"set_failing_modules", set_failing_modules},
     {"lead_transfer", transfer_raft_leader}, {"keys_change", change_gossip_keys}, {NULL, NULL}};

@@ -1,6 +1,7 @@
 /* Lua bindings for pub/sub: subscribe, publish, gather and flush. release() unsubscribes. */
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
+#include "bridge/script_support.h"
 
 void myco__push_headers(lua_State *L, const struct myco_msg *msg)
 {
@@ -109,6 +110,39 @@ static int cytoplasm_ack_messages(lua_State *L)
     if (resource)
         myco_sub_ack(
             ((struct lua_subscription *)resource->handle)->sub, (unsigned)luaL_checkinteger(L, 2));
+    return 0;
+}
+
+/* Returns the handle in a subscription's resource, or NULL if its node has closed. */
+static struct myco_sub *check_subscription(lua_State *L)
+{
+    struct myco__resource *resource = myco__check_resource(L, 1);
+    return resource ? ((struct lua_subscription *)resource->handle)->sub : NULL;
+}
+
+/* drain_subscription(subscription, timeout_ms, callback): yields true. */
+static int cytoplasm_drain(lua_State *L)
+{
+    struct myco_sub *sub = check_subscription(L);
+    unsigned timeout_ms = myco__optional_ms(L, 2);
+    if (!sub) return luaL_error(L, "the node is closed");
+    MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_sub_drain_async, sub, timeout_ms);
+}
+
+/* unhandled(subscription): counts the messages that are queued or in progress. */
+static int cytoplasm_count_unhandled(lua_State *L)
+{
+    const struct myco_sub *sub = check_subscription(L);
+    lua_pushinteger(L, sub ? (lua_Integer)myco__sub_unhandled(sub) : 0);
+    return 1;
+}
+
+/* set_queue_limit(subscription, slow, waiting_max): changes those arguments of subscribe(). */
+static int cytoplasm_set_queue_limit(lua_State *L)
+{
+    struct myco_sub *sub = check_subscription(L);
+    enum myco_slow slow = (enum myco_slow)luaL_checkinteger(L, 2);
+    if (sub) myco__sub_set_queue_limit(sub, slow, (size_t)luaL_checkinteger(L, 3));
     return 0;
 }
 
@@ -233,4 +267,5 @@ static int cytoplasm_flush(lua_State *L)
 const luaL_Reg myco__pubsub_functions[] = {{"subscribe", cytoplasm_subscribe},
     {"handled", cytoplasm_ack_messages}, {"publish", cytoplasm_publish},
     {"publish_async", cytoplasm_publish_async}, {"gather", cytoplasm_gather_replies},
-    {"flush", cytoplasm_flush}, {NULL, NULL}};
+    {"drain_subscription", cytoplasm_drain}, {"unhandled", cytoplasm_count_unhandled},
+    {"set_queue_limit", cytoplasm_set_queue_limit}, {"flush", cytoplasm_flush}, {NULL, NULL}};

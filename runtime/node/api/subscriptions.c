@@ -1,6 +1,8 @@
 /* The public functions for subscriptions. */
+#include "base/mem.h"
+#include "bridge/script_support.h"
 #include "core/common/publish.h"
-#include "node/call.h"
+#include "node/api/blocking.h"
 #include "stream/pubsub/bus.h"
 
 struct myco_sub {
@@ -114,4 +116,52 @@ int myco_unsubscribe_async(struct myco_sub *sub, myco_result_cb done, void *data
 void myco_sub_ack(struct myco_sub *sub, unsigned count)
 {
     node_handle_run((struct node_handle_task){&sub->handle, acknowledge, count});
+}
+
+size_t myco__sub_unhandled(const struct myco_sub *sub)
+{
+    return sub->handle.is_running ? myco_bus_unhandled_count(sub->bus_sub) : 0;
+}
+
+void myco__sub_set_queue_limit(struct myco_sub *sub, enum myco_slow slow, size_t waiting_max)
+{
+    if (sub->handle.is_running) myco_bus_set_queue_limit(sub->bus_sub, slow, waiting_max);
+}
+
+static void on_drained(int status, void *data)
+{
+    struct node_handle_task *task = data;
+    struct myco_result result = {.status = status, .message = ""};
+    if (status == MYCO_ETIMEDOUT)
+        result.message =
+            "the drain timed out, so the subscription's remaining messages were dropped";
+    else if (status == MYCO_EBUSY)
+        result.message = "cannot drain the subscription: it is already draining";
+    else if (status)
+        result.message = "the subscription or its node was closed during the drain";
+    task->cb(&result, task->data);
+    myco_free(task);
+}
+
+static void start_drain(const struct node_handle_task *task)
+{
+    const struct myco_sub *sub = (struct myco_sub *)task->handle;
+    struct myco *node = sub->handle.node;
+    struct node_handle_task *copy = myco_alloc(sizeof *copy);
+    *copy = *task;
+    int rc = myco_bus_drain(myco_core_bus(node->core), sub->bus_sub,
+        task->number ? task->number : node->core->options.timeout_ms, on_drained, copy);
+    if (rc) on_drained(rc, copy);
+}
+
+int myco_sub_drain_async(struct myco_sub *sub, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    return node_handle_run((struct node_handle_task){
+        &sub->handle, start_drain, timeout_ms, cb ? cb : node_ignore_result, data});
+}
+
+int myco_sub_drain(struct myco_sub *sub, unsigned timeout_ms, struct myco_err *err)
+{
+    struct node_blocking_call call = {sub->handle.node, err};
+    return NODE_BLOCK(&call, myco_sub_drain_async, sub, timeout_ms);
 }

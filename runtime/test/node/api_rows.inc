@@ -164,6 +164,8 @@ CHECK(myco_msg_header_next, !myco_msg_header_next(&MESSAGE, &(size_t){0}, &(stru
 CALL(myco_subscribe, 0, NODE, NAME("news"), NULL, CB(on_message), DATA, HANDLE(sub), ERR)
 CALL(myco_subscribe_with, 0, NODE, NAME("news"), OPTIONS(myco_subscribe_options), CB(on_message), DATA, HANDLE(sub), ERR)
 CHECK(myco_sub_ack, (myco_sub_ack(SHARED(sub), 0), true))
+CALL(myco_sub_drain, 0, SHARED(sub), 0, ERR)
+CHECK(myco_sub_drain_async, myco_sub_drain_async(SHARED(sub), 0, NULL, NULL) == 0)
 CLOSER(myco_unsubscribe)
 CALL(myco_publish, 0, NODE, NAME("news"), TEXT, OPTIONAL("reply"), ERR)
 CALL(myco_publish_with, 0, NODE, NAME("news"), TEXT, OPTIONS(myco_publish_options), ERR)

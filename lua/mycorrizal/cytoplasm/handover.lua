@@ -1,0 +1,106 @@
+-- Passes subscriptions from one version of a script to the next, so that no message is lost and peers notice nothing.
+--
+-- pause() lets each subscription handle the messages that it has at that moment. Later ones collect in its feed, which
+-- stays subscribed when the old version closes the subscription. The new version takes the feed over by subscribing to
+-- the same subject and queue group. release() ends the feeds that nobody took.
+
+local core <const> = require "mycorrizal.core"
+local session_resources <const> = require "mycorrizal.util.session_resources"
+local subscriptions <const> = require "mycorrizal.cytoplasm.subscription"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+--- The subscription in C, and the messages that it has passed to Lua. A feed can outlast its Lua subscription.
+---@class myco.feed
+---@field node myco.node
+---@field subject string
+---@field group string?
+---@field held userdata?
+---@field subscription myco.subscription?
+---@field queue table[]
+---@field first integer
+---@field last integer
+---@field missed integer
+---@field is_ending boolean? It is draining, or was disconnected.
+
+---@class myco.handover
+---@field feeds myco.feed[]? The feeds without a subscription, or nil after release().
+---@field paused myco.subscription[]
+local Handover <const> = {}
+Handover.__index = Handover
+
+---@return myco.handover
+function M.new() return setmetatable({ feeds = {}, paused = {} }, Handover) end
+
+--- Pauses subscriptions. With `handles_backlog`, each first handles its queued messages, and the call needs a task.
+---@param list myco.subscription[]
+---@param handles_backlog boolean
+function Handover:pause(list, handles_backlog)
+  self.paused = list
+  if handles_backlog and list[1] then task.sleep "1ms" end -- Requests that were just made reach their queues.
+  for _, subscription in ipairs(list) do
+    local feed <const> = subscription.feed
+    if feed and not feed.is_ending then
+      subscription.handover, subscription.allowance = self, handles_backlog and core.unhandled(feed.held) or 0
+    end
+  end
+end
+
+--- Returns the feed that the previous version had for this subject and queue group, if any.
+---@param node myco.node
+---@param subject string
+---@param group string?
+---@return myco.feed?
+function Handover:take(node, subject, group)
+  for i, feed in ipairs(self.feeds or {}) do
+    if feed.node == node and feed.subject == subject and feed.group == group then return table.remove(self.feeds, i) end
+  end
+end
+
+local function matches(pattern, subject)
+  local next_token <const> = subject:gmatch "[^.]+"
+  for wanted in pattern:gmatch "[^.]+" do
+    local token <const> = next_token()
+    if token and wanted == ">" then return true end
+    if not token or wanted ~= "*" and wanted ~= token then return false end
+  end
+  return next_token() == nil
+end
+
+local function count_own_request(list, change)
+  for _, subscription in ipairs(list) do
+    subscription.own_requests = subscription.own_requests + change
+    subscription:serve()
+  end
+end
+
+local Admission <const> = { __close = function(list) count_own_request(list, -1) end }
+
+--- Keeps paused subscriptions working while their own script waits for a reply from them.
+---@param subject string
+---@return table admission Close it when the request has ended.
+function Handover:admit_request(subject)
+  local list <const> = {}
+  for _, subscription in ipairs(self.paused) do
+    if matches(subscription.subject, subject) then list[#list + 1] = subscription end
+  end
+  count_own_request(list, 1)
+  return setmetatable(list, Admission)
+end
+
+local function reject(msg)
+  if msg.reply then msg:respond_failure("the script that handled this subject has stopped", "EUNAVAILABLE") end
+end
+
+--- Ends the feeds that no subscription took. Their requests fail, instead of waiting for their timeout.
+function Handover:release()
+  local feeds <const> = self.feeds or {}
+  self.feeds, self.paused = nil, {}
+  for _, feed in ipairs(feeds) do
+    local subscription <const> = subscriptions.attach(feed, reject)
+    session_resources.track(subscription, task.start(subscription.drain, subscription))
+  end
+end
+
+return M

@@ -1,0 +1,133 @@
+-- Ends one run of a script or module: lets it finish its work, calls its stop(), and closes what it owns.
+
+local handovers <const> = require "mycorrizal.cytoplasm.handover"
+local loop <const> = require "mycorrizal.io.loop"
+local session_resources <const> = require "mycorrizal.util.session_resources"
+local task <const> = require "mycorrizal.task"
+
+local M <const> = {}
+
+--- The longest wait for jobs and stream messages in progress, and then again for queued messages.
+M.DRAIN_MS = 3000
+
+local STOP_LIMIT <const> = "1s"
+local LAST_HANDLERS_MS <const> = 250 -- The next run waits this long for handlers that outlast stop().
+
+--- Closes everything that an owner still has.
+---@param owner myco.owner
+---@param grace_ms number?
+function M.close_owner(owner, grace_ms)
+  session_resources.close_owned_by(owner, function(object, raised)
+    session_resources.run_as(owner, task.on_error, ("%s: cannot close %s: %s"):format(owner, object, raised))
+  end, grace_ms)
+end
+
+local function call_stop(name, handle)
+  local ok <const>, state <const>, _, code <const> = pcall(task.deadline, STOP_LIMIT, handle.stop, handle)
+  if ok and code ~= "ETIMEDOUT" then return state end
+  task.on_error(ok and ("module %s did not stop in time during its shutdown"):format(name)
+    or ("module %s failed to stop: %s"):format(name, state))
+end
+
+--- Calls the stop() of a run that has started, unless that was done, and returns its result.
+---@param running myco.supervised_module
+---@param run myco.module_run
+---@return any state
+function M.stop(running, run)
+  running.handle = nil
+  run.stopping = run.stopping or session_resources.move(task.start(call_stop, running.name, run.handle), run.owner)
+  return (run.stopping:join())
+end
+
+-- Returns the owners' workers and consumers, and their subscriptions. Those of a running job are left to that job.
+local function sources_of_work(...)
+  local workers <const>, subscriptions <const> = {}, {}
+  for _, owner in ipairs { ... } do
+    for _, object in ipairs(session_resources.list(owner)) do
+      if object.is_busy and not session_resources.is_in_use(object, false) then
+        object.opened_by = nil
+        table.insert(object.feed and subscriptions or workers, object)
+      end
+    end
+  end
+  return workers, subscriptions
+end
+
+local function wait_until_idle(objects)
+  local deadline_ms <const> = loop.now_ms() + M.DRAIN_MS
+  local at = 1
+  while objects[at] and loop.now_ms() < deadline_ms do
+    if objects[at]:is_busy() then
+      task.sleep "1ms"
+      at = 1
+    else
+      at = at + 1
+    end
+  end
+end
+
+local function begin_handover(running, run)
+  running.handover = running.handover or handovers.new()
+  run.owner.handover = running.handover
+  return running.handover
+end
+
+--- Keeps a run that has not started from taking any more work. It does not wait.
+---@param running myco.supervised_module
+---@param run myco.module_run
+---@return table[] suspended its workers, consumers and subscriptions
+function M.suspend(running, run)
+  local workers <const>, subscriptions <const> = sources_of_work(run.owner)
+  for _, worker in ipairs(workers) do worker:pause() end
+  begin_handover(running, run):pause(subscriptions, false)
+  return table.move(subscriptions, 1, #subscriptions, #workers + 1, workers)
+end
+
+-- Subscriptions pause last, because jobs may send requests to them.
+local function drain(running, run)
+  local workers <const> = sources_of_work(run.owner, running.state_owner)
+  for _, worker in ipairs(workers) do worker:pause() end
+  wait_until_idle(workers)
+  local _, subscriptions <const> = sources_of_work(run.owner, running.state_owner)
+  running.state_owner.handover = begin_handover(running, run)
+  running.handover:pause(subscriptions, true)
+  wait_until_idle(subscriptions)
+end
+
+-- The resources in the state get an owner that outlasts the runs, so that a failed start does not close them.
+local function keep_state_resources(running, run)
+  local is_kept <const> = running.state == nil and {}
+    or require "mycorrizal.modules.state_resources"(running.state, running.node, run.version.path)
+  for _, owner in ipairs { running.state_owner, run.owner } do
+    for _, object in ipairs(session_resources.list(owner)) do
+      local new_owner <const> = is_kept[object] and object ~= run.task and running.state_owner or run.owner
+      if object.belongs_to == owner and new_owner ~= owner then session_resources.move(object, new_owner) end
+    end
+  end
+  for _, object in ipairs(session_resources.list(running.state_owner)) do
+    if object.is_busy then object:resume() end
+  end
+end
+
+--- Ends the module's current run, if any. Its subscriptions wait in `running.handover`. Call it in a task.
+---@param running myco.supervised_module
+function M.retire(running)
+  local run <const> = running.run
+  if not run then return end
+  run.is_ending = true
+  if run.handle then
+    drain(running, run)
+    running.state = M.stop(running, run)
+    keep_state_resources(running, run)
+    M.close_owner(run.owner)
+  else
+    local suspended <const> = M.suspend(running, run)
+    M.close_owner(run.owner)
+    wait_until_idle(suspended)
+  end
+  local deadline_ms <const> = loop.now_ms() + LAST_HANDLERS_MS
+  while session_resources.list(run.owner)[1] and loop.now_ms() < deadline_ms do task.sleep "1ms" end
+  running.run = nil
+end
+
+return M

@@ -1,0 +1,246 @@
+-- Deploys random good and bad versions of a script while two nodes send it requests, jobs and stream messages. Only one
+-- run may be active at a time, all work must be done exactly once, and nothing may stay open.
+-- SCRIPT_MODEL_SEEDS="2 3" selects other seeds.
+
+local client <const> = require "pulse.client"
+local cluster <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local http <const> = require "mycorrizal.io.http"
+local task <const> = require "mycorrizal.task"
+
+local FAULTS <const> = {
+  "none", "syntax", "load", "start", "start_later", "start_returns", "hang", "stop", "stop_hangs", "task", "handler",
+}
+local FAILS_TO_LOAD <const> = { syntax = true, load = true }
+local FAILS_TO_START <const> = { start = true, start_later = true, start_returns = true, hang = true }
+
+-- Each activity of a run publishes a line to "log". Some resources are opened only by handlers, timers and tasks.
+local SCRIPT <const> = [[
+local task, loop = require "mycorrizal.task", require "mycorrizal.io.loop"
+local version, fault, closes_itself, address, marker = %d, %q, %s, %q, %q
+local on_tick
+task.start(function()
+  while true do
+    task.sleep "40ms"
+    if on_tick then on_tick() end
+  end
+end)
+if fault == "load" then error("version " .. version .. " cannot load") end
+return { start_timeout = fault == "hang" and "300ms" or nil, start = function(node, _, state)
+  assert(node:ready())
+  local run = ("%%d/%%f"):format(version, loop.now_ms())
+  local function log(what, id) node.cytoplasm:publish("log", { run = run, version = version, what = what, id = id }) end
+  local function slowly(what)
+    return function(item)
+      log(what, item.data)
+      task.sleep "3ms"
+      return item.data
+    end
+  end
+  local function tick(what)
+    while true do
+      log(what)
+      task.sleep "40ms"
+    end
+  end
+  log "begin"
+  on_tick = function() log "top-level task" end
+  local opened = {
+    assert(node.cytoplasm:subscribe("plain", slowly "request")),
+    assert(node.cytoplasm:subscribe("grouped", slowly "request", { queue = "app", waiting = version << 20 })),
+    assert(node.cytoplasm:subscribe("nested", function(msg) return node.cytoplasm:request("plain", msg.data) end)),
+    assert(node.jobs:work("jobs", slowly "job")),
+    assert(node.nodosum:campaign("app", { on_gained = function()
+      task.start(tick, "task of a leader")
+      tick "leader"
+    end })),
+    assert(node.hypha:advertise("app", { port = 1, check = function() log "check" return true end, every = "40ms" })),
+    assert(node.hypha:expose("app", function() return version end)),
+    assert(require("mycorrizal.http").serve { listen = address }),
+  }
+  assert(opened[8]:route("GET", "/", function() return { body = tostring(version) } end))
+  if fault == "start" then error "cannot start" end
+  assert(node.cytoplasm:subscribe("open", function()
+    task.start(tick, "task of a handler")
+    assert(node.cytoplasm:subscribe("opened.by.handler", print))
+    if fault == "handler" then error "cannot handle" end
+  end))
+  node.cytoplasm:publish("open", "")
+  local function on_timer()
+    log "timer"
+    loop.after(40, on_timer)
+  end
+  on_timer()
+  assert(node.nodosum:lock("app", { wait = "10s" }))
+  assert(assert(node.cytoplasm:stream "items"):consume("app", slowly "item"))
+  local cache = assert(node.mycel:septum "cache")
+  assert(cache:watch("", function() log "watch" end))
+  opened[#opened + 1] = assert(cache:loader(function() return 1 end))
+  assert(node.nodosum:observe("app", function() task.start(tick, "task of an observer") end))
+  assert(node.hypha:events { follow = true })
+  if fault == "start_later" then error "cannot start" end
+  if fault == "start_returns" then return nil, "cannot start", "EIO" end
+  if fault == "hang" then task.sleep "1h" end
+  state = state or { deep = { assert(node.cytoplasm:subscribe("kept", function() return run end)) } }
+  task.spawn(function()
+    task.sleep "50ms"
+    if fault == "task" and os.remove(marker) then error "cannot continue" end
+  end)
+  log "started"
+  return { stop = function()
+    for _, object in ipairs(closes_itself and opened or {}) do object:close() end
+    if fault == "stop" then error "cannot stop" end
+    if fault == "stop_hangs" then task.sleep "1h" end
+    return state
+  end }
+end }
+]]
+
+local function eval(node, code)
+  local connection <const> = assert(client.connect(node.socket))
+  local reply <const>, message <const> = connection:request { op = "eval", code = code, structured = true }
+  connection:close()
+  return (reply or error(message)).value
+end
+
+local OPEN_RESOURCES <const> = [[
+  local resources, names = require "mycorrizal.util.session_resources", {}
+  for _, object in ipairs(resources.list()) do
+    if tostring(resources.owner_of(object)):find "^module" then names[#names + 1] = tostring(object) end
+  end
+  return table.concat(names, ", ")]]
+
+local function start_load(a, b, model)
+  local function repeat_until_done(pause, send)
+    return task.spawn(function()
+      while not model.is_done do
+        model.sent = model.sent + 1
+        send(model.sent)
+        task.sleep(pause)
+      end
+    end)
+  end
+  local senders <const>, items <const> = {}, assert(b.cytoplasm:stream "items")
+  for _, node in ipairs { a, b, b } do
+    for _, subject in ipairs { "plain", "grouped", "nested" } do
+      senders[#senders + 1] = repeat_until_done("10ms", function(id)
+        local reply <const>, message <const> = node.cytoplasm:request(subject, id, { timeout = "20s" })
+        if reply ~= id then table.insert(model.violations, ("a request to %s failed: %s"):format(subject, message)) end
+      end)
+    end
+  end
+  senders[#senders + 1] = repeat_until_done("30ms", function(id) assert(b.jobs:push("jobs", id, { retries = 0 })) end)
+  senders[#senders + 1] = repeat_until_done("30ms", function(id) assert(items:publish("items", id)) end)
+  return senders
+end
+
+local function record(model, line)
+  if line.what == "begin" then model.run, model.begun = line.run, math.max(model.begun, line.version) end
+  if line.what == "started" then model.started, model.starts = line.version, model.starts + 1 end
+  if line.run ~= model.run then
+    table.insert(model.violations, ("%s of run %s during run %s"):format(line.what, line.run, model.run))
+  end
+  if not line.id then return end
+  if model.handled[line.id] and line.what ~= "item" then table.insert(model.violations, "a repeated " .. line.what) end
+  model.handled[line.id] = true
+end
+
+for seed in (os.getenv "SCRIPT_MODEL_SEEDS" or "1"):gmatch "%d+" do
+  it("a script survives random deployments, seed " .. seed, function()
+    math.randomseed(tonumber(seed))
+    local faults <const> = {}
+    for i, fault in ipairs(FAULTS) do table.insert(faults, math.random(i), fault) end
+    for _ = 1, 3 do table.insert(faults, math.random(#faults), FAULTS[math.random(#FAULTS)]) end
+    local choices <const> = {}
+    for i = 1, #faults + 1 do choices[i] = { closes = math.random(2) == 1, overlaps = math.random(3) == 1 } end
+
+    local folder <const> = helper.new_folder()
+    local _ <close> = setmetatable({}, { __close = function() helper.remove(folder) end })
+    local address <const>, path <const> = "127.0.0.1:" .. cluster.free_ports(1)[1], folder .. "/app.lua"
+    local function deploy(source) assert(os.rename(helper.write(path .. ".new", source), path)) end
+    local function deploy_version(version, fault)
+      local marker <const> = helper.write(("%s/marker%d"):format(folder, version), "")
+      deploy(fault == "syntax" and "return {"
+        or SCRIPT:format(version, fault, choices[version].closes, address, marker))
+    end
+    local EMPTY <const> = "return { start = function() return { stop = function() end } end }"
+    deploy(EMPTY)
+    local a <close> = helper.open_node(folder, {
+      name = "a", data = folder .. "/a", lease = "5s", config = ("return { modules = { %q } }"):format(path),
+    })
+    local b <close> = helper.open_node(folder, { name = "b", data = folder .. "/b", lease = "5s", join = a.listen })
+    assert(a.mycel:septum("cache", { kind = "cache", hyphae = 1 }))
+    assert(a.cytoplasm:stream("items", {}))
+    local model <const> = { violations = {}, handled = {}, sent = 0, starts = 0, begun = 0 }
+    local _ <close> = assert(a.cytoplasm:subscribe("log", function(msg) record(model, msg.data) end))
+    local function await(what, condition)
+      helper.wait_until(what, 30, function() return model.violations[1] or condition() end)
+      assert.is_nil(model.violations[1], ("%s, with the faults %s"):format(what, table.concat(faults, " ")))
+    end
+
+    deploy_version(1, "none")
+    await("the first version", function() return model.started == 1 end)
+    assert(a.cytoplasm:flush())
+    local senders <const> = start_load(a, b, model)
+    local _ <close> = setmetatable({}, { __close = function()
+      for _, sender in ipairs(senders) do sender:cancel() end
+    end })
+    local good = 1
+    for i, fault in ipairs(faults) do
+      local version <const>, starts <const> = i + 1, model.starts
+      local what <const> = ("version %d (%s)"):format(version, fault)
+      local error_before <const> = eval(a, "node.modules.app.error")
+      deploy_version(version, fault)
+      if FAILS_TO_LOAD[fault] then
+        await(what, function()
+          local message <const> = eval(a, "node.modules.app.error") or ""
+          return message:find(fault == "load" and "version " .. version or "<eof>") and (message ~= error_before
+            or fault == "syntax")
+        end)
+      elseif FAILS_TO_START[fault] and choices[version].overlaps and faults[i + 1] then
+        await(what, function() return model.begun == version end)
+      else
+        good = FAILS_TO_START[fault] and good or version
+        await(what, function()
+          return model.begun == version and model.started == good
+            and model.starts >= starts + (fault == "task" and 2 or 1)
+            and eval(a, "node.modules.app.status") == "running"
+        end)
+        assert.equal(tostring(good), assert(http.request("GET", "http://" .. address)).body)
+        assert.equal(good, a.hypha:call "app")
+        assert.equal(1, #assert(a.cytoplasm:gather("kept", "", { count = 2, timeout = "100ms" })), what)
+      end
+    end
+    model.is_done = true
+    for _, sender in ipairs(senders) do sender:join() end
+    await("all work", function()
+      for id = 1, model.sent do
+        if not model.handled[id] then return false end
+      end
+      return true
+    end)
+
+    for _, source in ipairs { EMPTY, EMPTY .. " " } do -- The first inherits the state, and does not pass it on.
+      local loads <const> = eval(a, "node.modules.app.loads")
+      deploy(source)
+      await("an empty version", function() return eval(a, "node.modules.app.loads") > loads end)
+    end
+    helper.wait_until("everything to be closed", 30, function()
+      local open <const> = { eval(a, OPEN_RESOURCES):match ".+" }
+      for _, subscription in ipairs(assert(b:inspect "subscriptions")) do
+        if not subscription.subject:find "^_" and subscription.subject ~= "log" then
+          open[#open + 1] = subscription.subject
+        end
+      end
+      for _, lock in ipairs(assert(b.nodosum:locks())) do open[#open + 1] = lock.holders[1] and lock.name or nil end
+      for _, leader in ipairs(assert(b.nodosum:leaders())) do
+        open[#open + 1] = leader.name == "app" and (leader.leader or "") ~= "" and "the leadership" or nil
+      end
+      open[#open + 1] = b.hypha:lookup "app" and "the service" or nil
+      open[#open + 1] = a.hypha:call "app" and "the function" or nil
+      open[#open + 1] = http.request("GET", "http://" .. address) and "the server" or nil
+      return not open[1], table.concat(open, ", ")
+    end)
+    assert.is_nil(model.violations[1])
+  end)
+end

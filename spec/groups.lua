@@ -6,7 +6,7 @@
 local DIRECTORY <const> = debug.getinfo(1, "S").source:match "^@(.-)[^/]*$"
 
 ---@type suite.group[]
-return {
+local groups <const> = {
   {
     name = "default", minutes = 18, about = "What scripts/test runs without arguments, after scripts/setup",
     covers = "",
@@ -90,6 +90,11 @@ return {
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
       c/route c/store_requests fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua
       spec/unit/policy_sizes_spec.lua spec/unit/workflow_history_spec.lua]],
+  },
+  {
+    name = "hosts", minutes = 2, about = "Hosts with ThreadSanitizer or their own libraries, and random deployments",
+    covers = "runtime/node/ runtime/platform/ runtime/bridge/ runtime/test/hosts/ lua/mycorrizal/modules/",
+    tests = "c/host_tsan c/host_conflicts spec/modules/script_model_spec.lua",
   },
   {
     name = "core-only", minutes = 8, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",
@@ -338,57 +343,6 @@ return {
     commands = { { "scripts/interop kubernetes", tap = true } },
   },
   {
-    name = "install", minutes = 10, about = "Every installation method, in a disposable copy of the system",
-    covers = "CMakeLists.txt cmake/ docs/install.md scripts/install-test",
-    tests = "install spec/deploy/static_spec.lua",
-  },
-  {
-    name = "deploy", minutes = 10, about = "The archive on Debian 12 and 13, and the container image",
-    covers = "scripts/archive scripts/deploy/ spec/deploy/",
-    tests = "spec/deploy/archive_spec.lua",
-    commands = { { "scripts/interop deploy", tap = true, root = true } },
-  },
-  {
-    name = "clang", minutes = 9, about = "The build with clang, and the demo without GNU tools",
-    covers = "scripts/ports scripts/demo scripts/lib.sh runtime/platform/",
-    setup = "scripts/setup --ports",
-    commands = {
-      { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
-      { "scripts/ports --short clang", tap = true },
-    },
-  },
-  {
-    name = "generic", minutes = 10, about = "The build with the generic POSIX code that macOS uses",
-    covers = "scripts/ports runtime/platform/",
-    setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short generic", tap = true } },
-  },
-  -- This group spends most of its time on one cross build, so splitting it would not shorten it.
-  {
-    name = "windows", minutes = 24, about = "The Windows build, and a sample of its tests under Wine",
-    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/ lua/mycorrizal/io/",
-    setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short windows", tap = true } },
-  },
-  {
-    name = "arm64", minutes = 6, about = "The build for ARM64, and a sample of its tests under qemu-user",
-    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
-    setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short arm64", tap = true } },
-  },
-  {
-    name = "armhf", minutes = 6, about = "The build for armhf, and a sample of its tests under qemu-user",
-    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
-    setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short armhf", tap = true } },
-  },
-  {
-    name = "macos", minutes = 10, about = "Cross-compiles and links the build for macOS on ARM64",
-    covers = "scripts/ports.d/macos cmake/ runtime/platform/",
-    setup = "scripts/setup --ports",
-    commands = { { "scripts/ports --short macos-arm64", tap = true } },
-  },
-  {
     name = "tools", minutes = 8, about = "A short form of the mutation tests and of the release procedure",
     covers = "scripts/mutants scripts/released spec/released/",
     commands = {
@@ -396,5 +350,9 @@ return {
       { "scripts/released --trial" },
     },
   },
-  table.unpack(dofile(DIRECTORY .. "benchmark_groups.lua")),
 }
+
+for _, file in ipairs { "platform_groups.lua", "benchmark_groups.lua" } do
+  for _, group in ipairs(dofile(DIRECTORY .. file)) do groups[#groups + 1] = group end
+end
+return groups

@@ -1,0 +1,56 @@
+-- The long groups that install the product, or build it for other systems. groups.lua includes them in its list.
+
+---@type suite.group[]
+return {
+  {
+    name = "install", minutes = 10, about = "Every installation method, in a disposable copy of the system",
+    covers = "CMakeLists.txt cmake/ docs/install.md scripts/install-test",
+    tests = "install spec/deploy/static_spec.lua",
+  },
+  {
+    name = "deploy", minutes = 10, about = "The archive on Debian 12 and 13, and the container image",
+    covers = "scripts/archive scripts/deploy/ spec/deploy/",
+    tests = "spec/deploy/archive_spec.lua",
+    commands = { { "scripts/interop deploy", tap = true, root = true } },
+  },
+  {
+    name = "clang", minutes = 9, about = "The build with clang, and the demo without GNU tools",
+    covers = "scripts/ports scripts/demo scripts/lib.sh runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = {
+      { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
+      { "scripts/ports --short clang", tap = true },
+    },
+  },
+  {
+    name = "generic", minutes = 10, about = "The build with the generic POSIX code that macOS uses",
+    covers = "scripts/ports runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short generic", tap = true } },
+  },
+  -- This group spends most of its time on one cross build, so splitting it would not shorten it.
+  {
+    name = "windows", minutes = 24, about = "The Windows build, and a sample of its tests under Wine",
+    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/ lua/mycorrizal/io/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short windows", tap = true } },
+  },
+  {
+    name = "arm64", minutes = 6, about = "The build for ARM64, and a sample of its tests under qemu-user",
+    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short arm64", tap = true } },
+  },
+  {
+    name = "armhf", minutes = 6, about = "The build for armhf, and a sample of its tests under qemu-user",
+    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short armhf", tap = true } },
+  },
+  {
+    name = "macos", minutes = 10, about = "Cross-compiles and links the build for macOS on ARM64",
+    covers = "scripts/ports.d/macos cmake/ runtime/platform/",
+    setup = "scripts/setup --ports",
+    commands = { { "scripts/ports --short macos-arm64", tap = true } },
+  },
+}

@@ -126,6 +126,7 @@ endif()
 install(DIRECTORY runtime/include/ TYPE INCLUDE ${dev} FILES_MATCHING PATTERN "*.h")
 install(DIRECTORY runtime/bindings/go/ DESTINATION ${MYCO_GO_DIR} ${dev}
   FILES_MATCHING REGEX "\\.(go|mod|c|h)$" PATTERN "*_test.go" EXCLUDE)
+install(FILES runtime/bindings/go/examples/monolith/monolith_test.go DESTINATION ${MYCO_GO_DIR}/examples/monolith ${dev})
 foreach(export mycorrizal mycorrizal-static)
   install(EXPORT ${export} NAMESPACE mycorrizal:: DESTINATION ${MYCO_CMAKE_DIR} FILE ${export}-targets.cmake ${dev})
 endforeach()

@@ -37,7 +37,15 @@ void myco_core_replace(
 /* Frees the core immediately, and fails pending operations with ECLOSED. Unless myco_core_leave()
  * was called first, the peers see a crash. */
 void myco_core_free(struct myco_core *core);
+/* Likewise, for a core that has a journal. `on_closed` runs later, once its files are closed. */
+void myco_core_abandon(struct myco_core *core, void (*on_closed)(void *data), void *data);
 
 /* Cancels the operations and requests whose callback data is `caller`. They fail soon with
  * ECANCELED, or with EUNKNOWN if they are writes that were already sent. */
 void myco_core_cancel(struct myco_core *core, const void *caller);
+
+/* For the test kit: reports work in progress and the next deadline (common/pending_work.h). */
+struct core_pending_work;
+void myco_core_find_work(struct myco_core *core, struct core_pending_work *work);
+/* For the test kit: starts the work that is due, which timers would notice only later. */
+void myco_core_run_due_work(struct myco_core *core);

@@ -18,6 +18,14 @@ static void reset_policies(struct myco_core *core, const struct myco_state *old_
             engine->set(kind, "", myco_bytes(NULL, 0), NULL, engine->data);
 }
 
+void myco_core_abandon(struct myco_core *core, void (*on_closed)(void *data), void *data)
+{
+    core_snapshots_stop(core);
+    myco_journal_abandon(core->journal, on_closed, data);
+    core->journal = NULL;
+    myco_core_free(core);
+}
+
 void myco_core_replace(
     struct myco_core *core, struct myco_core *old, void (*on_closed)(void *data), void *data)
 {
@@ -32,9 +40,6 @@ void myco_core_replace(
     /* A handle whose operation times out now retries it on the new core. */
     core_ops_expire(old);
     core_ops_retry(old);
-    core_snapshots_stop(old);
-    myco_journal_abandon(old->journal, on_closed, data);
-    old->journal = NULL;
-    myco_core_free(old);
+    myco_core_abandon(old, on_closed, data);
     core_gates_retire_all(core);
 }

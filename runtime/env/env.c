@@ -231,6 +231,11 @@ void myco_defer_cancel(struct myco_deferred *deferred)
     if (deferred->link.next != NULL) myco_list_remove(&deferred->link);
 }
 
+bool myco_env_has_due_callbacks(struct myco_env *env)
+{
+    return next_wake_ns(env) <= myco_now_ns(env);
+}
+
 /* Runs the callbacks that are pending now. A sentinel marks their end in the list, instead of
  * moving them to another list, so that they can still be cancelled at any time. */
 static void run_deferred(struct myco_env *env)

@@ -32,6 +32,8 @@ struct myco_env_ops {
      * env/quick_clock.h. May be called from any thread. NULL if there is no reliable counter. */
     uint64_t (*read_counter)(struct myco_env *env);
     bool counter_is_tsc; /* If set, callers may inline the read with myco_read_tsc(). */
+    /* Returns the time that a test has skipped, which `wall_ms` includes. NULL outside tests. */
+    uint64_t (*skipped_ms)(struct myco_env *env);
 };
 
 /* The extra time that timeouts allow for the slowest node in a group, as measured by
@@ -72,6 +74,12 @@ static inline uint64_t myco_now_ns(struct myco_env *env)
 static inline uint64_t myco_now_ms(struct myco_env *env)
 {
     return env->ops->now_ns(env) / 1000000;
+}
+/* The monotonic clock of the application's deadlines, such as redeliveries. Unlike the clock of
+ * leases and timers, it includes the time that a test has skipped. */
+static inline uint64_t myco_elapsed_ms(struct myco_env *env)
+{
+    return myco_now_ms(env) + (env->ops->skipped_ms ? env->ops->skipped_ms(env) : 0);
 }
 uint64_t myco_random_u64(struct myco_env *env);
 uint64_t myco_random_below(struct myco_env *env, uint64_t bound); /* Returns 0 to bound - 1. */
@@ -131,6 +139,7 @@ struct myco_deferred {
 void myco_defer(
     struct myco_env *env, struct myco_deferred *deferred, void (*cb)(void *data), void *data);
 void myco_defer_cancel(struct myco_deferred *deferred); /* Also accepts a zeroed struct. */
+bool myco_env_has_due_callbacks(struct myco_env *env);  /* Deferred ones, or expired timers */
 
 /* Only implementations of the env call the following functions. */
 void myco__env_init(struct myco_env *env, const struct myco_env_ops *ops);

@@ -71,9 +71,16 @@ int myco__file_size(int fd, uint64_t *size)
 int myco__dir_open_file(struct myco_dir *dir, const char *path, int flags, int *fd)
 {
     if (!myco__dir_is_valid_path(path)) return MYCO_EINVAL;
-    int create = flags & MYCO_DISK_CREATE ? MYCO_OS_CREATE : 0;
+    int create = flags & MYCO_DISK_CREATE ? MYCO_OS_CREATE | dir->change_flags : 0;
     *fd = myco_os_tree_open_file(dir->tree, path, MYCO_OS_READ | MYCO_OS_WRITE | create);
     return error_code(*fd);
+}
+
+static int write_durably(int fd, struct myco_slice bytes)
+{
+    int result = myco__file_write(fd, 0, bytes);
+    if (result == 0) result = myco__file_sync(fd);
+    return result;
 }
 
 int myco__dir_put_file(struct myco_dir *dir, const char *path, struct myco_slice bytes, int flags)
@@ -89,12 +96,11 @@ int myco__dir_put_file(struct myco_dir *dir, const char *path, struct myco_slice
     int fd = myco_os_tree_open_file(dir->tree, temp_path,
         MYCO_OS_WRITE | MYCO_OS_CREATE | MYCO_OS_EXCLUSIVE | MYCO_OS_TEMPORARY | private);
     if (fd < 0) return error_code(fd);
-    int result = myco__file_write(fd, 0, bytes);
-    if (result == 0) result = myco__file_sync(fd);
+    int result = dir->change_flags ? myco__file_write(fd, 0, bytes) : write_durably(fd, bytes);
     myco_os_file_close(fd);
     if (result == 0)
-        result =
-            error_code(myco_os_tree_rename(dir->tree, temp_path, path, MYCO_OS_CREATE | exclusive));
+        result = error_code(myco_os_tree_rename(
+            dir->tree, temp_path, path, MYCO_OS_CREATE | exclusive | dir->change_flags));
     if (result < 0) myco_os_tree_remove(dir->tree, temp_path, MYCO_OS_TEMPORARY);
     return result;
 }
@@ -102,7 +108,7 @@ int myco__dir_put_file(struct myco_dir *dir, const char *path, struct myco_slice
 int myco__dir_rename(struct myco_dir *dir, const char *from, const char *to)
 {
     if (!myco__dir_is_valid_path(from) || !myco__dir_is_valid_path(to)) return MYCO_EINVAL;
-    return error_code(myco_os_tree_rename(dir->tree, from, to, 0));
+    return error_code(myco_os_tree_rename(dir->tree, from, to, dir->change_flags));
 }
 
 static int read_range(int fd, uint64_t offset, uint64_t size_max, struct myco_buf *bytes)
@@ -130,7 +136,7 @@ int myco__dir_read_file(struct myco_dir *dir, const char *path, uint64_t offset,
 int myco__dir_remove(struct myco_dir *dir, const char *path)
 {
     if (!myco__dir_is_valid_path(path)) return MYCO_EINVAL;
-    int result = error_code(myco_os_tree_remove(dir->tree, path, 0));
+    int result = error_code(myco_os_tree_remove(dir->tree, path, dir->change_flags));
     return result == MYCO_ENOTFOUND ? 0 : result;
 }
 

@@ -12,6 +12,7 @@ struct myco_dir {
     struct myco_os_tree *tree;
     uint64_t temp_prefix;   /* random; makes temporary file names unique across processes */
     uint64_t temp_sequence; /* atomic; makes those file names unique in this process */
+    int change_flags;       /* MYCO_OS_TEMPORARY if nothing is synced, or else 0 */
 };
 
 /* Opens `root`, creating it if necessary, and removes temporary files that are over an hour old. */

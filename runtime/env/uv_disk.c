@@ -95,12 +95,18 @@ static bool is_root_replaced(const struct uv_disk *disk)
            !myco_os_is_same_file(at_path.id, opened.id);
 }
 
+static bool is_unavailable(const struct uv_disk *disk)
+{
+    if (disk->is_offline && __atomic_load_n(disk->is_offline, __ATOMIC_ACQUIRE)) return true;
+    return is_root_replaced(disk);
+}
+
 static void on_dir_job_work(struct myco_pool_job *work)
 {
     struct dir_job *job = MYCO_CONTAINER(work, struct dir_job, work);
     uint64_t allowed_ns = job->bytes.size * MYCO_DISK_NS_PER_BYTE_MAX;
     myco_stall_meter_begin(job->disk->stall_meter, allowed_ns);
-    if (job->status == 0 && is_root_replaced(job->disk)) job->status = MYCO_EUNAVAILABLE;
+    if (job->status == 0 && is_unavailable(job->disk)) job->status = MYCO_EUNAVAILABLE;
     if (job->status == 0) job->run(job);
     myco_stall_meter_end(job->disk->stall_meter, allowed_ns);
     myco__uv_job_finished(job->disk, NULL);
@@ -304,6 +310,13 @@ void myco_uv_disk_fail_if_root_replaced(struct myco_disk *base)
     char path[MYCO_OS_PATH_MAX];
     disk->expected_root_path =
         myco_strdup(myco_os_absolute_path(disk->root_dir, path) == 0 ? path : disk->root_dir);
+}
+
+void myco_uv_disk_use_for_test(struct myco_disk *base, const bool *is_offline)
+{
+    struct uv_disk *disk = as_uv_disk(base);
+    disk->dir.change_flags = MYCO_OS_TEMPORARY;
+    disk->is_offline = is_offline;
 }
 
 int myco_uv_disk_lock(struct myco_disk *base, struct myco_err *err)

@@ -22,6 +22,10 @@ int myco_uv_disk_lock(struct myco_disk *disk, struct myco_err *err);
  * different directory. Call it before the first asynchronous call. */
 void myco_uv_disk_fail_if_root_replaced(struct myco_disk *disk);
 
+/* Disables all syncs. Asynchronous calls on whole files fail with EUNAVAILABLE while the atomic
+ * `*is_offline` (may be NULL) is set. Call it before the first asynchronous call. */
+void myco_uv_disk_use_for_test(struct myco_disk *disk, const bool *is_offline);
+
 /* Closes the disk, whose files must already be closed. No new calls are allowed. After in-flight
  * calls have completed, the disk is freed and `on_closed` (may be NULL) runs on the event loop. */
 void myco_uv_disk_close(struct myco_disk *disk, void (*on_closed)(void *data), void *data);

@@ -17,6 +17,7 @@ struct uv_disk {
     struct myco_open_files files;
     char *root_dir;
     char *expected_root_path; /* The absolute path that must still refer to the root, or NULL. */
+    const bool *is_offline;   /* Atomic. NULL outside tests. */
     struct myco_stall_meter *stall_meter;
     bool is_closing;
     void (*on_closed)(void *data);

@@ -59,7 +59,7 @@ static int timed_sync(struct uv_file *file)
     struct uv_disk *disk = as_uv_disk(file->file.disk);
     uint64_t start_ns = uv_hrtime();
     myco_stall_meter_begin(disk->stall_meter, 0);
-    int status = myco__file_sync(file->fd);
+    int status = disk->dir.change_flags ? 0 : myco__file_sync(file->fd);
     myco_stall_meter_end(disk->stall_meter, 0);
     uint64_t elapsed_ns = uv_hrtime() - start_ns;
     if (status < 0) file->sync_error = status;

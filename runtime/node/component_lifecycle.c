@@ -17,6 +17,7 @@
 #include "node/secret_files.h"
 #include "node/seed_addresses.h"
 #include "node/store_key_file.h"
+#include "node/testing/hooks.h"
 #include "platform/memory.h"
 #include "platform/path.h"
 #include "platform/port.h"
@@ -72,6 +73,7 @@ int node_open_store(struct myco *node, struct node_store *store, struct myco_err
     bool is_encrypted = node->store_key && *node->store_key;
     int rc = is_encrypted ? node_store_keys_read(node->store_key, &node->log, &keys, err) : 0;
     if (rc == 0) rc = node_store_open(store, node->loop, myco_uv_env(node->env), node->store, err);
+    if (rc == 0) node_test_wrap_store(node, store);
     if (rc == 0 && is_encrypted) store->object = myco_object_encrypted_new(store->object, &keys);
     if (rc == 0)
         store->config_hash = node_store_config_hash(node->store, is_encrypted ? &keys : NULL);
@@ -263,14 +265,16 @@ static int open_core(struct myco *node, struct port_reservation *port, struct my
         .tls_dir = node->tls,
         .log = &node->log,
         .metrics = &node->metrics,
-        .call_pool = node->call_pool};
+        .call_pool = node->test ? NULL : node->call_pool};
     if (!node->advertised.port) node->advertised.port = bound_address->port;
     net_options.advertised_addr = node->advertised;
     struct myco_transport_events events = myco_core_transport_events(node->core);
+    node_test_wrap_events(node, &events);
     node_security_fill_net_options(node, &net_options);
     release_tcp_port(port);
     rc = myco_net_open(&net_options, &events, &node->net, NULL, err);
     if (rc) return myco_err_wrap(err, rc, "listen %s (TCP)", node->listen);
+    node_test_wrap_transport(node);
     myco_addr_text(bound_address, node->listen_text);
     return myco_core_start(node->core, myco_net_transport(node->net), &node->advertised, err);
 }
@@ -370,6 +374,7 @@ int node_components_open(struct myco *node, struct myco_err *err)
     if (rc == 0) rc = check_memory_limit(node, err);
     if (rc == 0) rc = open_policies(node, err);
     if (rc == 0) rc = open_sockets(node, &port, err);
+    if (rc == 0) node_test_wrap_env(node, &port.bound);
     if (rc == 0) rc = node_open_store(node, &node->backup_store, err);
     if (rc == 0) rc = open_core(node, &port, err);
     if (rc == 0) rc = node_known_members_read(node, known, &known_count, err);
@@ -404,7 +409,9 @@ void node_components_stop(struct myco *node)
 {
     if (node->is_stopping) return;
     node->is_stopping = true;
-    if (node->bridge)
+    if (node_test_is_crashed(node))
+        on_writers_flushed(NULL, node);
+    else if (node->bridge)
         myco_bridge_stop(node->bridge, on_bridge_stopped, node);
     else
         on_bridge_stopped(node);
@@ -471,16 +478,33 @@ static void on_core_left(void *data)
     myco_timer_start(&node->free_core_timer, 0, 0);
 }
 
+/* The network closes in the background, because a test node's thread waits for all its handles. */
+static void crash_core(struct myco *node)
+{
+    node_join_stop(node);
+    if (!node->core->journal) {
+        free_core(node);
+        return;
+    }
+    myco_core_abandon(node->core, close_store, node);
+    node_failures_stop(&node->failures);
+    node->core = NULL;
+    myco_net_close(node->net, NULL, NULL);
+}
+
 static void leave_cluster(void *data)
 {
     struct myco *node = data;
     node->bridge = NULL;
     node_workers_stop(node);
-    if (node->core) node_known_members_save(node);
-    if (node->core)
-        myco_core_leave(node->core, LEAVE_TIMEOUT_MS, on_core_left, node);
-    else
+    if (!node->core) {
         free_core(node);
+    } else if (node_test_is_crashed(node)) {
+        crash_core(node);
+    } else {
+        node_known_members_save(node);
+        myco_core_leave(node->core, LEAVE_TIMEOUT_MS, on_core_left, node);
+    }
 }
 
 void node_components_close(struct myco *node)

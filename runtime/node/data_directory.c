@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "node/node.h"
+#include "node/testing/hooks.h"
 #include "platform/file.h"
 #include "platform/path.h"
 
@@ -26,10 +27,26 @@ char *node_path_with_suffix(const char *directory, const char *suffix)
     return path;
 }
 
+static int remove_entry(const char *name, void *parent)
+{
+    char path[MYCO_OS_PATH_MAX];
+    if (snprintf(path, sizeof path, "%s/%s", (const char *)parent, name) < MYCO_OS_PATH_MAX)
+        node_remove_tree(path);
+    return 0;
+}
+
+void node_remove_tree(char *path)
+{
+    if (myco_os_remove(path) == 0) return;
+    myco_os_list(path, remove_entry, path);
+    myco_os_remove(path);
+}
+
 int node_data_open_disk(struct myco *node, struct myco_err *err)
 {
     const char *directory = node_data_dir(node);
     int rc = node->disk ? 0 : myco_uv_disk_open(node->loop, directory, &node->disk, err);
+    if (rc == 0) node_test_wrap_disk(node, node->disk);
     if (rc == 0) rc = myco_uv_disk_lock(node->disk, err);
     if (rc == 0)
         rc = myco_identity_load(

@@ -32,3 +32,5 @@ char *node_path_with_suffix(const char *directory, const char *suffix); /* The c
 int node_data_open_disk(struct myco *node, struct myco_err *err);
 /* Completes the renames of an earlier rejoin. Call it before the directory is opened. */
 void node_data_finish_renaming(struct myco *node);
+/* Deletes a file, or a directory with its contents, as far as possible. */
+void node_remove_tree(char *path);

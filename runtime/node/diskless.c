@@ -9,6 +9,7 @@
 #include "core/member/gossip_key_rotation.h"
 #include "node/call.h"
 #include "node/data_directory.h"
+#include "node/testing/hooks.h"
 #include "platform/file.h"
 
 #define STORE_LEASE_MS_DEFAULT 10000
@@ -33,24 +34,11 @@ int node_diskless_check_options(struct myco *node, struct myco_err *err)
     return 0;
 }
 
-/* Deletes a file, or a directory with its contents. What remains is deleted at the next start. */
-static int remove_tree(const char *name, void *parent)
-{
-    char path[MYCO_OS_PATH_MAX];
-    if (snprintf(path, sizeof path, "%s/%s", (const char *)parent, name) >= MYCO_OS_PATH_MAX ||
-        myco_os_remove(path) == 0)
-        return 0;
-    myco_os_list(path, remove_tree, path);
-    myco_os_remove(path);
-    return 0;
-}
-
 static void on_disk_closed(void *data)
 {
     struct node_scratch *scratch = data;
     struct myco *node = scratch->node;
-    myco_os_list(scratch->directory, remove_tree, scratch->directory);
-    myco_os_remove(scratch->directory);
+    node_remove_tree(scratch->directory); /* What remains is deleted at the next start. */
     myco_free(scratch->directory);
     myco_free(scratch);
     if (--node->diskless.scratch_count == 0 && node->diskless.on_closed)
@@ -93,6 +81,7 @@ static int open_new_core(struct myco *node, const struct myco_keys *keys, struct
     node->diskless.scratch_count++;
     scratch->directory = node_path_with_suffix(node->absolute_data_dir, suffix);
     int rc = myco_uv_disk_open(node->loop, scratch->directory, &scratch->disk, err);
+    if (rc == 0) node_test_wrap_disk(node, scratch->disk);
     if (rc == 0)
         rc = myco_identity_load(
             scratch->disk, myco_uv_env(node->env), node->cluster, &identity, err);
@@ -128,6 +117,7 @@ static void replace_core(void *data)
     node->ready = false;
     myco_mutex_unlock(&node->mutex);
     struct myco_transport_events events = myco_core_transport_events(node->core);
+    node_test_wrap_events(node, &events);
     myco_net_change_identity(node->net, node->identity.id, &events);
     int rc = myco_core_start(node->core, myco_net_transport(node->net), &node->advertised, &err);
     myco_core_set_admin_addr(node->core, core_admin_address(old));
@@ -148,7 +138,9 @@ void node_on_core_obsolete(const struct myco_store_silence *silence, void *data)
 int node_diskless_open(struct myco *node, const struct myco_keys *keys, struct myco_err *err)
 {
     struct node_scratch *none;
-    remove_tree("scratch", node->absolute_data_dir);
+    char *scratch = node_path_with_suffix(node->absolute_data_dir, "/scratch");
+    node_remove_tree(scratch);
+    myco_free(scratch);
     myco_timer_init(&node->diskless.replace_timer, myco_uv_env(node->env), replace_core, node);
     return open_new_core(node, keys, &none, err);
 }

@@ -1,6 +1,6 @@
 # A node on libuv: startup and shutdown, the event-loop thread, and the public functions (api/).
 file(GLOB node_sources RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/node CONFIGURE_DEPENDS
-  node/*.c node/api/*.c)
+  node/*.c node/api/*.c node/testing/*.c)
 myco_layer(node SOURCES ${node_sources}
   NEEDS net core bridge
   LIBS PkgConfig::MYCO_UV PkgConfig::MYCO_MSGPACK Threads::Threads)

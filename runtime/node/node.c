@@ -14,6 +14,7 @@
 #include "node/password_hashing.h"
 #include "node/seed_addresses.h"
 #include "node/shutdown_watchdog.h"
+#include "node/testing/hooks.h"
 #include "node/token_enrolment.h"
 #include "platform/descriptors.h"
 #include "platform/sigpipe.h"
@@ -73,6 +74,7 @@ void myco_unref(struct myco *node)
     myco_mutex_destroy(&node->mutex);
     node_publish_queue_free(&node->publish_queue);
     myco_cond_destroy(&node->state_changed);
+    node_test_release(node);
     myco_free(node);
 }
 
@@ -273,7 +275,7 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
 }
 
 static int open_node(struct myco **node_out, const struct myco_options *options, bool is_standalone,
-    struct myco_err *err)
+    struct node_test *test, struct myco_err *err)
 {
     MYCO_DEFER_CANCEL();
     struct myco_err local_err = {0};
@@ -281,6 +283,7 @@ static int open_node(struct myco **node_out, const struct myco_options *options,
     if (!node) return myco_err_code(err ? err : &local_err);
     node->has_own_thread = true;
     node->is_standalone = is_standalone;
+    node_test_attach(node, test);
     node->loop = &node->own_loop;
     myco_thread thread;
     int rc = myco_thread_start(&thread, run_thread, node);
@@ -305,13 +308,19 @@ static int open_node(struct myco **node_out, const struct myco_options *options,
 
 int myco_open(struct myco **node_out, const struct myco_options *options, struct myco_err *err)
 {
-    return open_node(node_out, options, false, err);
+    return open_node(node_out, options, false, NULL, err);
 }
 
 int node_open_standalone(
     struct myco **node_out, const struct myco_options *options, struct myco_err *err)
 {
-    return open_node(node_out, options, true, err);
+    return open_node(node_out, options, true, NULL, err);
+}
+
+int node_open_for_test(struct myco **node_out, const struct myco_options *options,
+    struct node_test *test, struct myco_err *err)
+{
+    return open_node(node_out, options, false, test, err);
 }
 
 static void run_close(struct myco *node, struct node_post *post, bool closed)
@@ -322,6 +331,10 @@ static void run_close(struct myco *node, struct node_post *post, bool closed)
 
 static void stop_and_join(struct myco *node, void (*on_hung)(void))
 {
+    if (node_test_mark_closed(node)) {
+        myco_ref(node); /* Replaces the opener's reference, which the first close has dropped. */
+        return;
+    }
     MYCO_DEFER_CANCEL();
     myco_thread thread = node->thread;
     struct node_watchdog watchdog;

@@ -103,8 +103,9 @@ struct myco {
     uv_loop_t own_loop, *loop;
     myco_thread thread;
     bool has_own_thread;
-    bool has_thread_ended; /* Atomic; a new thread may have the ID `thread` */
-    bool is_standalone;    /* The process runs nothing but this node */
+    bool has_thread_ended;  /* Atomic; a new thread may have the ID `thread` */
+    bool is_standalone;     /* The process runs nothing but this node */
+    struct node_test *test; /* NULL unless a test cluster opened it: see testing/hooks.h */
 
     struct myco_uv_env *env;
     struct myco_disk *disk;
@@ -179,6 +180,8 @@ static inline uint32_t node_value_size_max(const struct myco *node)
 /* Like myco_open(), for a process that runs only this node, which should restart and may vote. */
 int node_open_standalone(
     struct myco **node, const struct myco_options *options, struct myco_err *err);
+int node_open_for_test(struct myco **node, const struct myco_options *options,
+    struct node_test *test, struct myco_err *err);
 /* Opens the node's components (component_lifecycle.c). They must be closed even if this fails. */
 int node_components_open(struct myco *node, struct myco_err *err);
 int node_open_store(struct myco *node, struct node_store *store, struct myco_err *err);

@@ -569,6 +569,11 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
     MYCO_OFFSETS_EACH (offset, &overdue, 1, UINT64_MAX) expire_slot(group, slot_at(group, offset));
     myco_offsets_free(&overdue);
     MYCO_CHECK_INVARIANTS(myco_group_check_invariants(group));
+    return myco_group_next_due_ms(group);
+}
+
+uint64_t myco_group_next_due_ms(const struct myco_group *group)
+{
     return group->timers.count ? myco_heap_first(&group->timers)->key : UINT64_MAX;
 }
 

@@ -139,6 +139,8 @@ void myco_group_requeue(struct myco_group *group, uint64_t member, uint64_t offs
 void myco_group_leave(struct myco_group *group, uint64_t member, bool died, uint64_t now_ms);
 /* Handles expired timeouts and backoffs. Returns when to call it again, or UINT64_MAX. */
 uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms);
+uint64_t myco_group_next_due_ms(
+    const struct myco_group *group); /* The same time, without effects */
 /* Reports that the messages up to `floor` were removed. Returns how many were unacknowledged. */
 uint64_t myco_group_on_messages_trimmed(struct myco_group *group, uint64_t floor);
 

@@ -69,6 +69,13 @@ function Node:is_ready()
   return core.is_open(self.handle) and core.ready(self.handle)
 end
 
+--- Returns the node's current time, in seconds since 1970, with a fraction. Unlike `os.time()`, it follows
+--- `testing.advance()`.
+---@return number
+function Node:now()
+  return core.time_ms(self.handle) / 1000
+end
+
 --- Waits until the node is ready. If the node has stopped for good, the call fails with the cause.
 ---@param timeout number|string? Maximum time to wait. (default: 30 s)
 ---@return true?

@@ -16,7 +16,7 @@ local M <const> = {}
 --- the Unix socket in the data directory.
 ---@field join string|table? Where to find the cluster: "HOST:PORT", { dns = "shop.internal" }, or a list of these.
 ---@field data string? Directory in which this node stores its data. (default: "NAME.myco")
----@field store string? Object store for backups, such as "file:DIR".
+---@field store string|true? Object store for backups, such as "file:DIR". In a test node, true selects a temporary one.
 ---@field labels table<string,string>|string? Labels that describe this node to policies, such as { zone = "a" }.
 ---@field tls string? Directory that contains ca.pem, node.pem and node.key.
 ---@field tls_mode "require"|"prefer"|"accept"? Whether peers must use TLS. The modes "prefer" and "accept" also admit

@@ -66,13 +66,16 @@ end
 
 --- Returns the start position for the C API, from one of these options: `from` ("start", "end" or an offset), `since`
 --- (a duration before now) or `at` (a Unix time).
+---@param node myco.node
 ---@param options table
 ---@return string from
 ---@return integer at
-function M.parse_start_position(options)
+function M.parse_start_position(node, options)
   local from = options.from
   if options.at then return "time", text.unix_time_ms(options.at) end
-  if options.since then return "time", os.time() * 1000 - math.tointeger(text.duration_ms(options.since)) end
+  if options.since then
+    return "time", math.floor(node:now()) * 1000 - math.tointeger(text.duration_ms(options.since))
+  end
   if math.type(from) == "integer" then return "offset", from end
   return from or "start", 0
 end
@@ -180,9 +183,9 @@ function Consumer:is_busy() return self.working > 0 end
 local DURATIONS <const> = { ack = "ack_ms", backoff = "backoff_ms", backoff_max = "backoff_ms_max", idle = "idle_ms" }
 local PASS_THROUGH_OPTIONS <const> = { "latest_at", "owner", "dead_letters", "order", "in_flight", "pending" }
 
-local function group_options(options)
+local function group_options(node, options)
   local group_config = { attempts = options.retries and options.retries + 1 }
-  group_config.from, group_config.at = M.parse_start_position(options)
+  group_config.from, group_config.at = M.parse_start_position(node, options)
   for name, field in pairs(DURATIONS) do
     group_config[field] = options[name] and math.tointeger(text.duration_ms(options[name]))
   end
@@ -213,8 +216,8 @@ function M.open(stream, name, options, handler)
   local handle
   local is_ready, message, code = task.await(function(callback)
     local consume_error, consume_code
-    handle, consume_error, consume_code = core.consume(stream.node.handle, stream.handle, name, group_options(options),
-      handler and function(msg)
+    handle, consume_error, consume_code = core.consume(stream.node.handle, stream.handle, name,
+      group_options(stream.node, options), handler and function(msg)
         msg.consumer, msg.received_ms = consumer, loop.now_ms()
         consumer.last = consumer.last + 1
         consumer.queue[consumer.last] = M.to_delivery(msg)

@@ -180,7 +180,7 @@ end
 function Stream:read(options)
   options = options or {}
   check_read(options)
-  local from, at = consumers.parse_start_position(options)
+  local from, at = consumers.parse_start_position(self.node, options)
   local page, message, code = task.await(core.stream_read, self.handle, options.partition or 0, from, at,
     options.count or 0, text.optional_ms(options, "wait"))
   if not page then return nil, message, code end

@@ -1,7 +1,6 @@
 -- Converts the positions that users type, and the cursors that they get, to offsets in a stream's partitions.
 -- A cursor lists one offset per partition: "12,7" is the point just before offset 12 of the first, and 7 of the second.
 
-local loop <const> = require "mycorrizal.io.loop"
 local partitions <const> = require "mycorrizal.stream.partitions"
 local text <const> = require "mycorrizal.text"
 
@@ -41,7 +40,7 @@ function M.resolve(stream, infos, position)
     for i, info in ipairs(infos) do offsets[i] = offset or position == "end" and info.last + 1 or info.first end
     return offsets
   end
-  local time_ms <const>, time_error <const> = text.parse_time(position, loop.wall_ms())
+  local time_ms <const>, time_error <const> = text.parse_time(position, stream.node:now() * 1000)
   if not time_ms then return nil, "the position must be start, end, an offset or a time: " .. time_error, "EINVAL" end
   for i, info in ipairs(infos) do
     local page <const>, message <const>, code <const> =

@@ -1,6 +1,8 @@
 -- Temporary nodes, clusters and workflows for busted specs. Requiring this module at the top of a spec file runs each
 -- of its tests and hooks in a task, and makes an error in a handler fail the test. See docs/testing.md.
 
+local clusters <const> = require "mycorrizal.testing.cluster"
+local core <const> = require "mycorrizal.core"
 local manifests <const> = require "mycorrizal.modules.manifests"
 local myco <const> = require "mycorrizal"
 local script_errors <const> = require "mycorrizal.testing.script_errors"
@@ -52,22 +54,39 @@ function M.eventually(condition, timeout)
     :format(text.duration_ms(timeout or "10s") / 1000, last_result), 2)
 end
 
--- Opens a node on its own thread, so that a test that blocks (in os.execute(), say) does not make it lose its lease.
-local function open_node(scope, options, overrides)
-  options.thread = true
-  for name, value in pairs(overrides or {}) do options[name] = value end
-  options.data = options.data or new_directory(scope) .. "/data"
-  local node <const>, message <const> = myco.open(options)
-  if not node then error(("cannot open the node %s: %s"):format(options.name, message), 3) end
+-- A node gets its own thread, so that a test that blocks (in os.execute(), say) does not make it lose its lease.
+local function node_options(defaults, overrides)
+  defaults.thread, defaults.cluster = true, "default"
+  for name, value in pairs(overrides or {}) do defaults[name] = value end
+  return defaults
+end
+
+local function adopt_node(scope, name, node, message)
+  if not node then error(("cannot open the node %s: %s"):format(name, message), 0) end
   table.insert(scope.nodes, node)
   script_errors.follow(node)
   return node
 end
 
-local function await_ready(node)
-  local is_ready <const>, message <const> = node:ready()
-  if not is_ready then error(("cannot start the node %s: %s"):format(node.name, message), 3) end
-  script_errors.await_start(node)
+local function open_nodes(scope, options)
+  local nodes, addresses, has_threads = {}, {}, true
+  for _, given in ipairs(options) do has_threads = has_threads and given.thread end
+  local cluster <const> = has_threads and clusters.new(scope, options)
+  for i, given in ipairs(options) do
+    if cluster then
+      nodes[i] = adopt_node(scope, given.name, cluster:start(i))
+    else
+      given.data, given.join = given.data or new_directory(scope) .. "/data", given.join or i > 1 and addresses or nil
+      nodes[i] = adopt_node(scope, given.name, myco.open(given))
+      addresses[i] = nodes[i].listen
+    end
+  end
+  for _, node in ipairs(nodes) do
+    local is_ready <const>, message <const> = node:ready()
+    if not is_ready then error(("cannot start the node %s: %s"):format(node.name, message), 3) end
+    script_errors.await_start(node)
+  end
+  return nodes
 end
 
 --- Opens a node with a temporary data directory, and waits until it is ready. The node is closed automatically after
@@ -75,9 +94,7 @@ end
 ---@param options myco.options? Options for `myco.open()`. (default: the name "test", and `thread = true`)
 ---@return myco.node
 function M.node(options)
-  local node <const> = open_node(testing_scope.require_active "node", { name = "test" }, options)
-  await_ready(node)
-  return node
+  return open_nodes(testing_scope.require_active "node", { node_options({ name = "test" }, options) })[1]
 end
 
 --- Opens a cluster of nodes named n1, n2 and so on, and waits until all are ready. The nodes are closed automatically
@@ -91,14 +108,71 @@ function M.cluster(count, options)
   if math.type(count) ~= "integer" or count < 1 then
     error(("cannot open a cluster of %s nodes: the count must be a positive integer"):format(tostring(count)), 2)
   end
-  local nodes <const>, addresses <const> = {}, {}
+  local all_options <const> = {}
   for i = 1, count do
-    local default_options <const> = { name = "n" .. i, expect = count, join = i > 1 and addresses or nil }
-    nodes[i] = open_node(scope, default_options, type(options) == "function" and options(i) or options)
-    addresses[i] = nodes[i].listen
+    local given <const> = type(options) == "function" and options(i) or options
+    all_options[i] = node_options({ name = "n" .. i, expect = count }, given)
   end
-  for _, node in ipairs(nodes) do await_ready(node) end
-  return nodes
+  return (open_nodes(scope, all_options))
+end
+
+local function check(operation, ok, message)
+  if not ok then error(("testing.%s: %s"):format(operation, message), 3) end
+end
+
+--- Waits until a node's cluster is at rest: all nodes are ready, failovers are complete, all work that is due has been
+--- done, and the handlers of workers, consumers, subscriptions and watches have finished. Nodes without a quorum are
+--- ignored. After 20 s, raises an error that names the unfinished work.
+---@param node myco.node Any node of the cluster, even a crashed one.
+function M.settle(node)
+  check("settle", clusters.of(node, "settle"):advance(0))
+end
+
+--- Advances the clock of a node's cluster. It stops at each deadline on the way, such as a TTL, a retry or a schedule,
+--- and waits there as `testing.settle()` does. Leases, `task.sleep()` and `os.time()` stay on real time.
+---@param node myco.node Any node of the cluster, even a crashed one.
+---@param duration number|string How far to advance, in seconds or as a string such as "24h".
+function M.advance(node, duration)
+  check("advance", clusters.of(node, "advance"):advance(math.ceil(text.duration_ms(duration))))
+end
+
+--- Stops a node as if its process were killed: it flushes nothing, and hands nothing over. The other nodes take over
+--- when its lease has expired, which `testing.settle()` waits for.
+---@param node myco.node The node to crash.
+function M.crash(node)
+  local cluster <const>, index <const> = clusters.of(node, "crash")
+  check("crash", cluster:crash(index))
+end
+
+--- Starts a crashed or closed node again, with its data and options. The call does not wait until the node is ready.
+---@param node myco.node The node that has stopped.
+---@return myco.node restarted the new node, which has none of the old one's subscriptions and workers
+function M.restart(node)
+  local cluster <const>, index <const> = clusters.of(node, "restart")
+  return adopt_node(cluster.scope, node.name, cluster:start(index))
+end
+
+--- Cuts the links between a node and others, in both directions. Nodes relay messages around a single cut link.
+---@param node myco.node One end of the links.
+---@param ... myco.node The other ends. (default: all other nodes of the cluster)
+function M.cut(node, ...)
+  local cluster <const>, index <const> = clusters.of(node, "cut")
+  check("cut", cluster:set_links(index, { ... }, false))
+end
+
+--- Restores links that `testing.cut()` has cut.
+---@param node myco.node One end of the links.
+---@param ... myco.node The other ends. (default: all other nodes of the cluster)
+function M.heal(node, ...)
+  local cluster <const>, index <const> = clusters.of(node, "heal")
+  check("heal", cluster:set_links(index, { ... }, true))
+end
+
+--- Takes a cluster's temporary object store away, or gives it back. Open the nodes with the option `store = true`.
+---@param node myco.node Any node of the cluster.
+---@param is_available boolean If false, all requests to the store fail.
+function M.set_store_available(node, is_available)
+  check("set_store_available", core.test_set_store(clusters.of(node, "set_store_available").handle, is_available))
 end
 
 --- The options of `testing.workflow()`.

@@ -19,6 +19,7 @@ end
 ---@field workflows myco.workflow.run[]
 ---@field resources myco.owner Owns subscriptions, workers, locks and tasks.
 ---@field nodes myco.node[]
+---@field clusters myco.testing.cluster[]
 ---@field directories string[]
 ---@field expected { text: string, seen: boolean?, wake: fun()? }[] Errors that do not fail a test.
 ---@field awaited string? The expected error that the test is waiting for.
@@ -30,7 +31,7 @@ local DEFAULT_TIMEOUT <const> = "60s"
 
 local function new_scope()
   local resources <const> = session_resources.new_owner "test"
-  return { workflows = {}, resources = resources, nodes = {}, directories = {}, expected = {} }
+  return { workflows = {}, resources = resources, nodes = {}, clusters = {}, directories = {}, expected = {} }
 end
 
 local scope_stack <const> = { new_scope() } -- The innermost scope is last.
@@ -135,10 +136,12 @@ local function release_resources(scope)
   session_resources.close_owned_by(scope.resources, function(object, raised_error)
     task.on_error(("cannot close %s: %s"):format(tostring(object), tostring(raised_error)))
   end, 0)
+  for _, cluster in ipairs(scope.clusters) do cluster:stop() end
   -- Ignore errors of close(). It can fail because no node remains to take over the data, which is removed anyway.
   local close_tasks <const> = {}
   for i, node in ipairs(scope.nodes) do close_tasks[i] = task.spawn(node.close, node) end
   for _, close_task in ipairs(close_tasks) do close_task:join() end
+  for _, cluster in ipairs(scope.clusters) do cluster:close() end
   for _, directory in ipairs(scope.directories) do temporary_directory.remove(directory) end
 end
 

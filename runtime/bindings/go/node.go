@@ -75,6 +75,7 @@ type Node struct {
 	closeOnce  func() error
 	processors int32        // GOMAXPROCS when the node was opened.
 	remoteGets atomic.Int32 // In flight.
+	handlers   atomic.Int32 // Running bodies of loops over Subscription.All, for a TestCluster.
 	writers    sync.Map     // The keys are the open Writers.
 
 	loopMu sync.Mutex   // See onLoop.
@@ -85,6 +86,12 @@ type Node struct {
 // Open starts a node. It returns when the node has loaded its data directory and is listening.
 // Call [Node.WaitReady] to wait until it has joined its cluster.
 func Open(o Options) (*Node, error) {
+	return open(o, func(a *arguments, options *C.struct_myco_options, node **C.struct_myco) C.int {
+		return C.myco_open(node, options, a.err())
+	})
+}
+
+func open(o Options, start func(*arguments, *C.struct_myco_options, **C.struct_myco) C.int) (*Node, error) {
 	events, err := newDispatcher()
 	if err != nil {
 		return nil, fmt.Errorf("mycorrizal: cannot open the node: %w", err)
@@ -98,7 +105,7 @@ func Open(o Options) (*Node, error) {
 		options.log, options.log_data = C.myco_log_cb(C.mygo_on_log), a.data
 		options.log_level = C.int(n.log.minLevel)
 		options.long_subjects = 1
-		return C.myco_open(&node, &options, a.err())
+		return start(a, &options, &node)
 	})
 	if err != nil {
 		events.close()
@@ -160,6 +167,16 @@ func (n *Node) Name() string { return n.name }
 
 // Addr returns the address on which the node listens for peers, with the actual port.
 func (n *Node) Addr() string { return n.addr }
+
+// Now returns the current time. Unlike [time.Now], it follows [TestCluster.Advance] while the node is open.
+func (n *Node) Now() time.Time {
+	now := time.Now()
+	_ = n.enter(nil, func(*arguments) C.int { // This fails only if the node is closed.
+		now = time.UnixMilli(int64(C.myco_time_ms(n.c)))
+		return 0
+	})
+	return now
+}
 
 // WaitReady waits until the node has joined its cluster and all replicas are in sync. It waits for
 // as long as the context allows.

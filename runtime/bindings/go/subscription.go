@@ -48,7 +48,7 @@ func (s *Subscription[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for {
 			item, err := s.Next(ctx)
-			if !yield(item, err) || isFinal(err) {
+			if !s.handle.node.runHandler(func() bool { return yield(item, err) }) || isFinal(err) {
 				return
 			}
 		}
@@ -72,3 +72,9 @@ func (s *Subscription[T]) Drain(ctx context.Context) error {
 func (s *Subscription[T]) Close() { s.handle.close(errorf(ErrClosed, "the subscription is closed")) }
 
 func isFinal(err error) bool { return err != nil && !errors.Is(err, ErrMissed) }
+
+func (n *Node) runHandler(handler func() bool) bool {
+	n.handlers.Add(1)
+	defer n.handlers.Add(-1)
+	return handler()
+}

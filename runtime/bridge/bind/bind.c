@@ -405,7 +405,7 @@ int myco__open_core(lua_State *L)
         myco__http_rule_functions, myco__runner_functions, myco__native_module_functions,
         myco__module_call_functions, myco__compression_functions, myco__redis_functions,
         myco__descriptor_functions, myco__lookup_functions, myco__durable_file_functions,
-        myco__process_tree_functions, myco__windows_functions, NULL};
+        myco__process_tree_functions, myco__windows_functions, myco__testing_functions, NULL};
     luaL_newlib(L, functions);
     for (size_t i = 0; tables[i]; i++) luaL_setfuncs(L, tables[i], 0);
     lua_pushlightuserdata(L, myco_tls_listeners_registry());

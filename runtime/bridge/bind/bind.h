@@ -23,7 +23,7 @@ extern const luaL_Reg myco__node_functions[], myco__key_value_functions[], myco_
     myco__native_module_functions[], myco__module_call_functions[], myco__redis_functions[],
     myco__container_functions[], myco__json_functions[], myco__descriptor_functions[],
     myco__lookup_functions[], myco__durable_file_functions[], myco__process_tree_functions[],
-    myco__windows_functions[];
+    myco__windows_functions[], myco__testing_functions[];
 
 #define MYCO_LUA_NODE "mycorrizal.node"
 /* The Lua userdata of a node, opened by Lua or by a host. It holds a reference to the node. */
@@ -37,6 +37,7 @@ int myco__node_gc(lua_State *L);
 /* Starts closing the nodes that Lua opened. Returns the number that have not closed yet. */
 unsigned myco__close_nodes(struct myco__lua_state *state);
 struct myco *myco__check_node(lua_State *L, int index);
+struct myco_test *myco__check_test(lua_State *L, int index);
 /* Returns true if the node runs on a different event loop than `L`. Its callbacks are then queued
  * for the Lua thread (mailbox.h), and cannot return a Lua value to the node. */
 bool myco__is_on_other_loop(lua_State *L, struct myco *node);

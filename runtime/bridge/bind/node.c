@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/mailbox.h"
+#include "mycorrizal_testing.h"
 #include "mycorrizal_uv.h"
 #include "platform/thread.h"
 #include "sandbox/msgpack.h"
@@ -148,12 +149,18 @@ static void read_log_options(
     options->log_data = &lua_node->log;
 }
 
-static int open_node(struct myco__lua_state *state, bool has_own_thread,
-    const struct myco_options *options, struct myco **node, struct myco_err *err)
+/* The options of open{…} are at stack index 1. */
+static int open_node(
+    lua_State *L, const struct myco_options *options, struct myco **node, struct myco_err *err)
 {
-    if (!has_own_thread) return myco_open_uv(node, state->loop, options, err);
+    struct myco__lua_state *state = myco__state_of(L);
+    if (!get_unsigned_option(L, "thread", 0)) return myco_open_uv(node, state->loop, options, err);
     int rc = myco__mailbox_open(state, err);
-    return rc ? rc : myco_open(node, options, err);
+    if (rc) return rc;
+    unsigned test_index = get_unsigned_option(L, "test_index", 0);
+    if (!test_index) return myco_open(node, options, err);
+    lua_getfield(L, 1, "test");
+    return myco_test_start(myco__check_test(L, -1), test_index - 1, options, node, err);
 }
 
 /* open{…}: returns a node that runs on this state's loop or, with thread = 1, on its own thread. */
@@ -164,12 +171,11 @@ static int node_open(lua_State *L)
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 1);
     read_options(L, &options);
-    bool has_own_thread = get_unsigned_option(L, "thread", 0);
     struct myco__lua_node *lua_node = new_node(L);
     int node = lua_gettop(L);
     read_log_options(L, &options, lua_node);
     struct myco__lua_state *state = myco__state_of(L);
-    if (open_node(state, has_own_thread, &options, &lua_node->node, &err)) {
+    if (open_node(L, &options, &lua_node->node, &err)) {
         lua_node->node = NULL;
         return myco__push_err(L, &err);
     }

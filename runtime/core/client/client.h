@@ -3,6 +3,7 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/common/pending_work.h"
 #include "core/serve/shard_positions.h"
 
 struct core_gates;
@@ -21,6 +22,9 @@ int core_sharding_evaluate(struct myco_core *core, const char *name,
     const struct myco_septum_options *options, struct myco_buf *table, struct myco_err *err);
 
 void core_ops_retry(struct myco_core *core);
+void core_client_add_work(struct myco_core *core, struct core_pending_work *work);
+/* Empties the near caches, which do not notice that a test has skipped time. */
+void core_client_drop_local_reads(struct myco_core *core);
 /* Returns whether a write to `node` still awaits its reply. */
 bool core_ops_has_pending_write_to(struct myco_core *core, uint64_t node);
 /* Tells leaving peers once our writes to them end. */

@@ -31,6 +31,7 @@ void core_septa_close(struct myco_core *core);
 void core_ops_close(struct myco_core *core);
 void core_ops_peer_down(struct myco_core *core, uint64_t node);
 void core_watches_take(struct myco_core *core, struct myco_core *old);
+bool core_watches_are_paused(struct myco_core *core); /* True if any is. */
 void core_watches_close(struct myco_core *core);
 /* Creates a poll for the keys that change in a shard after `from`, whose result no caller sees. */
 struct core_op *core_internal_poll_new(struct myco_core *core, uint64_t septum, uint32_t shard,

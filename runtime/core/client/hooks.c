@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
+#include "core/client/op.h"
 #include "core/client/write_attempts.h"
 
 static void on_retry_timer(void *data)
@@ -47,6 +48,23 @@ static bool is_idle(struct myco_core *core)
 static void on_septum_changed(struct myco_core *core, const struct myco_septum_record *septum)
 {
     core_local_reads_drop(core, septum->id);
+}
+
+void core_client_add_work(struct myco_core *core, struct core_pending_work *work)
+{
+    MYCO_LIST_EACH (item, &core->client->pending_ops)
+        if (MYCO_CONTAINER(item, struct core_op, link)->state == CORE_OP_WAITING)
+            CORE_WORK_IN_PROGRESS(work, "an operation is waiting to be retried");
+    if (!myco_list_empty(&core->client->septum_requests))
+        CORE_WORK_IN_PROGRESS(work, "a septum is being opened or deleted");
+    if (!work->ignores_readers && core_watches_are_paused(core))
+        CORE_WORK_IN_PROGRESS(work, "the handler of a watch has not finished");
+}
+
+void core_client_drop_local_reads(struct myco_core *core)
+{
+    for (uint32_t i = 0; i < core->state->septum_count; i++)
+        core_local_reads_drop(core, core->state->septa[i]->id);
 }
 
 /* Closes the users of operations (watches, near caches) before the operations themselves. */

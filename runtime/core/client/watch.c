@@ -379,3 +379,12 @@ void core_watches_close(struct myco_core *core)
         free_watch(watch);
     }
 }
+
+bool core_watches_are_paused(struct myco_core *core)
+{
+    MYCO_LIST_EACH (item, &core->client->watches) {
+        const struct core_watch *watch = MYCO_CONTAINER(item, struct core_watch, link);
+        if (watch->paused && !watch->ended) return true;
+    }
+    return false;
+}

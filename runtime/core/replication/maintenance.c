@@ -90,6 +90,15 @@ static void maintain_replica(struct core_replica *replica)
         replica, is_serving ? myco_table_count(myco_shard_table(replica->shard)) : 0);
 }
 
+void core_maintain_all_replicas(struct myco_core *core)
+{
+    core_activate_all_replicas(core);
+    CORE_EACH_ACTIVE (replica, core) {
+        maintain_replica(replica);
+        core_expire_tick(replica);
+    }
+}
+
 /* Wakes all replicas if the wall clock jumps: expiry follows that clock, but timers do not. */
 static void wake_replicas_on_clock_jump(struct myco_core *core, uint64_t now_ms)
 {

@@ -14,6 +14,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *septum, const uin
 /* Returns whether a stream or job shard that this node serves still rejects requests, because its
  * table is being indexed. If so, writes which. */
 bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t size);
+void core_maintain_all_replicas(struct myco_core *core); /* Does not wait for their ticks. */
 int core_replicas_open(struct myco_core *core, struct myco_err *err);
 /* Creates, configures or deletes the local replica to match the shard's replica set. */
 void core_replica_reconcile(

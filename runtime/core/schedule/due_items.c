@@ -35,7 +35,7 @@ struct core_due_index {
     /* The last stamp given to order items: the log time plus a counter. */
     uint64_t last_order_stamp;
     uint64_t serving_since_ms; /* The log time at which this node began to serve the shard. */
-    /* Until then, messages wait for a subscriber. Monotonic clock. */
+    /* Until then, messages wait for a subscriber. See myco_elapsed_ms(). */
     uint64_t subscribe_grace_end_ms;
 };
 
@@ -138,7 +138,7 @@ static struct core_due_index *get_due_time_index(struct core_replica *replica)
     due_index->items = myco_due_index_new();
     due_index->epoch = epoch;
     due_index->serving_since_ms = core_expiry_now(replica);
-    due_index->subscribe_grace_end_ms = myco_now_ms(replica->core->env) + SUBSCRIBE_GRACE_MS;
+    due_index->subscribe_grace_end_ms = myco_elapsed_ms(replica->core->env) + SUBSCRIBE_GRACE_MS;
     due_index->last_order_stamp = (core_expiry_now(replica) + 1) << STAMP_COUNTER_BITS;
     due_index->is_loaded = !core_needs_incremental_scan(replica);
     if (due_index->is_loaded)
@@ -565,7 +565,7 @@ static bool awaits_subscriber(
 {
     struct myco_core *core = replica->core;
     bool is_starting = timed->created_ms < replica->due_index->serving_since_ms &&
-                       myco_now_ms(core->env) < replica->due_index->subscribe_grace_end_ms;
+                       myco_elapsed_ms(core->env) < replica->due_index->subscribe_grace_end_ms;
     if (timed->pushes_job || (!is_starting && core->leave_stage == LEAVE_NONE)) return false;
     return !core_stream_id_for_subject(core, timed->subject) &&
            !myco_bus_count_receivers(core->bus, timed->subject);
@@ -619,13 +619,37 @@ void core_timed_tick(struct myco_core *core)
         const struct myco_due_index *items = get_due_time_index(replica)->items;
         if (!replica->due_index->is_loaded || !core->ready)
             replica->due_index->subscribe_grace_end_ms =
-                myco_now_ms(core->env) + SUBSCRIBE_GRACE_MS;
+                myco_elapsed_ms(core->env) + SUBSCRIBE_GRACE_MS;
         if (replica->due_index->is_loaded) process_due_items(core, replica);
         waiting_count += myco_due_index_count_jobs(items, MYCO_JOB_WAITING);
         dead += myco_due_index_count_jobs(items, MYCO_JOB_DEAD);
     }
     MYCO_METRIC_SET(core->env->metrics, JOBS_WAITING, waiting_count);
     MYCO_METRIC_SET(core->env->metrics, JOBS_DEAD, dead);
+}
+
+bool core_queue_has_worker(struct myco_core *core, const char *queue)
+{
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    snprintf(subject, sizeof subject, CORE_JOB_SUBJECT_PREFIX "%s", queue);
+    return myco_bus_count_receivers(core->bus, myco_str(subject)) > 0;
+}
+
+void core_timed_add_work(struct core_replica *primary, struct core_pending_work *work)
+{
+    struct myco_core *core = primary->core;
+    if (!core_timed_items_are_loaded(primary) || core->scheduler->firing_count) {
+        CORE_WORK_IN_PROGRESS(work, "a delayed message or a schedule is being processed");
+        return;
+    }
+    const struct myco_due_index *items = primary->due_index->items;
+    uint64_t next_ms = myco_due_index_next_ms(items);
+    if (next_ms) core_work_due_at(work, next_ms, core_expiry_now(primary));
+    struct myco_job_queue_stats queue;
+    for (uint32_t cursor = 0; myco_job_queue_stats(items, &cursor, &queue);)
+        if (queue.ready && core_queue_has_worker(core, queue.name))
+            CORE_WORK_IN_PROGRESS(
+                work, "the queue %s has a ready job, which its workers have not taken", queue.name);
 }
 
 void core_timed_close(struct myco_core *core)

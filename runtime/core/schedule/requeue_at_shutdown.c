@@ -17,6 +17,7 @@ struct job_attempt {
     uint64_t expires_ms; /* About when the attempt times out in the queue, at the latest. */
     unsigned timeout_ms;
     unsigned outcomes_in_flight; /* DONE, FAIL and RELEASE operations in flight. */
+    bool has_outcome;            /* The worker has finished, even if the report then failed. */
     bool tried_requeue; /* On shutdown, this node has tried to return the job to its queue. */
     char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_SCHEDULE_ID_MAX + 1];
 };
@@ -91,6 +92,7 @@ static void update_attempt_after_report(const struct tracked_job_request *operat
         myco_free(attempt);
     } else if (is_result) {
         attempt->outcomes_in_flight--;
+        attempt->has_outcome = true;
     } else {
         attempt->expires_ms = myco_now_ms(operation->core->env) + attempt->timeout_ms;
     }
@@ -196,4 +198,14 @@ void core_attempts_free(struct myco_core *core)
     struct core_job_attempts *attempts = core->scheduler->attempts;
     myco_map_free_with_values(&attempts->open_by_job);
     myco_free(attempts);
+}
+
+/* A job that was taken without a worker has no handler, so a test can let it time out. */
+void core_attempts_add_work(struct myco_core *core, struct core_pending_work *work)
+{
+    MYCO_MAP_EACH (const struct job_attempt, attempt, &core->scheduler->attempts->open_by_job)
+        if (!attempt->has_outcome && core_queue_has_worker(core, attempt->queue))
+            CORE_WORK_IN_PROGRESS(work,
+                "the handler of the job %s in the queue %s has not finished", attempt->id,
+                attempt->queue);
 }

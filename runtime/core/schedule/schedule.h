@@ -3,6 +3,7 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/common/pending_work.h"
 #include "core/serve/request.h"
 
 struct myco_timed_request;
@@ -35,8 +36,11 @@ void core_timed_create_septum(struct myco_core *core);
  * immediately if there are none. If the queues are unavailable, it gives up after two seconds, and
  * the jobs time out as usual. */
 void core_attempts_release_all(struct myco_core *core, void (*done)(void *core));
+void core_attempts_add_work(struct myco_core *core, struct core_pending_work *work);
 /* schedule/due_items.c: the primary's side. */
 void core_timed_on_commit(struct core_replica *replica, const struct myco_write *write);
+void core_timed_tick(struct myco_core *core); /* Processes the items that are due. */
+void core_timed_add_work(struct core_replica *primary, struct core_pending_work *work);
 
 /* Sends a request about timed items: delayed messages, schedules or jobs (stream/scheduler/).
  * Items with the same `routing_key` are in one shard. Copies the request and the fence. */

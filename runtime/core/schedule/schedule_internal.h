@@ -41,7 +41,7 @@ struct core_due_index; /* A shard's index of items by due time, kept while this 
 struct myco_slice core_timed_schedule_queue_name(const struct myco_timed_record *timed);
 void core_timed_notify_workers(struct myco_core *core, const char *queue, const char *cancelled_id);
 void core_timed_drop_index(struct core_replica *replica);
-void core_timed_tick(struct myco_core *core);
+bool core_queue_has_worker(struct myco_core *core, const char *queue);
 void core_timed_close(struct myco_core *core);
 const struct myco_zone *core_timed_load_zone(const char *name, struct myco_err *err, void *core);
 

@@ -76,7 +76,7 @@ static void send_fetches_and_acks(void *data)
     struct core_consumer *consumer = data;
     uint32_t partition_quota = consumer->in_flight_max / consumer->partition_count,
              min_capacity = consumer->in_flight_max / 4;
-    bool is_paused = myco_now_ms(consumer->core->env) < consumer->paused_until_ms;
+    bool is_paused = myco_elapsed_ms(consumer->core->env) < consumer->paused_until_ms;
     uint32_t wait_ms = partition_quota ? CORE_FETCH_WAIT_MS : SHORT_POLL_MS,
              first = consumer->next_partition;
     if (partition_quota == 0) partition_quota = 1;
@@ -287,7 +287,7 @@ void core_consumer_ack(struct core_consumer *consumer, const struct myco_positio
         myco_map_del_u64(&consumer->ack_deadlines, position_key(position));
     /* Pause fetching, or the returned message would come straight back to this consumer. */
     if (ack_kind == CORE_ACK_RETURN)
-        consumer->paused_until_ms = myco_now_ms(consumer->core->env) + consumer->ack_ms;
+        consumer->paused_until_ms = myco_elapsed_ms(consumer->core->env) + consumer->ack_ms;
     else if (ack_kind != CORE_ACK_IN_PROGRESS)
         consumer->paused_until_ms = 0;
     core_consumer_schedule(consumer);
@@ -386,6 +386,27 @@ void core_consumer_close(struct core_consumer *consumer)
     }
     consumer->closed = true;
     if (!consumer->callback_depth) free_consumer(consumer);
+}
+
+/* The host of a pull consumer decides when it acknowledges, so only callbacks count as handlers. */
+void core_consumers_add_work(struct myco_core *core, struct core_pending_work *work)
+{
+    uint64_t now_ms = myco_elapsed_ms(core->env);
+    MYCO_LIST_EACH_OF (const struct core_consumer, consumer, &core->streams->consumers, link) {
+        if (!consumer->cb) continue;
+        if (consumer->paused_until_ms > now_ms)
+            core_work_due_at(work, consumer->paused_until_ms, now_ms);
+        if (consumer->ack_deadlines.count)
+            CORE_WORK_IN_PROGRESS(work,
+                "the handler of the consumer %s has neither acknowledged nor rejected a message",
+                consumer->name);
+    }
+}
+
+void core_consumers_schedule(struct myco_core *core)
+{
+    MYCO_LIST_EACH_OF (struct core_consumer, consumer, &core->streams->consumers, link)
+        core_consumer_schedule(consumer);
 }
 
 /* Each consumer joins its group again. Messages whose acknowledgements are lost are redelivered. */

@@ -78,7 +78,7 @@ static void on_ack_timeout(void *data)
 
 void core_group_requeue_overdue(struct core_group *group)
 {
-    uint64_t now_ms = myco_now_ms(group->partition->replica->core->env);
+    uint64_t now_ms = myco_elapsed_ms(group->partition->replica->core->env);
     uint64_t due_ms = myco_group_tick(group->state, now_ms);
     /* No timer is needed if a redelivery is overdue (it awaits a commit), or so far off that the
      * periodic tick will see it. */
@@ -288,7 +288,7 @@ void core_group_on_fetch(struct core_group *group, uint64_t id, uint32_t fetch_n
 static void remove_member(struct core_group *group, struct member *member, bool died)
 {
     myco_group_leave(
-        group->state, member->id, died, myco_now_ms(group->partition->replica->core->env));
+        group->state, member->id, died, myco_elapsed_ms(group->partition->replica->core->env));
     member_free(group, member);
     core_group_schedule_save_and_delivery(group);
 }
@@ -377,7 +377,7 @@ uint32_t core_group_deliver_page(struct core_group *group, uint64_t id, uint32_t
     struct myco_core *core = replica->core;
     struct message_scan scan = {.group = group};
     struct myco_partition_view context = {.last_offset = group->partition->last,
-        .now_ms = myco_now_ms(core->env),
+        .now_ms = myco_elapsed_ms(core->env),
         .classify = classify_message,
         .data = &scan};
     struct myco_group_delivery delivery = {0};
@@ -440,7 +440,7 @@ static bool accepts_ack(const struct core_group *group, uint64_t offset)
 void core_group_apply_acks(struct core_group *group, uint64_t member, struct myco_reader *in)
 {
     struct myco_core *core = group->partition->replica->core;
-    uint64_t now_ms = myco_now_ms(core->env);
+    uint64_t now_ms = myco_elapsed_ms(core->env);
     char reason[MYCO_GROUP_FAILURE_REASON_SIZE_MAX + 1];
     while (myco_read_left(in) && !in->failed) {
         uint64_t offset = myco_read_u64(in);
@@ -509,7 +509,7 @@ void core_groups_tick(struct core_partition *partition)
         }
         expire_members(group);
         skip_unmatched_messages(group);
-        myco_group_tick(group->state, myco_now_ms(core->env));
+        myco_group_tick(group->state, myco_elapsed_ms(core->env));
         core_group_process_dead_letters(group);
         core_group_save(group);
         if (myco_group_pending_count(group->state) || !group->waiter.is_asleep)

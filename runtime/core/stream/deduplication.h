@@ -10,7 +10,7 @@
 
 struct core_message_id {
     uint64_t hash, offset, time_ms;
-    uint64_t seen_at_ms; /* When this node saw the ID, on its monotonic clock. */
+    uint64_t seen_at_ms; /* When this node saw the ID, by myco_elapsed_ms(). */
 };
 
 /* The message IDs that a partition remembers, to detect duplicates. A zeroed struct is empty. */

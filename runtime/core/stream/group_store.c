@@ -45,7 +45,7 @@ struct myco_slice core_group_name_from_key(struct myco_slice key)
 int core_group_store_load(struct core_replica *replica, const char *name,
     struct core_group_stored_size *store, struct myco_group **group)
 {
-    uint64_t now_ms = myco_now_ms(replica->core->env);
+    uint64_t now_ms = myco_elapsed_ms(replica->core->env);
     struct myco_table_item item;
     struct group_key key;
     *store = (struct core_group_stored_size){0};

@@ -31,6 +31,14 @@ static uint64_t ms_until_oldest_expires(const struct core_partition *partition, 
     return saturating_sub(partition->oldest.time_ms + ttl_ms, core_expiry_now(partition->replica));
 }
 
+static uint64_t retention_delay_ms(
+    const struct core_partition *partition, const struct myco_septum_options *options)
+{
+    uint64_t delay_ms = core_deadlines_delay_ms(partition, options);
+    if (core_expires_ttl_per_message(partition, options)) return delay_ms;
+    return min_u64(delay_ms, ms_until_oldest_expires(partition, options->ttl_ms));
+}
+
 static bool storage_has_work(
     const struct core_partition *partition, const struct myco_septum_options *options)
 {
@@ -51,10 +59,8 @@ static uint64_t next_primary_work_in_ms(
         myco_lease_is_valid(core->lease) &&
         partition->epoch == myco_shard_replica_set(partition->replica->shard)->epoch;
     if (!has_run_in_this_epoch || storage_has_work(partition, options)) return 0;
-    uint64_t delay_ms = core_deadlines_delay_ms(partition, options);
-    if (!core_expires_ttl_per_message(partition, options))
-        delay_ms = min_u64(delay_ms, ms_until_oldest_expires(partition, options->ttl_ms));
-    delay_ms = min_u64(delay_ms, core_uploads_delay_ms(partition));
+    uint64_t delay_ms =
+        min_u64(retention_delay_ms(partition, options), core_uploads_delay_ms(partition));
     MYCO_LIST_EACH_OF (const struct core_group, group, &partition->groups, link)
         delay_ms = min_u64(delay_ms, group_wakeup_delay_ms(group, now_ms));
     MYCO_LIST_EACH_OF (const struct core_parked_request, request, &partition->parked, link) {
@@ -76,4 +82,23 @@ uint64_t core_partition_maintenance_delay_ms(const struct core_replica *replica)
         partition->ids.count_bound || partition->index.subjects ? CLEANUP_INTERVAL_MS : UINT64_MAX;
     if (!myco_shard_is_serving(replica->shard)) return delay_ms;
     return min_u64(delay_ms, next_primary_work_in_ms(partition, &septum->options));
+}
+
+void core_partition_add_work(struct core_replica *primary, struct core_pending_work *work)
+{
+    const struct core_partition *partition = primary->partition;
+    if (!partition || partition->rebuild || !core_partition_is_primary(partition)) {
+        core_work_due_in(work, 0);
+        return;
+    }
+    core_work_due_in(work, retention_delay_ms(partition, core_partition_options(partition)));
+    MYCO_LIST_EACH_OF (const struct core_group, group, &partition->groups, link) {
+        struct myco_group_counts counts;
+        myco_group_get_counts(group->state, &counts);
+        if (counts.dead) core_work_due_in(work, 0);
+        core_work_due_at(
+            work, myco_group_next_due_ms(group->state), myco_elapsed_ms(primary->core->env));
+    }
+    MYCO_LIST_EACH_OF (const struct core_parked_request, request, &partition->parked, link)
+        if (request->is_loading) CORE_WORK_IN_PROGRESS(work, "a segment of a stream is being read");
 }

@@ -224,7 +224,7 @@ static uint64_t dedup_window_ms(const struct core_replica *replica)
 void core_partition_remember_id(
     struct core_partition *partition, uint64_t offset, const struct myco_stream_entry *entry)
 {
-    uint64_t now_ms = myco_now_ms(partition->replica->core->env);
+    uint64_t now_ms = myco_elapsed_ms(partition->replica->core->env);
     core_ids_add(&partition->ids, entry->id, offset, entry->time_ms, now_ms);
     if (offset <= partition->last || partition->rebuild)
         core_ids_commit(&partition->ids, entry->id, offset);
@@ -475,7 +475,7 @@ void core_partition_tick(struct core_replica *replica)
     if (!partition || !options) return;
     core_ids_expire(&partition->ids,
         saturating_sub(core_expiry_now(replica), dedup_window_ms(replica)),
-        saturating_sub(myco_now_ms(replica->core->env), dedup_window_ms(replica)));
+        saturating_sub(myco_elapsed_ms(replica->core->env), dedup_window_ms(replica)));
     core_index_tick(partition, options);
     /* A partition has no watches, and its table is small. So a short log only means that a replica
      * that falls behind gets a copy of the table sooner. */

@@ -31,7 +31,7 @@ uint32_t core_removed_id_load(struct core_partition *partition, uint64_t offset)
         return 0;
     struct myco_reader in = myco_reader(item.value.data, item.value.size);
     struct core_message_id id = {
-        .offset = offset, .seen_at_ms = myco_now_ms(partition->replica->core->env)};
+        .offset = offset, .seen_at_ms = myco_elapsed_ms(partition->replica->core->env)};
     uint32_t id_count = 0;
     id.hash = myco_read_u64(&in);
     id.time_ms = myco_read_u64(&in);

@@ -34,6 +34,7 @@
 #pragma once
 
 #include "core/common/context.h"
+#include "core/common/pending_work.h"
 #include "core/common/publish.h"
 #include "core/serve/request.h"
 
@@ -230,6 +231,9 @@ void core_scrub_now(struct myco_core *core, myco_result_cb cb, void *data);
 /* Returns the time until core_partition_tick() next has work, assuming no new requests. Returns
  * UINT64_MAX if it never has, or if the replica does not belong to a stream. */
 uint64_t core_partition_maintenance_delay_ms(const struct core_replica *replica);
+void core_partition_add_work(struct core_replica *primary, struct core_pending_work *work);
+void core_consumers_add_work(struct myco_core *core, struct core_pending_work *work);
+void core_consumers_schedule(struct myco_core *core); /* Lets paused consumers check the time. */
 /* Updates the partition's share of the node's stream metrics (inspect.c). */
 void core_partition_update_metrics(struct core_replica *replica);
 /* Packs the inspect topic `consumer_lag`: the lag of each group on this node's primaries. */

@@ -1,6 +1,7 @@
 /* Exports the public macros and inline functions as symbols, for foreign function interfaces. */
 #include "mycorrizal_redis.h"
 #include "mycorrizal_relay.h"
+#include "mycorrizal_testing.h"
 
 /* Copies the defaults into a caller's struct, which may be smaller or larger than ours. A struct
  * too small for its own `size` member stays zeroed, so the call that receives it rejects it. */

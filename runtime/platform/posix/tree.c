@@ -78,7 +78,8 @@ static int open_subdirectory(int dir_fd, const char *name, int flags)
     int fd = myco__os_open_at(dir_fd, name, MYCO_OS_READ, O_DIRECTORY | O_NOFOLLOW);
     if (fd != -ENOENT || !(flags & MYCO_OS_CREATE)) return fd;
     int result = myco__os_result(mkdirat(dir_fd, name, MYCO__DIRECTORY_MODE));
-    if (result == 0) result = sync_new_name(dir_fd, name, AT_REMOVEDIR);
+    if (result == 0 && !(flags & MYCO_OS_TEMPORARY))
+        result = sync_new_name(dir_fd, name, AT_REMOVEDIR);
     if (result < 0 && result != -EEXIST) return result; /* EEXIST: another call just created it. */
     return open_subdirectory(dir_fd, name, 0);
 }
@@ -127,7 +128,7 @@ int myco_os_tree_rename(
     int parent = open_parent(tree, &to, flags);
     if (parent < 0) return parent;
     int result = myco__os_rename_at(tree->fd, from, parent, to, flags);
-    if (result == 0) result = myco__os_sync_directory(parent);
+    if (result == 0 && !(flags & MYCO_OS_TEMPORARY)) result = myco__os_sync_directory(parent);
     close_parent(tree, parent);
     return result;
 }

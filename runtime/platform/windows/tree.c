@@ -181,7 +181,7 @@ int myco_os_tree_rename(
     /* Windows denies access to a target that another program holds open, as a virus scanner does. */
     DWORD attributes = result == -EACCES ? GetFileAttributesW(wide_to) : INVALID_FILE_ATTRIBUTES;
     if (!(attributes & (FILE_ATTRIBUTE_DIRECTORY | FILE_ATTRIBUTE_READONLY))) return -EBUSY;
-    return result < 0 ? result : sync_parent(wide_to);
+    return result < 0 || (flags & MYCO_OS_TEMPORARY) ? result : sync_parent(wide_to);
 }
 
 int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags)

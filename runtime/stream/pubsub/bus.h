@@ -138,3 +138,5 @@ void myco_bus_forget_peer(
     struct myco_bus *bus, uint64_t node); /* It is down, and will not return. */
 /* Calls `done` once each connected peer has acknowledged our subscriptions, or disconnected. */
 void myco_bus_flush_subscriptions(struct myco_bus *bus, void (*done)(void *data), void *data);
+/* Returns the pattern of a subscription whose window has unhandled messages, or an empty slice. */
+struct myco_slice myco_bus_find_unhandled(const struct myco_bus *bus);

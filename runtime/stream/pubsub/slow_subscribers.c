@@ -40,6 +40,14 @@ size_t myco_bus_unhandled_count(const struct myco_bus_sub *sub)
     return sub->in_progress + sub->waiting_count;
 }
 
+struct myco_slice myco_bus_find_unhandled(const struct myco_bus *bus)
+{
+    MYCO_MAP_EACH (const struct myco__interest, first, &bus->local_interests)
+        for (const struct myco__interest *interest = first; interest; interest = interest->next)
+            if (interest->backlog) return myco_bytes(interest->pattern, interest->pattern_size);
+    return myco_bytes(NULL, 0);
+}
+
 static void drain_ready_subs(void *data);
 
 static void schedule_drain(struct myco_bus *bus, struct myco_bus_sub *sub)

@@ -87,7 +87,8 @@ bool myco_job_queue_stats(
     const struct queue *queue = myco_map_next(&due_index->queues, cursor, NULL);
     if (!queue) return false;
     *out = (struct myco_job_queue_stats){queue->name, queue->counts[MYCO_JOB_WAITING],
-        queue->counts[MYCO_JOB_RUNNING], queue->counts[MYCO_JOB_DEAD]};
+        queue->counts[MYCO_JOB_RUNNING], queue->counts[MYCO_JOB_DEAD],
+        (uint32_t)queue->ready_jobs.count};
     return true;
 }
 

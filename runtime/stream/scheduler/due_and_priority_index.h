@@ -21,6 +21,7 @@ struct myco_due_index_item {
 struct myco_job_queue_stats { /* The statistics of one job queue. */
     const char *name;
     uint32_t waiting, running, dead; /* `waiting` includes jobs that are not due yet. */
+    uint32_t ready;                  /* The waiting jobs that a worker can take now. */
 };
 
 struct myco_due_index *myco_due_index_new(void);

@@ -6,6 +6,8 @@
 //   - billing.go turns those events into invoices, and makes receipts through a job queue.
 //   - reports.go writes a nightly report on one elected instance.
 //
+// monolith_test.go tests all three instances in one process, with a clock that it advances.
+//
 // Start "monolith -instance N" for N = 1, 2 and 3. Instance N serves HTTP on 127.0.0.1:800N.
 package main
 
@@ -126,7 +128,10 @@ func (a *app) supervise(ctx context.Context, name string, task func(context.Cont
 		defer a.tasks.Done()
 		for err := task(ctx); ctx.Err() == nil; err = task(ctx) {
 			log.Printf("restarting %s: %v", name, err)
-			time.Sleep(time.Second)
+			select {
+			case <-time.After(time.Second):
+			case <-ctx.Done():
+			}
 		}
 	}()
 }

@@ -17,7 +17,8 @@ type reports struct {
 	billing *billing
 }
 
-func today() string { return time.Now().UTC().Format(time.DateOnly) }
+// today uses the node's clock, which a test can advance.
+func today(node *mycorrizal.Node) string { return node.Now().UTC().Format(time.DateOnly) }
 
 func startReports(ctx context.Context, a *app, billing *billing) error {
 	byDate, err := declare(ctx, a.node.Bucket, "reports", "kind=durable replicas=2 shards=1")
@@ -26,7 +27,7 @@ func startReports(ctx context.Context, a *app, billing *billing) error {
 	}
 	a.supervise(ctx, "the nightly report", (&reports{a.node, byDate, billing}).lead)
 	a.handle("GET /report", func(r *http.Request) (string, error) {
-		report, err := byDate.Get(r.Context(), today())
+		report, err := byDate.Get(r.Context(), today(a.node))
 		return string(report.Value), err
 	})
 	return nil
@@ -41,19 +42,19 @@ func (r *reports) lead(ctx context.Context) error {
 	}
 	defer lease.Release()
 	log.Print("this instance is the nightly leader")
-	for {
-		midnight := time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)
-		if err := r.write(lease.Context(), lease.Token()); err != nil {
-			return err
-		}
-		select {
-		case <-time.After(time.Until(midnight)):
-		case <-lease.Context().Done():
-			return context.Cause(lease.Context())
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	context.AfterFunc(lease.Context(), stop)
+	if err := r.write(ctx, lease.Token()); err != nil {
+		return err
 	}
+	midnights := r.node.Queue("reports")
+	if err := midnights.Schedule(ctx, "nightly", "0 0 * * * UTC", nil, nil); err != nil {
+		return err
+	}
+	return midnights.Work(ctx, func(ctx context.Context, _ *mycorrizal.Job) error {
+		return r.write(ctx, lease.Token())
+	})
 }
 
 func (r *reports) write(ctx context.Context, token mycorrizal.FencingToken) error {
@@ -62,7 +63,7 @@ func (r *reports) write(ctx context.Context, token mycorrizal.FencingToken) erro
 		return err
 	}
 	text := fmt.Appendf(nil, "%d receipts in total, counted by %s", count, r.node.Name())
-	_, err = r.byDate.Fenced(token).Put(ctx, today(), text, mycorrizal.IfAbsent())
+	_, err = r.byDate.Fenced(token).Put(ctx, today(r.node), text, mycorrizal.IfAbsent())
 	if errors.Is(err, mycorrizal.ErrConflict) {
 		return nil // Today's report exists.
 	}

@@ -1,0 +1,58 @@
+/* The state of a test cluster (mycorrizal_testing.h). Nothing is global: a node is affected only
+ * through its own `test` pointer, which only myco_test_start() sets.
+ *
+ *   cluster.c   starts and crashes nodes
+ *   wrappers.c  gives each node the cluster's clock, and a network whose links can be cut
+ *   time.c      detects that the cluster is at rest, and skips to its next deadline */
+#pragma once
+
+#include "mycorrizal_testing.h"
+#include "node/testing/hooks.h"
+
+/* One run of a node, from its start to its crash or close. It lasts as long as the cluster. */
+struct node_test {
+    struct node_test *next;
+    struct myco_test *cluster;
+    struct myco *node;
+    unsigned index;
+    struct myco_addr addr;      /* Guarded by the cluster's mutex */
+    bool is_crashed, is_closed; /* Atomic */
+
+    /* Only the node's event loop uses the following fields. */
+    struct myco_env_ops env_ops;
+    struct myco_transport_ops transport_ops;
+    const struct myco_env_ops *real_env;
+    const struct myco_transport_ops *real_transport;
+    struct myco_transport_events core_events;
+    struct myco_map peers; /* Node ID → struct test_peer */
+    uint64_t activity;     /* Increases whenever the node has done something. */
+};
+
+struct myco_test {
+    struct myco_test_options options;
+    unsigned refcount; /* Atomic; one for the test, and one per node that has not been freed */
+    char directory[MYCO_OS_PATH_MAX];
+    uint64_t skipped_ms;   /* Atomic */
+    bool is_store_offline; /* Atomic */
+
+    myco_mutex mutex;       /* Guards changes of the next three fields, which event loops read */
+    struct node_test *runs; /* Newest first */
+    struct node_test *latest[MYCO_TEST_NODES_MAX]; /* NULL until the node's first start */
+    uint64_t cut_links[MYCO_TEST_NODES_MAX];       /* Bit b of element a: the link is cut. */
+
+    uint64_t resting_activity; /* The nodes' activity if the last step found no work, or else 0 */
+    uint64_t busy_since_ns;    /* When the current wait began, or 0 */
+};
+
+/* Returns the current run of a node, or NULL if it is not running. */
+static inline struct node_test *test_running(const struct myco_test *test, unsigned index)
+{
+    struct node_test *run = test->latest[index];
+    return run && !__atomic_load_n(&run->is_closed, __ATOMIC_ACQUIRE) ? run : NULL;
+}
+
+/* wrappers.c. Both run on the node's event loop. */
+int test_apply_cuts(struct myco *node, void *unused);
+/* Adds the messages that the node has sent on its current connections to `*in_flight`, and
+ * subtracts those that it has received. Returns false if it is connected to a foreign node. */
+bool test_count_messages(struct node_test *run, int64_t *in_flight);

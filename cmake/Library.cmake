@@ -86,9 +86,14 @@ function(myco_merge_layers output)
   if(WIN32)
     # .drectve would export the API from the host. The linker must not merge our pointers to symbols with the host's.
     list(APPEND hide --remove-section=.drectve --set-section-flags=.rdata$.refptr.*=contents,alloc,load,readonly,data)
-  elseif(APPLE) # Apple's linker makes hidden symbols local.
+  elseif(APPLE) # Apple's linker makes hidden symbols local. That is enough, unless the dependencies are merged too.
     set(parts -Wl,-force_load,$<TARGET_FILE:myco_parts>)
     set(hide "")
+    if(MYCO_SDK)
+      find_program(MYCO_MACHO_OBJCOPY llvm-objcopy-22 REQUIRED) # Debian's default version cannot make symbols local.
+      list(TRANSFORM ARG_GLOBAL REPLACE "=" "=_")
+      set(hide COMMAND ${MYCO_MACHO_OBJCOPY} ${ARG_GLOBAL} ${output})
+    endif()
   endif()
   add_custom_command(OUTPUT ${output}
     COMMAND ${join} -o ${output} "${embedded_lua_objects}" ${parts} ${ARG_ARCHIVES}

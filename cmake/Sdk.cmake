@@ -30,6 +30,8 @@ if(NOT APPLE) # A common symbol, as in OpenSSL's assembly code, cannot become lo
 endif()
 if(LINUX) # The host's linker would discard a COMDAT group if the host had one of the same name.
   list(APPEND options -Wl,--force-group-allocation)
+elseif(WIN32)
+  list(APPEND options -T ${PROJECT_SOURCE_DIR}/cmake/windows/merge_sections.ld)
 endif()
 myco_merge_layers(${merged} ARCHIVES ${archives} GLOBAL ${global} OPTIONS ${options})
 
@@ -47,7 +49,12 @@ else()
   set(MYCO_PC_RPATH " -Wl,-rpath,\${libdir}")
 endif()
 if(LINUX)
-  list(APPEND shared_libraries -Wl,-Bsymbolic) # The library calls its public functions directly.
+  # The script hides _init and _fini of musl's start files. With -Bsymbolic, the library calls its public functions directly.
+  file(CONFIGURE OUTPUT exports.map CONTENT "{ global: myco_*; luaopen_mycorrizal; local: *; };\n")
+  list(APPEND shared_libraries -Wl,--version-script=${PROJECT_BINARY_DIR}/exports.map -Wl,-Bsymbolic)
   list(APPEND libraries -Wl,--gc-sections -Wl,--exclude-libs,ALL)
   set(MYCO_CAN_PACK_RELOCATIONS OFF) # That needs glibc 2.36.
+elseif(APPLE)
+  list(APPEND shared_libraries -Wl,-undefined,dynamic_lookup) # for the host's luaL_error()
+  set(CMAKE_STRIP "") # llvm-strip rejects the options that CMake passes for macOS.
 endif()

@@ -3,6 +3,8 @@ if(windows)
   set(target mingw64 RC=${CMAKE_RC_COMPILER})
 elseif(darwin)
   set(target darwin64-${PROCESSOR})
+  # Zig's linker misplaces a common symbol when it merges object files, so this one gets a definition.
+  patch(crypto/x86_64cpuid.pl "\\.comm\t(OPENSSL_ia32cap_P),16,4" ".data\n.globl \\1\n.align 16\n\\1:\n.long 0,0,0,0")
 elseif(PROCESSOR STREQUAL "armv7l")
   set(target linux-armv4)
 else()

@@ -16,6 +16,8 @@ return {
     add_item = add_item,
     drop = function() return nil, "dropped" end,
     look = function(value, _, entry) return value, entry.key end,
+    set = function(value, change) value[change.key] = change.value return value end,
+    double = function(value) return { value, value } end,
     loop = function() while true do end end,
   },
   examples = {
@@ -61,6 +63,27 @@ describe("entry processors", function()
     assert.equal(before, select(2, septum:get("u:8")))
     assert.equal("dropped", (septum:process("u:8", "drop")))
     assert.is_nil(septum:get("u:8"))
+  end)
+
+  it("notice a change of a number's type, and keep the bytes of an unchanged value", function()
+    local unsorted <const> = "\xC1M\x82\xA1b\x01\xA1a\x02"
+    assert(septum:put_bytes("u:10", unsorted))
+    septum:process("u:10", "set", { key = "b", value = 1 })
+    assert.equal(unsorted, (septum:get_bytes "u:10"))
+    septum:process("u:10", "set", { key = "b", value = 1.0 })
+    assert.equal("float", math.type(septum:get("u:10").b))
+  end)
+
+  it("fail if a value or a result has too many elements to convert quickly", function()
+    local function process(count, name)
+      local members <const> = {}
+      for i = 1, count do members["player" .. i] = true end
+      assert(septum:put("u:11", members))
+      return septum:process("u:11", name)
+    end
+    assert.equal("u:11", (process(30000, "look")))
+    assert.matches("cannot encode the result: .*too many elements", select(2, process(30000, "double")))
+    assert.matches("cannot decode .*too many elements", select(2, process(60000, "look")))
   end)
 
   it("are part of transactions", function()

@@ -9,10 +9,41 @@
 #include "base/utf8.h"
 #include "sandbox/lua_values.h"
 
+struct budget {
+    size_t left;
+    bool is_weighted; /* Tables and their entries cost extra */
+};
+
 struct msgpack_decoder {
     const uint8_t *cursor, *end;
     const char *error;
+    struct budget budget;
 };
+
+/* Returns false, and sets `*error`, if the budget is exhausted. */
+static bool spend(struct budget *budget, uint64_t cost, const char **error)
+{
+    if (cost <= budget->left) {
+        budget->left -= (size_t)cost;
+        return true;
+    }
+    *error = budget->is_weighted
+                 ? "the data has too many elements for an entry processor: split it among several "
+                   "keys, or use a hash, list or set"
+                 : "the data contains too many values to encode as MessagePack";
+    return false;
+}
+
+static bool spend_on_string(struct budget *budget, uint64_t size, const char **error)
+{
+    return spend(budget, budget->is_weighted ? 2 + size / 16 : size / 64, error);
+}
+
+static bool spend_on_table(struct budget *budget, uint64_t entry_count, const char **error)
+{
+    return !budget->is_weighted ||
+           spend(budget, MYCO_MSGPACK_TABLE_COST + entry_count * MYCO_MSGPACK_ENTRY_COST, error);
+}
 
 static uint64_t read_big_endian(struct msgpack_decoder *source, size_t size)
 {
@@ -50,6 +81,7 @@ static void push_string(lua_State *L, struct msgpack_decoder *source, uint64_t s
         source->error = "a string extends beyond the end of the MessagePack data";
         return;
     }
+    if (!spend_on_string(&source->budget, size, &source->error)) return;
     lua_pushlstring(L, (const char *)source->cursor, size);
     source->cursor += size;
 }
@@ -61,11 +93,13 @@ static int table_size_hint(const struct msgpack_decoder *source, uint64_t count)
 {
     uint64_t bytes_left = (uint64_t)(source->end - source->cursor);
     if (count > bytes_left) count = bytes_left;
-    return count < 1024 ? (int)count : 1024;
+    uint64_t count_max = source->budget.is_weighted ? source->budget.left : 1024;
+    return (int)(count < count_max ? count : count_max);
 }
 
 static void push_array(lua_State *L, struct msgpack_decoder *source, uint64_t count, int depth)
 {
+    if (!spend_on_table(&source->budget, 0, &source->error)) return;
     lua_createtable(L, table_size_hint(source, count), 0);
     for (uint64_t i = 1; i <= count && !source->error; i++) {
         push_value(L, source, depth + 1);
@@ -92,6 +126,7 @@ static void push_map_entry(lua_State *L, struct msgpack_decoder *source, int dep
 
 static void push_map(lua_State *L, struct msgpack_decoder *source, uint64_t count, int depth)
 {
+    if (!spend_on_table(&source->budget, count, &source->error)) return;
     lua_createtable(L, 0, table_size_hint(source, count));
     if (count == 0) luaL_setmetatable(L, MYCO_LUA_MAP_METATABLE);
     for (uint64_t i = 0; i < count && !source->error; i++) push_map_entry(L, source, depth);
@@ -142,7 +177,7 @@ static void push_value(lua_State *L, struct msgpack_decoder *source, int depth)
         return;
     }
     uint8_t type_byte = (uint8_t)read_big_endian(source, 1);
-    if (source->error) return;
+    if (source->error || !spend(&source->budget, 1, &source->error)) return;
     if (type_byte < 0x80)
         lua_pushinteger(L, type_byte);
     else if (type_byte < 0x90)
@@ -157,10 +192,12 @@ static void push_value(lua_State *L, struct msgpack_decoder *source, int depth)
         push_tagged(L, source, type_byte, depth);
 }
 
-size_t myco__msgpack_push(lua_State *L, struct myco_slice bytes, const char **error)
+static size_t decode(
+    lua_State *L, struct myco_slice bytes, struct budget budget, const char **error)
 {
     int saved_top = lua_gettop(L);
-    struct msgpack_decoder source = {bytes.data, (const uint8_t *)bytes.data + bytes.size, NULL};
+    struct msgpack_decoder source = {
+        bytes.data, (const uint8_t *)bytes.data + bytes.size, NULL, budget};
     push_value(L, &source, 0);
     *error = source.error;
     if (!source.error) return (size_t)(source.cursor - (const uint8_t *)bytes.data);
@@ -168,11 +205,22 @@ size_t myco__msgpack_push(lua_State *L, struct myco_slice bytes, const char **er
     return 0;
 }
 
+size_t myco__msgpack_push(lua_State *L, struct myco_slice bytes, const char **error)
+{
+    return decode(L, bytes, (struct budget){SIZE_MAX, false}, error);
+}
+
+size_t myco__msgpack_push_bounded(
+    lua_State *L, struct myco_slice bytes, size_t cost_max, const char **error)
+{
+    return decode(L, bytes, (struct budget){cost_max, true}, error);
+}
+
 struct msgpack_encoder {
     msgpack_packer packer;
     struct myco_buf *out;
     const char *error;
-    size_t remaining_values; /* Values still allowed; a string costs one extra per 64 bytes */
+    struct budget budget;
 };
 
 static int sink_write(void *data, const char *bytes, size_t size)
@@ -185,8 +233,7 @@ static void pack_string(lua_State *L, int index, struct msgpack_encoder *sink)
 {
     size_t text_size;
     const char *text = lua_tolstring(L, index, &text_size);
-    sink->remaining_values -=
-        text_size / 64 < sink->remaining_values ? text_size / 64 : sink->remaining_values;
+    if (!spend_on_string(&sink->budget, text_size, &sink->error)) return;
     if (text_size > UINT32_MAX) {
         sink->error = "a string is longer than 4 GiB";
     } else if (myco_is_utf8((const uint8_t *)text, text_size)) {
@@ -196,6 +243,15 @@ static void pack_string(lua_State *L, int index, struct msgpack_encoder *sink)
         msgpack_pack_bin(&sink->packer, text_size);
         msgpack_pack_bin_body(&sink->packer, text, text_size);
     }
+}
+
+bool myco__is_marked_as_map(lua_State *L, int index)
+{
+    if (!lua_getmetatable(L, index)) return false;
+    luaL_getmetatable(L, MYCO_LUA_MAP_METATABLE);
+    bool is_map = lua_rawequal(L, -1, -2);
+    lua_pop(L, 2);
+    return is_map;
 }
 
 /* Returns true if the keys are 1 to n. An empty table is an array unless it is marked as a map. */
@@ -211,13 +267,7 @@ static bool is_array(lua_State *L, int index, size_t *count)
         found++;
     }
     *count = n;
-    if (n == 0 && lua_getmetatable(L, index)) {
-        luaL_getmetatable(L, MYCO_LUA_MAP_METATABLE);
-        bool map = lua_rawequal(L, -1, -2);
-        lua_pop(L, 2);
-        return !map;
-    }
-    return found == n;
+    return n ? found == n : !myco__is_marked_as_map(L, index);
 }
 
 static void pack_value(lua_State *L, int index, struct msgpack_encoder *sink, int depth);
@@ -225,6 +275,7 @@ static void pack_value(lua_State *L, int index, struct msgpack_encoder *sink, in
 static void pack_array(
     lua_State *L, int index, size_t count, struct msgpack_encoder *sink, int depth)
 {
+    if (!spend_on_table(&sink->budget, 0, &sink->error)) return;
     msgpack_pack_array(&sink->packer, count);
     for (size_t i = 1; i <= count && !sink->error; i++) {
         lua_rawgeti(L, index, (lua_Integer)i);
@@ -235,7 +286,8 @@ static void pack_array(
 
 static void pack_map(lua_State *L, int index, struct msgpack_encoder *sink, int depth)
 {
-    size_t key_count;
+    size_t key_count = sink->budget.is_weighted ? myco__count_keys(L, index) : 0;
+    if (!spend_on_table(&sink->budget, key_count, &sink->error)) return;
     if (!myco__push_sorted_keys(L, index, &key_count)) {
         sink->error = "a table key must be a string, number or boolean";
         return;
@@ -266,11 +318,7 @@ static void pack_table(lua_State *L, int index, struct msgpack_encoder *sink, in
 
 static void pack_value(lua_State *L, int index, struct msgpack_encoder *sink, int depth)
 {
-    if (sink->remaining_values == 0) {
-        sink->error = "the data contains too many values to encode as MessagePack";
-        return;
-    }
-    sink->remaining_values--;
+    if (!spend(&sink->budget, 1, &sink->error)) return;
     switch (lua_type(L, index)) {
     case LUA_TNIL: msgpack_pack_nil(&sink->packer); break;
     case LUA_TBOOLEAN:
@@ -290,6 +338,16 @@ static void pack_value(lua_State *L, int index, struct msgpack_encoder *sink, in
     if (sink->out->failed && !sink->error) sink->error = "the value is too large";
 }
 
+static bool encode(
+    lua_State *L, int index, struct myco_buf *out, struct budget budget, const char **error)
+{
+    struct msgpack_encoder sink = {.out = out, .budget = budget};
+    msgpack_packer_init(&sink.packer, out, sink_write);
+    pack_value(L, lua_absindex(L, index), &sink, 0);
+    *error = sink.error;
+    return !sink.error;
+}
+
 bool myco__msgpack_pack(lua_State *L, int index, struct myco_buf *out, const char **error)
 {
     return myco__msgpack_pack_limited(L, index, out, SIZE_MAX, error);
@@ -298,11 +356,13 @@ bool myco__msgpack_pack(lua_State *L, int index, struct myco_buf *out, const cha
 bool myco__msgpack_pack_limited(
     lua_State *L, int index, struct myco_buf *out, size_t count_max, const char **error)
 {
-    struct msgpack_encoder sink = {.out = out, .remaining_values = count_max};
-    msgpack_packer_init(&sink.packer, out, sink_write);
-    pack_value(L, lua_absindex(L, index), &sink, 0);
-    *error = sink.error;
-    return !sink.error;
+    return encode(L, index, out, (struct budget){count_max, false}, error);
+}
+
+bool myco__msgpack_pack_bounded(
+    lua_State *L, int index, struct myco_buf *out, size_t cost_max, const char **error)
+{
+    return encode(L, index, out, (struct budget){cost_max, true}, error);
 }
 
 static int buf_gc(lua_State *L)

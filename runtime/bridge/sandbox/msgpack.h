@@ -35,11 +35,23 @@ bool myco__msgpack_pack(lua_State *L, int index, struct myco_buf *out, const cha
 bool myco__msgpack_pack_limited(
     lua_State *L, int index, struct myco_buf *out, size_t count_max, const char **error);
 
+/* These convert the input and the result of an entry processor, and fail if that would take too
+ * long. Each value counts as 1, and a string as 3, plus 1 for every 16 bytes. A table and an entry of a
+ * map take longer, and add MYCO_MSGPACK_TABLE_COST and MYCO_MSGPACK_ENTRY_COST. */
+#define MYCO_MSGPACK_TABLE_COST 3
+#define MYCO_MSGPACK_ENTRY_COST 3
+size_t myco__msgpack_push_bounded(
+    lua_State *L, struct myco_slice bytes, size_t cost_max, const char **error);
+bool myco__msgpack_pack_bounded(
+    lua_State *L, int index, struct myco_buf *out, size_t cost_max, const char **error);
+
 /* Pushes a buffer that is freed with its userdata, so that a raised error does not leak it. */
 struct myco_buf *myco__new_buf(lua_State *L);
 
 /* Pushes a sorted array of the table's keys (numbers, strings, booleans). If a key has another
  * type, pushes nothing and returns false. */
 bool myco__push_sorted_keys(lua_State *L, int index, size_t *count);
+size_t myco__count_keys(lua_State *L, int index); /* `index` must be positive. */
+bool myco__is_marked_as_map(lua_State *L, int index);
 
 int myco__open_msgpack(lua_State *L); /* Opens the module mycorrizal.msgpack. */

@@ -97,6 +97,21 @@ static int protected_validate_policy(lua_State *L)
     return 0;
 }
 
+static bool push_input(lua_State *L, const struct policy_run *run, const char **error)
+{
+    if (run->kind != MYCO_POLICY_PROCESSOR) return myco__msgpack_push(L, run->input, error);
+    /* Traversing a large value would use up the processor's time. Lua still collects at its limit. */
+    if (run->input.size > MYCO_SANDBOX_STRING_MAX) lua_gc(L, LUA_GCSTOP);
+    return myco__msgpack_push_bounded(L, run->input, MYCO_SANDBOX_PROCESSOR_COST_MAX, error);
+}
+
+static bool pack_result(lua_State *L, const struct policy_run *run, const char **error)
+{
+    if (run->kind == MYCO_POLICY_PROCESSOR)
+        return myco__msgpack_pack_bounded(L, -1, run->out, MYCO_SANDBOX_PROCESSOR_COST_MAX, error);
+    return myco__msgpack_pack_limited(L, -1, run->out, MYCO_SANDBOX_RESULT_VALUES_MAX, error);
+}
+
 static int protected_evaluate(lua_State *L)
 {
     struct policy_run *run = lua_touserdata(L, 1);
@@ -104,13 +119,12 @@ static int protected_evaluate(lua_State *L)
     myco__open_msgpack(L);
     myco__sandbox_load(L, run->name, run->source);
     int policy_index = lua_gettop(L);
-    if (myco__msgpack_push(L, run->input, &error) == 0)
+    if (!push_input(L, run, &error))
         return luaL_error(L, "cannot decode the policy's input: %s", error);
     if (!lua_istable(L, -1))
         return luaL_error(L, "the policy's input is not a map (a table of named fields)");
     myco__contract_evaluate(L, run->kind, policy_index);
-    if (!myco__msgpack_pack_limited(L, -1, run->out, MYCO_SANDBOX_RESULT_VALUES_MAX, &error))
-        return luaL_error(L, "cannot encode the result: %s", error);
+    if (!pack_result(L, run, &error)) return luaL_error(L, "cannot encode the result: %s", error);
     myco__lint_policy_result(L, run->kind);
     return 0;
 }

@@ -11,6 +11,7 @@
  * If an example's `expect` is a function, the example fails if it raises an error or returns
  * false. */
 #include "sandbox/policy_contract.h"
+#include "base/hash.h"
 
 #include <lauxlib.h>
 
@@ -193,10 +194,47 @@ static bool results_equal(struct myco_buf *scratch, size_t first, size_t second)
            memcmp(scratch->data + first, scratch->data + second, first_size) == 0;
 }
 
-static bool try_pack(lua_State *L, int index, struct myco_buf *out)
+/* Returns a hash of everything that determines a value's encoding. It does not depend on the order
+ * of a table's entries, so it needs no sorting. Visits at most `*budget` values, and then sets that
+ * to 0. */
+static uint64_t hash_value(lua_State *L, int index, int depth, size_t *budget)
 {
-    const char *error;
-    return myco__msgpack_pack_limited(L, index, out, MYCO_SANDBOX_RESULT_VALUES_MAX, &error);
+    int type = lua_type(L, index);
+    if (depth > MYCO_MSGPACK_DEPTH_MAX) *budget = 0;
+    if (*budget == 0 || --*budget == 0) return 0;
+    uint64_t hash = 0;
+    if (type == LUA_TSTRING) {
+        size_t size;
+        const char *text = lua_tolstring(L, index, &size);
+        *budget -= size / 64 < *budget ? size / 64 : *budget;
+        hash = myco_hash(text, size);
+    } else if (lua_isinteger(L, index)) {
+        hash = (uint64_t)lua_tointeger(L, index);
+        type = LUA_NUMTYPES;
+    } else if (type == LUA_TNUMBER) {
+        double number = lua_tonumber(L, index);
+        memcpy(&hash, &number, sizeof hash);
+    } else if (type == LUA_TTABLE) {
+        luaL_checkstack(L, 4, NULL);
+        int key = lua_gettop(L) + 1;
+        for (lua_pushnil(L); *budget && lua_next(L, index); lua_pop(L, 1)) {
+            uint64_t key_hash = hash_value(L, key, depth + 1, budget);
+            hash += myco_hash_mix(key_hash, hash_value(L, key + 1, depth + 1, budget));
+        }
+        lua_settop(L, key - 1);
+        if (!hash) hash = myco__is_marked_as_map(L, index);
+    } else {
+        hash = (uint64_t)lua_toboolean(L, index);
+    }
+    return myco_hash_mix(hash, (uint64_t)type);
+}
+
+/* Returns false if the value is too large to be encoded. */
+static bool try_hash(lua_State *L, int index, uint64_t *hash)
+{
+    size_t budget = MYCO_SANDBOX_PROCESSOR_COST_MAX;
+    *hash = hash_value(L, lua_absindex(L, index), 0, &budget);
+    return budget > 0;
 }
 
 /* Calls an entry processor, and pushes {value =, result =}. If input.compare is set and the
@@ -208,23 +246,19 @@ static void call_processor(lua_State *L, int policy, int input)
     bool should_compare = lua_toboolean(L, -1);
     lua_pushnil(L);
     lua_setfield(L, input, "compare");
-    struct myco_buf *packed_values = should_compare ? myco__new_buf(L) : NULL;
-    int packed_values_slot = lua_gettop(L);
-    if (packed_values) lua_toclose(L, packed_values_slot);
     lua_getfield(L, policy, myco_policy_function_name(MYCO_POLICY_PROCESSOR));
     lua_getfield(L, input, "name");
     const char *name = myco__to_text(L, -1);
     if (!name || lua_getfield(L, -2, name) != LUA_TFUNCTION)
         luaL_error(L, "unknown processor '%s'", name ? name : "?");
     lua_getfield(L, input, "value");
-    should_compare = should_compare && try_pack(L, -1, packed_values);
-    size_t old_size = packed_values ? packed_values->size : 0;
+    uint64_t old_hash = 0, new_hash;
+    should_compare = should_compare && try_hash(L, -1, &old_hash);
+    myco__sandbox_reset_budget(L); /* The hash does not count against the processor's time. */
     lua_getfield(L, input, "args");
     lua_pushvalue(L, input);
     lua_call(L, 3, 2);
-    bool is_unchanged = packed_values && should_compare && try_pack(L, -2, packed_values) &&
-                        results_equal(packed_values, 0, old_size);
-    if (packed_values) lua_closeslot(L, packed_values_slot);
+    bool is_unchanged = should_compare && try_hash(L, -2, &new_hash) && new_hash == old_hash;
     if (is_unchanged) {
         lua_pushboolean(L, true);
         lua_replace(L, -3);

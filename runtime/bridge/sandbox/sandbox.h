@@ -13,6 +13,8 @@
 #define MYCO_SANDBOX_STRING_MAX        (16 * 1024)        /* Limits the cost of comparing strings */
 #define MYCO_SANDBOX_SOURCE_BYTES_MAX  (64 * 1024)
 #define MYCO_SANDBOX_RESULT_VALUES_MAX (256 * 1024) /* Values in one policy result */
+/* The size of an entry processor's input, and of its result. See myco__msgpack_push_bounded(). */
+#define MYCO_SANDBOX_PROCESSOR_COST_MAX (256 * 1024)
 /* The CPU time limit. The instruction budget is the same on all machines, but does not account for
  * slow instructions, such as comparing two long strings. */
 #define MYCO_SANDBOX_CPU_LIMIT_MS      5

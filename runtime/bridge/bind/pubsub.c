@@ -1,4 +1,5 @@
 /* Lua bindings for pub/sub: subscribe, publish, gather and flush. release() unsubscribes. */
+#include "base/byte_window.h"
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
 #include "bridge/script_support.h"
@@ -83,7 +84,7 @@ static int cytoplasm_subscribe(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *subject = myco__check_text(L, 2);
     struct myco_sub_options options = {.queue = myco__opt_text(L, 3, NULL),
-        .window = (unsigned)luaL_checkinteger(L, 4),
+        .window = (unsigned)luaL_checkinteger(L, 4) | MYCO_WINDOW_LIMITS_BYTES,
         .slow = (enum myco_slow)luaL_checkinteger(L, 5),
         .waiting_max = (size_t)luaL_checkinteger(L, 6),
         .gap = on_gap};

@@ -14,7 +14,9 @@
 
 #define DEFAULT_ACK_TIMEOUT_MS     30000 /* The same default as in stream/consumer_group.c. */
 #define DEFAULT_IN_FLIGHT_MESSAGES 256
-#define SHORT_POLL_MS              50 /* Poll time if partitions outnumber `in_flight_max`. */
+#define IN_FLIGHT_BYTES_MAX        (16u << 20)
+#define SMALL_MESSAGE_SIZE_MAX     1024 /* Only their number is limited. */
+#define SHORT_POLL_MS              50   /* Poll time if partitions outnumber `in_flight_max`. */
 #define CONSUMER_TICK_INTERVAL_MS                                                                  \
     500 /* How often to expire deliveries and retry failed partitions. */
 
@@ -26,6 +28,7 @@ static void free_consumer(struct core_consumer *consumer)
     myco_defer_cancel(&consumer->deferred_run);
     myco_timer_stop(&consumer->tick_timer);
     myco_map_free(&consumer->ack_deadlines);
+    myco_map_free(&consumer->unacked_sizes);
     myco_list_remove(&consumer->link);
     for (uint32_t i = 0; i < consumer->partition_count; i++) {
         myco_buf_free(&consumer->partitions[i].queued_acks);
@@ -76,7 +79,8 @@ static void send_fetches_and_acks(void *data)
     struct core_consumer *consumer = data;
     uint32_t partition_quota = consumer->in_flight_max / consumer->partition_count,
              min_capacity = consumer->in_flight_max / 4;
-    bool is_paused = myco_elapsed_ms(consumer->core->env) < consumer->paused_until_ms;
+    bool is_paused = myco_elapsed_ms(consumer->core->env) < consumer->paused_until_ms ||
+                     consumer->unacked_bytes >= IN_FLIGHT_BYTES_MAX;
     uint32_t wait_ms = partition_quota ? CORE_FETCH_WAIT_MS : SHORT_POLL_MS,
              first = consumer->next_partition;
     if (partition_quota == 0) partition_quota = 1;
@@ -118,6 +122,21 @@ static void track_unacked(struct core_consumer *consumer, const struct myco_posi
     myco_map_put_u64(&consumer->ack_deadlines, position_key(position), deadline_ms);
 }
 
+static void set_unacked_size(struct core_consumer *consumer, uint64_t key, size_t size)
+{
+    if (consumer->unacked_bytes)
+        consumer->unacked_bytes -= myco_map_del_u64(&consumer->unacked_sizes, key);
+    if (size <= SMALL_MESSAGE_SIZE_MAX) return;
+    myco_map_put_u64(&consumer->unacked_sizes, key, size);
+    consumer->unacked_bytes += size;
+}
+
+static void forget_unacked(struct core_consumer *consumer, uint64_t key)
+{
+    myco_map_del_u64(&consumer->ack_deadlines, key);
+    set_unacked_size(consumer, key, 0);
+}
+
 /* Stops counting overdue messages against `in_flight_max`, because the group redelivers them. */
 static void expire_unacked(struct core_consumer *consumer)
 {
@@ -125,7 +144,7 @@ static void expire_unacked(struct core_consumer *consumer)
     uint32_t cursor = 0;
     while ((deadline_ms = myco_map_next_u64(&consumer->ack_deadlines, &cursor, &key)) &&
            deadline_ms <= now_ms)
-        myco_map_del_u64(&consumer->ack_deadlines, key);
+        forget_unacked(consumer, key);
 }
 
 static void on_tick(void *data)
@@ -207,6 +226,8 @@ static void deliver_page(struct core_consumer_partition *partition, struct myco_
     while (myco_read_left(&in) && !consumer->closed &&
            core_stream_record_decode(&in, partition->index, &record)) {
         track_unacked(consumer, &record.position);
+        set_unacked_size(consumer, position_key(&record.position),
+            record.msg.data.size + record.msg.headers.size);
         core_subject_truncate(consumer->core, &record.msg.subject);
         consumer->cb(&record, consumer->data);
     }
@@ -284,7 +305,7 @@ void core_consumer_ack(struct core_consumer *consumer, const struct myco_positio
     if (ack_kind == CORE_ACK_IN_PROGRESS)
         track_unacked(consumer, position);
     else
-        myco_map_del_u64(&consumer->ack_deadlines, position_key(position));
+        forget_unacked(consumer, position_key(position));
     /* Pause fetching, or the returned message would come straight back to this consumer. */
     if (ack_kind == CORE_ACK_RETURN)
         consumer->paused_until_ms = myco_elapsed_ms(consumer->core->env) + consumer->ack_ms;
@@ -416,6 +437,8 @@ void core_consumers_take(struct myco_core *core, struct myco_core *old)
         consumer->core = core;
         consumer->joined_count = 0;
         myco_map_free(&consumer->ack_deadlines);
+        myco_map_free(&consumer->unacked_sizes);
+        consumer->unacked_bytes = 0;
         for (uint32_t i = 0; i < consumer->partition_count; i++) {
             consumer->partitions[i].joined = false;
             myco_buf_clear(&consumer->partitions[i].queued_acks);

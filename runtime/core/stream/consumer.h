@@ -47,6 +47,8 @@ struct core_consumer {
     /* A push consumer that gave messages back to its group fetches none until this time. */
     uint64_t paused_until_ms;
     struct myco_map ack_deadlines; /* Unacknowledged position → its acknowledgement deadline. */
+    struct myco_map unacked_sizes; /* Unacknowledged position → its size, if that is not small. */
+    uint64_t unacked_bytes;        /* The sum of `unacked_sizes`. */
     myco_consume_cb cb;            /* NULL for a pull consumer. */
     void *data;
     struct core_pull_fetch pull;

@@ -126,8 +126,9 @@ struct myco_bus_sub {
     struct myco__drain *drain; /* Set while it drains. */
 
     /* The remaining fields are used by slow_subscribers.c. */
-    bool ended, lossless, blocked;
+    bool ended, lossless, blocked, limits_bytes;
     unsigned window, in_progress;
+    uint64_t in_progress_bytes; /* An estimate, because an acknowledgement has only a count. */
     enum myco_slow slow_action, policy_action; /* If slow: its own action; the cached policy's. */
     uint64_t policy_version;
     myco_gap_cb on_gap;

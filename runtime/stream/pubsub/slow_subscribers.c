@@ -19,9 +19,11 @@
 #include "stream/pubsub/bus_internal.h"
 
 #include "base/assert.h"
+#include "base/byte_window.h"
 #include "base/mem.h"
 
 #define DEFAULT_WAITING_BYTES_MAX (16 * 1024 * 1024)
+#define WINDOW_BYTES_MAX          (2 * 1024 * 1024)
 #define DRAIN_BATCH_MAX           1024 /* The most messages delivered per subscription per iteration. */
 
 struct queued_message {
@@ -46,6 +48,21 @@ struct myco_slice myco_bus_find_unhandled(const struct myco_bus *bus)
         for (const struct myco__interest *interest = first; interest; interest = interest->next)
             if (interest->backlog) return myco_bytes(interest->pattern, interest->pattern_size);
     return myco_bytes(NULL, 0);
+}
+
+static bool has_room(const struct myco_bus_sub *sub)
+{
+    return sub->in_progress < sub->window && sub->in_progress_bytes < WINDOW_BYTES_MAX;
+}
+
+/* Returns the bytes that count against `waiting_max`. That excludes the messages that wait only
+ * because the window is limited in bytes, so that this limit causes no drops. */
+static size_t counted_bytes(const struct myco_bus_sub *sub)
+{
+    size_t unused_window = sub->limits_bytes ? sub->window - sub->in_progress : 0;
+    if (!unused_window) return sub->waiting_bytes;
+    if (sub->waiting_count <= unused_window) return 0;
+    return sub->waiting_bytes - sub->waiting_bytes / sub->waiting_count * unused_window;
 }
 
 static void drain_ready_subs(void *data);
@@ -82,7 +99,7 @@ static struct myco__delivery *dequeue_message(
     myco_free(queued);
     sub->waiting_count--;
     sub->waiting_bytes -= queued_size(delivery);
-    if (sub->waiting_bytes <= sub->waiting_max / 2) unblock_sub(bus, sub);
+    if (counted_bytes(sub) <= sub->waiting_max / 2) unblock_sub(bus, sub);
     return delivery;
 }
 
@@ -90,6 +107,7 @@ static void deliver_message(
     struct myco_bus *bus, struct myco_bus_sub *sub, const struct myco_msg *msg)
 {
     sub->in_progress++;
+    if (sub->limits_bytes) sub->in_progress_bytes += msg->data.size + msg->headers.size;
     MYCO_METRIC_ADD(bus->env->metrics, DELIVERED, 1);
     sub->cb(msg, sub->data);
 }
@@ -98,7 +116,7 @@ static void deliver_message(
 static void drain_queue(struct myco_bus *bus, struct myco_bus_sub *sub)
 {
     for (unsigned i = 0; i < DRAIN_BATCH_MAX && !sub->closed; i++) {
-        if (sub->in_progress >= sub->window || myco_list_empty(&sub->waiting)) break;
+        if (!has_room(sub) || myco_list_empty(&sub->waiting)) break;
         uint64_t missed_count;
         struct myco__delivery *delivery = dequeue_message(bus, sub, &missed_count);
         if (missed_count) report_gap(sub, missed_count, false);
@@ -111,7 +129,7 @@ static void drain_queue(struct myco_bus *bus, struct myco_bus_sub *sub)
     }
     if (sub->closed) return;
     if (!myco_list_empty(&sub->waiting)) {
-        if (sub->in_progress < sub->window) schedule_drain(bus, sub);
+        if (has_room(sub)) schedule_drain(bus, sub);
         return;
     }
     uint64_t missed_count = sub->missed_count;
@@ -137,6 +155,7 @@ static void drain_ready_subs(void *data)
 void myco_bus_ack(struct myco_bus *bus, struct myco_bus_sub *sub, unsigned count)
 {
     if (count > sub->in_progress) count = sub->in_progress;
+    if (count) sub->in_progress_bytes -= sub->in_progress_bytes * count / sub->in_progress;
     sub->in_progress -= count;
     if (sub->interest) sub->interest->backlog -= count;
     if (!myco_list_empty(&sub->waiting)) schedule_drain(bus, sub);
@@ -197,6 +216,12 @@ static void disconnect_subscriber(struct myco_bus *bus, struct myco_bus_sub *sub
     schedule_drain(bus, sub);
 }
 
+static bool is_queue_full(const struct myco_bus_sub *sub, size_t added_size)
+{
+    size_t bytes = counted_bytes(sub);
+    return bytes && bytes + added_size > sub->waiting_max;
+}
+
 /* Handles a subscriber's full queue. Returns true if the new message may be queued. */
 static bool handle_overflow(struct myco_bus *bus, struct myco_bus_sub *sub, size_t size)
 {
@@ -214,8 +239,7 @@ static bool handle_overflow(struct myco_bus *bus, struct myco_bus_sub *sub, size
     case MYCO_SLOW_POLICY:
     case MYCO_SLOW_DROP_OLDEST: break;
     }
-    while (!myco_list_empty(&sub->waiting) && sub->waiting_bytes + size > sub->waiting_max)
-        drop_oldest_message(bus, sub);
+    while (is_queue_full(sub, size)) drop_oldest_message(bus, sub);
     return true;
 }
 
@@ -224,9 +248,7 @@ void myco__slow_subscriber_enqueue(
 {
     size_t message_size = queued_size(delivery);
     if (!sub->interest) return; /* The subscription has just ended. */
-    bool is_full =
-        !myco_list_empty(&sub->waiting) && sub->waiting_bytes + message_size > sub->waiting_max;
-    if (is_full && !handle_overflow(bus, sub, message_size)) return;
+    if (is_queue_full(sub, message_size) && !handle_overflow(bus, sub, message_size)) return;
     struct queued_message *queued = myco_alloc(sizeof *queued);
     queued->delivery = delivery;
     queued->preceding_drop_count = sub->missed_count;
@@ -236,14 +258,14 @@ void myco__slow_subscriber_enqueue(
     sub->waiting_count++;
     sub->interest->backlog++;
     myco_list_append(&sub->waiting, &queued->link);
-    if (sub->in_progress < sub->window) schedule_drain(bus, sub);
+    if (has_room(sub)) schedule_drain(bus, sub);
 }
 
 bool myco__slow_subscriber_try_deliver(
     struct myco_bus *bus, struct myco_bus_sub *sub, const struct myco_msg *msg)
 {
-    bool can_deliver = sub->interest && sub->in_progress < sub->window &&
-                       myco_list_empty(&sub->waiting) && !sub->missed_count;
+    bool can_deliver =
+        sub->interest && has_room(sub) && myco_list_empty(&sub->waiting) && !sub->missed_count;
     if (!can_deliver) return false;
     sub->interest->backlog++;
     deliver_message(bus, sub, msg);
@@ -268,7 +290,8 @@ void myco__slow_subscriber_init(struct myco_bus_sub *sub, const struct myco_sub_
     myco_list_init(&sub->waiting);
     myco_list_init(&sub->ready_link);
     if (!options) return;
-    sub->window = options->window;
+    sub->limits_bytes = (options->window & MYCO_WINDOW_FLAGS_MASK) == MYCO_WINDOW_LIMITS_BYTES;
+    sub->window = options->window & ~(sub->limits_bytes ? MYCO_WINDOW_FLAGS_MASK : 0);
     sub->on_gap = options->gap;
     myco_bus_set_queue_limit(sub, options->slow, options->waiting_max);
 }

@@ -60,6 +60,7 @@ return {
   -- timeout = "5s",         -- default timeout of every call
   -- lease = "300ms",        -- minimum lease duration; applies only when the cluster is bootstrapped
   -- no_lua = false,         -- true: run without Lua, which disables pulse, `septa` and the features of this section
+  -- lua_time = "10s",       -- how long Lua code may block the event loop before it is aborted
   -- lua_path = "…",         -- directory whose files override the library's built-in Lua files (default: none)
 
   -- ── Logging ──

@@ -14,15 +14,15 @@ local ESCAPES <const> = {
   ["\t"] = "\\t",
 }
 
-local function escape(char)
-  return ESCAPES[char] or ("\\u%04x"):format(char:byte())
-end
+local escape <const> = core.escaper(function(char)
+  if #char == 2 or char:find "%c" or ESCAPES[char] then return ESCAPES[char] or ("\\u%04x"):format(char:byte(-1)) end
+end)
 
 local function escape_byte(char) return ("\\x%02x"):format(char:byte()) end
 
 local function write_string(value)
   if not utf8.len(value) then return '{"base64":"' .. base64.encode(value) .. '"}' end
-  return '"' .. value:gsub('[%c"\\\127]', escape):gsub("\xc2([\x80-\x9f])", escape) .. '"'
+  return '"' .. escape(value) .. '"'
 end
 
 local function write_number(value, is_exact)

@@ -38,7 +38,6 @@ local WAIT <const> = {}
 local CANCELED <const> = setmetatable({}, { __tostring = function() return "the task was cancelled" end })
 
 local current
-local ready = {}
 
 --- Handles the error of a task that has no parent. The default handler logs the error.
 ---@param message string Error message with a traceback.
@@ -52,20 +51,7 @@ end
 
 local resume, end_hard
 
-local function run_ready()
-  local batch = ready
-  ready = {}
-  for i = 1, #batch do
-    local item = batch[i]
-    resume(item.task, table.unpack(item, 1, item.n))
-  end
-end
-
--- A guard can abort the caller at any instruction. In this order, a non-empty queue always has a run pending.
-local function schedule(task, ...)
-  if not ready[1] then loop.defer(run_ready) end
-  ready[#ready + 1] = { task = task, n = select("#", ...), ... }
-end
+local function schedule(task, ...) loop.defer(resume, task, ...) end
 
 -- A task in a guard is suspended when its slice of time is over, and ended after its deadline, or
 -- when it was cancelled and does not come to a checkpoint.
@@ -82,7 +68,7 @@ function resume(task, ...)
   current = task
   arm(task)
   local ok, what = coroutine.resume(task.co, ...)
-  if task.guard then core.guard() end
+  if task.guard then core.guard(task.co) end
   task, current = current, before -- With try(), another task of the same coroutine may have stopped last.
   if not ok then return end_hard(task, what) end
   if what ~= WAIT and coroutine.status(task.co) == "suspended" then schedule(task) end
@@ -230,14 +216,18 @@ end
 
 local function body(task, fn, ...)
   local results = table.pack(xpcall(begin, on_raised, task, fn, ...))
+  local aborted <const> = core.aborted[task.co]
+  if aborted then results = { false, { message = aborted:match "[^\n]*", traceback = aborted } } end
   if not results[1] then cancel_children(task) end
+  -- Yielding ends an abort, and keeps a series of handlers from holding the event loop.
+  if (aborted or task.joined and core.is_loop_held()) and coroutine.isyieldable() then coroutine.yield() end
   wait_for_children(task)
   take_outcome(task, results)
   tell_end(task)
   return WAIT
 end
 
--- A guarded task past its deadline may not run another instruction: not even to wait for its children.
+-- Ends a task whose error struck outside its function, for example because no memory was left.
 function end_hard(task, message)
   task.status, task.error = note_overrun(task) and "cancelled" or "failed", message
   task.traceback = debug.traceback(task.co, tostring(message))

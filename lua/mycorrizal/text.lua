@@ -134,7 +134,20 @@ function M.size_bytes(value)
   return bytes or error(message, 3)
 end
 
-local function escape(char) return ("\\x%02x"):format(char:byte()) end
+-- Returns a function that writes the bytes of a class, and C1 control characters, as \xNN.
+local function new_escaper(class)
+  return core.escaper(function(char)
+    if #char == 2 or char:find(class) then return ("\\x%02x"):format(char:byte(-1)) end
+  end)
+end
+
+local escape_controls <const>, escape_cell <const> = new_escaper "[^%C\t\r\n]", new_escaper "%c"
+local escape_non_ascii <const> = core.escaper(function(char)
+  if #char == 1 and char:byte() > 127 then return ("\\x%02x"):format(char:byte()) end
+end)
+local escape_as_hex <const> = core.escaper(function(char)
+  if #char == 1 then return ("%02x"):format(char:byte()) end
+end)
 
 --- Text that a terminal shows and does not obey: control characters stand there as \\x1b. Lines and tabs stay what they
 --- are, unless it is to be one cell of a table.
@@ -142,11 +155,10 @@ local function escape(char) return ("\\x%02x"):format(char:byte()) end
 ---@param in_cell boolean?
 ---@return string
 function M.printable(value, in_cell)
-  if not value:find("[%c\128-\255]") then return value end
-  if not utf8.len(value) then value = value:gsub("[\128-\255]", escape) end
-  value = value:gsub("\xc2([\x80-\x9f])", escape)
-  if in_cell then return (value:gsub("%c", escape)) end
-  return (value:gsub("[^%C\t\r\n]", escape):gsub("\r(.?)", function(after)
+  if not utf8.len(value) then value = escape_non_ascii(value) end
+  if in_cell then return escape_cell(value) end
+  if not value:find("\r", 1, true) then return escape_controls(value) end
+  return (escape_controls(value):gsub("\r(.?)", function(after)
     return after ~= "\n" and "\\x0d" .. after or nil
   end))
 end
@@ -204,15 +216,14 @@ end
 ---@param bytes string
 ---@return string
 function M.to_hex(bytes)
-  return (bytes:gsub(".", function(char) return ("%02x"):format(char:byte()) end))
+  return escape_as_hex(bytes)
 end
 
 --- The bytes of hex digits; nil when it is something else.
 ---@param digits string
 ---@return string?
 function M.from_hex(digits)
-  if #digits % 2 == 1 or digits:find("%X") then return nil end
-  return (digits:gsub("%x%x", function(pair) return string.char(tonumber(pair, 16)) end))
+  return core.from_hex(digits)
 end
 
 --- Pieces as one text. A single one is not copied.

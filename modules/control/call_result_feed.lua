@@ -83,7 +83,8 @@ local function poll_call(node, user, watched, wake)
     if response.body ~= watched.last_body then
       watched.last_body = response.body
       watched.event = ('data: {"call":%s,"status":%d,"body":%s}\n\n'):format(
-        json.encode(watched.target), response.status or 200, (response.body:gsub("\n$", "")))
+        json.encode(watched.target), response.status or 200,
+        response.body:byte(-1) == 10 and response.body:sub(1, -2) or response.body)
       wake()
     end
     if response.status == 403 then task.sleep(DENIED_RETRY_DELAY) end

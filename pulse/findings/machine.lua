@@ -6,6 +6,7 @@ local text <const> = require "mycorrizal.text"
 local M <const> = { node = {}, cluster = {} }
 
 local CLOCK_SKEW_MAX_MS <const> = 500
+local LUA_FAILURE_RECENT_MS <const> = 10 * 60 * 1000
 local MEMORY_WARNING_FRACTION <const> = 0.65
 local DISK_FREE_MIN <const>, DISK_FRACTION_MIN <const> = 1 << 30, 0.1
 local OPEN_FILES_FRACTION_MAX <const> = 0.8
@@ -101,6 +102,28 @@ function M.node.memory_limit(report, node)
   report(is_full and "problem" or "warning", is_full and usage_text .. ", and rejects writes" or usage_text,
     "delete data, add nodes or raise --memory: caches start to evict at 70 % of the limit, and other writes fail at 75 "
       .. "%")
+end
+
+local function is_recent(ago_ms) return ago_ms and ago_ms < LUA_FAILURE_RECENT_MS end
+
+function M.node.lua_memory(report, node)
+  local lua <const> = node.checkup and node.checkup.lua
+  if not lua or not is_recent(lua.out_of_memory_ago_ms) then return end
+  local advice <const> = 'search the node\'s log for "not enough memory", and make that code retain less data'
+  if lua.is_full then
+    report("problem", ("the node's Lua code uses %s of its %s, so its handlers fail")
+      :format(format_bytes(lua.memory), format_bytes(lua.memory_max)), advice .. ". A restart releases the memory")
+  else
+    report("warning", ("the node's Lua code ran out of memory %d s ago"):format(lua.out_of_memory_ago_ms // 1000),
+      advice)
+  end
+end
+
+function M.node.lua_time(report, node)
+  local lua <const> = node.checkup and node.checkup.lua
+  if not lua or not is_recent(lua.aborted_ago_ms) then return end
+  report("warning", ("Lua code blocked the event loop, and was aborted %d s ago"):format(lua.aborted_ago_ms // 1000),
+    'search the node\'s log for "blocked the event loop", which has the traceback, and correct that code')
 end
 
 function M.node.open_files(report, node)

@@ -320,6 +320,10 @@
         "scripts and modules that have failed, could not be reloaded, or were restarted after a "  \
         "failure in the last minute")                                                              \
     X(LUA_ERRORS, "mycorrizal_lua_errors_total", COUNTER, "errors raised in Lua tasks")            \
+    X(LUA_ABORTS, "mycorrizal_lua_aborts_total", COUNTER,                                          \
+        "times that Lua code was aborted because it blocked the event loop")                       \
+    X(LUA_OUT_OF_MEMORY, "mycorrizal_lua_out_of_memory_total", COUNTER,                            \
+        "errors raised because the node's Lua state reached its memory limit")                     \
     X(POLICY_REFUSED, "mycorrizal_policy_refused_total", COUNTER,                                  \
         "policy results rejected as invalid")                                                      \
     X(PLACEMENT_BLOCKED, "mycorrizal_placement_blocked_shards", GAUGE,                             \

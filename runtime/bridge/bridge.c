@@ -11,8 +11,9 @@
 #include "bridge/bind/bind.h"
 #include "sandbox/msgpack.h"
 
-#define DRAIN_INTERVAL_MS 2
-#define CLOSE_TIMEOUT_MS  3000 /* How long Lua may clean up before its handles are closed. */
+#define DEFAULT_TIME_LIMIT_MS 10000
+#define DRAIN_INTERVAL_MS     2
+#define CLOSE_TIMEOUT_MS      3000 /* How long Lua may clean up before its handles are closed. */
 
 struct myco_bridge {
     struct myco__lua_state state;
@@ -23,7 +24,7 @@ struct myco_bridge {
         struct myco_err *err, void *data);
     void *data;
     int ready_ref, stop_ref, close_ref; /* Registry references; `stop_ref` may be LUA_NOREF */
-    uv_timer_t timer;                   /* Polls for open handles while closing */
+    uv_timer_t timer; /* Collects garbage; while closing, polls for open handles */
     uint64_t close_started_ms;
     bool is_lua_closed, stop_pending;
     void (*on_stopped)(void *data);
@@ -84,6 +85,7 @@ static int protected_start(lua_State *L)
 {
     struct start_args *args = lua_touserdata(L, 1);
     myco__replace_shell_functions(L);
+    myco__replace_watched_functions(L);
     lua_getglobal(L, "require");
     lua_pushliteral(L, "mycorrizal.node.start");
     lua_call(L, 1, 1);
@@ -122,6 +124,18 @@ static int protected_start(lua_State *L)
     return 0;
 }
 
+static int start_lua(struct start_args *args, struct myco_err *err)
+{
+    struct myco__lua_state *state = &args->bridge->state;
+    unsigned limit_ms = args->options->time_limit_ms;
+    uv_timer_init(state->loop, &args->bridge->timer);
+    state->memory.collection.timer = &args->bridge->timer;
+    int rc = myco__watchdog_start(
+        &state->watchdog, limit_ms ? limit_ms : DEFAULT_TIME_LIMIT_MS, state->log);
+    if (rc) return myco_err_sys(err, rc, "cannot start the watchdog thread");
+    return myco__state_enter(state, protected_start, args, err);
+}
+
 int myco_bridge_open(
     const struct myco_bridge_options *options, struct myco_bridge **bridge, struct myco_err *err)
 {
@@ -140,7 +154,7 @@ int myco_bridge_open(
         created->state.metrics = options->metrics;
         created->state.store = options->store;
         *bridge = created; /* Set even if the start fails, as the loop must close its handles. */
-        status = myco__state_enter(&created->state, protected_start, &args, err);
+        status = start_lua(&args, err);
         if (args.start_error.code && err) *err = args.start_error;
         if (args.start_error.code) status = args.start_error.code;
     }
@@ -165,6 +179,11 @@ void myco_bridge_on_ready(struct myco_bridge *bridge)
     myco__state_enter(&bridge->state, protected_call_ready, bridge, NULL);
 }
 
+void myco_bridge_collect_garbage(struct myco_bridge *bridge)
+{
+    myco__memory_collect(&bridge->state);
+}
+
 static int on_stopped(lua_State *L)
 {
     struct myco_bridge *bridge = lua_touserdata(L, lua_upvalueindex(1));
@@ -187,6 +206,7 @@ static int call_lua_stop(lua_State *L)
 
 void myco_bridge_stop(struct myco_bridge *bridge, void (*stopped)(void *data), void *data)
 {
+    bridge->state.limit.is_stopping = true;
     bridge->on_stopped = stopped;
     bridge->on_stopped_data = data;
     if (bridge->stop_ref != LUA_NOREF &&
@@ -236,7 +256,8 @@ void myco_bridge_close(struct myco_bridge *bridge, void (*closed)(void *data), v
 {
     bridge->on_closed = closed;
     bridge->closed_data = data;
-    uv_timer_init(bridge->state.loop, &bridge->timer);
+    uv_timer_stop(&bridge->timer);
+    bridge->state.memory.collection.timer = NULL;
     bridge->timer.data = bridge;
     bridge->close_started_ms = uv_now(bridge->state.loop);
     if (bridge->close_ref == LUA_NOREF ||

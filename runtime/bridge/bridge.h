@@ -22,8 +22,9 @@ struct myco_bridge_options {
     const char *config_lua_source;   /* Declared septa, policies etc. as Lua source, or NULL */
     const char *join_sources;        /* Comma-separated discovery sources, or NULL */
     struct myco_object_store *store; /* Borrowed until the bridge is closed, or NULL */
+    unsigned time_limit_ms;          /* How long Lua may hold the loop, or 0 for the default */
     struct myco_log *log;
-    struct myco_metrics *metrics; /* May be NULL */
+    struct myco_metrics *metrics;
     /* Reports a workflow event: "started", "stopped", "failed", "moved" (to another daemon) or
      * "returned" (to its previous version). `reason` is a message, or "". */
     void (*on_workflow)(const char *name, const char *event, const char *reason, void *data);
@@ -42,6 +43,8 @@ int myco_bridge_open(
 const char *myco_bridge_admin_address(const struct myco_bridge *bridge); /* "" if not bound */
 /* Reports that the node is ready, which applies the configuration's declarations in a Lua task. */
 void myco_bridge_on_ready(struct myco_bridge *bridge);
+/* Collects Lua's garbage in short steps. Call it repeatedly while the process is short of memory. */
+void myco_bridge_collect_garbage(struct myco_bridge *bridge);
 /* The first step of a shutdown. Stops what still needs the whole node, such as workflows that store
  * their positions, and then calls `stopped`: immediately if there is nothing to stop, and at the
  * latest after a timeout. */

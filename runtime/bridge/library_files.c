@@ -8,7 +8,8 @@
 #include "sandbox/lua_values.h"
 #include "sandbox/msgpack.h"
 
-#define OVERRIDE_DIR_KEY "mycorrizal.lua_path"
+#define OVERRIDE_DIR_KEY  "mycorrizal.lua_path"
+#define INSTALLED_DIR_KEY "mycorrizal.installed_path"
 
 const char *myco__library_override_dir(lua_State *L)
 {
@@ -16,6 +17,29 @@ const char *myco__library_override_dir(lua_State *L)
     const char *override_dir = lua_tostring(L, -1);
     lua_pop(L, 1); /* The registry keeps the string alive. */
     return override_dir;
+}
+
+static bool is_in_directory(lua_State *L, const char *path, const char *registry_key)
+{
+    size_t size;
+    lua_getfield(L, LUA_REGISTRYINDEX, registry_key);
+    const char *directory = lua_tolstring(L, -1, &size);
+    lua_pop(L, 1);
+    return size && strncmp(path, directory, size) == 0 && path[size] == '/';
+}
+
+enum myco__code_kind myco__code_kind(lua_State *L, lua_Debug *frame)
+{
+    lua_getinfo(L, "S", frame);
+    if (frame->source[0] != '@')
+        return frame->what[0] == 'C' ? MYCO__CODE_LIBRARY : MYCO__CODE_USER;
+    const char *path = frame->source + 1;
+    if (strstr(path, "mycorrizal/task.lua") || strstr(path, "mycorrizal/io/loop.lua"))
+        return MYCO__CODE_SCHEDULER;
+    bool is_ours = strncmp(path, "mycorrizal/", strlen("mycorrizal/")) == 0 ||
+                   is_in_directory(L, path, OVERRIDE_DIR_KEY) ||
+                   is_in_directory(L, path, INSTALLED_DIR_KEY);
+    return is_ours ? MYCO__CODE_LIBRARY : MYCO__CODE_USER;
 }
 
 static int push_chunk(lua_State *L, struct myco_slice source, const char *path)
@@ -123,8 +147,7 @@ static int push_override_directory(lua_State *L)
 /* installed(): returns share/mycorrizal/lua, which has the optional modules, or nil. */
 static int push_installed_directory(lua_State *L)
 {
-    char path[MYCO_LUA_PATH_MAX];
-    lua_pushstring(L, myco_lua_installed_dir(path) ? path : NULL);
+    lua_getfield(L, LUA_REGISTRYINDEX, INSTALLED_DIR_KEY);
     return 1;
 }
 
@@ -139,6 +162,9 @@ static int open_module(lua_State *L)
 
 void myco__register_library(lua_State *L, const char *override)
 {
+    char installed[MYCO_LUA_PATH_MAX];
+    lua_pushstring(L, myco_lua_installed_dir(installed) ? installed : NULL);
+    lua_setfield(L, LUA_REGISTRYINDEX, INSTALLED_DIR_KEY);
     lua_pushstring(L, override);
     lua_setfield(L, LUA_REGISTRYINDEX, OVERRIDE_DIR_KEY);
     luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_PRELOAD_TABLE);

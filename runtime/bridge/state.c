@@ -23,30 +23,6 @@
 #include "platform/text.h"
 #include "sandbox/msgpack.h"
 
-/* Returns true if Lua would catch an allocation failure. It always does inside a finalizer, which
- * is detected by a negative result of lua_gc(). */
-static bool is_in_protected_call(const struct myco__lua_state *state)
-{
-    return !state->L || state->protected_call_depth > 0 || lua_gc(state->L, LUA_GCCOUNT) < 0;
-}
-
-static void *allocate_within_limit(void *data, void *memory, size_t old_size, size_t new_size)
-{
-    struct myco__lua_state *state = data;
-    if (!memory) old_size = 0; /* For a new block, Lua passes the object type here. */
-    if (new_size == 0) {
-        myco_free(memory);
-        state->used_bytes -= old_size;
-        return NULL;
-    }
-    if (new_size > old_size && state->used_bytes + (new_size - old_size) > MYCO_LUA_MEMORY_MAX &&
-        is_in_protected_call(state))
-        return NULL;
-    void *block = myco_try_realloc(memory, new_size);
-    if (block) state->used_bytes += new_size - old_size;
-    return block;
-}
-
 /* The Lua registry key for our state. lua_getextraspace() is not used instead, because coroutines
  * copy that space on creation, and some may have been created before the library was loaded. */
 static const char state_registry_key;
@@ -59,6 +35,18 @@ struct myco__lua_state *myco__state_of(lua_State *L)
     return state;
 }
 
+void myco__push_weak_table(lua_State *L, const void *key)
+{
+    if (lua_rawgetp(L, LUA_REGISTRYINDEX, key) == LUA_TTABLE) return;
+    lua_pop(L, 1);
+    lua_newtable(L);
+    lua_pushvalue(L, -1);
+    lua_rawsetp(L, LUA_REGISTRYINDEX, key);
+    lua_createtable(L, 0, 1);
+    myco__set_string_field(L, "__mode", "k");
+    lua_setmetatable(L, -2);
+}
+
 static int add_traceback(lua_State *L)
 {
     const char *message = luaL_tolstring(L, 1, NULL);
@@ -66,10 +54,9 @@ static int add_traceback(lua_State *L)
     return 1;
 }
 
-/* Logs a Lua error. The traceback goes into a field, because a log entry must be one line. */
-void myco__state_log_error(struct myco__lua_state *state, const char *message)
+/* The traceback goes into a field, because a log entry must be one line. */
+void myco__state_log(struct myco__lua_state *state, int level, const char *message)
 {
-    if (state->metrics) MYCO_METRIC_ADD(state->metrics, LUA_ERRORS, 1);
     if (!state->log) {
         fprintf(stderr, "mycorrizal: lua: %s\n", message);
         return;
@@ -81,20 +68,26 @@ void myco__state_log_error(struct myco__lua_state *state, const char *message)
     for (char *cursor = traceback; *cursor; cursor++)
         if (*cursor == '\n' || *cursor == '\t' || *cursor == '"')
             *cursor = *cursor == '\n' ? ';' : *cursor == '\t' ? ' ' : '\'';
-    MYCO_ERROR(state->log, "lua", first_line, "traceback=\"%s\"", traceback);
+    MYCO_LOG_AT(state->log, level, "lua", first_line, "traceback=\"%s\"", traceback);
 }
 
-/* Like lua_pcall(), but a failure leaves nothing on the stack and is reported in `err`. */
-static int protected_call(
+void myco__state_log_error(struct myco__lua_state *state, const char *message)
+{
+    if (state->metrics) MYCO_METRIC_ADD(state->metrics, LUA_ERRORS, 1);
+    myco__state_log(state, MYCO_LOG_ERROR, message);
+}
+
+int myco__state_call(
     struct myco__lua_state *state, lua_State *L, int arguments, int results, struct myco_err *err)
 {
     int handler_index = lua_gettop(L) - arguments;
     lua_pushcfunction(L, add_traceback);
     lua_insert(L, handler_index);
     struct myco_locale *host_locale = myco_use_c_locale();
-    state->protected_call_depth++;
+    lua_State *previous = myco__time_limit_enter(state, L);
     int status = lua_pcall(L, arguments, results, handler_index);
-    state->protected_call_depth--;
+    if (status == LUA_ERRMEM && state->watchdog.limit_ticks) myco__time_limit_explain(state, L);
+    myco__time_limit_leave(state, previous);
     myco_restore_locale(host_locale);
     lua_remove(L, handler_index);
     if (status == LUA_OK) return 0;
@@ -110,7 +103,7 @@ int myco__state_enter(
 {
     lua_pushcfunction(state->L, work);
     lua_pushlightuserdata(state->L, data);
-    return protected_call(state, state->L, 1, 0, err);
+    return myco__state_call(state, state->L, 1, 0, err);
 }
 
 static bool is_within_memory_limit(struct myco__lua_state *state)
@@ -132,7 +125,7 @@ static int on_luv_callback(lua_State *L, int arguments, int results, int flags)
             "a Lua callback was skipped because this node's Lua code is using too much memory");
         return -LUA_ERRRUN;
     }
-    if (protected_call(state, L, arguments, results, NULL)) return -LUA_ERRRUN;
+    if (myco__state_call(state, L, arguments, results, NULL)) return -LUA_ERRRUN;
     return lua_gettop(L) - stack_base;
 }
 
@@ -201,8 +194,9 @@ int myco__state_open(struct myco__lua_state *state, uv_loop_t *loop, const char 
     init_state(state);
     state->loop = loop;
     state->log = log;
-    state->L = lua_newstate(allocate_within_limit, state);
+    state->L = lua_newstate(myco__memory_allocate, state);
     if (!state->L) return myco_err(err, MYCO_ENOMEM, "out of memory while starting Lua");
+    atomic_store(&state->watchdog.running, state->L);
     lua_gc(state->L, LUA_GCINC, GC_PAUSE_PERCENT, 0, 0);
     struct state_open_arguments args = {state, lua_path};
     int status = myco__state_enter(state, protected_open_state, &args, err);
@@ -284,6 +278,7 @@ void myco__state_close(struct myco__lua_state *state)
     detach_callbacks(state);
     if (state->L) lua_close(state->L);
     state->L = NULL;
+    myco__watchdog_stop(&state->watchdog);
 }
 
 static int protected_close_nodes(lua_State *L)
@@ -351,6 +346,7 @@ void myco__state_adopt(lua_State *L, const char *lua_path)
     struct myco__lua_state *state = lua_newuserdatauv(L, sizeof *state, 0);
     init_state(state);
     state->L = main_thread(L);
+    atomic_store(&state->watchdog.running, state->L);
     state->loop = luv_loop(L);
     lua_createtable(L, 0, 1);
     myco__set_function_field(L, "__gc", adopted_state_gc);

@@ -9,12 +9,9 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/metric.h"
-
-/* The Lua memory limit is enforced only inside a protected call, where a failed allocation can be
- * caught. luv allocates callback arguments outside one, so those may exceed the limit. Once usage
- * also exceeds the reserve, luv callbacks are skipped. */
-#define MYCO_LUA_MEMORY_MAX           (256u * 1024 * 1024)
-#define MYCO_LUA_BYTES_OVER_LIMIT_MAX (64u * 1024 * 1024)
+#include "bridge/lua_memory.h"
+#include "bridge/time_limit.h"
+#include "bridge/watchdog.h"
 
 struct myco_object_store;
 struct myco__mailbox;
@@ -26,18 +23,14 @@ struct myco__lua_state {
     struct myco_metrics *metrics;    /* May be NULL */
     struct myco_object_store *store; /* The object store of the state's node, or NULL */
     size_t used_bytes;
-    unsigned protected_call_depth; /* Nesting depth of protected calls */
     unsigned io_in_flight;         /* Unfinished reads and writes started from C, not luv */
     struct myco_list callbacks;    /* List of struct myco__callback */
     struct myco_list open_nodes;   /* Nodes that Lua has opened and not closed */
     struct myco_list resources;    /* List of struct myco__resource (see bind.h) */
     struct myco__mailbox *mailbox; /* Queues results from nodes on other threads, or NULL */
-    struct {                       /* The task with a time limit: see repl_time_limit.c */
-        lua_State *task;
-        uint64_t slice_end_ns, abort_at_ns;
-        uint64_t cpu_deadline_ns; /* When the task must be paused, in thread CPU time */
-        unsigned overdue_checks;  /* Failed attempts to pause the task after `cpu_deadline_ns` */
-    } guard;
+    struct myco__lua_memory memory;
+    struct myco__time_limit limit;
+    struct myco__watchdog watchdog;
 };
 
 /* Creates a Lua state with luv on `loop`, and registers the library's modules. The files in
@@ -50,6 +43,9 @@ void myco__state_adopt(lua_State *L, const char *lua_path);
 /* Makes `require` find the library's Lua files (library_files.c). See sandbox/lua_files.h. */
 void myco__register_library(lua_State *L, const char *override);
 const char *myco__library_override_dir(lua_State *L);
+/* Whose code a stack frame runs. C functions count as the library's. */
+enum myco__code_kind { MYCO__CODE_USER, MYCO__CODE_LIBRARY, MYCO__CODE_SCHEDULER };
+enum myco__code_kind myco__code_kind(lua_State *L, lua_Debug *frame);
 /* Pushes a library Lua file as a function, and leaves temporaries below it. May raise an error. */
 void myco__load_library_lua_file(lua_State *L, const char *name);
 /* Makes os.execute() and io.popen() start their commands with no blocked signals. */
@@ -61,7 +57,10 @@ void myco__state_close(struct myco__lua_state *state);
 /* Runs the state's own loop until all that Lua opened has closed, then closes state and loop. */
 void myco__state_close_with_loop(struct myco__lua_state *state);
 struct myco__lua_state *myco__state_of(lua_State *L);
-/* Logs a Lua error. Any lines after the first are treated as its traceback. */
+/* Pushes the registry's table with weak keys for `key`, and creates it if necessary. */
+void myco__push_weak_table(lua_State *L, const void *key);
+/* These log a message. Any lines after the first are treated as its traceback. */
+void myco__state_log(struct myco__lua_state *state, int level, const char *message);
 void myco__state_log_error(struct myco__lua_state *state, const char *message);
 
 /* The only entry point from C into Lua. Calls `work` in protected mode on the main Lua thread, with
@@ -69,6 +68,9 @@ void myco__state_log_error(struct myco__lua_state *state, const char *message);
  * its message is stored in `err`, which may be NULL. */
 int myco__state_enter(
     struct myco__lua_state *state, lua_CFunction work, void *data, struct myco_err *err);
+/* The same, for the function and arguments on the stack of `L`. A failure leaves nothing there. */
+int myco__state_call(
+    struct myco__lua_state *state, lua_State *L, int arguments, int results, struct myco_err *err);
 
 /* A Lua function that C code calls back, either once or until it is released (callbacks.c). */
 
@@ -103,7 +105,3 @@ void myco__callback_finish(
 /* These push nil, the message and the error's name, such as "EINVAL", and return 3. */
 int myco__push_failure(lua_State *L, int code, const char *message);
 int myco__push_err(lua_State *L, const struct myco_err *err);
-
-/* Implements guard(coroutine, slice_ms, abort_ms), which limits the run time of a task's next
- * resume. Without arguments, guard() removes the limit. See repl_time_limit.c. */
-int myco__lua_set_time_slice(lua_State *L);

@@ -60,6 +60,12 @@ static bool stop_direct_calls(uint64_t peer, void *data)
     return node->net && myco_net_stop_direct_calls_to_peer(node->net, peer);
 }
 
+static void on_memory_pressure(void *data)
+{
+    const struct myco *node = data;
+    if (node->bridge) myco_bridge_collect_garbage(node->bridge);
+}
+
 static void on_access_changed(void *data)
 {
     struct myco *node = data;
@@ -207,6 +213,7 @@ int node_create_core(struct myco *node, struct myco_disk *disk, struct node_stor
             .on_not_ready = on_not_ready,
             .on_joined = node_data_on_joined,
             .on_access_changed = on_access_changed,
+            .on_memory_pressure = on_memory_pressure,
             .on_obsolete = node_on_core_obsolete,
             .on_keys_wanted = node_request_gossip_keys,
             .on_keys = node_save_gossip_keys,
@@ -305,6 +312,7 @@ static int open_lua_bridge(struct myco *node, struct myco_err *err)
         .config_lua_source = node->config,
         .join_sources = node->lua_join_entries,
         .store = node->object_store,
+        .time_limit_ms = node->options.lua_ms,
         .log = &node->log,
         .metrics = &node->metrics,
         .on_workflow = on_workflow_event,

@@ -4,6 +4,7 @@
 -- on_feed = function(callback) gets the bytes that the client sends for this request}
 
 local configured <const> = require "mycorrizal.policy.apply_from_config"
+local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local hints <const> = require "mycorrizal.admin.did_you_mean"
 local intake <const> = require "mycorrizal.util.byte_reader"
@@ -116,6 +117,7 @@ function M.checkup(context)
   reply.comparison = context.node:inspect("comparison")
   reply.timing = context.node:inspect("timing")
   reply.features, reply.feature_hold = context.node:inspect("features"), context.node:inspect("feature_hold")
+  reply.lua = core.health()
   reply.listen = context.node.listen
   reply.store = context.node:inspect("store")
   reply.security = context.node:inspect("security")

@@ -5,24 +5,32 @@ local uv <const> = require "luv"
 
 local M <const> = {}
 
-local deferred = {}
+-- The calls of this event-loop iteration, how many of them have run, and the calls of the next iteration.
+local batch, finished, deferred = {}, 0, {}
 local idle ---@type uv.uv_idle_t?
 
--- What is deferred while these run waits for the turn after.
+-- If the batch takes long or a call raises an error, the next iteration continues with the rest.
 local function run_deferred()
-  local now = deferred
-  deferred = {}
-  for i = 1, #now do now[i]() end
-  if #deferred == 0 then idle:stop() end
+  if batch[finished + 1] == nil then batch, finished, deferred = deferred, 0, {} end
+  while batch[finished + 1] do
+    finished = finished + 1
+    local call <const> = batch[finished]
+    batch[finished] = false
+    call.fn(table.unpack(call, 1, call.n))
+    if core.is_loop_held() then return end
+  end
+  if not deferred[1] then idle:stop() end
 end
 
---- Calls `fn` on a later turn of the loop, never before this returns. It must not raise.
----@param fn fun()
-function M.defer(fn)
-  idle = idle or assert(uv.new_idle())
-  if idle:is_closing() then return end -- the state is being closed
-  if not idle:is_active() then assert(idle:start(run_deferred)) end
-  deferred[#deferred + 1] = fn
+--- Calls fn(…) in a later event-loop iteration, never before this returns.
+---@param fn function
+function M.defer(fn, ...)
+  if not deferred[1] then
+    idle = idle or assert(uv.new_idle())
+    if idle:is_closing() then return end -- the state is being closed
+    if not idle:is_active() then assert(idle:start(run_deferred)) end
+  end
+  deferred[#deferred + 1] = { fn = fn, n = select("#", ...), ... }
 end
 
 --- Calls `fn` once after `ms`; the function that is returned stops it, and may be called at any time.

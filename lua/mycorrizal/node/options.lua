@@ -44,6 +44,8 @@ local M <const> = {}
 --- and writes to anything other than a cache fail.
 ---@field script_time number|string? CPU time limit for one Redis script. (default: "5s")
 ---@field script_memory integer|string? Memory limit for all Redis scripts together. (default: "128MiB")
+---@field lua_time number|string? How long the Lua code in the node's own state may block the event loop before it is
+--- aborted. (default: "10s")
 ---@field events_max integer? Number of events to retain in memory for hypha:events(). (default: 4096)
 ---@field log "text"|"json"? Format of the log lines on standard error.
 ---@field log_level string? Minimum log level: trace, debug, info, warn or error. (default: warn)
@@ -122,7 +124,7 @@ local PLAIN <const> = {
 
 local KNOWN <const> = {
   join = true, labels = true, timeout = true, lease = true, value_size_max = true, disk_reserve = true, no_lua = true,
-  insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true,
+  insecure_network = true, no_rejoin = true, thread = true, script_time = true, script_memory = true, lua_time = true,
   no_nap = true, memory = true, shutdown_upload = true, client = true, diskless = true, store_lease = true,
 }
 for _, name in ipairs(PLAIN) do KNOWN[name] = true end
@@ -157,6 +159,7 @@ function M.for_open(given)
   out.disk_reserve = given.disk_reserve and text.size_bytes(given.disk_reserve)
   out.memory_max = given.memory and text.size_bytes(given.memory)
   out.shutdown_upload_ms = milliseconds(given.shutdown_upload)
+  out.lua_ms = milliseconds(given.lua_time)
   out.script_ms = milliseconds(given.script_time)
   out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
   out.client = given.client and 1 or nil

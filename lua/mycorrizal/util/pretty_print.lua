@@ -1,5 +1,6 @@
 -- Values as people like to read them: one line when it fits, else a line for each field; keys in order.
 
+local core <const> = require "mycorrizal.core"
 local number <const> = require "mycorrizal.util.format_number"
 
 local M <const> = {}
@@ -13,18 +14,16 @@ local BRIEF <const> = { items = 100, total = 1000, bytes = 2000 }
 
 local show
 
-local function show_string(value)
-  local escaped = value:gsub('[%c"\\\127]', function(char)
-    if char == '"' or char == "\\" then return "\\" .. char end
-    if char == "\n" then return "\\n" end
-    if char == "\t" then return "\\t" end
-    return ("\\x%02x"):format(char:byte())
-  end)
-  if not utf8.len(escaped) then
-    escaped = escaped:gsub("[\128-\255]", function(c) return ("\\x%02x"):format(c:byte()) end)
-  end
-  return '"' .. escaped:gsub("\xc2([\x80-\x9f])", function(c) return ("\\u{%x}"):format(c:byte()) end) .. '"'
-end
+local ESCAPES <const> = { ['"'] = '\\"', ["\\"] = "\\\\", ["\n"] = "\\n", ["\t"] = "\\t" }
+
+local function escape_byte(char, class) return ESCAPES[char] or char:find(class) and ("\\x%02x"):format(char:byte()) end
+
+local escape_text <const> = core.escaper(function(char)
+  return #char == 2 and ("\\u{%x}"):format(char:byte(2)) or escape_byte(char, "%c")
+end)
+local escape_binary <const> = core.escaper(function(char) return #char == 1 and escape_byte(char, "[%c\128-\255]") end)
+
+local function show_string(value) return '"' .. (utf8.len(value) and escape_text or escape_binary)(value) .. '"' end
 
 local RANK <const> = { number = 1, string = 2 }
 

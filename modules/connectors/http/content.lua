@@ -2,12 +2,16 @@
 
 local content_encoding <const> = require "mycorrizal.io.content_encoding"
 local content_type <const> = require "mycorrizal.connector.content_type"
+local core <const> = require "mycorrizal.core"
 local forms <const> = require "connectors.http.forms"
 local record <const> = require "mycorrizal.record"
 
 local M <const> = {}
 
 local REPORTED_FAILURES_MAX <const> = 10 -- the number of failed records that a response lists
+
+local escape_for_json <const> =
+  core.escaper(function(char) return char:find '^[\0-\31"\\]$' and ("\\u%04x"):format(char:byte()) end)
 local FORM_TYPE <const> = "application/x-www-form-urlencoded"
 local MULTIPART_TYPE <const> = "multipart/form-data"
 -- Media types that do not reveal the format, because senders use them for any content.
@@ -129,8 +133,7 @@ local function to_utf8(self, charset, text)
   self.batch:turn()
   self.batch:encoding(encoding)
   self.batch:seek(0, 0)
-  local escaped_text <const> = text:gsub('[\0-\31"\\]', function(byte) return ("\\u%04x"):format(byte:byte()) end)
-  local ok, reason = self.batch:fill('{"text":"' .. escaped_text .. '"}')
+  local ok, reason = self.batch:fill('{"text":"' .. escape_for_json(text) .. '"}')
   if ok then ok, reason = assert(self.engine:parser("json", {})):parse(self.batch, true) end
   return ok and self.batch:column("text")[1], reason
 end

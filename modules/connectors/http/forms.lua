@@ -1,6 +1,7 @@
 -- Reads HTML forms, both URL-encoded and multipart (RFC 7578). A form is a list of fields, because names can repeat.
 
 local base64 <const> = require "mycorrizal.util.base64"
+local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 
 local M <const> = {}
@@ -12,17 +13,13 @@ local HEAD_MAX <const> = 8192 -- The maximum size of the headers of one part, in
 ---@field value string|table The text of the field, or a table that describes an uploaded file.
 ---@field charset string? The charset that a part declares.
 
-local function from_hex(digits) return string.char(tonumber(digits, 16)) end
-
-local function url_decode(text) return (text:gsub("+", " "):gsub("%%(%x%x)", from_hex)) end
-
 --- Parses a query string or a URL-encoded body.
 ---@param text string
 ---@return connectors.http.form_field[]
 function M.parse_form(text)
   local fields <const> = {}
   for name, value in text:gmatch "([^&=]+)=?([^&]*)" do
-    fields[#fields + 1] = { name = url_decode(name), value = url_decode(value) }
+    fields[#fields + 1] = { name = core.percent_decode(name, true), value = core.percent_decode(value, true) }
   end
   return fields
 end

@@ -389,10 +389,11 @@ int myco__open_core(lua_State *L)
     if (luaL_newmetatable(L, MYCO_LUA_NODE)) myco__set_function_field(L, "__gc", myco__node_gc);
     lua_pop(L, 1);
     static const luaL_Reg functions[] = {{"guard", myco__lua_set_time_slice},
-        {"release", myco__lua_release_resource}, {"memory", push_memory_usage},
-        {"report", log_error}, {"note", log_info}, {"print", log_or_print},
-        {"refused", log_rejected_client}, {"version", push_library_version}, {"size", parse_size},
-        {"hash", hash_to_hex}, {"nearest", find_nearest_name}, {"check_subject", check_subject},
+        {"health", myco__lua_health}, {"release", myco__lua_release_resource},
+        {"memory", push_memory_usage}, {"report", log_error}, {"note", log_info},
+        {"print", log_or_print}, {"refused", log_rejected_client},
+        {"version", push_library_version}, {"size", parse_size}, {"hash", hash_to_hex},
+        {"nearest", find_nearest_name}, {"check_subject", check_subject},
         {"spare_memory", enable_eager_memory_release}, {"settle_libraries", trim_library_memory},
         {"next_data", seek_next_data}, {"truncate", truncate_file}, {"wall_ms", push_wall_ms},
         {NULL, NULL}};
@@ -405,9 +406,11 @@ int myco__open_core(lua_State *L)
         myco__http_rule_functions, myco__runner_functions, myco__native_module_functions,
         myco__module_call_functions, myco__compression_functions, myco__redis_functions,
         myco__descriptor_functions, myco__lookup_functions, myco__durable_file_functions,
-        myco__process_tree_functions, myco__windows_functions, myco__testing_functions, NULL};
+        myco__process_tree_functions, myco__windows_functions, myco__byte_functions,
+        myco__testing_functions, NULL};
     luaL_newlib(L, functions);
     for (size_t i = 0; tables[i]; i++) luaL_setfuncs(L, tables[i], 0);
+    myco__time_limit_register(L);
     lua_pushlightuserdata(L, myco_tls_listeners_registry());
     lua_setfield(L, LUA_REGISTRYINDEX, MYCO_TLS_LISTENERS_KEY);
     static const struct myco__lua_host host = {myco_version, myco__state_of, myco__callback_new,

@@ -118,6 +118,7 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->disk_reserve = size_option(L, "disk_reserve");
     options->memory_max = size_option(L, "memory_max");
     options->shutdown_upload_ms = size_option(L, "shutdown_upload_ms");
+    options->lua_ms = get_unsigned_option(L, "lua_ms", 0);
     options->script_ms = get_unsigned_option(L, "script_ms", 0);
     options->script_size_max = get_unsigned_option(L, "script_size_max", 0);
     options->events_max = get_unsigned_option(L, "events_max", 0);

@@ -90,4 +90,6 @@ struct myco_core_events {
     void (*on_keys)(const struct myco_keys *keys, void *data);
     /* In diskless mode, asks the owner to replace this core by one with an empty disk. */
     void (*on_obsolete)(const struct myco_store_silence *silence, void *data);
+    /* Called repeatedly while memory is getting short, to release what is unused. May be NULL. */
+    void (*on_memory_pressure)(void *data);
 };

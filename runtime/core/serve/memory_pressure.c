@@ -211,6 +211,8 @@ void core_memory_tick(struct myco_core *core)
     memory->measured_ms = now_ms; /* Writes never reset this, so they cannot delay trimming. */
     bool trimmed_heap = release_freed_memory_if_due(core, now_ms);
     measure_usage(core, trimmed_heap);
+    if (memory->pressure >= CORE_PRESSURE_TRACK && core->events.on_memory_pressure)
+        core->events.on_memory_pressure(core->events.data);
     /* Activates idle cache shards so that they evict too, because nothing else would. */
     if (memory->bytes_to_evict && memory->cache_bytes && (trimmed_heap || !is_active))
         core_activate_all_replicas(core);

@@ -9,6 +9,7 @@ local callgrind <const> = require "callgrind"
 local interfaces <const> = require "interfaces"
 local many <const> = require "many"
 local nodes <const> = require "node"
+local payload <const> = require "payload"
 local tables <const> = require "tables"
 local task <const> = require "mycorrizal.task"
 
@@ -213,8 +214,11 @@ end
 io.stdout:setvbuf "line"
 if many[arg[1]] then
   many[arg[1]](report, arg[2] or "")
+elseif arg[1] == "payload" then
+  payload(report, arg[2] or "")
 elseif not arg[1] or contains(interfaces.ORDER, arg[1]) then
   run(table.unpack(arg))
+  if not arg[1] then payload(report, "") end
 else
   fail("unknown interface %s: use one of %s", arg[1], table.concat(interfaces.ORDER, ", "))
 end

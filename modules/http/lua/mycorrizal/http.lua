@@ -102,17 +102,13 @@ Server.__tostring = function(self) return "HTTP server on " .. self.address end
 
 -- Requests
 
-local function percent_decode(value)
-  return (value:gsub("%%(%x%x)", function(digits) return string.char(tonumber(digits, 16)) end))
-end
-
 --- Parses a URL query string or URL-encoded form data into a table.
 ---@param query string? The URL-encoded text, such as "a=1&b=2".
 ---@return table<string, string>
 function M.parse_query(query)
   local fields = {}
   for name, value in (query or ""):gmatch("([^&=]+)=?([^&]*)") do
-    fields[percent_decode((name:gsub("+", " ")))] = percent_decode((value:gsub("+", " ")))
+    fields[core.percent_decode(name, true)] = core.percent_decode(value, true)
   end
   return fields
 end
@@ -130,7 +126,7 @@ end
 local function path_params(route, path)
   local params = {}
   for i, value in ipairs { path:match(route.pattern) } do
-    if route.names[i] then params[route.names[i]] = percent_decode(value) end
+    if route.names[i] then params[route.names[i]] = core.percent_decode(value) end
   end
   return params
 end

@@ -1,6 +1,7 @@
 -- The HTTP client for all modules, built on libcurl (modules/curl). A request suspends only the calling task.
 
 local content_encoding <const> = require "mycorrizal.io.content_encoding"
+local core <const> = require "mycorrizal.core"
 local http <const> = require "mycorrizal.io.http"
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
@@ -68,10 +69,12 @@ end
 
 local function percent_encode(char) return ("%%%02X"):format(char:byte()) end
 
+local escape <const> = core.escaper(function(char) return char:find "^[^%w%-._~]$" and percent_encode(char) end)
+
 --- Percent-encodes a value for a path segment, a query parameter or a form.
 ---@param value string
 ---@return string
-function M.escape(value) return (value:gsub("[^%w%-._~]", percent_encode)) end
+function M.escape(value) return escape(value) end
 
 --- Resolves a link against a URL. Returns nil unless the result is a valid HTTP or HTTPS URL.
 ---@param url string

@@ -13,29 +13,13 @@ local MESSAGE_SIZE_MAX <const> = 1 << 20
 local SHORT_PAYLOAD_MAX <const> = 125
 local HANDSHAKE_TIMEOUT <const> = "10s"
 local CONTINUATION_OPCODE <const>, BINARY <const>, CLOSE <const>, PING <const>, PONG <const> = 0, 2, 8, 9, 10
-local MASK_WORDS_PER_STEP <const> = 64 -- 8-byte words that are masked in one step
 
 ---@class myco.io.websocket
 ---@field private session myco.http.session
 local Socket <const> = {}
 Socket.__index = Socket
 
--- XORs a payload with a random key, as RFC 6455 requires of clients, so that no proxy mistakes it for other traffic.
-local function mask_payload(bytes, key)
-  local mask_64_bits <const> = ("<I8"):unpack(key .. key)
-  local parts, offset = {}, 1
-  while #bytes - offset >= 7 do
-    local word_count <const> = math.min((#bytes - offset + 1) // 8, MASK_WORDS_PER_STEP)
-    local format <const> = "<" .. ("I8"):rep(word_count)
-    local words <const> = { format:unpack(bytes, offset) }
-    for i = 1, word_count do words[i] = words[i] ~ mask_64_bits end
-    parts[#parts + 1] = format:pack(table.unpack(words, 1, word_count))
-    offset = offset + 8 * word_count
-  end
-  for i = offset, #bytes do parts[#parts + 1] = string.char(bytes:byte(i) ~ key:byte((i - 1) % 4 + 1)) end
-  return table.concat(parts)
-end
-
+-- RFC 6455 requires clients to XOR a payload with a random key, so that no proxy mistakes it for other traffic.
 local function write_frame(self, opcode, bytes)
   local payload_size <const>, key <const> = #bytes, loop.random_bytes(4)
   local length = (">I1I8"):pack(0x80 | 127, payload_size)
@@ -44,7 +28,7 @@ local function write_frame(self, opcode, bytes)
   elseif payload_size < 1 << 16 then
     length = (">I1I2"):pack(0x80 | 126, payload_size)
   end
-  return self.session:write(string.char(0x80 | opcode) .. length .. key .. mask_payload(bytes, key))
+  return self.session:write(string.char(0x80 | opcode) .. length .. key .. core.xor(bytes, key))
 end
 
 ---@return integer? opcode

@@ -94,8 +94,15 @@ local function read_lua(file, source, directory)
   local chunk, message = load(source, "@" .. file, "t", new_environment(directory))
   if not chunk then return nil, message, "EINVAL" end
   local thread = coroutine.create(chunk)
-  debug.sethook(thread, function() error("the definition takes too long to evaluate", 0) end, "", LUA_INSTRUCTIONS_MAX)
+  local is_overdue
+  local function abort()
+    is_overdue = true
+    debug.sethook(thread, abort, "", 1) -- Raise again if pcall() catches this.
+    error("not enough memory", 0) -- Only this error skips the handler of xpcall(), which no hook could interrupt.
+  end
+  debug.sethook(thread, abort, "", LUA_INSTRUCTIONS_MAX)
   local ok, content = coroutine.resume(thread)
+  if is_overdue then ok, content = false, "the definition takes too long to evaluate" end
   if ok and coroutine.status(thread) ~= "dead" then
     ok, content = false, "the definition must not wait or yield while it is evaluated"
   end

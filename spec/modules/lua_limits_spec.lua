@@ -1,0 +1,250 @@
+-- Lua code in a node cannot hang it or exhaust its memory (runtime/bridge/time_limit.c and lua_memory.c).
+
+local helper <const> = require "spec.support.helper"
+local task <const> = require "mycorrizal.task"
+
+local PRELUDE <const> = [[
+local task = require "mycorrizal.task"
+local function spin() while true do end end
+local function closing(fn) return setmetatable({}, { __close = fn }) end
+]]
+
+-- Each request to the subject "run" runs its payload as a handler.
+local SCRIPT <const> = [[
+return { start = function(node)
+  assert(node:ready())
+  assert(node.cytoplasm:subscribe("run", function(msg) return assert(load(msg.data, "=handler"))(node) end))
+  return { stop = function() end }
+end }
+]]
+
+local folder, node
+
+local function start(...)
+  folder = helper.new_folder()
+  node = helper.start_node(folder, "--lease", "30s", "--script", helper.write(folder .. "/app.lua", SCRIPT), ...)
+end
+
+local function stop()
+  node.process:kill "sigkill"
+  node.process:wait_end()
+  helper.remove(folder)
+end
+
+local function log() return helper.read(folder .. "/api-1.log") end
+
+local function evaluate(code)
+  local ran <const> = helper.pulse(node, { "-e", code })
+  return ran.out .. ran.err
+end
+
+local function request(code)
+  return evaluate(([[
+    local reply, message = cytoplasm:request("run", %q, { timeout = "40s" })
+    print(reply or message)]]):format(PRELUDE .. code))
+end
+
+local function wait_for_script()
+  helper.wait_until("the script", 30, function() return request "return 'running'":find "^running" end, "50ms")
+end
+
+describe("the time limit of a node's Lua code", function()
+  lazy_setup(function()
+    start("--lua-time", "400ms")
+    wait_for_script()
+  end)
+  lazy_teardown(stop)
+
+  for name, code in pairs {
+    ["a loop"] = "spin()",
+    ["pcall"] = "while true do pcall(spin) end",
+    ["a tail call of pcall"] = "return pcall(spin)",
+    ["a message handler"] = "while true do xpcall(spin, spin) end",
+    ["coroutine.resume"] = "while true do coroutine.resume(coroutine.create(spin)) end",
+    ["two coroutines that alternate"] =
+      "local next = coroutine.wrap(function() while true do coroutine.yield() end end) while true do next() end",
+    ["__close in coroutine.wrap"] =
+      "while true do pcall(coroutine.wrap(function() local _ <close> = closing(spin) spin() end)) end",
+    ["coroutine.close"] = [[
+      local co = coroutine.create(function() local _ <close> = closing(spin) coroutine.yield() end)
+      coroutine.resume(co) coroutine.close(co) return "survived"]],
+    ["finalizers"] = "for _ = 1, 3 do setmetatable({}, { __gc = spin }) end while true do local _ = {} end",
+    ["a callback from C"] = "table.sort({ 1, 2 }, spin)",
+    ["task.try"] = "while true do task.try(spin) end",
+    ["a task whose child is waiting"] = "while true do task.try(function() task.spawn(task.sleep, 60) spin() end) end",
+    ["calls of the scheduler"] = "while true do task.current() end",
+    ["a loop in the library"] =
+      "local t = {} for _ = 1, 60 do t = { t, t } end return require('mycorrizal.json').encode(t)",
+  } do
+    it("cannot be evaded by " .. name, function()
+      assert.matches("blocked the event loop for too long", request(code))
+      assert.matches("^next", request "return 'next'")
+    end)
+  end
+
+  it("aborts a finalizer, and not the code that it interrupted", function()
+    assert.matches("^survived", request [[
+      local meta = { __gc = true }
+      setmetatable({}, meta)
+      local has_run
+      meta.__gc = function() has_run = true spin() end
+      repeat local _ = {} until has_run
+      return "survived"]])
+  end)
+
+  it("aborts a callback of luv, and a deferred call without losing the next one", function()
+    assert.matches("^true", evaluate [[
+      local timer, done = require("luv").new_timer(), false
+      timer:start(0, 0, function() timer:close() while true do end end)
+      local loop = require "mycorrizal.io.loop"
+      loop.defer(function() while true do end end)
+      loop.defer(function() done = true end)
+      repeat task.sleep "10ms" until timer:is_closing()
+      return done]])
+  end)
+
+  it("lets the library release what the aborted code holds", function()
+    assert.matches("too long", request [[local lock <close> = assert((...).nodosum:lock "door") spin()]])
+    assert.matches("^true", evaluate [[return nodosum:lock("door", { wait = "20s" }) ~= nil]])
+  end)
+
+  it("uses up the attempts of a job", function()
+    assert.matches("too long", request [[
+      local jobs, attempts = (...).jobs, 0
+      local worker <close> = assert(jobs:work("poison", function() attempts = attempts + 1 spin() end))
+      assert(jobs:push("poison", "1", { retries = 1, backoff = "1ms" }))
+      while not assert(jobs:list("poison", "dead"))[1] do task.sleep "10ms" end
+      return attempts == 2 and jobs:list("poison", "dead")[1].note]])
+  end)
+
+  it("applies to each handler, and not to a series of them", function()
+    assert.matches("^finished", request [[
+      local cytoplasm, count = (...).cytoplasm, 0
+      local _ <close> = assert(cytoplasm:subscribe("slow", function()
+        local start = os.clock()
+        repeat until os.clock() - start > 0.02
+        count = count + 1
+      end))
+      for _ = 1, 40 do assert(cytoplasm:publish("slow", "1")) end
+      assert(task.deadline(20, function() repeat task.sleep "10ms" until count == 40 return true end))
+      return "finished"]])
+  end)
+
+  it("lets timers run beside tasks that only yield or start tasks", function()
+    assert.matches("^woken", request [[
+      local is_done
+      local function chain() if not is_done then task.start(chain) end end
+      chain()
+      task.spawn(function() repeat task.yield() until is_done end)
+      task.sleep "50ms"
+      is_done = true
+      return "woken"]])
+  end)
+
+  it("only reports a long C call #unix_tools", function()
+    assert.matches("^survived", request [[os.execute "sleep 1.8" for _ = 1, 1000 do end return "survived"]])
+    assert.matches("blocking the event loop in a C function", log())
+    assert.matches("handler:4: Lua code has blocked the event loop for a second[^\n]*traceback=", log())
+  end)
+
+  it("does not count a pause of the process #unix_tools", function()
+    local paused <const>, resumed <const> = folder .. "/paused", folder .. "/resumed"
+    local running <const> = task.spawn(request, ([[
+      assert(io.open(%q, "w")):close()
+      repeat until io.open(%q)
+      return "survived"]]):format(paused, resumed))
+    helper.wait_until("the handler", 30, function() return io.open(paused) end, "1ms")
+    node.process:kill "sigstop"
+    task.sleep "1s"
+    helper.write(resumed, "")
+    node.process:kill "sigcont"
+    assert.matches("^survived", running:join())
+  end)
+
+  it("leaves the standard functions as they are", function()
+    local code <const> = [[
+      local seen = {}
+      local function note(...) for i = 1, select("#", ...) do seen[#seen + 1] = tostring((select(i, ...))) end end
+      note(pcall(error, "a")) note(pcall(math.max, 1, 2)) note(pcall(pcall)) note(pcall(xpcall, print))
+      note(xpcall(error, string.upper, "b")) note(xpcall(select, error, 2, "c", "d", nil))
+      local resume = coroutine.wrap(function(...)
+        note(pcall(coroutine.yield, ...)) note(xpcall(function() error(coroutine.yield(), 0) end, string.upper))
+        local _ <close> = closing(function(_, raised) error(raised .. "!", 0) end)
+        error("e", 0)
+      end)
+      note(resume(1, 2)) note(resume(3)) note(pcall(resume, "f")) note(pcall(resume))
+      note(pcall(coroutine.close, coroutine.running())) note(coroutine.close(coroutine.create(print)))
+      note(coroutine.resume((coroutine.running()))) note(pcall(coroutine.resume, 1))
+      note(pcall(setmetatable, setmetatable({}, { __metatable = 1 }), { __gc = print })) note(pcall(setmetatable, {}))
+      local calls, meta = 0, {}
+      meta.__gc = function(object) calls = calls + 1 if calls == 1 then setmetatable(object, meta) end end
+      setmetatable(setmetatable({}, meta), meta)
+      repeat local _ = ("x"):rep(1000) until calls >= 2
+      return table.concat(seen, " ") .. calls]]
+    assert.equal(assert(load(PRELUDE .. code, "=handler"))() .. "\n", request(code))
+  end)
+end)
+
+describe("a node whose handlers loop", function()
+  after_each(stop)
+
+  it("exits on SIGTERM #unix_tools", function()
+    start("--lua-time", "400ms")
+    wait_for_script()
+    task.spawn(evaluate, "for _ = 1, 1000 do cytoplasm:publish('run', 'while true do end') end")
+    helper.wait_until("an abort", 30, function() return log():find "too long" end)
+    assert.equal(0, helper.stop_node(node))
+  end)
+end)
+
+describe("the memory of a node's Lua state", function()
+  after_each(stop)
+
+  it("is collected when the process is short of memory", function()
+    start("--memory", "128MiB")
+    wait_for_script()
+    assert.matches("^60", evaluate [[
+      collectgarbage "stop"
+      local blocks = {}
+      for i = 1, 60 do blocks[i] = ("x"):rep(1000000) .. i task.yield() end
+      return #blocks]])
+    helper.wait_until("the collection", 30, function()
+      return tonumber(evaluate "collectgarbage 'count' // 1") < 20000
+    end)
+  end)
+
+  it("is recovered from a script that leaks", function()
+    start()
+    wait_for_script()
+    -- The library allocates these strings, so the limit is not reached in the script's own code.
+    assert.matches("not enough memory", request [[
+      leak = {}
+      local encode, bytes = require("mycorrizal.util.value").encode, { ("x"):rep(500000) }
+      while true do leak[#leak + 1] = encode(bytes) end]])
+    helper.wait_until("the restart", 30, function() return request "return leak == nil":find "^true" end)
+    assert.is_true(tonumber(evaluate "collectgarbage() return collectgarbage 'count' // 1") < 20000)
+  end)
+
+  it("holds few large messages of a subscription or a consumer, and loses none", function()
+    start()
+    wait_for_script()
+    local most_mib <const>, handled <const> = evaluate [[
+      local is_open, handled, payload = false, 0, ("x"):rep(500000)
+      local function handle() repeat task.sleep "10ms" until is_open handled = handled + 1 end
+      local stream = assert(cytoplasm:stream("large", { partitions = 1 }))
+      assert(cytoplasm:subscribe("wide", handle))
+      for _ = 1, 90 do assert(cytoplasm:publish("wide", payload)) assert(stream:publish("large", payload)) end
+      assert(stream:consume("group", { from = "start" }, handle))
+      local used, before
+      repeat
+        task.sleep "200ms"
+        collectgarbage()
+        before, used = used, collectgarbage "count" // 1024
+      until used == before
+      is_open = true
+      task.deadline(20, function() repeat task.sleep "10ms" until handled == 180 end)
+      print(("%d %d"):format(used, handled))]]:match "^(%d+) (%d+)"
+    assert.equal("180", handled)
+    assert.is_true(tonumber(most_mib) < 30, most_mib)
+  end)
+end)

@@ -1,0 +1,54 @@
+-- The conversions of bytes that C does for Lua code, compared with simple implementations in Lua.
+
+local base64 <const> = require "mycorrizal.util.base64"
+local core <const> = require "mycorrizal.core"
+local msgpack <const> = require "mycorrizal.msgpack"
+local text <const> = require "mycorrizal.text"
+
+local function random_string(size, alphabet)
+  local parts <const> = {}
+  for i = 1, size do
+    local index <const> = math.random(alphabet and #alphabet or 256)
+    parts[i] = alphabet and alphabet:sub(index, index) or string.char(index - 1)
+  end
+  return table.concat(parts)
+end
+
+describe("conversions of bytes", function()
+  it("encode and decode Base64 and hexadecimal digits", function()
+    assert.same({ "", "Zg==", "Zm8=", "+/+/" },
+      { base64.encode "", base64.encode "f", base64.encode "fo", base64.encode "\xfb\xff\xbf" })
+    for size = 0, 2000, 7 do
+      local bytes <const> = random_string(size)
+      assert.equal(bytes, base64.decode(base64.encode(bytes)))
+      assert.equal(("%02x"):rep(size):format(bytes:byte(1, -1)), text.to_hex(bytes))
+      assert.equal(bytes, text.from_hex(text.to_hex(bytes):upper()))
+    end
+    for _, invalid in ipairs { "Zg=", "Z===", "Zg=a", "Zg\0=", "Z g=" } do assert.is_nil(base64.decode(invalid)) end
+    for _, invalid in ipairs { "a", "0g" } do assert.is_nil(text.from_hex(invalid)) end
+  end)
+
+  it("decode percent signs, and mask with a key", function()
+    for _ = 1, 500 do
+      local encoded <const> = random_string(8, "%%+aF0g")
+      assert.equal((encoded:gsub("+", " "):gsub("%%(%x%x)", text.from_hex)), core.percent_decode(encoded, true))
+      assert.equal((encoded:gsub("%%(%x%x)", text.from_hex)), core.percent_decode(encoded))
+    end
+    assert.equal("\0\0\2\6\4", core.xor("\1\2\3\4\5", "\1\2"))
+  end)
+
+  it("escape bytes and C1 control characters", function()
+    local escape <const> = core.escaper(function(char) return ({ a = "<a>", ["\xc2\x85"] = "<85>" })[char] end)
+    assert.equal("b<a><85>\xc2\x86\xc2", escape "ba\xc2\x85\xc2\x86\xc2")
+    assert.error_matches(function() core.escaper(function() return "12345678" end) end, "too long")
+  end)
+
+  it("sort the keys of a large map", function()
+    local map <const>, keys <const>, parts <const> = {}, {}, {}
+    for _ = 1, 5000 do map[("x"):rep(math.random(0, 4) * 7) .. random_string(math.random(0, 12), "\0ab")] = true end
+    for key in pairs(map) do keys[#keys + 1] = key end
+    table.sort(keys)
+    for i, key in ipairs(keys) do parts[i] = msgpack.pack(key) .. "\xc3" end
+    assert.equal((">BI2"):pack(0xde, #keys) .. table.concat(parts), msgpack.pack(map))
+  end)
+end)

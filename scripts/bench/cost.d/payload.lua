@@ -31,8 +31,8 @@ end
 
 -- Background work and first calls can only add to a sample, so a high result is measured again.
 local function cost_per_byte(node, interface, row, unit)
-  measure(node, interface, row, unit, SMALL_BYTES)
-  local small <const>, lowest = measure(node, interface, row, unit, SMALL_BYTES), math.huge
+  local small, lowest = math.huge, math.huge
+  for _ = 1, SAMPLES_MAX do small = math.min(small, measure(node, interface, row, unit, SMALL_BYTES)) end
   for _ = 1, SAMPLES_MAX do
     lowest = math.min(lowest, (measure(node, interface, row, unit, LARGE_BYTES) - small) / (LARGE_BYTES - SMALL_BYTES))
     if lowest <= INSTRUCTIONS_PER_BYTE_MAX then break end

@@ -32,7 +32,7 @@ void myco__queue_add(struct myco_swim *swim, struct myco__member *member)
     member->gossip_transmit_count = 0;
     myco_list_append(&swim->queue[0], &member->queue_link);
     if (swim->gossip_due_ms != MYCO__NEVER) return;
-    swim->gossip_due_ms = myco_now_ms(swim->env) + swim->probe_ms / 20; /* To batch updates. */
+    swim->gossip_due_ms = myco_now_ms(swim->env) + MYCO__PROBE_MS / 20; /* To batch updates. */
     myco__swim_schedule_timer(swim);
 }
 
@@ -96,7 +96,7 @@ void myco__queue_tick(struct myco_swim *swim, uint64_t now_ms)
         myco__send_to_member(swim, picked[i]);
     }
     bool has_more = picked_count > 0 && swim->queued_count > 0;
-    swim->gossip_due_ms = has_more ? now_ms + swim->probe_ms / 4 : MYCO__NEVER;
+    swim->gossip_due_ms = has_more ? now_ms + MYCO__PROBE_MS / 4 : MYCO__NEVER;
 }
 
 void myco__broadcast_now(struct myco_swim *swim, const struct myco__member *member)

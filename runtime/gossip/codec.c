@@ -27,26 +27,10 @@
 
 #include <string.h>
 
-static void encode_update_fields(
-    struct myco_buf *buf, const struct myco__member *member, bool is_full)
-{
-    const struct myco_member *public_member = &member->pub;
-    const struct myco__suspicion *suspicion = member->suspicion;
-    myco_buf_u8(buf, is_full ? MYCO__MEMBER : MYCO__UPDATE);
-    myco_buf_u8(buf, (uint8_t)public_member->state);
-    myco_buf_u64(buf, public_member->id);
-    myco_buf_u64(buf, public_member->generation);
-    myco_buf_u32(buf, public_member->incarnation);
-    unsigned accuser_count = suspicion ? suspicion->accuser_count : 0;
-    myco_buf_u8(buf, (uint8_t)accuser_count);
-    for (unsigned i = 0; i < accuser_count; i++) myco_buf_u64(buf, suspicion->accuser_ids[i]);
-}
-
 static uint32_t state_age_ms(struct myco_swim *swim, const struct myco_member *pub)
 {
     uint64_t now_ms = myco_now_ms(swim->env);
-    uint64_t age_ms = now_ms > pub->changed_ms ? now_ms - pub->changed_ms : 0;
-    return age_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)age_ms;
+    return now_ms > pub->changed_ms ? (uint32_t)min_u64(now_ms - pub->changed_ms, UINT32_MAX) : 0;
 }
 
 bool myco__encode_member(struct myco_swim *swim, const struct myco__member *member, bool is_full)
@@ -54,7 +38,15 @@ bool myco__encode_member(struct myco_swim *swim, const struct myco__member *memb
     struct myco_buf *buf = &swim->out;
     const struct myco_member *public_member = &member->pub;
     size_t old_size = buf->size;
-    encode_update_fields(buf, member, is_full);
+    myco_buf_u8(buf, is_full ? MYCO__MEMBER : MYCO__UPDATE);
+    myco_buf_u8(buf, (uint8_t)public_member->state);
+    myco_buf_u64(buf, public_member->id);
+    myco_buf_u64(buf, public_member->generation);
+    myco_buf_u32(buf, public_member->incarnation);
+    unsigned accuser_count = member->suspicion ? member->suspicion->accuser_count : 0;
+    myco_buf_u8(buf, (uint8_t)accuser_count);
+    for (unsigned i = 0; i < accuser_count; i++)
+        myco_buf_u64(buf, member->suspicion->accuser_ids[i]);
     if (is_full) {
         size_t name_size = strlen(public_member->name);
         myco_buf_u32(buf, state_age_ms(swim, public_member));
@@ -69,8 +61,10 @@ bool myco__encode_member(struct myco_swim *swim, const struct myco__member *memb
     return false;
 }
 
-void myco__encode_message(struct myco_buf *buf, const struct myco__swim_message *message)
+void myco__begin_datagram_with(struct myco_swim *swim, const struct myco__swim_message *message)
 {
+    struct myco_buf *buf = &swim->out;
+    myco__begin_datagram(swim);
     myco_buf_u8(buf, message->type);
     if (message->type == MYCO__SYNC) {
         myco_buf_u8(buf, message->flags);

@@ -11,11 +11,11 @@
 #include "platform/bytes.h"
 #include "platform/text.h"
 
-#define ENCRYPTED_MAGIC     0x5343594du /* "MYCS" */
-#define FORMAT_VERSION      1
-#define HEADER_SIZE         37
-#define HKDF_PURPOSE        "mycorrizal gossip 1"
-#define REPLAY_WINDOW_WORDS 4 /* 64-bit words in the bitmap of recently received datagrams. */
+#define ENCRYPTED_MAGIC 0x5343594du /* "MYCS" */
+#define FORMAT_VERSION  1
+#define HEADER_SIZE     37
+#define HKDF_PURPOSE    "mycorrizal gossip 1"
+#define REPLAY_WINDOW   256 /* How many of a sender's newest counters are tracked. */
 
 struct session_key {
     uint64_t key_id; /* The ID of the keyring key that `secret` was derived from, or 0. */
@@ -27,7 +27,7 @@ struct sender_state {
     struct myco_list lru_link; /* In ring->senders_lru, most recent last. */
     uint64_t id, generation;
     uint64_t max_counter;
-    uint64_t replay_window[REPLAY_WINDOW_WORDS]; /* Bit n is set if max_counter - n was received. */
+    uint64_t replay_window[REPLAY_WINDOW / 64]; /* A ring of bits: which counters were received. */
     struct session_key session_keys[2];
 };
 
@@ -159,40 +159,25 @@ int myco_keyring_encrypt(struct myco_keyring *ring, uint64_t id, uint64_t genera
     return 0;
 }
 
+static uint64_t counter_bit(uint64_t counter)
+{
+    return UINT64_C(1) << counter % 64;
+}
+
 static bool is_replay(const struct sender_state *sender, uint64_t counter)
 {
     if (counter > sender->max_counter) return false;
-    uint64_t counter_lag = sender->max_counter - counter;
-    if (counter_lag >= REPLAY_WINDOW_WORDS * 64) return true; /* Too old to check, so rejected. */
-    return sender->replay_window[counter_lag / 64] >> (counter_lag % 64) & 1;
-}
-
-static void shift_replay_window(struct sender_state *sender, uint64_t distance)
-{
-    for (; distance >= 64; distance -= 64) {
-        memmove(&sender->replay_window[1], &sender->replay_window[0],
-            (REPLAY_WINDOW_WORDS - 1) * sizeof sender->replay_window[0]);
-        sender->replay_window[0] = 0;
-    }
-    if (!distance) return;
-    for (int i = REPLAY_WINDOW_WORDS - 1; i > 0; i--)
-        sender->replay_window[i] =
-            sender->replay_window[i] << distance | sender->replay_window[i - 1] >> (64 - distance);
-    sender->replay_window[0] <<= distance;
+    if (sender->max_counter - counter >= REPLAY_WINDOW) return true; /* Too old to check. */
+    return sender->replay_window[counter % REPLAY_WINDOW / 64] & counter_bit(counter);
 }
 
 static void mark_counter_in_replay_window(struct sender_state *sender, uint64_t counter)
 {
-    if (counter > sender->max_counter) {
-        uint64_t distance = counter - sender->max_counter;
-        if (distance >= REPLAY_WINDOW_WORDS * 64)
-            memset(sender->replay_window, 0, sizeof sender->replay_window);
-        else
-            shift_replay_window(sender, distance);
-        sender->max_counter = counter;
-    }
-    uint64_t counter_lag = sender->max_counter - counter;
-    sender->replay_window[counter_lag / 64] |= 1ull << (counter_lag % 64);
+    /* The counters that enter the window reuse the bits of those that leave it. */
+    for (uint64_t n = 0; n < REPLAY_WINDOW && counter - n > sender->max_counter; n++)
+        sender->replay_window[(counter - n) % REPLAY_WINDOW / 64] &= ~counter_bit(counter - n);
+    if (counter > sender->max_counter) sender->max_counter = counter;
+    sender->replay_window[counter % REPLAY_WINDOW / 64] |= counter_bit(counter);
 }
 
 static struct sender_state *find_sender(struct myco_keyring *ring, uint64_t id, uint64_t generation)

@@ -21,6 +21,7 @@
  * A probe names its target's generation. A restarted process also responds, with its new record. */
 #include "gossip/swim_private.h"
 
+#define INDIRECT_PROBERS            3 /* Members that are asked to probe indirectly. */
 #define SMALL_CLUSTER_MEMBERS_MAX   5 /* The most members of a small cluster, including this node. */
 #define PERIODS_BEFORE_FORCED_PROBE 10 /* Even a member that sends traffic is probed this often. */
 
@@ -43,9 +44,7 @@ static uint64_t round_trip_ms(const struct myco_swim *swim)
 void myco__local_health_score_add(struct myco_swim *swim, int points)
 {
     int new_score = (int)swim->health_score + points;
-    swim->health_score = new_score < 0                              ? 0
-                         : new_score > MYCO__LOCAL_HEALTH_SCORE_MAX ? MYCO__LOCAL_HEALTH_SCORE_MAX
-                                                                    : (unsigned)new_score;
+    swim->health_score = new_score < 0 ? 0 : min_u64(new_score, MYCO__LOCAL_HEALTH_SCORE_MAX);
 }
 
 static void write_ping(struct myco_swim *swim, const struct myco__member *target, uint32_t sequence)
@@ -54,8 +53,7 @@ static void write_ping(struct myco_swim *swim, const struct myco__member *target
         .sequence = sequence,
         .id = target->pub.id,
         .generation = target->pub.generation};
-    myco__begin_datagram(swim);
-    myco__encode_message(&swim->out, &ping);
+    myco__begin_datagram_with(swim, &ping);
     if (!is_alive(target)) myco__encode_member(swim, target, false);
     myco__queue_piggyback_updates(swim);
 }
@@ -83,15 +81,14 @@ void myco__probe_start(struct myco_swim *swim, struct myco__member *target)
     struct myco__swim_probe *probe = find_free_probe(swim, target->pub.id);
     if (!probe) return;
     uint64_t now_ms = myco_now_ms(swim->env);
-    unsigned total_ms =
-        swim->probe_ms > 2 * swim->timeout_ms ? swim->probe_ms : 2 * swim->timeout_ms;
     target->last_probe_ms = now_ms;
     *probe = (struct myco__swim_probe){.active = true,
         .id = target->pub.id,
         .generation = target->pub.generation,
         .sequence = ++swim->probe_sequence,
-        .indirect_at_ms = now_ms + scale_by_health(swim, swim->timeout_ms) + round_trip_ms(swim),
-        .deadline_ms = now_ms + scale_by_health(swim, total_ms) + 3 * round_trip_ms(swim)};
+        .indirect_at_ms =
+            now_ms + scale_by_health(swim, MYCO__PROBE_TIMEOUT_MS) + round_trip_ms(swim),
+        .deadline_ms = now_ms + scale_by_health(swim, MYCO__PROBE_MS) + 3 * round_trip_ms(swim)};
     send_ping(swim, target, probe->sequence);
     myco__swim_schedule_timer(swim);
 }
@@ -103,18 +100,15 @@ static void send_indirect_probes(struct myco_swim *swim, struct myco__swim_probe
     if (!target) return;
     write_ping(swim, target, probe->sequence);
     (void)myco__send_tcp(swim, probe->id);
-    struct myco__member *picked[MYCO__PROBES_MAX];
-    unsigned count =
-        swim->indirect_count < MYCO__PROBES_MAX ? swim->indirect_count : MYCO__PROBES_MAX;
-    count = myco__members_pick_random(swim, probe->id, count, picked);
+    struct myco__member *picked[INDIRECT_PROBERS];
+    unsigned count = myco__members_pick_random(swim, probe->id, INDIRECT_PROBERS, picked);
     struct myco__swim_message request = {.type = MYCO__PING_REQ,
         .sequence = probe->sequence,
         .id = probe->id,
         .generation = probe->generation,
         .addr = target->pub.addr};
     for (unsigned i = 0; i < count; i++) {
-        myco__begin_datagram(swim);
-        myco__encode_message(&swim->out, &request);
+        myco__begin_datagram_with(swim, &request);
         myco__queue_piggyback_updates(swim);
         myco__send_to_member(swim, picked[i]);
     }
@@ -144,8 +138,7 @@ static void reply_to_ping(struct myco_swim *swim, const struct myco__swim_path *
         .sequence = ping->sequence,
         .id = self->id,
         .generation = self->generation};
-    myco__begin_datagram(swim);
-    myco__encode_message(&swim->out, &ack);
+    myco__begin_datagram_with(swim, &ack);
     const struct myco__member *sender = myco__member_get(swim, header->id);
     if (sender && !is_alive(sender) && sender->pub.generation == header->generation) {
         myco__encode_member(swim, sender, false);
@@ -172,18 +165,13 @@ static void start_indirect_probe(struct myco_swim *swim, const struct myco__swim
         .sequence = ++swim->probe_sequence,
         .requester_sequence = request->sequence,
         .id = request->id,
-        .nack_due_ms = now_ms + swim->timeout_ms * 4 / 5 + round_trip_ms(swim),
-        .deadline_ms = now_ms + swim->probe_ms + round_trip_ms(swim)};
+        .nack_due_ms = now_ms + MYCO__PROBE_TIMEOUT_MS * 4 / 5 + round_trip_ms(swim),
+        .deadline_ms = now_ms + MYCO__PROBE_MS + round_trip_ms(swim)};
     struct myco__member *known = myco__member_get(swim, request->id);
-    if (known && known->pub.generation == request->generation) {
-        send_ping(swim, known, indirect->sequence);
-    } else {
-        struct myco__member target = {.pub = {.name = "",
-                                          .id = request->id,
-                                          .generation = request->generation,
-                                          .addr = request->addr}};
-        send_ping(swim, &target, indirect->sequence);
-    }
+    struct myco__member unknown = {
+        .pub = {.id = request->id, .generation = request->generation, .addr = request->addr}};
+    bool is_known = known && known->pub.generation == request->generation;
+    send_ping(swim, is_known ? known : &unknown, indirect->sequence);
     myco__swim_schedule_timer(swim);
 }
 
@@ -194,8 +182,7 @@ static void reply_to_requester(struct myco_swim *swim, const struct myco__indire
         .sequence = indirect->requester_sequence,
         .id = indirect->id,
         .generation = generation};
-    myco__begin_datagram(swim);
-    myco__encode_message(&swim->out, &message);
+    myco__begin_datagram_with(swim, &message);
     myco__queue_piggyback_updates(swim);
     myco__send_via_udp_or_tcp(swim, &indirect->from);
 }
@@ -271,14 +258,12 @@ uint64_t myco__probe_due_ms(const struct myco_swim *swim)
     for (unsigned i = 0; i < MYCO__PROBES_MAX; i++) {
         const struct myco__swim_probe *probe = &swim->probes[i];
         if (!probe->active) continue;
-        due_ms =
-            myco__min_ms(due_ms, probe->indirect_sent ? probe->deadline_ms : probe->indirect_at_ms);
+        due_ms = min_u64(due_ms, probe->indirect_sent ? probe->deadline_ms : probe->indirect_at_ms);
     }
     for (unsigned i = 0; i < MYCO__INDIRECT_PROBES_MAX; i++) {
         const struct myco__indirect_probe *indirect = &swim->indirect_probes[i];
         if (!indirect->active) continue;
-        due_ms =
-            myco__min_ms(due_ms, indirect->nacked ? indirect->deadline_ms : indirect->nack_due_ms);
+        due_ms = min_u64(due_ms, indirect->nacked ? indirect->deadline_ms : indirect->nack_due_ms);
     }
     return due_ms;
 }
@@ -302,10 +287,9 @@ static bool was_seen_within(const struct myco__member *member, uint64_t now_ms, 
 
 static void probe_silent_members(struct myco_swim *swim, uint64_t now_ms)
 {
-    uint64_t silent_ms = swim->probe_ms * 3 / 4,
-             forced_ms = (uint64_t)swim->probe_ms * PERIODS_BEFORE_FORCED_PROBE;
-    const struct myco__member *watcher =
-        swim->watcher_id ? myco__member_get(swim, swim->watcher_id) : NULL;
+    uint64_t silent_ms = MYCO__PROBE_MS * 3 / 4,
+             forced_ms = (uint64_t)MYCO__PROBE_MS * PERIODS_BEFORE_FORCED_PROBE;
+    const struct myco__member *watcher = myco__member_get(swim, swim->watcher_id);
     bool has_watcher = watcher && was_seen_within(watcher, now_ms, silent_ms);
     for (uint32_t i = 0; i < swim->order_count; i++) {
         struct myco__member *member = swim->probe_order[i];
@@ -326,7 +310,7 @@ void myco__probe_next(struct myco_swim *swim, uint64_t now_ms)
     } else {
         return;
     }
-    swim->probe_due_ms = now_ms + swim->probe_ms;
+    swim->probe_due_ms = now_ms + MYCO__PROBE_MS;
 }
 
 void myco__probe_tick(struct myco_swim *swim, uint64_t now_ms)
@@ -346,7 +330,7 @@ void myco__probe_extend_deadlines(struct myco_swim *swim, uint64_t pause_ms)
 {
     for (unsigned i = 0; i < MYCO__PROBES_MAX; i++) {
         struct myco__swim_probe *probe = &swim->probes[i];
-        uint64_t shift_ms = pause_ms + (probe->got_extra_timeout ? 0 : swim->timeout_ms);
+        uint64_t shift_ms = pause_ms + (probe->got_extra_timeout ? 0 : MYCO__PROBE_TIMEOUT_MS);
         probe->indirect_at_ms += shift_ms;
         probe->deadline_ms += shift_ms;
         probe->got_extra_timeout = true;

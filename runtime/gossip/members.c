@@ -31,13 +31,10 @@
 
 const char *myco_member_state_name(enum myco_member_state state)
 {
-    switch (state) {
-#define X(symbol, text)                                                                            \
-    case MYCO_MEMBER_##symbol: return text;
-        MYCO_MEMBER_STATES(X)
+#define X(symbol, text) text,
+    static const char *const names[] = {MYCO_MEMBER_STATES(X)};
 #undef X
-    }
-    return "?";
+    return state <= MYCO_MEMBER_LEFT ? names[state] : "?";
 }
 
 struct myco__member *myco__member_get(const struct myco_swim *swim, uint64_t id)
@@ -66,8 +63,7 @@ static void count_member(struct myco_swim *swim, const struct myco_member *membe
 static void schedule_client_expiry(struct myco_swim *swim, const struct myco_member *member)
 {
     if (!myco__is_departed_client(member->state, member->generation)) return;
-    swim->forget_due_ms =
-        myco__min_ms(swim->forget_due_ms, member->changed_ms + CLIENT_TOMBSTONE_MS);
+    swim->forget_due_ms = min_u64(swim->forget_due_ms, member->changed_ms + CLIENT_TOMBSTONE_MS);
 }
 
 size_t myco__live_member_count(const struct myco_swim *swim)
@@ -106,8 +102,7 @@ static void shuffle_probe_order(struct myco_swim *swim)
 
 struct myco__member *myco__members_next_probe(struct myco_swim *swim)
 {
-    struct myco__member *member =
-        swim->priority_probe_id ? myco__member_get(swim, swim->priority_probe_id) : NULL;
+    struct myco__member *member = myco__member_get(swim, swim->priority_probe_id);
     swim->priority_probe_id = 0;
     if (member && myco__member_is_live(member)) return member;
     for (uint32_t tries = 2 * swim->order_count; tries > 0; tries--) {
@@ -387,6 +382,17 @@ static bool is_member_accepted(struct myco_swim *swim, const struct myco__member
     return swim->events.accepts_member(&candidate, swim->events.data);
 }
 
+/* Two IDs cannot share an address, so a new node there means that the old one is gone. If the old
+ * one is alive after all, it refutes its death. */
+static void displace_members_at(struct myco_swim *swim, struct myco_addr addr, uint64_t new_id)
+{
+    for (uint32_t i = 0; i < swim->order_count; i++) {
+        const struct myco_member *member = &swim->probe_order[i]->pub;
+        if (member->id != new_id && myco_addr_equal(&member->addr, &addr))
+            myco_swim_report_address_taken_over(swim, member->id);
+    }
+}
+
 void myco__members_merge(
     struct myco_swim *swim, const struct myco__member_update *record, uint64_t sender, bool sync)
 {
@@ -409,10 +415,9 @@ void myco__members_merge(
     bool should_gossip = !sync || record->id == sender || !just_joined;
     if (!member) {
         add_member(swim, record, should_gossip);
-        if (record->id == sender && record->state == MYCO_MEMBER_ALIVE) {
-            member = myco__member_get(swim, sender);
-            if (member) myco__members_displace_at_address(swim, &member->pub);
-        }
+        member = myco__member_get(swim, record->id);
+        if (member && record->id == sender && record->state == MYCO_MEMBER_ALIVE)
+            displace_members_at(swim, member->pub.addr, sender);
         return;
     }
     struct myco__member_update update = *record;
@@ -462,21 +467,7 @@ uint64_t myco__members_digest(const struct myco_swim *swim)
     return digest;
 }
 
-/* Two IDs cannot share an address, so a new node there means that the old one is gone. If the old
- * one is alive after all, it refutes its death. */
-void myco__members_displace_at_address(struct myco_swim *swim, const struct myco_member *current)
-{
-    uint64_t id = current->id;
-    struct myco_addr addr = current->addr;
-    for (uint32_t i = 0; i < swim->order_count; i++) {
-        struct myco__member *member = swim->probe_order[i];
-        if (member->pub.id == id || !myco__member_is_live(member)) continue;
-        if (!myco_addr_equal(&member->pub.addr, &addr)) continue;
-        myco_swim_report_address_taken_over(swim, member->pub.id);
-    }
-}
-
-static void remove_member(struct myco_swim *swim, struct myco__member *member)
+void myco__members_drop(struct myco_swim *swim, struct myco__member *member)
 {
     struct myco_member previous = member->pub;
     myco__queue_remove(swim, member);
@@ -487,11 +478,6 @@ static void remove_member(struct myco_swim *swim, struct myco__member *member)
     if (swim->events.on_member) swim->events.on_member(NULL, &previous, swim->events.data);
     myco_free(member->name_and_meta);
     myco_free(member);
-}
-
-void myco__members_drop(struct myco_swim *swim, struct myco__member *member)
-{
-    remove_member(swim, member);
     update_alive_metric(swim);
 }
 
@@ -501,7 +487,7 @@ void myco__members_expire(struct myco_swim *swim, uint64_t now_ms)
         bool is_client = myco_generation_is_client(member->pub.generation);
         uint64_t retention_ms = is_client ? CLIENT_TOMBSTONE_MS : swim->forget_ms;
         if (!myco__member_is_live(member) && now_ms >= member->pub.changed_ms + retention_ms) {
-            remove_member(swim, member);
+            myco__members_drop(swim, member);
         } else {
             schedule_client_expiry(swim, &member->pub);
         }

@@ -4,7 +4,7 @@
  * dynamic suspicion). A slow node that suspects everyone gets no confirmations, so the others have
  * time to refute. A real crash is confirmed by several members within a probe or two:
  *
- *   low = suspicion_ms × max(1, log10 n) + 2 round trips        high = 4 × low
+ *   low = SUSPICION_MS × max(1, log10 n) + 2 round trips        high = 4 × low
  *   k   = min(3, n − 2) confirmations wanted     c of them received
  *   wait = high − (high − low) × log(c + 1) / log(k + 1)       counted from the first accusation
  *
@@ -14,8 +14,9 @@
 #include <math.h>
 #include <string.h>
 
-#include "base/mem.h"
+#include "base/array.h"
 
+#define SUSPICION_MS                   1000
 #define SUSPICION_MAX_FACTOR           4.0
 #define SUSPICION_CONFIRMATIONS_WANTED 3.0
 
@@ -23,7 +24,7 @@ static uint64_t suspicion_timeout_ms(
     const struct myco_swim *swim, const struct myco__suspicion *suspicion)
 {
     double n = (double)myco__live_member_count(swim);
-    double min_ms = swim->suspicion_ms * fmax(1, log10(n)) + 2.0 * swim->env->latency.rtt_ms;
+    double min_ms = SUSPICION_MS * fmax(1, log10(n)) + 2.0 * swim->env->latency.rtt_ms;
     double k = fmin(SUSPICION_CONFIRMATIONS_WANTED, n - 2);
     if (k < 1) return (uint64_t)min_ms;
     double confirmations = fmin(suspicion->accuser_count > 0 ? suspicion->accuser_count - 1 : 0, k);
@@ -73,9 +74,7 @@ void myco__suspicion_stop(struct myco__member *member)
 bool myco__suspicion_confirm(struct myco_swim *swim, struct myco__member *member, uint64_t accuser)
 {
     struct myco__suspicion *suspicion = member->suspicion;
-    for (unsigned i = 0; i < suspicion->accuser_count; i++) {
-        if (suspicion->accuser_ids[i] == accuser) return false;
-    }
+    if (myco_array_has_u64(suspicion->accuser_ids, suspicion->accuser_count, accuser)) return false;
     if (suspicion->accuser_count == MYCO__ACCUSERS_MAX) return false;
     suspicion->accuser_ids[suspicion->accuser_count++] = accuser;
     myco__swim_schedule_timer(swim);
@@ -85,7 +84,7 @@ bool myco__suspicion_confirm(struct myco_swim *swim, struct myco__member *member
 uint64_t myco__suspicion_due_ms(const struct myco_swim *swim)
 {
     uint64_t due_ms = MYCO__NEVER;
-    MYCO_LIST_EACH (link, &swim->suspects) due_ms = myco__min_ms(due_ms, expiry_ms(swim, link));
+    MYCO_LIST_EACH (link, &swim->suspects) due_ms = min_u64(due_ms, expiry_ms(swim, link));
     return due_ms;
 }
 
@@ -109,7 +108,8 @@ void myco__suspicion_extend(struct myco_swim *swim, uint64_t pause_ms)
 {
     MYCO_LIST_EACH (link, &swim->suspects) {
         struct myco__suspicion *suspicion = MYCO_CONTAINER(link, struct myco__suspicion, link);
-        suspicion->since_ms += pause_ms + (suspicion->was_timeout_extended ? 0 : swim->timeout_ms);
+        suspicion->since_ms +=
+            pause_ms + (suspicion->was_timeout_extended ? 0 : MYCO__PROBE_TIMEOUT_MS);
         suspicion->was_timeout_extended = true;
     }
 }

@@ -22,8 +22,8 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
+#include "base/slice.h"
 
 #define DEFAULT_FORGET_AFTER_MS  (24 * 3600 * 1000ull)
 #define FORGET_CHECK_INTERVAL_MS 60000
@@ -35,10 +35,10 @@ static uint64_t next_due_ms(const struct myco_swim *swim)
     if (swim->self.pub.state == MYCO_MEMBER_LEFT) {
         return swim->leave_repeats_left > 0 ? swim->leave_gossip_due_ms : MYCO__NEVER;
     }
-    uint64_t due_ms = myco__min_ms(swim->gossip_due_ms, swim->forget_due_ms);
-    due_ms = myco__min_ms(due_ms, myco__probe_due_ms(swim));
-    due_ms = myco__min_ms(due_ms, myco__suspicion_due_ms(swim));
-    return myco__min_ms(due_ms, myco__member_sync_due_ms(swim));
+    uint64_t due_ms = min_u64(swim->gossip_due_ms, swim->forget_due_ms);
+    due_ms = min_u64(due_ms, myco__probe_due_ms(swim));
+    due_ms = min_u64(due_ms, myco__suspicion_due_ms(swim));
+    return min_u64(due_ms, myco__member_sync_due_ms(swim));
 }
 
 void myco__swim_schedule_timer(struct myco_swim *swim)
@@ -60,7 +60,7 @@ void myco__swim_schedule_timer(struct myco_swim *swim)
 static void handle_process_pause(struct myco_swim *swim, uint64_t now_ms)
 {
     uint64_t late_ms = now_ms > swim->timer_due_ms ? now_ms - swim->timer_due_ms : 0;
-    if (late_ms <= swim->timeout_ms / 2) return;
+    if (late_ms <= MYCO__PROBE_TIMEOUT_MS / 2) return;
     MYCO_WARN(swim->env->log, "gossip", "this node's process was paused or stalled", "ms=%llu",
         (unsigned long long)late_ms);
     myco__probe_extend_deadlines(swim, late_ms);
@@ -72,7 +72,7 @@ static void repeat_leave(struct myco_swim *swim, uint64_t now_ms)
 {
     if (swim->leave_repeats_left == 0 || now_ms < swim->leave_gossip_due_ms) return;
     swim->leave_repeats_left--;
-    swim->leave_gossip_due_ms = now_ms + swim->probe_ms / 4;
+    swim->leave_gossip_due_ms = now_ms + MYCO__PROBE_MS / 4;
     myco__broadcast_now(swim, &swim->self);
 }
 
@@ -91,22 +91,10 @@ static void on_timer(void *data)
     myco__sync_tick(swim, now_ms);
     myco__queue_tick(swim, now_ms);
     if (now_ms >= swim->forget_due_ms) {
-        swim->forget_due_ms = now_ms + myco__min_ms(FORGET_CHECK_INTERVAL_MS, swim->forget_ms);
+        swim->forget_due_ms = now_ms + min_u64(FORGET_CHECK_INTERVAL_MS, swim->forget_ms);
         myco__members_expire(swim, now_ms);
     }
     myco__swim_schedule_timer(swim);
-}
-
-static void init_options(struct myco_swim *swim, const struct myco_swim_options *options)
-{
-    swim->cluster_hash = options->cluster_hash;
-    swim->probe_ms = or_default(options->probe_interval_ms, 200);
-    swim->timeout_ms = or_default(options->timeout_ms, 100);
-    swim->indirect_count = or_default(options->indirect_probe_count, 3);
-    swim->suspicion_ms = or_default(options->suspicion_ms, 1000);
-    swim->forget_ms = options->forget_ms ? options->forget_ms : DEFAULT_FORGET_AFTER_MS;
-    swim->is_ticked_externally = options->uses_external_tick;
-    swim->keyring = options->keyring;
 }
 
 static void init_self(struct myco_swim *swim, const struct myco_swim_options *options)
@@ -126,10 +114,10 @@ static void init_self(struct myco_swim *swim, const struct myco_swim_options *op
 static void init_due_times(struct myco_swim *swim)
 {
     uint64_t now_ms = myco_now_ms(swim->env);
-    swim->probe_due_ms = now_ms + myco_random_below(swim->env, swim->probe_ms);
+    swim->probe_due_ms = now_ms + myco_random_below(swim->env, MYCO__PROBE_MS);
     swim->gossip_due_ms = MYCO__NEVER;
     myco__sync_init(swim, now_ms);
-    swim->forget_due_ms = now_ms + myco__min_ms(FORGET_CHECK_INTERVAL_MS, swim->forget_ms);
+    swim->forget_due_ms = now_ms + min_u64(FORGET_CHECK_INTERVAL_MS, swim->forget_ms);
     swim->timer_due_ms = MYCO__NEVER;
     swim->probe_sequence = (uint32_t)myco_random_u64(swim->env);
 }
@@ -143,7 +131,10 @@ struct myco_swim *myco_swim_new(struct myco_env *env, const struct myco_swim_opt
     swim->events = *events;
     for (unsigned i = 0; i < MYCO__TRANSMITS_MAX; i++) myco_list_init(&swim->queue[i]);
     myco_list_init(&swim->suspects);
-    init_options(swim, options);
+    swim->cluster_hash = options->cluster_hash;
+    swim->forget_ms = or_default(options->forget_ms, DEFAULT_FORGET_AFTER_MS);
+    swim->is_ticked_externally = options->uses_external_tick;
+    swim->keyring = options->keyring;
     init_self(swim, options);
     init_due_times(swim);
     myco_timer_init(&swim->timer, env, on_timer, swim);
@@ -200,7 +191,7 @@ static void receive_from_duplicate(struct myco_swim *swim, const struct myco__sw
 {
     struct myco__swim_message message;
     bool has_sync_request = false, is_duplicate = header->generation < swim->self.pub.generation;
-    while (myco_read_left(&reader) > 0 && myco__decode_message(&reader, &message)) {
+    while (myco__decode_message(&reader, &message)) {
         has_sync_request |= message.type == MYCO__SYNC && (message.flags & MYCO__SYNC_REQUEST);
         if (message.type == MYCO__MEMBER)
             is_duplicate |= myco__members_detect_duplicate(swim, &message.record);
@@ -234,7 +225,7 @@ static void notify_outdated_sender(struct myco_swim *swim, const struct myco__sw
     const struct myco__member *newer, struct myco_reader reader)
 {
     struct myco__swim_message message;
-    if (myco_read_left(&reader) == 0 || !myco__decode_message(&reader, &message)) return;
+    if (!myco__decode_message(&reader, &message)) return;
     bool is_request = message.type == MYCO__SYNC && (message.flags & MYCO__SYNC_REQUEST);
     if (!is_request && message.type != MYCO__PING) return;
     myco__begin_datagram(swim);
@@ -247,7 +238,7 @@ static void receive_messages(struct myco_swim *swim, const struct myco__swim_pat
 {
     struct myco__swim_message message;
     bool is_sync = false, was_pinged = false;
-    while (myco_read_left(&reader) > 0 && myco__decode_message(&reader, &message)) {
+    while (myco__decode_message(&reader, &message)) {
         switch (message.type) {
         case MYCO__MEMBER:
         case MYCO__UPDATE: myco__members_merge(swim, &message.record, header->id, is_sync); break;
@@ -410,8 +401,7 @@ void myco_swim_set_meta(struct myco_swim *swim, struct myco_slice meta)
 {
     struct myco_member *self = &swim->self.pub;
     MYCO_ASSERT(meta.size <= MYCO_MEMBER_META_SIZE_MAX);
-    bool same_size = meta.size == self->meta_size;
-    if (same_size && (meta.size == 0 || memcmp(self->meta, meta.data, meta.size) == 0)) return;
+    if (myco__bytes_equal(myco_bytes(self->meta, self->meta_size), meta)) return;
     myco_free(myco__member_set_details(&swim->self, self->name, meta));
     myco__raise_incarnation(swim, self->incarnation);
     myco__swim_schedule_timer(swim);
@@ -489,7 +479,7 @@ void myco_swim_leave(struct myco_swim *swim)
     swim->self.pub.changed_ms = myco_now_ms(swim->env);
     myco__broadcast_now(swim, &swim->self);
     swim->leave_repeats_left = LEAVE_REPEATS;
-    swim->leave_gossip_due_ms = myco_now_ms(swim->env) + swim->probe_ms / 4;
+    swim->leave_gossip_due_ms = myco_now_ms(swim->env) + MYCO__PROBE_MS / 4;
     myco__swim_schedule_timer(swim);
 }
 
@@ -504,6 +494,18 @@ const struct myco_member *myco_swim_next_member(const struct myco_swim *swim, ui
 {
     const struct myco__member *member = myco_map_next(&swim->members, cursor, NULL);
     return member ? &member->pub : NULL;
+}
+
+bool myco_swim_has_state(const struct myco_swim *swim, uint64_t id, enum myco_member_state state)
+{
+    const struct myco_member *member = myco_swim_get(swim, id);
+    return member && member->state == state;
+}
+
+bool myco_swim_is_live(const struct myco_swim *swim, uint64_t id)
+{
+    const struct myco_member *member = myco_swim_get(swim, id);
+    return member && member->state <= MYCO_MEMBER_SUSPECT;
 }
 
 size_t myco_swim_count(const struct myco_swim *swim, enum myco_member_state state)

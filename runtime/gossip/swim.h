@@ -61,13 +61,9 @@ struct myco_swim_options {
     /* The hash of the cluster's name. Other clusters' datagrams are dropped. */
     uint64_t cluster_hash;
     uint64_t id, generation;
-    const char *name;           /* Borrowed for the call. */
-    struct myco_addr addr;      /* The advertised address. */
-    unsigned probe_interval_ms; /* The interval between probes. Default: 200. */
-    unsigned timeout_ms;        /* For a direct probe, before indirect ones start. Default: 100. */
-    unsigned indirect_probe_count; /* Members that are asked to probe indirectly. Default: 3. */
-    unsigned suspicion_ms; /* Time to declare a suspect dead, × log10(members). Default: 1,000. */
-    unsigned forget_ms;    /* How long dead or departed members are kept. Default: 24 hours. */
+    const char *name;        /* Borrowed for the call. */
+    struct myco_addr addr;   /* The advertised address. */
+    unsigned forget_ms;      /* How long dead or departed members are kept. Default: 24 hours. */
     bool uses_external_tick; /* Probes start from myco_swim_tick(), and not from a timer. */
     /* Borrowed until myco_swim_free(), and may change at any time. NULL or empty: no encryption. */
     struct myco_keyring *keyring;
@@ -113,7 +109,7 @@ void myco_swim_report_connection_refused(struct myco_swim *swim, uint64_t id, ui
 void myco_swim_probe_now(struct myco_swim *swim, uint64_t id);
 /* Records a TCP message from the member. In a small cluster, these replace most probes. */
 void myco_swim_report_tcp_message(struct myco_swim *swim, uint64_t id);
-/* With `uses_external_tick`, call this at least four times per `probe_interval_ms`. `watcher` is a
+/* With `uses_external_tick`, call this at least every 50 ms. `watcher` is a
  * member that hears from all others, such as the Raft leader, or 0. */
 void myco_swim_tick(struct myco_swim *swim, uint64_t watcher);
 /* Reports a new connection, which proves that this run of the node is alive. If the node is
@@ -132,5 +128,12 @@ const struct myco_member *myco_swim_get(const struct myco_swim *swim, uint64_t i
 size_t myco_swim_get_accusers(const struct myco_swim *swim, uint64_t id, uint64_t *ids, size_t max);
 /* Iterates over the other members in order of discovery. `*cursor` starts at 0. Ends with NULL. */
 const struct myco_member *myco_swim_next_member(const struct myco_swim *swim, uint32_t *cursor);
+#define MYCO_SWIM_EACH(member, swim)                                                               \
+    for (uint32_t member##_at = 0, member##_once = 1; member##_once; member##_once = 0)            \
+        for (const struct myco_member *member;                                                     \
+             (member = myco_swim_next_member((swim), &member##_at));)
+/* Both return false for an unknown member. A live member is alive or suspect. */
+bool myco_swim_has_state(const struct myco_swim *swim, uint64_t id, enum myco_member_state state);
+bool myco_swim_is_live(const struct myco_swim *swim, uint64_t id);
 /* Counts the members in that state, including this node if alive, but no other client nodes. */
 size_t myco_swim_count(const struct myco_swim *swim, enum myco_member_state state);

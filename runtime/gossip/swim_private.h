@@ -15,8 +15,11 @@
 #include "base/client_generation.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/numbers.h"
 #include "gossip/swim.h"
 
+#define MYCO__PROBE_MS           200  /* The interval between probes. */
+#define MYCO__PROBE_TIMEOUT_MS   100  /* For a direct probe, before indirect ones start. */
 #define MYCO__DATAGRAM_SIZE_MAX  1400 /* Fits common MTUs, with tunnels and encryption. */
 #define MYCO__PLAINTEXT_SIZE_MAX (MYCO__DATAGRAM_SIZE_MAX - MYCO_ENCRYPTION_OVERHEAD)
 /* After this many TCP-only acks in a row, UDP counts as blocked. */
@@ -32,11 +35,6 @@
 /* The most members that are sent an urgent update directly. Gossip reaches the rest. */
 #define MYCO__BROADCAST_MEMBERS_MAX 128
 #define MYCO__NEVER                 UINT64_MAX
-
-static inline uint64_t myco__min_ms(uint64_t a_ms, uint64_t b_ms)
-{
-    return a_ms < b_ms ? a_ms : b_ms;
-}
 
 /* The suspicion that a member has failed. It exists only while the member is suspected. */
 struct myco__suspicion {
@@ -113,7 +111,6 @@ struct myco_swim {
     struct myco_env *env;
     struct myco_swim_events events;
     uint64_t cluster_hash;
-    unsigned probe_ms, timeout_ms, indirect_count, suspicion_ms;
     bool is_ticked_externally;
     uint64_t forget_ms;
 
@@ -202,12 +199,12 @@ bool myco__decode_header(struct myco_reader *reader, struct myco__swim_header *h
 bool myco__decode_message(struct myco_reader *reader, struct myco__swim_message *message);
 /* Starts a datagram in swim->out. Run no callback until it is sent, as the buffer is shared. */
 void myco__begin_datagram(struct myco_swim *swim);
+void myco__begin_datagram_with(struct myco_swim *swim, const struct myco__swim_message *message);
 void myco__send_udp(struct myco_swim *swim, const struct myco_addr *to);
 void myco__send_via_udp_or_tcp(struct myco_swim *swim, const struct myco__swim_path *path);
 bool myco__send_tcp(struct myco_swim *swim, uint64_t peer); /* False if not connected. */
 /* Sends over UDP, or over TCP if UDP to this member is known to be blocked. */
 void myco__send_to_member(struct myco_swim *swim, const struct myco__member *to);
-void myco__encode_message(struct myco_buf *buf, const struct myco__swim_message *message);
 /* Appends a member's record (with details if `is_full`) if it fits. Returns whether it did. */
 bool myco__encode_member(struct myco_swim *swim, const struct myco__member *member, bool is_full);
 
@@ -237,8 +234,6 @@ unsigned myco__members_pick_random(
 struct myco__member *myco__members_next_probe(struct myco_swim *swim);
 uint64_t myco__members_digest(const struct myco_swim *swim);
 void myco__members_free(struct myco_swim *swim);
-/* Declares all other members dead that have the same address as `current`. */
-void myco__members_displace_at_address(struct myco_swim *swim, const struct myco_member *current);
 /* Copies in `name` and `meta`, which may alias the current ones. Returns the old copy to free. */
 char *myco__member_set_details(
     struct myco__member *member, const char *name, struct myco_slice meta);

@@ -34,17 +34,12 @@
 #define JUST_JOINED_PERIOD_MS         1000
 #define RECORDS_PER_SECOND_MAX        16384 /* Rate limit of member lists. Refused requesters retry. */
 
-static void begin_sync(struct myco_swim *swim, uint8_t flags, uint64_t digest)
-{
-    struct myco__swim_message sync = {.type = MYCO__SYNC, .flags = flags, .digest = digest};
-    myco__begin_datagram(swim);
-    myco__encode_message(&swim->out, &sync);
-}
-
 void myco__sync_request_members(
     struct myco_swim *swim, const struct myco__swim_path *to, const struct myco__member *member)
 {
-    begin_sync(swim, MYCO__SYNC_REQUEST, myco__members_digest(swim));
+    struct myco__swim_message request = {
+        .type = MYCO__SYNC, .flags = MYCO__SYNC_REQUEST, .digest = myco__members_digest(swim)};
+    myco__begin_datagram_with(swim, &request);
     myco__encode_member(swim, &swim->self, true);
     if (member) myco__encode_member(swim, member, false); /* Names the target (addressing.c). */
     if (member && !to->tcp_peer && myco__send_tcp(swim, member->pub.id)) return;
@@ -54,7 +49,9 @@ void myco__sync_request_members(
 static void begin_sync_reply(
     struct myco_swim *swim, const struct myco__swim_path *to, uint8_t flags, uint64_t target)
 {
-    begin_sync(swim, MYCO__SYNC_REPLY | MYCO__SYNC_NAMES_TARGET | flags, target);
+    flags |= MYCO__SYNC_REPLY | MYCO__SYNC_NAMES_TARGET;
+    struct myco__swim_message reply = {.type = MYCO__SYNC, .flags = flags, .digest = target};
+    myco__begin_datagram_with(swim, &reply);
     if (to->tcp_peer)
         swim->out_buffer_bytes_max = MYCO_SWIM_TCP_SIZE_MAX - MYCO_ENCRYPTION_OVERHEAD;
 }
@@ -196,16 +193,11 @@ static uint64_t next_sync_ms(struct myco_swim *swim)
     return swim->early_sync_interval_ms < normal_ms ? swim->early_sync_interval_ms : normal_ms;
 }
 
-static void request_member_list(struct myco_swim *swim, const struct myco__member *member)
-{
-    myco__sync_request_members(swim, &(struct myco__swim_path){.addr = member->pub.addr}, member);
-}
-
 uint64_t myco__member_sync_due_ms(const struct myco_swim *swim)
 {
-    uint64_t due_ms = myco__min_ms(swim->sync_due_ms, swim->join_due_ms);
+    uint64_t due_ms = min_u64(swim->sync_due_ms, swim->join_due_ms);
     if (swim->state_counts[MYCO_MEMBER_DEAD] == 0) return due_ms;
-    return myco__min_ms(due_ms, swim->dead_retry_ms);
+    return min_u64(due_ms, swim->dead_retry_ms);
 }
 
 void myco__sync_init(struct myco_swim *swim, uint64_t now_ms)
@@ -228,7 +220,9 @@ void myco__sync_tick(struct myco_swim *swim, uint64_t now_ms)
     if (now_ms >= swim->sync_due_ms) {
         swim->sync_due_ms = now_ms + next_sync_ms(swim);
         struct myco__member *member;
-        if (myco__members_pick_random(swim, 0, 1, &member)) request_member_list(swim, member);
+        if (myco__members_pick_random(swim, 0, 1, &member))
+            myco__sync_request_members(
+                swim, &(struct myco__swim_path){.addr = member->pub.addr}, member);
     }
     if (now_ms >= swim->dead_retry_ms && swim->state_counts[MYCO_MEMBER_DEAD] > 0) {
         swim->dead_retry_ms = now_ms + DEAD_MEMBER_RETRY_MS;

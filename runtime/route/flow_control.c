@@ -276,20 +276,17 @@ void myco__flow_on_ack(struct myco_route *route, const struct myco__relay_messag
     if (myco__session_units_in_flight(session) == 0) myco_list_remove(&session->unacked);
     for (int lane = 0; lane < MYCO_LANE_COUNT && !peer->is_removed; lane++)
         notify_if_drained(route, peer, (enum myco_lane)lane);
-    if (!peer->is_removed && session->state == MYCO__SESSION_OPEN)
-        myco__switch_on_ack(route, peer, myco__session_units_in_flight(session));
+    if (!peer->is_removed && session->state == MYCO__SESSION_OPEN) myco__switch_on_ack(route, peer);
 }
 
 /* Calls on_drain for the blocked sessions that go via `hop`, now that its `lane` has room again. */
 void myco__flow_on_hop_drained(struct myco_route *route, uint64_t hop, enum myco_lane lane)
 {
-    uint32_t cursor = 0;
-    uint64_t peer_id;
-    while (route->session_count && myco_map_next(&route->peers, &cursor, &peer_id)) {
-        struct myco__peer *peer = myco__route_find_peer(route, peer_id);
-        if (peer && peer->session && peer->session->was_full[lane] &&
-            myco__flow_next_hop(route, peer) && myco__flow_next_hop(route, peer)->id == hop)
-            notify_if_drained(route, peer, lane);
+    MYCO_MAP_EACH (struct myco__peer, peer, &route->peers) {
+        if (!route->session_count) break;
+        if (!peer->session || !peer->session->was_full[lane]) continue;
+        const struct myco__peer *next_hop = myco__flow_next_hop(route, peer);
+        if (next_hop && next_hop->id == hop) notify_if_drained(route, peer, lane);
     }
 }
 

@@ -52,7 +52,9 @@ static bool should_be_linked(const struct myco_route *route, const struct myco_r
 /* Returns whether the star topology links this node to `peer`. In a mesh, uses the last star. */
 static bool star_wants_link(const struct myco_route *route, uint64_t peer)
 {
-    if (route->is_self_in_direct_ids && myco_map_get(&route->direct_peer_ids, peer)) return true;
+    const struct myco_map *direct = &route->direct_peer_ids;
+    if (myco_map_get_u64(direct, route->options.self) && myco_map_get_u64(direct, peer))
+        return true;
     const struct myco_route_position *target =
         route->own_position ? myco__find_position(route, peer) : NULL;
     return target && should_be_linked(route, route->own_position, target);

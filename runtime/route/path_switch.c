@@ -210,8 +210,7 @@ static void finish_switch_to_direct(struct myco_route *route, struct myco__peer 
     bool was_full[MYCO_LANE_COUNT];
     int rc = 0;
     myco_list_init(&queued_sends);
-    for (struct myco_list *link; (link = myco_list_pop(&session->send_queue));)
-        myco_list_append(&queued_sends, link);
+    myco_list_move_all(&queued_sends, &session->send_queue);
     memcpy(was_full, session->was_full, sizeof was_full);
     myco__switch_stop(peer);
     myco__session_close(route, peer);
@@ -257,7 +256,7 @@ bool myco__switch_to_direct(struct myco_route *route, struct myco__peer *peer, b
     }
     peer->switch_state = MYCO__SWITCH_TO_DIRECT;
     myco__flow_acknowledge(route, peer);
-    myco__switch_on_ack(route, peer, myco__session_units_in_flight(peer->session));
+    myco__switch_on_ack(route, peer);
     return true;
 }
 
@@ -297,9 +296,10 @@ void myco__switch_on_session_down(struct myco_route *route, struct myco__peer *p
     myco__notify_peer_up(route, peer);
 }
 
-void myco__switch_on_ack(struct myco_route *route, struct myco__peer *peer, uint64_t in_flight)
+void myco__switch_on_ack(struct myco_route *route, struct myco__peer *peer)
 {
     struct myco__session *session = peer->session;
+    uint64_t in_flight = myco__session_units_in_flight(session);
     if (peer->switch_state == MYCO__SWITCH_TO_DIRECT && in_flight <= SWITCH_PAUSE_BACKLOG_BYTES)
         start_path_drain(route, peer);
     if (in_flight) return;
@@ -324,7 +324,7 @@ bool myco__switch_on_link_down(struct myco_route *route, struct myco__peer *peer
         myco__session_close(route, peer); /* Drops the queued messages. */
         return false;
     }
-    myco__switch_on_ack(route, peer, myco__session_units_in_flight(peer->session));
+    myco__switch_on_ack(route, peer);
     return true;
 }
 

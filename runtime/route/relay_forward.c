@@ -75,24 +75,17 @@ static void forward_message(
 static void deliver_locally(struct myco_route *route, const struct myco__relay_message *relay,
     const struct myco__relay_dest *dest, uint64_t prev)
 {
-    switch (relay->kind) {
-    case MYCO__RELAY_DATA: myco__flow_on_data(route, relay, dest, prev); return;
-    case MYCO__RELAY_OPEN:
+    if (relay->kind == MYCO__RELAY_DATA) myco__flow_on_data(route, relay, dest, prev);
+    if (relay->kind == MYCO__RELAY_OPEN)
         myco__session_on_open(route, relay->sender_id, prev, relay->payload);
-        return;
-    case MYCO__RELAY_ACK: myco__flow_on_ack(route, relay, dest); return;
-    case MYCO__RELAY_BREAK: myco__session_on_break_message(route, relay->payload); return;
-    case MYCO__RELAY_TO_RELAY:
-        if (relay->sender_id == prev) myco__switch_on_to_relay(route, prev, relay->payload);
-        return;
-    case MYCO__RELAY_ECHO:
-        if (relay->sender_id == prev) myco__switch_on_echo(route, prev, relay->payload);
-        return;
-    case MYCO__RELAY_TO_DIRECT:
-        if (relay->sender_id == prev) myco__switch_on_to_direct(route, prev, relay->payload);
-        return;
-    default: return;
-    }
+    if (relay->kind == MYCO__RELAY_ACK) myco__flow_on_ack(route, relay, dest);
+    if (relay->kind == MYCO__RELAY_BREAK) myco__session_on_break_message(route, relay->payload);
+    if (relay->sender_id != prev)
+        return; /* The other kinds concern the connection that carries them. */
+    if (relay->kind == MYCO__RELAY_TO_RELAY) myco__switch_on_to_relay(route, prev, relay->payload);
+    if (relay->kind == MYCO__RELAY_ECHO) myco__switch_on_echo(route, prev, relay->payload);
+    if (relay->kind == MYCO__RELAY_TO_DIRECT)
+        myco__switch_on_to_direct(route, prev, relay->payload);
 }
 
 void myco__relay_receive(struct myco_route *route, uint64_t prev, struct myco_slice bytes)

@@ -62,14 +62,6 @@ static void free_removed_peers(struct myco_route *route)
         peer_free(MYCO_CONTAINER(link, struct myco__peer, deferred_link));
 }
 
-/* Remembers a removed peer, so that if it reconnects, both sides end their old relayed session. */
-static void remember_former_peer(struct myco_route *route, const struct myco__peer *peer)
-{
-    if (!peer->ever_had_session) return;
-    uint64_t *generation = myco_memdup(&peer->generation, sizeof peer->generation);
-    myco_free(myco_map_put(&route->former_peers, peer->id, generation));
-}
-
 void myco_route_forget_peer(struct myco_route *route, uint64_t peer)
 {
     myco_free(myco_map_del(&route->former_peers, peer));
@@ -135,14 +127,6 @@ void myco__start_tick_timer(struct myco_route *route)
         myco_timer_start_aligned(&route->tick_timer, MYCO__ROUTE_TICK_MS);
 }
 
-/* Dials a new peer, but limits such links until the topology shows which of them are needed. */
-static void link_new_peer(struct myco_route *route, struct myco__peer *peer)
-{
-    uint32_t links_max = route->options.initial_links_max;
-    if (route->has_topology || links_max == 0 || route->peers.count <= links_max)
-        myco__reconcile_link(route, peer);
-}
-
 static void op_link(struct myco_transport *transport, uint64_t id, const struct myco_addr *addr)
 {
     struct myco_route *route = route_of(transport);
@@ -152,9 +136,11 @@ static void op_link(struct myco_transport *transport, uint64_t id, const struct 
     if (is_new) peer = peer_new(route, id);
     peer->addr = *addr;
     if (addr_changed && peer->linked) route->lower->ops->link(route->lower, id, addr);
-    if (is_new)
-        link_new_peer(route, peer);
-    else if (!peer->up)
+    /* Limits the links to new peers until the topology shows which of them are needed. */
+    uint32_t links_max = route->options.initial_links_max;
+    if (is_new && (route->has_topology || links_max == 0 || route->peers.count <= links_max))
+        myco__reconcile_link(route, peer);
+    if (!is_new && !peer->up)
         myco__schedule_peer_check(route, peer); /* The peer is down, but may have restarted. */
 }
 
@@ -171,7 +157,10 @@ static void op_unlink(struct myco_transport *transport, uint64_t id)
     myco__detour_clear(route, peer);
     peer->is_removed = true;
     myco__session_close(route, peer);
-    remember_former_peer(route, peer);
+    /* Remember the peer, so that if it reconnects, both sides end their old relayed session. */
+    if (peer->ever_had_session)
+        myco_free(myco_map_put(
+            &route->former_peers, id, myco_memdup(&peer->generation, sizeof peer->generation)));
     myco_list_remove(&peer->dropping_link);
     myco_list_remove(&peer->deferred_link);
     myco_list_append(&route->removed_peers, &peer->deferred_link);
@@ -348,7 +337,6 @@ void myco_route_free(struct myco_route *route)
     myco_map_free(&route->positions);
     myco_map_free(&route->direct_peer_ids);
     myco_free(route->position_array);
-    myco_free(route->direct_id_storage);
     myco_free(route);
 }
 
@@ -367,21 +355,14 @@ static void copy_topology(struct myco_route *route, const struct myco_route_topo
     size_t position_count = topology->position_count;
     myco_map_free(&route->positions);
     myco_free(route->position_array);
-    route->position_array = position_count ? myco_memdup(topology->positions,
-                                                 position_count * sizeof *topology->positions)
-                                           : NULL;
+    route->position_array =
+        myco_memdup(topology->positions, position_count * sizeof *topology->positions);
     for (size_t i = 0; i < position_count; i++)
         myco_map_put(&route->positions, route->position_array[i].id, &route->position_array[i]);
 
-    position_count = topology->direct_count;
     myco_map_free(&route->direct_peer_ids);
-    myco_free(route->direct_id_storage);
-    route->direct_id_storage = position_count ? myco_memdup(topology->direct_ids,
-                                                    position_count * sizeof *topology->direct_ids)
-                                              : NULL;
-    for (size_t i = 0; i < position_count; i++)
-        myco_map_put(
-            &route->direct_peer_ids, route->direct_id_storage[i], &route->direct_id_storage[i]);
+    for (size_t i = 0; i < topology->direct_count; i++)
+        myco_map_put_u64(&route->direct_peer_ids, topology->direct_ids[i], true);
 }
 
 void myco_route_set_topology(struct myco_route *route, const struct myco_route_topology *topology)
@@ -391,7 +372,6 @@ void myco_route_set_topology(struct myco_route *route, const struct myco_route_t
     /* A full mesh keeps the old topology, whose relay paths serve until all nodes are connected. */
     if (!route->mesh) copy_topology(route, topology);
     route->own_position = myco__find_position(route, route->options.self);
-    route->is_self_in_direct_ids = myco_map_get(&route->direct_peer_ids, route->options.self);
     myco__schedule_check_all(route);
 }
 

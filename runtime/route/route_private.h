@@ -112,9 +112,7 @@ struct myco_route {
     struct myco_map positions; /* Node ID → struct myco_route_position, in `position_array`. */
     struct myco_route_position *position_array;
     const struct myco_route_position *own_position; /* This node's entry in `positions`, or NULL. */
-    struct myco_map direct_peer_ids; /* Node ID → itself, in `direct_id_storage`. */
-    uint64_t *direct_id_storage;
-    bool is_self_in_direct_ids;
+    struct myco_map direct_peer_ids;                /* A set of node IDs. */
 
     struct myco_list opening, unacked, ack_pending, dropping, switching;
     struct myco_timer tick_timer, detour_timer;
@@ -130,8 +128,7 @@ struct myco__peer *myco__route_find_peer(const struct myco_route *route, uint64_
 void myco__notify_peer_down(struct myco_route *route, struct myco__peer *peer, bool was_up,
     enum myco_down_reason reason); /* The callback may unlink the peer. */
 void myco__notify_peer_up(struct myco_route *route, const struct myco__peer *peer);
-void myco__start_using_probed_link(
-    struct myco_route *route, uint64_t id); /* Starts using a tested link. */
+void myco__start_using_probed_link(struct myco_route *route, uint64_t id);
 void myco__route_on_link_down(struct myco_route *route, struct myco__peer *peer);
 void myco__schedule_check_all(struct myco_route *route); /* Runs in the next loop iteration. */
 void myco__schedule_peer_check(struct myco_route *route, struct myco__peer *peer);
@@ -228,8 +225,8 @@ void myco__switch_on_to_relay(struct myco_route *route, uint64_t from, struct my
 void myco__switch_on_to_direct(struct myco_route *route, uint64_t from, struct myco_slice payload);
 /* Completes a switch from a direct to a relayed path, if relayed data arrives before the close. */
 void myco__switch_on_relayed_data(struct myco_route *route, struct myco__peer *peer, uint32_t tag);
-/* Continues a switch between relayed and direct paths. `in_flight` is still unacknowledged. */
-void myco__switch_on_ack(struct myco_route *route, struct myco__peer *peer, uint64_t in_flight);
+/* Continues a switch between relayed and direct paths. */
+void myco__switch_on_ack(struct myco_route *route, struct myco__peer *peer);
 /* Handles a connection that broke during a path switch. Returns true if no message was lost, in
  * which case the core is not told. */
 bool myco__switch_on_link_down(struct myco_route *route, struct myco__peer *peer);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/client_generation.h"
 #include "base/err.h"
 #include "base/hash.h"
@@ -149,6 +150,12 @@ bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta
     return ok;
 }
 
+struct myco_node_meta myco_node_meta_of(const struct myco_member *member)
+{
+    struct myco_node_meta meta;
+    return member && myco_node_meta_read(member, &meta) ? meta : (struct myco_node_meta){0};
+}
+
 static void write_id_list(struct myco_buf *out, const struct bootstrap_promise *promise)
 {
     myco_buf_u32(out, promise->node_count);
@@ -265,11 +272,10 @@ static int compare_ids(const void *a, const void *b)
  * this node. Returns their number, or 0 if some node is in a cluster or may still discover one. */
 static uint32_t list_new_nodes(struct myco_bootstrap *bootstrap, uint64_t *ids)
 {
-    uint32_t node_count = 1, cursor = 0;
+    uint32_t node_count = 1;
     if (myco_swim_awaits_seeds(bootstrap->options.swim)) return 0;
     ids[0] = bootstrap->options.self;
-    const struct myco_member *member;
-    while ((member = myco_swim_next_member(bootstrap->options.swim, &cursor))) {
+    MYCO_SWIM_EACH (member, bootstrap->options.swim) {
         struct myco_node_meta meta;
         if (member->state != MYCO_MEMBER_ALIVE || !myco_node_meta_read(member, &meta)) continue;
         if (myco_generation_is_client(member->generation)) continue;
@@ -327,9 +333,7 @@ static void resend_form_cluster_message(struct myco_bootstrap *bootstrap)
     for (uint32_t i = 0; i < promise->node_count; i++) {
         const struct myco_member *member =
             myco_swim_get(bootstrap->options.swim, promise->node_ids[i]);
-        struct myco_node_meta meta;
-        if (member && member->state == MYCO_MEMBER_ALIVE && myco_node_meta_read(member, &meta) &&
-            meta.has_no_cluster)
+        if (myco_node_meta_of(member).has_no_cluster && member->state == MYCO_MEMBER_ALIVE)
             send_message(bootstrap, member->id, type, promise->nonce, promise);
     }
 }
@@ -374,9 +378,8 @@ static void on_propose(struct myco_bootstrap *bootstrap, uint64_t from, uint64_t
     struct bootstrap_promise *promise = &bootstrap->promise,
                              proposal = {.nonce = nonce, .proposer = from};
     if (!read_id_list(in, &proposal) || exceeds_raft_group(&proposal) != long_list) return;
-    bool includes_self = false;
-    for (uint32_t i = 0; i < proposal.node_count; i++)
-        includes_self |= proposal.node_ids[i] == bootstrap->options.self;
+    bool includes_self =
+        myco_array_has_u64(proposal.node_ids, proposal.node_count, bootstrap->options.self);
     bool is_new = myco_raft_log_is_empty(bootstrap->options.log) &&
                   bootstrap->options.expected_nodes == proposal.node_count;
     if (includes_self && is_new && !promise->nonce) {

@@ -43,6 +43,9 @@ struct myco_node_meta {
 void myco_node_gossip_metadata_encode(const struct myco_node_meta *meta, struct myco_buf *out);
 bool myco_node_meta_read(const struct myco_member *member, struct myco_node_meta *meta);
 
+/* Returns the member's metadata. All its fields are zero if it is unreadable or `member` is NULL. */
+struct myco_node_meta myco_node_meta_of(const struct myco_member *member);
+
 struct myco_bootstrap;
 struct myco_bootstrap_options {
     struct myco_env *env;

@@ -279,28 +279,22 @@ void myco_commands_expire(struct myco_commands *commands)
     on_tick(commands);
 }
 
-/* Handles a "try again" response from `from`. Resends at once only if another node is now the
- * leader; otherwise the timer resends. This prevents an endless exchange of rejections. */
-static void retry_with_new_leader(struct myco_commands *commands, uint64_t from, uint64_t sequence)
-{
-    struct pending_command *pending = find_pending(commands, sequence);
-    if (pending && myco_commands_leader(commands) != from) send_to_leader(commands, pending);
-}
-
 static void on_rejected(struct myco_commands *commands, uint64_t from, struct myco_slice payload)
 {
     struct myco_reader in = myco_reader(payload.data, payload.size);
-    uint64_t sequence = myco_read_u64(&in);
+    struct pending_command *pending = find_pending(commands, myco_read_u64(&in));
+    if (!pending) return;
     if (!myco_read_left(&in)) {
-        retry_with_new_leader(commands, from, sequence);
+        /* The response means "try again". Resend at once only if another node is now the leader;
+ * otherwise the timer resends. This prevents an endless exchange of rejections. */
+        if (myco_commands_leader(commands) != from) send_to_leader(commands, pending);
         return;
     }
-    struct myco_command_result result = {.status = (int32_t)myco_read_u32(&in)};
+    int status = (int32_t)myco_read_u32(&in);
+    struct myco_command_result result = {.status = status};
     myco_read_str(&in, result.message, sizeof result.message);
-    struct pending_command *pending = find_pending(commands, sequence);
-    int status = result.status;
     bool is_final = status == MYCO_EVERSION || status == MYCO_EDENIED || status == MYCO_EBUSY;
-    if (pending && !in.failed && is_final) complete_command(commands, pending, &result);
+    if (!in.failed && is_final) complete_command(commands, pending, &result);
 }
 
 /* Rejects a command. Payload: u64 sequence and, for a final rejection, i32 status and reason. */
@@ -333,9 +327,7 @@ void myco_commands_receive(
     const struct myco_state *state = commands->events.state;
     if (sender_join_is_pending(commands, &head)) {
         send_rejection(commands, from, head.sequence, NULL);
-        return;
-    }
-    if (validate_command_if_leader(commands, payload, &err)) {
+    } else if (validate_command_if_leader(commands, payload, &err)) {
         send_rejection(commands, from, head.sequence, err.code == MYCO_EUNAVAILABLE ? NULL : &err);
     } else if (myco_raft_log_is_leader(commands->log) && state &&
                myco_state_check_command(state, payload, &err)) {

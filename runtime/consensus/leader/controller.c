@@ -140,9 +140,7 @@ bool myco__controller_is_replaced(const struct myco_controller *controller, uint
 /* Returns whether another live node now uses the member's address. */
 static bool is_displaced(const struct myco_controller *controller, const struct myco_member *member)
 {
-    const struct myco_member *other_member;
-    uint32_t cursor = 0;
-    while ((other_member = myco_swim_next_member(controller->options.swim, &cursor)))
+    MYCO_SWIM_EACH (other_member, controller->options.swim)
         if (other_member->id != member->id && other_member->state == MYCO_MEMBER_ALIVE &&
             myco_addr_equal(&other_member->addr, &member->addr))
             return true;
@@ -200,11 +198,9 @@ void myco__controller_penalize_node(struct myco_controller *controller, uint64_t
 
 bool myco__controller_is_slow(const struct myco_controller *controller, uint64_t id)
 {
-    struct myco_node_meta meta;
     if (id == controller->options.self)
         return controller->options.is_local_node_slow && *controller->options.is_local_node_slow;
-    const struct myco_member *member = myco_swim_get(controller->options.swim, id);
-    return member && myco_node_meta_read(member, &meta) && meta.is_slow;
+    return myco_node_meta_of(myco_swim_get(controller->options.swim, id)).is_slow;
 }
 
 bool myco__controller_is_penalized(const struct myco_controller *controller, uint64_t id)
@@ -225,10 +221,20 @@ bool myco__controller_is_gone(
     if (!record || (generation && record->generation != generation))
         return true; /* The replicated state shows that this run of the node has ended. */
     if (!myco_lease_has_expired(controller->options.lease, id)) return false;
-    const struct myco_member *member = myco_swim_get(controller->options.swim, id);
-    if (!member || member->state >= MYCO_MEMBER_DEAD) return true;
+    if (!myco_swim_is_live(controller->options.swim, id)) return true;
     return unresponsive_for_ms(controller, id) >
            controller->options.unresponsive_timeout_ms + 4 * disk_write_ms(controller);
+}
+
+static int submit_command(struct myco_controller *controller, struct myco_buf *command)
+{
+    int rc = myco_raft_log_submit(controller->options.log, myco_buf_as_slice(command));
+    if (rc == 0) {
+        controller->pending_proposals++;
+        controller->last_proposal_ns = myco_now_ns(controller->options.env);
+    }
+    myco_buf_free(command);
+    return rc;
 }
 
 void myco__controller_propose(
@@ -237,12 +243,21 @@ void myco__controller_propose(
     struct myco_buf command = {0};
     myco_command_begin(&command, kind, controller->options.self, controller->options.generation, 0);
     myco_buf_append(&command, body);
-    if (myco_raft_log_submit(controller->options.log, myco_buf_as_slice(&command)) == 0) {
-        controller->pending_proposals++;
-        controller->last_proposal_ns = myco_now_ns(controller->options.env);
-    }
-    myco_buf_free(&command);
+    submit_command(controller, &command);
     myco_buf_free(body);
+}
+
+/* Logs a LEAVE command on behalf of a dead member, with a sequence number that the member never
+ * used. The command is rejected if the member has restarted and joined in the meantime. */
+int myco__controller_log_leave(
+    struct myco_controller *controller, const struct myco_member_record *record, const char *reason)
+{
+    struct myco_buf command = {0};
+    uint64_t sequence = record->max_sequence + MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX / 2;
+    myco_command_begin(&command, MYCO_COMMAND_LEAVE, record->id, record->generation, sequence);
+    MYCO_INFO(controller->options.env->log, "nodosum", reason, "name=%s id=%016llx", record->name,
+        (unsigned long long)record->id);
+    return submit_command(controller, &command);
 }
 
 static void drop_forgotten_members(struct myco_controller *controller)

@@ -10,6 +10,7 @@
 #include "consensus/leader/lease.h"
 #include "consensus/leader/placement_space_check.h"
 #include "consensus/raft/log.h"
+#include "consensus/state/policy_msgpack.h"
 #include "consensus/state/state.h"
 #include "gossip/swim.h"
 
@@ -21,7 +22,6 @@ enum myco_placement_fitness {
 };
 
 struct myco_controller;
-struct msgpack_unpacked;
 struct myco_controller_options {
     struct myco_env *env;
     struct myco_raft_log *log;
@@ -158,7 +158,7 @@ struct myco_controller {
     uint64_t refused_shard_count; /* Shards that the policy refused to place in the current run. */
     /* When to rerun placement even if nothing has changed. 0: never. */
     uint64_t next_placement_pass_ms;
-    struct myco_map unplaced_by_policy; /* Septum ID → number of unplaced shards (uint32_t). */
+    struct myco_map unplaced_by_policy; /* Septum ID → number of unplaced shards. */
     uint64_t term_start_ms;
     uint64_t last_join_index; /* The Raft index of the last JOIN that this node has applied. */
     uint64_t lease_last_needed_at_ms; /* When the network last needed the current lease length. */
@@ -227,8 +227,6 @@ bool myco__controller_release_locks(struct myco_controller *controller);
 /* Evaluates the voters policy if its input has changed (voter_selection.c). */
 void myco__controller_select_voters(
     struct myco_controller *controller, const struct myco_raft_server *servers, size_t count);
-enum myco_role myco__find_server_role(
-    const struct myco_raft_server *servers, size_t count, uint64_t id);
 /* Returns whether the feature `tail`, which relays the log to nodes outside Raft, is active. */
 bool myco__controller_can_relay_raft_log(const struct myco_controller *controller);
 unsigned myco__controller_standbys_max(const struct myco_controller *controller);
@@ -262,9 +260,9 @@ void myco__controller_reset_placement(struct myco_controller *controller);
 /* Submits a command to the Raft log. Takes ownership of `body`. */
 void myco__controller_propose(
     struct myco_controller *controller, uint8_t kind, struct myco_buf *body);
-/* Evaluates a policy. Returns false if there is none, or if it failed, which is also reported. */
-bool myco__controller_run_policy(struct myco_controller *controller, int kind,
-    struct myco_buf *input, struct msgpack_unpacked *doc, struct myco_buf *response);
+/* Evaluates a policy. Returns NULL if there is none, or if it failed, which is also reported. */
+const msgpack_object *myco__controller_run_policy(
+    struct myco_controller *controller, int kind, struct myco_policy_call *call);
 /* The steps of one control loop iteration. Each returns whether it proposed a command. */
 bool myco__controller_run_elections(struct myco_controller *controller);
 /* Returns whether there are enough voters, and each has been running since the last JOIN. */

@@ -42,12 +42,6 @@ struct member_successor {
     uint64_t old_generation; /* The replaced member's generation, as it may return and die again. */
 };
 
-static const struct myco_member *get_if_dead(const struct myco_controller *controller, uint64_t id)
-{
-    const struct myco_member *member = myco_swim_get(controller->options.swim, id);
-    return member && member->state == MYCO_MEMBER_DEAD ? member : NULL;
-}
-
 /* Returns the member if gossip says it is dead or it is not connected to the leader, else NULL.
  * Being disconnected counts because a replacement can join before gossip declares a death. */
 static const struct myco_member *get_if_down(const struct myco_controller *controller, uint64_t id)
@@ -57,7 +51,7 @@ static const struct myco_member *get_if_down(const struct myco_controller *contr
     const struct myco_member *member = myco_swim_get(options->swim, id);
     if (id == options->self || !record || record->has_left || record->is_replaced || !member)
         return NULL;
-    if (member->state >= MYCO_MEMBER_DEAD) return get_if_dead(controller, id);
+    if (member->state >= MYCO_MEMBER_DEAD) return member->state == MYCO_MEMBER_DEAD ? member : NULL;
     bool is_connected = !options->peer_features || myco_features_count(options->peer_features(
                                                        id, member->generation, options->data));
     return record->generation_at_last_placement && !is_connected ? member : NULL;
@@ -116,35 +110,13 @@ static bool holds_role_or_replica(const struct myco_state *state, uint64_t id)
 {
     for (uint32_t i = 0; i < state->election_count; i++)
         if (state->elections[i]->holder == id) return true;
-    for (uint32_t i = 0; i < state->septum_count; i++) {
-        const struct myco_septum_record *septum = state->septa[i];
-        for (uint32_t index = 0; index < septum->options.shard_count; index++) {
-            const struct myco_replica_set *set = &septum->shards[index].set;
-            /* A cache shard's last replica does not count, because caches may lose data. */
-            if (septum->options.kind == MYCO_SEPTUM_CACHE && set->in_sync_count < 2) continue;
-            if (set->primary == id || myco_set_has_in_sync(set, id, 0)) return true;
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        const struct myco_replica_set *set = &at.shard->set;
+        /* A cache shard's last replica does not count, because caches may lose data. */
+        if (at.septum->options.kind == MYCO_SEPTUM_CACHE && set->in_sync_count < 2) continue;
+        if (set->primary == id || myco_set_has_in_sync(set, id, 0)) return true;
     }
     return false;
-}
-
-/* Logs a LEAVE command on behalf of a dead member, with a sequence number that the member never
- * used. The command is rejected if the member has restarted and joined in the meantime. */
-int myco__controller_log_leave(
-    struct myco_controller *controller, const struct myco_member_record *record, const char *reason)
-{
-    struct myco_buf command = {0};
-    uint64_t sequence = record->max_sequence + MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX / 2;
-    myco_command_begin(&command, MYCO_COMMAND_LEAVE, record->id, record->generation, sequence);
-    MYCO_INFO(controller->options.env->log, "nodosum", reason, "name=%s id=%016llx", record->name,
-        (unsigned long long)record->id);
-    int rc = myco_raft_log_submit(controller->options.log, myco_buf_as_slice(&command));
-    if (rc == 0) {
-        controller->pending_proposals++;
-        controller->last_proposal_ns = myco_now_ns(controller->options.env);
-    }
-    myco_buf_free(&command);
-    return rc;
 }
 
 /* Proposes to set `is_replaced` on a dead member, or clear it on a live one. True if it did. */
@@ -158,7 +130,8 @@ static bool propose_replaced_flag_change(
         myco_free(myco_map_del(&controller->successors, record->id));
     } else {
         const struct myco_member_record *successor = successor_of(controller, record->id);
-        if (!successor || !get_if_dead(controller, record->id) ||
+        if (!successor ||
+            !myco_swim_has_state(controller->options.swim, record->id, MYCO_MEMBER_DEAD) ||
             !myco__controller_is_present(controller, successor->id) ||
             !myco_state_feature(state, MYCO_FEATURE_DRAIN) ||
             holds_role_or_replica(state, record->id))

@@ -7,7 +7,6 @@
 #include "consensus/state/policy_msgpack.h"
 
 #define NODOSUM_ELECTION       "nodosum" /* The election that the Raft leader holds. */
-#define SERVERS_MAX            64
 #define LISTED_LEADERSHIPS_MAX 256 /* Above this, the policy's input has only counts, no lists. */
 #define EVALUATIONS_PER_ROUND  64  /* Limits how long one controller run blocks the event loop. */
 
@@ -47,11 +46,8 @@ static void pack_candidate(msgpack_packer *pack, const struct myco_controller *c
 {
     const struct myco_candidacy *candidacy = myco_election_candidacy(election, member->id);
     msgpack_pack_map(pack, 6);
-    myco_pack_str(pack, "id");
-    myco_pack_id(pack, member->id);
-    myco_pack_key_str(pack, "name", member->name);
-    myco_pack_str(pack, "labels");
-    myco_pack_merged_labels(pack, myco_member_labels(member), candidacy ? candidacy->labels : "");
+    myco_pack_node_fields(pack, member->id, member->name, myco_member_labels(member),
+        candidacy ? candidacy->labels : "");
     myco_pack_str(pack, "priority");
     msgpack_pack_int32(pack, candidacy ? candidacy->priority : 0);
     myco_pack_key_bool(pack, "slow", myco__controller_is_slow(controller, member->id));
@@ -97,14 +93,12 @@ static void pack_policy_input(struct myco_buf *out, const struct myco_controller
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 4);
     myco_pack_key_str(&pack, "name", election->name);
-    myco_pack_str(&pack, "candidates");
-    msgpack_pack_array(&pack, count_eligible(controller, election));
+    myco_pack_key_array(&pack, "candidates", count_eligible(controller, election));
     for (uint32_t i = 0; i < election->candidate_count; i++)
         if (is_eligible(controller, election, election->candidate_ids[i]))
             pack_candidate(
                 &pack, controller, election, myco_state_member(state, election->candidate_ids[i]));
-    myco_pack_str(&pack, "holder");
-    myco_pack_id(&pack, holder_gone ? 0 : election->holder);
+    myco_pack_key_id(&pack, "holder", holder_gone ? 0 : election->holder);
     myco_pack_str(&pack, "leaderships");
     uint32_t held_election_count = 0,
              count = state->election_count <= LISTED_LEADERSHIPS_MAX ? state->election_count : 0;
@@ -112,8 +106,7 @@ static void pack_policy_input(struct myco_buf *out, const struct myco_controller
     msgpack_pack_map(&pack, held_election_count);
     for (uint32_t i = 0; i < count; i++) {
         if (!state->elections[i]->holder) continue;
-        myco_pack_str(&pack, state->elections[i]->name);
-        myco_pack_id(&pack, state->elections[i]->holder);
+        myco_pack_key_id(&pack, state->elections[i]->name, state->elections[i]->holder);
     }
 }
 
@@ -144,33 +137,25 @@ static uint64_t choose_by_default_rule(const struct myco_controller *controller,
 static uint64_t choose_leader(struct myco_controller *controller,
     const struct myco_election_record *election, bool holder_gone)
 {
-    struct myco_buf input = {0}, response = {0};
-    struct myco_err err = {0};
+    struct myco_policy_call call = {0};
     uint64_t chosen_id = 0;
-    msgpack_unpacked doc;
-    msgpack_unpacked_init(&doc);
-    pack_policy_input(&input, controller, election, holder_gone);
+    pack_policy_input(&call.input, controller, election, holder_gone);
     const struct myco_policy_engine *policy = &controller->options.policy;
-    struct myco_slice bytes = myco_buf_as_slice(&input);
     bool has_policy = myco_policy_decides(policy, controller->options.state, MYCO_POLICY_ELECTION);
-    bool ok = has_policy &&
-              policy->evaluate(MYCO_POLICY_ELECTION, bytes, &response, &err, policy->data) == 0 &&
-              msgpack_unpack_next(&doc, (const char *)response.data, response.size, NULL) ==
-                  MSGPACK_UNPACK_SUCCESS &&
-              myco_doc_to_id(&doc.data, &chosen_id) &&
-              myco__controller_is_present(controller, chosen_id) &&
-              myco_array_has_u64(election->candidate_ids, election->candidate_count, chosen_id);
+    bool ok =
+        has_policy &&
+        myco_doc_to_id(myco_policy_call_run(&call, policy, MYCO_POLICY_ELECTION), &chosen_id) &&
+        myco__controller_is_present(controller, chosen_id) &&
+        myco_array_has_u64(election->candidate_ids, election->candidate_count, chosen_id);
     if (!ok) {
         if (has_policy) MYCO_METRIC_ADD(controller->options.env->metrics, POLICY_REFUSED, 1);
-        if (err.code)
+        if (call.err.code)
             MYCO_WARN(controller->options.env->log, "policy",
                 "the election policy failed; using the built-in rule to choose the leader",
-                "reason=\"%s\"", err.message);
+                "reason=\"%s\"", call.err.message);
         chosen_id = choose_by_default_rule(controller, election, holder_gone);
     }
-    msgpack_unpacked_destroy(&doc);
-    myco_buf_free(&input);
-    myco_buf_free(&response);
+    myco_policy_call_free(&call);
     return chosen_id;
 }
 
@@ -179,11 +164,8 @@ static bool should_wait_for_candidates(
     const struct myco_controller *controller, const struct myco_election_record *election)
 {
     if (election->epoch || !myco__controller_in_startup_grace(controller)) return false;
-    struct myco_raft_server servers[SERVERS_MAX];
-    size_t server_count = myco_raft_log_servers(controller->options.log, servers, SERVERS_MAX),
-           voters = 0;
-    for (size_t i = 0; i < server_count; i++) voters += servers[i].role == MYCO_ROLE_VOTER;
-    return count_candidates(controller, election, true) < voters;
+    return count_candidates(controller, election, true) <
+           myco_raft_log_voters(controller->options.log).count;
 }
 
 /* Returns whether to delay making `chosen` the leader, because that has been tried repeatedly. */

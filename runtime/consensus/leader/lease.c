@@ -2,6 +2,7 @@
 #include "consensus/leader/lease_internal.h"
 
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "env/quick_clock.h"
 
 #define PAUSE_THRESHOLD_NS  10000000
@@ -66,9 +67,8 @@ void myco__lease_send(
 static void record_new_term_leader(struct myco_lease *lease, uint64_t term, uint64_t leader)
 {
     lease->former_leader = lease->leader;
-    lease->former_lease_start_ns = lease->leader_lease_start_ns > lease->other_term_replied_ns
-                                       ? lease->leader_lease_start_ns
-                                       : lease->other_term_replied_ns;
+    lease->former_lease_start_ns =
+        max_u64(lease->leader_lease_start_ns, lease->other_term_replied_ns);
     lease->other_term_replied_ns = lease->replied_ns;
     lease->replied_term = term;
     lease->leader = leader;
@@ -84,11 +84,9 @@ static void reply_to_quorum_check(
     uint64_t now_ns = myco_now_ns(lease->env), own_ns = own_ms * 1000000;
     if (term != lease->replied_term) record_new_term_leader(lease, term, from);
     lease->replied_ns = now_ns;
-    uint64_t full_ns =
-        lease->lease_ns < SHORTENABLE_LEASE_MAX_NS ? lease->lease_ns : SHORTENABLE_LEASE_MAX_NS;
+    uint64_t full_ns = min_u64(lease->lease_ns, SHORTENABLE_LEASE_MAX_NS);
     uint64_t shortened_by_ns = own_ms && own_ns < full_ns ? full_ns - own_ns : 0;
-    if (now_ns - shortened_by_ns > lease->leader_lease_start_ns)
-        lease->leader_lease_start_ns = now_ns - shortened_by_ns;
+    lease->leader_lease_start_ns = max_u64(lease->leader_lease_start_ns, now_ns - shortened_by_ns);
     struct myco_buf out = {0};
     encode_lease_message(
         &out, ROUND_OK, term, round, (now_ns - lease->other_term_replied_ns) / 1000000);

@@ -5,10 +5,10 @@
 
 #include "base/backoff.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 
 #define WAITING_RENEWALS_MAX 4096 /* Limit of queued renewals. A power of two. */
-#define SERVERS_MAX          64
-#define FULL_POLL_DIVISOR    12 /* A quorum check that takes 1/12 of the lease asks all voters. */
+#define FULL_POLL_DIVISOR    12   /* A quorum check that takes 1/12 of the lease asks all voters. */
 /* A quorum check longer than 1/5 of the lease counts as lag. */
 #define LAG_THRESHOLD_LEASE_DIVISOR 5
 
@@ -36,7 +36,7 @@ void myco__grants_free(struct myco_lease *lease)
     myco_timer_stop(&lease->widen_timer);
     myco_defer_cancel(&lease->next_round_task);
     myco_map_free_with_values(&lease->grants);
-    myco_map_free_with_values(&lease->denied_until_ns);
+    myco_map_free(&lease->denied_until_ns);
     myco_free(lease->waiting);
     myco_free(lease->covered);
     myco_free(lease->deferred);
@@ -96,15 +96,15 @@ static bool replied_to_quorum_check(const struct myco_lease *lease, uint64_t vot
 }
 
 /* Lists the voters: this node, then those that replied to the last quorum check, then the rest. */
-static size_t list_voters(struct myco_lease *lease, uint64_t voters[SERVERS_MAX])
+static size_t list_voters(struct myco_lease *lease, uint64_t ids[MYCO_RAFT_LOG_SERVERS_MAX])
 {
-    struct myco_raft_server servers[SERVERS_MAX];
-    size_t server_count = myco_raft_log_servers(lease->log, servers, SERVERS_MAX), used = 0;
+    struct myco_raft_voters voters = myco_raft_log_voters(lease->log);
+    size_t used = 0;
     for (int rank = 0; rank < 3; rank++) {
-        for (size_t i = 0; i < server_count; i++) {
-            uint64_t id = servers[i].id;
+        for (size_t i = 0; i < voters.count; i++) {
+            uint64_t id = voters.ids[i];
             int voter_rank = id == lease->self ? 0 : replied_to_quorum_check(lease, id) ? 1 : 2;
-            if (servers[i].role == MYCO_ROLE_VOTER && voter_rank == rank) voters[used++] = id;
+            if (voter_rank == rank) ids[used++] = id;
         }
     }
     return used;
@@ -122,7 +122,7 @@ static void send_check_to_voters(struct myco_lease *lease, const uint64_t *voter
 /* Starts a quorum check. If a majority replied to the last one, asks only a majority at first. */
 static void send_quorum_check(struct myco_lease *lease)
 {
-    uint64_t voters[SERVERS_MAX] = {0};
+    uint64_t voters[MYCO_RAFT_LOG_SERVERS_MAX] = {0};
     size_t voter_count = list_voters(lease, voters), recipient_count = voter_count;
     if (lease->reply_count > voter_count / 2) recipient_count = voter_count / 2 + 1;
     if (lease->waiting_count)
@@ -146,7 +146,7 @@ static void send_quorum_check(struct myco_lease *lease)
 static void ask_silent_voters(void *data)
 {
     struct myco_lease *lease = data;
-    uint64_t voters[SERVERS_MAX], silent[SERVERS_MAX];
+    uint64_t voters[MYCO_RAFT_LOG_SERVERS_MAX], silent[MYCO_RAFT_LOG_SERVERS_MAX];
     if (!myco__grants_check_leader(lease) || !lease->in_round) return;
     size_t voter_count = list_voters(lease, voters), silent_count = 0;
     for (size_t i = 0; i < voter_count; i++)
@@ -156,8 +156,8 @@ static void ask_silent_voters(void *data)
 
 bool myco__grants_denies_renewal(const struct myco_lease *lease, uint64_t node)
 {
-    const uint64_t *until_ns = myco_map_get(&lease->denied_until_ns, node);
-    return until_ns && myco_now_ns(lease->env) < *until_ns;
+    uint64_t until_ns = myco_map_get_u64(&lease->denied_until_ns, node);
+    return until_ns && myco_now_ns(lease->env) < until_ns;
 }
 
 /* Deletes what no longer affects any decision, so that departed nodes leave nothing behind. */
@@ -168,18 +168,15 @@ static void drop_expired_records(struct myco_lease *lease)
     for (uint32_t cursor = 0; (granted = myco_map_next(&lease->grants, &cursor, &node));)
         if (granted->expiry_ns + EXPIRED_GRANT_RETENTION_NS < now_ns)
             myco_free(myco_map_del(&lease->grants, node));
-    for (uint32_t cursor = 0; myco_map_next(&lease->denied_until_ns, &cursor, &node);)
+    for (uint32_t cursor = 0; myco_map_next_u64(&lease->denied_until_ns, &cursor, &node);)
         if (!myco__grants_denies_renewal(lease, node))
-            myco_free(myco_map_del(&lease->denied_until_ns, node));
+            myco_map_del_u64(&lease->denied_until_ns, node);
 }
 
 void myco_lease_deny_renewals(struct myco_lease *lease, uint64_t node)
 {
     drop_expired_records(lease);
-    uint64_t *until_ns = myco_map_get(&lease->denied_until_ns, node);
-    if (!until_ns)
-        myco_map_put(&lease->denied_until_ns, node, until_ns = myco_alloc(sizeof *until_ns));
-    *until_ns = myco_now_ns(lease->env) + 2 * lease->bound_ns;
+    myco_map_put_u64(&lease->denied_until_ns, node, myco_now_ns(lease->env) + 2 * lease->bound_ns);
 }
 
 static void send_grant(struct myco_lease *lease, const struct renewal *renewal)
@@ -283,11 +280,9 @@ static void compute_last_leader_expiry(struct myco_lease *lease, uint64_t now)
         uint64_t age_ms = knows_leader ? reply->former_age_ms : reply->age_ms;
         if (age_ms < min_reply_age_ms) min_reply_age_ms = age_ms;
     }
-    uint64_t full_ns =
-        lease->bound_ns > SHORTENABLE_LEASE_MAX_NS ? lease->bound_ns : SHORTENABLE_LEASE_MAX_NS;
-    lease->last_leader_expiry_ns = certain_expiry_ns(full_ns, now, min_reply_age_ms);
-    if (lease->last_leader_expiry_ns > lease->old_grants_expiry_ns)
-        lease->last_leader_expiry_ns = lease->old_grants_expiry_ns;
+    uint64_t full_ns = max_u64(lease->bound_ns, SHORTENABLE_LEASE_MAX_NS);
+    lease->last_leader_expiry_ns =
+        min_u64(certain_expiry_ns(full_ns, now, min_reply_age_ms), lease->old_grants_expiry_ns);
 }
 
 static void finish_quorum_check(struct myco_lease *lease)
@@ -324,10 +319,7 @@ void myco__grants_on_reply(
     if (replied_to_quorum_check(lease, response->voter)) return;
     if (lease->reply_count < 16) lease->quorum_replies[lease->reply_count++] = *response;
     if (response->age_ms < lease->min_age_ms) lease->min_age_ms = response->age_ms;
-    struct myco_raft_server servers[64];
-    size_t server_count = myco_raft_log_servers(lease->log, servers, 64), voters = 0;
-    for (size_t i = 0; i < server_count; i++) voters += servers[i].role == MYCO_ROLE_VOTER;
-    if (lease->reply_count > voters / 2) finish_quorum_check(lease);
+    if (lease->reply_count > myco_raft_log_voters(lease->log).count / 2) finish_quorum_check(lease);
 }
 
 static bool reserve_renewal_slot(struct myco_lease *lease)
@@ -364,8 +356,7 @@ uint64_t myco_lease_expiry_ns(struct myco_lease *lease, uint64_t node)
     const struct lease_grant_record *granted = myco_map_get(&lease->grants, node);
     uint64_t inherited_expiry_ns = node && node == lease->last_leader ? lease->last_leader_expiry_ns
                                                                       : lease->old_grants_expiry_ns;
-    uint64_t granted_ns = granted ? granted->expiry_ns : 0;
-    return inherited_expiry_ns > granted_ns ? inherited_expiry_ns : granted_ns;
+    return max_u64(inherited_expiry_ns, granted ? granted->expiry_ns : 0);
 }
 
 bool myco_lease_has_expired(struct myco_lease *lease, uint64_t node)

@@ -29,19 +29,13 @@ static int compare_longest_absent_first(const void *a, const void *b)
     return left->record->id < right->record->id ? -1 : 1;
 }
 
-static bool is_running(const struct myco_controller *controller, uint64_t id)
-{
-    const struct myco_member *member = myco_swim_get(controller->options.swim, id);
-    return member && member->state <= MYCO_MEMBER_SUSPECT;
-}
-
 static bool is_raft_server(const struct myco_controller *controller, uint64_t id)
 {
     const struct myco_raft_log *log = controller->options.log;
     struct myco_raft_server latest[MYCO_RAFT_LOG_SERVERS_MAX];
     size_t count = myco_raft_log_latest_servers(log, latest, MYCO_RAFT_LOG_SERVERS_MAX);
     return myco_raft_log_role(log, id) != MYCO_ROLE_NONE ||
-           myco__find_server_role(latest, count, id) != MYCO_ROLE_NONE;
+           myco_raft_find_role(latest, count, id) != MYCO_ROLE_NONE;
 }
 
 /* Fills `departures`, which has room for all members, and returns their number. */
@@ -51,7 +45,8 @@ static size_t list_departures(
     const struct myco_controller_options *options = &controller->options;
     size_t count = 0;
     MYCO_MAP_EACH (const struct myco_member_record, record, &options->state->members) {
-        if (is_running(controller, record->id) || is_raft_server(controller, record->id) ||
+        if (myco_swim_is_live(options->swim, record->id) ||
+            is_raft_server(controller, record->id) ||
             !myco__controller_is_gone(controller, record->id, record->generation))
             continue;
         const struct myco_member *member = myco_swim_get(options->swim, record->id);
@@ -74,7 +69,8 @@ static bool is_shard_intact(
     const struct myco_controller *controller, const struct myco_shard_record *shard)
 {
     if (shard->from_store || !shard->set.epoch) return true; /* No node has its data. */
-    return is_running(controller, shard->set.primary) && !myco_shard_is_incomplete(shard) &&
+    return myco_swim_is_live(controller->options.swim, shard->set.primary) &&
+           !myco_shard_is_incomplete(shard) &&
            !myco_state_is_unverified(controller->options.state, shard->set.primary);
 }
 
@@ -83,19 +79,15 @@ static bool is_shard_intact(
 static bool is_data_missing(const struct myco_controller *controller)
 {
     const struct myco_state *state = controller->options.state;
-    MYCO_MAP_EACH (const struct myco_member_record, record, &state->members) {
-        struct myco_node_meta meta;
-        if (is_running(controller, record->id) &&
-            myco_node_meta_read(myco_swim_get(controller->options.swim, record->id), &meta) &&
-            meta.seeks_segments)
+    const struct myco_swim *swim = controller->options.swim;
+    MYCO_MAP_EACH (const struct myco_member_record, record, &state->members)
+        if (myco_swim_is_live(swim, record->id) &&
+            myco_node_meta_of(myco_swim_get(swim, record->id)).seeks_segments)
             return true;
-    }
-    for (uint32_t i = 0; i < state->septum_count; i++) {
-        const struct myco_septum_record *septum = state->septa[i];
-        if (septum->options.kind != MYCO_SEPTUM_DURABLE) continue;
-        for (uint32_t index = 0; index < septum->options.shard_count; index++)
-            if (!is_shard_intact(controller, &septum->shards[index])) return true;
-    }
+    MYCO_STATE_EACH_SHARD (at, state)
+        if (at.septum->options.kind == MYCO_SEPTUM_DURABLE &&
+            !is_shard_intact(controller, at.shard))
+            return true;
     return false;
 }
 
@@ -124,7 +116,7 @@ static void forget_clients(struct myco_controller *controller)
 {
     struct myco_buf body = {0};
     MYCO_MAP_EACH (const struct myco_member_record, client, &controller->options.state->clients)
-        if (!is_running(controller, client->id) &&
+        if (!myco_swim_is_live(controller->options.swim, client->id) &&
             myco__controller_is_gone(controller, client->id, client->generation))
             myco_command_forget_member(&body, client->id, client->generation);
     if (body.size) myco__controller_propose(controller, MYCO_COMMAND_FORGET, &body);

@@ -5,6 +5,7 @@
 
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/slice.h"
 #include "consensus/leader/controller.h"
 #include "consensus/leader/shard_load.h"
 #include "consensus/state/policy_msgpack.h"
@@ -38,11 +39,7 @@ static void pack_members(
         msgpack_pack_map(pack, measured ? 9 : 5);
         if (measured) myco__load_pack_member(pack, controller, record->id);
         myco_pack_key_bool(pack, "slow", myco__controller_is_slow(controller, record->id));
-        myco_pack_str(pack, "id");
-        myco_pack_id(pack, record->id);
-        myco_pack_key_str(pack, "name", record->name);
-        myco_pack_str(pack, "labels");
-        myco_pack_labels(pack, myco_member_labels(record));
+        myco_pack_node_fields(pack, record->id, record->name, myco_member_labels(record), "");
         myco_pack_str(pack, "weight");
         msgpack_pack_double(pack, 1.0);
     }
@@ -66,8 +63,7 @@ static void pack_placement_input(struct myco_buf *out, const struct myco_control
     myco_pack_key_u64(&pack, "copies", septum->options.replica_count);
     myco_pack_str(&pack, "members");
     pack_members(&pack, controller, measured);
-    myco_pack_str(&pack, "current");
-    msgpack_pack_array(&pack, septum->options.shard_count);
+    myco_pack_key_array(&pack, "current", septum->options.shard_count);
     for (uint32_t shard_index = 0; shard_index < septum->options.shard_count; shard_index++) {
         const struct myco_shard_record *shard = &septum->shards[shard_index];
         msgpack_pack_array(&pack, shard->target_count);
@@ -96,10 +92,9 @@ static bool shares_label_value(const struct myco_controller *controller,
     if (!*label) return false;
     struct myco_slice own_value = label_value(member, label);
     for (uint8_t i = 0; i < count; i++) {
-        struct myco_slice other =
-            label_value(myco_state_member(controller->options.state, targets[i]), label);
-        if (own_value.size == other.size && memcmp(own_value.data, other.data, own_value.size) == 0)
-            return true;
+        const struct myco_member_record *other =
+            myco_state_member(controller->options.state, targets[i]);
+        if (myco__bytes_equal(own_value, label_value(other, label))) return true;
     }
     return false;
 }
@@ -170,31 +165,26 @@ static bool placement_fails_closed(const struct myco_controller *controller)
            controller->options.placement_traits->fail_closed;
 }
 
-/* Decodes a policy's result into `doc`. If the policy failed, reports that and returns false. */
-static bool unpack_policy_result(struct myco_controller *controller, int kind, int status,
-    const struct myco_err *err, const struct myco_buf *response, msgpack_unpacked *doc)
+static void report_policy_failure(
+    struct myco_controller *controller, int kind, const struct myco_err *err)
 {
-    if (status == 0 && msgpack_unpack_next(doc, (const char *)response->data, response->size,
-                           NULL) == MSGPACK_UNPACK_SUCCESS)
-        return true;
     MYCO_METRIC_ADD(controller->options.env->metrics, POLICY_REFUSED, 1);
     if (kind == MYCO_POLICY_PLACEMENT && placement_fails_closed(controller))
-        return false; /* No warning is needed, because an event reports this failure. */
+        return; /* No warning is needed, because an event reports this failure. */
     MYCO_WARN(controller->options.env->log, "policy",
         "a policy failed; existing assignments are unchanged, and new shards are placed by the "
         "built-in rule",
         "kind=%s reason=\"%s\"", myco_policy_kind_name(kind), err->message);
-    return false;
 }
 
-bool myco__controller_run_policy(struct myco_controller *controller, int kind,
-    struct myco_buf *input, msgpack_unpacked *doc, struct myco_buf *response)
+const msgpack_object *myco__controller_run_policy(
+    struct myco_controller *controller, int kind, struct myco_policy_call *call)
 {
-    struct myco_err err = {0};
     const struct myco_policy_engine *policy = &controller->options.policy;
-    if (!myco_policy_decides(policy, controller->options.state, kind)) return false;
-    int status = policy->evaluate(kind, myco_buf_as_slice(input), response, &err, policy->data);
-    return unpack_policy_result(controller, kind, status, &err, response, doc);
+    if (!myco_policy_decides(policy, controller->options.state, kind)) return NULL;
+    const msgpack_object *result = myco_policy_call_run(call, policy, kind);
+    if (!result) report_policy_failure(controller, kind, &call->err);
+    return result;
 }
 
 /* Hashes the policy and its input, except for the measured sizes and loads, which always change. */
@@ -433,17 +423,13 @@ static void prefer_redis_nodes(struct myco_controller *controller,
     if (can_choose && !has_policy)
         preferred_count = place_by_rendezvous_hash(controller, septum, 0, preferred_ids);
     if (can_choose && has_policy) {
-        struct myco_buf input = {0}, response = {0};
-        msgpack_unpacked doc;
-        msgpack_unpacked_init(&doc);
-        pack_placement_input(&input, controller, septum, myco__load_update_totals(controller));
-        if (myco__controller_run_policy(
-                controller, MYCO_POLICY_PLACEMENT, &input, &doc, &response) &&
-            doc.data.type == MSGPACK_OBJECT_ARRAY && doc.data.via.array.size == 1)
-            preferred_count = read_targets(controller, doc.data.via.array.ptr, preferred_ids);
-        msgpack_unpacked_destroy(&doc);
-        myco_buf_free(&response);
-        myco_buf_free(&input);
+        struct myco_policy_call call = {0};
+        pack_placement_input(&call.input, controller, septum, myco__load_update_totals(controller));
+        const msgpack_object *result =
+            myco__controller_run_policy(controller, MYCO_POLICY_PLACEMENT, &call);
+        if (result && result->type == MSGPACK_OBJECT_ARRAY && result->via.array.size == 1)
+            preferred_count = read_targets(controller, result->via.array.ptr, preferred_ids);
+        myco_policy_call_free(&call);
     }
     controller->offers_redis_only = false;
     for (uint8_t i = 0; i < count && preferred_count < count; i++)
@@ -488,23 +474,20 @@ static bool policy_will_roll_back(const struct myco_controller *controller)
 struct myco_placement_result myco__place_septum(struct myco_controller *controller,
     const struct myco_septum_record *septum, struct myco_buf *body)
 {
-    struct myco_buf response = {0};
-    struct myco_err err = {0};
+    struct myco_policy_call call = {0};
     bool has_policy = myco_policy_decides(
         &controller->options.policy, controller->options.state, MYCO_POLICY_PLACEMENT);
     if (controller->overflow.septum != septum->id) clear_placement_overflow(controller);
-    int status = has_policy ? evaluate_policy(controller, septum, &response, &err) : 0;
+    int status = has_policy ? evaluate_policy(controller, septum, &call.output, &call.err) : 0;
     if (status == MYCO_EBUSY) return (struct myco_placement_result){.is_policy_running = true};
-    msgpack_unpacked doc;
-    msgpack_unpacked_init(&doc);
-    bool has_result = has_policy && unpack_policy_result(controller, MYCO_POLICY_PLACEMENT, status,
-                                        &err, &response, &doc);
-    bool is_complete = has_result && doc.data.type == MSGPACK_OBJECT_ARRAY &&
-                       doc.data.via.array.size == septum->options.shard_count;
-    const msgpack_object *assignments = is_complete ? &doc.data : NULL;
+    const msgpack_object *result = has_policy && !status ? myco_policy_call_decode(&call) : NULL;
+    if (has_policy && !result) report_policy_failure(controller, MYCO_POLICY_PLACEMENT, &call.err);
+    bool is_complete = result && result->type == MSGPACK_OBJECT_ARRAY &&
+                       result->via.array.size == septum->options.shard_count;
+    const msgpack_object *assignments = is_complete ? result : NULL;
     struct myco_space_ledger ledger = {.controller = controller};
     uint32_t moved_count = 0, refused_count = 0, full_count = controller->overflow.full_nodes.count;
-    bool keep_current_placement = !has_result && policy_will_roll_back(controller),
+    bool keep_current_placement = !result && policy_will_roll_back(controller),
          failed_closed = !assignments && placement_fails_closed(controller);
     for (uint32_t shard_index = 0; shard_index < septum->options.shard_count && !failed_closed;
          shard_index++) {
@@ -526,8 +509,7 @@ struct myco_placement_result myco__place_septum(struct myco_controller *controll
             "some shards cannot be placed, because the placement policy allows none of the "
             "available nodes. They stay as they are until an allowed node joins",
             "septum=%s count=%u", septum->name, refused_count);
-    msgpack_unpacked_destroy(&doc);
-    myco_buf_free(&response);
+    myco_policy_call_free(&call);
     return (struct myco_placement_result){.moved = moved_count,
         .blocked = failed_closed ? septum->options.shard_count : refused_count};
 }
@@ -536,5 +518,5 @@ void myco__controller_reset_placement(struct myco_controller *controller)
 {
     clear_placement_overflow(controller);
     controller->placement_lacked_space = false;
-    myco_map_free_with_values(&controller->unplaced_by_policy);
+    myco_map_free(&controller->unplaced_by_policy);
 }

@@ -2,7 +2,7 @@
  * starts a pass over all septa, which may take many controller iterations. placement.c places each
  * septum. */
 #include "base/hash.h"
-#include "base/mem.h"
+#include "base/numbers.h"
 #include "consensus/leader/controller.h"
 
 #define REJOIN_WAIT_MS    2000 /* Time allowed for a restarted member to commit its JOIN. */
@@ -31,17 +31,8 @@ static uint32_t count_unplaced_shards(const struct myco_septum_record *septum)
 static bool needs_placement(
     const struct myco_controller *controller, const struct myco_septum_record *septum)
 {
-    const uint32_t *withheld_count = myco_map_get(&controller->unplaced_by_policy, septum->id);
-    return count_unplaced_shards(septum) > (withheld_count ? *withheld_count : 0);
-}
-
-static void record_unplaced_shards(
-    struct myco_controller *controller, const struct myco_septum_record *septum)
-{
-    uint32_t unplaced_count = count_unplaced_shards(septum);
-    if (unplaced_count)
-        myco_free(myco_map_put(&controller->unplaced_by_policy, septum->id,
-            myco_memdup(&unplaced_count, sizeof unplaced_count)));
+    return count_unplaced_shards(septum) >
+           myco_map_get_u64(&controller->unplaced_by_policy, septum->id);
 }
 
 /* Returns whether to place all septa again. A pass in progress finishes first, so none starves. */
@@ -162,9 +153,7 @@ bool myco__controller_place_shards(struct myco_controller *controller)
             controller->idle_rounds = 0; /* Makes the next round run and continue this scan. */
             return false;
         }
-        uint32_t shard_count = septum->options.shard_count;
-        if (placed)
-            evaluated_shards += shard_count > SHARDS_PER_SEPTUM ? shard_count : SHARDS_PER_SEPTUM;
+        if (placed) evaluated_shards += max_u64(septum->options.shard_count, SHARDS_PER_SEPTUM);
         if (should_wait_for_members(controller, septum)) return false;
         struct myco_buf body = {0};
         struct myco_placement_result outcome = myco__place_septum(controller, septum, &body);
@@ -186,7 +175,8 @@ bool myco__controller_place_shards(struct myco_controller *controller)
             controller->idle_rounds = 0; /* Stay awake, so that this septum is evaluated again. */
             return false;
         }
-        record_unplaced_shards(controller, septum);
+        uint32_t unplaced = count_unplaced_shards(septum);
+        if (unplaced) myco_map_put_u64(&controller->unplaced_by_policy, septum->id, unplaced);
     }
     return !awaiting_members && propose_members_placed(controller);
 }

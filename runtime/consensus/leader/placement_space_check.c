@@ -261,9 +261,9 @@ bool myco_ledger_is_overcommitted(struct myco_space_ledger *ledger)
 static bool is_alive_and_not_leaving(
     const struct myco_controller *controller, const struct myco_member_record *member)
 {
-    const struct myco_member *seen = myco_swim_get(controller->options.swim, member->id);
     if (member->has_left || member->is_draining) return false;
-    return member->id == controller->options.self || (seen && seen->state <= MYCO_MEMBER_SUSPECT);
+    return member->id == controller->options.self ||
+           myco_swim_is_live(controller->options.swim, member->id);
 }
 
 int myco_ledger_plan_replacement(struct myco_space_ledger *ledger,

@@ -172,14 +172,12 @@ bool myco__controller_repair_replica_sets(struct myco_controller *controller)
     uint32_t change_count = 0, reset_count = 0;
     if (!controller->summary.has_surplus_replica && !any_primary_gone(controller)) return false;
     controller->full_shard_scan_count++;
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t index = 0;
-             index < state->septa[i]->options.shard_count && change_count < COMMAND_CHANGES_MAX;
-             index++) {
-            enum set_action action = plan_set_change(controller, state->septa[i], index, &body);
-            change_count += action != ACTION_KEEP;
-            reset_count += action == ACTION_RESET;
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        if (change_count == COMMAND_CHANGES_MAX) break;
+        enum set_action action = plan_set_change(controller, at.septum, at.index, &body);
+        change_count += action != ACTION_KEEP;
+        reset_count += action == ACTION_RESET;
+    }
     if (!change_count) return false;
     if (reset_count)
         MYCO_WARN(controller->options.env->log, "mycel",

@@ -34,15 +34,6 @@ static void count_shard(struct myco_shard_summary *summary, const struct myco_sh
         myco_map_put(&summary->primary_nodes, key, myco_memdup(&primary, sizeof primary));
 }
 
-static uint32_t count_shards_assigned_to(const struct myco_state *state, uint64_t node)
-{
-    uint32_t target_count = 0;
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t index = 0; index < state->septa[i]->options.shard_count; index++)
-            target_count += myco_shard_has_target_node(&state->septa[i]->shards[index], node);
-    return target_count;
-}
-
 void myco__controller_rebuild_shard_summary(struct myco_controller *controller)
 {
     const struct myco_state *state = controller->options.state;
@@ -52,12 +43,10 @@ void myco__controller_rebuild_shard_summary(struct myco_controller *controller)
     *summary = (struct myco_shard_summary){.is_up_to_date = true};
     controller->load.are_totals_current = false;
     controller->full_shard_scan_count++;
-    for (uint32_t septum_index = 0; septum_index < state->septum_count; septum_index++) {
-        const struct myco_septum_record *septum = state->septa[septum_index];
-        for (uint32_t shard_index = 0; shard_index < septum->options.shard_count; shard_index++)
-            count_shard(summary, &septum->shards[shard_index]);
+    MYCO_STATE_EACH_SHARD (at, state) count_shard(summary, at.shard);
+    MYCO_MAP_EACH (struct myco_member_record, member, &state->members) {
+        if (!member->is_draining || member->has_left) continue;
+        MYCO_STATE_EACH_SHARD (at, state)
+            summary->replicas_on_draining_nodes += myco_shard_has_target_node(at.shard, member->id);
     }
-    MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
-        if (member->is_draining && !member->has_left)
-            summary->replicas_on_draining_nodes += count_shards_assigned_to(state, member->id);
 }

@@ -21,18 +21,11 @@ static bool has_non_voter_label(const struct myco_member_record *record)
     return false;
 }
 
-/* Returns whether the member runs inside a host program. Older releases never report that. */
-static bool is_embedded_in_host(const struct myco_member *member)
-{
-    struct myco_node_meta meta;
-    return myco_node_meta_read(member, &meta) && meta.is_embedded;
-}
-
 static bool is_permanent_member(
     const struct myco_controller *controller, const struct myco_member_record *record)
 {
     const struct myco_member *member = myco_swim_get(controller->options.swim, record->id);
-    return member && member->state != MYCO_MEMBER_DEAD && !is_embedded_in_host(member) &&
+    return member && member->state != MYCO_MEMBER_DEAD && !myco_node_meta_of(member).is_embedded &&
            !has_non_voter_label(record) &&
            !(record->has_left && myco__controller_is_replaced(controller, record->id));
 }
@@ -49,13 +42,9 @@ bool myco_controller_has_enough_permanent_members(const struct myco_controller *
 /* Returns whether any voter is a permanent member, meaning one that returns after going offline. */
 static bool has_permanent_voter(const struct myco_controller *controller, bool enough_permanent)
 {
-    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
-    size_t count =
-        myco_raft_log_servers(controller->options.log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
-    for (size_t i = 0; i < count; i++)
-        if (servers[i].role == MYCO_ROLE_VOTER &&
-            !myco_controller_is_transient(controller, servers[i].id, enough_permanent))
-            return true;
+    struct myco_raft_voters voters = myco_raft_log_voters(controller->options.log);
+    for (size_t i = 0; i < voters.count; i++)
+        if (!myco_controller_is_transient(controller, voters.ids[i], enough_permanent)) return true;
     return false;
 }
 
@@ -80,7 +69,7 @@ bool myco_controller_is_transient(
     const struct myco_controller *controller, uint64_t id, bool enough_permanent)
 {
     const struct myco_member_record *record = myco_state_member(controller->options.state, id);
-    const struct myco_member *member = myco_swim_get(controller->options.swim, id);
     if (record && has_non_voter_label(record)) return true;
-    return enough_permanent && member && is_embedded_in_host(member);
+    return enough_permanent &&
+           myco_node_meta_of(myco_swim_get(controller->options.swim, id)).is_embedded;
 }

@@ -19,16 +19,10 @@ bool myco__controller_is_unfit(const struct myco_controller *controller, uint64_
 
 static uint64_t hash_unfit_joiners(const struct myco_controller *controller, uint64_t hash)
 {
-    const struct myco_state *state = controller->options.state;
-    for (uint32_t septum_index = 0; septum_index < state->septum_count; septum_index++) {
-        const struct myco_septum_record *septum = state->septa[septum_index];
-        for (uint32_t index = 0; index < septum->options.shard_count; index++) {
-            const struct myco_replica_set *set = &septum->shards[index].set;
-            for (uint8_t i = 0; i < set->joining_count; i++)
-                if (fitness_of(controller, set->joining[i].node) == MYCO_UNFIT)
-                    hash = myco_hash_mix(hash, septum->id << 32 | index);
-        }
-    }
+    MYCO_STATE_EACH_SHARD (at, controller->options.state)
+        for (uint8_t i = 0; i < at.shard->set.joining_count; i++)
+            if (fitness_of(controller, at.shard->set.joining[i].node) == MYCO_UNFIT)
+                hash = myco_hash_mix(hash, at.septum->id << 32 | at.index);
     return hash;
 }
 
@@ -65,9 +59,7 @@ bool myco__controller_should_skip_node(const struct myco_controller *controller,
 
 bool myco_member_lacks_engine(const struct myco_swim *swim, uint64_t id)
 {
-    const struct myco_member *member = myco_swim_get(swim, id);
-    struct myco_node_meta meta;
-    return member && myco_node_meta_read(member, &meta) && meta.lacks_engine;
+    return myco_node_meta_of(myco_swim_get(swim, id)).lacks_engine;
 }
 
 bool myco_member_lacks_engine_for(
@@ -77,24 +69,19 @@ bool myco_member_lacks_engine_for(
            myco_member_lacks_engine(swim, id);
 }
 
-static uint32_t missing_policies(const struct myco_member *member)
-{
-    struct myco_node_meta meta;
-    return member && myco_node_meta_read(member, &meta) ? meta.missing_policies : 0;
-}
-
 const char *myco_member_without_policy(const struct myco_swim *swim, int kind)
 {
-    const struct myco_member *member;
-    for (uint32_t cursor = 0; (member = myco_swim_next_member(swim, &cursor));)
-        if (member->state <= MYCO_MEMBER_SUSPECT && missing_policies(member) >> kind & 1)
+    MYCO_SWIM_EACH (member, swim)
+        if (member->state <= MYCO_MEMBER_SUSPECT &&
+            myco_node_meta_of(member).missing_policies >> kind & 1)
             return member->name;
     return NULL;
 }
 
 int myco_controller_missing_policy(const struct myco_controller *controller, uint64_t id)
 {
-    uint32_t kinds = missing_policies(myco_swim_get(controller->options.swim, id));
+    uint32_t kinds =
+        myco_node_meta_of(myco_swim_get(controller->options.swim, id)).missing_policies;
     for (int kind = 0; kinds >> kind; kind++)
         if (kinds >> kind & 1 && myco_state_policy(controller->options.state, kind)) return kind;
     return -1;

@@ -36,9 +36,8 @@ struct group_view {
 /* Returns whether the server can acknowledge Raft entries. That includes a live leaving member. */
 static bool is_reachable(const struct myco_controller *controller, uint64_t id)
 {
-    if (myco__controller_is_present(controller, id)) return true;
-    const struct myco_member *member = myco_swim_get(controller->options.swim, id);
-    return member && member->state == MYCO_MEMBER_ALIVE;
+    return myco__controller_is_present(controller, id) ||
+           myco_swim_has_state(controller->options.swim, id, MYCO_MEMBER_ALIVE);
 }
 
 static void build_raft_group_view(struct myco_controller *controller, struct group_view *group)
@@ -184,7 +183,7 @@ static bool assign_role(struct myco_controller *controller, const struct group_v
 
 static enum myco_role desired_role(const struct myco_controller *controller, uint64_t id)
 {
-    return myco__find_server_role(
+    return myco_raft_find_role(
         controller->desired_group.servers, controller->desired_group.count, id);
 }
 
@@ -222,7 +221,7 @@ static bool add_or_promote_server(
 {
     for (size_t i = 0; i < controller->desired_group.count; i++) {
         const struct myco_raft_server *desired = &controller->desired_group.servers[i];
-        enum myco_role role = myco__find_server_role(group->servers, group->count, desired->id);
+        enum myco_role role = myco_raft_find_role(group->servers, group->count, desired->id);
         if (role == MYCO_ROLE_VOTER || role == desired->role) continue;
         if (role == MYCO_ROLE_STANDBY && can_promote(controller, group, desired->id, stable))
             return assign_role(controller, group, desired->id, MYCO_ROLE_VOTER);
@@ -305,19 +304,16 @@ static bool matches_desired_group(
 
 bool myco__controller_has_all_voters(const struct myco_controller *controller)
 {
-    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
     struct myco_raft_log *log = controller->options.log;
-    size_t count = myco_raft_log_servers(log, servers, MYCO_RAFT_LOG_SERVERS_MAX), voter_count = 0;
-    for (size_t i = 0; i < count; i++) {
-        uint64_t id = servers[i].id, match = 0;
-        if (servers[i].role != MYCO_ROLE_VOTER) continue;
-        voter_count++;
+    struct myco_raft_voters voters = myco_raft_log_voters(log);
+    for (size_t i = 0; i < voters.count; i++) {
+        uint64_t id = voters.ids[i], match = 0;
         if (id == controller->options.self) continue;
         if (!myco__controller_is_present(controller, id) ||
             !myco_raft_log_match_index(log, id, &match) || match < controller->last_join_index)
             return false;
     }
-    return voter_count >= controller->desired_group.voter_count;
+    return voters.count >= controller->desired_group.voter_count;
 }
 
 bool myco__controller_adjust_voters(struct myco_controller *controller)

@@ -2,7 +2,6 @@
  * and periodically while a node is slow. voter_changes.c applies the choice. */
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "consensus/leader/controller.h"
 #include "consensus/state/policy_msgpack.h"
 
@@ -14,14 +13,6 @@
 
 _Static_assert(VOTERS_MAX + STANDBYS_WITHOUT_TAILING_MAX <= MYCO_RAFT_LOG_SERVERS_MAX,
     "the consensus group must have room for the maximum number of voters and standbys");
-
-enum myco_role myco__find_server_role(
-    const struct myco_raft_server *servers, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++)
-        if (servers[i].id == id) return servers[i].role;
-    return MYCO_ROLE_NONE;
-}
 
 bool myco__controller_can_relay_raft_log(const struct myco_controller *controller)
 {
@@ -58,22 +49,12 @@ static size_t count_eligible_voters(const struct myco_controller *controller)
     return eligible_count;
 }
 
-/* Counts one leadership or primary role in `loads`, which maps a node ID to a uint64_t. */
-static void add_role_to_load(struct myco_map *loads, uint64_t id)
-{
-    if (!id) return;
-    uint64_t *load = myco_map_get(loads, id);
-    if (!load) myco_map_put(loads, id, load = myco_alloc(sizeof *load));
-    (*load)++;
-}
-
+/* Counts each node's leaderships and primary roles. Vacant ones count for the ID 0. */
 static void count_roles_per_node(const struct myco_state *state, struct myco_map *loads)
 {
     for (uint32_t i = 0; i < state->election_count; i++)
-        add_role_to_load(loads, state->elections[i]->holder);
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t index = 0; index < state->septa[i]->options.shard_count; index++)
-            add_role_to_load(loads, state->septa[i]->shards[index].set.primary);
+        myco_map_add_u64(loads, state->elections[i]->holder, 1);
+    MYCO_STATE_EACH_SHARD (at, state) myco_map_add_u64(loads, at.shard->set.primary, 1);
 }
 
 static void pack_candidates(msgpack_packer *pack, const struct myco_controller *controller)
@@ -84,17 +65,12 @@ static void pack_candidates(msgpack_packer *pack, const struct myco_controller *
     for (size_t i = 0; i < controller->member_count; i++) {
         if (!may_vote(&controller->members[i])) continue;
         const struct myco_member_record *record = controller->members[i].record;
-        const uint64_t *load = myco_map_get(&loads_by_node, record->id);
         msgpack_pack_map(pack, 5);
         myco_pack_key_bool(pack, "slow", myco__controller_is_slow(controller, record->id));
-        myco_pack_str(pack, "id");
-        myco_pack_id(pack, record->id);
-        myco_pack_key_str(pack, "name", record->name);
-        myco_pack_str(pack, "labels");
-        myco_pack_labels(pack, myco_member_labels(record));
-        myco_pack_key_u64(pack, "load", load ? *load : 0);
+        myco_pack_node_fields(pack, record->id, record->name, myco_member_labels(record), "");
+        myco_pack_key_u64(pack, "load", myco_map_get_u64(&loads_by_node, record->id));
     }
-    myco_map_free_with_values(&loads_by_node);
+    myco_map_free(&loads_by_node);
 }
 
 static void pack_voters_input(struct myco_buf *out, const struct myco_controller *controller,
@@ -103,16 +79,13 @@ static void pack_voters_input(struct myco_buf *out, const struct myco_controller
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 5);
-    myco_pack_str(&pack, "leader");
-    myco_pack_id(&pack, controller->options.self);
+    myco_pack_key_id(&pack, "leader", controller->options.self);
     myco_pack_str(&pack, "members");
     pack_candidates(&pack, controller);
-    myco_pack_str(&pack, "current");
-    msgpack_pack_array(&pack, count);
+    myco_pack_key_array(&pack, "current", count);
     for (size_t i = 0; i < count; i++) {
         msgpack_pack_map(&pack, 2);
-        myco_pack_str(&pack, "id");
-        myco_pack_id(&pack, servers[i].id);
+        myco_pack_key_id(&pack, "id", servers[i].id);
         myco_pack_key_str(&pack, "role", myco_role_name(servers[i].role));
     }
     myco_pack_key_u64(&pack, "voters_max", VOTERS_MAX);
@@ -134,7 +107,7 @@ static bool read_server_list(const struct myco_controller *controller, const msg
         uint64_t id;
         if (!myco_doc_to_id(&list->via.array.ptr[i], &id) ||
             !myco__controller_is_present(controller, id) ||
-            myco__find_server_role(group->servers, group->count, id) != MYCO_ROLE_NONE)
+            myco_raft_find_role(group->servers, group->count, id) != MYCO_ROLE_NONE)
             return false;
         add_server(group, id, role);
     }
@@ -148,7 +121,7 @@ static bool read_policy_result(const struct myco_controller *controller,
     const msgpack_object *voters = myco_doc_get(response, "voters"),
                          *standbys = myco_doc_get(response, "standbys"),
                          *dead_ms = myco_doc_get(response, "dead_voter_ms");
-    if (dead_ms) myco_doc_to_u64(dead_ms, &group->dead_voter_timeout_ms);
+    myco_doc_to_u64(dead_ms, &group->dead_voter_timeout_ms);
     return read_server_list(controller, voters, MYCO_ROLE_VOTER, VOTERS_MAX, group) &&
            group->voter_count &&
            read_server_list(controller, standbys, MYCO_ROLE_STANDBY, standbys_max, group);
@@ -158,17 +131,13 @@ static bool read_policy_result(const struct myco_controller *controller,
 static bool run_voters_policy(struct myco_controller *controller,
     const struct myco_raft_server *current, size_t count, struct myco_desired_group *group)
 {
-    struct myco_buf input = {0}, response = {0};
-    msgpack_unpacked doc;
-    msgpack_unpacked_init(&doc);
+    struct myco_policy_call call = {0};
     *group = (struct myco_desired_group){0};
-    pack_voters_input(&input, controller, current, count);
-    bool has_result =
-        myco__controller_run_policy(controller, MYCO_POLICY_VOTERS, &input, &doc, &response) &&
-        read_policy_result(controller, &doc.data, group);
-    msgpack_unpacked_destroy(&doc);
-    myco_buf_free(&input);
-    myco_buf_free(&response);
+    pack_voters_input(&call.input, controller, current, count);
+    const msgpack_object *result =
+        myco__controller_run_policy(controller, MYCO_POLICY_VOTERS, &call);
+    bool has_result = result && read_policy_result(controller, result, group);
+    myco_policy_call_free(&call);
     return has_result;
 }
 
@@ -190,7 +159,7 @@ static void choose_by_default_rule(const struct myco_controller *controller,
             uint64_t id = controller->members[i].record->id;
             if (group->count == voter_count + standbys) return;
             if (id != controller->options.self && may_vote(&controller->members[i]) &&
-                myco__find_server_role(servers, count, id) == order[role_index])
+                myco_raft_find_role(servers, count, id) == order[role_index])
                 add_server(
                     group, id, group->count < voter_count ? MYCO_ROLE_VOTER : MYCO_ROLE_STANDBY);
         }
@@ -203,7 +172,7 @@ static bool retains_voters(const struct myco_controller *controller,
     for (size_t i = 0; i < count; i++)
         if (voters[i].role == MYCO_ROLE_VOTER &&
             myco__controller_is_present(controller, voters[i].id) &&
-            myco__find_server_role(group->servers, group->count, voters[i].id) != MYCO_ROLE_VOTER)
+            myco_raft_find_role(group->servers, group->count, voters[i].id) != MYCO_ROLE_VOTER)
             return false;
     return true;
 }

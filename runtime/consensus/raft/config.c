@@ -38,8 +38,7 @@ bool myco__raft_config_is_valid(const struct myco__raft_config *config)
     for (size_t i = 0; i < config->server_count; i++) {
         const struct myco_raft_server *server = &config->servers[i];
         if (server->id == 0 || (unsigned)server->role > MYCO_ROLE_SPARE) return false;
-        for (size_t j = 0; j < i; j++)
-            if (config->servers[j].id == server->id) return false;
+        if (myco_raft_find_role(config->servers, i, server->id) != MYCO_ROLE_NONE) return false;
     }
     return myco__raft_config_voter_count(config) > 0;
 }
@@ -57,12 +56,9 @@ int myco__raft_config_read(struct myco_slice bytes, struct myco__raft_config *co
     return 0;
 }
 
-const struct myco_raft_server *myco__raft_config_find(
-    const struct myco__raft_config *config, uint64_t id)
+enum myco_role myco__raft_config_role(const struct myco__raft_config *config, uint64_t id)
 {
-    for (size_t i = 0; i < config->server_count; i++)
-        if (config->servers[i].id == id) return &config->servers[i];
-    return NULL;
+    return myco_raft_find_role(config->servers, config->server_count, id);
 }
 
 size_t myco__raft_config_voter_count(const struct myco__raft_config *config)
@@ -90,11 +86,9 @@ void myco__raft_config_from_libraft(
     struct myco__raft_config *config, const struct raft_configuration *raft, uint64_t index)
 {
     *config = (struct myco__raft_config){.index = index};
-    for (unsigned i = 0; i < raft->n && i < MYCO__RAFT_SERVERS_MAX; i++) {
-        config->servers[i].id = raft->servers[i].id;
-        config->servers[i].role = (enum myco_role)raft->servers[i].role;
-        config->server_count++;
-    }
+    for (unsigned i = 0; i < raft->n && i < MYCO__RAFT_SERVERS_MAX; i++)
+        config->servers[config->server_count++] =
+            (struct myco_raft_server){raft->servers[i].id, (enum myco_role)raft->servers[i].role};
 }
 
 void myco__raft_config_encode(const struct myco__raft_config *config, struct raft_buffer *to)

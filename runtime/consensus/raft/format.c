@@ -164,7 +164,6 @@ void myco__raft_snapshot_write(struct myco_buf *buf, const struct myco__raft_sna
 {
     struct myco_buf config = {0};
     myco__raft_config_write(&config, &snapshot->config);
-    if (config.failed) buf->failed = true;
 
     size_t start_offset = buf->size;
     myco_buf_u64(buf, SNAPSHOT_MAGIC);

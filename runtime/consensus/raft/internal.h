@@ -57,8 +57,7 @@ void myco__raft_config_write(struct myco_buf *buf, const struct myco__raft_confi
 /* Decodes a configuration. Fails with EPROTO if it is malformed or invalid. */
 int myco__raft_config_read(struct myco_slice bytes, struct myco__raft_config *config);
 bool myco__raft_config_is_valid(const struct myco__raft_config *config);
-const struct myco_raft_server *myco__raft_config_find(
-    const struct myco__raft_config *config, uint64_t id);
+enum myco_role myco__raft_config_role(const struct myco__raft_config *config, uint64_t id);
 size_t myco__raft_config_voter_count(const struct myco__raft_config *config);
 /* Converts to libraft's form, to be freed with raft_configuration_close(). */
 void myco__raft_config_to_libraft(
@@ -283,7 +282,7 @@ struct myco__raft_disk_state {
     bool has_torn_tail;  /* An incomplete write after `offset` must be truncated. */
     struct myco_timer retry_timer;
     char (*obsolete)[MYCO__RAFT_PATH_MAX]; /* Files to be deleted, in this order. */
-    size_t obsolete_count, obsolete_capacity;
+    size_t obsolete_count;
     bool is_deleting_obsolete_files;
     uint64_t damaged_sequence; /* The newest segment in which the scrub found damage, or 0. */
 };
@@ -463,7 +462,6 @@ void myco__tail_restore_snapshot(struct myco_raft_log *log);
 /* Returns the next committed entry received from the upstream node, or NULL if there is none. */
 const struct myco__raft_entry *myco__tail_next_entry(const struct myco_raft_log *log);
 void myco__tail_on_applied(struct myco_raft_log *log, const struct myco__raft_entry *entry);
-void myco__tail_stop(struct myco_raft_log *log); /* Unsubscribes from the upstream node. */
 void myco__tail_send(struct myco_raft_log *log, uint64_t to, const struct myco__tail_message *msg);
 
 /* Implemented in raft/tail_server.c. */
@@ -539,6 +537,9 @@ void myco__raft_io_done(int status, void *io);
 void myco__raft_io_on_read(int status, struct myco_buf *bytes, void *io);
 
 /* Implemented in raft/log_reader.c. */
+/* Opens and reads a whole file. The caller closes `*file`, which may be set even after an error. */
+int myco__raft_read_file(struct myco_raft_log *log, const char *path, int flags,
+    struct myco_file **file, struct myco_buf *bytes, struct myco_err *err);
 /* Loads the term, vote, entries, file list and snapshot, whose bytes go to `state` (free it). */
 int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snapshot,
     struct myco_buf *state, struct myco_err *err);

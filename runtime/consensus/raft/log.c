@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/array.h"
-#include "base/mem.h"
+#include "base/numbers.h"
 
 #define DEFAULT_ELECTION_MS        100
 #define DEFAULT_HEARTBEAT_MS       50
@@ -17,14 +17,12 @@ int myco__raft_apply_options(
     log->env = options->env;
     log->disk = options->disk;
     log->self = options->self;
-    log->election_ms = options->election_ms != 0 ? options->election_ms : DEFAULT_ELECTION_MS;
+    log->election_ms = or_default(options->election_ms, DEFAULT_ELECTION_MS);
     log->backoff.base_ms = log->election_ms;
-    log->heartbeat_ms = options->heartbeat_ms != 0 ? options->heartbeat_ms : DEFAULT_HEARTBEAT_MS;
-    log->snapshot_threshold =
-        options->snapshot_threshold != 0 ? options->snapshot_threshold : SNAPSHOT_THRESHOLD_ENTRIES;
-    log->snapshot_trailing = options->retained_trailing_entries != 0
-                                 ? options->retained_trailing_entries
-                                 : SNAPSHOT_TRAILING_ENTRIES;
+    log->heartbeat_ms = or_default(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
+    log->snapshot_threshold = or_default(options->snapshot_threshold, SNAPSHOT_THRESHOLD_ENTRIES);
+    log->snapshot_trailing =
+        or_default(options->retained_trailing_entries, SNAPSHOT_TRAILING_ENTRIES);
     log->cache.first = 1;
     myco_list_init(&log->pending_ios);
     const char *dir = options->dir != NULL ? options->dir : "consensus";
@@ -281,9 +279,17 @@ size_t myco_raft_log_servers(
     return count;
 }
 
+struct myco_raft_voters myco_raft_log_voters(const struct myco_raft_log *log)
+{
+    const struct myco__raft_config *config = myco__tailed_raft_config(log);
+    struct myco_raft_voters voters = {0};
+    for (size_t i = 0; i < config->server_count; i++)
+        if (config->servers[i].role == MYCO_ROLE_VOTER)
+            voters.ids[voters.count++] = config->servers[i].id;
+    return voters;
+}
+
 enum myco_role myco_raft_log_role(const struct myco_raft_log *log, uint64_t id)
 {
-    const struct myco_raft_server *server =
-        myco__raft_config_find(myco__tailed_raft_config(log), id);
-    return server != NULL ? server->role : MYCO_ROLE_NONE;
+    return myco__raft_config_role(myco__tailed_raft_config(log), id);
 }

@@ -14,6 +14,16 @@ struct myco_raft_server {
     enum myco_role role;
 };
 
+#define MYCO_RAFT_LOG_SERVERS_MAX 64
+
+static inline enum myco_role myco_raft_find_role(
+    const struct myco_raft_server *servers, size_t count, uint64_t id)
+{
+    for (size_t i = 0; i < count; i++)
+        if (servers[i].id == id) return servers[i].role;
+    return MYCO_ROLE_NONE;
+}
+
 struct myco_raft_log;
 
 struct myco_raft_log_options {
@@ -125,6 +135,12 @@ void myco_raft_log_tail_status(
 /* Copies the servers of the committed configuration, and returns their number. */
 size_t myco_raft_log_servers(
     const struct myco_raft_log *log, struct myco_raft_server *servers, size_t max);
+/* The IDs of the voters in the committed configuration. */
+struct myco_raft_voters {
+    uint64_t ids[MYCO_RAFT_LOG_SERVERS_MAX];
+    size_t count;
+};
+struct myco_raft_voters myco_raft_log_voters(const struct myco_raft_log *log);
 /* Copies the servers of the latest Raft configuration, even if uncommitted. For diagnostics only:
  * elections use it, and after a restart the committed one is stale until there is a leader. */
 size_t myco_raft_log_latest_servers(
@@ -137,7 +153,6 @@ size_t myco_raft_log_server_ids(const struct myco_raft_log *log, uint64_t *ids, 
 /* Offline recovery of a group that has lost its majority for good (raft/quorum_loss_recovery.c). It
  * blocks. */
 
-#define MYCO_RAFT_LOG_SERVERS_MAX 64
 struct myco_raft_log_recovery {
     uint64_t last_index, last_term; /* Use these to pick the survivor with the newest log. */
     uint64_t term;                  /* The highest term seen. */

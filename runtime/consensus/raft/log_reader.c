@@ -58,13 +58,13 @@ static void on_list(int status, const struct myco_disk_entry *entries, size_t co
     }
 }
 
-static int read_whole_file(
-    struct log_loader *loader, const char *path, struct myco_file **file, struct myco_buf *bytes)
+int myco__raft_read_file(struct myco_raft_log *log, const char *path, int flags,
+    struct myco_file **file, struct myco_buf *bytes, struct myco_err *err)
 {
-    const struct myco_disk_ops *ops = loader->log->disk->ops;
+    const struct myco_disk_ops *ops = log->disk->ops;
     uint64_t file_size = 0;
     size_t bytes_read = 0;
-    int status = ops->open(loader->log->disk, path, MYCO_DISK_RESERVE, file, loader->err);
+    int status = ops->open(log->disk, path, flags, file, err);
     if (status != 0) return status;
     status = ops->size(*file, &file_size);
     if (status == 0 && (file_size > PTRDIFF_MAX || !myco_buf_reserve(bytes, (size_t)file_size)))
@@ -72,9 +72,7 @@ static int read_whole_file(
     if (status == 0 && file_size > 0)
         status = ops->read(*file, 0, bytes->data, (size_t)file_size, &bytes_read);
     bytes->size = bytes_read;
-    if (status != 0)
-        return myco_err(loader->err, status, "cannot read %s: %s", path, myco_strerror(status));
-    return 0;
+    return status ? myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status)) : 0;
 }
 
 /* Creates the file that stores the Raft term and vote. It may replace an incomplete file only on a
@@ -106,7 +104,8 @@ static int load_meta(struct log_loader *loader)
                                 "the file is missing (it stores the Raft term and vote)");
 
     struct myco_buf bytes = {0};
-    int status = read_whole_file(loader, path, &log->store.meta, &bytes);
+    int status =
+        myco__raft_read_file(log, path, MYCO_DISK_RESERVE, &log->store.meta, &bytes, loader->err);
     if (status == 0) {
         status = myco__raft_meta_read(myco_buf_as_slice(&bytes), meta);
         if (status == 1) {
@@ -139,7 +138,7 @@ static int load_snapshot(
     char path[MYCO__RAFT_PATH_MAX];
     struct myco_file *file = NULL;
     myco__raft_snapshot_path(log, newest_index, path);
-    int status = read_whole_file(loader, path, &file, state);
+    int status = myco__raft_read_file(log, path, MYCO_DISK_RESERVE, &file, state, loader->err);
     if (file != NULL) log->disk->ops->close(file);
     if (status != 0) return status;
     if (myco__raft_snapshot_read(myco_buf_as_slice(state), snapshot) != 0 ||
@@ -271,7 +270,7 @@ static int load_segment(struct log_loader *loader, uint64_t sequence, bool is_la
     uint64_t previous_segment_size = store->offset;
     char path[MYCO__RAFT_PATH_MAX];
     myco__raft_segment_path(log, sequence, path);
-    int status = read_whole_file(loader, path, &file, &bytes);
+    int status = myco__raft_read_file(log, path, MYCO_DISK_RESERVE, &file, &bytes, loader->err);
     if (status != 0) goto out;
 
     if (bytes.size < MYCO__RAFT_SEGMENT_HEADER_SIZE ||
@@ -388,15 +387,13 @@ int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snaps
     char prefix[MYCO__RAFT_PATH_MAX];
     snprintf(prefix, sizeof prefix, "%s/", log->dir);
     int status = log->disk->ops->list_blocking(log->disk, prefix, on_list, &loader);
-    if (status != 0) {
-        myco_err(err, status, "cannot list %s: %s", prefix, myco_strerror(status));
-        goto out;
-    }
-    if ((status = load_meta(&loader)) != 0) goto out;
-    if ((status = load_snapshot(&loader, snapshot, state)) != 0) goto out;
-    if ((status = load_segments(&loader)) != 0) goto out;
-    status = snapshot->index == 0 ? check_first_entry(&loader)
-                                  : reconcile_with_snapshot(&loader, snapshot);
+    if (status != 0) myco_err(err, status, "cannot list %s: %s", prefix, myco_strerror(status));
+    if (status == 0) status = load_meta(&loader);
+    if (status == 0) status = load_snapshot(&loader, snapshot, state);
+    if (status == 0) status = load_segments(&loader);
+    if (status == 0)
+        status = snapshot->index == 0 ? check_first_entry(&loader)
+                                      : reconcile_with_snapshot(&loader, snapshot);
     if (status == 0) status = check_last_entry_term(&loader);
     /* Rewrite the meta file, to record the current end of the log and to repair a corrupt copy. */
     if (status == 0 && loader.has_meta) {
@@ -405,7 +402,6 @@ int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snaps
             myco_disk_err(err, status, log->disk, log->dir, "write the Raft term and vote");
     }
     log->store.next_index = myco__raft_cache_last(&log->cache) + 1;
-out:
     myco_free(loader.segments.items);
     myco_free(loader.snapshots.items);
     return status;

@@ -315,11 +315,8 @@ void myco__raft_delete_next_file(struct myco_raft_log *log)
 void myco__raft_queue_delete(struct myco_raft_log *log, const char *path)
 {
     struct myco__raft_disk_state *store = &log->store;
-    if (store->obsolete_count == store->obsolete_capacity) {
-        store->obsolete_capacity = store->obsolete_capacity == 0 ? 8 : store->obsolete_capacity * 2;
-        store->obsolete =
-            myco_realloc(store->obsolete, store->obsolete_capacity * sizeof *store->obsolete);
-    }
+    store->obsolete =
+        myco_realloc(store->obsolete, (store->obsolete_count + 1) * sizeof *store->obsolete);
     snprintf(store->obsolete[store->obsolete_count++], MYCO__RAFT_PATH_MAX, "%s", path);
     myco__raft_delete_next_file(log);
 }

@@ -50,8 +50,7 @@ int myco_raft_log_assign_role(struct myco_raft_log *log, uint64_t id, enum myco_
     if (!log->is_leadership_established || log->promotion_candidate_id != 0 ||
         log->raft.configuration_uncommitted_index != 0)
         return MYCO_EBUSY;
-    const struct myco_raft_server *server = myco__raft_config_find(&log->config, id);
-    if (server != NULL && server->role == role) return 0;
+    if (role != MYCO_ROLE_NONE && myco__raft_config_role(&log->config, id) == role) return 0;
     /* The leader must transfer leadership before it is demoted. Otherwise it would have the longest
      * log but could not be a candidate, and with two voters nobody could be elected. */
     if (id == log->self) return MYCO_EINVAL;
@@ -120,8 +119,8 @@ int myco_raft_log_transfer_leadership(struct myco_raft_log *log, uint64_t to)
     if (!myco_raft_log_is_leader(log)) return MYCO_ENOTLEADER;
     if (myco__raft_is_transferring(log)) return MYCO_EBUSY;
     if (to == 0 && (to = pick_successor(log)) == 0) return MYCO_ENOTFOUND;
-    const struct myco_raft_server *server = myco__raft_config_find(&log->config, to);
-    if (server == NULL || server->role != MYCO_ROLE_VOTER || to == log->self) return MYCO_EINVAL;
+    if (myco__raft_config_role(&log->config, to) != MYCO_ROLE_VOTER || to == log->self)
+        return MYCO_EINVAL;
     log->handover.to = to;
     log->handover.since_ms = log->now_ms;
     myco__raft_after_step(log);
@@ -156,19 +155,17 @@ static bool is_follower_of(struct myco_raft_log *log, uint64_t leader)
     return raft_state(&log->raft) == RAFT_FOLLOWER && known_leader == leader && leader != 0;
 }
 
-/* Returns how many voters, except `dead_leader`, have a lower ID. SIZE_MAX on a non-voter. */
+/* Returns how many voters, except `dead_leader`, have a lower ID. */
 static size_t count_lower_id_voters(const struct myco_raft_log *log, uint64_t dead_leader)
 {
     const struct raft_configuration *configuration = &log->raft.configuration;
     size_t lower_id_count = 0;
-    bool is_voter = false;
     for (unsigned i = 0; i < configuration->n; i++) {
         const struct raft_server *server = &configuration->servers[i];
-        if (server->role != RAFT_VOTER || server->id == dead_leader) continue;
-        if (server->id == log->self) is_voter = true;
-        if (server->id < log->self) lower_id_count++;
+        lower_id_count +=
+            server->role == RAFT_VOTER && server->id != dead_leader && server->id < log->self;
     }
-    return is_voter ? lower_id_count : SIZE_MAX;
+    return lower_id_count;
 }
 
 /* Starts an election at once, as if the leader had sent TIMEOUT_NOW. The normal Raft election rules
@@ -206,9 +203,9 @@ void myco__raft_fast_election_init(struct myco_raft_log *log)
 
 void myco_raft_log_leader_died(struct myco_raft_log *log, uint64_t leader)
 {
-    if (log->failed != 0 || !is_follower_of(log, leader)) return;
+    if (log->failed != 0 || !is_follower_of(log, leader) || !myco__raft_is_voter(log, log->self))
+        return;
     size_t rank = count_lower_id_voters(log, leader);
-    if (rank == SIZE_MAX) return;
     if (myco_timer_active(&log->dead_leader.timer) && log->dead_leader.leader == leader) return;
     log->dead_leader.leader = leader;
     log->dead_leader.term = raft_current_term(&log->raft);

@@ -39,6 +39,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/numbers.h"
 
 #define SLOW_CANDIDACY_DELAY_MS      1000 /* How long a slow node delays its candidacy. */
 #define GRACE_AFTER_PROCESS_PAUSE_MS 2    /* Time to read pending messages after a pause. */
@@ -147,9 +148,7 @@ void myco__raft_send(
  * demoted) nor vote for the others (its log is longer), which could block the election. */
 static uint64_t pending_demotion_index(const struct myco_raft_log *log, uint64_t to)
 {
-    const struct myco_raft_server *server = myco__raft_config_find(&log->config, to);
-    if (log->raft.configuration_uncommitted_index == 0) return 0;
-    if (server == NULL || server->role != MYCO_ROLE_VOTER) return 0;
+    if (myco__raft_config_role(&log->config, to) != MYCO_ROLE_VOTER) return 0;
     if (myco__raft_is_voter(log, to)) return 0;
     return log->raft.configuration_uncommitted_index;
 }
@@ -423,8 +422,7 @@ static bool extend_timeout_after_process_pause(struct myco_raft_log *log)
 {
     uint64_t now_ms = myco__raft_now_ms(log);
     bool is_leader = raft_state(&log->raft) == RAFT_LEADER;
-    uint64_t awake_ms = log->last_timeout_ms > log->last_message_at_ms ? log->last_timeout_ms
-                                                                       : log->last_message_at_ms;
+    uint64_t awake_ms = max_u64(log->last_timeout_ms, log->last_message_at_ms);
     bool woke_late = is_leader ? now_ms > awake_ms + log->heartbeat_ms + log->heartbeat_ms / 8
                                : now_ms > log->timer_due_ms + log->election_ms / 4;
     if (raft_state(&log->raft) == RAFT_CANDIDATE || !woke_late || log->pause_grace_until_ms != 0) {
@@ -561,8 +559,7 @@ int myco__raft_begin_term_if_only_voter(struct myco_raft_log *log)
 {
     struct myco__raft_config config;
     get_newest_config(log, &config);
-    const struct myco_raft_server *self = myco__raft_config_find(&config, log->self);
-    if (self == NULL || self->role != MYCO_ROLE_VOTER ||
+    if (myco__raft_config_role(&config, log->self) != MYCO_ROLE_VOTER ||
         myco__raft_config_voter_count(&config) != 1)
         return 0;
     int status = myco__raft_store_vote(log, log->store.saved.term + 1, log->self);

@@ -25,6 +25,7 @@
 #include <stdio.h>
 
 #include "base/backoff.h"
+#include "base/numbers.h"
 
 #define LEADER_CONTACT_VALID_MS       1000 /* How long a message proves contact with the leader. */
 #define UPSTREAM_STALE_MS             3500 /* Without leader news for this long, drop the log source. */
@@ -62,7 +63,7 @@ const struct myco__raft_config *myco__tailed_raft_config(const struct myco_raft_
 bool myco__tail_is_raft_server(const struct myco_raft_log *log)
 {
     if (log->tail.config.index > raft_config_index(log))
-        return myco__raft_config_find(&log->tail.config, log->self) != NULL;
+        return myco__raft_config_role(&log->tail.config, log->self) != MYCO_ROLE_NONE;
     return myco__raft_find_server(log, log->self) != NULL;
 }
 
@@ -112,8 +113,7 @@ static bool needs_upstream(const struct myco_raft_log *log)
         (log->env->is_disk_hung || log->store.temporary_error) && !myco_raft_log_is_leader(log);
     if (myco__tail_has_leader_contact(log))
         return cannot_store || log->config_scanned_index < log->applied;
-    uint64_t last_contact_ms = log->leader_contact_ms;
-    if (last_contact_ms < log->tail.started_ms) last_contact_ms = log->tail.started_ms;
+    uint64_t last_contact_ms = max_u64(log->leader_contact_ms, log->tail.started_ms);
     return myco__raft_now_ms(log) >= last_contact_ms + LEADER_CONTACT_VALID_MS;
 }
 
@@ -154,36 +154,20 @@ static int read_tail_marker_file(struct myco_raft_log *log, struct myco_err *err
 {
     struct myco__raft_snapshot marker;
     struct myco_buf bytes = {0};
-    struct myco_file *file;
+    struct myco_file *file = NULL;
     char path[MYCO__RAFT_PATH_MAX];
-    uint64_t file_size = 0;
-    size_t bytes_read = 0;
     tail_marker_path(log, path);
-    int status = log->disk->ops->open(log->disk, path, 0, &file, err);
-    if (status == MYCO_ENOTFOUND) {
-        if (err != NULL) *err = (struct myco_err){0};
-        return 0;
-    }
-    if (status != 0) return status;
-    status = log->disk->ops->size(file, &file_size);
-    if (status == 0 &&
-        (file_size > PTRDIFF_MAX || !myco_buf_reserve(&bytes, (size_t)file_size + 1)))
-        status = MYCO_ENOMEM;
-    if (status == 0)
-        status = log->disk->ops->read(file, 0, bytes.data, (size_t)file_size, &bytes_read);
-    log->disk->ops->close(file);
-    bool valid =
-        status == 0 && myco__raft_snapshot_read(myco_bytes(bytes.data, bytes_read), &marker) == 0;
-    if (valid) {
-        log->tail.has_tail_file = true;
-        log->tail.config = marker.config;
-    }
+    int status = myco__raft_read_file(log, path, 0, &file, &bytes, err);
+    if (file != NULL) log->disk->ops->close(file);
+    if (status == 0 && myco__raft_snapshot_read(myco_buf_as_slice(&bytes), &marker) != 0)
+        status = myco_err(err, MYCO_ECORRUPT,
+            "corrupted file %s at offset 0: the file has a wrong checksum", path);
     myco_buf_free(&bytes);
-    if (status != 0)
-        return myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status));
-    if (valid) return 0;
-    return myco_err(
-        err, MYCO_ECORRUPT, "corrupted file %s at offset 0: the file has a wrong checksum", path);
+    log->tail.has_tail_file = status == 0;
+    if (status == 0) log->tail.config = marker.config;
+    if (status != MYCO_ENOTFOUND) return status;
+    if (err != NULL) *err = (struct myco_err){0};
+    return 0;
 }
 
 /* ── Finding an upstream ── */
@@ -268,15 +252,14 @@ static uint64_t pop_random_upstream(struct myco_raft_log *log)
 static uint64_t random_neighbour(struct myco_raft_log *log)
 {
     uint32_t cursor = 0, count = 0;
-    uint64_t id, chosen = 0;
+    uint64_t id;
     if (log->events.next_peer == NULL) return 0;
     while (log->events.next_peer(&cursor, &id, log->events.data)) count++;
     if (count == 0) return 0;
-    uint64_t skip_count = myco_random_below(log->env, count);
-    for (cursor = 0; log->events.next_peer(&cursor, &id, log->events.data) && chosen == 0;
-         skip_count--)
-        if (skip_count == 0) chosen = id;
-    return chosen;
+    uint64_t index = myco_random_below(log->env, count);
+    cursor = 0;
+    for (uint64_t i = 0; i <= index; i++) log->events.next_peer(&cursor, &id, log->events.data);
+    return id;
 }
 
 /* Picks a random Raft server to get the log from, and returns the next hop to it, or 0 if there is
@@ -309,7 +292,7 @@ static uint64_t retry_delay_ms(struct myco_raft_log *log)
     return delay_ms / 2 + myco_random_below(log->env, delay_ms);
 }
 
-void myco__tail_stop(struct myco_raft_log *log)
+static void unsubscribe(struct myco_raft_log *log)
 {
     struct myco__log_tailing_state *tail = &log->tail;
     struct myco__tail_message msg = {.kind = MYCO__TAIL_STOP};
@@ -331,7 +314,7 @@ static void on_tick(void *data)
     uint64_t now_ms = myco__raft_now_ms(log), next_ms = TICK_MS;
     if (log->failed != 0) return;
     if (!needs_upstream(log)) {
-        if (tail->upstream_id != 0) myco__tail_stop(log);
+        if (tail->upstream_id != 0) unsubscribe(log);
     } else if (myco__tail_has_upstream(log)) {
         if (tail->awaiting_reply && now_ms >= tail->last_request_sent_ms + reply_timeout_ms(log))
             subscribe_to(log, tail->upstream_id);

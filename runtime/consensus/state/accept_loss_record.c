@@ -3,7 +3,6 @@
  *
  * Versions must not repeat, but the offsets of the lost writes are unknown. So the new primary
  * starts its log at a "floor" above every offset that the shard can have used. */
-#include <string.h>
 
 #include "consensus/state/internal.h"
 
@@ -59,11 +58,10 @@ static bool is_loss_applicable(const struct myco_state *state,
 {
     if (loss->index >= septum->options.shard_count) return false;
     const struct myco_replica_set *set = &septum->shards[loss->index].set;
-    const struct myco_member_record *member = myco_state_member(state, loss->node);
     return set->epoch == loss->epoch && set->version == loss->version &&
            septum->shards[loss->index].from_store == loss->abandons_load &&
-           loss->floor >= set->offset_floor && member && !member->has_left &&
-           member->generation == loss->generation;
+           loss->floor >= set->offset_floor &&
+           myco__is_current_run(state, loss->node, loss->generation);
 }
 
 static void reset_replica_set_after_loss(
@@ -114,15 +112,13 @@ void myco__offset_floors_save(const struct myco_state *state, struct myco_buf *o
 {
     struct myco_buf encoded_floors = {0};
     uint32_t floor_count = 0;
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t index = 0; index < state->septa[i]->options.shard_count; index++) {
-            uint64_t floor = state->septa[i]->shards[index].set.offset_floor;
-            if (!floor) continue;
-            myco_buf_u64(&encoded_floors, state->septa[i]->id);
-            myco_buf_u32(&encoded_floors, index);
-            myco_buf_u64(&encoded_floors, floor);
-            floor_count++;
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        if (!at.shard->set.offset_floor) continue;
+        myco_buf_u64(&encoded_floors, at.septum->id);
+        myco_buf_u32(&encoded_floors, at.index);
+        myco_buf_u64(&encoded_floors, at.shard->set.offset_floor);
+        floor_count++;
+    }
     myco_buf_u32(out, floor_count);
     myco_buf_append(out, &encoded_floors);
     myco_buf_free(&encoded_floors);

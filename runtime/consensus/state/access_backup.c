@@ -38,12 +38,9 @@ void myco__security_begin_restore(struct myco__apply_context *apply)
 
 bool myco__security_restore_from_manifest(struct myco__apply_context *apply)
 {
-    struct myco_reader *in = &apply->in;
-    char name[MYCO_STATE_NAME_MAX + 1];
-    if (!myco__read_manifest_item_name(in, PSEUDO_POLICY_KIND, name)) return false;
-    struct myco_slice bytes = myco_read_slice(in);
-    struct myco_reader body = myco_reader(bytes.data, bytes.size);
-    if (in->failed) return true;
+    if (!myco__read_manifest_item(apply, PSEUDO_POLICY_KIND, NULL)) return false;
+    struct myco_reader body = myco__read_nested(&apply->in);
+    if (apply->in.failed) return true;
     myco__access_load(apply->state, &body);
     myco__keyring_load(apply->state, &body);
     return true;

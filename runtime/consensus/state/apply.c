@@ -181,11 +181,8 @@ void myco_state_write_definitions(const struct myco_state *state, struct myco_bu
     for (int kind = 0; kind < MYCO_POLICY_KIND_COUNT; kind++) {
         const struct myco_policy_version *version = myco_state_policy(state, kind);
         if (!version) continue;
-        myco_buf_str(out, myco_policy_kind_name(kind));
-        myco_buf_str(out, version->name);
-        myco_buf_str(out, version->author);
-        myco_buf_u64(out, version->time_ms);
-        myco_buf_slice(out, myco_bytes(version->source, version->source_size));
+        myco_command_policy(out, kind, version->name,
+            myco_bytes(version->source, version->source_size), version->author, version->time_ms);
     }
     myco__septa_save_extra_options(state, out);
     myco__stream_subjects_save(state, out);
@@ -247,7 +244,7 @@ static int apply_cluster_init(struct myco__apply_context *apply)
     while (myco_read_left(&apply->in) && !apply->in.failed)
         if (!myco__septa_restore(apply) && !myco__streams_restore_from_backup(apply) &&
             !myco__writers_restore(apply) && !myco__security_restore_from_manifest(apply) &&
-            !myco__features_read_from_manifest(&apply->in, &features))
+            !myco__features_read_from_manifest(apply, &features))
             myco__apply_policy(apply);
     state->access.change_count += skipped_ids * ACCESS_VERSIONS_PER_SKIPPED_ID;
     int rc = myco__features_restore(apply, features);
@@ -285,12 +282,13 @@ int myco_state_apply(
     case MYCO_COMMAND_INIT: return apply_cluster_init(&apply);
     case MYCO_COMMAND_JOIN: return apply_join(&apply);
     case MYCO_COMMAND_LEAVE: return apply_leave(&apply);
-    case MYCO_COMMAND_CAMPAIGN: return myco__apply_campaign(&apply, true, false);
-    case MYCO_COMMAND_RESIGN: return myco__apply_campaign(&apply, false, false);
+    case MYCO_COMMAND_CAMPAIGN:
+    case MYCO_COMMAND_CAMPAIGN_WITH:
+    case MYCO_COMMAND_RESIGN: return myco__apply_campaign(&apply);
     case MYCO_COMMAND_GRANT: return myco__apply_election_grant(&apply);
-    case MYCO_COMMAND_SEPTUM: return myco__apply_create_septum_legacy(&apply);
-    case MYCO_COMMAND_SEPTUM_MAKE: return myco__apply_septum_create(&apply);
-    case MYCO_COMMAND_SEPTUM_SHARDED: return myco__apply_create_sharded_septum(&apply);
+    case MYCO_COMMAND_SEPTUM:
+    case MYCO_COMMAND_SEPTUM_MAKE:
+    case MYCO_COMMAND_SEPTUM_SHARDED: return myco__apply_septum_create(&apply);
     case MYCO_COMMAND_RESHARD: return myco__apply_reshard(&apply);
     case MYCO_COMMAND_SEPTUM_ALTER: return myco__apply_septum_alter(&apply);
     case MYCO_COMMAND_SEPTUM_DELETE: return myco__apply_septum_delete(&apply);
@@ -300,7 +298,7 @@ int myco_state_apply(
     case MYCO_COMMAND_WRITER: return myco__apply_write_behind_command(&apply);
     case MYCO_COMMAND_SUBJECTS: return myco__apply_stream_subjects_command(&apply);
     case MYCO_COMMAND_PLACE: myco__sets_apply_placement(state, &apply.in); return 0;
-    case MYCO_COMMAND_PLACED: return myco__apply_placed_generations(&apply);
+    case MYCO_COMMAND_PLACED: myco__load_placed_generations(state, &apply.in); return 0;
     case MYCO_COMMAND_SETS: myco__replica_sets_apply_changes(state, &apply.in, result); return 0;
     case MYCO_COMMAND_POLICY:
     case MYCO_COMMAND_POLICY_WITH: return myco__apply_policy(&apply);
@@ -308,7 +306,6 @@ int myco_state_apply(
     case MYCO_COMMAND_POLICY_BACK: return myco__apply_policy_revert(&apply);
     case MYCO_COMMAND_POLICY_IF: return myco__apply_policy_if_version(&apply);
     case MYCO_COMMAND_TRANSFER: return myco__apply_transfer_request(&apply);
-    case MYCO_COMMAND_CAMPAIGN_WITH: return myco__apply_campaign(&apply, true, true);
     case MYCO_COMMAND_LOCK: return myco__apply_lock(&apply);
     case MYCO_COMMAND_UNLOCK: return myco__apply_unlock(&apply);
     case MYCO_COMMAND_UNLOCK_NODE: return myco__apply_unlock_node(&apply);

@@ -23,8 +23,7 @@ static int claim_store(struct myco__apply_context *apply, uint64_t incarnation)
     if (!writer_election || !writer_election->holder) return 0;
     struct myco_election_record *election = myco__state_ensure_election(state, "mycel");
     election->epoch = myco__state_allocate_epoch(state);
-    state->election_change_count++;
-    if (state->events.on_election) state->events.on_election(election, state->events.data);
+    myco__notify_election(state, election);
     return 0;
 }
 
@@ -76,9 +75,7 @@ int myco__apply_septum_restore(struct myco__apply_context *apply)
     char name[MYCO_STATE_NAME_MAX + 1];
     struct myco_septum_options options;
     struct myco_septum_restore_source source;
-    myco_read_str(&apply->in, name, sizeof name);
-    myco__state_read_options(&apply->in, &options);
-    myco__septum_extras_read(&apply->in, &options);
+    myco__read_septum_definition(apply, name, &options);
     read_source(&apply->in, &source);
     uint64_t replaced_septum_id = myco_read_u64(&apply->in);
     struct myco_reader sharding = apply->in;

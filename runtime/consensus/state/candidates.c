@@ -28,16 +28,11 @@ void myco__candidacy_set(
     struct myco_election_record *election, uint64_t node, const struct myco_candidacy *candidacy)
 {
     MYCO_ASSERT(election != NULL);
-    uint32_t index = candidacy_index(election, node), count = election->candidacy_count;
-    bool has_candidacy = index < count && election->candidacies[index].node == node;
-    bool has_options = candidacy && (candidacy->priority || *candidacy->labels);
-    if (!has_options && has_candidacy)
+    uint32_t index = candidacy_index(election, node);
+    if (myco_election_candidacy(election, node))
         MYCO_ARRAY_REMOVE(election->candidacies, election->candidacy_count, index, 1);
-    if (!has_options) return;
-    if (has_candidacy)
-        election->candidacies[index] = *candidacy;
-    else
-        MYCO_ARRAY_INSERT(election->candidacies, election->candidacy_count, index, *candidacy);
+    if (!candidacy || (!candidacy->priority && !*candidacy->labels)) return;
+    MYCO_ARRAY_INSERT(election->candidacies, election->candidacy_count, index, *candidacy);
     election->candidacies[index].node = node;
 }
 

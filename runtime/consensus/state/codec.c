@@ -62,12 +62,17 @@ static void save_sections(const struct myco_state *state, struct myco_buf *out)
     }
 }
 
+struct myco_reader myco__read_nested(struct myco_reader *in)
+{
+    struct myco_slice bytes = myco_read_slice(in);
+    return myco_reader(bytes.data, bytes.size);
+}
+
 static void load_sections(struct myco_state *state, struct myco_reader *in)
 {
     for (uint32_t count = myco_read_u32(in); count > 0 && !in->failed; count--) {
         uint8_t feature = myco_read_u8(in);
-        struct myco_slice bytes = myco_read_slice(in);
-        struct myco_reader body = myco_reader(bytes.data, bytes.size);
+        struct myco_reader body = myco__read_nested(in);
         bool known = false;
         for (size_t i = 0; i < sizeof sections / sizeof *sections && !in->failed; i++) {
             if (sections[i].feature != feature) continue;
@@ -228,24 +233,22 @@ static void load_election(struct myco_state *state, struct myco_reader *in)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     myco_read_str(in, name, sizeof name);
-    uint64_t holder_id = myco_read_u64(in), generation = myco_read_u64(in);
-    uint64_t epoch = myco_read_u64(in), transfer_to = myco_read_u64(in);
-    uint32_t candidate_count = myco_read_u32(in);
-    if (candidate_count > myco_read_left(in) / 8) in->failed = true;
-    if (in->failed) return;
-    struct myco_election_record *election = myco__state_ensure_election(state, name);
+    struct myco_election_record *election =
+        in->failed ? NULL : myco__state_ensure_election(state, name);
     if (!election || election->candidate_ids) {
         in->failed = true;
         return;
     }
-    election->holder = holder_id;
-    election->holder_generation = generation;
-    election->epoch = epoch;
-    election->transfer_to = transfer_to;
-    election->candidate_ids =
-        myco_alloc((candidate_count ? candidate_count : 1) * sizeof *election->candidate_ids);
-    election->candidate_count = candidate_count;
-    for (uint32_t i = 0; i < candidate_count; i++) election->candidate_ids[i] = myco_read_u64(in);
+    election->holder = myco_read_u64(in);
+    election->holder_generation = myco_read_u64(in);
+    election->epoch = myco_read_u64(in);
+    election->transfer_to = myco_read_u64(in);
+    uint32_t count = myco_read_u32(in);
+    if (count > myco_read_left(in) / 8) in->failed = true;
+    if (in->failed) return;
+    election->candidate_ids = myco_alloc((count ? count : 1) * sizeof *election->candidate_ids);
+    election->candidate_count = count;
+    for (uint32_t i = 0; i < count; i++) election->candidate_ids[i] = myco_read_u64(in);
 }
 
 static uint8_t load_replicas(struct myco_reader *in, struct myco_replica_holder *holders)

@@ -29,7 +29,7 @@ void myco_command_grant(struct myco_buf *out, const char *name, uint64_t node, u
     myco_buf_u64(out, epoch_before);
 }
 
-static void notify_election(struct myco_state *state, const struct myco_election_record *election)
+void myco__notify_election(struct myco_state *state, const struct myco_election_record *election)
 {
     state->election_change_count++;
     if (state->events.on_election) state->events.on_election(election, state->events.data);
@@ -54,19 +54,21 @@ void myco__release_election_roles(struct myco_state *state, uint64_t node)
         remove_candidate(election, node);
         myco__candidacy_set(election, node, NULL);
         if (changed)
-            notify_election(state, election);
+            myco__notify_election(state, election);
         else
             state->election_change_count++;
     }
     myco__locks_release_node(state, node, UINT64_MAX);
 }
 
-int myco__apply_campaign(struct myco__apply_context *apply, bool is_campaign, bool has_options)
+int myco__apply_campaign(struct myco__apply_context *apply)
 {
+    bool is_campaign = apply->head.kind != MYCO_COMMAND_RESIGN;
     struct myco_candidacy candidacy = {0};
     char name[MYCO_STATE_NAME_MAX + 1];
     myco_read_str(&apply->in, name, sizeof name);
-    if (has_options) myco__candidacy_read(&apply->in, &candidacy);
+    if (apply->head.kind == MYCO_COMMAND_CAMPAIGN_WITH)
+        myco__candidacy_read(&apply->in, &candidacy);
     if (apply->in.failed || !myco__state_name_is_valid(name))
         return myco__reject(apply, MYCO_EINVAL,
             "an election name must be 1 to 63 printable characters without spaces");
@@ -88,7 +90,7 @@ int myco__apply_campaign(struct myco__apply_context *apply, bool is_campaign, bo
         if (election->holder == node) election->holder = election->holder_generation = 0;
     }
     myco__candidacy_set(election, node, is_campaign ? &candidacy : NULL);
-    notify_election(apply->state, election);
+    myco__notify_election(apply->state, election);
     return 0;
 }
 
@@ -102,7 +104,6 @@ int myco__apply_election_grant(struct myco__apply_context *apply)
         return myco__reject(apply, MYCO_EINVAL, "malformed");
     struct myco_election_record *election = myco__state_ensure_election(apply->state, name);
     if (!election) return myco__reject(apply, MYCO_ETOOBIG, "too many elections");
-    const struct myco_member_record *member = myco_state_member(apply->state, node);
     if (election->epoch != expected_epoch)
         return myco__reject(apply, MYCO_ECONFLICT,
             "the request is outdated: the election's leader has changed since the request was "
@@ -110,7 +111,7 @@ int myco__apply_election_grant(struct myco__apply_context *apply)
     if (!node) {
         election->holder = election->holder_generation = 0;
     } else {
-        if (!member || member->has_left || member->generation != generation)
+        if (!myco__is_current_run(apply->state, node, generation))
             return myco__reject(apply, MYCO_ECONFLICT,
                 "the node cannot lead the election: it is not a member, or has restarted since it "
                 "became a candidate");
@@ -119,7 +120,7 @@ int myco__apply_election_grant(struct myco__apply_context *apply)
         election->epoch = apply->result->value = myco__state_allocate_epoch(apply->state);
     }
     election->transfer_to = 0;
-    notify_election(apply->state, election);
+    myco__notify_election(apply->state, election);
     return 0;
 }
 
@@ -132,7 +133,7 @@ int myco__apply_transfer_request(struct myco__apply_context *apply)
         return myco__reject(apply, MYCO_ENOTFOUND, "no such election");
     struct myco_election_record *election = myco__state_ensure_election(apply->state, name);
     election->transfer_to = node == election->holder ? 0 : node;
-    notify_election(apply->state, election);
+    myco__notify_election(apply->state, election);
     return 0;
 }
 
@@ -147,6 +148,6 @@ int myco__apply_election_release(struct myco__apply_context *apply)
     if (election->holder != apply->head.node || election->epoch != epoch)
         return myco__reject(apply, MYCO_ECONFLICT, "the node is not the leader of this election");
     election->holder = election->holder_generation = 0;
-    notify_election(apply->state, election);
+    myco__notify_election(apply->state, election);
     return 0;
 }

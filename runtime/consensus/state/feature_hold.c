@@ -164,12 +164,11 @@ void myco__features_save_to_manifest(const struct myco_state *state, struct myco
     myco_buf_free(&features);
 }
 
-bool myco__features_read_from_manifest(struct myco_reader *in, struct myco_features *features)
+bool myco__features_read_from_manifest(
+    struct myco__apply_context *apply, struct myco_features *features)
 {
-    char name[MYCO_STATE_NAME_MAX + 1];
-    if (!myco__read_manifest_item_name(in, PSEUDO_POLICY_KIND, name)) return false;
-    struct myco_slice bytes = myco_read_slice(in);
-    struct myco_reader body = myco_reader(bytes.data, bytes.size);
+    if (!myco__read_manifest_item(apply, PSEUDO_POLICY_KIND, NULL)) return false;
+    struct myco_reader body = myco__read_nested(&apply->in);
     *features = myco_features_read(&body);
     return true;
 }

@@ -20,13 +20,10 @@ void myco_command_forget_member(struct myco_buf *out, uint64_t id, uint64_t gene
 
 bool myco_state_has_shard_on(const struct myco_state *state, uint64_t node)
 {
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t index = 0; index < state->septa[i]->options.shard_count; index++) {
-            const struct myco_shard_record *shard = &state->septa[i]->shards[index];
-            if (myco_set_has_in_sync(&shard->set, node, 0) ||
-                myco_shard_has_target_node(shard, node))
-                return true;
-        }
+    MYCO_STATE_EACH_SHARD (at, state)
+        if (myco_set_has_in_sync(&at.shard->set, node, 0) ||
+            myco_shard_has_target_node(at.shard, node))
+            return true;
     return false;
 }
 

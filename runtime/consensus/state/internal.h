@@ -32,7 +32,8 @@ void myco__hold_on_departure(struct myco_state *state, struct myco_member_record
 void myco__hold_on_snapshot(struct myco_state *state); /* Call after loading a snapshot. */
 void myco__features_save_to_manifest(const struct myco_state *state, struct myco_buf *out);
 /* Returns false, and reads nothing, if the next entry is of another kind. */
-bool myco__features_read_from_manifest(struct myco_reader *in, struct myco_features *features);
+bool myco__features_read_from_manifest(
+    struct myco__apply_context *apply, struct myco_features *features);
 int myco__features_restore(struct myco__apply_context *apply, struct myco_features features);
 
 bool myco__is_client(const struct myco_state *state, uint64_t generation);
@@ -47,10 +48,14 @@ void myco__member_set_dedup_word(struct myco_member_record *member, size_t index
 bool myco__member_test_and_mark_sequence(struct myco_member_record *member, uint64_t sequence);
 
 void myco__member_mark_left(struct myco_state *state, struct myco_member_record *member);
+/* Returns the member, or NULL if it is unknown or has left. */
+const struct myco_member_record *myco__current_member(const struct myco_state *state, uint64_t id);
+bool myco__is_current_run(const struct myco_state *state, uint64_t id, uint64_t generation);
 
 /* state/elections.c */
 void myco__release_election_roles(struct myco_state *state, uint64_t node);
-int myco__apply_campaign(struct myco__apply_context *apply, bool is_campaign, bool has_options);
+int myco__apply_campaign(struct myco__apply_context *apply); /* Also applies RESIGN. */
+void myco__notify_election(struct myco_state *state, const struct myco_election_record *election);
 int myco__apply_election_grant(struct myco__apply_context *apply);
 int myco__apply_transfer_request(struct myco__apply_context *apply);
 int myco__apply_election_release(struct myco__apply_context *apply);
@@ -122,14 +127,14 @@ void myco__backup_load(struct myco_state *state, struct myco_reader *in);
 
 /* state/replica_sets.c */
 bool myco__sets_update_joining(const struct myco_state *state, struct myco_shard_record *shard);
-int myco__apply_placed_generations(struct myco__apply_context *apply);
 void myco__placed_generations_save(const struct myco_state *state, struct myco_buf *out);
 void myco__load_placed_generations(struct myco_state *state, struct myco_reader *in);
 /* Implemented in state/septa.c. */
 void myco__notify_septum_changed(const struct myco_state *state, struct myco_septum_record *septum);
-int myco__apply_create_septum_legacy(struct myco__apply_context *apply);
+/* Reads the body of myco_command_septum_create(), or of the legacy command. */
+void myco__read_septum_definition(struct myco__apply_context *apply,
+    char name[MYCO_STATE_NAME_MAX + 1], struct myco_septum_options *options);
 int myco__apply_septum_create(struct myco__apply_context *apply);
-int myco__apply_create_sharded_septum(struct myco__apply_context *apply);
 void myco__sharding_save(const struct myco_state *state, struct myco_buf *out);
 void myco__sharding_load(struct myco_state *state, struct myco_reader *in);
 /* Activates a feature that the restored definitions need. */
@@ -140,14 +145,14 @@ int myco__apply_septum_swap(struct myco__apply_context *apply);
 /* Reads a stream's list of subjects from a command. The caller frees it. */
 char *myco__read_stream_subjects(struct myco__apply_context *apply);
 int myco__apply_stream_subjects_command(struct myco__apply_context *apply);
-/* Writes extra data for a backup manifest, encoded as a policy so that older releases skip it. */
+/* Writes an item of a backup manifest, encoded as a policy so that older releases skip it. */
 void myco__write_pseudo_policy(
     struct myco_buf *out, const char *kind, const char *name, struct myco_slice source);
-/* Reads the name of an item from myco__write_pseudo_policy(), if the next one has this `kind`. */
-bool myco__read_manifest_item_name(
-    struct myco_reader *in, const char *kind, char name[MYCO_STATE_NAME_MAX + 1]);
-/* Each *_define() function appends an item to a backup manifest, encoded like a policy. Its
- * *_restore() function reads the item, or returns false if the next item is of another kind. */
+/* Reads the next item up to its source if it has this `kind`, and finds the septum with its name,
+ * unless `septum` is NULL. Otherwise returns false and reads nothing, like each *_restore(). */
+bool myco__read_manifest_item(
+    struct myco__apply_context *apply, const char *kind, struct myco_septum_record **septum);
+struct myco_reader myco__read_nested(struct myco_reader *in); /* Returns a reader of a slice. */
 void myco__stream_subjects_save(const struct myco_state *state, struct myco_buf *out);
 bool myco__streams_restore_from_backup(struct myco__apply_context *apply);
 void myco__streams_save(const struct myco_state *state, struct myco_buf *out);

@@ -3,15 +3,11 @@
 
 #include <string.h>
 
+#include "consensus/state/internal.h"
+
 static bool is_epoch_issued(const struct myco_state *state, uint64_t epoch)
 {
     return epoch <= MYCO_EPOCH(state->incarnation, state->epoch_counter);
-}
-
-static bool is_current_member(const struct myco_state *state, uint64_t node, uint64_t generation)
-{
-    const struct myco_member_record *member = myco_state_member(state, node);
-    return member && !member->has_left && member->generation == generation;
 }
 
 static void check_member(const struct myco_state *state, const struct myco_member_record *member)
@@ -30,14 +26,12 @@ static void check_election(
 {
     MYCO_ASSERT(is_epoch_issued(state, election->epoch));
     MYCO_ASSERT_IF(election->holder, election->epoch);
-    MYCO_ASSERT_IF(
-        election->holder, is_current_member(state, election->holder, election->holder_generation));
+    MYCO_ASSERT_IF(election->holder,
+        myco__is_current_run(state, election->holder, election->holder_generation));
     MYCO_ASSERT_IF(!election->holder, !election->holder_generation);
     MYCO_ASSERT(election->candidacy_count <= election->candidate_count);
     for (uint32_t i = 0; i < election->candidate_count; i++) {
-        const struct myco_member_record *member =
-            myco_state_member(state, election->candidate_ids[i]);
-        MYCO_ASSERT(member && !member->has_left);
+        MYCO_ASSERT(myco__current_member(state, election->candidate_ids[i]));
         MYCO_ASSERT_IF(i, election->candidate_ids[i - 1] < election->candidate_ids[i]);
     }
 }
@@ -56,7 +50,7 @@ static void check_lock(const struct myco_state *state, const struct myco_lock_re
     for (uint32_t i = 0; i < lock->count; i++) {
         const struct myco_lock_entry *entry = &lock->entries[i];
         uint64_t slot_bit = UINT64_C(1) << entry->permit_slot % 64;
-        MYCO_ASSERT(is_current_member(state, entry->node, entry->generation));
+        MYCO_ASSERT(myco__is_current_run(state, entry->node, entry->generation));
         /* Permits are granted in the order of the requests. */
         MYCO_ASSERT((i < lock->holder_count) == (entry->epoch != 0));
         if (!entry->epoch) continue;
@@ -86,7 +80,7 @@ static void check_shard(const struct myco_state *state, const struct myco_shard_
         const struct myco_replica_holder *joining = &set->joining[i];
         MYCO_ASSERT(!myco_set_has_in_sync(set, joining->node, 0));
         MYCO_ASSERT(myco_shard_has_target_node(shard, joining->node));
-        MYCO_ASSERT(is_current_member(state, joining->node, joining->generation));
+        MYCO_ASSERT(myco__is_current_run(state, joining->node, joining->generation));
     }
 }
 

@@ -92,11 +92,6 @@ static void remove_lock(struct myco_locks *locks, struct myco_lock_record *lock)
     myco_free(lock);
 }
 
-static void append_entry(struct myco_lock_record *lock, struct myco_lock_entry entry)
-{
-    MYCO_ARRAY_APPEND(lock->entries, lock->count, entry);
-}
-
 static void notify_change(struct myco_state *state, const struct myco_lock_record *lock,
     const struct myco_lock_entry *entry)
 {
@@ -190,8 +185,8 @@ int myco__apply_lock(struct myco__apply_context *apply)
             apply, MYCO_EEXISTS, "a request for the lock with the same ID already exists");
     if (no_wait && lock->holder_count >= permit_count)
         return myco__reject(apply, MYCO_EBUSY, "the lock is already held");
-    append_entry(
-        lock, (struct myco_lock_entry){apply->head.node, apply->head.generation, ticket, 0, 0});
+    MYCO_ARRAY_APPEND(lock->entries, lock->count,
+        (struct myco_lock_entry){apply->head.node, apply->head.generation, ticket, 0, 0});
     state->locks.change_count++;
     if (kind == MYCO_LOCK_BARRIER) release_barrier_if_full(state, lock);
     grant_or_remove_lock(state, lock);
@@ -205,11 +200,10 @@ int myco__apply_unlock(struct myco__apply_context *apply)
     uint8_t kind = myco_read_u8(&apply->in);
     myco_read_str(&apply->in, name, sizeof name);
     uint64_t ticket = myco_read_u64(&apply->in);
-    bool is_lock_found = false;
     if (apply->in.failed || !is_valid_kind(kind))
         return myco__reject(apply, MYCO_EINVAL, "malformed");
-    uint32_t index = find_index(&state->locks, (enum myco_lock_kind)kind, name, &is_lock_found);
-    struct myco_lock_record *lock = is_lock_found ? state->locks.list[index] : NULL;
+    struct myco_lock_record *lock =
+        (struct myco_lock_record *)myco_state_lock(state, (enum myco_lock_kind)kind, name);
     const struct myco_lock_entry *entry =
         myco_lock_entry(lock, apply->head.node, apply->head.generation, ticket);
     if (!entry)
@@ -295,7 +289,7 @@ static void load_lock_entry(struct myco_lock_record *lock, struct myco_reader *i
     if (entry.permit_slot >= lock->permits) in->failed = true;
     if (in->failed) return;
     lock->holder_count += entry.epoch != 0;
-    append_entry(lock, entry);
+    MYCO_ARRAY_APPEND(lock->entries, lock->count, entry);
 }
 
 static void load_lock(struct myco_locks *locks, struct myco_reader *in)

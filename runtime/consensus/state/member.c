@@ -13,6 +13,18 @@ const char *myco_member_labels(const struct myco_member_record *member)
     return member->labels ? member->labels : "";
 }
 
+const struct myco_member_record *myco__current_member(const struct myco_state *state, uint64_t id)
+{
+    const struct myco_member_record *member = myco_state_member(state, id);
+    return member && !member->has_left ? member : NULL;
+}
+
+bool myco__is_current_run(const struct myco_state *state, uint64_t id, uint64_t generation)
+{
+    const struct myco_member_record *member = myco__current_member(state, id);
+    return member && member->generation == generation;
+}
+
 void myco__member_set_labels(struct myco_member_record *member, const char *labels)
 {
     member->labels = labels[0] ? myco_memdup(labels, strlen(labels) + 1) : NULL;
@@ -64,8 +76,8 @@ bool myco__member_test_and_mark_sequence(struct myco_member_record *member, uint
     }
     while (member->max_sequence < sequence) unmark_sequence(member, ++member->max_sequence);
     size_t index = sequence % MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX / 64;
-    uint64_t seen_word = myco__member_dedup_word(member, index), mask = UINT64_C(1)
-                                                                        << sequence % 64;
+    uint64_t seen_word = myco__member_dedup_word(member, index);
+    uint64_t mask = UINT64_C(1) << sequence % 64;
     myco__member_set_dedup_word(member, index, seen_word | mask);
     return seen_word & mask;
 }

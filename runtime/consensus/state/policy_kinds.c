@@ -1,6 +1,8 @@
 /* Names of the policy kinds. */
 #include "consensus/state/policy.h"
 
+#include "base/slice.h"
+
 static const struct {
     const char *name, *function;
 } kinds[] = {
@@ -16,11 +18,8 @@ const char *myco_policy_kind_name(int kind)
 
 int myco_policy_kind_from_name(struct myco_slice name)
 {
-    for (int kind = 0; kind < MYCO_POLICY_KIND_COUNT; kind++) {
-        if (strlen(kinds[kind].name) == name.size &&
-            memcmp(kinds[kind].name, name.data, name.size) == 0)
-            return kind;
-    }
+    for (int kind = 0; kind < MYCO_POLICY_KIND_COUNT; kind++)
+        if (myco__bytes_equal(myco_str(kinds[kind].name), name)) return kind;
     return -1;
 }
 

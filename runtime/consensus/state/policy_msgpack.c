@@ -30,7 +30,10 @@ void myco_pack_str(msgpack_packer *pack, const char *text)
 void myco_pack_key_str(msgpack_packer *pack, const char *key, const char *value)
 {
     myco_pack_str(pack, key);
-    myco_pack_str(pack, value);
+    if (value)
+        myco_pack_str(pack, value);
+    else
+        msgpack_pack_nil(pack);
 }
 
 void myco_pack_key_u64(msgpack_packer *pack, const char *key, uint64_t value)
@@ -57,6 +60,24 @@ void myco_pack_id(msgpack_packer *pack, uint64_t id)
     }
     snprintf(text, sizeof text, "%016llx", (unsigned long long)id);
     myco_pack_str(pack, text);
+}
+
+void myco_pack_key_id(msgpack_packer *pack, const char *key, uint64_t id)
+{
+    myco_pack_str(pack, key);
+    myco_pack_id(pack, id);
+}
+
+void myco_pack_key_slice(msgpack_packer *pack, const char *key, struct myco_slice value)
+{
+    myco_pack_str(pack, key);
+    myco_pack_slice(pack, value);
+}
+
+void myco_pack_key_array(msgpack_packer *pack, const char *key, size_t count)
+{
+    myco_pack_str(pack, key);
+    msgpack_pack_array(pack, count);
 }
 
 /* Iterates over labels such as "a=1,b". A missing value is "true". Returns false at the end. */
@@ -102,6 +123,37 @@ void myco_pack_merged_labels(msgpack_packer *pack, const char *labels, const cha
 void myco_pack_labels(msgpack_packer *pack, const char *labels)
 {
     myco_pack_merged_labels(pack, labels, "");
+}
+
+void myco_pack_node_fields(
+    msgpack_packer *pack, uint64_t id, const char *name, const char *labels, const char *overrides)
+{
+    myco_pack_key_id(pack, "id", id);
+    myco_pack_key_str(pack, "name", name);
+    myco_pack_str(pack, "labels");
+    myco_pack_merged_labels(pack, labels, overrides);
+}
+
+const msgpack_object *myco_policy_call_run(
+    struct myco_policy_call *call, const struct myco_policy_engine *engine, int kind)
+{
+    int rc = engine->evaluate(
+        kind, myco_buf_as_slice(&call->input), &call->output, &call->err, engine->data);
+    return rc ? NULL : myco_policy_call_decode(call);
+}
+
+const msgpack_object *myco_policy_call_decode(struct myco_policy_call *call)
+{
+    int rc = msgpack_unpack_next(
+        &call->decoded, (const char *)call->output.data, call->output.size, NULL);
+    return rc == MSGPACK_UNPACK_SUCCESS ? &call->decoded.data : NULL;
+}
+
+void myco_policy_call_free(struct myco_policy_call *call)
+{
+    msgpack_unpacked_destroy(&call->decoded);
+    myco_buf_free(&call->input);
+    myco_buf_free(&call->output);
 }
 
 const msgpack_object *myco_doc_get(const msgpack_object *map, const char *key)

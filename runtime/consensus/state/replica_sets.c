@@ -7,13 +7,6 @@
 #include "base/array.h"
 #include "consensus/state/internal.h"
 
-static const struct myco_member_record *current_member(
-    const struct myco_state *state, uint64_t node)
-{
-    const struct myco_member_record *member = myco_state_member(state, node);
-    return member && !member->has_left ? member : NULL;
-}
-
 static void remove_holder(struct myco_replica_holder *holders, uint8_t *count, uint64_t node)
 {
     for (uint8_t i = 0; i < *count; i++) {
@@ -47,7 +40,8 @@ bool myco__sets_update_joining(const struct myco_state *state, struct myco_shard
     struct myco_replica_holder joining[MYCO_REPLICAS_MAX] = {{0}};
     uint8_t joining_count = 0;
     for (uint8_t i = 0; i < shard->target_count; i++) {
-        const struct myco_member_record *member = current_member(state, shard->target_nodes[i]);
+        const struct myco_member_record *member =
+            myco__current_member(state, shard->target_nodes[i]);
         if (!member || myco_set_has_in_sync(&shard->set, member->id, 0)) continue;
         joining[joining_count++] = (struct myco_replica_holder){member->id, member->generation};
     }
@@ -67,7 +61,8 @@ static void init_replica_set(struct myco_state *state, const struct myco_septum_
     set->in_sync_count = 0;
     for (uint8_t i = 0; i < shard->target_count && !(shard->from_store && set->in_sync_count);
          i++) {
-        const struct myco_member_record *member = current_member(state, shard->target_nodes[i]);
+        const struct myco_member_record *member =
+            myco__current_member(state, shard->target_nodes[i]);
         if (member)
             set->in_sync[set->in_sync_count++] =
                 (struct myco_replica_holder){member->id, member->generation};
@@ -81,8 +76,8 @@ static void apply_placement_targets(
 {
     struct myco_shard_record *shard = &septum->shards[index];
     struct myco_replica_set *set = &shard->set;
-    bool keeps_primary =
-        myco_shard_has_target_node(shard, set->primary) && current_member(state, set->primary);
+    bool keeps_primary = myco_shard_has_target_node(shard, set->primary) &&
+                         myco__current_member(state, set->primary);
     bool has_changed = set->in_sync_count == 0 || (shard->from_store && !keeps_primary);
     if (has_changed) init_replica_set(state, septum, shard);
     has_changed |= myco__sets_update_joining(state, shard);
@@ -124,8 +119,7 @@ static bool add_to_in_sync_set(
     struct myco_state *state, struct myco_shard_record *shard, uint64_t node, uint64_t generation)
 {
     struct myco_replica_set *set = &shard->set;
-    const struct myco_member_record *member = current_member(state, node);
-    if (!member || member->generation != generation || !myco_set_is_joining(set, node))
+    if (!myco__is_current_run(state, node, generation) || !myco_set_is_joining(set, node))
         return false;
     if (set->in_sync_count == MYCO_REPLICAS_MAX || myco_set_has_in_sync(set, node, 0)) return false;
     set->in_sync[set->in_sync_count++] = (struct myco_replica_holder){node, generation};
@@ -137,14 +131,15 @@ static bool promote_replica(struct myco_state *state, const struct myco_septum_r
     struct myco_shard_record *shard, uint64_t node, bool replace)
 {
     struct myco_replica_set *set = &shard->set;
-    if (node == set->primary || !myco_set_has_in_sync(set, node, 0) || !current_member(state, node))
+    if (node == set->primary || !myco_set_has_in_sync(set, node, 0) ||
+        !myco__current_member(state, node))
         return false;
     uint64_t old_primary = set->primary;
     set->primary = node;
     myco__shard_next_epoch(state, septum, shard);
     /* A restarted new primary must first compare its data with the old one, so keep that. */
     if (myco_state_is_unverified(state, node)) replace = false;
-    if (replace || !current_member(state, old_primary))
+    if (replace || !myco__current_member(state, old_primary))
         remove_holder(set->in_sync, &set->in_sync_count, old_primary);
     myco__sets_update_joining(state, shard);
     return true;
@@ -239,31 +234,23 @@ static bool update_set_on_restart(struct myco_state *state, const struct myco_se
 
 void myco__sets_on_restart(struct myco_state *state, uint64_t node, uint64_t generation, bool clean)
 {
-    for (uint32_t septum_index = 0; septum_index < state->septum_count; septum_index++) {
-        struct myco_septum_record *septum = state->septa[septum_index];
-        for (uint32_t index = 0; index < septum->options.shard_count; index++) {
-            struct myco_shard_record *shard = &septum->shards[index];
-            if (!update_set_on_restart(state, septum, shard, node, generation, clean)) continue;
-            shard->set.version++;
-            if (state->events.on_shard) state->events.on_shard(septum, index, state->events.data);
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        if (!update_set_on_restart(state, at.septum, at.shard, node, generation, clean)) continue;
+        at.shard->set.version++;
+        if (state->events.on_shard) state->events.on_shard(at.septum, at.index, state->events.data);
     }
 }
 
 void myco__replica_sets_on_leave(struct myco_state *state, uint64_t node)
 {
-    for (uint32_t septum_index = 0; septum_index < state->septum_count; septum_index++) {
-        struct myco_septum_record *septum = state->septa[septum_index];
-        for (uint32_t index = 0; index < septum->options.shard_count; index++) {
-            struct myco_shard_record *shard = &septum->shards[index];
-            /* Keep the replica in the set while a restarted primary needs it for verification. */
-            bool needed = myco_state_is_unverified(state, shard->set.primary);
-            bool changed = !needed && shrink_in_sync(state, shard, node);
-            changed |= myco__sets_update_joining(state, shard);
-            if (!changed) continue;
-            shard->set.version++;
-            if (state->events.on_shard) state->events.on_shard(septum, index, state->events.data);
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        /* Keep the replica in the set while a restarted primary needs it for verification. */
+        bool needed = myco_state_is_unverified(state, at.shard->set.primary);
+        bool changed = !needed && shrink_in_sync(state, at.shard, node);
+        changed |= myco__sets_update_joining(state, at.shard);
+        if (!changed) continue;
+        at.shard->set.version++;
+        if (state->events.on_shard) state->events.on_shard(at.septum, at.index, state->events.data);
     }
 }
 
@@ -282,12 +269,6 @@ void myco__load_placed_generations(struct myco_state *state, struct myco_reader 
         if (!in->failed && member && member->generation == generation)
             member->generation_at_last_placement = generation;
     }
-}
-
-int myco__apply_placed_generations(struct myco__apply_context *apply)
-{
-    myco__load_placed_generations(apply->state, &apply->in);
-    return 0;
 }
 
 /* The snapshot section has the format of the PLACED command. */

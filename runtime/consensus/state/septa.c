@@ -1,4 +1,5 @@
 /* Creates, alters, deletes and serializes septa in the replicated state. */
+#include <stdio.h>
 #include <string.h>
 
 #include "base/err.h"
@@ -87,39 +88,36 @@ static bool has_same_layout(
     return a->kind == b->kind && a->shard_count == b->shard_count && a->stream == b->stream;
 }
 
-/* Returns an error message if the options need a feature that is not active, or NULL. */
-static const char *unsupported_option_error(
-    const struct myco_state *state, const struct myco_septum_options *options)
+/* Rejects the command, and returns true, if the options need a feature that is not active. */
+static bool reject_unsupported_options(
+    struct myco__apply_context *apply, const struct myco_septum_options *options)
 {
-    if (options->object_level && !myco_state_feature(state, MYCO_FEATURE_OBJECT_LEVEL))
-        return "a member does not support level=object yet: upgrade all nodes, and see pulse "
-               "features";
-    if (options->stream && !myco_state_feature(state, MYCO_FEATURE_STREAMS))
-        return "a member does not support streams yet: upgrade all nodes, and see pulse features";
-    if (options->memory_max && !myco_state_feature(state, MYCO_FEATURE_TIERS))
-        return "a member does not support the option 'memory' yet: upgrade all nodes, and see "
-               "pulse features";
-    if (options->key_token && !myco_state_feature(state, MYCO_FEATURE_KEYED))
-        return "a member does not support the option 'key' yet: upgrade all nodes, and see pulse "
-               "features";
-    if (options->disables_replica_reads && !myco_state_feature(state, MYCO_FEATURE_DIRECT_ACCESS))
-        return "a member does not support the option 'replica_reads' yet: upgrade all nodes, and "
-               "see pulse features";
-    if (myco_septum_needs_subject_index(options) &&
-        !myco_state_feature(state, MYCO_FEATURE_SUBJECT_INDEX))
-        return "a member does not support these stream options yet: upgrade all nodes, and see "
-               "subject_index in pulse features";
-    if (options->retention && !myco_state_feature(state, MYCO_FEATURE_READERS))
-        return "a member does not support the option 'keep' yet: upgrade all nodes, and see pulse "
-               "features";
-    if ((options->is_compressed || options->compress_min_bytes) &&
-        !myco_state_feature(state, MYCO_FEATURE_COMPRESSION))
-        return "a member does not support compression yet: upgrade all nodes, and see pulse "
-               "features";
-    if (options->has_collections && !myco_state_feature(state, MYCO_FEATURE_TYPES))
-        return "a member does not support the option 'types' yet: upgrade all nodes, and see pulse "
-               "features";
-    return NULL;
+    const struct {
+        bool is_used;
+        enum myco_feature feature;
+        const char *description;
+    } needs[] = {
+        {options->object_level, MYCO_FEATURE_OBJECT_LEVEL, "level=object"},
+        {options->stream, MYCO_FEATURE_STREAMS, "streams"},
+        {options->memory_max, MYCO_FEATURE_TIERS, "the option 'memory'"},
+        {options->key_token, MYCO_FEATURE_KEYED, "the option 'key'"},
+        {options->disables_replica_reads, MYCO_FEATURE_DIRECT_ACCESS, "the option 'replica_reads'"},
+        {myco_septum_needs_subject_index(options), MYCO_FEATURE_SUBJECT_INDEX,
+            "these stream options (subject_index)"},
+        {options->retention, MYCO_FEATURE_READERS, "the option 'keep'"},
+        {options->is_compressed || options->compress_min_bytes, MYCO_FEATURE_COMPRESSION,
+            "compression"},
+        {options->has_collections, MYCO_FEATURE_TYPES, "the option 'types'"},
+    };
+    for (size_t i = 0; i < sizeof needs / sizeof *needs; i++) {
+        if (!needs[i].is_used || myco_state_feature(apply->state, needs[i].feature)) continue;
+        apply->result->status = MYCO_EVERSION;
+        snprintf(apply->result->message, sizeof apply->result->message,
+            "a member does not support %s yet: upgrade all nodes, and see pulse features",
+            needs[i].description);
+        return true;
+    }
+    return false;
 }
 
 /* Returns a septum's name, the bucket name of a stream that stores a NATS KV bucket, or NULL. */
@@ -151,8 +149,7 @@ static int create_septum(struct myco__apply_context *apply, const char *name,
     if (apply->in.failed || !myco__state_name_is_valid(name))
         return myco__reject(apply, MYCO_EINVAL,
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
-    const char *option_error = unsupported_option_error(apply->state, options);
-    if (option_error) return myco__reject(apply, MYCO_EVERSION, option_error);
+    if (reject_unsupported_options(apply, options)) return 0;
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
     if (septum && septum->reshard_count) options->shard_count = septum->options.shard_count;
     if (septum && !has_same_layout(&septum->options, options))
@@ -186,42 +183,32 @@ static int create_septum(struct myco__apply_context *apply, const char *name,
     return 0;
 }
 
-int myco__apply_create_septum_legacy(struct myco__apply_context *apply)
+void myco__read_septum_definition(struct myco__apply_context *apply,
+    char name[MYCO_STATE_NAME_MAX + 1], struct myco_septum_options *options)
 {
-    char name[MYCO_STATE_NAME_MAX + 1];
-    struct myco_septum_options options;
-    myco_read_str(&apply->in, name, sizeof name);
-    myco__state_read_options(&apply->in, &options);
-    return create_septum(apply, name, &options, "", 0, NULL);
+    myco_read_str(&apply->in, name, MYCO_STATE_NAME_MAX + 1);
+    myco__state_read_options(&apply->in, options);
+    if (apply->head.kind != MYCO_COMMAND_SEPTUM) myco__septum_extras_read(&apply->in, options);
 }
 
 int myco__apply_septum_create(struct myco__apply_context *apply)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     struct myco_septum_options options;
-    myco_read_str(&apply->in, name, sizeof name);
-    myco__state_read_options(&apply->in, &options);
-    myco__septum_extras_read(&apply->in, &options);
+    myco__read_septum_definition(apply, name, &options);
+    if (apply->head.kind == MYCO_COMMAND_SEPTUM_SHARDED) {
+        uint64_t policy_version = myco_read_u64(&apply->in);
+        struct myco_sharding *sharding = myco_sharding_read(&apply->in, options.shard_count);
+        create_septum(apply, name, &options, "", policy_version, sharding);
+        myco_sharding_free(sharding);
+        return 0;
+    }
     bool has_subjects = options.stream && myco_read_left(&apply->in) &&
                         myco_state_feature(apply->state, MYCO_FEATURE_OUTBOX);
     char *subjects = has_subjects ? myco__read_stream_subjects(apply) : NULL;
     int rc = create_septum(apply, name, &options, subjects ? subjects : "", 0, NULL);
     myco_free(subjects);
     return rc;
-}
-
-int myco__apply_create_sharded_septum(struct myco__apply_context *apply)
-{
-    char name[MYCO_STATE_NAME_MAX + 1];
-    struct myco_septum_options options;
-    myco_read_str(&apply->in, name, sizeof name);
-    myco__state_read_options(&apply->in, &options);
-    myco__septum_extras_read(&apply->in, &options);
-    uint64_t policy_version = myco_read_u64(&apply->in);
-    struct myco_sharding *sharding = myco_sharding_read(&apply->in, options.shard_count);
-    create_septum(apply, name, &options, "", policy_version, sharding);
-    myco_sharding_free(sharding);
-    return 0;
 }
 
 static bool has_same_guarantees(
@@ -235,9 +222,7 @@ int myco__apply_septum_alter(struct myco__apply_context *apply)
 {
     char name[MYCO_STATE_NAME_MAX + 1];
     struct myco_septum_options options;
-    myco_read_str(&apply->in, name, sizeof name);
-    myco__state_read_options(&apply->in, &options);
-    myco__septum_extras_read(&apply->in, &options);
+    myco__read_septum_definition(apply, name, &options);
     uint64_t expected_version = myco_read_u64(&apply->in);
     if (!myco_read_done(&apply->in)) return myco__reject(apply, MYCO_EINVAL, "malformed");
     struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
@@ -250,8 +235,7 @@ int myco__apply_septum_alter(struct myco__apply_context *apply)
         return myco__reject(apply, MYCO_EINVAL,
             "the option cannot be changed after the septum is created: create another septum and "
             "copy the data");
-    const char *option_error = unsupported_option_error(apply->state, &options);
-    if (option_error) return myco__reject(apply, MYCO_EVERSION, option_error);
+    if (reject_unsupported_options(apply, &options)) return 0;
     apply->state->placement_change_count +=
         options.replica_count != septum->options.replica_count ||
         options.spread_label_index != septum->options.spread_label_index;
@@ -327,17 +311,18 @@ void myco__write_pseudo_policy(
     myco_buf_slice(out, source);
 }
 
-bool myco__read_manifest_item_name(
-    struct myco_reader *in, const char *kind, char name[MYCO_STATE_NAME_MAX + 1])
+bool myco__read_manifest_item(
+    struct myco__apply_context *apply, const char *kind, struct myco_septum_record **septum)
 {
-    struct myco_reader next = *in;
-    char next_kind[32], author[MYCO_STATE_NAME_MAX + 1];
+    struct myco_reader next = apply->in;
+    char next_kind[32], name[MYCO_STATE_NAME_MAX + 1], author[MYCO_STATE_NAME_MAX + 1];
     myco_read_str(&next, next_kind, sizeof next_kind);
     if (next.failed || strcmp(next_kind, kind) != 0) return false;
-    *in = next;
-    myco_read_str(in, name, MYCO_STATE_NAME_MAX + 1);
-    myco_read_str(in, author, sizeof author);
-    myco_read_u64(in);
+    apply->in = next;
+    myco_read_str(&apply->in, name, sizeof name);
+    myco_read_str(&apply->in, author, sizeof author);
+    myco_read_u64(&apply->in);
+    if (septum) *septum = myco_state_septum_named(apply->state, name);
     return true;
 }
 
@@ -389,15 +374,12 @@ void myco__activate_restored_feature(struct myco_state *state, enum myco_feature
 
 bool myco__septa_restore(struct myco__apply_context *apply)
 {
-    struct myco_reader *in = &apply->in;
-    char name[MYCO_STATE_NAME_MAX + 1];
-    bool is_sharding_entry = myco__read_manifest_item_name(in, SHARDING_POLICY_KIND, name);
-    if (!is_sharding_entry && !myco__read_manifest_item_name(in, SEPTUM_OPTIONS_KIND, name))
+    struct myco_septum_record *septum;
+    bool is_sharding_entry = myco__read_manifest_item(apply, SHARDING_POLICY_KIND, &septum);
+    if (!is_sharding_entry && !myco__read_manifest_item(apply, SEPTUM_OPTIONS_KIND, &septum))
         return false;
-    struct myco_slice bytes = myco_read_slice(in);
-    struct myco_reader extra_fields = myco_reader(bytes.data, bytes.size);
-    struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
-    if (in->failed || !septum) return true;
+    struct myco_reader extra_fields = myco__read_nested(&apply->in);
+    if (apply->in.failed || !septum) return true;
     if (is_sharding_entry)
         read_sharding(septum, &extra_fields);
     else

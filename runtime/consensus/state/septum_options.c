@@ -62,38 +62,45 @@ const char *myco_septum_level_name(const struct myco_septum_options *options)
     return level_names[options->object_level ? LEVEL_OBJECT - 1 : (int)options->level];
 }
 
+/* The options with the same value in both forms: X(struct option_spec, struct myco_septum_options). */
+#define PLAIN_OPTIONS(X)                                                                           \
+    X(kind, kind)                                                                                  \
+    X(eviction, eviction)                                                                          \
+    X(spread, spread_label_index)                                                                  \
+    X(hyphae, shard_count)                                                                         \
+    X(min_in_sync, min_in_sync)                                                                    \
+    X(value_size, value_max)                                                                       \
+    X(ttl, ttl_ms)                                                                                 \
+    X(idle, idle_ms)                                                                               \
+    X(size, size_max)                                                                              \
+    X(entries, entries_max)                                                                        \
+    X(stream, stream)                                                                              \
+    X(dedupe, dedupe_ms)                                                                           \
+    X(memory, memory_max)                                                                          \
+    X(key, key_token)                                                                              \
+    X(keep, retention)                                                                             \
+    X(per_subject, per_subject_max)                                                                \
+    X(subject_eviction, reject_full_subject)                                                       \
+    X(rollup, allows_rollup)                                                                       \
+    X(bucket, is_kv_bucket)                                                                        \
+    X(message_size, payload_size_max)                                                              \
+    X(marker_ttl, marker_ttl_ms)                                                                   \
+    X(first_offset, first_offset)                                                                  \
+    X(read, read_mode)                                                                             \
+    X(near, near_cache_bytes_max)                                                                  \
+    X(compression, is_compressed)                                                                  \
+    X(compression_min, compress_min_bytes)                                                         \
+    X(types, has_collections)                                                                      \
+    X(replica_reads, disables_replica_reads)
+
 static struct option_spec to_option_spec(const struct myco_septum_options *options)
 {
-    return (struct option_spec){.kind = options->kind,
-        .level = options->object_level ? LEVEL_OBJECT : options->level + 1,
-        .eviction = options->eviction,
-        .spread = options->spread_label_index,
-        .hyphae = options->shard_count,
-        .replicas = options->replica_count - 1,
-        .min_in_sync = options->min_in_sync,
-        .value_size = options->value_max,
-        .ttl = options->ttl_ms,
-        .idle = options->idle_ms,
-        .size = options->size_max,
-        .entries = options->entries_max,
-        .stream = options->stream,
-        .dedupe = options->dedupe_ms,
-        .memory = options->memory_max,
-        .key = options->key_token,
-        .keep = options->retention,
-        .per_subject = options->per_subject_max,
-        .subject_eviction = options->reject_full_subject,
-        .rollup = options->allows_rollup,
-        .bucket = options->is_kv_bucket,
-        .message_size = options->payload_size_max,
-        .marker_ttl = options->marker_ttl_ms,
-        .first_offset = options->first_offset,
-        .read = options->read_mode,
-        .near = options->near_cache_bytes_max,
-        .compression = options->is_compressed,
-        .compression_min = options->compress_min_bytes,
-        .types = options->has_collections,
-        .replica_reads = options->disables_replica_reads};
+    struct option_spec spec = {.level = options->object_level ? LEVEL_OBJECT : options->level + 1,
+        .replicas = options->replica_count - 1};
+#define X(name, field) spec.name = options->field;
+    PLAIN_OPTIONS(X)
+#undef X
+    return spec;
 }
 
 static enum myco_durability_level durability_level_of(const struct option_spec *spec)
@@ -105,37 +112,12 @@ static enum myco_durability_level durability_level_of(const struct option_spec *
 
 static void options_from_spec(struct myco_septum_options *options, const struct option_spec *spec)
 {
-    *options = (struct myco_septum_options){.kind = (enum myco_septum_kind)spec->kind,
-        .level = durability_level_of(spec),
+    *options = (struct myco_septum_options){.level = durability_level_of(spec),
         .object_level = spec->level == LEVEL_OBJECT,
-        .eviction = (enum myco_eviction)spec->eviction,
-        .spread_label_index = spec->spread,
-        .shard_count = spec->hyphae,
-        .replica_count = spec->replicas + 1,
-        .min_in_sync = spec->min_in_sync,
-        .value_max = spec->value_size,
-        .ttl_ms = spec->ttl,
-        .idle_ms = spec->idle,
-        .size_max = spec->size,
-        .entries_max = spec->entries,
-        .stream = spec->stream,
-        .dedupe_ms = spec->dedupe,
-        .memory_max = spec->memory,
-        .key_token = spec->key,
-        .retention = (enum myco_keep)spec->keep,
-        .per_subject_max = spec->per_subject,
-        .reject_full_subject = spec->subject_eviction,
-        .allows_rollup = spec->rollup,
-        .is_kv_bucket = spec->bucket,
-        .payload_size_max = spec->message_size,
-        .marker_ttl_ms = spec->marker_ttl,
-        .first_offset = spec->first_offset,
-        .read_mode = (enum myco_read_mode)spec->read,
-        .near_cache_bytes_max = spec->near,
-        .is_compressed = spec->compression,
-        .compress_min_bytes = spec->compression_min,
-        .has_collections = spec->types,
-        .disables_replica_reads = spec->replica_reads};
+        .replica_count = spec->replicas + 1};
+#define X(name, field) options->field = spec->name;
+    PLAIN_OPTIONS(X)
+#undef X
 }
 
 static uint64_t get_option_value(const struct option_spec *spec, size_t index)

@@ -2,6 +2,7 @@
  * names. IDs, shards and data stay as they are, so snapshots and backups need nothing new. */
 #include <string.h>
 
+#include "base/slice.h"
 #include "consensus/state/internal.h"
 
 void myco_command_septum_swap(struct myco_buf *out, const char *first, const char *second)
@@ -16,8 +17,8 @@ static bool have_same_options(
     struct myco_buf encoded_a = {0}, encoded_b = {0};
     myco_command_septum_create(&encoded_a, "", &a->options);
     myco_command_septum_create(&encoded_b, "", &b->options);
-    bool are_equal = encoded_a.size == encoded_b.size &&
-                     memcmp(encoded_a.data, encoded_b.data, encoded_a.size) == 0;
+    bool are_equal =
+        myco__bytes_equal(myco_buf_as_slice(&encoded_a), myco_buf_as_slice(&encoded_b));
     myco_buf_free(&encoded_a);
     myco_buf_free(&encoded_b);
     return are_equal;
@@ -52,7 +53,6 @@ int myco__apply_septum_swap(struct myco__apply_context *apply)
         return myco__reject(apply, MYCO_EINVAL,
             "the two septa have different options: compare them with `pulse septum NAME`");
     for (int i = 0; i < 2; i++) memcpy(septa[i]->name, names[1 - i], sizeof septa[i]->name);
-    for (int i = 0; i < 2 && state->events.on_septum; i++)
-        state->events.on_septum(septa[i], state->events.data);
+    for (int i = 0; i < 2; i++) myco__notify_septum_changed(state, septa[i]);
     return 0;
 }

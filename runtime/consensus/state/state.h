@@ -273,6 +273,26 @@ struct myco_state {
     struct myco_state_events events;
 };
 
+/* Iterates over the shards of all septa, including hidden ones, in order. */
+#define MYCO_STATE_EACH_SHARD(at, state)                                                           \
+    for (struct myco_shard_cursor at = {0}; myco__state_next_shard((state), &at);)
+struct myco_shard_cursor {
+    struct myco_septum_record *septum;
+    struct myco_shard_record *shard;
+    uint32_t index, next_septum;
+};
+static inline bool myco__state_next_shard(
+    const struct myco_state *state, struct myco_shard_cursor *at)
+{
+    if (!at->septum || ++at->index == at->septum->options.shard_count) {
+        if (at->next_septum == state->septum_count) return false;
+        at->septum = state->septa[at->next_septum++];
+        at->index = 0;
+    }
+    at->shard = &at->septum->shards[at->index];
+    return true;
+}
+
 /* The result of a command, which is equal on every node. `value` is an ID, version or epoch. */
 struct myco_command_result {
     int status;

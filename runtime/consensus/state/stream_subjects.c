@@ -49,16 +49,15 @@ void myco_command_set_subjects(struct myco_buf *out, const char *stream, const c
     myco_buf_str(out, subjects);
 }
 
-/* Returns another stream whose subjects overlap the pattern, or NULL. */
-static const struct myco_septum_record *find_overlapping_stream(const struct myco_state *state,
+static bool overlaps_other_stream(const struct myco_state *state,
     const struct myco_septum_record *stream, struct myco_slice wanted)
 {
     for (uint32_t i = 0; i < state->septum_count; i++) {
         const struct myco_septum_record *other = state->septa[i];
         if (other != stream && other->subjects && list_overlaps_subject(other->subjects, wanted))
-            return other;
+            return true;
     }
-    return NULL;
+    return false;
 }
 
 static size_t subjects_size_max(const struct myco_state *state)
@@ -117,7 +116,7 @@ int myco_state_check_subjects(const struct myco_state *state,
             return myco_err(err, MYCO_EINVAL,
                 "a subject of more than 255 bytes needs the feature subject_index: upgrade all "
                 "nodes");
-        if (find_overlapping_stream(state, stream, pattern))
+        if (overlaps_other_stream(state, stream, pattern))
             return myco_err(err, MYCO_EEXISTS,
                 "another stream already stores some of these subjects: see pulse streams");
     }
@@ -207,10 +206,9 @@ void myco__stream_subjects_save(const struct myco_state *state, struct myco_buf 
 bool myco__streams_restore_from_backup(struct myco__apply_context *apply)
 {
     struct myco_reader *in = &apply->in;
-    char name[MYCO_STATE_NAME_MAX + 1];
-    bool is_relay = myco__read_manifest_item_name(in, RELAY_KIND, name);
-    if (!is_relay && !myco__read_manifest_item_name(in, SUBJECTS_RECORD_KIND, name)) return false;
-    struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
+    struct myco_septum_record *septum;
+    bool is_relay = myco__read_manifest_item(apply, RELAY_KIND, &septum);
+    if (!is_relay && !myco__read_manifest_item(apply, SUBJECTS_RECORD_KIND, &septum)) return false;
     if (is_relay)
         read_string_field(in, septum ? &septum->relay_settings : NULL, MYCO_RELAY_SETTINGS_MAX);
     else

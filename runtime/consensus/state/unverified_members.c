@@ -74,13 +74,12 @@ void myco__restart_verification_save(const struct myco_state *state, struct myco
         myco_buf_u64(out, member->process_start_id);
         myco_buf_u8(out, member->is_unverified);
     }
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t index = 0; index < state->septa[i]->options.shard_count; index++) {
-            if (!myco_shard_is_incomplete(&state->septa[i]->shards[index])) continue;
-            myco_buf_u64(&encoded_shards, state->septa[i]->id);
-            myco_buf_u32(&encoded_shards, index);
-            shard_count++;
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        if (!myco_shard_is_incomplete(at.shard)) continue;
+        myco_buf_u64(&encoded_shards, at.septum->id);
+        myco_buf_u32(&encoded_shards, at.index);
+        shard_count++;
+    }
     myco_buf_u32(out, shard_count);
     myco_buf_append(out, &encoded_shards);
     myco_buf_free(&encoded_shards);

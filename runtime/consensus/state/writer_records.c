@@ -143,13 +143,10 @@ void myco__writers_write_definitions(const struct myco_state *state, struct myco
 
 bool myco__writers_restore(struct myco__apply_context *apply)
 {
-    struct myco_reader *in = &apply->in;
-    char name[MYCO_STATE_NAME_MAX + 1];
-    if (!myco__read_manifest_item_name(in, WRITERS_RECORD_KIND, name)) return false;
-    struct myco_slice bytes = myco_read_slice(in);
-    struct myco_reader source = myco_reader(bytes.data, bytes.size);
-    struct myco_septum_record *septum = myco_state_septum_named(apply->state, name);
-    if (in->failed || !septum) return true;
+    struct myco_septum_record *septum;
+    if (!myco__read_manifest_item(apply, WRITERS_RECORD_KIND, &septum)) return false;
+    struct myco_reader source = myco__read_nested(&apply->in);
+    if (apply->in.failed || !septum) return true;
     read_writers(septum, &source);
     myco__activate_restored_feature(apply->state, MYCO_FEATURE_BACKING);
     return true;

@@ -1,6 +1,7 @@
 /* Submits this node's candidacies in elections, and notifies their owners of the results. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "consensus/leader/lease.h"
 #include "core/election/election_internal.h"
@@ -35,21 +36,19 @@ struct withdrawal {
     bool is_sent;
 };
 
-static bool is_withdrawing_candidacy(const struct myco_core *core, const char *name)
-{
-    MYCO_LIST_EACH (item, &core->election->withdrawals)
-        if (strcmp(MYCO_CONTAINER(item, struct withdrawal, link)->name, name) == 0) return true;
-    return false;
-}
-
-static bool is_resigning(const struct myco_core *core, const char *name)
+static bool has_withdrawal(const struct myco_core *core, const char *name, uint8_t kind)
 {
     MYCO_LIST_EACH (item, &core->election->withdrawals) {
         const struct withdrawal *withdrawal = MYCO_CONTAINER(item, struct withdrawal, link);
-        if (withdrawal->kind == MYCO_COMMAND_RESIGN && strcmp(withdrawal->name, name) == 0)
-            return true;
+        if (withdrawal->kind == kind && strcmp(withdrawal->name, name) == 0) return true;
     }
     return false;
+}
+
+static bool is_withdrawing_candidacy(const struct myco_core *core, const char *name)
+{
+    return has_withdrawal(core, name, MYCO_COMMAND_RESIGN) ||
+           has_withdrawal(core, name, MYCO_COMMAND_RELEASE);
 }
 
 static bool is_own_leadership(
@@ -190,7 +189,7 @@ void core_campaigns_on_features(struct myco_core *core)
 {
     MYCO_LIST_EACH (item, &core->election->campaigns) {
         struct myco_campaign *campaign = MYCO_CONTAINER(item, struct myco_campaign, link);
-        if (campaign->options_omitted && !is_resigning(core, campaign->name))
+        if (campaign->options_omitted && !has_withdrawal(core, campaign->name, MYCO_COMMAND_RESIGN))
             submit_candidacy(core, campaign->name);
     }
 }
@@ -256,7 +255,8 @@ static void start_withdrawal(struct myco_core *core, uint8_t kind, const char *n
 static void update_candidacy(const struct myco_campaign *changed, const struct myco_campaign *other)
 {
     struct myco_core *core = changed->core;
-    if (is_resigning(core, changed->name)) return; /* on_withdrawal_applied() follows up. */
+    /* During a resignation, on_withdrawal_applied() follows up. */
+    if (has_withdrawal(core, changed->name, MYCO_COMMAND_RESIGN)) return;
     if (!has_active_campaign(core, changed->name))
         start_withdrawal(core, MYCO_COMMAND_RESIGN, changed->name, 0);
     else if (!other || has_custom_options(other) || has_custom_options(changed) ||
@@ -306,7 +306,8 @@ static bool is_unwanted_win(
     /* The election "nodosum" is the Raft leadership, which needs no campaign. */
     if (strcmp(election->name, "nodosum") == 0) return false;
     return !has_active_campaign(core, election->name) &&
-           !core_is_candidate(election, core->identity.id);
+           !myco_array_has_u64(
+               election->candidate_ids, election->candidate_count, core->identity.id);
 }
 
 void core_campaigns_on_election(struct myco_core *core, const struct myco_election_record *election)

@@ -16,21 +16,18 @@ struct delayed_command {
     void *data;
 };
 
-static struct delayed_command dequeue_command(struct delayed_command *delayed)
+static void fail_command(
+    struct myco_buf *body, int status, const char *message, myco_result_cb cb, void *data)
+{
+    myco_buf_free(body);
+    if (cb) core_call_back_with_error(status, message, cb, data);
+}
+
+static void dequeue_command(struct delayed_command *delayed)
 {
     myco_timer_stop(&delayed->poll_timer);
     myco_list_remove(&delayed->link);
     delayed->core->election->delayed_command_count--;
-    struct delayed_command command = *delayed;
-    myco_free(delayed);
-    return command;
-}
-
-static void fail_command(
-    struct myco_buf *body, const struct myco_err *err, myco_result_cb cb, void *data)
-{
-    myco_buf_free(body);
-    if (cb) core_call_back_with_error(err->code, err->message, cb, data);
 }
 
 static void submit_if_cluster_formed(void *data)
@@ -41,13 +38,14 @@ static void submit_if_cluster_formed(void *data)
     uint64_t now_ms = myco_now_ms(core->env);
     bool has_expired = now_ms >= delayed->deadline_ms;
     if (!has_expired && core_check_formed(core, NULL)) return;
-    struct delayed_command dequeued = dequeue_command(delayed);
+    dequeue_command(delayed);
     if (core_check_formed(core, &err))
-        fail_command(&dequeued.body, &err, dequeued.cb, dequeued.data);
+        fail_command(&delayed->body, err.code, err.message, delayed->cb, delayed->data);
     else
-        myco_core_submit(core, dequeued.kind, &dequeued.body,
-            has_expired ? 1 : (unsigned)(dequeued.deadline_ms - now_ms), dequeued.cb,
-            dequeued.data);
+        myco_core_submit(core, delayed->kind, &delayed->body,
+            has_expired ? 1 : (unsigned)(delayed->deadline_ms - now_ms), delayed->cb,
+            delayed->data);
+    myco_free(delayed);
 }
 
 void core_submit_when_formed(struct myco_core *core, uint8_t kind, struct myco_buf *body,
@@ -56,17 +54,16 @@ void core_submit_when_formed(struct myco_core *core, uint8_t kind, struct myco_b
     struct myco_err err;
     if (core->election->delayed_command_count >= MYCO_COMMANDS_PENDING_MAX &&
         core_check_formed(core, &err)) {
-        fail_command(body, &err, cb, data);
+        fail_command(body, err.code, err.message, cb, data);
         return;
     }
     struct delayed_command *delayed = myco_alloc(sizeof *delayed);
     *delayed = (struct delayed_command){.core = core,
         .deadline_ms = myco_now_ms(core->env) + timeout_ms,
         .kind = kind,
-        .body = *body,
         .cb = cb,
         .data = data};
-    *body = (struct myco_buf){0};
+    myco_buf_move(&delayed->body, body);
     myco_list_append(&core->election->delayed_commands, &delayed->link);
     core->election->delayed_command_count++;
     myco_timer_init(&delayed->poll_timer, core->env, submit_if_cluster_formed, delayed);
@@ -77,11 +74,11 @@ void core_delayed_commands_close(struct myco_core *core)
 {
     struct myco_result closed = core_closing_result(core);
     struct myco_list *commands = &core->election->delayed_commands;
-    struct myco_err err;
-    myco_err(&err, closed.status, "%s", closed.message);
     while (!myco_list_empty(commands)) {
-        struct delayed_command command =
-            dequeue_command(MYCO_CONTAINER(commands->next, struct delayed_command, link));
-        fail_command(&command.body, &err, command.cb, command.data);
+        struct delayed_command *delayed =
+            MYCO_CONTAINER(commands->next, struct delayed_command, link);
+        dequeue_command(delayed);
+        fail_command(&delayed->body, closed.status, closed.message, delayed->cb, delayed->data);
+        myco_free(delayed);
     }
 }

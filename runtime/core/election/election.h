@@ -9,6 +9,8 @@ void core_locks_on_entry_changed(struct myco_core *core, const struct myco_lock_
     const struct myco_lock_entry *entry);
 void core_locks_on_lease_change(struct myco_core *core); /* The lease was gained or lost. */
 bool core_has_locks(const struct myco_core *core);       /* True if any is held or awaited. */
+void core_lock_fence_name(
+    char fence[MYCO_FENCE_NAME_SIZE_MAX + 1], const char *name, uint32_t permit_slot);
 /* Like myco_core_unlock(). `cb` runs later: with 0 once the release is committed, with EUNKNOWN
  * after the timeout (0: the default), or with ECLOSED. */
 void core_lock_release(

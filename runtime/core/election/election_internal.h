@@ -40,7 +40,6 @@ void core_campaigns_tick(struct myco_core *core);
 void core_campaigns_on_features(struct myco_core *core); /* Call after a feature activates. */
 void core_campaigns_close(struct myco_core *core);
 void core_campaigns_take(struct myco_core *core, struct myco_core *old);
-bool core_is_candidate(const struct myco_election_record *election, uint64_t node);
 
 /* Like myco_core_submit(), but first waits for the cluster to form. */
 void core_submit_when_formed(struct myco_core *core, uint8_t kind, struct myco_buf *body,

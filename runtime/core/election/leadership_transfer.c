@@ -3,8 +3,6 @@
 
 #include "core/election/election_internal.h"
 
-#include "base/array.h"
-
 static uint64_t find_candidate_by_name(
     const struct myco_core *core, const struct myco_election_record *election, const char *name)
 {
@@ -12,11 +10,6 @@ static uint64_t find_candidate_by_name(
         if (strcmp(core_member_name_or(core, election->candidate_ids[i], ""), name) == 0)
             return election->candidate_ids[i];
     return 0;
-}
-
-bool core_is_candidate(const struct myco_election_record *election, uint64_t node)
-{
-    return myco_array_has_u64(election->candidate_ids, election->candidate_count, node);
 }
 
 void myco_core_transfer_leadership(struct myco_core *core, const char *name, const char *to,

@@ -115,13 +115,13 @@ static void update_lock_stage(struct myco_core_lock *lock)
     }
 }
 
-static void record_lock_grant(struct myco_core_lock *lock, const struct myco_lock_entry *entry)
+void core_lock_fence_name(
+    char fence[MYCO_FENCE_NAME_SIZE_MAX + 1], const char *name, uint32_t permit_slot)
 {
-    lock->epoch = entry->epoch;
-    if (entry->permit_slot)
-        snprintf(lock->fence, sizeof lock->fence, "lock/%s/%u", lock->name, entry->permit_slot);
+    if (permit_slot)
+        snprintf(fence, MYCO_FENCE_NAME_SIZE_MAX + 1, "lock/%s/%u", name, permit_slot);
     else
-        snprintf(lock->fence, sizeof lock->fence, "lock/%s", lock->name);
+        snprintf(fence, MYCO_FENCE_NAME_SIZE_MAX + 1, "lock/%s", name);
 }
 
 /* Ends the lock if the Raft state no longer lists it. Loading a snapshot can drop it silently. */
@@ -154,14 +154,14 @@ void core_locks_on_entry_changed(struct myco_core *core, const struct myco_lock_
     if (entry->node != core->identity.id || entry->generation != core->identity.generation) return;
     struct myco_core_lock *lock = myco_map_get(&core->election->locks_by_ticket, entry->ticket);
     if (!lock || lock->kind != record->kind) return;
-    lock->has_entry = true;
-    if (entry->permit_slot == UINT32_MAX) {
-        lock->has_entry = false;
+    lock->has_entry = entry->permit_slot != UINT32_MAX;
+    if (!lock->has_entry) {
         end_lock(lock, MYCO_ECLOSED, "the cluster declared this node dead");
         return;
     }
     if (!entry->epoch) return;
-    record_lock_grant(lock, entry);
+    lock->epoch = entry->epoch;
+    core_lock_fence_name(lock->fence, lock->name, entry->permit_slot);
     update_lock_stage(lock);
 }
 
@@ -289,7 +289,7 @@ void myco_core_unlock(struct myco_core_lock *lock)
     lock->released = true;
     lock->cb = NULL;
     myco_defer_cancel(&lock->deferred);
-    if (lock->stage != ENDED) end_lock(lock, MYCO_ECANCELED, "");
+    end_lock(lock, MYCO_ECANCELED, "");
     submit_unlock_command(lock);
     free_if_finished(lock);
 }

@@ -60,8 +60,7 @@ void core_access_pack(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_map(pack, 3);
     myco_pack_key_bool(pack, "secured", core->options.requires_auth);
     myco_pack_key_bool(pack, "known", is_state_current(core));
-    myco_pack_str(pack, "documents");
-    msgpack_pack_array(pack, access->count);
+    myco_pack_key_array(pack, "documents", access->count);
     for (uint32_t i = 0; i < access->count; i++) {
         const struct myco_access_record *record = access->records[i];
         size_t secret_bytes = secret_size(record);
@@ -69,9 +68,9 @@ void core_access_pack(struct myco_core *core, msgpack_packer *pack)
         myco_pack_key_str(pack, "name", record->name);
         myco_pack_key_u64(pack, "version", record->version);
         myco_pack_key_u64(pack, "expires_s", record->expires_s);
-        myco_pack_str(pack, "document");
-        myco_pack_slice(pack, myco_bytes((const uint8_t *)record->document + secret_bytes,
-                                  record->document_size - secret_bytes));
+        myco_pack_key_slice(pack, "document",
+            myco_bytes((const uint8_t *)record->document + secret_bytes,
+                record->document_size - secret_bytes));
     }
 }
 

@@ -67,13 +67,11 @@ static void emit_member_left(struct myco_core *core, const struct myco_member *m
 static void emit_member_failure(
     struct myco_core *core, const struct myco_member *member, const char *detection)
 {
-    struct myco_node_meta meta;
+    struct myco_slice cause = myco_node_meta_of(member).failure_text;
     char reason[MYCO_MEMBER_META_SIZE_MAX];
-    bool has_cause = myco_node_meta_read(member, &meta) && meta.failure_text.size;
-    if (has_cause)
-        snprintf(reason, sizeof reason, "%.*s", (int)meta.failure_text.size,
-            (const char *)meta.failure_text.data);
-    emit_member_dead(core, member, has_cause ? reason : detection);
+    if (cause.size)
+        snprintf(reason, sizeof reason, "%.*s", (int)cause.size, (const char *)cause.data);
+    emit_member_dead(core, member, cause.size ? reason : detection);
 }
 
 static const char *describe_death(const struct myco_core *core, const struct myco_member *member,
@@ -129,8 +127,7 @@ static struct observed_election *get_or_add_election(struct myco_core *core, con
 static bool has_gossip_state(
     const struct myco_core *core, uint64_t node, enum myco_member_state state)
 {
-    const struct myco_member *member = core->swim ? myco_swim_get(core->swim, node) : NULL;
-    return member && member->state == state;
+    return core->swim && myco_swim_has_state(core->swim, node, state);
 }
 
 /* Returns "left", "restarted", "died" or NULL, from gossip and the Raft command being applied. */
@@ -156,10 +153,8 @@ static bool is_raft_election(const struct myco_election_record *election)
 
 static bool is_node_slow(const struct myco_core *core, uint64_t node)
 {
-    struct myco_node_meta meta;
     if (node == core->identity.id) return core_loop_lag(core)->is_slow;
-    const struct myco_member *member = core->swim ? myco_swim_get(core->swim, node) : NULL;
-    return member && myco_node_meta_read(member, &meta) && meta.is_slow;
+    return core->swim && myco_node_meta_of(myco_swim_get(core->swim, node)).is_slow;
 }
 
 /* Sets known->reason to why the previous leader lost the election. */
@@ -270,13 +265,6 @@ static void emit_voter_change(
             myco_role_name(old_role));
 }
 
-static enum myco_role find_role(const struct myco_raft_server *servers, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++)
-        if (servers[i].id == id) return servers[i].role;
-    return MYCO_ROLE_NONE;
-}
-
 static void emit_raft_role_changes(struct myco_core *core)
 {
     struct last_observed_cluster_state *observed = core->inspect->observed;
@@ -284,13 +272,13 @@ static void emit_raft_role_changes(struct myco_core *core)
     size_t server_count = myco_raft_log_servers(core->log, servers, RAFT_SERVERS_MAX);
     for (size_t i = 0; core->joined && i < server_count; i++) {
         enum myco_role old_role =
-            find_role(observed->servers, observed->server_count, servers[i].id);
+            myco_raft_find_role(observed->servers, observed->server_count, servers[i].id);
         if (old_role != servers[i].role)
             emit_voter_change(core, servers[i].id, old_role, servers[i].role);
     }
     for (size_t i = 0; core->joined && i < observed->server_count; i++) {
         const struct myco_raft_server *previous = &observed->servers[i];
-        if (find_role(servers, server_count, previous->id) == MYCO_ROLE_NONE)
+        if (myco_raft_find_role(servers, server_count, previous->id) == MYCO_ROLE_NONE)
             emit_voter_change(core, previous->id, previous->role, MYCO_ROLE_NONE);
     }
     uint64_t last_contact_ms[RAFT_SERVERS_MAX] = {0};

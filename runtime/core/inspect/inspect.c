@@ -38,11 +38,7 @@ static const char *member_name(const struct myco_core *core, uint64_t id)
 static void pack_node_name(
     msgpack_packer *pack, const struct myco_core *core, const char *key, uint64_t id)
 {
-    myco_pack_str(pack, key);
-    if (id)
-        myco_pack_str(pack, member_name(core, id));
-    else
-        msgpack_pack_nil(pack);
+    myco_pack_key_str(pack, key, id ? member_name(core, id) : NULL);
 }
 
 struct member_description {
@@ -61,28 +57,17 @@ static uint64_t to_wall_ms(const struct myco_core *core, uint64_t ms)
     return ms && now_ms - ms < wall_ms ? wall_ms - (now_ms - ms) : 0;
 }
 
-static struct myco_slice member_failure_text(const struct myco_core *core, uint64_t id)
-{
-    const struct myco_member *member = core->swim ? myco_swim_get(core->swim, id) : NULL;
-    struct myco_node_meta meta;
-    return member && myco_node_meta_read(member, &meta) ? meta.failure_text : myco_bytes("", 0);
-}
-
 static void pack_member(
     msgpack_packer *pack, const struct myco_core *core, const struct member_description *view)
 {
     char addr_text[MYCO_ADDR_TEXT_MAX];
     const struct myco_member_record *record = myco_state_member(core->state, view->id);
-    struct myco_slice failure = member_failure_text(core, view->id);
+    struct myco_slice failure = myco_node_meta_of(myco_swim_get(core->swim, view->id)).failure_text;
     msgpack_pack_map(pack, failure.size ? 14 : 13);
-    if (failure.size) {
-        myco_pack_str(pack, "failure");
-        myco_pack_slice(pack, failure);
-    }
+    if (failure.size) myco_pack_key_slice(pack, "failure", failure);
     myco_pack_key_str(pack, "name", view->name);
     myco_pack_key_bool(pack, "draining", record && record->is_draining);
-    myco_pack_str(pack, "id");
-    myco_pack_id(pack, view->id);
+    myco_pack_key_id(pack, "id", view->id);
     myco_pack_key_str(pack, "addr", myco_addr_text(&view->addr, addr_text));
     myco_pack_key_str(pack, "state", view->state);
     bool is_client = myco_generation_is_client(view->generation);
@@ -93,10 +78,8 @@ static void pack_member(
         is_client ? "client" : myco_role_name(myco_raft_log_role(core->log, view->id)));
     myco_pack_key_bool(pack, "self", view->id == core->identity.id);
     myco_pack_key_u64(pack, "since_ms", to_wall_ms(core, view->state_since_ms));
-    myco_pack_str(pack, "admin");
-    myco_pack_slice(pack, view->admin);
-    myco_pack_str(pack, "version");
-    myco_pack_slice(pack, view->version);
+    myco_pack_key_slice(pack, "admin", view->admin);
+    myco_pack_key_slice(pack, "version", view->version);
     myco_pack_str(pack, "features");
     inspect_feature_names(pack, view->features);
 }
@@ -117,9 +100,8 @@ static const char *member_state_name(const struct myco_state *state,
  * them. Other client nodes are left out. */
 static void pack_members(struct myco_core *core, msgpack_packer *pack)
 {
-    uint32_t member_count = 1, cursor = 0;
-    const struct myco_member *member;
-    while ((member = myco_swim_next_member(core->swim, &cursor)))
+    uint32_t member_count = 1;
+    MYCO_SWIM_EACH (member, core->swim)
         member_count += !myco_generation_is_client(member->generation);
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
         member_count += record->id != core->identity.id && !myco_swim_get(core->swim, record->id);
@@ -129,20 +111,16 @@ static void pack_members(struct myco_core *core, msgpack_packer *pack)
         myco_str(core_admin_address(core)), myco_str(myco_version()),
         core->state->features_supported};
     pack_member(pack, core, &self);
-    cursor = 0;
-    while ((member = myco_swim_next_member(core->swim, &cursor))) {
+    MYCO_SWIM_EACH (member, core->swim) {
         if (myco_generation_is_client(member->generation)) continue;
         const struct myco_member_record *record = myco_state_member(core->state, member->id);
-        struct myco_node_meta meta;
-        bool has_meta = myco_node_meta_read(member, &meta);
-        struct myco_features gossiped_features =
-            has_meta ? meta.features : (struct myco_features){0};
+        struct myco_node_meta meta = myco_node_meta_of(member);
         struct member_description view = {member->id, member->generation, member->name,
             record ? myco_member_labels(record) : "",
             member_state_name(core->state, member, record), member->addr, member->changed_ms,
-            has_meta ? meta.admin_address : myco_bytes("", 0),
-            has_meta && meta.version.size ? meta.version : myco_str(record ? record->version : ""),
-            record ? core_member_features(core, record) : gossiped_features};
+            meta.admin_address,
+            meta.version.size ? meta.version : myco_str(record ? record->version : ""),
+            record ? core_member_features(core, record) : meta.features};
         pack_member(pack, core, &view);
     }
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {
@@ -184,8 +162,7 @@ static void pack_leaders(struct myco_core *core, msgpack_packer *pack)
                 core_has_lease_or_sleeps(core));
         myco_pack_key_u64(pack, "since_ms", known ? known->since_wall_ms : 0);
         myco_pack_key_str(pack, "reason", known && known->since_wall_ms ? known->reason : "");
-        myco_pack_str(pack, "standing");
-        msgpack_pack_array(pack, election->candidate_count);
+        myco_pack_key_array(pack, "standing", election->candidate_count);
         for (uint32_t c = 0; c < election->candidate_count; c++)
             myco_pack_str(pack, member_name(core, election->candidate_ids[c]));
     }
@@ -197,12 +174,8 @@ static void pack_candidate(msgpack_packer *pack, const struct myco_core *core,
     const struct myco_member_record *member = myco_state_member(core->state, id);
     const struct myco_candidacy *candidacy = myco_election_candidacy(election, id);
     msgpack_pack_map(pack, 4);
-    myco_pack_str(pack, "id");
-    myco_pack_id(pack, id);
-    myco_pack_key_str(pack, "name", member_name(core, id));
-    myco_pack_str(pack, "labels");
-    myco_pack_merged_labels(
-        pack, member ? myco_member_labels(member) : "", candidacy ? candidacy->labels : "");
+    myco_pack_node_fields(pack, id, member_name(core, id), member ? myco_member_labels(member) : "",
+        candidacy ? candidacy->labels : "");
     myco_pack_str(pack, "priority");
     msgpack_pack_int32(pack, candidacy ? candidacy->priority : 0);
 }
@@ -215,10 +188,8 @@ static void pack_elections(struct myco_core *core, msgpack_packer *pack)
         const struct myco_election_record *election = core->state->elections[i];
         msgpack_pack_map(pack, 3);
         myco_pack_key_str(pack, "name", election->name);
-        myco_pack_str(pack, "holder");
-        myco_pack_id(pack, election->holder);
-        myco_pack_str(pack, "candidates");
-        msgpack_pack_array(pack, election->candidate_count);
+        myco_pack_key_id(pack, "holder", election->holder);
+        myco_pack_key_array(pack, "candidates", election->candidate_count);
         for (uint32_t c = 0; c < election->candidate_count; c++)
             pack_candidate(pack, core, election, election->candidate_ids[c]);
     }
@@ -358,9 +329,9 @@ static int pack_named_septum(struct myco_core *core, const char *name, msgpack_p
 }
 
 static void pack_replica_node_names(msgpack_packer *pack, const struct myco_core *core,
-    const struct myco_replica_holder *holders, uint8_t count)
+    const char *key, const struct myco_replica_holder *holders, uint8_t count)
 {
-    msgpack_pack_array(pack, count);
+    myco_pack_key_array(pack, key, count);
     for (uint8_t i = 0; i < count; i++) myco_pack_str(pack, member_name(core, holders[i].node));
 }
 
@@ -372,8 +343,7 @@ static void pack_transfers(
     size_t transfer_count =
         myco_shard_list_full_syncs(replica->shard, transfers, MYCO_REPLICAS_MAX);
     if (transfer_count > MYCO_REPLICAS_MAX) transfer_count = MYCO_REPLICAS_MAX;
-    myco_pack_str(pack, "moving");
-    msgpack_pack_array(pack, transfer_count);
+    myco_pack_key_array(pack, "moving", transfer_count);
     for (size_t i = 0; i < transfer_count; i++) {
         msgpack_pack_map(pack, 3);
         myco_pack_key_str(pack, "to", member_name(core, transfers[i].node));
@@ -401,10 +371,8 @@ static void pack_shard(msgpack_packer *pack, struct myco_core *core,
     myco_pack_key_u64(pack, "hypha", index);
     pack_node_name(pack, core, "primary", record->set.primary);
     myco_pack_key_u64(pack, "epoch", record->set.epoch);
-    myco_pack_str(pack, "in_sync");
-    pack_replica_node_names(pack, core, record->set.in_sync, record->set.in_sync_count);
-    myco_pack_str(pack, "joining");
-    pack_replica_node_names(pack, core, record->set.joining, record->set.joining_count);
+    pack_replica_node_names(pack, core, "in_sync", record->set.in_sync, record->set.in_sync_count);
+    pack_replica_node_names(pack, core, "joining", record->set.joining, record->set.joining_count);
     myco_pack_key_bool(pack, "primary_here", record->set.primary == core->identity.id);
     myco_pack_key_bool(pack, "loading", record->from_store);
     myco_pack_key_u64(pack, "persisted", core_backup_offset(core, septum->id, index));
@@ -440,9 +408,8 @@ static void pack_all_shards(struct myco_core *core, msgpack_packer *pack)
         if (!core->state->septa[i]->is_hidden)
             shard_count += core->state->septa[i]->options.shard_count;
     msgpack_pack_array(pack, shard_count);
-    for (uint32_t i = 0; i < core->state->septum_count; i++)
-        for (uint32_t h = 0; h < core->state->septa[i]->options.shard_count; h++)
-            if (!core->state->septa[i]->is_hidden) pack_shard(pack, core, core->state->septa[i], h);
+    MYCO_STATE_EACH_SHARD (at, core->state)
+        if (!at.septum->is_hidden) pack_shard(pack, core, at.septum, at.index);
 }
 
 static int pack_septum_shards(struct myco_core *core, const char *name, msgpack_packer *pack)
@@ -470,8 +437,7 @@ static void pack_policies(struct myco_core *core, msgpack_packer *pack)
             myco_pack_key_u64(pack, "version", version->version);
             myco_pack_key_str(pack, "author", version->author);
             myco_pack_key_u64(pack, "time_ms", version->time_ms);
-            myco_pack_str(pack, "source");
-            myco_pack_slice(pack, myco_bytes(version->source, version->source_size));
+            myco_pack_key_slice(pack, "source", myco_bytes(version->source, version->source_size));
             myco_pack_key_bool(pack, "current", i + 1 == record->version_count);
             myco_pack_key_str(pack, "reason", version->change_reason ? version->change_reason : "");
             myco_pack_key_u64(pack, "restores", version->restored_version);
@@ -488,19 +454,13 @@ static void pack_status(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_map(pack, 22);
     myco_pack_key_str(pack, "name", core->name);
     myco_pack_key_str(pack, "cluster", core->cluster);
-    myco_pack_str(pack, "id");
-    myco_pack_id(pack, core->identity.id);
-    myco_pack_str(pack, "cluster_id");
-    myco_pack_id(pack, core->state->cluster);
+    myco_pack_key_id(pack, "id", core->identity.id);
+    myco_pack_key_id(pack, "cluster_id", core->state->cluster);
     myco_pack_key_u64(
         pack, "generation", core_is_client_node(core) ? 1 : core->identity.generation);
     myco_pack_key_u64(pack, "incarnation", core->state->incarnation);
     myco_pack_key_bool(pack, "ready", core->ready);
-    myco_pack_str(pack, "not_ready");
-    if (*not_ready_reason)
-        myco_pack_str(pack, not_ready_reason);
-    else
-        msgpack_pack_nil(pack);
+    myco_pack_key_str(pack, "not_ready", *not_ready_reason ? not_ready_reason : NULL);
     myco_pack_key_bool(pack, "failed", core->failed);
     pack_node_name(pack, core, "leader", leader);
     myco_pack_key_u64(pack, "term", myco_raft_log_term(core->log));

@@ -21,8 +21,7 @@ static void pack_server(msgpack_packer *pack, const struct myco_core *core,
     msgpack_pack_map(pack, 4U + has_addr + (has_match_index ? 2 : 0) + (contact_ms ? 1 : 0));
     if (has_addr) myco_pack_key_str(pack, "addr", myco_addr_text(&addr, text));
     myco_pack_key_str(pack, "name", core_node_name(core, server->id));
-    myco_pack_str(pack, "id");
-    myco_pack_id(pack, server->id);
+    myco_pack_key_id(pack, "id", server->id);
     myco_pack_key_str(pack, "role", myco_role_name(server->role));
     myco_pack_key_bool(pack, "self", is_self);
     if (has_match_index) {
@@ -41,17 +40,12 @@ void inspect_voters(struct myco_core *core, msgpack_packer *pack)
                               ? myco_raft_log_servers(core->log, servers, RAFT_SERVERS_MAX)
                               : myco_raft_log_latest_servers(core->log, servers, RAFT_SERVERS_MAX);
     msgpack_pack_map(pack, 6);
-    myco_pack_str(pack, "leader");
-    if (leader)
-        myco_pack_str(pack, core_node_name(core, leader));
-    else
-        msgpack_pack_nil(pack);
+    myco_pack_key_str(pack, "leader", leader ? core_node_name(core, leader) : NULL);
     myco_pack_key_u64(pack, "term", myco_raft_log_term(core->log));
     myco_pack_key_u64(pack, "commit_index", myco_raft_log_commit_index(core->log));
     myco_pack_key_u64(pack, "applied_index", myco_raft_log_applied_index(core->log));
     myco_pack_key_u64(pack, "last_index", last_index);
-    myco_pack_str(pack, "servers");
-    msgpack_pack_array(pack, server_count);
+    myco_pack_key_array(pack, "servers", server_count);
     for (size_t i = 0; i < server_count; i++) pack_server(pack, core, &servers[i], last_index);
 }
 
@@ -87,20 +81,16 @@ static void count_roles_per_member(struct myco_core *core, struct myco_map *coun
         struct member_counts *holding = id ? myco_map_get(counts, id) : NULL;
         if (holding) holding->leaderships++;
     }
-    for (uint32_t i = 0; i < state->septum_count; i++)
-        for (uint32_t h = 0; h < state->septa[i]->options.shard_count; h++)
-            add_to_member_counts(core, counts, state->septa[i], &state->septa[i]->shards[h]);
+    MYCO_STATE_EACH_SHARD (at, state) add_to_member_counts(core, counts, at.septum, at.shard);
 }
 
 static bool has_unverified_files(struct myco_core *core, uint64_t id)
 {
-    const struct myco_member *member = myco_swim_get(core->swim, id);
-    struct myco_node_meta meta;
     if (!myco_state_member(core->state, id)->is_draining ||
         !myco_state_feature(core->state, MYCO_FEATURE_INTACT_COPIES))
         return false;
     if (id == core->identity.id) return !core_handover_is_drained(core);
-    return !member || !myco_node_meta_read(member, &meta) || !meta.is_drained;
+    return !myco_node_meta_of(myco_swim_get(core->swim, id)).is_drained;
 }
 
 void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
@@ -113,8 +103,7 @@ void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_array(pack, counts_by_member.count);
     while ((role_counts = myco_map_next(&counts_by_member, &cursor, &node_id))) {
         msgpack_pack_map(pack, 9);
-        myco_pack_str(pack, "id");
-        myco_pack_id(pack, node_id);
+        myco_pack_key_id(pack, "id", node_id);
         myco_pack_key_str(pack, "name", core_node_name(core, node_id));
         myco_pack_key_u64(pack, "leads", role_counts->leaderships);
         myco_pack_key_u64(pack, "primaries", role_counts->primaries);

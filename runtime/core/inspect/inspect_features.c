@@ -43,8 +43,7 @@ static void pack_feature(msgpack_packer *pack, struct myco_core *core, unsigned 
         description ? description : "a feature of a newer version, which this node does not know");
     myco_pack_key_bool(pack, "active", myco_features_has(core->state->features_active, bit));
     myco_pack_key_bool(pack, "held", myco_features_has(myco_state_held_features(core->state), bit));
-    myco_pack_str(pack, "lacking");
-    msgpack_pack_array(pack, lacking_count);
+    myco_pack_key_array(pack, "lacking", lacking_count);
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
         if (lacks_feature(core, member, bit)) myco_pack_str(pack, member->name);
 }

@@ -72,8 +72,7 @@ static void pack_shard_outage_causes(
     for (int i = 0; i < OBSTACLE_COUNT; i++) {
         if (!by_obstacle[i].shard_count) continue;
         msgpack_pack_map(pack, 5);
-        myco_pack_str(pack, "primary_id");
-        myco_pack_id(pack, by_obstacle[i].first_primary);
+        myco_pack_key_id(pack, "primary_id", by_obstacle[i].first_primary);
         myco_pack_key_str(pack, "septum", septum->name);
         myco_pack_key_str(pack, "reason", obstacle_names[i]);
         myco_pack_key_u64(pack, "shards", by_obstacle[i].shard_count);

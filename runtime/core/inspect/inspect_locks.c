@@ -1,7 +1,7 @@
 /* The inspection topic "locks": the holders and waiters of each lock and barrier. */
-#include <stdio.h>
 
 #include "consensus/state/policy_msgpack.h"
+#include "core/election/election.h"
 #include "core/inspect/inspect.h"
 #include "core/member/member.h"
 
@@ -9,10 +9,7 @@ static void pack_holder(msgpack_packer *pack, const struct myco_core *core,
     const struct myco_lock_record *lock, const struct myco_lock_entry *entry)
 {
     char fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
-    if (entry->permit_slot)
-        snprintf(fence, sizeof fence, "lock/%s/%u", lock->name, entry->permit_slot);
-    else
-        snprintf(fence, sizeof fence, "lock/%s", lock->name);
+    core_lock_fence_name(fence, lock->name, entry->permit_slot);
     msgpack_pack_map(pack, 3);
     myco_pack_key_str(pack, "node", core_node_name(core, entry->node));
     myco_pack_key_u64(pack, "epoch", entry->epoch);
@@ -26,12 +23,10 @@ static void pack_lock(
     myco_pack_key_str(pack, "kind", lock->kind == MYCO_LOCK_LOCK ? "lock" : "barrier");
     myco_pack_key_str(pack, "name", lock->name);
     myco_pack_key_u64(pack, "permits", lock->permits);
-    myco_pack_str(pack, "holders");
-    msgpack_pack_array(pack, lock->holder_count);
+    myco_pack_key_array(pack, "holders", lock->holder_count);
     for (uint32_t i = 0; i < lock->count; i++)
         if (lock->entries[i].epoch) pack_holder(pack, core, lock, &lock->entries[i]);
-    myco_pack_str(pack, "waiters");
-    msgpack_pack_array(pack, lock->count - lock->holder_count);
+    myco_pack_key_array(pack, "waiters", lock->count - lock->holder_count);
     for (uint32_t i = 0; i < lock->count; i++)
         if (!lock->entries[i].epoch)
             myco_pack_str(pack, core_node_name(core, lock->entries[i].node));

@@ -3,13 +3,6 @@
 #include "core/inspect/inspect.h"
 #include "route/route.h"
 
-static const char *member_name(const struct myco_core *core, uint64_t id)
-{
-    const struct myco_member *member = id ? myco_swim_get(core->swim, id) : NULL;
-    if (id == core->identity.id) return core->name;
-    return member ? member->name : "";
-}
-
 static const char *role_name(const struct myco_route_position *position)
 {
     return !position->id ? "" : position->hub == position->id ? "hub" : "leaf";
@@ -18,7 +11,8 @@ static const char *role_name(const struct myco_route_position *position)
 static void pack_name(
     msgpack_packer *pack, const struct myco_core *core, const char *key, uint64_t id)
 {
-    myco_pack_key_str(pack, key, member_name(core, id));
+    const struct myco_member *member = id ? myco_swim_get(core->swim, id) : NULL;
+    myco_pack_key_str(pack, key, id == core->identity.id ? core->name : member ? member->name : "");
 }
 
 static void pack_peer(
@@ -26,8 +20,7 @@ static void pack_peer(
 {
     msgpack_pack_map(pack, 9);
     pack_name(pack, core, "name", view->id);
-    myco_pack_str(pack, "id");
-    myco_pack_id(pack, view->id);
+    myco_pack_key_id(pack, "id", view->id);
     myco_pack_key_str(pack, "role", role_name(&view->position));
     pack_name(pack, core, "hub", view->position.hub);
     pack_name(pack, core, "standby", view->position.standby);
@@ -64,8 +57,7 @@ void inspect_topology(struct myco_core *core, msgpack_packer *pack)
     myco_pack_key_u64(pack, "resets", stats.resets);
     myco_pack_str(pack, "dropped");
     pack_drop_counts_by_reason(pack, &stats);
-    myco_pack_str(pack, "peers");
-    msgpack_pack_array(pack, stats.peers);
+    myco_pack_key_array(pack, "peers", stats.peers);
     while (myco_route_next_peer(core->route, &cursor, &peer_info))
         pack_peer(pack, core, &peer_info);
 }

@@ -88,15 +88,6 @@ static void pack_steps(msgpack_packer *pack, const struct trace_request *request
     pack_step(pack, core, CORE_STEP_ANSWERED, self, end_ns);
 }
 
-static void pack_in_sync_replicas(
-    msgpack_packer *pack, const struct myco_core *core, const struct myco_replica_set *set)
-{
-    myco_pack_str(pack, "in_sync");
-    msgpack_pack_array(pack, set->in_sync_count);
-    for (uint8_t i = 0; i < set->in_sync_count; i++)
-        myco_pack_str(pack, core_node_name(core, set->in_sync[i].node));
-}
-
 static void pack_trace_report(const struct trace_request *request,
     const struct myco_septum_record *septum, struct myco_slice steps, struct myco_buf *out)
 {
@@ -112,7 +103,9 @@ static void pack_trace_report(const struct trace_request *request,
     myco_pack_key_u64(&pack, "hypha", shard);
     myco_pack_key_str(&pack, "level", myco_septum_level_name(&septum->options));
     myco_pack_key_str(&pack, "primary", core_node_name(core, set->primary));
-    pack_in_sync_replicas(&pack, core, set);
+    myco_pack_key_array(&pack, "in_sync", set->in_sync_count);
+    for (uint8_t i = 0; i < set->in_sync_count; i++)
+        myco_pack_str(&pack, core_node_name(core, set->in_sync[i].node));
     myco_pack_str(&pack, "steps");
     pack_steps(&pack, request, steps, end_ns);
 }

@@ -88,10 +88,8 @@ void core_subject_trace_pack(msgpack_packer *pack, struct myco_slice entries, ui
     msgpack_pack_array(pack, count);
     for (uint32_t i = 0; i < count; i++) {
         msgpack_pack_map(pack, 6);
-        myco_pack_str(pack, "subject");
-        myco_pack_slice(pack, myco_read_slice(&in));
-        myco_pack_str(pack, "queue");
-        myco_pack_slice(pack, myco_read_slice(&in));
+        myco_pack_key_slice(pack, "subject", myco_read_slice(&in));
+        myco_pack_key_slice(pack, "queue", myco_read_slice(&in));
         myco_pack_key_u64(pack, "subscribers", myco_read_u32(&in));
         myco_pack_key_u64(pack, "waiting", myco_read_u64(&in));
         myco_pack_key_u64(pack, "dropped", myco_read_u64(&in));
@@ -105,9 +103,8 @@ static void pack_stream(msgpack_packer *pack, struct myco_core *core, struct myc
     uint64_t id = core_stream_id_for_subject(core, subject);
     const struct myco_septum_record *stream = id ? myco_state_septum(core->state, id) : NULL;
     myco_pack_key_str(pack, "stream", stream ? stream->name : "");
-    myco_pack_str(pack, "key");
-    myco_pack_slice(
-        pack, core_stream_partition_key(core, id, &(struct core_append){.subject = subject}));
+    myco_pack_key_slice(pack, "key",
+        core_stream_partition_key(core, id, &(struct core_append){.subject = subject}));
 }
 
 static void pack_trace_report(struct subject_trace *trace, struct myco_buf *out)
@@ -115,11 +112,9 @@ static void pack_trace_report(struct subject_trace *trace, struct myco_buf *out)
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 4);
-    myco_pack_str(&pack, "subject");
-    myco_pack_slice(&pack, myco_buf_as_slice(&trace->subject));
+    myco_pack_key_slice(&pack, "subject", myco_buf_as_slice(&trace->subject));
     pack_stream(&pack, trace->core, myco_buf_as_slice(&trace->subject));
-    myco_pack_str(&pack, "nodes");
-    msgpack_pack_array(&pack, trace->traced_nodes.count);
+    myco_pack_key_array(&pack, "nodes", trace->traced_nodes.count);
     MYCO_MAP_EACH (struct traced_node, peer, &trace->traced_nodes) {
         msgpack_pack_map(&pack, 4);
         myco_pack_key_str(&pack, "node", core_node_name(trace->core, peer->node));

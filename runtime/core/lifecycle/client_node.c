@@ -46,8 +46,7 @@ static void await_feature(struct myco_core *core, uint64_t waited_ms)
 /* Messages reach only the subscribers on connected nodes, and a ready node may publish at once. */
 static bool is_connected_to_all(struct myco_core *core)
 {
-    const struct myco_member *member;
-    for (uint32_t cursor = 0; (member = myco_swim_next_member(core->swim, &cursor));)
+    MYCO_SWIM_EACH (member, core->swim)
         if (member->state == MYCO_MEMBER_ALIVE && !core_peer_is_up(core, member->id)) return false;
     return true;
 }

@@ -1,5 +1,4 @@
 /* Operator commands: drain a member, and remove a member permanently. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -39,17 +38,15 @@ static void submit_leave_for(struct myco_core *core, const struct myco_member_re
         myco_core_catch_up(core, timeout_ms, cb, data);
         return;
     }
-    char message[320];
     uint64_t leader = myco_commands_leader(core->commands);
     const char *fallback_name = "the consensus leader, once the cluster has elected one";
     if (rc == MYCO_ENOTLEADER)
-        snprintf(message, sizeof message,
-            "remove: a member runs an older version, so this command must run on the consensus "
-            "leader: connect to %s",
+        myco_err(&err, rc,
+            "a member runs an older version, so this command must run on the consensus leader: "
+            "connect to %s",
             leader ? core_member_name_or(core, leader, fallback_name) : fallback_name);
-    else
-        snprintf(message, sizeof message, "remove: %s", err.message);
-    core_call_back_with_error(rc, message, cb, data);
+    myco_err_wrap(&err, rc, "remove");
+    core_call_back_with_error(rc, err.message, cb, data);
 }
 
 static void submit_removal(struct myco_core *core, const struct myco_member_record *record,
@@ -75,61 +72,55 @@ struct member_removal {
 static const char *find_segment_seeker(struct myco_core *core)
 {
     if (core_handover_seeks_segments(core)) return core->name;
-    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members) {
-        const struct myco_member *member = myco_swim_get(core->swim, record->id);
-        struct myco_node_meta meta;
-        if (member && core_member_is_running(core, record->id) &&
-            myco_node_meta_read(member, &meta) && meta.seeks_segments)
+    MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
+        if (core_member_is_running(core, record->id) &&
+            myco_node_meta_of(myco_swim_get(core->swim, record->id)).seeks_segments)
             return record->name;
-    }
     return NULL;
 }
 
-/* Removes the member unless it may have the last copy of a shard or a segment. Runs after catching
- * up with Raft. */
+/* Fails if the member may have the last copy of a shard or a segment. */
+static int check_no_last_copy(
+    struct myco_core *core, const struct myco_member_record *record, struct myco_err *err)
+{
+    const char *septum = "";
+    if (!record)
+        return myco_err(
+            err, MYCO_ENOTFOUND, "remove: the cluster has already forgotten this departed member");
+    uint32_t last_replica_count = core_count_last_replicas(core, record->id, &septum);
+    if (last_replica_count)
+        return myco_err(err, MYCO_EBUSY,
+            "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). "
+            "Start it and drain it first, or pass --force to discard that data",
+            record->name, last_replica_count, septum);
+    const char *seeker =
+        core_node_may_hold_data(core, record->id) ? find_segment_seeker(core) : NULL;
+    if (!seeker) return 0;
+    return myco_err(err, MYCO_EBUSY,
+        "remove: %.40s may hold the last copy of a stream's segment that %.40s cannot get from "
+        "any running node. Start it and drain it first, or pass --force to discard that data",
+        record->name, seeker);
+}
+
+/* Runs after catching up with Raft. */
 static void remove_if_no_last_copy(const struct myco_result *result, void *data)
 {
     struct member_removal removal = *(struct member_removal *)data;
     struct myco_core *core = removal.core;
-    const char *septum = "";
-    char message[256];
+    const struct myco_member_record *record = myco_state_member(core->state, removal.id);
+    uint64_t now_ms = myco_now_ms(core->env);
+    uint64_t remaining_ms = removal.deadline_ms > now_ms ? removal.deadline_ms - now_ms : 1;
+    struct myco_err err;
     myco_free(data);
-    if (result->status == MYCO_EUNKNOWN) { /* Raft sync timed out; the member was not removed. */
+    if (result->status == MYCO_EUNKNOWN) /* Raft sync timed out; the member was not removed. */
         core_call_back_with_error(MYCO_ETIMEDOUT,
             "remove: the consensus leader did not answer in time", removal.cb, removal.data);
-        return;
-    }
-    const struct myco_member_record *record = myco_state_member(core->state, removal.id);
-    if (result->status) {
+    else if (result->status)
         removal.cb(result, removal.data);
-        return;
-    }
-    if (!record) {
-        core_call_back_with_error(MYCO_ENOTFOUND,
-            "remove: the cluster has already forgotten this departed member", removal.cb,
-            removal.data);
-        return;
-    }
-    uint32_t last_replica_count = core_count_last_replicas(core, removal.id, &septum);
-    uint64_t now_ms = myco_now_ms(core->env);
-    const char *seeker =
-        core_node_may_hold_data(core, removal.id) ? find_segment_seeker(core) : NULL;
-    if (!last_replica_count && !seeker) {
-        uint64_t remaining_ms = removal.deadline_ms > now_ms ? removal.deadline_ms - now_ms : 1;
-        submit_removal(core, record, (unsigned)remaining_ms, removal.cb, removal.data);
-        return;
-    }
-    if (last_replica_count)
-        snprintf(message, sizeof message,
-            "remove: %.40s holds the last copy of %u shards (including some of septum %.40s). "
-            "Start it and drain it first, or pass --force to discard that data",
-            record->name, last_replica_count, septum);
+    else if (check_no_last_copy(core, record, &err))
+        core_call_back_with_error(err.code, err.message, removal.cb, removal.data);
     else
-        snprintf(message, sizeof message,
-            "remove: %.40s may hold the last copy of a stream's segment that %.40s cannot get from "
-            "any running node. Start it and drain it first, or pass --force to discard that data",
-            record->name, seeker);
-    core_call_back_with_error(MYCO_EBUSY, message, removal.cb, removal.data);
+        submit_removal(core, record, (unsigned)remaining_ms, removal.cb, removal.data);
 }
 
 /* Without `force`, fails for a running member, because removing a voter could cost the quorum. Stop
@@ -137,17 +128,15 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
 void myco_core_remove_member(struct myco_core *core, const char *member, bool force,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    char message[160];
+    struct myco_err err = {0};
     const struct myco_member_record *record = find_member(core, member, false);
-    if (!record) {
-        snprintf(message, sizeof message, "remove: there is no member '%.64s'", member);
-        core_call_back_with_error(MYCO_ENOTFOUND, message, cb, data);
-        return;
-    }
-    if (!force && core_member_is_running(core, record->id)) {
-        snprintf(message, sizeof message,
+    if (!record)
+        myco_err(&err, MYCO_ENOTFOUND, "remove: there is no member '%.64s'", member);
+    else if (!force && core_member_is_running(core, record->id))
+        myco_err(&err, MYCO_EBUSY,
             "remove: %s is running: stop it first, so that it hands over its data", record->name);
-        core_call_back_with_error(MYCO_EBUSY, message, cb, data);
+    if (!record || err.code) {
+        core_call_back_with_error(err.code, err.message, cb, data);
         return;
     }
     if (force) {

@@ -2,6 +2,7 @@
  * The request only marks the hold as ended. The leader then activates the features. */
 #include <stdio.h>
 
+#include "base/numbers.h"
 #include "consensus/state/feature_hold.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/election/election.h"
@@ -18,8 +19,7 @@ struct activation_request {
 
 static bool is_running(const struct myco_core *core, const struct myco_member_record *record)
 {
-    const struct myco_member *member = myco_swim_get(core->swim, record->id);
-    return !record->has_left && member && member->state <= MYCO_MEMBER_SUSPECT;
+    return !record->has_left && myco_swim_is_live(core->swim, record->id);
 }
 
 bool core_member_blocks_features(
@@ -128,22 +128,19 @@ void core_activation_waiters_poll(struct myco_core *core, bool is_closing)
 void core_feature_hold_pack(struct myco_core *core, msgpack_packer *pack)
 {
     struct myco_hold hold = myco_state_hold(core->state);
-    uint64_t length_ms = hold.length_ms ? hold.length_ms : core->options.feature_hold_ms;
+    uint64_t length_ms = or_default(hold.length_ms, core->options.feature_hold_ms);
     bool is_manual = length_ms == MYCO_HOLD_MANUAL_MS;
     size_t blocker_count = 0;
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members)
         blocker_count += core_member_blocks_features(core, member);
     msgpack_pack_map(pack, 6);
     myco_pack_key_u64(pack, "elapsed_ms", hold.elapsed_ms);
-    myco_pack_key_u64(pack, "length_ms",
-        is_manual   ? 0
-        : length_ms ? length_ms
-                    : MYCO_HOLD_DEFAULT_MS);
+    myco_pack_key_u64(
+        pack, "length_ms", is_manual ? 0 : or_default(length_ms, MYCO_HOLD_DEFAULT_MS));
     myco_pack_key_u64(pack, "absence_ms", MYCO_HOLD_ABSENCE_MS);
     myco_pack_key_bool(pack, "manual", is_manual);
     myco_pack_key_bool(pack, "ended", hold.is_ended);
-    myco_pack_str(pack, "older");
-    msgpack_pack_array(pack, blocker_count);
+    myco_pack_key_array(pack, "older", blocker_count);
     MYCO_MAP_EACH (struct myco_member_record, member, &core->state->members) {
         if (!core_member_blocks_features(core, member)) continue;
         msgpack_pack_map(pack, 2);

@@ -130,16 +130,12 @@ static bool may_member_reconnect(struct myco_core *core)
  * stop. Silent voters don't count, as this node may just be cut off from a live cluster. */
 static bool is_cluster_stopping(struct myco_core *core)
 {
-    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
-    size_t server_count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
-    unsigned voter_count = 0, vanished = 0;
+    struct myco_raft_voters voters = myco_raft_log_voters(core->log);
+    size_t vanished = 0;
     if (has_successor(core)) return false;
-    for (size_t i = 0; i < server_count; i++) {
-        if (servers[i].role != MYCO_ROLE_VOTER) continue;
-        voter_count++;
-        vanished += !core_member_has_stopped(core, servers[i].id);
-    }
-    if (voter_count) return vanished * 2 < voter_count;
+    for (size_t i = 0; i < voters.count; i++)
+        vanished += !core_member_has_stopped(core, voters.ids[i]);
+    if (voters.count) return vanished * 2 < voters.count;
     /* This node does not know the voters (it is not in the Raft group), so check all members. */
     MYCO_MAP_EACH (struct myco_member_record, record, &core->state->members)
         if (!core_member_has_stopped(core, record->id) && !is_active_member(core, record->id))
@@ -279,16 +275,15 @@ static void report_damaged_logs(struct myco_core *core)
 /* Transfers the Raft leadership to the remaining voter with the longest log. */
 static void transfer_raft_leadership(struct myco_core *core)
 {
-    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
     uint64_t successor_id = 0, best_match = 0, match;
     if (!myco_raft_log_is_leader(core->log)) return;
-    size_t server_count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
-    for (size_t i = 0; i < server_count; i++) {
-        if (servers[i].role != MYCO_ROLE_VOTER || !can_take_over(core, servers[i].id)) continue;
-        if (!myco_raft_log_match_index(core->log, servers[i].id, &match) ||
+    struct myco_raft_voters voters = myco_raft_log_voters(core->log);
+    for (size_t i = 0; i < voters.count; i++) {
+        if (!can_take_over(core, voters.ids[i])) continue;
+        if (!myco_raft_log_match_index(core->log, voters.ids[i], &match) ||
             (successor_id && match <= best_match))
             continue;
-        successor_id = servers[i].id;
+        successor_id = voters.ids[i];
         best_match = match;
     }
     if (!successor_id) return;
@@ -630,7 +625,7 @@ static void on_store_flushed(void *data)
     struct myco_core *core = data;
     enter_stage(core, LEAVE_WAIT);
     core->lifecycle->leave.deadline_ms = myco_now_ms(core->env) + core->lifecycle->leave.timeout_ms;
-    core_farewell_announce_stop(core);
+    core_farewell_broadcast(core, CORE_FAREWELL_STOPPING, MYCO_FEATURE_DRAIN);
     myco_timer_start(&core->lifecycle->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
     core_leave_tick(core);
 }
@@ -649,7 +644,8 @@ static void flush_backup(void *data)
     }
     core_backup_begin_flush(
         core, false, core->lifecycle->leave.upload_deadline_ms, on_store_flushed, core);
-    if (core->leave_stage == LEAVE_FLUSH) core_farewell_announce_flush(core);
+    if (core->leave_stage == LEAVE_FLUSH)
+        core_farewell_broadcast(core, CORE_FAREWELL_FLUSHING, MYCO_FEATURE_INTACT_COPIES);
 }
 
 void myco_core_leave(

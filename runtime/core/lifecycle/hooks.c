@@ -9,7 +9,7 @@ static void open_lifecycle(struct myco_core *core)
     core->lifecycle->has_clean_journal = true;
     myco_list_init(&core->lifecycle->readiness_waiters);
     myco_list_init(&core->lifecycle->activation_waiters);
-    core_join_subsystem_open(core);
+    myco_timer_init(&core->lifecycle->join_timer, core->env, core_join_try, core);
     core_leave_open(core);
 }
 

@@ -149,10 +149,10 @@ static bool collect_connected_voters(struct myco_core *core)
     for (size_t i = 0; i < server_count; i++) {
         if (servers[i].role != MYCO_ROLE_VOTER) return false;
         if (servers[i].id == core->identity.id) continue;
-        const struct myco_member *member = myco_swim_get(core->swim, servers[i].id);
-        if (!member || member->state != MYCO_MEMBER_ALIVE || !core_peer_is_up(core, member->id))
+        if (!myco_swim_has_state(core->swim, servers[i].id, MYCO_MEMBER_ALIVE) ||
+            !core_peer_is_up(core, servers[i].id))
             return false;
-        idle->other_voters[idle->other_voter_count++] = member->id;
+        idle->other_voters[idle->other_voter_count++] = servers[i].id;
     }
     return idle->other_voter_count + 1 == server_count;
 }

@@ -80,11 +80,6 @@ void core_join_try(void *data)
     if (core_store_allows_join(core) && !must_await_read_leases(core)) submit_join(core, on_joined);
 }
 
-void core_join_subsystem_open(struct myco_core *core)
-{
-    myco_timer_init(&core->lifecycle->join_timer, core->env, core_join_try, core);
-}
-
 void core_join_start(struct myco_core *core)
 {
     myco_timer_start(&core->lifecycle->join_timer, 1, 20);

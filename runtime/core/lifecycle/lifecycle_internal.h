@@ -58,13 +58,12 @@ void core_wake_readiness_waiters(struct myco_core *core);  /* Call it once ready
 void core_gossip_announce_failure(struct myco_core *core); /* Reports a fatal error to the peers. */
 void core_leave_tick(struct myco_core *core);
 void core_bootstrap_close(struct myco_core *core);
-void core_join_subsystem_open(struct myco_core *core);
 void core_join_try(void *core); /* Submits the first JOIN, if that is possible now. */
 bool core_client_node_may_join(struct myco_core *core);
 void core_join_update(struct myco_core *core); /* Submits this node's member record again. */
-void core_farewell_announce_stop(
-    struct myco_core *core); /* Announces this node's shutdown to peers. */
-void core_farewell_announce_flush(struct myco_core *core);
+/* Sends the message to all peers that support the feature. */
+void core_farewell_broadcast(
+    struct myco_core *core, enum core_farewell kind, enum myco_feature feature);
 void core_announce_leaving(struct myco_core *core);
 void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer);
 bool core_peers_stopped_requests(struct myco_core *core); /* No peer will send further requests. */
@@ -74,7 +73,6 @@ void core_readiness_take_waiters(struct myco_core *core, struct myco_core *old);
 bool core_member_has_failed(const struct myco_core *core);
 void core_leave_open(struct myco_core *core);
 void core_leave_close(struct myco_core *core); /* The callback of myco_core_leave() will not run. */
-void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation);
 /* Returns whether the member is shutting down or has shut down, and has not restarted since. */
 bool core_member_has_stopped(struct myco_core *core, uint64_t id);
 bool core_all_members_have_stopped(struct myco_core *core);

@@ -52,11 +52,8 @@ static bool is_unplaced_by_policy(struct myco_core *core, const struct myco_sept
     for (uint32_t h = 0; h < septum->options.shard_count; h++) {
         const struct myco_shard_record *shard = &septum->shards[h];
         if (!shard->set.primary) return true;
-        for (uint8_t i = 0; i < shard->target_count; i++) {
-            if (shard->target_nodes[i] == core->identity.id) continue;
-            const struct myco_member *target = myco_swim_get(core->swim, shard->target_nodes[i]);
-            if (!target || target->state >= MYCO_MEMBER_DEAD) return true;
-        }
+        for (uint8_t i = 0; i < shard->target_count; i++)
+            if (!core_member_is_running(core, shard->target_nodes[i])) return true;
     }
     return false;
 }

@@ -14,31 +14,21 @@ static bool held_only_replica(const struct myco_core *core, const struct myco_re
     for (uint8_t i = 0; i < set->in_sync_count; i++) {
         uint64_t id = set->in_sync[i].node;
         const struct myco_member_record *record = myco_state_member(core->state, id);
-        const struct myco_member *member = myco_swim_get(core->swim, id);
         bool is_former_self =
             record && id != core->identity.id && strcmp(record->name, core->name) == 0;
-        if (!is_former_self && member && member->state <= MYCO_MEMBER_SUSPECT) return false;
+        if (!is_former_self && myco_swim_is_live(core->swim, id)) return false;
         was_in_sync |= is_former_self;
     }
     return was_in_sync;
 }
 
-static uint64_t count_sole_replicas(const struct myco_core *core)
-{
-    uint64_t shard_count = 0;
-    for (uint32_t s = 0; s < core->state->septum_count; s++) {
-        const struct myco_septum_record *septum = core->state->septa[s];
-        if (septum->options.kind == MYCO_SEPTUM_CACHE) continue;
-        for (uint32_t h = 0; h < septum->options.shard_count; h++)
-            shard_count += held_only_replica(core, &septum->shards[h].set);
-    }
-    return shard_count;
-}
-
 void myco_core_report_rejoin(struct myco_core *core, const char *dir)
 {
     struct event_builder event = event_builder(MYCO_EVENT_NODE_REJOINED, core->name);
-    uint64_t sole_copy_count = count_sole_replicas(core);
+    uint64_t sole_copy_count = 0;
+    MYCO_STATE_EACH_SHARD (at, core->state)
+        if (at.septum->options.kind != MYCO_SEPTUM_CACHE)
+            sole_copy_count += held_only_replica(core, &at.shard->set);
     event_add_text(&event, "folder", dir);
     event_add_number(&event, "alone", sole_copy_count);
     if (sole_copy_count)

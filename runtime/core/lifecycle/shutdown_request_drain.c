@@ -10,22 +10,13 @@
 #include "core/client/client.h"
 #include "core/lifecycle/lifecycle_internal.h"
 
-static void broadcast_leave_notice(struct myco_core *core, uint8_t kind, enum myco_feature feature)
+void core_farewell_broadcast(
+    struct myco_core *core, enum core_farewell kind, enum myco_feature feature)
 {
     uint32_t cursor = 0;
     uint64_t peer;
     while (myco_map_next(&core->peers, &cursor, &peer))
         if (core_peer_supports(core, peer, feature)) core_send_farewell(core, peer, kind);
-}
-
-void core_farewell_announce_stop(struct myco_core *core)
-{
-    broadcast_leave_notice(core, CORE_FAREWELL_STOPPING, MYCO_FEATURE_DRAIN);
-}
-
-void core_farewell_announce_flush(struct myco_core *core)
-{
-    broadcast_leave_notice(core, CORE_FAREWELL_FLUSHING, MYCO_FEATURE_INTACT_COPIES);
 }
 
 void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer)
@@ -62,7 +53,10 @@ void core_farewell_receive(struct myco_core *core, uint64_t from, struct myco_sl
     } else if (kind == CORE_FAREWELL_FLUSHING) {
         peer->is_flushing = true;
     } else if (kind == CORE_FAREWELL_STOPPING) {
-        core_leave_on_peer_stopping(core, from, peer->generation);
+        struct myco_map *stopping = &core->lifecycle->leave.stopping_peers;
+        if (core->joined) myco_state_prune_node_map(core->state, stopping);
+        myco_free(
+            myco_map_put(stopping, from, myco_memdup(&peer->generation, sizeof peer->generation)));
     } else if (kind == CORE_FAREWELL_LEAVING) {
         peer->is_leaving = true;
         peer->has_no_requests_left = false;

@@ -2,14 +2,6 @@
  * handed over then, because the shards would only circulate among the leaving nodes. */
 #include "core/lifecycle/lifecycle_internal.h"
 
-void core_leave_on_peer_stopping(struct myco_core *core, uint64_t id, uint64_t generation)
-{
-    if (core->joined)
-        myco_state_prune_node_map(core->state, &core->lifecycle->leave.stopping_peers);
-    myco_free(myco_map_put(
-        &core->lifecycle->leave.stopping_peers, id, myco_memdup(&generation, sizeof generation)));
-}
-
 bool core_member_has_stopped(struct myco_core *core, uint64_t id)
 {
     const struct myco_member_record *record = myco_state_member(core->state, id);

@@ -53,22 +53,19 @@ uint32_t core_node_loop_pause_ms(const struct myco_core *core, uint64_t node)
  * voters. Slower voters are ignored, so that they do not delay elections or lengthen leases. */
 static uint32_t consensus_pause_ms(struct myco_core *core)
 {
-    struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
+    struct myco_raft_voters voters = myco_raft_log_voters(core->log);
     uint32_t sorted_ms[MYCO_RAFT_LOG_SERVERS_MAX] = {0};
-    size_t server_count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
-    size_t voter_count = 0, reachable = 0;
-    for (size_t i = 0; i < server_count; i++) {
-        if (servers[i].role != MYCO_ROLE_VOTER) continue;
-        voter_count++;
-        if (servers[i].id != core->identity.id && !core_peer_is_up(core, servers[i].id)) continue;
-        uint32_t ms = core_node_loop_pause_ms(core, servers[i].id);
+    size_t reachable = 0;
+    for (size_t i = 0; i < voters.count; i++) {
+        if (voters.ids[i] != core->identity.id && !core_peer_is_up(core, voters.ids[i])) continue;
+        uint32_t ms = core_node_loop_pause_ms(core, voters.ids[i]);
         size_t position = reachable++;
         for (; position > 0 && sorted_ms[position - 1] > ms; position--)
             sorted_ms[position] = sorted_ms[position - 1];
         sorted_ms[position] = ms;
     }
     uint32_t leader_ms = core_node_loop_pause_ms(core, myco_raft_log_leader(core->log));
-    return max_u64(max_u64(core->member->lag.pause_ms, leader_ms), sorted_ms[voter_count / 2]);
+    return max_u64(max_u64(core->member->lag.pause_ms, leader_ms), sorted_ms[voters.count / 2]);
 }
 
 static void update_latency_estimates(struct myco_core *core)

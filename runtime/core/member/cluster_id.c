@@ -98,16 +98,13 @@ static bool may_choose_cluster(struct myco_core *core)
 /* Returns whether to give up the cluster chosen to join: it seems dead, and no JOIN was sent. */
 static bool is_cluster_abandoned(struct myco_core *core)
 {
-    uint32_t cursor = 0;
-    const struct myco_member *member;
     struct myco_node_meta meta;
     if (!may_choose_cluster(core) || !myco_raft_log_is_empty(core->log) || core->member->join_sent)
         return false;
-    while ((member = myco_swim_next_member(core->swim, &cursor))) {
+    MYCO_SWIM_EACH (member, core->swim)
         if (member->state <= MYCO_MEMBER_SUSPECT && myco_node_meta_read(member, &meta) &&
             meta.cluster == core->member->own_cluster.id)
             return false;
-    }
     return true;
 }
 
@@ -141,10 +138,10 @@ static void report_foreign_cluster(
     }
     if (own->foreign_cluster_count == CORE_FOREIGN_CLUSTERS_MAX) return;
     struct core_foreign_cluster *foreign = &own->foreign_clusters[own->foreign_cluster_count++];
-    foreign->id = cluster;
-    foreign->last_seen_ms = myco_now_ms(core->env);
-    foreign->node = member->id;
-    foreign->addr = member->addr;
+    *foreign = (struct core_foreign_cluster){.id = cluster,
+        .node = member->id,
+        .last_seen_ms = myco_now_ms(core->env),
+        .addr = member->addr};
     myco_text_copy(foreign->name, sizeof foreign->name, member->name);
     MYCO_ERROR(core->env->log, "nodosum",
         "another cluster has the same name, and its members are rejected. Either cluster may hold "
@@ -220,11 +217,9 @@ static void drop_foreign_members(struct myco_core *core)
     uint32_t cursor = 0;
     const struct myco_member *member;
     while ((member = myco_swim_next_member(core->swim, &cursor))) {
-        struct myco_node_meta meta;
-        if (!myco_node_meta_read(member, &meta) || !meta.cluster ||
-            meta.cluster == core_cluster_id(core))
-            continue;
-        record_foreign_node(core, member, meta.cluster);
+        uint64_t cluster = myco_node_meta_of(member).cluster;
+        if (!cluster || cluster == core_cluster_id(core)) continue;
+        record_foreign_node(core, member, cluster);
         myco_swim_drop_member(core->swim, member->id);
         cursor = 0;
     }
@@ -249,26 +244,20 @@ void core_pack_discovery(struct myco_core *core, msgpack_packer *pack)
 {
     char addr_text[MYCO_ADDR_TEXT_MAX];
     msgpack_pack_map(pack, 5);
-    myco_pack_str(pack, "name_hash");
-    myco_pack_id(pack, core->identity.cluster_name_hash);
+    myco_pack_key_id(pack, "name_hash", core->identity.cluster_name_hash);
     myco_pack_key_u64(pack, "alive", myco_swim_count(core->swim, MYCO_MEMBER_ALIVE));
-    myco_pack_str(pack, "cluster_id");
-    myco_pack_id(pack, core->member->own_cluster.id);
-    myco_pack_str(pack, "candidates");
-    msgpack_pack_array(pack, core->member->join_addr_count);
+    myco_pack_key_id(pack, "cluster_id", core->member->own_cluster.id);
+    myco_pack_key_array(pack, "candidates", core->member->join_addr_count);
     for (unsigned i = 0; i < core->member->join_addr_count; i++)
         myco_pack_str(pack, myco_addr_text(&core->member->join_addrs[i], addr_text));
-    myco_pack_str(pack, "foreign");
-    msgpack_pack_array(pack, core->member->own_cluster.foreign_cluster_count);
+    myco_pack_key_array(pack, "foreign", core->member->own_cluster.foreign_cluster_count);
     for (unsigned i = 0; i < core->member->own_cluster.foreign_cluster_count; i++) {
         const struct core_foreign_cluster *foreign = &core->member->own_cluster.foreign_clusters[i];
         msgpack_pack_map(pack, 5);
         myco_pack_key_u64(pack, "age_ms", myco_now_ms(core->env) - foreign->last_seen_ms);
-        myco_pack_str(pack, "cluster_id");
-        myco_pack_id(pack, foreign->id);
+        myco_pack_key_id(pack, "cluster_id", foreign->id);
         myco_pack_key_str(pack, "name", foreign->name);
         myco_pack_key_str(pack, "addr", myco_addr_text(&foreign->addr, addr_text));
-        myco_pack_str(pack, "id");
-        myco_pack_id(pack, foreign->node);
+        myco_pack_key_id(pack, "id", foreign->node);
     }
 }

@@ -459,8 +459,7 @@ void core_keys_pack(struct myco_core *core, msgpack_packer *pack)
     msgpack_pack_array(pack, key_count);
     for (unsigned i = 0; i < key_count; i++) {
         msgpack_pack_map(pack, 3);
-        myco_pack_str(pack, "id");
-        myco_pack_id(pack, myco_key_fingerprint(&ring->keys[i]));
+        myco_pack_key_id(pack, "id", myco_key_fingerprint(&ring->keys[i]));
         myco_pack_key_bool(pack, "seals", i == 0);
         myco_pack_key_u64(pack, "version", core->state->keyring.version);
     }

@@ -35,13 +35,10 @@ void core_gossip_on_peer_down(struct myco_core *core, uint64_t peer, enum myco_d
 static void update_leader_hint(struct myco_core *core)
 {
     uint64_t best_id = 0, best_term = 0;
-    uint32_t cursor = 0;
-    const struct myco_member *member;
-    while ((member = myco_swim_next_member(core->swim, &cursor))) {
-        struct myco_node_meta meta;
-        if (member->state > MYCO_MEMBER_SUSPECT || !myco_node_meta_read(member, &meta) ||
-            !meta.is_leader || meta.raft_term < best_term || !meta.cluster ||
-            meta.cluster != core->member->own_cluster.id)
+    MYCO_SWIM_EACH (member, core->swim) {
+        struct myco_node_meta meta = myco_node_meta_of(member);
+        if (member->state > MYCO_MEMBER_SUSPECT || !meta.is_leader || meta.raft_term < best_term ||
+            !meta.cluster || meta.cluster != core->member->own_cluster.id)
             continue;
         best_id = member->id;
         best_term = meta.raft_term;
@@ -51,18 +48,12 @@ static void update_leader_hint(struct myco_core *core)
     myco_raft_log_tail_set_leader_hint(core->log, best_id);
 }
 
-/* Returns whether the member is the presumed leader or claims to lead, so may change the hint. */
-static bool may_change_leader_hint(struct myco_core *core, const struct myco_member *current)
-{
-    struct myco_node_meta meta;
-    return current->id == core->member->leader_hint ||
-           (myco_node_meta_read(current, &meta) && meta.is_leader);
-}
-
 void core_gossip_on_member(
     struct myco_core *core, const struct myco_member *current, const struct myco_member *previous)
 {
-    if (current ? may_change_leader_hint(core, current) : previous->id == core->member->leader_hint)
+    /* Only the presumed leader, or a member that claims to lead, can change the hint. */
+    uint64_t id = current ? current->id : previous->id;
+    if (id == core->member->leader_hint || myco_node_meta_of(current).is_leader)
         update_leader_hint(core);
 }
 

@@ -7,8 +7,7 @@
 
 bool core_member_is_running(struct myco_core *core, uint64_t id)
 {
-    const struct myco_member *member = myco_swim_get(core->swim, id);
-    return id == core->identity.id || (member && member->state <= MYCO_MEMBER_SUSPECT);
+    return id == core->identity.id || myco_swim_is_live(core->swim, id);
 }
 
 /* Returns whether losing the shard would lose durable data. False if it will load from backup. */
@@ -38,12 +37,9 @@ bool core_is_last_replica(struct myco_core *core, const struct myco_septum_recor
 uint32_t core_count_last_replicas(struct myco_core *core, uint64_t id, const char **name)
 {
     uint32_t shard_count = 0;
-    for (uint32_t s = 0; s < core->state->septum_count; s++) {
-        const struct myco_septum_record *septum = core->state->septa[s];
-        for (uint32_t h = 0; h < septum->options.shard_count; h++) {
-            if (!core_is_last_replica(core, septum, &septum->shards[h], id)) continue;
-            if (shard_count++ == 0 && name) *name = septum->name;
-        }
+    MYCO_STATE_EACH_SHARD (at, core->state) {
+        if (!core_is_last_replica(core, at.septum, at.shard, id)) continue;
+        if (shard_count++ == 0 && name) *name = at.septum->name;
     }
     return shard_count;
 }
@@ -64,21 +60,17 @@ static void update_member_metrics(struct myco_core *core)
     const struct myco_state *state = core->state;
     uint32_t offline_count = 0, dead = 0, draining = 0, stranded = 0, to_drain = 0;
     MYCO_MAP_EACH (struct myco_member_record, record, &state->members) {
-        const struct myco_member *member = myco_swim_get(core->swim, record->id);
         bool running = core_member_is_running(core, record->id);
         offline_count += !running;
         dead += !running && !record->has_left && !record->is_replaced &&
-                !(member && member->state == MYCO_MEMBER_LEFT);
+                !myco_swim_has_state(core->swim, record->id, MYCO_MEMBER_LEFT);
         draining += record->is_draining && !record->has_left;
     }
-    for (uint32_t s = 0; (offline_count || draining) && s < state->septum_count; s++) {
-        const struct myco_septum_record *septum = state->septa[s];
-        for (uint32_t h = 0; h < septum->options.shard_count; h++) {
-            const struct myco_shard_record *shard = &septum->shards[h];
-            stranded +=
-                has_durable_data(septum, shard) && !has_other_running_replica(core, &shard->set, 0);
-            if (draining) to_drain += count_draining_replicas(state, &shard->set);
-        }
+    MYCO_STATE_EACH_SHARD (at, state) {
+        if (!offline_count && !draining) break;
+        stranded += has_durable_data(at.septum, at.shard) &&
+                    !has_other_running_replica(core, &at.shard->set, 0);
+        if (draining) to_drain += count_draining_replicas(state, &at.shard->set);
     }
     MYCO_METRIC_SET(core->env->metrics, MEMBERS_DEAD, dead);
     MYCO_METRIC_SET(core->env->metrics, MEMBERS_DRAINING, draining);

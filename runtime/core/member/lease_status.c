@@ -110,16 +110,12 @@ bool core_disk_or_lease_prevents_serving(struct myco_core *core, char *reason, s
     return find_serving_obstacle(core, lacks_lease(core), reason, size);
 }
 
-static void pack_unavailable_reason(struct myco_core *core, msgpack_packer *pack)
+static bool describe_unavailability(struct myco_core *core, char *reason, size_t size)
 {
-    char reason[128];
     uint64_t since_ms = core->latency->lease_missing_since_ms;
     bool lacks_lease = since_ms && myco_now_ms(core->env) >= since_ms + LEASE_GAP_MIN_MS;
-    if (find_serving_obstacle(core, lacks_lease, reason, sizeof reason) ||
-        core_is_cut_off(core, reason, sizeof reason))
-        myco_pack_str(pack, reason);
-    else
-        msgpack_pack_nil(pack);
+    return find_serving_obstacle(core, lacks_lease, reason, size) ||
+           core_is_cut_off(core, reason, size);
 }
 
 bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t size)
@@ -136,15 +132,6 @@ bool core_disk_describe_error(const struct myco_core *core, char *reason, size_t
         return false;
     snprintf(reason, size, "%s", err.message);
     return true;
-}
-
-static void pack_disk_error(struct myco_core *core, msgpack_packer *pack)
-{
-    char reason[256];
-    if (core_disk_describe_error(core, reason, sizeof reason))
-        myco_pack_str(pack, reason);
-    else
-        msgpack_pack_nil(pack);
 }
 
 static bool is_measured_member(
@@ -187,10 +174,11 @@ void core_pack_lease_and_latency_status(struct myco_core *core, msgpack_packer *
     myco_pack_key_bool(pack, "disk_hung", core->env->is_disk_hung);
     myco_pack_key_u64(pack, "round_trip_us", latency->rtt_us);
     myco_pack_key_u64(pack, "pause_ms", core_node_loop_pause_ms(core, core->identity.id));
-    myco_pack_str(pack, "disk_error");
-    pack_disk_error(core, pack);
-    myco_pack_str(pack, "not_serving");
-    pack_unavailable_reason(core, pack);
+    char error[256], reason[128];
+    myco_pack_key_str(
+        pack, "disk_error", core_disk_describe_error(core, error, sizeof error) ? error : NULL);
+    myco_pack_key_str(
+        pack, "not_serving", describe_unavailability(core, reason, sizeof reason) ? reason : NULL);
     myco_pack_str(pack, "peers");
     pack_peer_latencies(core, pack);
 }

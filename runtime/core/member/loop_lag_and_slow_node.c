@@ -10,6 +10,7 @@
  *
  * Independently of that, a node whose loop pauses repeatedly reports the length of the pauses, and
  * the cluster extends its timeouts and the lease by it (adaptive_latency.c). */
+#include "base/numbers.h"
 #include "core/common/event_log.h"
 #include "core/election/election.h"
 #include "core/member/adaptive_latency.h"
@@ -51,9 +52,7 @@ static void record_slowness_change(struct core_lag *lag, uint64_t now_ms)
     }
     bool is_relapse =
         lag->recovered_at_ms && now_ms - lag->recovered_at_ms < MYCO_LAG_RELAPSE_WINDOW_MS;
-    lag->relapse_count = !is_relapse                                  ? 0
-                         : lag->relapse_count < MYCO_LAG_RELAPSES_MAX ? lag->relapse_count + 1
-                                                                      : MYCO_LAG_RELAPSES_MAX;
+    lag->relapse_count = is_relapse ? min_u64(lag->relapse_count + 1, MYCO_LAG_RELAPSES_MAX) : 0;
     lag->slow_at_ms = now_ms;
 }
 
@@ -66,11 +65,9 @@ static void estimate_loop_pause_ms(struct core_lag *lag,
     const uint32_t largest[TOP_LAG_SAMPLE_COUNT], uint64_t lasting_ms, uint64_t now_ms)
 {
     uint64_t recurring_ms = largest[SLOW_NODE_LATE_TICKS_MIN - 1];
-    uint64_t limit_ms = lasting_ms < recurring_ms ? lasting_ms : recurring_ms;
-    if (limit_ms < BURST_PAUSE_MS_MAX) limit_ms = BURST_PAUSE_MS_MAX;
+    uint64_t limit_ms = max_u64(min_u64(lasting_ms, recurring_ms), BURST_PAUSE_MS_MAX);
     uint64_t estimate_ms = recurring_ms < PAUSE_MS_MIN ? 0 : limit_ms;
-    if (estimate_ms > largest[0]) estimate_ms = largest[0];
-    if (estimate_ms > LOOP_PAUSE_ESTIMATE_MS_MAX) estimate_ms = LOOP_PAUSE_ESTIMATE_MS_MAX;
+    estimate_ms = min_u64(min_u64(estimate_ms, largest[0]), LOOP_PAUSE_ESTIMATE_MS_MAX);
     if (estimate_ms > lag->pause_ms ||
         now_ms >= lag->pause_confirmed_at_ms + PAUSE_ESTIMATE_HOLD_MS)
         lag->pause_ms = (uint32_t)estimate_ms;
@@ -109,10 +106,8 @@ bool core_lag_add_sample(struct core_lag *lag, uint64_t now_ms, uint64_t lag_ms,
 
 bool core_member_is_slow(struct myco_core *core, uint64_t node)
 {
-    struct myco_node_meta meta;
     if (node == core->identity.id) return core->member->is_slow_or_disk_hung;
-    const struct myco_member *member = myco_swim_get(core->swim, node);
-    return member && myco_node_meta_read(member, &meta) && meta.is_slow;
+    return myco_node_meta_of(myco_swim_get(core->swim, node)).is_slow;
 }
 
 static bool is_draining(const struct myco_core *core, uint64_t node)
@@ -137,8 +132,7 @@ bool core_member_is_healthier(struct myco_core *core, uint64_t node)
 
 static bool is_healthy_peer(struct myco_core *core, uint64_t node)
 {
-    const struct myco_member *member = myco_swim_get(core->swim, node);
-    return node != core->identity.id && member && member->state == MYCO_MEMBER_ALIVE &&
+    return node != core->identity.id && myco_swim_has_state(core->swim, node, MYCO_MEMBER_ALIVE) &&
            core_peer_is_up(core, node) && core_member_is_healthier(core, node);
 }
 
@@ -164,13 +158,12 @@ static void transfer_raft_leadership(struct myco_core *core, uint64_t now_ms)
     if (!may_transfer_raft_leadership(core, now_ms) ||
         myco_progress_backoff_ms(&core->progress, MYCO_LOOP_RAFT_LEADER, 0))
         return;
-    struct myco_raft_server servers[64];
-    size_t server_count = myco_raft_log_servers(core->log, servers, 64);
+    struct myco_raft_voters voters = myco_raft_log_voters(core->log);
     core->member->next_leader_transfer_ms = now_ms + TRANSFER_RETRY_MS;
-    for (size_t i = 0; i < server_count; i++) {
-        if (servers[i].role != MYCO_ROLE_VOTER || !is_healthy_peer(core, servers[i].id)) continue;
+    for (size_t i = 0; i < voters.count; i++) {
+        if (!is_healthy_peer(core, voters.ids[i])) continue;
         if (core->env->is_disk_hung) myco_lease_extend_before_leader_transfer(core->lease);
-        if (myco_raft_log_transfer_leadership(core->log, servers[i].id)) continue;
+        if (myco_raft_log_transfer_leadership(core->log, voters.ids[i])) continue;
         myco_progress_record_action(&core->progress, MYCO_LOOP_RAFT_LEADER, 0, "");
         return;
     }
@@ -179,14 +172,11 @@ static void transfer_raft_leadership(struct myco_core *core, uint64_t now_ms)
 /* Returns whether this node, being slow or on a hung disk, should let a healthy voter lead Raft. */
 static bool should_leave_raft_candidacy_to_others(struct myco_core *core)
 {
-    struct myco_raft_server servers[64];
-    size_t server_count =
-        core->member->is_slow_or_disk_hung ? myco_raft_log_servers(core->log, servers, 64) : 0;
+    if (!core->member->is_slow_or_disk_hung) return false;
+    struct myco_raft_voters voters = myco_raft_log_voters(core->log);
     uint64_t leader = myco_raft_log_leader(core->log);
-    for (size_t i = 0; i < server_count; i++)
-        if (servers[i].role == MYCO_ROLE_VOTER && servers[i].id != leader &&
-            is_healthy_peer(core, servers[i].id))
-            return true;
+    for (size_t i = 0; i < voters.count; i++)
+        if (voters.ids[i] != leader && is_healthy_peer(core, voters.ids[i])) return true;
     return false;
 }
 
@@ -194,10 +184,8 @@ static bool should_leave_raft_candidacy_to_others(struct myco_core *core)
  * extended lease would make a slow node seem healthy, and give it its roles back. */
 static uint32_t base_lease_ms(const struct myco_core *core)
 {
-    uint32_t minimum_ms = core->state->lease.minimum_ms;
-    uint32_t needed_ms = myco_lease_length_for_rtt_ms(core->latency->voter_rtt_ms);
-    if (!minimum_ms) minimum_ms = core->options.lease_ms;
-    return needed_ms > minimum_ms ? needed_ms : minimum_ms;
+    return max_u64(or_default(core->state->lease.minimum_ms, core->options.lease_ms),
+        myco_lease_length_for_rtt_ms(core->latency->voter_rtt_ms));
 }
 
 static void report_lag_change(struct myco_core *core)

@@ -7,22 +7,12 @@
 #include "core/member/member_state.h"
 #include "route/route.h"
 
-static bool is_alive(const struct myco_core *core, uint64_t node)
-{
-    const struct myco_member *member = myco_swim_get(core->swim, node);
-    return member && member->state == MYCO_MEMBER_ALIVE;
-}
-
 /* Returns whether the node is the primary of a shard with another in-sync replica. The leader would
  * replace it if it were down, so if it stays primary but is unreachable, we are cut off. */
 static bool leads_replicated_shard(const struct myco_state *state, uint64_t node)
 {
-    for (uint32_t s = 0; s < state->septum_count; s++) {
-        for (uint32_t h = 0; h < state->septa[s]->options.shard_count; h++) {
-            const struct myco_replica_set *set = &state->septa[s]->shards[h].set;
-            if (set->primary == node && set->in_sync_count > 1) return true;
-        }
-    }
+    MYCO_STATE_EACH_SHARD (at, state)
+        if (at.shard->set.primary == node && at.shard->set.in_sync_count > 1) return true;
     return false;
 }
 
@@ -36,7 +26,8 @@ bool core_is_cut_off(struct myco_core *core, char *reason, size_t size)
         return true;
     }
     for (uint32_t cursor = 0; myco_route_next_peer(core->route, &cursor, &view);) {
-        if (view.up || !is_alive(core, view.id) || !leads_replicated_shard(core->state, view.id))
+        if (view.up || !myco_swim_has_state(core->swim, view.id, MYCO_MEMBER_ALIVE) ||
+            !leads_replicated_shard(core->state, view.id))
             continue;
         snprintf(
             reason, size, "this node cannot reach the primary %s", core_node_name(core, view.id));
@@ -69,13 +60,11 @@ void core_pack_broken_links(struct myco_core *core, msgpack_packer *pack)
 enum myco_placement_fitness core_member_placement_fitness(uint64_t node, void *data)
 {
     struct myco_core *core = data;
-    const struct myco_member *member = myco_swim_get(core->swim, node);
-    struct myco_node_meta meta;
     bool is_self = node == core->identity.id;
     if (is_self ? core->latency->disk.is_stalled : core_peer_is_stalled(core, node))
         return MYCO_UNFIT;
     if (!is_self && !core_peer_is_up(core, node)) return MYCO_UNFIT;
-    if (!member || !myco_node_meta_read(member, &meta)) return MYCO_FIT;
+    struct myco_node_meta meta = myco_node_meta_of(myco_swim_get(core->swim, node));
     int pressure = CORE_PRESSURE_TRACK + meta.memory_pressure;
     if (meta.disk_full || pressure == CORE_PRESSURE_CRITICAL) return MYCO_UNFIT;
     return pressure == CORE_PRESSURE_FULL ? MYCO_FIT_FOR_CURRENT : MYCO_FIT;

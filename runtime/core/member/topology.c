@@ -13,7 +13,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
-#include "core/common/policy_call.h"
+#include "consensus/state/policy_msgpack.h"
 #include "core/member/member_state.h"
 #include "route/route.h"
 
@@ -62,18 +62,14 @@ static struct live_member describe_member(
  * The caller frees the array. */
 static struct live_member *list_live_members(const struct myco_core *core, size_t *count)
 {
-    uint32_t cursor = 0;
-    const struct myco_member *member;
     size_t n = 1;
-    while (myco_swim_next_member(core->swim, &cursor)) n++;
+    for (uint32_t cursor = 0; myco_swim_next_member(core->swim, &cursor);) n++;
     struct live_member *list = myco_alloc(n * sizeof *list);
     list[0] = describe_member(core, core->identity.id, core->name, core->labels);
-    cursor = 0;
     n = 1;
-    while ((member = myco_swim_next_member(core->swim, &cursor))) {
-        if (member->state > MYCO_MEMBER_SUSPECT) continue;
-        list[n++] = describe_member(core, member->id, member->name, "");
-    }
+    MYCO_SWIM_EACH (member, core->swim)
+        if (member->state <= MYCO_MEMBER_SUSPECT)
+            list[n++] = describe_member(core, member->id, member->name, "");
     qsort(list, n, sizeof *list, compare_ids);
     *count = n;
     return list;
@@ -113,15 +109,10 @@ static void pack_policy_input(struct myco_buf *out, const struct live_member *li
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 1);
-    myco_pack_str(&pack, "members");
-    msgpack_pack_array(&pack, count);
+    myco_pack_key_array(&pack, "members", count);
     for (size_t i = 0; i < count; i++) {
         msgpack_pack_map(&pack, 3);
-        myco_pack_str(&pack, "id");
-        myco_pack_id(&pack, list[i].id);
-        myco_pack_key_str(&pack, "name", list[i].name);
-        myco_pack_str(&pack, "labels");
-        myco_pack_labels(&pack, list[i].labels);
+        myco_pack_node_fields(&pack, list[i].id, list[i].name, list[i].labels, "");
     }
 }
 
@@ -137,22 +128,21 @@ static uint64_t member_id_at(
     return members_by_id[member_number - 1].id;
 }
 
-/* Reads the topology policy's already validated result. Returns NULL for a full mesh (no hubs). */
-static struct myco_route_position *read_hub_assignments(const msgpack_object *result,
-    const struct live_member *list, size_t count, size_t *assignment_count)
+/* Reads the topology policy's already validated result. A full mesh has no hubs. */
+static void read_hub_assignments(const msgpack_object *result, const struct live_member *list,
+    size_t count, struct myco_route_topology *table)
 {
     const msgpack_object *hubs = myco_doc_get(result, "hubs"),
                          *standbys = myco_doc_get(result, "standbys");
-    *assignment_count = 0;
-    if (!hubs) return NULL;
+    if (!hubs) return;
     struct myco_route_position *assignments = myco_alloc(count * sizeof *assignments);
     for (size_t i = 0; i < count; i++) {
         uint64_t hub = member_id_at(hubs, i, list, count);
         assignments[i] = (struct myco_route_position){
             list[i].id, hub ? hub : list[i].id, member_id_at(standbys, i, list, count)};
     }
-    *assignment_count = count;
-    return assignments;
+    table->positions = assignments;
+    table->position_count = count;
 }
 
 /* The policy does not see client nodes, which must not be hubs. Each gets the hubs of a member. */
@@ -171,13 +161,14 @@ static void add_client_positions(
     table->position_count = count;
 }
 
-static bool evaluate_policy(struct core_topology *topology, struct core_policy_call *call,
+static bool evaluate_policy(struct core_topology *topology, struct myco_policy_call *call,
     const struct live_member *list, size_t count, struct myco_route_topology *table)
 {
     struct myco_core *core = topology->core;
-    const msgpack_object *result = core_policy_call_run(call, core, MYCO_POLICY_TOPOLOGY);
+    const msgpack_object *result =
+        myco_policy_call_run(call, &core->options.policy, MYCO_POLICY_TOPOLOGY);
     if (result) {
-        table->positions = read_hub_assignments(result, list, count, &table->position_count);
+        read_hub_assignments(result, list, count, table);
     } else {
         MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
         MYCO_LOG_AT(core->env->log, topology->warned ? MYCO_LOG_DEBUG : MYCO_LOG_WARN, "policy",
@@ -191,15 +182,14 @@ static bool evaluate_policy(struct core_topology *topology, struct core_policy_c
 /* Lists the nodes that may bootstrap a cluster with this node, and so need a connection to it. */
 static size_t list_bootstrap_peers(const struct myco_core *core, uint64_t *ids)
 {
-    uint32_t cursor = 0;
     size_t n = 0;
-    const struct myco_member *member;
-    struct myco_node_meta meta;
     if (!core->options.expected_nodes || !myco_raft_log_is_empty(core->log)) return 0;
-    while (n < BOOTSTRAP_PEERS_MAX && (member = myco_swim_next_member(core->swim, &cursor)))
-        if (member->state <= MYCO_MEMBER_SUSPECT && myco_node_meta_read(member, &meta) &&
+    MYCO_SWIM_EACH (member, core->swim) {
+        struct myco_node_meta meta = myco_node_meta_of(member);
+        if (n < BOOTSTRAP_PEERS_MAX && member->state <= MYCO_MEMBER_SUSPECT &&
             meta.has_no_cluster && meta.expected_nodes == core->options.expected_nodes)
             ids[n++] = member->id;
+    }
     return n;
 }
 
@@ -244,7 +234,7 @@ static void update_routes(struct core_topology *topology)
     size_t member_count;
     struct live_member *live_members = list_live_members(core, &member_count);
     struct myco_route_topology routes = {.direct_ids = direct};
-    struct core_policy_call call = {0};
+    struct myco_policy_call call = {0};
     size_t policy_member_count = member_count;
     uint64_t clients_hash = 0;
     while (policy_member_count && live_members[policy_member_count - 1].is_client)
@@ -273,7 +263,7 @@ static void update_routes(struct core_topology *topology)
     }
 out:
     myco_free((void *)routes.positions);
-    core_policy_call_free(&call);
+    myco_policy_call_free(&call);
     myco_free(live_members);
 }
 

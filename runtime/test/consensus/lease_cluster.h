@@ -80,14 +80,13 @@ enum myco_role myco_raft_log_role(const struct myco_raft_log *log, uint64_t id)
     (void)log;
     return votes[id] ? MYCO_ROLE_VOTER : MYCO_ROLE_NONE;
 }
-size_t myco_raft_log_servers(
-    const struct myco_raft_log *log, struct myco_raft_server *servers, size_t max)
+struct myco_raft_voters myco_raft_log_voters(const struct myco_raft_log *log)
 {
-    size_t count = 0;
-    (void)log, (void)max;
+    struct myco_raft_voters voters = {0};
+    (void)log;
     for (uint64_t id = 1; id <= NODES; id++)
-        if (votes[id]) servers[count++] = (struct myco_raft_server){id, MYCO_ROLE_VOTER};
-    return count;
+        if (votes[id]) voters.ids[voters.count++] = id;
+    return voters;
 }
 
 /* ── the world ── */

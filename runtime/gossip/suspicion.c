@@ -106,8 +106,7 @@ void myco__suspicion_tick(struct myco_swim *swim, uint64_t now_ms)
 /* Extends the timers after a pause of this node, during which it could not receive refutations. */
 void myco__suspicion_extend(struct myco_swim *swim, uint64_t pause_ms)
 {
-    MYCO_LIST_EACH (link, &swim->suspects) {
-        struct myco__suspicion *suspicion = MYCO_CONTAINER(link, struct myco__suspicion, link);
+    MYCO_LIST_EACH_OF (struct myco__suspicion, suspicion, &swim->suspects, link) {
         suspicion->since_ms +=
             pause_ms + (suspicion->was_timeout_extended ? 0 : MYCO__PROBE_TIMEOUT_MS);
         suspicion->was_timeout_extended = true;

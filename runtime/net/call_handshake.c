@@ -87,8 +87,6 @@ struct myco__conn *myco__calls_select_conn(
 void myco__calls_peer_lost(struct myco_net *net, uint64_t id)
 {
     myco__calls_close_idle(net->options.call_pool, id, true);
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link)
         if (conn->call_request_id && conn->id == id) myco__conn_close(conn);
-    }
 }

@@ -130,8 +130,7 @@ void myco_net_recheck_peers(struct myco_net *net)
     if (net->is_closing || net->tls_context == NULL) return;
     /* Other threads own the TLS state of pooled connections, so new handshakes check those. */
     myco__calls_close_idle(net->options.call_pool, 0, false);
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link) {
         if (conn->tls == NULL || myco__conn_is_closing(conn) || !myco__tls_has_peer_cert(conn->tls))
             continue;
         if (conn->state < MYCO__CONN_WAITING) continue; /* The peer's name is not known yet. */
@@ -170,11 +169,9 @@ void myco_net_set_tls_mode(struct myco_net *net, enum myco_tls_mode mode)
     report_tls_status(net);
     if (mode != MYCO_TLS_REQUIRE) return;
     myco__calls_close_idle(net->options.call_pool, 0, false);
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link)
         if (conn->tls == NULL && conn->state != MYCO__CONN_DIALLING && !myco__conn_is_closing(conn))
             myco__conn_abort(conn, MYCO_DOWN_RESET);
-    }
 }
 
 /* Reloads changed TLS files once two polls agree, so that a half-finished update is not loaded. */
@@ -219,8 +216,7 @@ void myco__conn_on_enrol_frame(struct myco__conn *conn, const struct myco_frame_
 void myco_net_reply_enrolment(
     struct myco_net *net, uint64_t enrolment_id, const struct myco_enrol_reply *response)
 {
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link) {
         if (conn->enrolment_id != enrolment_id || myco__conn_is_closing(conn)) continue;
         struct myco_buf frame = {0};
         myco_link_put_enrolled(&frame, response);

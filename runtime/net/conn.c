@@ -48,11 +48,9 @@ bool myco__conn_exceeds_limits(const struct myco__conn *conn)
     unsigned same_addr_conn_count = 0;
     if (net->incoming_count >= net->options.incoming_max) return true;
     if (net->incoming_count < net->options.incoming_per_addr_max) return false;
-    MYCO_LIST_EACH (link, &net->conns) {
-        const struct myco__conn *other = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (const struct myco__conn, other, &net->conns, link)
         same_addr_conn_count += is_in_incoming_handshake(other) &&
                                 memcmp(other->addr.ip, conn->addr.ip, sizeof conn->addr.ip) == 0;
-    }
     return same_addr_conn_count >= net->options.incoming_per_addr_max;
 }
 

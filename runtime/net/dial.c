@@ -152,8 +152,7 @@ static void dial_peer(struct myco_net *net, struct myco__peer *peer)
 static bool resume_waiting_conns(struct myco_net *net, struct myco__peer *peer)
 {
     bool has_waiting = false;
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link) {
         if (conn->id != peer->id || conn->state != MYCO__CONN_WAITING) continue;
         has_waiting = true;
         myco__conn_advance_handshake(conn);

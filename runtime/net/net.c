@@ -47,10 +47,8 @@ static void unlink_peer(struct myco_transport *transport, uint64_t id)
     if (peer->main_conn != NULL)
         MYCO_METRIC_SET(net->options.metrics, PEERS_CONNECTED, --net->up_count);
     myco__calls_peer_lost(net, id);
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link)
         if (conn->id == id) myco__conn_send_goodbye(conn, MYCO_GOODBYE_UNLINKED);
-    }
     myco_free(peer);
 }
 

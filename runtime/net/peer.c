@@ -66,10 +66,8 @@ static void on_link_lost(
 static bool has_other_waiting_conn(
     struct myco_net *net, uint64_t id, const struct myco__conn *except)
 {
-    MYCO_LIST_EACH (link, &net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &net->conns, link)
         if (conn != except && conn->id == id && conn->state == MYCO__CONN_WAITING) return true;
-    }
     return false;
 }
 
@@ -131,8 +129,7 @@ static bool is_newer_connection(const struct myco__conn *conn, const struct myco
 
 static void close_other_conns(struct myco__conn *main_conn)
 {
-    MYCO_LIST_EACH (link, &main_conn->net->conns) {
-        struct myco__conn *conn = MYCO_CONTAINER(link, struct myco__conn, link);
+    MYCO_LIST_EACH_OF (struct myco__conn, conn, &main_conn->net->conns, link) {
         if (conn == main_conn || conn->id != main_conn->id || myco__conn_is_closing(conn)) continue;
         if (has_lower_id(main_conn))
             myco__conn_send_goodbye(conn, MYCO_GOODBYE_DUPLICATE);

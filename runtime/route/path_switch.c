@@ -98,8 +98,7 @@ static bool read_u64_pair(struct myco_route *route, struct myco_slice payload,
  * New messages will take another path, and must not overtake the earlier ones. */
 static void drain_relayed_sessions(struct myco_route *route, const struct myco__peer *peer)
 {
-    MYCO_LIST_EACH (link, &route->unacked) {
-        struct myco__session *session = MYCO_CONTAINER(link, struct myco__session, unacked);
+    MYCO_LIST_EACH_OF (struct myco__session, session, &route->unacked, unacked) {
         if (session->state != MYCO__SESSION_OPEN || session->last_hop_id != peer->id) continue;
         session->last_hop_id = 0;
         session->is_changing_path = true;

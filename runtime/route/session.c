@@ -353,8 +353,7 @@ static void retry_open(struct myco_route *route, struct myco__peer *peer, uint64
 static void retry_session_opens(struct myco_route *route, uint64_t now_ms)
 {
     unsigned sent_count = 0;
-    MYCO_LIST_EACH (link, &route->opening) {
-        struct myco__session *session = MYCO_CONTAINER(link, struct myco__session, opening);
+    MYCO_LIST_EACH_OF (struct myco__session, session, &route->opening, opening) {
         if (session->open_at_ms > now_ms) continue;
         if (++sent_count > SESSION_OPENS_PER_TICK_MAX) break;
         retry_open(route, session->peer, now_ms);

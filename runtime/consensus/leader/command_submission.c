@@ -154,8 +154,7 @@ static void skip_retired_sequences(struct myco_commands *commands)
     const struct myco_member_record *record = own_record(commands);
     if (!record || record->max_sequence <= commands->sequence) return;
     commands->sequence = record->max_sequence;
-    MYCO_LIST_EACH (item, &commands->pending) {
-        struct pending_command *pending = MYCO_CONTAINER(item, struct pending_command, link);
+    MYCO_LIST_EACH_OF (struct pending_command, pending, &commands->pending, link) {
         pending->sequence = ++commands->sequence;
         pending->sent_ns = 0;
         if (pending->may_be_logged && !myco_command_precedes_join(pending->kind))
@@ -215,10 +214,8 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
 
 static struct pending_command *find_pending(const struct myco_commands *commands, uint64_t sequence)
 {
-    MYCO_LIST_EACH (item, &commands->pending) {
-        struct pending_command *pending = MYCO_CONTAINER(item, struct pending_command, link);
+    MYCO_LIST_EACH_OF (struct pending_command, pending, &commands->pending, link)
         if (pending->sequence == sequence) return pending;
-    }
     return NULL;
 }
 
@@ -259,8 +256,7 @@ static void on_tick(void *data)
     if (myco_commands_leader(commands) && commands->events.state && !own_record(commands))
         myco_text_copy(unsent.message, sizeof unsent.message,
             "timed out waiting for this node to join the cluster; see pulse doctor");
-    MYCO_LIST_EACH (item, &commands->pending) {
-        struct pending_command *pending = MYCO_CONTAINER(item, struct pending_command, link);
+    MYCO_LIST_EACH_OF (struct pending_command, pending, &commands->pending, link) {
         if (pending->rejection.status)
             complete_command(commands, pending, &pending->rejection);
         else if (now_ns >= pending->deadline_ns)

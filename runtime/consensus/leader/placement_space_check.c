@@ -89,9 +89,7 @@ void myco_capacity_forget_node(struct myco_capacity *capacity, uint64_t node)
 
 void myco_capacity_forget_deleted(struct myco_capacity *capacity, const struct myco_state *state)
 {
-    uint32_t cursor = 0;
-    uint64_t key;
-    while (myco_map_next(&capacity->shard_sizes, &cursor, &key))
+    MYCO_MAP_EACH_KEY (key, &capacity->shard_sizes)
         if (myco_state_septum_is_deleted(state, key >> 32))
             myco_free(myco_map_del(&capacity->shard_sizes, key));
 }
@@ -248,11 +246,8 @@ bool myco_ledger_recheck(struct myco_space_ledger *ledger, uint64_t node, struct
 
 bool myco_ledger_is_overcommitted(struct myco_space_ledger *ledger)
 {
-    const struct myco_space *assigned;
-    uint32_t cursor = 0;
-    uint64_t node;
     fill_space_ledger(ledger);
-    while ((assigned = myco_map_next(&ledger->assigned_space, &cursor, &node)))
+    MYCO_MAP_EACH_PAIR (const struct myco_space, assigned, node, &ledger->assigned_space)
         if (!fits_in(*assigned, myco_capacity_headroom(&ledger->controller->capacity, node).hard))
             return true;
     return false;

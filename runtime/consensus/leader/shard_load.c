@@ -106,9 +106,7 @@ static void add_septum(struct myco_controller *controller, const struct myco_sep
 
 static void drop_deleted_septa(struct myco_controller *controller)
 {
-    uint32_t cursor = 0;
-    uint64_t id;
-    while (myco_map_next(&controller->load.septum_loads, &cursor, &id))
+    MYCO_MAP_EACH_KEY (id, &controller->load.septum_loads)
         if (!myco_state_septum(controller->options.state, id))
             myco_free(myco_map_del(&controller->load.septum_loads, id));
 }

@@ -70,8 +70,7 @@ int myco__apply_forget(struct myco__apply_context *apply)
 
 void myco_state_prune_node_map(const struct myco_state *state, struct myco_map *map)
 {
-    uint64_t id;
-    for (uint32_t cursor = 0; myco_map_next(map, &cursor, &id);)
+    MYCO_MAP_EACH_KEY (id, map)
         if (!myco_state_member(state, id)) myco_free(myco_map_del(map, id));
 }
 

@@ -78,7 +78,7 @@ static void evaluate_persistence_policy(
     struct core_backup *backup, const struct myco_septum_record *septum, struct backup_plan *plan)
 {
     struct myco_policy_engine *policy = &backup->core->options.policy;
-    struct core_policy_call call = {0};
+    struct myco_policy_call call = {0};
     msgpack_packer pack;
     bool has_policy = myco_policy_decides(policy, backup->core->state, MYCO_POLICY_PERSISTENCE);
     *plan = (struct backup_plan){.septum = septum->id,
@@ -106,7 +106,7 @@ static void evaluate_persistence_policy(
         MYCO_WARN(backup->core->env->log, "policy",
             "the persistence policy failed; using the built-in rule", "septum=%s reason=\"%s\"",
             septum->name, call.err.message);
-    core_policy_call_free(&call);
+    myco_policy_call_free(&call);
 }
 
 static uint64_t wall_ms(const struct core_backup *backup)

@@ -66,7 +66,7 @@ static enum myco_slow evaluate_slow_policy(
     const struct myco_bus_slow_subscriber *subscriber, void *data)
 {
     struct myco_core *core = data;
-    struct core_policy_call call = {0};
+    struct myco_policy_call call = {0};
     if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_SLOW_SUBSCRIBER))
         return MYCO_SLOW_POLICY;
     pack_slow_policy_input(&call.input, subscriber);
@@ -82,7 +82,7 @@ static enum myco_slow evaluate_slow_policy(
         "a subscriber is too slow, and messages are piling up for it", "subject=%.*s waiting=%zu",
         (int)subscriber->pattern.size, (const char *)subscriber->pattern.data,
         subscriber->waiting_count);
-    core_policy_call_free(&call);
+    myco_policy_call_free(&call);
     return action;
 }
 

@@ -113,7 +113,7 @@ static void evaluate_queue_policy(struct myco_core *core, struct core_queue_grou
         queue->cost_count = 0;
         return;
     }
-    struct core_policy_call call = {0};
+    struct myco_policy_call call = {0};
     uint32_t member_count;
     const struct myco_member_record **members = list_members(core->state, &member_count);
     write_policy_input(core, queue, members, member_count, &call.input);
@@ -126,7 +126,7 @@ static void evaluate_queue_policy(struct myco_core *core, struct core_queue_grou
             "kind=queue reason=\"%s\"", call.err.message);
     }
     myco_free(members);
-    core_policy_call_free(&call);
+    myco_policy_call_free(&call);
 }
 
 static void evaluate_stale_groups(void *data)

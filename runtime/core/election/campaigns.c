@@ -38,10 +38,8 @@ struct withdrawal {
 
 static bool has_withdrawal(const struct myco_core *core, const char *name, uint8_t kind)
 {
-    MYCO_LIST_EACH (item, &core->election->withdrawals) {
-        const struct withdrawal *withdrawal = MYCO_CONTAINER(item, struct withdrawal, link);
+    MYCO_LIST_EACH_OF (const struct withdrawal, withdrawal, &core->election->withdrawals, link)
         if (withdrawal->kind == kind && strcmp(withdrawal->name, name) == 0) return true;
-    }
     return false;
 }
 
@@ -187,11 +185,9 @@ static void submit_candidacy(struct myco_core *core, const char *name)
 
 void core_campaigns_on_features(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->election->campaigns) {
-        struct myco_campaign *campaign = MYCO_CONTAINER(item, struct myco_campaign, link);
+    MYCO_LIST_EACH_OF (struct myco_campaign, campaign, &core->election->campaigns, link)
         if (campaign->options_omitted && !has_withdrawal(core, campaign->name, MYCO_COMMAND_RESIGN))
             submit_candidacy(core, campaign->name);
-    }
 }
 
 void core_campaigns_resubmit(struct myco_core *core)
@@ -202,8 +198,7 @@ void core_campaigns_resubmit(struct myco_core *core)
 
 static void submit_unsent_candidacies(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->election->campaigns) {
-        struct myco_campaign *campaign = MYCO_CONTAINER(item, struct myco_campaign, link);
+    MYCO_LIST_EACH_OF (struct myco_campaign, campaign, &core->election->campaigns, link) {
         if (!campaign->needs_submit) continue;
         campaign->needs_submit = false;
         core->election->unsent_campaigns--;
@@ -284,10 +279,8 @@ static void start_cooldown(struct myco_campaign *campaign)
 /* Resubmits the commands that were rejected because too many were in flight. */
 void core_campaigns_tick(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->election->withdrawals) {
-        struct withdrawal *withdrawal = MYCO_CONTAINER(item, struct withdrawal, link);
+    MYCO_LIST_EACH_OF (struct withdrawal, withdrawal, &core->election->withdrawals, link)
         if (!withdrawal->is_sent) submit_withdrawal(withdrawal);
-    }
     if (core->election->unsent_campaigns) submit_unsent_candidacies(core);
 }
 
@@ -400,8 +393,7 @@ void myco_core_resign(struct myco_campaign *campaign)
 /* The next tick submits the candidacies. */
 void core_campaigns_take(struct myco_core *core, struct myco_core *old)
 {
-    MYCO_LIST_EACH (item, &old->election->campaigns) {
-        struct myco_campaign *campaign = MYCO_CONTAINER(item, struct myco_campaign, link);
+    MYCO_LIST_EACH_OF (struct myco_campaign, campaign, &old->election->campaigns, link) {
         remove_from_name_index(campaign);
         campaign->core = core;
         add_to_name_index(campaign);

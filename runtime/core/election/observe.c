@@ -55,10 +55,8 @@ static void notify_current_elections(void *data)
 /* Notifies the observers. A callback must defer removing its observer to a later loop iteration. */
 void core_observers_notify(struct myco_core *core, const struct myco_election_record *election)
 {
-    MYCO_LIST_EACH (item, &core->election->observers) {
-        struct myco_core_observer *observer = MYCO_CONTAINER(item, struct myco_core_observer, link);
+    MYCO_LIST_EACH_OF (struct myco_core_observer, observer, &core->election->observers, link)
         if (matches_pattern(observer, election->name)) notify_observer(observer, election);
-    }
 }
 
 struct myco_core_observer *myco_core_observe_elections(

@@ -96,12 +96,9 @@ static bool has_unverified_files(struct myco_core *core, uint64_t id)
 void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
 {
     struct myco_map counts_by_member = {0};
-    uint32_t cursor = 0;
-    uint64_t node_id;
-    struct member_counts *role_counts;
     count_roles_per_member(core, &counts_by_member);
     msgpack_pack_array(pack, counts_by_member.count);
-    while ((role_counts = myco_map_next(&counts_by_member, &cursor, &node_id))) {
+    MYCO_MAP_EACH_PAIR (struct member_counts, role_counts, node_id, &counts_by_member) {
         msgpack_pack_map(pack, 9);
         myco_pack_key_id(pack, "id", node_id);
         myco_pack_key_str(pack, "name", core_node_name(core, node_id));

@@ -175,8 +175,7 @@ void core_subject_trace_on_reply(
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
     }
-    MYCO_LIST_EACH (item, &core->inspect->subject_traces) {
-        struct subject_trace *trace = MYCO_CONTAINER(item, struct subject_trace, link);
+    MYCO_LIST_EACH_OF (struct subject_trace, trace, &core->inspect->subject_traces, link) {
         struct traced_node *peer =
             trace->trace_id == trace_id ? myco_map_get(&trace->traced_nodes, from) : NULL;
         if (!peer || peer->has_replied) continue;

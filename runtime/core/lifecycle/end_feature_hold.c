@@ -115,8 +115,8 @@ void myco_core_activate_features(
 
 void core_activation_waiters_poll(struct myco_core *core, bool is_closing)
 {
-    MYCO_LIST_EACH (item, &core->lifecycle->activation_waiters) {
-        struct activation_request *request = MYCO_CONTAINER(item, struct activation_request, link);
+    MYCO_LIST_EACH_OF (
+        struct activation_request, request, &core->lifecycle->activation_waiters, link) {
         if (are_all_features_active(core))
             finish_request(request, 0, "");
         else if (is_closing || myco_now_ms(core->env) >= request->deadline_ms)

@@ -439,10 +439,8 @@ static void submit_leave(struct myco_core *core)
  * writes the manifests. Its flush ends with STOPPING, and its last upload with LEAVING. */
 static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
 {
-    const struct core_peer *peer;
-    uint64_t id;
     if (myco_now_ms(core->env) >= core->lifecycle->leave.upload_deadline_ms) return false;
-    for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));)
+    MYCO_MAP_EACH_PAIR (const struct core_peer, peer, id, &core->peers)
         if (core_member_has_stopped(core, id) ? is_last && !peer->is_leaving : peer->is_flushing)
             return true;
     return false;
@@ -452,10 +450,8 @@ static bool awaits_uploads_of_peers(struct myco_core *core, bool is_last)
  * those to stop. Peers that are stopping must not get LEAVING yet, as they would stop waiting. */
 static bool has_remote_writers(struct myco_core *core, bool tells_them)
 {
-    struct core_peer *peer;
-    uint64_t id;
     bool has_writers = false;
-    for (uint32_t cursor = 0; (peer = myco_map_next(&core->peers, &cursor, &id));) {
+    MYCO_MAP_EACH_PAIR (struct core_peer, peer, id, &core->peers) {
         if (peer->has_no_requests_left || !is_active_member(core, id)) continue;
         if (tells_them) core_announce_leaving_to(core, id, peer);
         has_writers = true;

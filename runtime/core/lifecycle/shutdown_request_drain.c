@@ -13,9 +13,7 @@
 void core_farewell_broadcast(
     struct myco_core *core, enum core_farewell kind, enum myco_feature feature)
 {
-    uint32_t cursor = 0;
-    uint64_t peer;
-    while (myco_map_next(&core->peers, &cursor, &peer))
+    MYCO_MAP_EACH_KEY (peer, &core->peers)
         if (core_peer_supports(core, peer, feature)) core_send_farewell(core, peer, kind);
 }
 
@@ -28,10 +26,7 @@ void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_p
 
 void core_announce_leaving(struct myco_core *core)
 {
-    uint32_t cursor = 0;
-    uint64_t id;
-    struct core_peer *peer;
-    while ((peer = myco_map_next(&core->peers, &cursor, &id)))
+    MYCO_MAP_EACH_PAIR (struct core_peer, peer, id, &core->peers)
         core_announce_leaving_to(core, id, peer);
 }
 

@@ -175,9 +175,7 @@ static void ping_peer(struct myco_core *core, uint64_t id)
 /* Reports this node's state to all peers, in an unsolicited PONG. */
 static void report_to_all_peers(struct myco_core *core)
 {
-    uint32_t cursor = 0;
-    uint64_t id;
-    while (myco_map_next(&core->peers, &cursor, &id))
+    MYCO_MAP_EACH_KEY (id, &core->peers)
         if (core_peer_supports(core, id, MYCO_FEATURE_TIMING)) send_ping_or_pong(core, id, PONG, 0);
 }
 
@@ -231,10 +229,7 @@ void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_sli
 
 static void forget_silent_peers(struct myco_core *core, uint64_t now_ms)
 {
-    struct core_peer_latency *peer;
-    uint32_t cursor = 0;
-    uint64_t id;
-    while ((peer = myco_map_next(&core->latency->peer_latencies, &cursor, &id)))
+    MYCO_MAP_EACH_PAIR (struct core_peer_latency, peer, id, &core->latency->peer_latencies)
         if (!peer->stalled && now_ms >= peer->received_ms + FORGET_PEER_AFTER_MS)
             myco_free(myco_map_del(&core->latency->peer_latencies, id));
 }

@@ -42,10 +42,8 @@ static void try_to_write(struct myco_core *core, struct unsaved_file *unsaved)
 void core_small_file_save(
     struct myco_core *core, const struct core_small_file *file, struct myco_slice bytes)
 {
-    MYCO_LIST_EACH (link, &core->member->unsaved_files) {
-        struct unsaved_file *older = MYCO_CONTAINER(link, struct unsaved_file, link);
+    MYCO_LIST_EACH_OF (struct unsaved_file, older, &core->member->unsaved_files, link)
         if (older->file == file) discard(older);
-    }
     struct unsaved_file *unsaved = myco_alloc(sizeof *unsaved + bytes.size);
     unsaved->file = file;
     unsaved->size = bytes.size;
@@ -56,10 +54,8 @@ void core_small_file_save(
 
 void core_small_files_tick(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->member->unsaved_files) {
-        struct unsaved_file *unsaved = MYCO_CONTAINER(link, struct unsaved_file, link);
+    MYCO_LIST_EACH_OF (struct unsaved_file, unsaved, &core->member->unsaved_files, link)
         if (myco_now_ms(core->env) >= unsaved->retry_at_ms) try_to_write(core, unsaved);
-    }
 }
 
 void core_small_files_close(struct myco_core *core)

@@ -45,7 +45,7 @@ static void write_policy_input(const struct myco_septum_record *septum, struct m
 void core_eviction_policy_evaluate(struct myco_core *core, const struct myco_septum_record *septum)
 {
     struct core_eviction_rule *eviction = &core_septum_stats(core, septum->id)->eviction;
-    struct core_policy_call call = {0};
+    struct myco_policy_call call = {0};
     if (eviction->evaluated_options_version == septum->options_version + 1) return;
     core_eviction_use_default_policy(eviction);
     eviction->evaluated_options_version = septum->options_version + 1;
@@ -58,5 +58,5 @@ void core_eviction_policy_evaluate(struct myco_core *core, const struct myco_sep
         MYCO_WARN(core->env->log, "policy",
             "the eviction policy failed; evicting the least frequently used entries",
             "septum=%s reason=\"%s\"", septum->name, call.err.message);
-    core_policy_call_free(&call);
+    myco_policy_call_free(&call);
 }

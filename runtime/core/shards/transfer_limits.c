@@ -47,7 +47,7 @@ static void read_septum_move_order(struct myco_core *core, const msgpack_object 
 
 static void evaluate_transfer_policy(struct myco_core *core, struct core_transfer_limits *limits)
 {
-    struct core_policy_call call = {0};
+    struct myco_policy_call call = {0};
     limits->is_evaluated = true;
     limits->concurrency = DEFAULT_CONCURRENT_TRANSFERS;
     limits->bytes_per_s = DEFAULT_TRANSFER_BYTES_PER_S;
@@ -69,7 +69,7 @@ static void evaluate_transfer_policy(struct myco_core *core, struct core_transfe
         MYCO_WARN(core->env->log, "policy", "the balance policy failed; using the built-in rule",
             "reason=\"%s\"", call.err.message);
     }
-    core_policy_call_free(&call);
+    myco_policy_call_free(&call);
 }
 
 const struct core_transfer_limits *core_transfer_limits(struct myco_core *core)

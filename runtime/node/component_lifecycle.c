@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "bridge/lua_conflict.h"
+#include "bridge/dependencies.h"
 #include "core/cache/write_behind_flush.h"
 #include "core/engine/engine.h"
 #include "core/member/gossip_key_format.h"
@@ -139,7 +139,7 @@ static int open_sockets(struct myco *node, struct port_reservation *port, struct
 static int open_policies(struct myco *node, struct myco_err *err)
 {
     bool has_lua = !node->options.no_lua;
-    if (!has_lua && myco_lua_conflict_check(NULL)) return 0;
+    if (!has_lua && myco_dependencies_check(true, NULL)) return 0;
     if (has_lua) {
         char path[MYCO_LUA_PATH_MAX];
         int rc = myco_lua_override_dir(node->lua_path, path, err);

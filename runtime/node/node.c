@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "bridge/lua_conflict.h"
+#include "bridge/dependencies.h"
 #include "consensus/state/feature_hold.h"
 #include "core/serve/direct_reads.h"
 #include "node/call.h"
@@ -17,6 +17,8 @@
 #include "node/testing/hooks.h"
 #include "node/token_enrolment.h"
 #include "platform/descriptors.h"
+#include "platform/library.h"
+#include "platform/race_detector.h"
 #include "platform/sigpipe.h"
 #include "platform/thread.h"
 
@@ -48,7 +50,7 @@ static void free_septum_handles(struct myco_septum *septum)
 
 void myco_unref(struct myco *node)
 {
-    if (!node || __atomic_sub_fetch(&node->refcount, 1, __ATOMIC_ACQ_REL) > 0) return;
+    if (!node || !MYCO_DROP_REFERENCE(&node->refcount)) return;
     MYCO_DEFER_CANCEL();
     char *owned_strings[] = {node->name, node->cluster, node->listen, node->advertise, node->admin,
         node->join, node->data, node->store, node->labels, node->tls, node->key, node->store_key,
@@ -143,10 +145,25 @@ static void run_loop(struct myco *node)
     if (node->start_error.code) signal_startup_result(node, false);
 }
 
-/* Aborts if a callback ends the loop's thread, as all calls to the node would then hang. */
+/* While Python exits, it ends each thread that calls back into it. */
+static bool is_python_exiting(void)
+{
+    void *function = myco_os_global_symbol("Py_IsFinalizing");
+    if (!function) function = myco_os_global_symbol("_Py_IsFinalizing"); /* before Python 3.13 */
+    return function && ((int (*)(void))function)();
+}
+
+/* Aborts if a callback ends the loop's thread, as all calls to the node would then hang. If the
+ * process is exiting anyway, later calls fail instead, and the node is never freed. */
 static void on_thread_exit(void *data)
 {
-    const struct myco *node = data;
+    struct myco *node = data;
+    if (is_python_exiting()) {
+        myco_ref(node);
+        __atomic_store_n(&node->is_closing, true, __ATOMIC_SEQ_CST);
+        __atomic_store_n(&node->is_shut_down, true, __ATOMIC_SEQ_CST);
+        return;
+    }
     fprintf(stderr,
         "mycorrizal: a callback of node %s called pthread_exit(): callbacks must return\n",
         node->name);
@@ -210,7 +227,7 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     }
     if (user_options) memcpy(&options, user_options, user_options->size);
     if (myco_descriptors_ensure_standard(err)) return NULL;
-    if (!options.no_lua && myco_lua_conflict_check(err)) return NULL;
+    if (myco_dependencies_check(!options.no_lua, err)) return NULL;
     struct myco *node = myco_alloc(sizeof *node);
     node->fork_count_at_open = node_fork_count;
     node->refcount = 1;

@@ -95,7 +95,7 @@ function Node:ready(timeout)
   return true
 end
 
---- The reason why a node or one of its modules has stopped for good.
+--- The reason why a node has stopped for good, or why one of its modules has failed.
 ---@class myco.failure
 ---@field module string? Name of the module, "configuration" if the node gave up on a declaration of its configuration,
 --- or nil if the node itself has stopped.
@@ -118,7 +118,7 @@ end
 
 FailureWatch.__close = FailureWatch.close
 
---- Calls a handler in a new task when the node or one of its modules stops for good, and also for those that have
+--- Calls a handler in a new task when the node stops for good or a module fails, and also for those that have
 --- already stopped. New operations on a stopped node fail with ECLOSED, so close it and open it again.
 ---@param handler fun(failure: myco.failure) The function to call for each failure.
 ---@return myco.failure_watch?
@@ -135,7 +135,7 @@ function Node:on_failure(handler)
   return session_resources.track(watch)
 end
 
---- Returns why the node or a module has stopped for good, or nil if it has not.
+--- Returns why the node has stopped for good or a module has failed, or nil if it is running.
 ---@param module string? Name of the module. (default: the node itself)
 ---@return myco.failure?
 function Node:failure(module)

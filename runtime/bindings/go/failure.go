@@ -3,7 +3,7 @@ package mycorrizal
 // #include "events.h"
 import "C"
 
-// A Failure reports that a node or one of its modules has stopped for good.
+// A Failure reports that a node has stopped for good, or that one of its modules has failed.
 type Failure struct {
 	Module string // Empty if the node itself has stopped.
 	Err    error  // The cause. It wraps a [Code].
@@ -13,7 +13,7 @@ type Failure struct {
 // [ErrClosed]. Close it, remove the cause, and open it again.
 func (n *Node) Err() error { return n.ModuleErr("") }
 
-// ModuleErr returns the reason why a module of the node has stopped for good, or nil.
+// ModuleErr returns the reason why a module of the node has failed, or nil if it is running again.
 func (n *Node) ModuleErr(module string) error {
 	return n.enter(nil, func(a *arguments) C.int {
 		return C.myco_check_failure(n.c, a.optional(module), a.err())

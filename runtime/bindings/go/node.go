@@ -59,7 +59,7 @@ type Options struct {
 	// Logger receives the node's log. By default, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
 
-	// OnFailure is called on a new goroutine when the node or one of its modules stops for good.
+	// OnFailure is called on a new goroutine when the node stops for good or one of its modules fails.
 	OnFailure func(Failure)
 }
 

@@ -365,9 +365,11 @@ static void on_tick(void *data)
         bootstrap->new_nodes_hash = hash;
         bootstrap->since_ms = now;
     }
-    bool is_single_node = bootstrap->options.expected_nodes == 1;
+    /* No further node can appear if only one is expected, or if a test has started them all. */
+    bool is_complete =
+        bootstrap->options.expected_nodes == 1 || bootstrap->options.env->ops->skipped_ms;
     if (node_count < bootstrap->options.expected_nodes || ids[0] != bootstrap->options.self) return;
-    if (!is_single_node && now - bootstrap->since_ms < NODES_STABLE_MS) return;
+    if (!is_complete && now - bootstrap->since_ms < NODES_STABLE_MS) return;
     start_proposal(bootstrap, ids, bootstrap->options.expected_nodes);
     if (promise->nonce) advance_proposal(bootstrap);
 }

@@ -4,7 +4,7 @@
 # -O3: calls that the caller's own thread completes in a few hundred instructions.
 set(MYCO_SOURCES_PER_LOCAL_CALL
   "base/hash" "env/quick_clock" "store/(key_range|table|write_)" "core/serve/(atomic_update|direct_|scan)"
-  "core/client/direct_calls" "node/api/(cancel|key|scan)")
+  "core/client/direct_calls" "node/api/(cancel|deep_copy|key|scan)")
 # -O2: other code that runs for every key, message or log record. All remaining files get -Os.
 set(MYCO_SOURCES_PER_OPERATION
   "base/(buf|compress|heap|json|map|mem|metric|parse_units|utf8|value_buffers|varint)"

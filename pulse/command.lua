@@ -203,13 +203,11 @@ local function warn(warning) io.stderr:write("pulse: warning: ", texts.printable
 
 -- Runs the command's preview, and shows its warning. On a terminal, returns false unless the user confirms.
 local function is_preview_accepted(client, parsed)
-  local is_confirmed <const> = parsed.flags.yes
+  local name <const> = not parsed.flags.yes and parsed.definition.preview(parsed.args)
   parsed.flags.yes = nil -- Older nodes do not know this flag.
-  if is_confirmed then return true end
-  -- If the preview fails, the command either has none for this input, or reports the same error.
-  local preview <const> = ask(client,
-    { definition = { name = parsed.definition.preview }, args = parsed.args, flags = {} })
-  if not (preview and preview.warning) then return true end
+  if not name then return true end
+  local preview <const> = ask(client, { definition = { name = name }, args = parsed.args, flags = {} })
+  if not (preview and preview.warning) then return true end -- After a failure, the command reports the error itself.
   warn(preview.warning)
   return not (tty.is_terminal(0) and tty.is_terminal(2)) or tty.confirm("Continue?")
 end

@@ -14,6 +14,26 @@ return {
     commands = { { "scripts/interop deploy", tap = true, root = true } },
   },
   {
+    name = "sdk", minutes = 12, about = "The SDK with its Go module, in hosts and in a root with glibc 2.28",
+    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
+    commands = { { "spec/sdk/run linux-x86_64", tap = true } },
+  },
+  {
+    name = "sdk-musl", minutes = 9, about = "The SDK for musl",
+    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
+    commands = { { "spec/sdk/run linux-x86_64-musl", tap = true } },
+  },
+  {
+    name = "sdk-arm64", minutes = 9, about = "The SDK for ARM64, under qemu-user",
+    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
+    commands = { { "spec/sdk/run linux-aarch64", tap = true } },
+  },
+  {
+    name = "sdk-windows", minutes = 10, about = "The SDK for Windows, under Wine",
+    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
+    commands = { { "spec/sdk/run windows-x86_64", tap = true } },
+  },
+  {
     name = "clang", minutes = 9, about = "The build with clang, and the demo without GNU tools",
     covers = "scripts/ports scripts/demo scripts/lib.sh runtime/platform/",
     setup = "scripts/setup --ports",

@@ -9,11 +9,18 @@ local source <const> = require "scripts.manual.source"
 local NOT_OPERATIONS <const> = {
   ["start or describe a node"] = "open open_uv close_status check_failure set_allocator push perror",
   ["only convert their arguments"] = "edits_pack query_pack elements_unpack reply_set",
-  ["create a handle on this node"] = [[subscribe subscribe_with watch watch_keys watch_events campaign campaign_with
-    observe advertise service_watch channel_open loader write_behind worker_open expose watch_failures]],
-  ["use only this node's state"] = "join cancel watch_token service_health try_get try_publish job_watch",
-  ["are sent in the background"] = "ack nack extend_ack requeue job_progress",
+  ["share the asynchronous form of a shorter name"] = "subscribe_with campaign_with",
+  ["use only this node's state"] = "join cancel service_health try_get try_publish job_watch",
+  ["are sent in the background"] = "ack nack extend_ack requeue",
+  ["run on the caller's thread"] = "callback_queue_open callback_queue_run",
+  ["control a test cluster"] = [[test_open test_start test_settle test_advance test_step test_crash test_set_link
+    test_set_store]],
 }
+
+-- Blocking forms that were released with another way to report errors, or with none.
+local RELEASED_SIGNATURES <const> = [[ access_version channel_close close consumer_close expose job_progress
+  loader_close lock_held resign septum_hypha service_unwatch stream_partitions unlock unobserve unsubscribe unwatch
+  unwatch_events unwatch_failures withdraw worker_close write_behind_close ]]
 
 local function read_functions()
   local functions <const> = {}
@@ -61,6 +68,7 @@ describe("the C API", function()
       local is_async <const>, is_blocking <const> = name:find("_async$"), functions[name .. "_async"]
       local parameters <const> = declared.parameters:gsub("^const struct myco_err %*err$", "")
       if not (is_async or is_blocking or parameters:find("myco_err")) then return nil end
+      if RELEASED_SIGNATURES:find("%s" .. name:sub(#"myco_" + 1) .. "%s") then return nil end
       if declared.result ~= "int" then return "does not return a status code" end
       if is_async and not parameters:find("_cb %w+, void %*") then return "has no callback for its result" end
       local needs_err <const> = is_blocking or parameters:find("myco_err")

@@ -40,7 +40,7 @@
 --- string is the argument that names their workflow.
 ---@field client myco.command.run? runs in the client, which may ask for `run`
 ---@field prepare (fun(args: table): true?, string?)? completes arguments in the client, when files were read
----@field preview string? A command with the same arguments, whose `warning` the client shows before it runs this one.
+---@field preview (fun(args: table): string?)? Names a command whose `warning` the client shows before it runs this one.
 ---@field run myco.command.run?
 ---@field alone boolean? `run` needs no node, and runs in the client
 --- context: {node, who asks, emit(item), may(system, method, name)}: admin/required_rights.lua says which right the

@@ -93,8 +93,6 @@ local function show(context, args)
   return { value = settings.add_form_fields(policy), bytes = policy.source }
 end
 
--- ── History ──
-
 -- What happened, besides that it is in force from then on.
 local function event(policy)
   local back = policy.source == "" and "back to the built-in policy"
@@ -302,6 +300,11 @@ local function try(context, args)
   return preview(context, policy)
 end
 
+local function preview_if_risky(args)
+  local kind <const> = (describe(args) or {}).kind
+  return (kind == "placement" or kind == "topics") and "policy try" or nil
+end
+
 local AUTHOR <const> = { "NAME", "Author to record in the policy history. (default: your account name)" }
 local REASON <const> = { "TEXT", "Reason to record in the policy history." }
 local OPTIONS <const> = { "options", "Policy options, each in the form NAME=VALUE.", optional = true, rest = true }
@@ -374,7 +377,7 @@ return {
       { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
       OPTIONS,
     },
-    prepare = set_options, preview = "policy try", run = apply,
+    prepare = set_options, preview = preview_if_risky, run = apply,
     flags = {
       json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION,
       combine = { false, "Keep the entry processors of other files." },

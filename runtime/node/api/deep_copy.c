@@ -7,19 +7,27 @@ struct node_copier {
     size_t size;
 };
 
-void *node_copy_bytes(struct node_copier *copier, const void *bytes, size_t size)
+static inline void *copy_unaligned(struct node_copier *copier, const void *bytes, size_t size)
 {
     size_t offset = copier->size;
-    copier->size += (size + sizeof(uint64_t) - 1) / sizeof(uint64_t) * sizeof(uint64_t);
+    copier->size += size;
     if (!copier->block) return (void *)(uintptr_t)bytes;
     if (size) memcpy(copier->block + offset, bytes, size);
     return copier->block + offset;
 }
 
+void *node_copy_bytes(struct node_copier *copier, const void *bytes, size_t size)
+{
+    copier->size = (copier->size + sizeof(uint64_t) - 1) / sizeof(uint64_t) * sizeof(uint64_t);
+    return copy_unaligned(copier, bytes, size);
+}
+
 void node_copy_slice(struct node_copier *copier, struct myco_slice *slice)
 {
-    const void *copy = node_copy_bytes(copier, slice->data, slice->size);
-    if (copier->block) slice->data = copy;
+    if (copier->block)
+        slice->data = copy_unaligned(copier, slice->data, slice->size);
+    else
+        copier->size += slice->size;
 }
 
 void node_copy_text(struct node_copier *copier, const char **text)

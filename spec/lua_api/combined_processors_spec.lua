@@ -34,6 +34,16 @@ describe("entry processors of several files", function()
     assert.equal(8, combine("m3", file("p3", 3)))
   end)
 
+  it("have their own globals and libraries, however many files there are", function()
+    for i = 1, 40 do
+      assert(combine("m" .. i, ([[function step() return %d end
+        function math.step() return %d end
+        return { kind = "processor", doc = "d", process = { p%d = function(v) return v, step() + math.step() end },
+          examples = { { given = { name = "p%d" }, expect = type } } }]]):format(i, i, i, i)))
+    end
+    for i = 1, 40 do assert.equal(2 * i, (carts:process("k", "p" .. i))) end
+  end)
+
   it("are rejected if they collide, are too large together, or are not processors", function()
     assert(combine("first", file("a", 1, ("x"):rep(40000))))
     assert.matches("two files define the processor a", (select(2, combine("second", file("a", 2)))))

@@ -1,5 +1,6 @@
 /* A combined policy is HEADER, a section for each file, and FOOTER. The first line of a section has
- * the hash of the file's name, and the size of the rest of the section. */
+ * the hash of the file's name, and the size of the rest of the section. Each file gets its own copy
+ * of the globals and libraries, so that it cannot replace a function of another file. */
 #include "sandbox/combine_processors.h"
 
 #include <inttypes.h>
@@ -15,6 +16,13 @@
 static const char HEADER[] =
     "local all = { kind = 'processor', doc = 'Combines several files.', process = {}, examples = "
     "{} }\n"
+    "local function copy(from)\n"
+    "  local to = {}\n"
+    "  for name, value in pairs(from) do\n"
+    "    to[name] = type(value) == 'table' and copy(value) or value\n"
+    "  end\n"
+    "  return to\n"
+    "end\n"
     "local function add(file)\n"
     "  assert(type(file) == 'table' and type(file.process) == 'table', 'a file has no "
     "processors')\n"
@@ -25,7 +33,7 @@ static const char HEADER[] =
     "  for _, example in ipairs(file.examples) do all.examples[#all.examples + 1] = example end\n"
     "end\n";
 static const char FOOTER[] = "return all\n";
-static const char CALL_START[] = "add((function(...) ", CALL_END[] = "\nend)())\n";
+static const char CALL_START[] = "add((function(_ENV, ...) ", CALL_END[] = "\nend)(copy(_ENV)))\n";
 
 static uint64_t hash_name(const char *name)
 {

@@ -25,7 +25,9 @@ foreach(lua lua5.1 luajit)
     continue()
   endif()
   myco_host(host_${name}_exported other_lua.c PkgConfig::HOST_${name})
-  target_compile_definitions(test_host_${name}_exported PRIVATE EXPECT_REFUSAL)
+  target_compile_definitions(test_host_${name}_exported PRIVATE EXPECT_REFUSAL
+    MYCO_PROGRAM="$<TARGET_FILE:mycorrizal>" POLICY_SCRIPT="${CMAKE_CURRENT_LIST_DIR}/apply_policy.lua")
+  add_dependencies(test_host_${name}_exported mycorrizal)
 
   list(GET HOST_${name}_LIBRARIES 0 library)
   myco_host(host_${name}_hidden other_lua.c -l:lib${library}.a m ${CMAKE_DL_LIBS})

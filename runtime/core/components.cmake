@@ -37,7 +37,7 @@ component(cache # Read-through and write-behind
 component(engine # Commands of the loadable command engine
   INTERFACE commands.h engine.h layer_functions.h)
 component(stream # Durable streams and consumer groups
-  INTERFACE append.h deduplication.h group_requests.h offset_gap.h segment_handover.h
+  INTERFACE append.h consumer_polls.h deduplication.h group_requests.h offset_gap.h segment_handover.h
     stream.h)
 component(schedule # Delayed messages, schedules and jobs
   INTERFACE schedule.h)

@@ -128,10 +128,23 @@ describe("testing.advance()", function()
     assert.equal(1, #assert(assert(node.cytoplasm:stream "failed"):read {}))
   end)
 
-  it("waits for the handlers of a node's script", function()
+  it("waits for a consumer that polls its partitions in turn", function()
+    local nodes, count = testing.cluster(2), 0
+    local stream = assert(nodes[1].cytoplasm:stream("events", { partitions = 4 }))
+    assert(stream:consume("narrow", { in_flight = 1 }, function() count = count + 1 end))
+    for round = 1, 2 do
+      for i = 1, 4 do assert(stream:publish(("events.%d.%d"):format(round, i), i)) end
+      testing.settle(nodes[1])
+      assert.equal(4 * round, count)
+    end
+  end)
+
+  it("waits for the start and the handlers of a node's script, also after a restart", function()
     local directory = testing.directory { ["worker.lua"] = [[
       local task = require "mycorrizal.task"
       return { start = function(node)
+        assert(node:ready())
+        task.sleep "300ms"
         assert(node.jobs:work("count", {}, function()
           task.sleep "20ms"
           assert(assert(node.mycel:septum "results"):put("done", true))
@@ -139,10 +152,12 @@ describe("testing.advance()", function()
         return { stop = function() end }
       end }]] }
     local node = testing.node { config = ("return { modules = { %q } }"):format(directory .. "/worker.lua") }
-    local results = durable(node, "results")
+    durable(node, "results")
     assert(node.jobs:push("count", "", { delay = "1h" }))
+    testing.crash(node)
+    node = testing.restart(node)
     testing.advance(node, "1h")
-    assert.is_true((results:get "done"))
+    assert.is_true((durable(node, "results"):get "done"))
   end)
 
   it("leaves other nodes alone, and refuses to run while one has joined", function()
@@ -206,6 +221,15 @@ describe("failures in a test cluster", function()
     assert.is_nil(attempt)
     testing.advance(nodes[2], "20m")
     assert.equal(2, attempt)
+  end)
+
+  it("do not make the clock wait for a watch of a shard that has no replica left", function()
+    local nodes = testing.cluster(3)
+    assert(assert(nodes[1].mycel:septum("carts", { kind = "durable", hyphae = 6, replicas = 0 })):watch("", print))
+    testing.settle(nodes[1])
+    testing.crash(nodes[2])
+    testing.advance(nodes[1], "1h")
+    assert.near(os.time() + HOUR, nodes[1]:now(), 60)
   end)
 
   it("isolate a node until its links are healed", function()

@@ -1,6 +1,7 @@
 /* The callbacks through which the core notifies its client component (core/common/subsystem.h). */
 #include "core/common/subsystem.h"
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
@@ -50,10 +51,19 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
     core_local_reads_drop(core, septum->id);
 }
 
+/* A shard without a reachable primary either has a failover, which counts as work, or is lost. */
+static bool can_be_retried(const struct core_op *op, const struct core_pending_work *work)
+{
+    const struct myco_septum_record *septum = myco_state_septum(op->core->state, op->septum);
+    return !septum || op->shard >= septum->options.shard_count ||
+           myco_array_has_u64(
+               work->reachable, work->reachable_count, septum->shards[op->shard].set.primary);
+}
+
 void core_client_add_work(struct myco_core *core, struct core_pending_work *work)
 {
-    MYCO_LIST_EACH (item, &core->client->pending_ops)
-        if (MYCO_CONTAINER(item, struct core_op, link)->state == CORE_OP_WAITING)
+    MYCO_LIST_EACH_OF (const struct core_op, op, &core->client->pending_ops, link)
+        if (op->state == CORE_OP_WAITING && can_be_retried(op, work))
             CORE_WORK_IN_PROGRESS(work, "an operation is waiting to be retried");
     if (!myco_list_empty(&core->client->septum_requests))
         CORE_WORK_IN_PROGRESS(work, "a septum is being opened or deleted");

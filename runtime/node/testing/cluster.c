@@ -30,6 +30,7 @@ static void unref_cluster(struct myco_test *test)
     for (struct node_test *run = test->runs, *next; run; run = next) {
         next = run->next;
         myco_map_free_with_values(&run->peers);
+        myco_map_free(&run->poll_targets);
         myco_free(run);
     }
     myco_mutex_destroy(&test->mutex);

@@ -26,6 +26,11 @@ struct node_test {
     struct myco_transport_events core_events;
     struct myco_map peers; /* Node ID → struct test_peer */
     uint64_t activity;     /* Increases whenever the node has done something. */
+    struct myco_map
+        poll_targets;        /* A consumer's member ID → the count of polls that it must reach */
+    uint64_t polled_changes; /* The cluster's `stream_changes`, for which those targets hold */
+    unsigned starting_modules;
+    uint64_t start_deadline_ns; /* When the wait for those modules ends, or 0 before it begins */
 };
 
 struct myco_test {
@@ -41,6 +46,7 @@ struct myco_test {
     uint64_t cut_links[MYCO_TEST_NODES_MAX];       /* Bit b of element a: the link is cut. */
 
     uint64_t resting_activity; /* The nodes' activity if the last step found no work, or else 0 */
+    uint64_t stream_changes;   /* Of the last step: the writes to streams, plus `skipped_ms` */
     uint64_t busy_since_ns;    /* When the current wait began, or 0 */
 };
 

@@ -10,6 +10,7 @@ void node_test_wrap_disk(struct myco *node, struct myco_disk *disk);
 void node_test_wrap_store(struct myco *node, const struct node_store *store);
 void node_test_wrap_events(struct myco *node, struct myco_transport_events *events);
 void node_test_wrap_transport(struct myco *node);
+void node_test_count_module_event(struct myco *node, unsigned event_kind);
 bool node_test_is_crashed(const struct myco *node);
 /* Returns true if the node was closed before. Both a test and its cluster may close a node. */
 bool node_test_mark_closed(struct myco *node);

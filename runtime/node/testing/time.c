@@ -3,12 +3,15 @@
  * A step asks each node for its work, and counts the messages in flight. The nodes answer at
  * different moments, so one step can miss work that moves between them. The cluster is at rest only
  * if two consecutive steps find no work, and no node has done anything in between. */
+#include "core/common/event_log.h"
 #include "core/common/pending_work.h"
+#include "core/stream/consumer_polls.h"
 #include "node/call.h"
 #include "node/testing/cluster.h"
 #include "platform/clock.h"
 
 #define SHORT_WAIT_NS  5000000 /* A wait that lasts longer is probably for a timer or a handler. */
+#define START_WAIT_NS  2000000000 /* A start() may also wait for the test, or never return. */
 #define SHORT_SLEEP_US 50
 #define LONG_SLEEP_US  1000
 #define ADVANCE_MS_MAX (UINT64_C(100) * 366 * 24 * 3600 * 1000)
@@ -17,7 +20,7 @@
 struct survey {
     struct core_pending_work work; /* Of the node that is being asked */
     struct myco_err busy;
-    uint64_t activity, delay_ms;
+    uint64_t activity, stream_writes, delay_ms;
     int64_t messages_in_flight;
 };
 
@@ -48,6 +51,35 @@ static size_t list_reachable(const struct myco_test *test, unsigned from, uint64
     return count;
 }
 
+void node_test_count_module_event(struct myco *node, unsigned event_kind)
+{
+    struct node_test *run = node->test;
+    if (!run || event_kind == MYCO_EVENT_MODULE_ERROR) return;
+    if (event_kind == MYCO_EVENT_MODULE_STARTING) {
+        run->starting_modules++;
+        run->start_deadline_ns = 0;
+    } else if (run->starting_modules) {
+        run->starting_modules--;
+    }
+}
+
+/* A script that is still starting has not opened its workers and subscriptions yet. */
+static void add_starting_modules(struct node_test *run, struct core_pending_work *work)
+{
+    if (!run->starting_modules || work->busy.code) return;
+    uint64_t now_ns = myco_os_monotonic_ns();
+    if (!run->start_deadline_ns) run->start_deadline_ns = now_ns + START_WAIT_NS;
+    if (now_ns < run->start_deadline_ns)
+        CORE_WORK_IN_PROGRESS(work, "a script or module is starting");
+}
+
+static void add_consumer_polls(struct node_test *run, struct core_pending_work *work)
+{
+    if (run->polled_changes != run->cluster->stream_changes) myco_map_free(&run->poll_targets);
+    run->polled_changes = run->cluster->stream_changes;
+    core_consumer_polls_add_work(run->node->core, &run->poll_targets, work);
+}
+
 static int survey_node(struct myco *node, void *arg)
 {
     struct survey *survey = arg;
@@ -56,6 +88,9 @@ static int survey_node(struct myco *node, void *arg)
     if (!test_count_messages(node->test, &in_flight)) return MYCO_EDENIED;
     myco_core_find_work(node->core, work);
     if (work->lacks_quorum) return 0;
+    survey->stream_writes += core_streams_count_writes(node->core);
+    add_consumer_polls(node->test, work);
+    add_starting_modules(node->test, work);
     if (work->delay_ms == 0) myco_core_run_due_work(node->core);
     if (work->delay_ms == 0 && !work->busy.code)
         CORE_WORK_IN_PROGRESS(work, "some work stays due, such as a dead letter without a stream");
@@ -91,6 +126,7 @@ static int survey_cluster(struct myco_test *test, struct survey *survey, struct 
                 "did not start. Close that node first",
                 node->name);
     }
+    test->stream_changes = survey->stream_writes + test->skipped_ms;
     if (survey->messages_in_flight && !survey->busy.code)
         myco_err(&survey->busy, MYCO_EBUSY, "messages between the nodes are in flight");
     return 0;

@@ -91,7 +91,7 @@ static void stop_listening(struct http_server *server)
 {
     server->limits.is_closing = true;
     myco_os_acceptor_close(server->acceptor);
-    uv_close((uv_handle_t *)&server->listener, NULL);
+    myco_os_connection_close(&server->listener, NULL);
     uv_timer_start(&server->close_timer, on_close_timeout, CLOSE_TIMEOUT_MS, 0);
     close_sockets(server, true);
     myco_mutex_lock(&server->lock);

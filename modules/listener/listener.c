@@ -230,8 +230,8 @@ void listener_stop_listening(struct listener *listener)
     if (uv_is_closing((uv_handle_t *)&listener->socket)) return;
     myco_os_acceptor_close(listener->acceptor);
     myco_os_acceptor_close(listener->framed.acceptor);
-    uv_close((uv_handle_t *)&listener->socket, on_closed);
-    if (listener->framed.framing) uv_close((uv_handle_t *)&listener->framed.socket, on_closed);
+    myco_os_connection_close(&listener->socket, on_closed);
+    if (listener->framed.framing) myco_os_connection_close(&listener->framed.socket, on_closed);
 }
 
 void listener_close(struct listener *listener)

@@ -192,7 +192,7 @@ void redis_server_close(struct redis_server *server)
     uv_close((uv_handle_t *)&server->send_replies_handle, on_closed);
     uv_close((uv_handle_t *)&server->deferred_work_handle, on_closed);
     myco_os_acceptor_close(server->acceptor);
-    uv_close((uv_handle_t *)&server->socket, on_closed);
+    myco_os_connection_close(&server->socket, on_closed);
 }
 
 struct redis_connection *redis_find_connection(struct redis_server *server, uint64_t id)

@@ -56,10 +56,11 @@ local function listen_with_poll(server, new_handle, on_handle)
 
   poll:start("r", on_readable)
   return function()
-    if not server:is_closing() then core.release_listener(server:fileno()) end
     close(poll)
     close(timer)
-    close(server)
+    if server:is_closing() then return end
+    core.release_listener(server:fileno())
+    core.close_handle(server)
   end
 end
 

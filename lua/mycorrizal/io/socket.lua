@@ -163,7 +163,7 @@ function Stream:close()
   self.closed = true
   session_resources.untrack(self)
   if self.room then self.room:release(self) end
-  if not self.handle:is_closing() then self.handle:close() end
+  if not self.handle:is_closing() then core.close_handle(self.handle) end
   self.intake:finish("closed")
 end
 
@@ -200,7 +200,7 @@ function M.connect(text)
   if not address then return nil, message, code end
   local handle, is_connected = address.path and uv.new_pipe(false) or uv.new_tcp(), false
   local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
-    if not is_connected then handle:close() end
+    if not is_connected then core.close_handle(handle) end
   end })
   local refused, reason = task.await(start_connecting, handle, address)
   if refused == nil or refused then return M.failure("cannot connect to " .. text, refused or reason) end
@@ -228,7 +228,7 @@ local function listen_tcp(address, alive, on_handle)
     end)
   end
   if not stop then
-    server:close()
+    core.close_handle(server)
     return nil, message
   end
   core.own(server:fileno())

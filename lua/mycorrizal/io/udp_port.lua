@@ -27,7 +27,7 @@ end
 function M.close(handle)
   if handle:is_closing() then return end
   core.release_udp((handle:fileno()))
-  handle:close()
+  core.close_handle(handle)
 end
 
 return M

@@ -47,6 +47,24 @@ static int close_socket(lua_State *L)
     return 0;
 }
 
+static bool call_method(lua_State *L, const char *name)
+{
+    lua_getfield(L, 1, name);
+    lua_pushvalue(L, 1);
+    return lua_pcall(L, 1, 1, 0) == LUA_OK;
+}
+
+/* close_handle(handle): closes a socket of luv like myco_os_connection_close(). */
+static int close_handle(lua_State *L)
+{
+    if (!call_method(L, "fileno")) return lua_error(L);
+    myco_race_shortcut_begin();
+    if (lua_isinteger(L, -1)) myco_race_forget_descriptor((intptr_t)lua_tointeger(L, -1));
+    bool is_closed = call_method(L, "close");
+    myco_race_shortcut_end();
+    return is_closed ? 0 : lua_error(L);
+}
+
 /* release_listener(socket), release_udp(socket), share_released_port(socket, port): see port.h. */
 static int release_listener(lua_State *L)
 {
@@ -151,4 +169,4 @@ const luaL_Reg myco__descriptor_functions[] = {{"own", mark_close_on_fork},
     {"accept_socket", accept_socket}, {"admit_descriptor", admit_descriptor},
     {"count_descriptor_shortage", count_descriptor_shortage}, {"name_servers", list_name_servers},
     {"release_listener", release_listener}, {"release_udp", release_udp},
-    {"share_released_port", share_released_port}, {NULL, NULL}};
+    {"share_released_port", share_released_port}, {"close_handle", close_handle}, {NULL, NULL}};

@@ -3,11 +3,13 @@
  * library orders their accesses. Run it through with_certificates.
  *
  * With an argument, the host has a race of that kind, which the sanitizer must still report. */
+#include <fcntl.h>
 #include <mycorrizal.h>
 #include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdatomic.h>
+#include <unistd.h>
 
 #include "tap.h"
 
@@ -226,6 +228,52 @@ static void *run_caller(void *data)
     return NULL;
 }
 
+/* ── Descriptors ── */
+
+static void write_socket_script(void)
+{
+    FILE *file = fopen("sockets.lua", "w");
+    if (!file) bail_out("cannot create the script");
+    fputs("local socket, udp = require 'mycorrizal.io.socket', require 'mycorrizal.io.udp'\n"
+          "local function use_sockets()\n"
+          "  local datagrams <close> = assert(udp.open { bind = '127.0.0.1:0' })\n"
+          "  local listener = assert(socket.listen('127.0.0.1:0', function(s) s:close() end))\n"
+          "  local stream <close> = assert(socket.connect(listener.address))\n"
+          "  listener:close()\n"
+          "  return 'closed'\n"
+          "end\n"
+          "return { start = function(node)\n"
+          "  assert(node:ready())\n"
+          "  assert(node.cytoplasm:subscribe('sockets', use_sockets))\n"
+          "  return { stop = function() end }\n"
+          "end }\n",
+        file);
+    fclose(file);
+}
+
+static void store_without_ordering(const struct myco_result *result, void *status)
+{
+    atomic_store_explicit((atomic_int *)status, result->status, memory_order_relaxed);
+}
+
+/* The sanitizer does not see openat(), so it must have forgotten the numbers' previous owners. */
+static void reuse_descriptors_of_script(void)
+{
+    enum { PENDING = 1, COUNT = 64 };
+    static atomic_int outcome;
+    int descriptors[COUNT], result = MYCO_ENORESPONDERS;
+    for (int tries = 0; result == MYCO_ENORESPONDERS && tries < 1000; tries++) {
+        atomic_store_explicit(&outcome, PENDING, memory_order_relaxed);
+        CHECK(myco_request_async(
+            members->node, "sockets", myco_str(""), 0, store_without_ordering, &outcome));
+        do poll(NULL, 0, 10);
+        while ((result = atomic_load_explicit(&outcome, memory_order_relaxed)) == PENDING);
+    }
+    CHECK(result);
+    for (int i = 0; i < COUNT; i++) descriptors[i] = openat(AT_FDCWD, "/dev/null", O_RDONLY);
+    for (int i = 0; i < COUNT; i++) CHECK(close(descriptors[i]));
+}
+
 /* ── Nodes ── */
 
 static void open_node(int index, unsigned node_count)
@@ -239,6 +287,8 @@ static void open_node(int index, unsigned node_count)
     options.timeout_ms = WAIT_MS;
     options.lease_ms = 10000; /* The sanitizer is slow. */
     options.log = on_log;
+    options.config =
+        index || node_count == 1 ? NULL : "return { modules = { { './sockets.lua' } } }";
     options.log_level = 0;
     if (myco_open(&members[index].node, &options, &err)) bail_out("%s", err.message);
 }
@@ -319,8 +369,10 @@ int main(int argc, char **argv)
 {
     struct caller callers[THREAD_COUNT];
     if (argc > 1) return race(argv[1]);
+    write_socket_script();
     for (int i = 0; i < NODE_COUNT; i++) open_node(i, NODE_COUNT);
     run_threads(open_handles, members, sizeof *members, NODE_COUNT);
+    reuse_descriptors_of_script();
     for (int i = 0; i < THREAD_COUNT; i++) {
         callers[i] = (struct caller){&members[i % NODE_COUNT], parcels[i]};
         sem_init(&callers[i].done, 0, 0);

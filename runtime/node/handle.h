@@ -41,8 +41,8 @@ struct node_handle_type {
     /* Must not call the handle's callback. It may leave `err` unset for a self-explanatory code. */
     int (*start)(struct myco *node, struct node_handle *handle, struct myco_err *err);
     void (*stop)(struct myco *node, struct node_handle *handle); /* Only after `start` succeeded */
-    /* For a kind that has its own way to report that it is ready: receives the error of a posted
-     * start, with the handle as `data`. On the loop's thread, such a kind starts immediately. */
+    /* For a kind that has its own way to report that it is ready: receives the error of the
+     * start, with the handle as `data`. */
     myco_result_cb on_start_failed;
     void (*release)(struct node_handle *handle); /* Frees what the handle owns; may be NULL */
     bool works_if_stopped; /* Even a node that has stopped for good starts it. */
@@ -76,7 +76,8 @@ static inline bool node_handle_is_closed(const struct node_handle *handle)
 void node_handle_register(struct node_handle *handle, struct myco *node);
 void node_handle_ref(struct node_handle *handle);
 void node_handle_unref(struct node_handle *handle);
-void node_handles_mark_closed(struct myco *node); /* Their queued callbacks will not run. */
+/* Prevents the queued callbacks of the node's handles from running, except those in `kept`. */
+void node_handles_mark_closed(struct myco *node, const struct myco_callback_queue *kept);
 void node_handles_free(struct myco *node);
 
 struct node_opening {

@@ -375,7 +375,7 @@ void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
         return;
     }
     stop_and_join(node, on_hung);
-    node_handles_mark_closed(node);
+    node_handles_mark_closed(node, NULL);
     myco_unref(node);
 }
 
@@ -396,6 +396,7 @@ int myco_close_status(struct myco *node, struct myco_err *err)
 
 struct closing {
     struct myco *node;
+    const struct myco_callback_queue *queue; /* Runs `done` after its other callbacks, or NULL */
     myco_result_cb done;
     void *data;
 };
@@ -407,6 +408,7 @@ static void *close_in_background(void *data)
     struct myco_err err = {0};
     myco_free(data);
     stop_and_join(closing.node, NULL);
+    node_handles_mark_closed(closing.node, closing.queue);
     myco_close_status(closing.node, &err);
     myco_unref(closing.node);
     if (closing.done) closing.done(&(struct myco_result){err.code, err.message}, closing.data);
@@ -419,8 +421,10 @@ int myco_close_async(struct myco *node, myco_result_cb done, void *data)
     if (node_is_forked(node)) return MYCO_EFORKED;
     if (!node->has_own_thread)
         return node_fail(MYCO_EINVAL, "close a node from myco_open_uv() with myco_close_uv()");
-    struct node_handle *call = node_queue_redirect(node_thread_queue(node), node, &done, &data);
-    struct closing *closing = myco_memdup(&(struct closing){node, done, data}, sizeof *closing);
+    struct myco_callback_queue *queue = node_thread_queue(node);
+    struct node_handle *call = node_queue_redirect(queue, node, &done, &data);
+    struct closing *closing =
+        myco_memdup(&(struct closing){node, queue, done, data}, sizeof *closing);
     int rc = myco_thread_start(NULL, close_in_background, closing);
     if (rc == 0) return 0;
     myco_free(closing);

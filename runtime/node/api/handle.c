@@ -25,9 +25,16 @@ static void free_handle(struct node_handle *handle)
     myco_free(handle);
 }
 
+static void release_handle(struct node_handle *handle);
+
 void node_handle_unref(struct node_handle *handle)
 {
     if (!MYCO_DROP_REFERENCE(&handle->refcount)) return;
+    if (handle->type && handle->queue && !node_on_loop(handle->node)) {
+        node_handle_ref(handle); /* Its last queued callback may have posted calls for it. */
+        release_handle(handle);
+        return;
+    }
     if (handle->node) { /* The handle of the log callback has none. */
         myco_mutex_lock(&handle->node->mutex);
         myco_list_remove(&handle->link);
@@ -36,12 +43,13 @@ void node_handle_unref(struct node_handle *handle)
     free_handle(handle);
 }
 
-void node_handles_mark_closed(struct myco *node)
+void node_handles_mark_closed(struct myco *node, const struct myco_callback_queue *kept)
 {
     myco_mutex_lock(&node->mutex);
     MYCO_LIST_EACH (link, &node->handles) {
         struct node_handle *handle = MYCO_CONTAINER(link, struct node_handle, link);
-        if (handle->type) __atomic_store_n(&handle->is_closed, true, __ATOMIC_RELEASE);
+        if (handle->type && handle->queue != kept)
+            __atomic_store_n(&handle->is_closed, true, __ATOMIC_RELEASE);
     }
     myco_mutex_unlock(&node->mutex);
 }
@@ -155,9 +163,7 @@ static int request_start(struct start_arguments *args, const struct node_opening
 {
     struct node_handle *handle = args->handle;
     const struct node_handle_type *type = handle->type;
-    if (opening->ready == node_wait_for_start ||
-        (type->on_start_failed && node_on_loop(handle->node)))
-        return node_call(handle->node, start_handle, args);
+    if (opening->ready == node_wait_for_start) return node_call(handle->node, start_handle, args);
     int rc = opening->ready ? node_queue_check_capacity(handle->queue, &args->err) : 0;
     if (rc) return rc;
     return post_task((struct node_post){.run = run_start, .is_unordered = type->is_unordered},
@@ -207,11 +213,12 @@ static void run_release(struct myco *node, struct node_post *post, bool closed)
     free_task(task_of(post));
 }
 
-/* Hands the host's reference to a post. If the node is closing, it frees the handle itself. */
+/* Hands a reference to a post. If the node is closing, it frees the handle itself. */
 static void release_handle(struct node_handle *handle)
 {
-    struct node_post post = {.run = run_release, .is_unordered = true};
-    if (post_task(post, (struct node_handle_task){handle}, NULL) == 0) node_handle_unref(handle);
+    struct posted_task *posted = myco_alloc(sizeof *posted);
+    *posted = (struct posted_task){{.run = run_release, .is_unordered = true}, {handle}};
+    if (node_post(handle->node, &posted->post)) myco_free(posted);
 }
 
 void node_handle_close(void *pointer, void (*done)(void *data), void *data)

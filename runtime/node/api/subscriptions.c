@@ -128,9 +128,33 @@ void myco__sub_set_queue_limit(struct myco_sub *sub, enum myco_slow slow, size_t
     if (sub->handle.is_running) myco_bus_set_queue_limit(sub->bus_sub, slow, waiting_max);
 }
 
+struct drain {
+    struct node_handle_task task;
+    uint64_t deadline_ms;
+};
+
+static void on_drained(int status, void *data);
+
+static void drain_bus(struct drain *drain)
+{
+    const struct myco_sub *sub = (struct myco_sub *)drain->task.handle;
+    struct myco_core *core = sub->handle.node->core;
+    uint64_t now_ms = myco_now_ms(core->env);
+    int rc = now_ms < drain->deadline_ms ? myco_bus_drain(myco_core_bus(core), sub->bus_sub,
+                                               drain->deadline_ms - now_ms, on_drained, drain)
+                                         : MYCO_ETIMEDOUT;
+    if (rc) on_drained(rc, drain);
+}
+
 static void on_drained(int status, void *data)
 {
-    struct node_handle_task *task = data;
+    struct drain *drain = data;
+    const struct node_handle_task *task = &drain->task;
+    /* The bus counts a message as handled once it is in the callback queue. */
+    if (status == 0 && task->handle->queue && node_queue_entry_count(task->handle) > 0) {
+        drain_bus(drain);
+        return;
+    }
     struct myco_result result = {.status = status, .message = ""};
     if (status == MYCO_ETIMEDOUT)
         result.message =
@@ -140,18 +164,16 @@ static void on_drained(int status, void *data)
     else if (status)
         result.message = "the subscription or its node was closed during the drain";
     task->cb(&result, task->data);
-    myco_free(task);
+    myco_free(drain);
 }
 
 static void start_drain(const struct node_handle_task *task)
 {
-    const struct myco_sub *sub = (struct myco_sub *)task->handle;
-    struct myco *node = sub->handle.node;
-    struct node_handle_task *copy = myco_alloc(sizeof *copy);
-    *copy = *task;
-    int rc = myco_bus_drain(myco_core_bus(node->core), sub->bus_sub,
-        task->number ? task->number : node->core->options.timeout_ms, on_drained, copy);
-    if (rc) on_drained(rc, copy);
+    const struct myco_core *core = task->handle->node->core;
+    struct drain *drain = myco_alloc(sizeof *drain);
+    uint64_t timeout_ms = task->number ? task->number : core->options.timeout_ms;
+    *drain = (struct drain){*task, myco_now_ms(core->env) + timeout_ms};
+    drain_bus(drain);
 }
 
 int myco_sub_drain_async(struct myco_sub *sub, unsigned timeout_ms, myco_result_cb cb, void *data)

@@ -15,6 +15,7 @@ struct myco_watch {
     /* With a callback queue, the core's watch pauses after each page until the host has it. */
     bool is_paused;                  /* Atomic; the host has not asked for more pages */
     struct myco_buf delivered_token; /* Guarded by the node's mutex */
+    unsigned undelivered_count;      /* Atomic; pages that are queued, or that were discarded */
 };
 
 static struct myco_watch *watch_of(struct node_handle *handle)
@@ -56,6 +57,7 @@ static void deliver_page(struct node_handle *handle, void *arguments)
     myco_mutex_lock(&handle->node->mutex);
     if (queued->token.size) myco_buf_clear(&watch->delivered_token);
     myco_buf_bytes(&watch->delivered_token, queued->token.data, queued->token.size);
+    __atomic_sub_fetch(&watch->undelivered_count, 1, __ATOMIC_RELAXED);
     myco_mutex_unlock(&handle->node->mutex);
     /* Pauses first, so that a resume during the callback is not undone. */
     bool was_paused = __atomic_exchange_n(&watch->is_paused, true, __ATOMIC_SEQ_CST);
@@ -67,6 +69,7 @@ static bool node_forward_changes(const struct myco_watch_page *page, void *handl
     static const struct node_entry_kind kind = {
         sizeof(struct queued_page), deliver_page, copy_page};
     struct myco_buf token = {0};
+    __atomic_add_fetch(&watch_of(handle)->undelivered_count, 1, __ATOMIC_RELAXED);
     myco_core_watch_token(watch_of(handle)->watch, &token);
     struct queued_page queued = {*page, myco_buf_unchecked_slice(&token)};
     if (token.failed || !node_queue_push(handle, &kind, &queued)) {
@@ -159,13 +162,13 @@ struct watch_token_args {
     struct myco_buf out;
 };
 
-/* While a page is queued, the core's position is ahead of what the host has received. */
+/* Until a page is delivered, the core's position is ahead of what the host has received. */
 static int write_watch_token(struct myco *node, void *arg)
 {
     struct watch_token_args *token = arg;
     struct myco_watch *watch = token->watch;
     if (!watch->handle.is_running) return MYCO_ECLOSED;
-    if (watch->handle.queue && node_queue_entry_count(&watch->handle) > 0) {
+    if (__atomic_load_n(&watch->undelivered_count, __ATOMIC_RELAXED) > 0) {
         myco_mutex_lock(&node->mutex);
         myco_buf_bytes(&token->out, watch->delivered_token.data, watch->delivered_token.size);
         token->out.failed |= watch->delivered_token.failed;

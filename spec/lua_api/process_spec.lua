@@ -74,6 +74,21 @@ describe("entry processors", function()
     assert.equal("float", math.type(septum:get("u:10").b))
   end)
 
+  it("notice every change of a table", function()
+    local function is_changed(old, new)
+      local version <const> = assert(septum:put("u:12", { a = old }))
+      septum:process("u:12", "set", { key = "a", value = new })
+      return select(2, septum:get "u:12") ~= version
+    end
+    local values <const> = { 0, 0.0, -0.0, 0 / 0, "0", false, {}, { 1 }, { 1, 2 }, { 2, 1 }, { b = 1 }, { { 1 } } }
+    for i, old in ipairs(values) do
+      for j, new in ipairs(values) do assert.equal(i ~= j, is_changed(old, new), i .. " to " .. j) end
+    end
+    assert.is_true(is_changed(1, nil))
+    -- These have the same myco_hash_mix() of their bits and their Lua type.
+    assert.is_true(is_changed(1.5, 3927710267213090446))
+  end)
+
   it("fail if a value or a result has too many elements to convert quickly", function()
     local function process(count, name)
       local members <const> = {}
@@ -84,6 +99,13 @@ describe("entry processors", function()
     assert.equal("u:11", (process(30000, "look")))
     assert.matches("cannot encode the result: .*too many elements", select(2, process(30000, "double")))
     assert.matches("cannot decode .*too many elements", select(2, process(60000, "look")))
+  end)
+
+  it("accept a value of many megabytes that has few elements", function()
+    local lines <const> = {}
+    for i = 1, 5000 do lines[i] = ("x"):rep(1000) end
+    assert(septum:put("u:13", lines))
+    assert.equal("u:13", (septum:process("u:13", "look")))
   end)
 
   it("are part of transactions", function()

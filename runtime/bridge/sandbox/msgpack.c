@@ -34,15 +34,17 @@ static bool spend(struct budget *budget, uint64_t cost, const char **error)
     return false;
 }
 
-static bool spend_on_string(struct budget *budget, uint64_t size, const char **error)
-{
-    return spend(budget, budget->is_weighted ? 2 + size / 16 : size / 64, error);
-}
-
 static bool spend_on_table(struct budget *budget, uint64_t entry_count, const char **error)
 {
     return !budget->is_weighted ||
            spend(budget, MYCO_MSGPACK_TABLE_COST + entry_count * MYCO_MSGPACK_ENTRY_COST, error);
+}
+
+/* Charges for the key of a map, which is on top of the stack. */
+static bool spend_on_key(lua_State *L, struct budget *budget, const char **error)
+{
+    return !budget->is_weighted || lua_type(L, -1) != LUA_TSTRING ||
+           spend(budget, MYCO_MSGPACK_STRING_KEY_COST, error);
 }
 
 static uint64_t read_big_endian(struct msgpack_decoder *source, size_t size)
@@ -81,7 +83,7 @@ static void push_string(lua_State *L, struct msgpack_decoder *source, uint64_t s
         source->error = "a string extends beyond the end of the MessagePack data";
         return;
     }
-    if (!spend_on_string(&source->budget, size, &source->error)) return;
+    if (!spend(&source->budget, size / 64, &source->error)) return;
     lua_pushlstring(L, (const char *)source->cursor, size);
     source->cursor += size;
 }
@@ -110,7 +112,7 @@ static void push_array(lua_State *L, struct msgpack_decoder *source, uint64_t co
 static void push_map_entry(lua_State *L, struct msgpack_decoder *source, int depth)
 {
     push_value(L, source, depth + 1);
-    if (source->error) return;
+    if (source->error || !spend_on_key(L, &source->budget, &source->error)) return;
     int type = lua_type(L, -1);
     if (type != LUA_TSTRING && type != LUA_TNUMBER && type != LUA_TBOOLEAN) {
         source->error = "a map key must be a string, number or boolean";
@@ -233,7 +235,7 @@ static void pack_string(lua_State *L, int index, struct msgpack_encoder *sink)
 {
     size_t text_size;
     const char *text = lua_tolstring(L, index, &text_size);
-    if (!spend_on_string(&sink->budget, text_size, &sink->error)) return;
+    if (!spend(&sink->budget, text_size / 64, &sink->error)) return;
     if (text_size > UINT32_MAX) {
         sink->error = "a string is longer than 4 GiB";
     } else if (myco_is_utf8((const uint8_t *)text, text_size)) {
@@ -296,6 +298,7 @@ static void pack_map(lua_State *L, int index, struct msgpack_encoder *sink, int 
     msgpack_pack_map(&sink->packer, key_count);
     for (size_t i = 1; i <= key_count && !sink->error; i++) {
         lua_rawgeti(L, keys, (lua_Integer)i);
+        if (!spend_on_key(L, &sink->budget, &sink->error)) break;
         lua_pushvalue(L, -1);
         lua_rawget(L, index);
         pack_value(L, lua_gettop(L) - 1, sink, depth + 1);

@@ -36,10 +36,11 @@ bool myco__msgpack_pack_limited(
     lua_State *L, int index, struct myco_buf *out, size_t count_max, const char **error);
 
 /* These convert the input and the result of an entry processor, and fail if that would take too
- * long. Each value counts as 1, and a string as 3, plus 1 for every 16 bytes. A table and an entry of a
- * map take longer, and add MYCO_MSGPACK_TABLE_COST and MYCO_MSGPACK_ENTRY_COST. */
-#define MYCO_MSGPACK_TABLE_COST 3
-#define MYCO_MSGPACK_ENTRY_COST 3
+ * long. Each value counts as 1, plus 1 for every 64 bytes of a string. A table, an entry of a map
+ * and a string as its key take longer, and add these costs. */
+#define MYCO_MSGPACK_TABLE_COST      1
+#define MYCO_MSGPACK_ENTRY_COST      2
+#define MYCO_MSGPACK_STRING_KEY_COST 3
 size_t myco__msgpack_push_bounded(
     lua_State *L, struct myco_slice bytes, size_t cost_max, const char **error);
 bool myco__msgpack_pack_bounded(

@@ -11,7 +11,6 @@
  * If an example's `expect` is a function, the example fails if it raises an error or returns
  * false. */
 #include "sandbox/policy_contract.h"
-#include "base/hash.h"
 
 #include <lauxlib.h>
 
@@ -194,47 +193,49 @@ static bool results_equal(struct myco_buf *scratch, size_t first, size_t second)
            memcmp(scratch->data + first, scratch->data + second, first_size) == 0;
 }
 
-/* Returns a hash of everything that determines a value's encoding. It does not depend on the order
- * of a table's entries, so it needs no sorting. Visits at most `*budget` values, and then sets that
- * to 0. */
-static uint64_t hash_value(lua_State *L, int index, int depth, size_t *budget)
+/* Replaces the value on top of the stack with a copy that shares none of its tables. */
+static void copy_value(lua_State *L, int depth)
 {
-    int type = lua_type(L, index);
-    if (depth > MYCO_MSGPACK_DEPTH_MAX) *budget = 0;
-    if (*budget == 0 || --*budget == 0) return 0;
-    uint64_t hash = 0;
-    if (type == LUA_TSTRING) {
-        size_t size;
-        const char *text = lua_tolstring(L, index, &size);
-        *budget -= size / 64 < *budget ? size / 64 : *budget;
-        hash = myco_hash(text, size);
-    } else if (lua_isinteger(L, index)) {
-        hash = (uint64_t)lua_tointeger(L, index);
-        type = LUA_NUMTYPES;
-    } else if (type == LUA_TNUMBER) {
-        double number = lua_tonumber(L, index);
-        memcpy(&hash, &number, sizeof hash);
-    } else if (type == LUA_TTABLE) {
-        luaL_checkstack(L, 4, NULL);
-        int key = lua_gettop(L) + 1;
-        for (lua_pushnil(L); *budget && lua_next(L, index); lua_pop(L, 1)) {
-            uint64_t key_hash = hash_value(L, key, depth + 1, budget);
-            hash += myco_hash_mix(key_hash, hash_value(L, key + 1, depth + 1, budget));
-        }
-        lua_settop(L, key - 1);
-        if (!hash) hash = myco__is_marked_as_map(L, index);
-    } else {
-        hash = (uint64_t)lua_toboolean(L, index);
+    int source = lua_gettop(L);
+    if (!lua_istable(L, source)) return;
+    if (depth > MYCO_MSGPACK_DEPTH_MAX) luaL_error(L, "the value is nested too deeply");
+    luaL_checkstack(L, 5, NULL);
+    size_t count = myco__count_keys(L, source), length = lua_rawlen(L, source);
+    if (length > count) length = count;
+    lua_createtable(L, (int)length, (int)(count - length));
+    if (!count && myco__is_marked_as_map(L, source)) luaL_setmetatable(L, MYCO_LUA_MAP_METATABLE);
+    for (lua_pushnil(L); lua_next(L, source);) {
+        copy_value(L, depth + 1);
+        lua_pushvalue(L, -2);
+        lua_insert(L, -2);
+        lua_rawset(L, source + 1);
     }
-    return myco_hash_mix(hash, (uint64_t)type);
+    lua_replace(L, source);
 }
 
-/* Returns false if the value is too large to be encoded. */
-static bool try_hash(lua_State *L, int index, uint64_t *hash)
+/* Returns whether a copy from copy_value() has the same encoding as another value. */
+static bool encodes_equally(lua_State *L, int copy, int other)
 {
-    size_t budget = MYCO_SANDBOX_PROCESSOR_COST_MAX;
-    *hash = hash_value(L, lua_absindex(L, index), 0, &budget);
-    return budget > 0;
+    int type = lua_type(L, copy);
+    if (type != lua_type(L, other)) return false;
+    if (type == LUA_TNUMBER && !lua_isinteger(L, copy)) {
+        lua_Number a = lua_tonumber(L, copy), b = lua_tonumber(L, other);
+        return !lua_isinteger(L, other) && memcmp(&a, &b, sizeof a) == 0;
+    }
+    if (type == LUA_TNUMBER && !lua_isinteger(L, other)) return false;
+    if (type != LUA_TTABLE) return lua_rawequal(L, copy, other);
+    luaL_checkstack(L, 5, NULL);
+    int key = lua_gettop(L) + 1;
+    size_t count = 0;
+    bool is_equal = true;
+    for (lua_pushnil(L); is_equal && lua_next(L, copy); lua_pop(L, 2), count++) {
+        lua_pushvalue(L, key);
+        lua_rawget(L, other);
+        is_equal = encodes_equally(L, key + 1, key + 2);
+    }
+    lua_settop(L, key - 1);
+    return is_equal && count == myco__count_keys(L, other) &&
+           (count || myco__is_marked_as_map(L, copy) == myco__is_marked_as_map(L, other));
 }
 
 /* Calls an entry processor, and pushes {value =, result =}. If input.compare is set and the
@@ -246,19 +247,20 @@ static void call_processor(lua_State *L, int policy, int input)
     bool should_compare = lua_toboolean(L, -1);
     lua_pushnil(L);
     lua_setfield(L, input, "compare");
+    lua_getfield(L, input, "value");
+    if (should_compare) copy_value(L, 0);
+    int old_value = lua_gettop(L);
+    myco__sandbox_reset_budget(L); /* The copy does not count against the processor's time. */
     lua_getfield(L, policy, myco_policy_function_name(MYCO_POLICY_PROCESSOR));
     lua_getfield(L, input, "name");
     const char *name = myco__to_text(L, -1);
     if (!name || lua_getfield(L, -2, name) != LUA_TFUNCTION)
         luaL_error(L, "unknown processor '%s'", name ? name : "?");
     lua_getfield(L, input, "value");
-    uint64_t old_hash = 0, new_hash;
-    should_compare = should_compare && try_hash(L, -1, &old_hash);
-    myco__sandbox_reset_budget(L); /* The hash does not count against the processor's time. */
     lua_getfield(L, input, "args");
     lua_pushvalue(L, input);
     lua_call(L, 3, 2);
-    bool is_unchanged = should_compare && try_hash(L, -2, &new_hash) && new_hash == old_hash;
+    bool is_unchanged = should_compare && encodes_equally(L, old_value, lua_gettop(L) - 1);
     if (is_unchanged) {
         lua_pushboolean(L, true);
         lua_replace(L, -3);

@@ -50,8 +50,8 @@ struct myco_consume_options {
     /* Maximum retry delay in milliseconds. (default: 60,000) */
     unsigned backoff_ms_max;
     /* Maximum number of unacknowledged messages at this consumer. Each partition can always deliver
-     * one message, even if that exceeds this limit. A consumer with a callback also stops fetching
-     * while it has 16 MiB of unacknowledged messages. (default: 256) */
+     * one message, even if that exceeds this limit. The size of the messages does not count.
+     * (default: 256) */
     unsigned in_flight;
     /* Maximum number of pending messages per partition for the whole group. A message is pending
      * while it is in flight, waiting for a retry, or waiting for an earlier message because the

@@ -181,7 +181,9 @@ end
 function Consumer:is_busy() return self.working > 0 end
 
 local DURATIONS <const> = { ack = "ack_ms", backoff = "backoff_ms", backoff_max = "backoff_ms_max", idle = "idle_ms" }
-local PASS_THROUGH_OPTIONS <const> = { "latest_at", "owner", "dead_letters", "order", "in_flight", "pending" }
+local PASS_THROUGH_OPTIONS <const> = {
+  "latest_at", "owner", "dead_letters", "order", "in_flight", "pending", "parallel",
+}
 
 local function group_options(node, options)
   local group_config = { attempts = options.retries and options.retries + 1 }

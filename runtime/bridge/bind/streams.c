@@ -1,6 +1,7 @@
 /* Lua bindings for streams, consumer groups and consumers. */
 #include <string.h>
 
+#include "base/byte_window.h"
 #include "bridge/bind/bind.h"
 #include "mycorrizal_relay.h"
 
@@ -489,6 +490,9 @@ static void check_consume_options(lua_State *L, int index, struct myco_consume_o
     options->backoff_ms = number_field(L, index, "backoff_ms");
     options->backoff_ms_max = number_field(L, index, "backoff_ms_max");
     options->in_flight = number_field(L, index, "in_flight");
+    unsigned parallel = number_field(L, index, "parallel");
+    if ((options->in_flight | parallel) <= MYCO_WINDOW_COUNT_MAX)
+        options->in_flight |= MYCO_WINDOW_LIMITS_BYTES | parallel << MYCO_WINDOW_COUNT_BITS;
     options->pending = number_field(L, index, "pending");
     options->idle_ms = number_field(L, index, "idle_ms");
     options->relayed = (unsigned)number_field(L, index, "relayed");

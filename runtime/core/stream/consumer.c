@@ -4,6 +4,7 @@
  * only changes which node receives the requests. */
 #include <stdio.h>
 
+#include "base/byte_window.h"
 #include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/client/op.h"
@@ -80,7 +81,8 @@ static void send_fetches_and_acks(void *data)
     uint32_t partition_quota = consumer->in_flight_max / consumer->partition_count,
              min_capacity = consumer->in_flight_max / 4;
     bool is_paused = myco_elapsed_ms(consumer->core->env) < consumer->paused_until_ms ||
-                     consumer->unacked_bytes >= IN_FLIGHT_BYTES_MAX;
+                     (consumer->unacked_bytes >= IN_FLIGHT_BYTES_MAX &&
+                         consumer->ack_deadlines.count >= consumer->in_flight_min);
     uint32_t wait_ms = partition_quota ? CORE_FETCH_WAIT_MS : SHORT_POLL_MS,
              first = consumer->next_partition;
     if (partition_quota == 0) partition_quota = 1;
@@ -319,7 +321,14 @@ static void copy_options(struct core_consumer *consumer, const struct myco_consu
     struct myco_group_options *group = &consumer->options;
     consumer->from = options->from;
     consumer->start = options->at;
-    consumer->in_flight_max = options->in_flight ? options->in_flight : DEFAULT_IN_FLIGHT_MESSAGES;
+    consumer->in_flight_max = options->in_flight;
+    consumer->in_flight_min = UINT32_MAX;
+    if ((options->in_flight & MYCO_WINDOW_FLAGS_MASK) == MYCO_WINDOW_LIMITS_BYTES) {
+        consumer->in_flight_max &= MYCO_WINDOW_COUNT_MAX;
+        consumer->in_flight_min =
+            options->in_flight >> MYCO_WINDOW_COUNT_BITS & MYCO_WINDOW_COUNT_MAX;
+    }
+    if (!consumer->in_flight_max) consumer->in_flight_max = DEFAULT_IN_FLIGHT_MESSAGES;
     group->ack_timeout_ms = options->ack_ms;
     consumer->ack_ms = options->ack_ms ? options->ack_ms : DEFAULT_ACK_TIMEOUT_MS;
     group->attempts_max = options->attempts;

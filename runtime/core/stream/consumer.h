@@ -49,6 +49,7 @@ struct core_consumer {
     struct myco_map ack_deadlines; /* Unacknowledged position → its acknowledgement deadline. */
     struct myco_map unacked_sizes; /* Unacknowledged position → its size, if that is not small. */
     uint64_t unacked_bytes;        /* The sum of `unacked_sizes`. */
+    uint32_t in_flight_min;        /* With fewer unacknowledged messages, bytes are not limited. */
     myco_consume_cb cb;            /* NULL for a pull consumer. */
     void *data;
     struct core_pull_fetch pull;

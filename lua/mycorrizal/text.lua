@@ -135,16 +135,15 @@ function M.size_bytes(value)
 end
 
 -- Returns a function that writes the bytes of a class, and C1 control characters, as \xNN.
-local function new_escaper(class)
+local function new_escaper(class, kept)
   return core.escaper(function(char)
+    if #char == 2 and char:find(class) then return nil end -- Each of its bytes is escaped.
     if #char == 2 or char:find(class) then return ("\\x%02x"):format(char:byte(-1)) end
-  end)
+  end, kept)
 end
 
-local escape_controls <const>, escape_cell <const> = new_escaper "[^%C\t\r\n]", new_escaper "%c"
-local escape_non_ascii <const> = core.escaper(function(char)
-  if #char == 1 and char:byte() > 127 then return ("\\x%02x"):format(char:byte()) end
-end)
+local escape_text <const>, escape_text_cell <const> = new_escaper("[^%C\t\n]", "crlf"), new_escaper "%c"
+local escape_binary <const>, escape_binary_cell <const> = new_escaper("[^ -~\t\n]", "crlf"), new_escaper "[^ -~]"
 local escape_as_hex <const> = core.escaper(function(char)
   if #char == 1 then return ("%02x"):format(char:byte()) end
 end)
@@ -155,12 +154,8 @@ end)
 ---@param in_cell boolean?
 ---@return string
 function M.printable(value, in_cell)
-  if not utf8.len(value) then value = escape_non_ascii(value) end
-  if in_cell then return escape_cell(value) end
-  if not value:find("\r", 1, true) then return escape_controls(value) end
-  return (escape_controls(value):gsub("\r(.?)", function(after)
-    return after ~= "\n" and "\\x0d" .. after or nil
-  end))
+  if utf8.len(value) then return (in_cell and escape_text_cell or escape_text)(value) end
+  return (in_cell and escape_binary_cell or escape_binary)(value)
 end
 
 local WIDTH <const> = 80

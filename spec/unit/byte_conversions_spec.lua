@@ -43,6 +43,31 @@ describe("conversions of bytes", function()
     assert.error_matches(function() core.escaper(function() return "12345678" end) end, "too long")
   end)
 
+  it("escape every carriage return that does not end a line", function()
+    assert.equal("a\\x0d\\x0db\\x0d\r\n\té\\x85\\x0d", text.printable "a\r\rb\r\r\n\té\xc2\x85\r")
+    assert.equal("\\xff\\xc2\\x85\\x7f\\x0d\r\n", text.printable "\xff\xc2\x85\x7f\r\r\n")
+    assert.same({ "é\\x0d\\x0a", "\\xff\\x09" }, { text.printable("é\r\n", true), text.printable("\xff\t", true) })
+  end)
+
+  it("escape only the bytes that are not valid UTF-8", function()
+    local escape <const> = core.escaper(function(char) return char:byte() > 127 and "?" end, "utf8")
+    for _ = 1, 2000 do
+      local bytes <const> = random_string(6, "a\x80\x90\xa0\xbf\xc0\xc2\xe0\xed\xf0\xf4\xff")
+      local expected = bytes
+      while not utf8.len(expected) do
+        local at <const> = select(2, utf8.len(expected))
+        expected = expected:sub(1, at - 1) .. "?" .. expected:sub(at + 1)
+      end
+      assert.equal(expected, escape(bytes))
+    end
+  end)
+
+  it("escape a part of a URL, and decode a form", function()
+    assert.equal("aZ0-._~%20%2F%25%00%C2%85", require("mycorrizal.io.http_client").escape "aZ0-._~ /%\0\xc2\x85")
+    local forms <const> = require("mycorrizal.modules.loader").load_file("connectors.http", "forms")
+    assert.same({ { name = "a b", value = "+&%" }, { name = "c", value = "" } }, forms.parse_form "a+b=%2B%26%&c")
+  end)
+
   it("sort the keys of a large map", function()
     local map <const>, keys <const>, parts <const> = {}, {}, {}
     for _ = 1, 5000 do map[("x"):rep(math.random(0, 4) * 7) .. random_string(math.random(0, 12), "\0ab")] = true end

@@ -1,6 +1,7 @@
 -- Converts syslog messages to records, with the same fields as syslog lines that are read from files. An RFC 3164
 -- timestamp gets the receiver's year and time zone. Bytes that are not valid UTF-8 are read as Windows-1252.
 
+local core <const> = require "mycorrizal.core"
 local frames <const> = require "connectors.syslog.frames"
 
 local M <const> = {}
@@ -22,22 +23,18 @@ local function is_truncated_utf8(text, invalid_at)
   return ends_mid_character and text:sub(1, invalid_at - 1):find "[\x80-\xFF]"
 end
 
+local convert_invalid_bytes <const> = core.escaper(function(char)
+  local byte <const> = char:byte()
+  return #char == 1 and byte > 127 and utf8.char(CODE_POINT_BY_WINDOWS_1252_BYTE[byte] or byte)
+end, "utf8")
+
 --- Converts text to UTF-8. Invalid bytes are interpreted as Windows-1252, which old devices send.
 ---@param text string
 ---@return string
 function M.repair_utf8(text)
-  local parts, offset = {}, 1
-  while true do
-    local length, invalid_at = utf8.len(text, offset)
-    if length then break end
-    parts[#parts + 1] = text:sub(offset, invalid_at - 1)
-    if offset == 1 and is_truncated_utf8(text, invalid_at) then return parts[1] end
-    local byte = text:byte(invalid_at)
-    parts[#parts + 1] = utf8.char(CODE_POINT_BY_WINDOWS_1252_BYTE[byte] or byte)
-    offset = invalid_at + 1
-  end
-  parts[#parts + 1] = text:sub(offset)
-  return table.concat(parts)
+  local length <const>, invalid_at <const> = utf8.len(text)
+  if not length and is_truncated_utf8(text, invalid_at) then return text:sub(1, invalid_at - 1) end
+  return convert_invalid_bytes(text)
 end
 
 ---@class connectors.syslog.now

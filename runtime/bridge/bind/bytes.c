@@ -1,4 +1,5 @@
 /* Lua bindings that convert every byte of a string, which Lua code would do too slowly. */
+#include "base/utf8.h"
 #include "bridge/bind/bind.h"
 
 static const char base64_digits[] =
@@ -136,9 +137,21 @@ static inline const struct replacement *next_replacement(
     return &table[256 + *(*cursor)++ - C1_FIRST];
 }
 
+enum kept_sequences { KEEP_NONE, KEEP_CRLF, KEEP_UTF8 };
+
+/* Returns the size of the sequence at `at` that must not be escaped, or 0. */
+static size_t kept_size(enum kept_sequences kept, const uint8_t *at, const uint8_t *end)
+{
+    if (kept == KEEP_CRLF) return at[0] == '\r' && at[1] == '\n' ? 2 : 0;
+    if (at[0] < C1_LEAD) return 0;
+    size_t size = at[0] < 0xe0 ? 2 : at[0] < 0xf0 ? 3 : 4;
+    return size <= (size_t)(end - at) && myco_is_utf8(at, size) ? size : 0;
+}
+
 static int escape(lua_State *L)
 {
     const struct replacement *table = lua_touserdata(L, lua_upvalueindex(1));
+    enum kept_sequences kept = (enum kept_sequences)lua_tointeger(L, lua_upvalueindex(2));
     size_t size, plain_size = 0;
     const uint8_t *text = check_bytes(L, 1, &size), *end = text + size;
     lua_settop(L, 1);
@@ -149,6 +162,12 @@ static int escape(lua_State *L)
     luaL_buffinit(L, &buffer);
     luaL_addlstring(&buffer, (const char *)text, plain_size);
     for (const uint8_t *cursor = text + plain_size; cursor < end;) {
+        size_t skipped = kept == KEEP_NONE ? 0 : kept_size(kept, cursor, end);
+        if (skipped) {
+            luaL_addlstring(&buffer, (const char *)cursor, skipped);
+            cursor += skipped;
+            continue;
+        }
         const struct replacement *found = next_replacement(table, &cursor);
         if (buffer.size - buffer.n < sizeof *found) luaL_prepbuffsize(&buffer, sizeof *found);
         memcpy(buffer.b + buffer.n, found, sizeof *found); /* Its text is the byte if size is 0. */
@@ -158,10 +177,13 @@ static int escape(lua_State *L)
     return 1;
 }
 
-/* escaper(replace): returns a function that escapes a string. replace(character) is called once for
- * each byte and for each C1 control character in UTF-8, and returns up to 7 bytes, or nil. */
+/* escaper(replace, kept): returns a function that escapes a string. replace(character) is called
+ * once for each byte and for each C1 control character in UTF-8, and returns up to 7 bytes, or nil.
+ * If `kept` is "crlf" or "utf8", CR LF pairs or valid multibyte characters are never escaped. */
 static int new_escaper(lua_State *L)
 {
+    static const char *const kept_names[] = {"none", "crlf", "utf8", NULL};
+    int kept = myco__check_option(L, 2, "none", kept_names);
     struct replacement *table = lua_newuserdatauv(L, REPLACEMENT_COUNT * sizeof *table, 0);
     for (int i = 0; i < REPLACEMENT_COUNT; i++) {
         const uint8_t character[] = {C1_LEAD, (uint8_t)(i < 256 ? i : i - 256 + C1_FIRST)};
@@ -175,7 +197,8 @@ static int new_escaper(lua_State *L)
         if (text) memcpy(table[i].text, text, size);
         lua_pop(L, 1);
     }
-    lua_pushcclosure(L, escape, 1);
+    lua_pushinteger(L, kept);
+    lua_pushcclosure(L, escape, 2);
     return 1;
 }
 

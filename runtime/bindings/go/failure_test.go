@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 func openWatched(t *testing.T, o Options) (*Node, <-chan Failure) {
@@ -34,6 +35,18 @@ func TestFailureOfModule(t *testing.T) {
 	is(t, got.Err, ErrDenied)
 	is(t, node.ModuleErr("broken"), ErrDenied)
 	is(t, node.Err(), nil)
+}
+
+func TestLuaTime(t *testing.T) {
+	script := filepath.Join(tempDir(t), "slow.lua")
+	check(os.WriteFile(script, []byte(`return { start = function()
+		local deadline = os.time() + 8
+		repeat until os.time() > deadline
+		return nil, "the default limit applies", "EINVAL"
+	end }`), 0o600))
+	_, failures := openWatched(t, Options{DataDir: tempDir(t), LuaTime: 400 * time.Millisecond,
+		Config: fmt.Sprintf("return { modules = { %q } }", script)})
+	equal(t, strings.Contains(receiveFailure(t, failures).Err.Error(), "blocked the event loop"), true)
 }
 
 func TestFailureOfNode(t *testing.T) {

@@ -55,6 +55,7 @@ type Options struct {
 	Lease     time.Duration // Minimum lease duration of a new cluster. The default is 300 ms.
 	MaxMemory uint64        // Memory limit of the whole process in bytes, including the Go heap.
 	Config    string        // Lua source code that declares buckets, policies and modules.
+	LuaTime   time.Duration // How long a script or module may block the event loop. The default is 10 s.
 
 	// Logger receives the node's log. By default, warnings and errors go to [slog.Default].
 	Logger *slog.Logger
@@ -153,6 +154,7 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		options.diskless = 1
 	}
 	options.store_lease_ms = C.uint(a.wait(o.StoreLease))
+	options.lua_ms = C.uint(a.wait(o.LuaTime))
 	if o.Client {
 		options.client = 1
 	}

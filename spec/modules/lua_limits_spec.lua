@@ -185,6 +185,33 @@ describe("the time limit of a node's Lua code", function()
   end)
 end)
 
+describe("a script that loops", function()
+  lazy_setup(function()
+    start("--lua-time", "400ms")
+    wait_for_script()
+  end)
+  lazy_teardown(stop)
+
+  local function deploy(source, condition)
+    helper.write(folder .. "/app.lua", PRELUDE .. source)
+    helper.wait_until(condition, 20, function() return evaluate(condition):find "^true" end, "50ms")
+  end
+
+  for place, source in pairs {
+    ["while it is loaded"] = "spin()",
+    ["in check()"] = "return { check = spin, start = print }",
+    ["in start()"] = "return { start = function(node) node.cytoplasm:subscribe('run', print) spin() end }",
+    ["in stop()"] = "return { start = function() task.spawn(error, 'too long') return { stop = spin } end }",
+    ["in a task"] = "return { start = function() task.spawn(spin) return { stop = print } end }",
+  } do
+    it(place .. " is reported, and can be replaced", function()
+      deploy(source, "(node.modules.app.error or ''):find 'too long' ~= nil")
+      deploy(SCRIPT, "node.modules.app.error == nil")
+      assert.matches("^next", request "return 'next'")
+    end)
+  end
+end)
+
 describe("a node whose handlers loop", function()
   after_each(stop)
 
@@ -223,6 +250,40 @@ describe("the memory of a node's Lua state", function()
       while true do leak[#leak + 1] = encode(bytes) end]])
     helper.wait_until("the restart", 30, function() return request "return leak == nil":find "^true" end)
     assert.is_true(tonumber(evaluate "collectgarbage() return collectgarbage 'count' // 1") < 20000)
+  end)
+
+  it("is recovered from a script whose task leaks", function()
+    start()
+    wait_for_script()
+    helper.write(folder .. "/app.lua", PRELUDE .. [[
+      local leak, is_filling = {}, false
+      local function fill()
+        repeat task.sleep "10ms" until is_filling
+        while true do leak[#leak + 1] = ("x"):rep(500000) end
+      end
+      return { start = function(node)
+        task.spawn(fill)
+        assert(node.cytoplasm:subscribe("fill", function() is_filling = true end))
+        return { stop = function() end }
+      end }]])
+    local function await(condition)
+      helper.wait_until(condition, 15, function() return evaluate(condition):find "^true" end, "100ms")
+    end
+    await "node.modules.app.loads == 2 and node.modules.app.status == 'running'"
+    evaluate "cytoplasm:publish('fill', '')"
+    await "node.modules.app.error and node.modules.app.status == 'running'"
+    await "collectgarbage() return collectgarbage 'count' < 20000"
+  end)
+
+  it("gives a large message to each parallel handler of a consumer", function()
+    start()
+    wait_for_script()
+    assert.matches("^40", evaluate [[
+      local stream, running = assert(cytoplasm:stream("large", { partitions = 1 })), 0
+      for _ = 1, 40 do assert(stream:publish("large", ("x"):rep(500000))) end
+      assert(stream:consume("group", { parallel = 40 }, function() running = running + 1 task.sleep "1h" end))
+      task.deadline(10, function() repeat task.sleep "10ms" until running == 40 end)
+      return running]])
   end)
 
   it("holds few large messages of a subscription or a consumer, and loses none", function()

@@ -118,7 +118,8 @@ describe("a script", function()
     local port <const> = require("spec.support.cluster").free_ports(1)[1]
     local body <const> = ([[
       assert(require("mycorrizal.io.socket").listen("127.0.0.1:%d", function(stream) stream:send "hello" end))
-    ]]):format(port)
+      assert(require("mycorrizal.io.udp").open { bind = "127.0.0.1:%d" })
+    ]]):format(port, port)
     open(body)
     local stream <close> = assert(require("mycorrizal.io.socket").connect("127.0.0.1:" .. port))
     assert.equal("hello", stream:read())

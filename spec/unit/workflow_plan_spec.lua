@@ -26,6 +26,13 @@ describe("a workflow's definition", function()
     return found
   end
 
+  it("cannot evade its time limit", function()
+    for _, call in ipairs { "pcall(spin)", "xpcall(spin, spin)" } do
+      local source <const> = "local function spin() while true do end end while true do " .. call .. " end"
+      assert.matches("takes too long", (select(2, definitions.read(helper.write(folder .. "/orders.lua", source)))))
+    end
+  end)
+
   it("is a pipe, in which destinations side by side get the same", function()
     local plan = assert(read [[
       return {

@@ -31,7 +31,6 @@ local ERROR_EVENT_BURST <const>, ERROR_EVENT_INTERVAL_MS <const> = 200, 60000
 ---@field files table<string, string|false>? For a script: by path, each required file's compiled code, if it has any.
 ---@field on_file fun(path: string)? Called before a file of a script is read.
 ---@field opens_at_load boolean? One of its files has opened a resource.
----@field must_release_memory boolean? Its variables are discarded before it restarts.
 
 ---@class myco.module_run
 ---@field version myco.module_version
@@ -128,15 +127,16 @@ function M.load(version)
   return nil, message, code
 end
 
+local function is_memory_error(message) return message and message:find("not enough memory", 1, true) end
+
 -- Nothing records whose data fills the Lua state, so each script whose handler fails for that reason starts afresh.
 local function restart_if_memory_is_full(self, message)
   local run <const> = self.run
-  if not (self.file and run and run.handle and message:find("not enough memory", 1, true)) then return end
+  if not (self.file and run and run.handle and is_memory_error(message)) then return end
   if run.is_ending or run.has_failed then return end
   collectgarbage()
   if not core.health().is_full then return end
-  run.version.must_release_memory = true
-  fail(self, run, "the node's Lua state is out of memory, so the script is restarted to release its data")
+  fail(self, run, "not enough memory in the node's Lua state, so the script is restarted to release its data")
 end
 
 local function adopt(self, owner)
@@ -199,7 +199,7 @@ end
 local function restart(self)
   local version <const> = self.proven --[[@as myco.module_version]]
   local owner, message, code = session_resources.new_owner(self.name), nil, nil
-  if version.must_release_memory then version.kind, version.must_release_memory = nil, nil end
+  if is_memory_error(self.run_error) then version.kind = nil end -- This releases the variables of its files.
   if version.opens_at_load or not version.kind then owner, message, code = M.load(version) end
   if owner then return launch(self, version, owner) end
   self.run = { version = version, owner = session_resources.new_owner(self.name) } ---@diagnostic disable-line

@@ -10,8 +10,8 @@
  * The node never waits for a queue, so it keeps its leases while your thread is busy. A queued
  * callback may make blocking calls, and may close any handle, the node or the queue. However, a
  * blocking call times out if it needs another callback from the same queue, such as a loader's.
- * For that reason, close a node that has a write-behind writer with myco_close_async(). A busy
- * thread also learns late that it has lost a leadership, so write with fencing tokens.
+ * The exception is myco_close(), which runs the node's remaining write-behind batches. A busy
+ * thread learns late that it has lost a leadership, so write with fencing tokens.
  *
  * A queue is bounded as follows. A handle has a *backlog* at 8,192 queued callbacks or 4 MiB.
  *

@@ -85,7 +85,10 @@ struct node_entry_kind {
     void (*discard)(void *arguments); /* Replaces `deliver` after a close; may be NULL */
     bool ends_call;                   /* The entry is a call's completion. */
     bool is_state;                    /* In a backlog, it displaces the handle's oldest entry. */
+    bool is_needed_to_close;          /* A closing node waits for its callback. */
 };
+/* Until the node has shut down, runs the callbacks in this thread's queue that it waits for. */
+void node_queue_serve_close(struct myco *node);
 /* Copies the arguments to the handle's queue. Returns false if they do not fit in memory, or in the
  * limit for results. Arguments with less than 4 KiB always fit. */
 bool node_queue_push(

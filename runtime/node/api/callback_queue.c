@@ -2,6 +2,7 @@
  * during a callback or a copy, so the event loop never waits for the host. */
 #include "base/mem.h"
 #include "node/call.h"
+#include "platform/clock.h"
 #include "platform/race_detector.h"
 #include "platform/wakeup.h"
 
@@ -10,7 +11,8 @@
 #define RESULT_BYTES_MAX    (256 * MIB) /* Large results are replaced by errors above this. */
 #define BACKLOG_ENTRIES     8192        /* Per handle */
 #define BACKLOG_BYTES       (4 * MIB)   /* Per handle */
-#define ENTRIES_PER_RUN_MAX 1024        /* So that the host's other events are handled too */
+#define CLOSE_POLL_US       1000
+#define ENTRIES_PER_RUN_MAX 1024 /* So that the host's other events are handled too */
 
 struct entry {
     struct myco_list link;
@@ -237,6 +239,48 @@ void node_queue_wait_for_callback(struct node_handle *handle)
     myco_mutex_unlock(&queue->mutex);
 }
 
+/* The caller holds the mutex, which is released during the callback. */
+static void deliver_entry(struct myco_callback_queue *queue, struct entry *entry)
+{
+    const struct node_handle *outer_handle = queue->running_handle;
+    bool should_deliver = !node_handle_is_closed(entry->handle);
+    queue->running_handle = entry->handle;
+    myco_mutex_unlock(&queue->mutex);
+    finish_entry(entry, should_deliver);
+    myco_mutex_lock(&queue->mutex);
+    queue->running_handle = outer_handle;
+    myco_cond_broadcast(&queue->callback_ended);
+}
+
+static struct entry *take_entry_for_close(
+    struct myco_callback_queue *queue, const struct myco *node)
+{
+    MYCO_LIST_EACH_OF (struct entry, entry, &queue->entries, link)
+        if (entry->kind->is_needed_to_close && entry->handle->node == node)
+            return take_entry(queue, entry->handle);
+    return NULL;
+}
+
+void node_queue_serve_close(struct myco *node)
+{
+    struct myco_callback_queue *queue = node_queue_ref(node_thread_queue(node));
+    while (queue && !__atomic_load_n(&node->is_shut_down, __ATOMIC_SEQ_CST)) {
+        myco_mutex_lock(&queue->mutex);
+        bool was_running = queue->is_running;
+        bool runs_elsewhere = was_running && !myco_thread_is_current(queue->running_thread);
+        struct entry *entry = runs_elsewhere ? NULL : take_entry_for_close(queue, node);
+        if (entry) {
+            queue->is_running = true;
+            queue->running_thread = myco_thread_self();
+            deliver_entry(queue, entry);
+            queue->is_running = was_running;
+        }
+        myco_mutex_unlock(&queue->mutex);
+        if (!entry) myco_os_sleep_us(CLOSE_POLL_US);
+    }
+    node_queue_unref(queue);
+}
+
 /* ── The public functions ── */
 
 int myco_callback_queue_open(struct myco_callback_queue **queue_out, struct myco_err *err)
@@ -276,15 +320,8 @@ static int deliver_entries(struct myco_callback_queue *queue)
 {
     int count = 0;
     for (struct entry *entry; count < ENTRIES_PER_RUN_MAX && (entry = take_entry(queue, NULL));
-         count++) {
-        bool should_deliver = !node_handle_is_closed(entry->handle);
-        queue->running_handle = entry->handle;
-        myco_mutex_unlock(&queue->mutex);
-        finish_entry(entry, should_deliver);
-        myco_mutex_lock(&queue->mutex);
-        queue->running_handle = NULL;
-        myco_cond_broadcast(&queue->callback_ended);
-    }
+         count++)
+        deliver_entry(queue, entry);
     return count;
 }
 

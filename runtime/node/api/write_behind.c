@@ -41,7 +41,8 @@ static void discard_batch(void *batch)
 
 static void forward_batch(struct node_handle *handle, struct myco_batch *batch)
 {
-    static const struct node_entry_kind kind = {sizeof(void *), deliver_batch, NULL, discard_batch};
+    static const struct node_entry_kind kind = {
+        sizeof(void *), deliver_batch, NULL, discard_batch, .is_needed_to_close = true};
     struct myco_batch copy = {batch->changes, batch->count, batch->resync};
     struct queued_batch *queued = node_copy_new(copy_changes, &copy, sizeof *queued);
     if (!queued) {

@@ -466,6 +466,28 @@ static void test_backing(void)
     ok(!load && !batch && abandoned.status == MYCO_ECLOSED, "closing completes the queued ones");
 }
 
+static void count_changes(struct myco_batch *batch, void *count)
+{
+    check_thread(NULL);
+    *(size_t *)count += batch->count;
+    myco_batch_complete(batch, 0, NULL);
+}
+
+static void test_write_behind_at_close(void)
+{
+    struct myco *node = kit_single("flushed");
+    struct myco_septum *cache = kit_septum(node, "backed", "kind=cache shards=1");
+    struct myco_write_behind_options late = {sizeof late, .wait_ms = 60000};
+    struct myco_write_behind_writer *writer;
+    size_t count = 0;
+    MUST(myco_write_behind(cache, "w", &late, count_changes, &count, &writer, NULL));
+    MUST(myco_write_behind_flush_async(cache, NULL, NULL));
+    drain();
+    MUST(myco_put(cache, myco_str("key"), myco_str("value"), NULL, NULL, NULL));
+    myco_close(node);
+    is_int(count, 1, "the blocking close runs the last batch");
+}
+
 static void test_closed_queue(void)
 {
     struct myco_callback_queue *closed;
@@ -641,6 +663,7 @@ int main(void)
     test_close_on_another_thread();
     test_watch();
     test_backing();
+    test_write_behind_at_close();
     test_closed_queue();
     test_failure();
     test_stale_leadership();

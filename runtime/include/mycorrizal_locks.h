@@ -131,11 +131,8 @@ MYCO_API void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void
 MYCO_API int myco_lock_release(struct myco_lock *lock, unsigned timeout_ms, struct myco_err *err);
 
 /* Asynchronous form of myco_lock_release(). `lock` must not be NULL. May be called from any thread.
- * The callback runs once on the event-loop thread, unless the call itself returns an error.
- *
- * If the lock's own callback is running on the node's thread, the call waits up to 500 ms for it to
- * return, which myco_unlock_async() does not. If that callback uses a queue or can block, for
- * example on a mutex that you hold, free its data in `cb`. */
+ * The callback runs once on the event-loop thread, unless the call itself returns an error. The
+ * lock's own callback may still be running when the call returns, so free its data in `cb`. */
 MYCO_API int myco_lock_release_async(
     struct myco_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data);
 

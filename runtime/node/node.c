@@ -360,6 +360,7 @@ static void stop_and_join(struct myco *node, void (*on_hung)(void))
     struct node_post *post = myco_alloc(sizeof *post);
     post->run = run_close;
     if (node_post(node, post)) myco_free(post);
+    node_queue_serve_close(node);
     myco_thread_join(thread);
     if (has_disk) node_watchdog_stop(&watchdog);
 }

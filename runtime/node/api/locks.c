@@ -6,8 +6,6 @@
 #include "core/election/election.h"
 #include "node/api/blocking.h"
 
-#define CALLBACK_WAIT_NS (UINT64_C(500) * 1000 * 1000)
-
 struct myco_lock {
     struct node_handle handle;
     const char *name;
@@ -16,24 +14,11 @@ struct myco_lock {
     struct myco_core_lock *lock; /* Used only on the loop */
     char fence[MYCO_FENCE_NAME_SIZE_MAX + 1];
     uint64_t epoch;
-    bool is_in_callback; /* Guarded by the node's mutex */
 };
 
 static struct myco_lock *lock_of(struct node_handle *handle)
 {
     return (struct myco_lock *)handle;
-}
-
-/* Returns whether the lock is still open, so that its callback may start. */
-static bool set_in_callback(struct myco_lock *lock, bool is_in_callback)
-{
-    struct myco *node = lock->handle.node;
-    myco_mutex_lock(&node->mutex);
-    bool is_open = !node_handle_is_closed(&lock->handle);
-    lock->is_in_callback = is_in_callback && is_open;
-    if (!is_open) myco_cond_broadcast(&node->state_changed);
-    myco_mutex_unlock(&node->mutex);
-    return is_open;
 }
 
 static void on_lock_state(const struct myco_lock_state *state, void *data)
@@ -45,13 +30,11 @@ static void on_lock_state(const struct myco_lock_state *state, void *data)
     }
     struct node_waiter *waiter = lock->waiter;
     lock->waiter = NULL;
-    if (waiter) {
+    if (waiter)
         node_waiter_wake(
             &(struct myco_result){.status = state->status, .message = state->message}, waiter);
-    } else if (lock->handle.cb.lock && set_in_callback(lock, true)) {
+    else if (lock->handle.cb.lock && !node_handle_is_closed(&lock->handle))
         NODE_CALLBACK(&lock->handle, lock)(state, NODE_CALLBACK_DATA(&lock->handle));
-        set_in_callback(lock, false);
-    }
 }
 
 /* If the node closes later, core_locks_close() ends the wait. */
@@ -190,26 +173,10 @@ static void release_lock(const struct node_handle_task *task)
     core_lock_release(lock_of(task->handle)->lock, task->number, task->cb, task->data);
 }
 
-/* Programs for release 0.3.0 free the callback's data when myco_lock_release_async() returns. The
- * wait is limited, because the callback may be waiting for a mutex that the caller holds. */
-static void end_callbacks(struct myco_lock *lock)
-{
-    struct myco *node = lock->handle.node;
-    if (lock->handle.queue || node_is_forked(node) || node_on_loop(node)) return;
-    MYCO_DEFER_CANCEL();
-    uint64_t deadline_ns = uv_hrtime() + CALLBACK_WAIT_NS;
-    myco_mutex_lock(&node->mutex);
-    __atomic_store_n(&lock->handle.is_closed, true, __ATOMIC_RELEASE);
-    while (lock->is_in_callback && node_cond_wait(&node->state_changed, &node->mutex, deadline_ns))
-        continue;
-    myco_mutex_unlock(&node->mutex);
-}
-
 int myco_lock_release_async(
     struct myco_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(lock, myco_thread_err());
-    end_callbacks(lock);
     return node_handle_close_with(
         (struct node_handle_task){&lock->handle, release_lock, timeout_ms, cb, data});
 }

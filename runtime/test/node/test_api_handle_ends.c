@@ -109,7 +109,6 @@ static int relock(struct myco *own_node, void *result)
 static void test_lock_release(void)
 {
     struct kit_result locked = {0};
-    ok(callback_ends_before_release(30), "the data of a released lock's callback can be freed");
     ok(!callback_ends_before_release(KIT_WAIT_MS), "a blocked callback causes no deadlock");
     MUST(myco_lock(node, "again", NULL, NULL, NULL, &relocked, NULL));
     MUST(node_call(node, relock, &locked));

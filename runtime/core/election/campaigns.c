@@ -406,9 +406,12 @@ void core_campaigns_take(struct myco_core *core, struct myco_core *old)
 /* Reports all leaderships as lost and frees their handles, without waiting for the cluster. */
 void core_campaigns_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (link, &core->election->campaigns) /* Closing must not start cooldown timers. */
-        MYCO_CONTAINER(link, struct myco_campaign, link)->cooldown_ms = 0;
-    core_campaigns_on_lease_change(core);
+    MYCO_LIST_EACH_OF (struct myco_campaign, campaign, &core->election->campaigns, link) {
+        struct myco_election_state lost = {campaign->name, false, campaign->epoch, ""};
+        bool was_held = campaign->held; /* After a crash, the lease may still be valid. */
+        campaign->held = false;
+        if (was_held && campaign->cb) campaign->cb(&lost, campaign->data);
+    }
     struct myco_list *item;
     while ((item = myco_list_pop(&core->election->withdrawals)))
         myco_free(MYCO_CONTAINER(item, struct withdrawal, link));

@@ -153,6 +153,29 @@ static void test_crash_hands_nothing_over(void)
     myco_test_close(test);
 }
 
+static void on_election(const struct myco_election_state *state, void *is_held)
+{
+    __atomic_store_n((bool *)is_held, state->held, __ATOMIC_RELEASE);
+}
+
+static bool is_set(void *flag)
+{
+    return __atomic_load_n((bool *)flag, __ATOMIC_ACQUIRE);
+}
+
+static void test_crash_ends_leadership(void)
+{
+    struct myco *node;
+    struct myco_election *election;
+    bool is_held = false;
+    struct myco_test *test = open_cluster((struct myco_test_options){.nodes = 1}, &node);
+    must(myco_campaign(node, "duty", on_election, &is_held, &election, &err));
+    ok(kit_poll(is_set, &is_held, 20000), "the node leads");
+    must(myco_test_crash(test, 0, &err));
+    ok(!is_set(&is_held), "a crash reports the leadership as lost");
+    myco_test_close(test);
+}
+
 static void test_wrong_calls(void)
 {
     struct myco *node;
@@ -180,6 +203,7 @@ int main(void)
     test_unfinished_handler();
     test_callback_queue();
     test_crash_hands_nothing_over();
+    test_crash_ends_leadership();
     test_wrong_calls();
     return plan_done();
 }
